@@ -2,6 +2,7 @@ package client
 
 import (
 	"tributary/ledger"
+	"tributary/round"
 )
 
 // client is who takes a rank in the newest round; without rounds it is the rank.
@@ -12,7 +13,7 @@ func (s *Session) client(rank int) int {
 	return s.led.Round.Client(rank)
 }
 
-// taken says whether there is a client in a rank's place.
+// taken reports whether there is a client in a rank's place.
 func (s *Session) taken(rank int) bool {
 	client := s.client(rank)
 	return client >= 0 && (s.plan.Clients == 0 || client < s.plan.Clients)
@@ -30,7 +31,7 @@ func (s *Session) newRank(rank int) *rankState {
 	return &rankState{rank: rank, since: s.led.Since[rank], known: true, next: s.led.Round.Step}
 }
 
-// asked says whether r has something to compute at all: in a job with rounds only in the
+// asked reports whether r has something to compute at all: in a job with rounds only in the
 // open one. Where late contributions count, what it pushed last may be one to the next
 // step: parameters can come before the decision that says so.
 func (s *Session) asked(r *rankState) bool {
@@ -63,7 +64,7 @@ func (s *Session) skip(r *rankState) {
 func (s *Session) counts(d *ledger.Decision) {
 	me := ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
 	for _, c := range s.flight {
-		c.counted = c.counted || c.Step == d.Step && c.Rank < len(d.Ranks) && d.Ranks[c.Rank] == me
+		c.counted = c.counted || c.Step == d.Step && d.Member(c.Rank) == me
 	}
 }
 
@@ -74,20 +75,23 @@ func (s *Session) closed(d *ledger.Decision) {
 	s.closing = d.Step + 1
 	me := ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
 	for _, c := range s.flight {
-		if c.Step >= was && c.Step < d.Step { // it missed how its step closed
-			s.missed(c)
+		if c.Step < was {
 			continue
 		}
-		switch {
-		case c.Step != d.Step:
-		case c.Rank < len(d.Ranks) && d.Ranks[c.Rank] == me:
+		if c.Step < d.Step {
+			c.counted = false // the round that had counted it may have been aborted
+		}
+		switch (round.Contribution{By: me, Rank: c.Rank, Step: c.Step, Asked: c.first}).Outcome(d, s.led.Round) {
+		case round.Counted:
 			c.counted = true
-		case c.Rank < len(d.Ranks) && d.Ranks[c.Rank].Worker != "": // what another worker had pushed
+		case round.Replaced:
 			c.late = true
-		case !s.stillCounts(c.Version) || s.begun(c.Rank, s.closing):
-			c.late = true
-		default:
-			s.moveUp(c)
+		case round.Missed:
+			if s.stillCounts(c.Version) && !s.begun(c.Rank, s.closing) {
+				s.moveUp(c)
+			} else {
+				c.late = true
+			}
 		}
 	}
 	for _, r := range s.ranks {
@@ -95,30 +99,20 @@ func (s *Session) closed(d *ledger.Decision) {
 	}
 }
 
-// missed decides on a contribution to a step of which this worker does not know with whom it
-// closed. If the round says that its client is late, it has not counted yet. Else shards say what
-// became of it.
-func (s *Session) missed(c *contribution) {
-	c.counted = false // that round may have ended without a step
-	if r := s.led.Round; r != nil && r.Lags(c.Rank) && r.Asked[c.Rank] == c.first && s.stillCounts(c.Version) && !s.begun(c.Rank, s.closing) {
-		s.moveUp(c)
-	}
-}
-
-// begun says whether the application has begun to compute a step for a rank, or has done
+// begun reports whether the application has begun to compute a step for a rank, or has done
 // so: parameters may come before the decision that closes the step before.
 func (s *Session) begun(rank int, step uint64) bool {
 	r := s.ranks[rank]
 	return r != nil && (r.next > step || r.next == step && r.issued)
 }
 
-// stillCounts says whether what was computed on a version counts in the step that is open
+// stillCounts reports whether what was computed on a version counts in the step that is open
 // now, though it was meant for an earlier one.
 func (s *Session) stillCounts(version uint64) bool {
-	return s.closing-version <= s.plan.Lag && s.closing < s.plan.Steps && !(s.led.Stopped && s.closing >= s.led.StopAt)
+	return round.InTime(version, s.closing, s.plan.Lag) && s.closing < s.plan.Steps && !(s.led.Stopped && s.closing >= s.led.StopAt)
 }
 
-// Wants says whether what rank contributes to w can still count, as far as is known: who
+// Wants reports whether what rank contributes to w can still count, as far as is known: who
 // computes for long asks before.
 func (s *Session) Wants(w *Work, rank int) bool {
 	r := s.ranks[rank]
@@ -141,7 +135,7 @@ func (s *Session) moveUp(c *contribution) {
 }
 
 // catchUp makes c, which was computed for a step that has closed meanwhile, a contribution
-// to the one that is open now. It says whether it still counts.
+// to the one that is open now. It reports whether it still counts.
 func (s *Session) catchUp(c *Contribution) bool {
 	if s.plan.Lag == 0 || c.Step >= s.closing {
 		return true // if it is late shards say so

@@ -9,6 +9,7 @@ import (
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/optim"
+	"tributary/round"
 )
 
 // A buffered job, with clients that take 1 to 9 seconds, all of which push the same
@@ -39,8 +40,8 @@ func TestBuffered(t *testing.T) {
 	server := optim.NewRunner(rule, l, make([]float64, l.P), optim.RunnerOptions{})
 	agg := aggregate.NewRunner(aggregate.InFixedPoint(weigh, 1, 0), l, aggregate.RunnerOptions{Ranks: places})
 
-	gate := NewGate(Patience{Enough: k, Late: true, MaxLag: 10}, places)
-	who := Cohorts{Seed: 3, Clients: 30, Places: places}
+	gate := round.NewGate(round.Patience{Enough: k, Late: true, MaxLag: 10}, places)
+	who := round.Cohorts{Seed: 3, Clients: 30, Places: places}
 	var last *ledger.Round
 	now, done := time.Duration(0), make([]time.Duration, places)
 	counted, old := map[[2]uint64]bool{}, 0
@@ -52,7 +53,7 @@ func TestBuffered(t *testing.T) {
 				done[rank] = now + time.Duration(1+client%9)*time.Second
 			}
 		}
-		for ; gate.Due(now) == Waits; now += time.Second / 2 {
+		for ; gate.Due(now) == round.Waits; now += time.Second / 2 {
 			for rank := range done {
 				if done[rank] <= now {
 					gate.Arrive(rank, now)

@@ -4,9 +4,9 @@ import (
 	"math"
 	"time"
 
-	"tributary/fedopt"
 	"tributary/ledger"
 	"tributary/optim"
+	"tributary/round"
 )
 
 // Closing says for whom a step or a round waits; by default for everybody.
@@ -48,9 +48,9 @@ func (s *Spec) Draws() bool {
 }
 
 // Patience is Closing as a gate takes it.
-func (s *Spec) Patience() fedopt.Patience {
+func (s *Spec) Patience() round.Patience {
 	c := &s.Closing
-	p := fedopt.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread, Late: c.Late == LateCounts, MaxLag: c.MaxLag}
+	p := round.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread, Late: c.Late == LateCounts, MaxLag: c.MaxLag}
 	if s.IsFederated() {
 		p.Enough = s.Federated.Trained()
 	}
@@ -58,8 +58,8 @@ func (s *Spec) Patience() fedopt.Patience {
 }
 
 // Cohorts is whom the rounds of a federated job ask.
-func (s *Spec) Cohorts() fedopt.Cohorts {
-	return fedopt.Cohorts{Seed: s.Seed, Clients: s.Federated.Clients, Places: s.Places()}
+func (s *Spec) Cohorts() round.Cohorts {
+	return round.Cohorts{Seed: s.Seed, Clients: s.Federated.Clients, Places: s.Places()}
 }
 
 func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {

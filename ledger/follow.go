@@ -27,7 +27,7 @@ func (f *Follower) Doubt() { f.doubt = true }
 // Unhear takes back what was heard of: there are no decisions but those applied.
 func (f *Follower) Unhear() { f.newest = f.N }
 
-// Behind says whether decisions are known to exist that were not applied.
+// Behind reports whether decisions are known to exist that were not applied.
 func (f *Follower) Behind() bool { return f.newest > f.N }
 
 // Read applies the decisions of a message that come next, and yields each right after. Of a

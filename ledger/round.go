@@ -18,8 +18,16 @@ type Round struct {
 	Limit int64 `json:"limit,omitempty"`
 }
 
-// Lags says whether the client in a place was asked in an earlier round.
+// Lags reports whether the client in a place was asked in an earlier round.
 func (r *Round) Lags(rank int) bool { return rank < len(r.Asked) && r.Asked[rank] < r.Step }
+
+// AskedFor is the step for which the client in a place was asked.
+func (r *Round) AskedFor(rank int) uint64 {
+	if r.Lags(rank) {
+		return r.Asked[rank]
+	}
+	return r.Step
+}
 
 // First is the round with its first places only.
 func (r *Round) First(places int) *Round {

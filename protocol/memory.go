@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"tributary/optim"
+	"tributary/round"
 )
 
 // Versions is how many versions of the parameters a shard holds. A chunk at
@@ -9,8 +10,8 @@ import (
 // again, on version t−N, while others that had the rank's steps up to t+N are at
 // version t+N+1. A later phase needs the version its update began with, a
 // gradient at the previous parameters those.
-func Versions(c Closing, staleness int, rule *optim.Spec) int {
-	if c.Who == Each {
+func Versions(c round.Closing, staleness int, rule *optim.Spec) int {
+	if c.Who == round.Each {
 		return 1
 	}
 	return 2*staleness + 2 + len(rule.Phases) - 1 + rule.History()
@@ -41,7 +42,7 @@ const MaxStateBytes = 1 << 20
 // Recent is how many closed steps a running shard can lack, where decisions close them: each
 // closes only when every shard holds what it counts.
 func (t *Terms) Recent() int {
-	if t.Closing.Who != Decided {
+	if t.Closing.Who != round.Decided {
 		return 0
 	}
 	return max(t.Staleness, 0) + 1

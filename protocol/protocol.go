@@ -1,5 +1,5 @@
 // Package protocol is what workers, shards and the coordinator of a job agree on: its
-// terms, how its steps close, and what pushes and pulls carry beside the messages of
+// terms, and what pushes and pulls carry beside the messages of
 // package wire.
 //
 // Its API may change.
@@ -10,40 +10,8 @@ import (
 	"tributary/comm/wire"
 	"tributary/layout"
 	"tributary/optim"
+	"tributary/round"
 )
-
-// Who says which contributions make up a step.
-type Who uint8
-
-// Whose contributions make up a step.
-const (
-	Everybody Who = iota // those of every rank of the view
-	Decided              // those that the coordinator's decision names
-	Each                 // there are no steps: each is applied by itself
-)
-
-// Closing says how a step closes (docs/guarantees.md, C3 and C11): who is in,
-// and whether sums over all shards must be known first. The zero value closes
-// chunk by chunk, as soon as every rank has pushed it.
-type Closing struct {
-	Who  Who
-	Sums bool // not with Each
-}
-
-// Atomic reports whether all chunks close together.
-func (c Closing) Atomic() bool { return c != Closing{} }
-
-// String is the name in documents and in explain.
-func (c Closing) String() string {
-	name := [...]string{"streaming", "atomic, by decision", "asynchronous"}[c.Who]
-	switch {
-	case c.Sums && c.Who == Decided:
-		return name + " and reduction"
-	case c.Sums:
-		return "atomic, by reduction"
-	}
-	return name
-}
 
 // Terms are the facts of a job that its workers, shards and coordinator share. They are
 // read only.
@@ -61,7 +29,7 @@ type Terms struct {
 	Clients     int     // ranks are places that rounds give to so many clients; 0: there are no rounds
 	Tickets     int     // ranks that push at a time; 0: all, and contributions are kept until their step closes
 	MaxExamples float64 // that a contribution may stand for; 0: any
-	Closing     Closing
+	Closing     round.Closing
 	Staleness   int    // versions a contribution may lag behind; 0: synchronous, −1: asynchronous
 	Lag         uint64 // steps that a contribution may come late, and count in a later one
 	Phases      uint64 // of an update; 0 means 1

@@ -7,20 +7,20 @@ import (
 	"tributary/comm/wire"
 	"tributary/layout"
 	"tributary/ledger"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // BenchmarkStep is one synchronous step of one shard: pushes of two ranks in,
 // parameters out, without a network.
 func BenchmarkStep(b *testing.B) {
 	for _, size := range []int{1 << 12, 1 << 20} {
-		for _, mode := range []protocol.Closing{streaming, byReduction} {
+		for _, mode := range []round.Closing{streaming, byReduction} {
 			b.Run(fmt.Sprintf("%d/%v", size, mode), func(b *testing.B) { benchStep(b, size, mode) })
 		}
 	}
 }
 
-func benchStep(b *testing.B, size int, mode protocol.Closing) {
+func benchStep(b *testing.B, size int, mode round.Closing) {
 	cfg := sgdJob(b, 2, 1<<62)
 	cfg.Rule, cfg.Closing, cfg.Broadcast, cfg.Shards, cfg.Epoch = newRule(b, "adamw", nil), mode, true, 1, testEpoch
 	cfg.Layout = newLayout(b, size/16, layout.Tensor{Name: "w", Shape: []int{size}})

@@ -1,8 +1,6 @@
 package shard
 
-import (
-	"tributary/comm/wire"
-)
+import "tributary/round"
 
 // What contributions take in a shard's memory is bounded before any of them comes
 // (C14): each rank has, for each step that may be staged, room for Config.Window
@@ -23,29 +21,22 @@ type front struct {
 }
 
 // hasRoom reports whether there is room for a contribution to step t of chunk ci.
-func (g *staging) hasRoom(chunks []chunk, ci int, t uint64) bool {
-	if g.cfg.Closing.Atomic() || g.cfg.Window == 0 {
+func (g *staging) hasRoom(at round.Closer, ci int, t uint64) bool {
+	if g.cfg.Window == 0 {
 		return true
 	}
 	f := &g.fronts[t%g.depth]
 	if f.step != t {
 		*f = front{step: t}
 	}
-	for f.chunk < ci && chunks[f.chunk].version > t {
+	for f.chunk < ci && at.Version(f.chunk) > t {
 		f.chunk++
 	}
 	before := 0
 	for i := f.chunk; i < ci && before < g.cfg.Window; i++ {
-		if chunks[i].version <= t {
+		if at.Version(i) <= t {
 			before++
 		}
 	}
 	return before < g.cfg.Window
-}
-
-// noRoom refuses a push that has to wait. Nothing of it is kept; its worker sends it again.
-func (s *Shard) noRoom(m *wire.Message, why string) {
-	s.stats.NoRoom++
-	s.refuse(m, wire.ErrBusy, why)
-	s.outs[len(s.outs)-1].H.Credit = uint32(s.cfg.Window)
 }

@@ -107,8 +107,8 @@ func TestEvalRefused(t *testing.T) {
 		sh.hear(ledger.Decision{N: sh.led.N + 1, Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 2, Epochs: s.epochs()}, s.now)
 	}
 	early := wire.Header{Kind: wire.Pull, Job: testJob, Worker: "w0", Timeline: 2, Epoch: testEpoch, Step: 1, Point: optim.Eval}
-	if o := s.shards[0].Handle(wire.NewMessage(early, nil, nil), 0); len(o) != 0 || len(s.shards[0].early) != 1 {
-		t.Errorf("while loading: %+v, %d pulls wait", o, len(s.shards[0].early))
+	if o := s.shards[0].Handle(wire.NewMessage(early, nil, nil), 0); len(o) != 0 || len(s.shards[0].readers.early) != 1 {
+		t.Errorf("while loading: %+v, %d pulls wait", o, len(s.shards[0].readers.early))
 	}
 	s = newStory(t, sgdJob(t, 1, 4), 2)
 	s.step(0)

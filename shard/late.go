@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
 )
 
 const (
@@ -19,6 +18,8 @@ const (
 // lateness adds up, by rank, the time in which a step lacked nothing but what the rank's
 // worker owes: all others were ready. It looks at the one chunk that is behind all others.
 type lateness struct {
+	*core
+	in     *staging
 	total  []time.Duration
 	recent [][lateOver]float32 // seconds, by the second in which they were lost
 	second int64               // the present one
@@ -31,82 +32,80 @@ type lateness struct {
 	since time.Duration
 }
 
-// countLate takes note of the time that passed since the last call, then of whom the
+// count takes note of the time that passed since the last call, then of whom the
 // shard lacks now. Only a contribution that was lacking, or a new step, makes it look at
 // all ranks again.
-func (s *Shard) countLate() {
-	l := &s.late
-	if s.phase != running || s.cfg.Closing.Who == protocol.Each || s.broken != "" {
+func (l *lateness) count() {
+	if l.phase != running || !l.traits.Lockstep || l.failure != "" {
 		l.fresh = false
 		return
 	}
 	if l.total == nil {
-		l.total, l.recent = make([]time.Duration, s.cfg.Ranks), make([][lateOver]float32, s.cfg.Ranks)
+		l.total, l.recent = make([]time.Duration, l.cfg.Ranks), make([][lateOver]float32, l.cfg.Ranks)
 	}
-	if who := l.lack[0]; l.fresh && who >= 0 && l.lack[1] < 0 && s.now > l.since {
-		l.total[who] += s.now - l.since
-		l.recent[who][l.second%lateOver] += float32((s.now - l.since).Seconds())
+	if who := l.lack[0]; l.fresh && who >= 0 && l.lack[1] < 0 && l.now > l.since {
+		l.total[who] += l.now - l.since
+		l.recent[who][l.second%lateOver] += float32((l.now - l.since).Seconds())
 	}
-	l.since = s.now
+	l.since = l.now
 	step := l.step
-	s.findBehind()
+	l.findBehind()
 	switch {
 	case !l.fresh || l.step != step:
-		l.lack, l.fresh = s.lacks(0), true
-	case !s.stillLacks(l.lack[0]) || !s.stillLacks(l.lack[1]):
-		l.lack = s.lacks(max(l.lack[0], 0)) // nothing was lacking of those before
+		l.lack, l.fresh = l.lacks(0), true
+	case !l.stillLacks(l.lack[0]) || !l.stillLacks(l.lack[1]):
+		l.lack = l.lacks(max(l.lack[0], 0)) // nothing was lacking of those before
 	}
 }
 
 // findBehind moves on to the chunk that is behind all others. Where chunks close together
 // that is the last one, which workers send last.
-func (s *Shard) findBehind() {
-	l := &s.late
+func (l *lateness) findBehind() {
 	if !l.fresh {
-		l.chunk = s.slowest()
-		l.step = s.chunks[l.chunk].version
+		l.chunk = l.slowest()
+		l.step = l.closer.Version(l.chunk)
 	}
-	if s.cfg.Closing.Atomic() {
-		l.chunk = len(s.chunks) - 1
-		l.step = s.chunks[l.chunk].version
+	if l.traits.Atomic {
+		l.chunk = l.cfg.Chunks.Len() - 1
+		l.step = l.closer.Version(l.chunk)
 		return
 	}
-	for s.chunks[l.chunk].version > l.step {
-		if l.chunk++; l.chunk == len(s.chunks) {
+	for l.closer.Version(l.chunk) > l.step {
+		if l.chunk++; l.chunk == l.cfg.Chunks.Len() {
 			l.chunk, l.step = 0, l.step+1
 		}
 		l.fresh = false
 	}
 }
 
-// owes says whether the chunk that is behind lacks something of rank that others wait
+// owes reports whether the chunk that is behind lacks something of rank that others wait
 // for: with staleness they go on until they are so many steps ahead.
-func (s *Shard) owes(rank int) bool {
-	last := min(s.late.step+uint64(s.depth()), s.limit()) - 1
-	return s.led.In(rank) && !s.in.has(s.late.chunk, last, rank)
+func (l *lateness) owes(rank int) bool {
+	last := min(l.step+uint64(l.depth()), l.limit()) - 1
+	return l.led.In(rank) && !l.in.has(l.chunk, last, rank)
 }
 
-func (s *Shard) stillLacks(rank int) bool { return rank < 0 || s.owes(rank) }
+func (l *lateness) stillLacks(rank int) bool { return rank < 0 || l.owes(rank) }
 
 // lacks finds ranks of two workers that owe something, from a rank on. A worker is alone
 // only if there is another one.
-func (s *Shard) lacks(from int) [2]int {
-	if s.late.step >= s.limit() {
+func (l *lateness) lacks(from int) [2]int {
+	if l.step >= l.limit() {
 		return [2]int{-1, -1}
 	}
 	first, others := -1, false
-	worker := func(rank int) string { m, _ := s.led.Member(rank); return m.Worker }
-	for rank := from; rank < s.cfg.Ranks; rank++ {
+	worker := func(rank int) string { m, _ := l.led.Member(rank); return m.Worker }
+	for rank := from; rank < l.cfg.Ranks; rank++ {
 		switch {
-		case !s.owes(rank):
+		case !l.owes(rank):
 		case first < 0:
 			first = rank
 		case worker(rank) != worker(first):
 			return [2]int{first, rank}
 		}
 	}
-	for rank := 0; first >= 0 && rank < s.cfg.Ranks && !others; rank++ {
-		others = s.led.In(rank) && worker(rank) != worker(first)
+	for rank := 0; first >= 0 && rank < l.cfg.Ranks && !others; rank++ {
+		others = l.led.In(rank) && worker(rank) != worker(first)
 	}
 	if !others {
 		first = -1
@@ -114,12 +113,11 @@ func (s *Shard) lacks(from int) [2]int {
 	return [2]int{first, -1}
 }
 
-// tellLate tells the coordinator every second who was late in the last ten, until nobody
+// tell tells the coordinator every second who was late in the last ten, until nobody
 // is.
-func (s *Shard) tellLate() {
-	s.countLate()
-	l := &s.late
-	second := int64(s.now / time.Second)
+func (l *lateness) tell() {
+	l.count()
+	second := int64(l.now / time.Second)
 	if second == l.second || l.total == nil {
 		return
 	}
@@ -150,9 +148,9 @@ func (s *Shard) tellLate() {
 	for _, x := range all[:min(len(all), lateMost)] {
 		tail = append(tail, float64(x.rank), x.share)
 	}
-	h := s.header(wire.Awaited)
+	h := l.header(wire.Awaited)
 	h.Count = uint32(len(tail))
-	s.toCoord(h, wire.Bytes64(tail))
+	l.toCoord(h, wire.Bytes64(tail))
 }
 
 // awaited are the seconds in which only a rank's worker was missing, by rank.

@@ -9,7 +9,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/ledger"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // heardLate are the pairs of rank and share that shard 0 told the coordinator last.
@@ -31,7 +31,7 @@ func (s *story) heardLate() map[int]float64 {
 // Of every 50 ms the others wait 30 for rank 2. It is named however steps close, and its
 // name is gone ten seconds after it was late last.
 func TestLate(t *testing.T) {
-	for _, closing := range []protocol.Closing{streaming, byReduction, byDecision, decidedSums} {
+	for _, closing := range []round.Closing{streaming, byReduction, byDecision, decidedSums} {
 		t.Run(fmt.Sprint(closing), func(t *testing.T) {
 			cfg := sgdJob(t, 3, 2000)
 			cfg.Closing = closing

@@ -63,7 +63,7 @@ func counted(l *layout.Layout, shards []layout.Range, pass *optim.Pass, from, to
 	return parts, n
 }
 
-// holds says whether some of a tensor's parameters are in the given chunks.
+// holds reports whether some of a tensor's parameters are in the given chunks.
 func holds(l *layout.Layout, chunks layout.Range, t *layout.Tensor) bool {
 	return t.Offset < l.Chunk(chunks.Hi-1).Hi && t.Offset+t.Len > l.Chunk(chunks.Lo).Lo
 }
@@ -82,7 +82,7 @@ func (c *Config) piece() int {
 // all shards together may have 64 MiB on their way to one, as workers do.
 func (c *Config) ahead() int { return max(1, min(8, 64/max(1, c.Shards-1))) }
 
-// take copies the piece that begins with value lo. It says whether it was new.
+// take copies the piece that begins with value lo. It reports whether it was new.
 func (l *list) take(cfg *Config, lo uint64, count int, tail []byte) bool {
 	size := cfg.piece()
 	if lo > uint64(len(l.x)) || int(lo)%size != 0 || count != min(size, len(l.x)-int(lo)) {

@@ -52,11 +52,11 @@ func TestCutsWithoutStore(t *testing.T) {
 	if slices.Sort(at); !slices.Equal(at, []uint64{2, 8, 10}) {
 		t.Errorf("cuts at %v, want 2, 8 and the last one, 10", at)
 	}
-	if n := len(s.shards[0].cuts); n > 0 {
+	if n := len(s.shards[0].cuts.pending); n > 0 {
 		t.Errorf("%d cuts will never be complete", n)
 	}
 	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Epochs: s.epochs()})
-	if s.shards[0].unstored || s.shards[0].skipped != nil {
+	if s.shards[0].cuts.unstored || s.shards[0].cuts.skipped != nil {
 		t.Error("a new timeline begins with cuts left out")
 	}
 }

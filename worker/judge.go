@@ -3,7 +3,7 @@ package worker
 import (
 	"math"
 
-	"tributary/fedopt"
+	"tributary/round"
 	"tributary/watch"
 )
 
@@ -17,7 +17,7 @@ type Judgement struct {
 // none.
 func (t *Task) Judges(update uint64) []int {
 	f := &t.Spec.Federated
-	return fedopt.Judges(t.Spec.Seed, update, f.Clients, f.Evaluated())
+	return round.Evaluators(t.Spec.Seed, update, f.Clients, f.Evaluated())
 }
 
 // Judged sums up what clients found, in their order; nil if there are none.

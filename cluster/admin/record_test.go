@@ -12,11 +12,12 @@ import (
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // A job whose decisions could outgrow a message is refused when it is submitted.
 func TestDecides(t *testing.T) {
-	p := &plan.Pipeline{Spec: &job.Spec{Name: "large"}, Terms: protocol.Terms{Ranks: 4096, Shards: 4, Closing: protocol.Closing{Who: protocol.Decided}}}
+	p := &plan.Pipeline{Spec: &job.Spec{Name: "large"}, Terms: protocol.Terms{Ranks: 4096, Shards: 4, Closing: round.Closing{Who: round.Decided}}}
 	if err := decides(p); err != nil {
 		t.Error(err)
 	}

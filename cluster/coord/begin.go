@@ -98,7 +98,7 @@ func (c *Coordinator) begin(from ledger.CutID) *ledger.Decision {
 	return d
 }
 
-// lost says whether the owner of shard k is another one than the timeline began
+// lost reports whether the owner of shard k is another one than the timeline began
 // with.
 func (c *Coordinator) lost(k int) bool {
 	return c.led.Timeline > 0 && (k >= len(c.led.Epochs) || c.shards[k].epoch != c.led.Epochs[k])
@@ -114,7 +114,6 @@ func (c *Coordinator) takeBegin(d *ledger.Decision) {
 		c.from = nil
 	}
 	c.forgetShards()
-	c.startStep()
 }
 
 // forgetShards forgets what shards told of the timeline before.

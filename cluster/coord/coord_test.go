@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/fedopt"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // office drives a coordinator by hand: the test is its workers, its shards and
@@ -482,7 +482,7 @@ func TestRestart(t *testing.T) {
 
 func TestLoss(t *testing.T) {
 	for policy, want := range map[job.OnLoss]string{job.Reassign: "a1 a1 a1 a1", job.Wait: "", job.Shrink: "a1 0 a1 0"} {
-		o := running(t, func(c *Config) { c.OnLoss, c.Closing.Who = policy, protocol.Decided })
+		o := running(t, func(c *Config) { c.OnLoss, c.Closing.Who = policy, round.Decided })
 		o.tick(timeout / 2)
 		o.beat("a")
 		before := len(o.decided)
@@ -902,7 +902,7 @@ func TestAwayCut(t *testing.T) {
 // A step closes by decision when every shard holds every rank of the set from
 // its present holder.
 func TestClose(t *testing.T) {
-	o := running(t, func(c *Config) { c.Closing.Who, c.OnLoss = protocol.Decided, job.Shrink })
+	o := running(t, func(c *Config) { c.Closing.Who, c.OnLoss = round.Decided, job.Shrink })
 	staged := func(k, rank int, step, view uint64, m ledger.Member) {
 		o.t.Helper()
 		o.fromShard(k, wire.Header{Kind: wire.Staged, Rank: uint32(rank), Step: step, View: view, Worker: m.Worker, Incarnation: m.Incarnation}, nil)
@@ -1164,7 +1164,7 @@ func (o *office) even(step uint64) {
 // TestStopBetweenCloses: a step that closes by decision while a stop is looked
 // for moves the stop to the next whole update, and nothing closes meanwhile.
 func TestStopBetweenCloses(t *testing.T) {
-	o := running(t, func(c *Config) { c.Phases, c.Closing.Who = 2, protocol.Decided })
+	o := running(t, func(c *Config) { c.Phases, c.Closing.Who = 2, round.Decided })
 	stage := func(step uint64) {
 		for k := range o.epochs {
 			for r, m := range o.c.led.Ranks {
@@ -1212,7 +1212,7 @@ func TestConfigOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: fedopt.Patience{MaxLag: 10}}
+	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.Patience{MaxLag: 10}}
 	if c := ConfigOf(p); !reflect.DeepEqual(c, want) || c.Job != "big" || c.Ranks != 6 || c.Shards != 1 || c.Steps != 60 || c.Phases != 2 {
 		t.Errorf("%+v, want %+v", c, want)
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/fedopt"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // A coordinator that stood still (suspended, or on a machine that had no time for it)
@@ -106,11 +106,11 @@ func TestLyingBeats(t *testing.T) {
 
 // crowd is a running job of many workers, one rank or so each. Its rounds draw from so
 // many clients, if any.
-func crowd(tb testing.TB, workers, ranks, shards int, who protocol.Who, clients int) *Coordinator {
+func crowd(tb testing.TB, workers, ranks, shards int, who round.Who, clients int) *Coordinator {
 	tb.Helper()
-	cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: ranks, Shards: shards, Steps: 1 << 40, Closing: protocol.Closing{Who: who}}, Workers: workers, OnLoss: job.Reassign, WorkerTimeout: timeout, Nonce: 5}
+	cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: ranks, Shards: shards, Steps: 1 << 40, Closing: round.Closing{Who: who}}, Workers: workers, OnLoss: job.Reassign, WorkerTimeout: timeout, Nonce: 5}
 	if clients > 0 {
-		cfg.Cohorts = fedopt.Cohorts{Seed: 1, Clients: clients, Places: ranks}
+		cfg.Cohorts = round.Cohorts{Seed: 1, Clients: clients, Places: ranks}
 	}
 	c := New(cfg, nil, 0, time.Hour)
 	var do func(outs []Out)
@@ -142,7 +142,7 @@ func crowd(tb testing.TB, workers, ranks, shards int, who protocol.Who, clients 
 func BenchmarkBeats(b *testing.B) {
 	for _, workers := range []int{4, 1000, 4000} {
 		b.Run(fmt.Sprintf("workers=%d", workers), func(b *testing.B) {
-			c := crowd(b, workers, 4096, 64, protocol.Everybody, 0)
+			c := crowd(b, workers, 4096, 64, round.Everybody, 0)
 			beats := make([][]byte, workers)
 			for i := range beats {
 				beats[i] = wire.Append(nil, &wire.Header{Kind: wire.Beat, Job: "job", Worker: fmt.Sprint("worker-", i), Seq: uint64(i + 1), Incarnation: uint64(i + 1), Known: c.led.N}, nil)
@@ -175,7 +175,7 @@ func BenchmarkBeats(b *testing.B) {
 // BenchmarkClose is one step that closes by decision: every shard reports every rank.
 func BenchmarkClose(b *testing.B) {
 	const ranks, shards = 256, 64
-	c := crowd(b, 16, ranks, shards, protocol.Decided, 0)
+	c := crowd(b, 16, ranks, shards, round.Decided, 0)
 	step := uint64(0)
 	for b.Loop() {
 		var closed *ledger.Decision
@@ -200,7 +200,7 @@ func BenchmarkClose(b *testing.B) {
 // BenchmarkRound is one round: it is opened, every shard reports every client, it closes.
 func BenchmarkRound(b *testing.B) {
 	const places, workers, shards = 4096, 1000, 4
-	c := crowd(b, workers, places, shards, protocol.Decided, 1_000_000)
+	c := crowd(b, workers, places, shards, round.Decided, 1_000_000)
 	for b.Loop() {
 		step := c.led.Round.Step
 		var due *ledger.Decision

@@ -8,9 +8,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/fedopt"
 	"tributary/job"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // A heartbeat that was sent before a worker left, and is read after it, does not bring the
@@ -113,7 +112,7 @@ func TestRoundsUseAllWorkers(t *testing.T) {
 	for _, places := range []int{1, 2, 3} {
 		o := running(t, func(c *Config) {
 			c.Ranks = places
-			c.Closing.Who, c.OnLoss, c.Patience, c.Cohorts = protocol.Decided, job.Reassign, fedopt.Patience{}, fedopt.Cohorts{Seed: 1, Clients: 20, Places: places}
+			c.Closing.Who, c.OnLoss, c.Patience, c.Cohorts = round.Decided, job.Reassign, round.Patience{}, round.Cohorts{Seed: 1, Clients: 20, Places: places}
 		})
 		o.join("c", 3)
 		o.join("d", 4)

@@ -3,16 +3,15 @@ package coord
 import (
 	"time"
 
-	"tributary/fedopt"
 	"tributary/ledger"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // record is what the job's decisions amount to, with d behind them, if it is not nil.
 func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 	r := &ledger.Record{State: c.led.State, Last: d}
 	if c.cfg.Patience.Late {
-		r.Expected = c.gate.Expected()
+		r.Expected = c.members.Expected()
 	}
 	return r
 }
@@ -25,26 +24,14 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.forgetShards()
 	c.stop = stopping{wanted: c.stop.wanted, why: c.stop.why, at: c.led.Base.Step, hold: c.stop.hold}
 	c.halt, c.resume, c.from = "", false, nil
-	c.gate = fedopt.NewGate(c.cfg.Patience, c.cfg.Ranks)
-	c.gate.Expect(rec.Expected, c.awake)
+	c.members = round.NewMembers(c.cfg.Patience, c.cfg.Cohorts, c.cfg.Ranks, &c.led.State, rec.Expected, c.awake)
 	c.moves++
-	if c.cfg.Closing.Who == protocol.Decided && c.led.Open {
-		c.gate.Begin(c.led.Round, c.awake)
-		for rank := range c.led.Counted {
-			if _, counts := c.led.Counts(rank); counts {
-				c.gate.Arrive(rank, c.awake)
-			}
-		}
-	}
-	if c.led.Timeline > 0 {
-		c.startStep()
-	}
 	told := len(c.outs)
 	if rec.Last != nil {
 		c.take(rec.Last)
 	}
 	c.outs = c.outs[:told] // people heard of it when it was decided
-	c.gate.Forget()
+	c.members.Forget()
 }
 
 // fitState is [Coordinator.fit] for what a record says of ranks.
@@ -83,19 +70,4 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 	}
 	c.decide(now)
 	return c.outs
-}
-
-// Sum returns the record of a job whose decisions were stored one by one, as up to commit
-// adb19cc; nil if there were none.
-func Sum(cfg Config, history []*ledger.Decision) *ledger.Record {
-	c := New(cfg, nil, 0, 0)
-	var rec *ledger.Record
-	for i, d := range history {
-		if i == len(history)-1 {
-			rec = c.record(d)
-		}
-		c.take(d)
-		c.outs = c.outs[:0]
-	}
-	return rec
 }

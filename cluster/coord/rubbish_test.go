@@ -7,17 +7,17 @@ import (
 	"pgregory.net/rapid"
 
 	"tributary/comm/wire"
-	"tributary/fedopt"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // Decisions that no coordinator would make, if the store holds them, stop none with a panic.
 func TestRubbish(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: 3, Shards: 1, Steps: 9, Closing: protocol.Closing{Who: protocol.Decided}}, Workers: 1, OnLoss: job.Reassign, WorkerTimeout: timeout,
-			Patience: fedopt.Patience{Enough: 2, Late: rapid.Bool().Draw(t, "late"), MaxLag: 2}, Cohorts: fedopt.Cohorts{Seed: 1, Clients: 9, Places: 3}}
+		cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: 3, Shards: 1, Steps: 9, Closing: round.Closing{Who: round.Decided}}, Workers: 1, OnLoss: job.Reassign, WorkerTimeout: timeout,
+			Patience: round.Patience{Enough: 2, Late: rapid.Bool().Draw(t, "late"), MaxLag: 2}, Cohorts: round.Cohorts{Seed: 1, Clients: 9, Places: 3}}
 		c := New(cfg, nil, 0, time.Hour)
 		for n := range rapid.IntRange(1, 30).Draw(t, "decisions") {
 			d := &ledger.Decision{N: c.led.N + 1, Timeline: 1, Step: uint64(rapid.IntRange(0, 3).Draw(t, "step")), View: uint64(n),

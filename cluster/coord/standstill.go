@@ -6,6 +6,7 @@ import (
 
 	"tributary/job"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // aloneFor is how long a job that is to stop waits for a worker to come back before
@@ -30,7 +31,7 @@ func (c *Coordinator) standStill(now time.Duration) {
 	for i := range c.shards {
 		even = even && c.shards[i].lo == at
 	}
-	even = even && at%c.cfg.Phases == 0 && (c.cfg.Closing.Who != protocol.Decided || at == c.led.Next)
+	even = even && at%c.cfg.Phases == 0 && (c.cfg.Closing.Who != round.Decided || at == c.led.Next)
 	switch {
 	case even && c.led.Stopped && c.led.StopAt == at:
 		c.stop.alone, c.stop.back = 0, false // its cut is being written
@@ -48,7 +49,7 @@ func (c *Coordinator) standStill(now time.Duration) {
 	}
 }
 
-// unserved says whether the next step waits for a rank that nobody serves or is
+// unserved reports whether the next step waits for a rank that nobody serves or is
 // going to.
 func (c *Coordinator) unserved() bool {
 	if c.cfg.OnLoss != job.Wait {

@@ -9,6 +9,7 @@ import (
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // leave says that workers go; nobody of them comes back.
@@ -37,7 +38,7 @@ func (o *office) wait(d time.Duration, versions ...uint64) {
 // somebody asked for the stop, or after it was decided.
 func TestStopWithoutWorkers(t *testing.T) {
 	for _, when := range []string{"before", "after", "decided"} {
-		for _, who := range []protocol.Who{protocol.Everybody, protocol.Each} {
+		for _, who := range []round.Who{round.Everybody, round.Each} {
 			o := running(t, func(c *Config) { c.Closing.Who = who })
 			o.saved(10)
 			o.report(12, 12)

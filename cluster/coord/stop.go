@@ -6,6 +6,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // stopping is how far a stop has come that somebody asked for.
@@ -26,7 +27,7 @@ type stopping struct {
 }
 
 // RequestStop asks for an orderly stop with a cut: every shard promises not to
-// close steps from some step on, then that step is decided. It says whether
+// close steps from some step on, then that step is decided. It reports whether
 // there is something to stop; asking again for a stop under way is fine. A job that
 // has not begun stops before its first step.
 func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
@@ -46,7 +47,7 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 		c.shards[i].held = false
 		c.stop.at = max(c.stop.at, c.shards[i].hi+1)
 	}
-	if c.cfg.Closing.Who == protocol.Decided {
+	if c.cfg.Closing.Who == round.Decided {
 		c.stop.at = max(c.stop.at, c.led.Next)
 	}
 	c.askHold(now)
@@ -137,7 +138,7 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 	}
 }
 
-// allHeld says whether every shard promised to stop where it is wanted.
+// allHeld reports whether every shard promised to stop where it is wanted.
 func (c *Coordinator) allHeld() bool {
 	if c.stop.hold.step != c.stop.at {
 		return false

@@ -15,7 +15,7 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 	if c.gathers(alive, now) {
 		return nil
 	}
-	if c.draws() && !c.orphans(alive) { // who came takes part in the next round
+	if c.members.Draws() && !c.orphans(alive) { // who came takes part in the next round
 		c.viewed = c.moves
 		return nil
 	}
@@ -27,13 +27,13 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: ranks, Out: out}
 }
 
-// gathers says whether this coordinator has just started: it lets those it does not know yet
+// gathers reports whether this coordinator has just started: it lets those it does not know yet
 // join again before it gives their ranks to others.
 func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	return len(alive) < c.cfg.Workers && now-c.started < 2*c.cfg.WorkerTimeout
 }
 
-// orphans says whether somebody who serves a rank is not alive.
+// orphans reports whether somebody who serves a rank is not alive.
 func (c *Coordinator) orphans(alive []ledger.Member) bool {
 	return c.led.View == 0 || slices.ContainsFunc(c.led.Ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) })
 }
@@ -41,16 +41,8 @@ func (c *Coordinator) orphans(alive []ledger.Member) bool {
 // takeView forgets what was staged by those who served a rank before.
 func (c *Coordinator) takeView(d *ledger.Decision) {
 	c.moves++
-	anew := func(rank int) bool { return c.led.Since[rank] == d.View }
-	counts := func(rank int) bool { _, ok := c.led.Counts(rank); return ok }
-	c.dropStaged(func(x stagedAt) bool { return anew(x.rank) && !counts(x.rank) })
-	for rank := range min(len(d.Ranks), c.cfg.Ranks) {
-		switch {
-		case counts(rank):
-		case !c.led.In(rank):
-			c.gate.Excuse(rank)
-		case anew(rank) && c.asks():
-			c.gate.Ask(rank, c.awake)
-		}
-	}
+	c.dropStaged(func(x stagedAt) bool {
+		_, counted := c.led.Counts(x.rank)
+		return c.led.Since[x.rank] == d.View && !counted
+	})
 }

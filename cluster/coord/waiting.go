@@ -90,7 +90,7 @@ func (c *Coordinator) patience(alive int) string {
 	return "After " + limit + " it starts with fewer. "
 }
 
-// absent says whether the owner of a shard counts as gone.
+// absent reports whether the owner of a shard counts as gone.
 func (c *Coordinator) absent(shard int, now time.Duration) bool {
 	return !c.shards[shard].present || c.silence(shard, now) > c.cfg.WorkerTimeout
 }
@@ -100,7 +100,7 @@ func (c *Coordinator) silence(shard int, now time.Duration) time.Duration {
 	return now - max(c.shards[shard].seen, c.started, c.joined)
 }
 
-// Connected says whether the coordinator has the broker, without which it hears nobody:
+// Connected reports whether the coordinator has the broker, without which it hears nobody:
 // their silence is then no news.
 func (c *Coordinator) Connected(ok bool, now time.Duration) {
 	switch {
@@ -176,7 +176,7 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 		return nil // they all compute
 	}
 	lacks := "Step %d lacks %s."
-	if c.draws() {
+	if c.members.Draws() {
 		lacks = "Round %d lacks %s."
 	}
 	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(names), Hint: fmt.Sprintf(lacks, x.lo/c.cfg.Phases+1, c.whom(x.missing))}

@@ -15,7 +15,7 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")
@@ -47,24 +47,24 @@ func TestModes(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*job.Spec)
-		want   protocol.Closing
+		want   round.Closing
 	}{
-		{"element-wise", func(*job.Spec) {}, protocol.Closing{}},
-		{"sums", func(s *job.Spec) { s.Optimizer.Rule = "lamb" }, protocol.Closing{Sums: true}},
-		{"shrink", func(s *job.Spec) { s.OnLoss = job.Shrink }, protocol.Closing{Who: protocol.Decided}},
-		{"sums, shrink", func(s *job.Spec) { s.Optimizer.Rule, s.OnLoss = "lamb", job.Shrink }, protocol.Closing{Who: protocol.Decided, Sums: true}},
-		{"sums, not recomputed", func(s *job.Spec) { s.Optimizer.Rule, s.Recompute = "lamb", false }, protocol.Closing{Who: protocol.Decided, Sums: true}},
-		{"wait", func(s *job.Spec) { s.OnLoss = job.Wait }, protocol.Closing{}},
-		{"ranks that are not recomputed", func(s *job.Spec) { s.Recompute = false }, protocol.Closing{Who: protocol.Decided}},
-		{"stale, pinned", func(s *job.Spec) { s.Staleness, s.Pinned = 2, true }, protocol.Closing{}},
-		{"stale, not pinned", func(s *job.Spec) { s.Staleness = 2 }, protocol.Closing{Who: protocol.Decided}},
-		{"asynchronous", func(s *job.Spec) { s.Staleness = -1 }, protocol.Closing{Who: protocol.Each}},
+		{"element-wise", func(*job.Spec) {}, round.Closing{}},
+		{"sums", func(s *job.Spec) { s.Optimizer.Rule = "lamb" }, round.Closing{Sums: true}},
+		{"shrink", func(s *job.Spec) { s.OnLoss = job.Shrink }, round.Closing{Who: round.Decided}},
+		{"sums, shrink", func(s *job.Spec) { s.Optimizer.Rule, s.OnLoss = "lamb", job.Shrink }, round.Closing{Who: round.Decided, Sums: true}},
+		{"sums, not recomputed", func(s *job.Spec) { s.Optimizer.Rule, s.Recompute = "lamb", false }, round.Closing{Who: round.Decided, Sums: true}},
+		{"wait", func(s *job.Spec) { s.OnLoss = job.Wait }, round.Closing{}},
+		{"ranks that are not recomputed", func(s *job.Spec) { s.Recompute = false }, round.Closing{Who: round.Decided}},
+		{"stale, pinned", func(s *job.Spec) { s.Staleness, s.Pinned = 2, true }, round.Closing{}},
+		{"stale, not pinned", func(s *job.Spec) { s.Staleness = 2 }, round.Closing{Who: round.Decided}},
+		{"asynchronous", func(s *job.Spec) { s.Staleness = -1 }, round.Closing{Who: round.Each}},
 	} {
 		p := compile(t, tensorsJob(c.change))
 		if p.Closing != c.want || !strings.Contains(p.Explain(), "closing        "+c.want.String()) {
 			t.Errorf("%s: closes %v, want %v", c.name, p.Closing, c.want)
 		}
-		if p.Broadcast == (p.Closing.Who == protocol.Each) {
+		if p.Broadcast == (p.Closing.Who == round.Each) {
 			t.Errorf("%s: broadcast %v", c.name, p.Broadcast)
 		}
 	}
@@ -73,9 +73,9 @@ func TestModes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := protocol.Closing{}
+		want := round.Closing{}
 		if r.Spec().Reductions() > 0 {
-			want = protocol.Closing{Sums: true}
+			want = round.Closing{Sums: true}
 		}
 		if p := compile(t, tensorsJob(func(s *job.Spec) { s.Optimizer.Rule = name })); p.Closing != want {
 			t.Errorf("%s closes %v, want %v", name, p.Closing, want)

@@ -8,7 +8,7 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // Explain says in words how the job runs: the compiled pipeline, how a step
@@ -123,9 +123,9 @@ func (p *Pipeline) Path() string {
 
 func (p *Pipeline) closing() string {
 	who := [...]string{
-		protocol.Everybody: "a step has every rank",
-		protocol.Decided:   "the coordinator decides which ranks a step has, because of " + p.whyDecision(),
-		protocol.Each:      "there are no steps: a contribution is applied when a shard has all of it",
+		round.Everybody: "a step has every rank",
+		round.Decided:   "the coordinator decides which ranks a step has, because of " + p.whyDecision(),
+		round.Each:      "there are no steps: a contribution is applied when a shard has all of it",
 	}[p.Closing.Who]
 	switch {
 	case p.Closing.Sums:
@@ -299,7 +299,7 @@ func (p *Pipeline) onLoss() string {
 func (p *Pipeline) reproducible() []string {
 	s := p.Spec
 	var why []string
-	if p.Closing.Who == protocol.Each {
+	if p.Closing.Who == round.Each {
 		why = append(why, "no: asynchronous updates are applied as they come")
 	}
 	if s.Staleness > 0 && !s.Pinned {

@@ -5,6 +5,7 @@ import (
 
 	"tributary/optim"
 	"tributary/protocol"
+	"tributary/round"
 )
 
 // What processes take beside what follows from the job, as measured; garbage follows
@@ -60,7 +61,7 @@ func (p *Pipeline) live() (server, worker int64) {
 // versions of the parameters, which it maps in whole pages. What it pushes is in turn
 // memory that the servers need not have.
 func (p *Pipeline) Shared() int64 {
-	if p.Closing.Who == protocol.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 {
+	if p.Closing.Who == round.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 {
 		return 0
 	}
 	return int64(protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())) * int64(bytesF32*p.Layout.P)

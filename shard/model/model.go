@@ -53,13 +53,13 @@ type Model struct {
 	cfg Config
 	Roles
 	state
-	timeline uint64
-	steps    []Step // ring by step
-	agg      combiner
-	work     scratch
-	list     sums
-	rounded  rounded
-	wild     int // parameter that the update being made turned non-finite; −1: none
+	timeline  uint64
+	steps     []Step // ring by step
+	agg       combiner
+	work      scratch
+	list      sums
+	rounded   rounded
+	nonFinite int // parameter that the update being made turned non-finite; −1: none
 }
 
 type scratch struct {

@@ -12,10 +12,10 @@ import (
 // to hi−1, from version t to t+1. It returns the first parameter that became non-finite; −1
 // if none did.
 func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
-	m.wild = -1
+	m.nonFinite = -1
 	if sc.Agg.Idle {
 		m.stay(lo, hi, sc.T)
-		return m.wild
+		return m.nonFinite
 	}
 	last := len(m.passes(sc.T)) - 1
 	if m.cfg.Sums {
@@ -42,17 +42,17 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 		}
 	}
 	copy(m.agg.state, sc.Agg.Next)
-	return m.wild
+	return m.nonFinite
 }
 
 // checkSpan remembers the first parameter that an update made non-finite, while
 // the span is still in the cache.
 func (m *Model) checkSpan(sp *optim.Span[float32]) {
-	if m.wild >= 0 {
+	if m.nonFinite >= 0 {
 		return
 	}
 	if i := wire.FirstNonFinite(sp.Out); i >= 0 {
-		m.wild = sp.Tensor.Info.Offset + sp.At + i
+		m.nonFinite = sp.Tensor.Info.Offset + sp.At + i
 	}
 }
 

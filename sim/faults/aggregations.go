@@ -7,7 +7,7 @@ import (
 	"tributary/aggregate"
 	"tributary/internal/rng"
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // allPasses is an aggregation with all that one may have. It combines nothing
@@ -25,7 +25,7 @@ func init() {
 // of a plan does not depend on it.
 func (p *Plan) drawAggregation() {
 	d := &dice{key: rng.New(p.Seed, "aggregation")}
-	if p.Closing.Who == protocol.Each || p.Sparse || d.chance(0.5) {
+	if p.Closing.Who == round.Each || p.Sparse || d.chance(0.5) {
 		return
 	}
 	names := aggregate.Names()

@@ -8,13 +8,13 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // drawRounds lets some jobs draw who takes the ranks in each round, and lets half of
 // those, and some others, go on without the slowest.
 func (p *Plan) drawRounds(d *dice) {
-	if p.Invite = 1; p.Closing.Who == protocol.Each || p.Phases > 1 {
+	if p.Invite = 1; p.Closing.Who == round.Each || p.Phases > 1 {
 		return
 	}
 	spec := aggregate.Spec{}
@@ -42,14 +42,14 @@ func (p *Plan) drawRounds(d *dice) {
 		if d.chance(0.3) {
 			p.Invite = 1.5
 		}
-	case p.Closing.Who != protocol.Decided && !d.chance(0.3):
+	case p.Closing.Who != round.Decided && !d.chance(0.3):
 		return
 	}
 	if d.chance(0.6) {
 		p.drawPatience(d)
 	}
 	if p.Clients > p.Ranks || p.Waits.Impatient() {
-		p.Closing.Who = protocol.Decided
+		p.Closing.Who = round.Decided
 	} else {
 		p.Clients, p.Invite = 0, 1
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // scene runs a job in which nothing goes wrong but what is planned.
@@ -27,7 +27,7 @@ func scene(t *testing.T, p Plan, planned func(w *world)) *world {
 // worker is waited for, with all that others say meanwhile in its inbox. Nobody loses
 // a rank, and nothing is done twice.
 func TestStoodStill(t *testing.T) {
-	for _, closing := range []protocol.Closing{{}, {Who: protocol.Decided}} {
+	for _, closing := range []round.Closing{{}, {Who: round.Decided}} {
 		p := quietPlan(closing, true)
 		p.Workers, p.Ranks, p.Steps = 4, 4, 200
 		w := scene(t, p, func(w *world) {
@@ -43,7 +43,7 @@ func TestStoodStill(t *testing.T) {
 
 // TestOneRestart: a server that dies with all of its shards costs one timeline at most.
 func TestOneRestart(t *testing.T) {
-	p := quietPlan(protocol.Closing{}, true)
+	p := quietPlan(round.Closing{}, true)
 	p.Shards, p.Steps, p.CutEvery = 7, 200, 20
 	w := scene(t, p, func(w *world) {
 		for i := range 6 {
@@ -62,7 +62,7 @@ func TestOneRestart(t *testing.T) {
 // TestLongHistory: a job that has made 100,000 decisions goes on as fast as any. A process that
 // comes late or comes back needs one message.
 func TestLongHistory(t *testing.T) {
-	p := quietPlan(protocol.Closing{}, true)
+	p := quietPlan(round.Closing{}, true)
 	p.Servers, p.Shards, p.Workers, p.Ranks, p.Late, p.Steps, p.Old = 1, 1, 1, 2, 1, 100, true
 	var told int
 	w := scene(t, p, func(w *world) {

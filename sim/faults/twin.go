@@ -8,7 +8,7 @@ import (
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // Who counts in a step may depend on when messages arrive, what comes of it may not: the
@@ -34,7 +34,7 @@ func (a *audit) follow(led *ledger.State, d *ledger.Decision) {
 // Twin says whether decisions alone must lead to the parameters: computing again makes
 // the same bits, and what a rank pushes depends on nothing that only its worker knows.
 func (p *Plan) Twin() bool {
-	return p.Closing.Who == protocol.Decided && p.Staleness == 0 && p.Phases == 1 && p.Recompute && p.Push == job.F32 && !p.Sparse && (p.Clients > 0 || !p.RankState)
+	return p.Closing.Who == round.Decided && p.Staleness == 0 && p.Phases == 1 && p.Recompute && p.Push == job.F32 && !p.Sparse && (p.Clients > 0 || !p.RankState)
 }
 
 // twin computes the versions of the parameters from the path that the job took.

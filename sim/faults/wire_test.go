@@ -6,11 +6,11 @@ import (
 
 	"tributary/aggregate"
 	"tributary/job"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // quietPlan is a small job in which nothing goes wrong but what a test adds.
-func quietPlan(closing protocol.Closing, broadcast bool) Plan {
+func quietPlan(closing round.Closing, broadcast bool) Plan {
 	p := NewPlan(1)
 	p.Rule, p.LR, p.Hyper, p.Closing, p.Staleness, p.Pinned, p.Phases, p.EvalEvery = "sgd", 0.05, nil, closing, 0, false, 1, 0
 	p.Aggregate = aggregate.Config{}
@@ -39,7 +39,7 @@ func play(t *testing.T, p Plan) Counts {
 // TestSlowLink: a worker whose pushes take longer than the coordinator's patience
 // with a silent one keeps its ranks.
 func TestSlowLink(t *testing.T) {
-	p := quietPlan(protocol.Closing{}, true)
+	p := quietPlan(round.Closing{}, true)
 	p.Faults.Link, p.Faults.Until = 100, time.Minute // about 500 bytes per push
 	if c := play(t, p); c.Views != 1 || c.SlowSends == 0 {
 		t.Errorf("%d views, want 1: a worker counted as lost while it pushed (%d slow sends)", c.Views, c.SlowSends)
@@ -49,7 +49,7 @@ func TestSlowLink(t *testing.T) {
 // TestQuestionsCostNothing: where messages take long and none is lost, every tensor
 // travels once, however often somebody asks.
 func TestQuestionsCostNothing(t *testing.T) {
-	for _, closing := range []protocol.Closing{{}, {Sums: true}, {Who: protocol.Decided}} {
+	for _, closing := range []round.Closing{{}, {Sums: true}, {Who: round.Decided}} {
 		for _, broadcast := range []bool{true, false} {
 			p := quietPlan(closing, broadcast)
 			want := play(t, p).Tensors

@@ -10,9 +10,9 @@ import (
 	"os"
 	"slices"
 
-	"tributary/fedopt"
 	"tributary/job"
 	"tributary/ledger"
+	"tributary/round"
 	"tributary/watch"
 	"tributary/worker"
 )
@@ -92,7 +92,7 @@ func readLine(b []byte) (l line, err error) {
 
 // checker finds out whether decisions can be those of a job.
 type checker struct {
-	cohorts fedopt.Cohorts
+	cohorts round.Cohorts
 	enough  int // clients that a round counts at most
 	led     ledger.State
 	last    *ledger.Round    // opened before, in this timeline
@@ -123,7 +123,7 @@ func (c *checker) take(d *ledger.Decision, closed uint64) error {
 			return fmt.Errorf("round %d counts %d clients, and 1 to %d can", d.Step+1, n, c.enough)
 		}
 		for _, place := range members(d) {
-			if d.Pulled != nil && (place >= len(d.Pulled) || d.Pulled[place] < asked(c.last, place) || d.Pulled[place] > d.Step) {
+			if d.Pulled != nil && (place >= len(d.Pulled) || d.Pulled[place] < c.last.AskedFor(place) || d.Pulled[place] > d.Step) {
 				return fmt.Errorf("round %d counts a client that cannot have had the parameters it names", d.Step+1)
 			}
 		}
@@ -142,12 +142,12 @@ func (c *checker) drawn(r *ledger.Round) bool {
 			anew = append(anew, client)
 			continue
 		}
-		if c.last.Client(place) != client || asked(c.last, place) != r.Asked[place] || c.end == nil || c.end.Ranks[place].Worker != "" {
+		if c.last.Client(place) != client || c.last.AskedFor(place) != r.Asked[place] || c.end == nil || c.end.Ranks[place].Worker != "" {
 			return false
 		}
 		busy[client] = true
 	}
-	return len(r.Clients) == c.cohorts.Places && slices.Equal(anew, fedopt.Cohort(c.cohorts.Seed, r.Step+1, r.Try, c.cohorts.Clients, len(anew), busy))
+	return len(r.Clients) == c.cohorts.Places && slices.Equal(anew, round.Cohort(c.cohorts.Seed, r.Step+1, r.Try, c.cohorts.Clients, len(anew), busy))
 }
 
 // members are the places that a close counts.

@@ -8,7 +8,6 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/ledger"
-	"tributary/protocol"
 	"tributary/snapshot"
 )
 
@@ -22,52 +21,45 @@ func (s *Shard) CutLoaded(id ledger.CutID, parts []snapshot.Section, now time.Du
 	if err := s.restore(id, parts); err != nil {
 		return s.CutUnread(id, true, err, now)
 	}
-	s.run()
-	s.dirty = true
-	early := s.early
-	s.early = nil
-	for i := range early {
-		s.pull(&wire.Message{Header: early[i]})
-	}
+	s.reportDue = true
+	s.readers.answerEarly()
 	return s.settle()
 }
 
 func (s *Shard) restore(id ledger.CutID, parts []snapshot.Section) error {
-	v, counted := id.Step, true
-	if s.cfg.Closing.Who == protocol.Each {
-		v, counted = 0, false
+	v := id.Step
+	if !s.traits.Lockstep { // the only version has no number in the model
+		v = 0
 	}
 	if err := s.model.Restore(v, id == (ledger.CutID{}), s.cfg.Initial, parts); err != nil {
 		return err
 	}
-	s.setVersion(v)
+	var counters []float64
 	for _, p := range parts {
 		var n int
 		switch _, err := fmt.Sscanf(p.Name[strings.Index(p.Name, "/")+1:], "%d", &n); {
-		case p.Name == "applied" && !counted:
-			if lo := s.model.Range().Lo; p.Lo <= lo && lo < p.Hi && len(p.F64) == 1+s.cfg.Ranks {
-				s.updates, counted = uint64(p.F64[0]), true
-				for r := range s.applied {
-					s.applied[r] = uint64(p.F64[1+r])
-				}
+		case p.Name == "applied":
+			if lo := s.model.Range().Lo; p.Lo <= lo && lo < p.Hi {
+				counters = p.F64
 			}
 		case err != nil || n < 0:
 		case strings.HasPrefix(p.Name, "rank/") && n%s.cfg.Shards == s.cfg.ID:
-			s.states[stateKey{n, id.Step}] = p.Raw
+			s.states.byRank[stateKey{n, id.Step}] = p.Raw
 		case strings.HasPrefix(p.Name, "client/") && n%s.cfg.Shards == s.cfg.ID:
-			s.clients[n] = p.Raw
+			s.states.clients[n] = p.Raw
 		case strings.HasPrefix(p.Name, "residual/"):
-			s.restoreResidual(n, p)
+			s.residuals.restore(n, p)
 		}
 	}
-	if !counted && id != (ledger.CutID{}) {
+	if !s.closer.Restore(id.Step, counters) {
 		return errors.New("section \"applied\" is not whole")
 	}
+	s.run(v)
 	return nil
 }
 
-// unread is why a shard has not loaded its base cut yet.
-type unread struct {
+// loadError is why a shard has not loaded its base cut yet.
+type loadError struct {
 	why     string
 	damaged bool          // for good: the coordinator chooses another
 	again   time.Duration // else, when to try again; 0: trying
@@ -79,7 +71,7 @@ type unread struct {
 func (s *Shard) CutUnread(id ledger.CutID, damaged bool, err error, now time.Duration) []Out {
 	s.outs = s.outs[:0]
 	if s.phase == loading && id == s.led.Base { // else the next timeline begins elsewhere already
-		s.unread = unread{err.Error(), damaged, now + rereadEvery}
+		s.loadErr = loadError{err.Error(), damaged, now + rereadEvery}
 		s.sendUnread()
 	}
 	return s.outs
@@ -89,7 +81,7 @@ func (s *Shard) CutUnread(id ledger.CutID, damaged bool, err error, now time.Dur
 // it is time.
 func (s *Shard) reread(now time.Duration) {
 	s.sendUnread()
-	if u := &s.unread; !u.damaged && u.again != 0 && now >= u.again {
+	if u := &s.loadErr; !u.damaged && u.again != 0 && now >= u.again {
 		u.again = 0
 		s.outs = append(s.outs, Out{Kind: LoadCut, Cut: s.led.Base})
 	}
@@ -98,8 +90,8 @@ func (s *Shard) reread(now time.Duration) {
 func (s *Shard) sendUnread() {
 	h := s.header(wire.Report)
 	h.Known = s.led.N
-	h.Code, h.Text = wire.ErrBusy, s.unread.why
-	if s.unread.damaged {
+	h.Code, h.Text = wire.ErrBusy, s.loadErr.why
+	if s.loadErr.damaged {
 		h.Code = wire.ErrGone
 	}
 	s.toCoord(h, nil)
@@ -119,5 +111,37 @@ func (s *Shard) Reopen(led *ledger.State, now time.Duration) []Out {
 // Needed reports whether the shard has more to do than to hand out the model of a finished
 // job, which is in its last cut.
 func (s *Shard) Needed() bool {
-	return !s.led.Finished || s.led.Halted || s.phase != running || s.broken != "" || s.writing != nil
+	return !s.led.Finished || s.led.Halted || s.phase != running || s.failure != "" || s.cuts.writing != nil
+}
+
+// rereadEvery is how long a shard waits before it tries again to read its base
+// cut.
+const rereadEvery = time.Second
+
+// CutSaved tells the shard that the driver finished a SaveCut.
+func (s *Shard) CutSaved(id ledger.CutID, now time.Duration) []Out {
+	s.outs, s.now = s.outs[:0], now
+	s.cuts.writing, s.cuts.unsaved = nil, unsaved{}
+	if id.Timeline == s.led.Timeline && id.Step > s.led.Newest().Step { // else it ended, or went on, while the cut was written
+		s.cuts.saving[id] = true
+		s.cuts.sendSaved(id)
+	}
+	s.cuts.writeNext()
+	s.retry()
+	return s.settle()
+}
+
+// CutNotSaved tells the shard that the driver could not write a cut: the disk may be full,
+// or away. It tries again, and the job goes on as far as it does with a slow disk: work that
+// is lost at the next crash must not grow without end.
+func (s *Shard) CutNotSaved(id ledger.CutID, err error) []Out {
+	s.outs = s.outs[:0]
+	if id.Timeline != s.led.Timeline || s.cuts.writing == nil { // nobody wants it any more
+		s.cuts.writing = nil
+		s.cuts.writeNext()
+		return s.outs
+	}
+	s.cuts.unsaved = unsaved{fmt.Sprintf("cannot save the checkpoint at step %d: %v", id.Step/s.phases, err), s.now + resaveEvery}
+	s.reportDue = true
+	return s.outs
 }

@@ -1,25 +1,9 @@
-package fedopt
+package round
 
 import (
 	"slices"
 	"time"
 )
-
-// Patience says for whom a step or a round waits, and how long. The zero value waits
-// for everybody who was asked.
-type Patience struct {
-	Enough   int           // with so many contributions it closes at once; 0: with all that were asked for
-	Quorum   int           // without so many it does not close; 0: Enough
-	Grace    time.Duration // how long it waits for more than a quorum
-	Deadline time.Duration // the longest time; 0: any
-	// Spread, if above 0, makes the deadline follow how long contributions take: their
-	// median of late plus so many times their median deviation from it.
-	Spread float64
-	// Late counts contributions that come too late in the next step, if no more than
-	// MaxLag steps came between.
-	Late   bool
-	MaxLag uint64
-}
 
 // Verdict is what becomes of a step.
 type Verdict uint8
@@ -205,7 +189,7 @@ func (g *Gate) At() (at time.Duration, ok bool) {
 	return at, ok
 }
 
-// Counts says whether the step closes with a rank: one of the first that arrived.
+// Counts reports whether the step closes with a rank: one of the first that arrived.
 func (g *Gate) Counts(rank int) bool {
 	x := &g.places[rank]
 	return x.state == arrived && x.arrival < g.closesWith()
@@ -240,11 +224,11 @@ func (g *Gate) Delay(by time.Duration) {
 	}
 }
 
-// Stays says whether a rank that the step closes without counts in the next one if it
+// Stays reports whether a rank that the step closes without counts in the next one if it
 // is done by then: it is asked no other thing until that is known.
 func (g *Gate) Stays(rank int, next uint64) bool {
 	x := &g.places[rank]
-	return g.p.Late && !g.Counts(rank) && (x.state == coming || x.state == arrived) && next-x.asked <= g.p.MaxLag
+	return g.p.Late && !g.Counts(rank) && (x.state == coming || x.state == arrived) && InTime(x.asked, next, g.p.MaxLag)
 }
 
 // Asked is the step for which a rank was asked.

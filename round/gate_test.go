@@ -1,4 +1,4 @@
-package fedopt
+package round
 
 import (
 	"slices"

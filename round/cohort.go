@@ -1,0 +1,102 @@
+package round
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"tributary/internal/rng"
+	"tributary/ledger"
+)
+
+// Cohorts says whom the rounds of a job ask.
+type Cohorts struct {
+	Seed    uint64
+	Clients int // numbered from 0
+	Places  int // clients that a round asks, at most Clients
+}
+
+// Opening is that of the round which makes a step, after last, which is nil before the
+// first one. A client that came too late for last and still counts keeps its place. The other
+// places go, in ascending order, to clients that are drawn from the rest: who that is
+// follows from seed, step, try and who stays.
+func (c Cohorts) Opening(g *Gate, last *ledger.Round, step, try uint64) *ledger.Round {
+	r := &ledger.Round{Step: step, Try: try, Clients: make([]int, c.Places), Limit: g.LimitOf(try).Milliseconds()}
+	stays, busy := make([]bool, c.Places), map[int]bool{}
+	for rank := range r.Clients {
+		if client := last.Client(rank); client >= 0 && g.Asked(rank) < step && g.Stays(rank, step) {
+			r.Clients[rank], stays[rank], busy[client] = client, true, true
+		}
+	}
+	if len(busy) > 0 {
+		r.Asked = make([]uint64, c.Places)
+	}
+	drawn := Cohort(c.Seed, step+1, try, c.Clients, c.Places-len(busy), busy)
+	for rank := range r.Clients {
+		if stays[rank] {
+			r.Asked[rank] = g.Asked(rank)
+			continue
+		}
+		r.Clients[rank], drawn = drawn[0], drawn[1:]
+		if r.Asked != nil {
+			r.Asked[rank] = step
+		}
+	}
+	return r
+}
+
+// Begin opens the round r.
+func (g *Gate) Begin(r *ledger.Round, now time.Duration) {
+	g.Open(r.Step, func(rank int) (uint64, bool) {
+		if rank >= len(r.Clients) {
+			return 0, false
+		}
+		return r.AskedFor(rank), true
+	}, r.Longest(), now)
+}
+
+// Cohort returns n of the clients that are not busy, ascending: those that train in a
+// round, which was tried before try times. Who it is follows from the arguments alone.
+func Cohort(seed, round, try uint64, clients, n int, busy map[int]bool) []int {
+	key := rng.New(seed, "cohort").With(round)
+	if try > 0 {
+		key = key.With(try)
+	}
+	return draw(key, clients, n, busy)
+}
+
+// Evaluators returns the n clients that evaluate the model after a round, ascending.
+func Evaluators(seed, round uint64, clients, n int) []int {
+	return draw(rng.New(seed, "judges").With(round), clients, n, nil)
+}
+
+// draw takes the n clients with the lowest draws.
+func draw(key rng.Key, clients, n int, busy map[int]bool) []int {
+	type lot struct {
+		x      uint64
+		client int
+	}
+	var lots []lot
+	// Draws are uniform: twice as many as it takes, and some, are nearly always enough. Else
+	// all are looked at.
+	share := float64(2*n+64) / float64(max(1, clients-len(busy)))
+	for most := uint64(min(share, 0.5) * 0x1p64); ; most = math.MaxUint64 {
+		lots = lots[:0]
+		for i := range clients {
+			if x := key.Uint64(uint64(i)); x <= most && !busy[i] {
+				lots = append(lots, lot{x, i})
+			}
+		}
+		if len(lots) >= n || most == math.MaxUint64 {
+			break
+		}
+	}
+	slices.SortFunc(lots, func(a, b lot) int { return cmp.Or(cmp.Compare(a.x, b.x), a.client-b.client) })
+	drawn := make([]int, n)
+	for i := range drawn {
+		drawn[i] = lots[i].client
+	}
+	slices.Sort(drawn)
+	return drawn
+}

@@ -1,0 +1,43 @@
+package round
+
+import "slices"
+
+// lockstep is how far the chunks of a synchronous job are.
+type lockstep struct {
+	Site
+	version []uint64 // by chunk: steps below are applied,
+	open    []uint64 // and have closed
+}
+
+func newLockstep(at Site) lockstep {
+	return lockstep{at, make([]uint64, at.Chunks), make([]uint64, at.Chunks)}
+}
+
+func (l *lockstep) close(s Step) {
+	for chunk := s.Chunks.Lo; chunk < s.Chunks.Hi; chunk++ {
+		l.open[chunk] = s.T + 1
+	}
+	l.Commit(s)
+}
+
+func (l *lockstep) Applied(s Step) {
+	for chunk := s.Chunks.Lo; chunk < s.Chunks.Hi; chunk++ {
+		l.version[chunk] = s.T + 1
+	}
+}
+
+func (l *lockstep) Due(chunk, _ int) uint64            { return l.version[chunk] }
+func (l *lockstep) Closed(chunk, _ int, t uint64) bool { return t < l.open[chunk] }
+func (l *lockstep) Steps() (lo, hi uint64)             { return l.Versions() }
+func (l *lockstep) FirstOpen() uint64                  { return slices.Max(l.open) }
+func (l *lockstep) Level(chunk int) (uint64, bool)     { return l.version[chunk], true }
+func (l *lockstep) Version(chunk int) uint64           { return l.version[chunk] }
+func (l *lockstep) Versions() (lo, hi uint64)          { return slices.Min(l.version), slices.Max(l.version) }
+func (l *lockstep) Counters() []float64                { return nil }
+
+func (l *lockstep) Restore(t uint64, _ []float64) bool {
+	for chunk := range l.version {
+		l.version[chunk], l.open[chunk] = t, t
+	}
+	return true
+}

@@ -1,0 +1,193 @@
+package shard
+
+import (
+	"time"
+
+	"tributary/comm/wire"
+	"tributary/layout"
+	"tributary/ledger"
+	"tributary/optim"
+	"tributary/round"
+)
+
+// core is what all parts of a shard share: the job, its decisions, how far its steps are, and
+// what the present call has to send.
+type core struct {
+	cfg     Config
+	spec    *optim.Spec
+	phases  uint64
+	led     ledger.Follower
+	phase   phase
+	failure string // why the shard stopped itself; "" while well
+	closer  round.Closer
+	traits  round.Traits     // of closer
+	absent  []round.Absences // by rank
+	promise promise
+
+	now       time.Duration // of the present call
+	outs      []Out
+	reportDue bool
+	stats     Stats
+}
+
+// depth is how many steps may be staged at once.
+func (c *core) depth() int { return max(c.cfg.Staleness, 0) + 1 }
+
+// active reports whether the shard takes steps.
+func (c *core) active() bool { return c.phase == running && c.failure == "" }
+
+// retry closes what was held back, if it can close now.
+func (c *core) retry() {
+	if c.active() {
+		c.closer.Retry()
+	}
+}
+
+// limit is the first step that must not close.
+func (c *core) limit() uint64 {
+	lim := min(c.cfg.Steps, c.promise.step)
+	if c.led.Stopped {
+		lim = min(lim, c.led.StopAt)
+	}
+	if c.led.Halted || c.led.Finished {
+		lim = 0
+	}
+	return lim
+}
+
+// all are the chunks of this shard.
+func (c *core) all() layout.Range { return layout.Range{Hi: c.cfg.Chunks.Len()} }
+
+// current checks that h belongs to this job, owner and timeline.
+func (c *core) current(h *wire.Header) wire.Code {
+	switch {
+	case h.Job != c.cfg.Job:
+		return wire.ErrUnknownJob
+	case int(h.Shard) != c.cfg.ID:
+		return wire.ErrNotOwner
+	case h.Timeline < c.led.Timeline:
+		return wire.ErrStaleTimeline
+	case h.Timeline > c.led.Timeline:
+		return wire.ErrAhead
+	case h.Epoch < c.cfg.Epoch:
+		return wire.ErrStaleEpoch
+	case h.Epoch > c.cfg.Epoch:
+		return wire.ErrNotOwner
+	case c.phase != running:
+		return wire.ErrBusy
+	}
+	return wire.OK
+}
+
+// holds checks that the sender serves the rank in the current view.
+func (c *core) holds(m *wire.Message) wire.Code {
+	member, ok := c.led.Member(int(m.Rank))
+	switch {
+	case ok && c.led.In(int(m.Rank)) && member.Worker == m.Worker && member.Incarnation == m.Incarnation:
+		if c.traits.Named && m.View < c.led.Since[m.Rank] {
+			// From before the rank went elsewhere and came back: what it pushes
+			// now may be computed anew, and may not be mixed with this (C8).
+			return wire.ErrStaleView
+		}
+		return wire.OK
+	case m.View > c.led.View:
+		return wire.ErrAhead
+	case ok && member.Worker == m.Worker && m.Incarnation < member.Incarnation:
+		return wire.ErrStaleInc
+	case m.View < c.led.View:
+		return wire.ErrStaleView
+	default:
+		return wire.ErrNotInView
+	}
+}
+
+func (c *core) header(k wire.Kind) wire.Header {
+	return wire.Header{Kind: k, Job: c.cfg.Job, Timeline: c.led.Timeline, Shard: uint32(c.cfg.ID), Epoch: c.cfg.Epoch, View: c.led.View}
+}
+
+func (c *core) toWorker(w string, h wire.Header, tail []byte) {
+	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: w, H: h, Tail: tail})
+	c.stats.BytesOut += uint64(len(tail))
+}
+
+func (c *core) toCoord(h wire.Header, tail []byte) {
+	c.outs = append(c.outs, Out{Kind: ToCoord, H: h, Tail: tail})
+}
+
+func (c *core) toShard(k int, h wire.Header, tail []byte) {
+	c.outs = append(c.outs, Out{Kind: ToShard, Shard: k, H: h, Tail: tail})
+	c.stats.BytesOut += uint64(len(tail))
+}
+
+// refuse answers m with an error; the model is untouched.
+func (c *core) refuse(m *wire.Message, code wire.Code, text string) {
+	h := c.header(wire.Ack)
+	h.Rank, h.Step, h.Chunk, h.Role, h.Point, h.Code, h.Text = m.Rank, m.Step, m.Chunk, m.Role, m.Point, code, text
+	h.Incarnation = m.Incarnation
+	h.Lo, h.Hi = c.closer.Versions()
+	if code == wire.ErrBusy || code == wire.ErrAhead {
+		h.RetryMillis = 50
+	}
+	if code == wire.ErrAhead {
+		c.led.Doubt()
+		c.askNews()
+	}
+	h.Known = c.led.N
+	c.stats.Refused++
+	c.toWorker(m.Worker, h, nil)
+}
+
+// askAgain is how long the answer to a question for decisions may take.
+const askAgain = 50 * time.Millisecond
+
+// askNews asks for the decisions that are missing, if any are.
+func (c *core) askNews() {
+	if n := c.led.Ask(c.now, askAgain); n > 0 {
+		h := c.header(wire.AskNews)
+		h.Seq = n
+		c.toCoord(h, nil)
+	}
+}
+
+// stop lets no further step close and says why.
+func (c *core) stop(why string) {
+	c.failure = why
+	h := c.header(wire.Report)
+	h.Lo, h.Hi = c.closer.Versions()
+	h.Code, h.Text = wire.ErrHalted, c.failure
+	c.toCoord(h, nil)
+}
+
+// numbers is the message that carries x as version v of chunk ci.
+func (c *core) numbers(ci int, v uint64, x []float32, sum bool) (wire.Header, []byte) {
+	return c.carrying(ci, v, wire.F32, wire.Bytes32(x), sum)
+}
+
+func (c *core) carrying(ci int, v uint64, e wire.Encoding, tail []byte, sum bool) (wire.Header, []byte) {
+	h := c.header(wire.Params)
+	h.Chunk, h.Step, h.Encoding = uint32(c.cfg.Chunks.Lo+ci), v, e
+	h.Count = uint32(c.cfg.Layout.Chunk(c.cfg.Chunks.Lo + ci).Len())
+	if sum {
+		h.CRC = wire.Checksum(tail)
+	}
+	h.Chunks = uint32(c.cfg.Layout.Chunks())
+	return h, tail
+}
+
+// ranks are those that a rank, or [round.All], stands for.
+func (c *core) ranks(rank int) (lo, hi int) {
+	if rank == round.All {
+		return 0, c.cfg.Ranks
+	}
+	return rank, rank + 1
+}
+
+func (c *core) slowest() int {
+	best := 0
+	for i := range c.cfg.Chunks.Len() {
+		if c.closer.Version(i) < c.closer.Version(best) {
+			best = i
+		}
+	}
+	return best
+}

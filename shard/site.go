@@ -1,0 +1,72 @@
+package shard
+
+import (
+	"tributary/ledger"
+	"tributary/round"
+)
+
+// site is a shard as its closer sees it: a [round.Shard].
+type site struct{ *Shard }
+
+func (s site) Has(ci int, t uint64, rank int) bool { return s.in.has(ci, t, rank) }
+func (s site) Whole(t uint64, rank int) bool       { return s.in.whole(t, rank) }
+func (s site) Limit() uint64                       { return s.limit() }
+func (s site) Report(rank int, t uint64)           { s.offers.add(rank, t) }
+func (s site) Commit(step round.Step)              { s.commit(step) }
+
+func (s site) CanSave(t uint64, rank int) bool {
+	return s.cuts.hasRoom(t+1) && s.states.ready(rank, t+1)
+}
+
+func (s site) Select(t uint64, members []ledger.Member) {
+	s.in.each(func(_, rank int, e *entry) {
+		if e.step == t && (rank >= len(members) || members[rank].Worker == "" || members[rank] != e.member) {
+			e.drop()
+		}
+	})
+	for rank, m := range members {
+		if m.Worker == "" {
+			s.absent[rank].Add(t)
+			s.states.leave(rank, t)
+		} else {
+			s.states.count(rank, t)
+		}
+	}
+	s.offers.drop(func(m offer) bool { return m.step <= t })
+	s.accumulate(t, members)
+}
+
+// DropFormer sees to it that a contribution is all of one incarnation or nothing (C8).
+func (s site) DropFormer() {
+	s.in.each(func(ci, rank int, e *entry) {
+		if !s.closer.Closed(ci, rank, e.step) && !(s.serves(rank, e.member) && e.msg.View >= s.led.Since[rank]) {
+			e.drop()
+		}
+	})
+	anew := func(rank int) bool { return s.led.Since[rank] > s.viewed }
+	s.offers.drop(func(m offer) bool { return !s.serves(m.rank, m.member) || anew(m.rank) })
+	if s.traits.Named {
+		s.states.dropFormer(anew)
+	}
+}
+
+// serves reports whether member holds rank in the present view.
+func (s *Shard) serves(rank int, member ledger.Member) bool {
+	m, ok := s.led.Member(rank)
+	return ok && m == member && s.led.In(rank)
+}
+
+// accumulate adds what members pushed to step t. This shard reported all of it.
+func (s *Shard) accumulate(t uint64, members []ledger.Member) {
+	if s.cfg.Tickets == 0 || !s.active() || t != s.closer.FirstOpen() {
+		return
+	}
+	for rank := range members[:min(len(members), s.cfg.Ranks)] {
+		if m := members[rank]; !s.in.summed(rank, t) && s.in.whole(t, rank) && s.in.head(0, t, rank).member == m {
+			if err := s.in.sum(rank, t); err != nil {
+				s.stop(err.Error())
+			}
+		}
+	}
+	s.retry() // others have a ticket now
+}

@@ -1,0 +1,31 @@
+package faults
+
+import (
+	"tributary/job"
+	"tributary/ledger"
+)
+
+// lateClients checks that a client whose update may still count keeps its place in the next round,
+// whichever coordinator opens that. led is what stood before d.
+func (a *audit) lateClients(led *ledger.State, d *ledger.Decision) {
+	p := &a.w.plan
+	if led.Round == nil || p.Waits.Late != job.LateCounts || p.OnLoss == job.Shrink { // there it leaves with its worker
+		return
+	}
+	switch d.Kind {
+	case ledger.Close, ledger.Void:
+		a.uncounted = a.uncounted[:0]
+		for rank := range led.Round.Clients {
+			if _, counted := led.Counts(rank); !counted && d.Member(rank).Worker == "" {
+				a.uncounted = append(a.uncounted, rank)
+			}
+		}
+	case ledger.Open:
+		for _, rank := range a.uncounted {
+			asked, client := led.Round.AskedFor(rank), led.Round.Client(rank)
+			if asked < d.Step && d.Step-asked <= p.Waits.MaxLag && (d.Round.Client(rank) != client || d.Round.AskedFor(rank) != asked) {
+				a.w.fail("step %d forgets client %d, which was asked for step %d and still counts", d.Step, client, asked)
+			}
+		}
+	}
+}
