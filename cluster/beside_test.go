@@ -11,6 +11,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/coord"
+	"tributary/cluster/metrics"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
@@ -67,7 +68,7 @@ func TestStatusOnRequest(t *testing.T) {
 	control := net.Connect("control")
 	defer func() { noError(t, control.Close()) }()
 	r := &jobRun{node: &Node{opts: Options{Control: control, Auth: authority.NewMemory(nil)}}, rec: job.NewRecord(s, nil), pipe: pipe, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
-	d := newCoordDriver(r, newMetrics(pipe, t.TempDir(), r.log))
+	d := newCoordDriver(r, metrics.New(pipe, t.TempDir(), r.log))
 	if err := d.begin(t.Context(), &admin.Decided{}); err != nil {
 		t.Fatal(err)
 	}

@@ -189,7 +189,7 @@ func TestStoredFirst(t *testing.T) {
 	x := values(300_000)
 	for _, name := range []string{"old", "older"} {
 		rec := record(name, len(x))
-		if err := admin.Begin(t.Context(), s.auth, rec, x); err != nil {
+		if err := admin.StoreInitial(t.Context(), s.auth, rec, x); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := admin.Submit(t.Context(), s.auth, rec); err != nil {

@@ -7,56 +7,21 @@ import (
 	"sync"
 	"time"
 
+	"tributary/cluster/metrics"
 	"tributary/comm"
 	"tributary/ledger"
 	"tributary/watch"
 )
 
-// Bounds are the upper bounds, in seconds, by which [Times] are counted.
-var Bounds = [...]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100}
-
-// Times are how long something took, each time: a histogram. The zero value is empty.
-type Times struct {
-	N       uint64
-	Seconds float64             // in all
-	Within  [len(Bounds)]uint64 // of N, those that took no longer than each bound
-}
-
-// add counts n times that took d each.
-func (t *Times) add(d time.Duration, n uint64) {
-	t.N += n
-	t.Seconds += d.Seconds() * float64(n)
-	for i, b := range Bounds {
-		if d.Seconds() <= b {
-			t.Within[i] += n
-		}
-	}
-}
-
-// Clients is how many of those that rounds asked counted, came too late, and had nothing
-// that could count.
-type Clients struct{ Counted, Dropped, Refused uint64 }
-
-func (c *Clients) add(outcome string) {
-	switch outcome {
-	case watch.Counted:
-		c.Counted++
-	case watch.TooLate:
-		c.Dropped++
-	case watch.Failed:
-		c.Refused++
-	} // others may count yet
-}
-
 // Part is what a node can tell of a job that it has a part of.
 type Part struct {
 	Job     string
-	Ended   time.Time     // zero while the job goes on
-	Status  *watch.Status // nil unless the job is coordinated here
-	Shards  []ShardStats  // of this node; none that does not answer in time
-	Writes  Times         // of checkpoints of these shards
-	Rounds  Times         // of a federated job that is coordinated here
-	Clients Clients       // of those rounds
+	Ended   time.Time       // zero while the job goes on
+	Status  *watch.Status   // nil unless the job is coordinated here
+	Shards  []ShardStats    // of this node; none that does not answer in time
+	Writes  metrics.Times   // of checkpoints of these shards
+	Rounds  metrics.Times   // of a federated job that is coordinated here
+	Clients metrics.Clients // of those rounds
 }
 
 // Parts says how the jobs of this node stand, by name. Shards are asked side by side.
@@ -83,7 +48,7 @@ func (r *jobRun) part(ctx context.Context) Part {
 	if cd := r.coordinator(); cd != nil {
 		s := cd.status(ctx)
 		p.Status = &s
-		p.Rounds, p.Clients = cd.met.rounds()
+		p.Rounds, p.Clients = cd.met.Rounds()
 	}
 	p.Ended, p.Writes = r.measures.read()
 	return p
@@ -93,7 +58,7 @@ func (r *jobRun) part(ctx context.Context) Part {
 type measures struct {
 	mu     sync.Mutex
 	ended  time.Time // guarded by mu, as everything below
-	writes Times
+	writes metrics.Times
 }
 
 // heed takes note of when the job ended, and that it goes on again.
@@ -111,10 +76,10 @@ func (m *measures) heed(led *ledger.State) {
 func (m *measures) wrote(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.writes.add(took, 1)
+	m.writes.Add(took, 1)
 }
 
-func (m *measures) read() (ended time.Time, writes Times) {
+func (m *measures) read() (ended time.Time, writes metrics.Times) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ended, m.writes

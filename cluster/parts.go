@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/metrics"
 )
 
 // Pauses before a part of a job that failed starts again.
@@ -60,8 +61,8 @@ func (r *jobRun) Run(ctx context.Context) {
 		keep("coordinator", func(ctx context.Context) error {
 			err := r.coordinate(ctx)
 			if ctx.Err() == nil {
-				met := newMetrics(r.pipe, r.report(), r.log)
-				met.waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
+				met := metrics.New(r.pipe, r.report(), r.log)
+				met.Waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
 				r.coordinateWith(newCoordDriver(r, met))
 			}
 			return err

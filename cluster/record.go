@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/metrics"
 	"tributary/ledger"
 )
 
@@ -49,7 +50,7 @@ func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
 		return err
 	}
 	if err = os.MkdirAll(r.report(), 0o755); err == nil {
-		err = writeDecisions(r.report(), ds)
+		err = metrics.WriteDecisions(r.report(), ds)
 	}
 	if err == nil {
 		from.Revision, err = from.Replace(ctx, r.node.opts.Auth, r.rec.Name, from.Encode())

@@ -149,8 +149,8 @@ func (d *coordDriver) rest(ctx context.Context, from *admin.Decided) error {
 		return err
 	}
 	d.stand()
-	d.met.status(d.c.Status(d.now()))
-	d.met.forget()
+	d.met.SetStatus(d.c.Status(d.now()))
+	d.met.Forget()
 	d.c = nil
 	d.rests.Store(true)
 	return nil
@@ -159,7 +159,7 @@ func (d *coordDriver) rest(ctx context.Context, from *admin.Decided) error {
 // news is what is new in the history of the job. That of a job at rest is where it was kept.
 func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, error) {
 	if !d.rests.Load() {
-		return d.met.news(since), nil
+		return d.met.News(since), nil
 	}
 	e, err := d.job.node.opts.Auth.Get(ctx, admin.HistoryKey(d.job.rec.Name))
 	if err != nil {
@@ -169,5 +169,5 @@ func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, e
 	if err != nil {
 		return watch.News{}, err
 	}
-	return h.Since(since, d.met.source), nil
+	return h.Since(since, d.met.Source), nil
 }

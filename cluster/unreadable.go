@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/metrics"
 	"tributary/ledger"
 	"tributary/watch"
 )
@@ -16,7 +17,7 @@ import (
 func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why error) error {
 	name := d.job.rec.Name
 	d.job.log.Error("the coordinator waits for decisions that it can read", "err", why)
-	d.met.waitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
+	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
 		Hint: "If a newer version wrote it, run that version. Else go on without it, from the latest checkpoint:", Command: "ps resume " + name})
 	select {
 	case <-d.wake:
@@ -32,7 +33,7 @@ func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why e
 // giveUp makes the record anew from decisions.jsonl. The job has halted then, and can be resumed.
 // The file may lack the newest decision, which may have begun a timeline: the next one is another.
 func (r *jobRun) giveUp(ctx context.Context, from *admin.Decided, why error) error {
-	ds, err := readDecisions(r.report())
+	ds, err := metrics.ReadDecisions(r.report())
 	if err == nil && len(ds) == 0 {
 		err = errors.New("there are none")
 	}

@@ -8,6 +8,6 @@ import (
 
 // Workers and servers both carry this.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "aggregate", "aggregate/solve", "comm/wire", "internal/rng", "internal/seeded", "internal/vec", "layout", "optim", "role", "round")
+	deptest.Ours(t, "aggregate", "aggregate/solve", "comm/wire", "internal/bounded", "internal/rng", "internal/seeded", "internal/vec", "layout", "ledger", "optim", "role", "round")
 	deptest.Pure(t)
 }

@@ -100,11 +100,11 @@ func (f *First) submit(ctx context.Context, a authority.Authority, placed *job.R
 	return placed, nil
 }
 
-// Begin stores params, the whole vector, in the broker's store as what the job of a record
+// StoreInitial stores params, the whole vector, in the broker's store as what the job of a record
 // begins with. It comes before [Submit].
 //
 // Deprecated: use [SubmitFrom], which brings any number of them to the servers' disks.
-func Begin(ctx context.Context, a authority.Authority, rec *job.Record, params []float32) error {
+func StoreInitial(ctx context.Context, a authority.Authority, rec *job.Record, params []float32) error {
 	if i := wire.FirstNonFinite(params); i >= 0 {
 		return fmt.Errorf("job %q: initial parameter %d is %v: %w", rec.Name, i, params[i], wire.ErrNotFinite)
 	}

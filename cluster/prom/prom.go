@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"tributary/cluster"
+	"tributary/cluster/metrics"
 	"tributary/watch"
 )
 
@@ -85,9 +86,9 @@ func (s *sink) put(m *Metric, x float64, labels ...string) {
 	s.to <- prometheus.MustNewConstMetric(m.desc, m.value, x, s.labels(m, labels)...)
 }
 
-func (s *sink) times(m *Metric, t *cluster.Times) {
+func (s *sink) times(m *Metric, t *metrics.Times) {
 	within := map[float64]uint64{}
-	for i, b := range cluster.Bounds {
+	for i, b := range metrics.Bounds {
 		within[b] = t.Within[i]
 	}
 	s.to <- prometheus.MustNewConstHistogram(m.desc, t.N, t.Seconds, within, s.labels(m, nil)...)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"tributary/cluster"
+	"tributary/cluster/metrics"
 	"tributary/shard"
 	"tributary/watch"
 )
@@ -32,7 +33,7 @@ func crowded(name string) cluster.Part {
 	for i := range 4000 {
 		s.Workers = append(s.Workers, watch.Worker{Name: fmt.Sprint("secret-worker", i), Alive: i%2 == 0})
 	}
-	p := cluster.Part{Job: name, Status: s, Clients: cluster.Clients{Counted: 4000, Dropped: 30}}
+	p := cluster.Part{Job: name, Status: s, Clients: metrics.Clients{Counted: 4000, Dropped: 30}}
 	p.Rounds.N, p.Writes.N = 1, 1
 	for k := range 5 {
 		late := make([]float64, 4000)

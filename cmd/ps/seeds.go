@@ -10,7 +10,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/cluster"
+	"tributary/cluster/metrics"
 	"tributary/curves"
 	"tributary/job"
 	"tributary/measure"
@@ -101,7 +101,7 @@ func (c *upCmd) repeat(ctx context.Context, spec *job.Spec) error {
 		if stopped = u.whole(ctx); stopped != nil {
 			break
 		}
-		m, err := u.result.curves(filepath.Join(u.dir, cluster.MetricsFile))
+		m, err := u.result.curves(filepath.Join(u.dir, metrics.MetricsFile))
 		if err != nil {
 			return err
 		}

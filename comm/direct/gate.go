@@ -8,9 +8,9 @@ import (
 	"tributary/comm/wire"
 )
 
-// Gate is a node's connection for tensors: to all who are at its endpoint
+// ServerConn is a node's connection for tensors: to all who are at its endpoint
 // directly, to others through the broker.
-type Gate struct {
+type ServerConn struct {
 	comm.Conn // the broker's
 	local     comm.Conn
 	port      comm.Port
@@ -18,14 +18,14 @@ type Gate struct {
 	msgsOut, bytesOut atomic.Uint64 // of those at the endpoint
 }
 
-// NewGate returns a gate over a connection to the broker and the broker inside
-// the process that an [Endpoint] serves. Both connections close with the Gate.
-func NewGate(broker comm.Conn, inside *comm.Memory) *Gate {
-	return &Gate{Conn: broker, local: inside.Connect("direct endpoint"), port: inside.Port()}
+// NewServerConn returns a gate over a connection to the broker and the broker inside
+// the process that an [Endpoint] serves. Both connections close with the ServerConn.
+func NewServerConn(broker comm.Conn, inside *comm.Memory) *ServerConn {
+	return &ServerConn{Conn: broker, local: inside.Connect("direct endpoint"), port: inside.Port()}
 }
 
 // Publish implements [comm.Conn].
-func (g *Gate) Publish(subject string, h *wire.Header, tail []byte) error {
+func (g *ServerConn) Publish(subject string, h *wire.Header, tail []byte) error {
 	if h.Kind == wire.Address { // it carries access: the broker judges who may read it
 		return g.Conn.Publish(subject, h, tail)
 	}
@@ -36,7 +36,7 @@ func (g *Gate) Publish(subject string, h *wire.Header, tail []byte) error {
 }
 
 // Share implements [comm.Sharer].
-func (g *Gate) Share(subject string, h *wire.Header, tail []byte, listeners int) error {
+func (g *ServerConn) Share(subject string, h *wire.Header, tail []byte, listeners int) error {
 	if n, err := g.directly(subject, h, tail, true); n >= listeners || err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (g *Gate) Share(subject string, h *wire.Header, tail []byte, listeners int)
 
 // Cast implements [comm.Caster]. Counting subscriptions would not do: idle workers listen
 // to parameters, too, and may be here while one that serves a rank is not.
-func (g *Gate) Cast(subject string, h *wire.Header, tail []byte, inboxes []string) error {
+func (g *ServerConn) Cast(subject string, h *wire.Header, tail []byte, inboxes []string) error {
 	all := g.port.Listens(inboxes) // before sending: a worker that leaves meanwhile asks again
 	if _, err := g.directly(subject, h, tail, true); err != nil || all {
 		return err
@@ -54,7 +54,7 @@ func (g *Gate) Cast(subject string, h *wire.Header, tail []byte, inboxes []strin
 }
 
 // directly returns how many subscriptions at the endpoint took the message.
-func (g *Gate) directly(subject string, h *wire.Header, tail []byte, lend bool) (int, error) {
+func (g *ServerConn) directly(subject string, h *wire.Header, tail []byte, lend bool) (int, error) {
 	f, err := comm.Encode(subject, h, tail, lend)
 	if err != nil {
 		return 0, err
@@ -68,7 +68,7 @@ func (g *Gate) directly(subject string, h *wire.Header, tail []byte, lend bool) 
 
 // Subscribe implements [comm.Conn]. The handler may run on two goroutines. Questions for the
 // address count only if they come through the broker, which then lets their sender in.
-func (g *Gate) Subscribe(subject string, f func(string, *wire.Message)) (comm.Subscription, error) {
+func (g *ServerConn) Subscribe(subject string, f func(string, *wire.Message)) (comm.Subscription, error) {
 	near, err := g.local.Subscribe(subject, func(subject string, m *wire.Message) {
 		if m.Kind == wire.AskAddress {
 			m.Release()
@@ -91,7 +91,7 @@ type both [2]comm.Subscription
 func (b both) Unsubscribe() error { return errors.Join(b[0].Unsubscribe(), b[1].Unsubscribe()) }
 
 // Stats implements [comm.Conn].
-func (g *Gate) Stats() comm.Stats {
+func (g *ServerConn) Stats() comm.Stats {
 	s, near := g.Conn.Stats(), g.local.Stats()
 	s.MsgsOut += g.msgsOut.Load()
 	s.BytesOut += g.bytesOut.Load()
@@ -103,4 +103,10 @@ func (g *Gate) Stats() comm.Stats {
 }
 
 // Close implements [comm.Conn].
-func (g *Gate) Close() error { return errors.Join(g.local.Close(), g.Conn.Close()) }
+func (g *ServerConn) Close() error { return errors.Join(g.local.Close(), g.Conn.Close()) }
+
+// Deprecated: use [ServerConn].
+type Gate = ServerConn
+
+// Deprecated: use [NewServerConn].
+var NewGate = NewServerConn

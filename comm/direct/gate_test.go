@@ -25,7 +25,7 @@ func TestCast(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			broker, inside := comm.NewMemory(), comm.NewMemory()
-			gate := direct.NewGate(broker.Connect("node"), inside)
+			gate := direct.NewServerConn(broker.Connect("node"), inside)
 			far, near := broker.Connect("far"), inside.Connect("near")
 			throughBroker, directly := make(chan struct{}, 10), make(chan struct{}, 10)
 			listen := func(c comm.Conn, subject string, heard chan struct{}) {

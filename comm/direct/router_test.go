@@ -18,7 +18,7 @@ import (
 // node is a parameter server with one shard, reached through a broker and, while
 // it has an endpoint, directly.
 type node struct {
-	gate   *direct.Gate
+	gate   *direct.ServerConn
 	inside *comm.Memory
 	e      *direct.Endpoint
 	addr   string
@@ -28,7 +28,7 @@ type node struct {
 func newNode(t *testing.T, broker *comm.Memory) *node {
 	n := &node{inside: comm.NewMemory(), pushes: make(chan bool, 100)}
 	far := broker.Connect("node")
-	n.gate = direct.NewGate(far, n.inside)
+	n.gate = direct.NewServerConn(far, n.inside)
 	t.Cleanup(func() { n.gate.Close() })
 	near := n.inside.Connect("watcher")
 	t.Cleanup(func() { near.Close() })

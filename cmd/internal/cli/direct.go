@@ -83,6 +83,6 @@ func (l *Link) Listen(addr string, b Broker, log *slog.Logger) (e *direct.Endpoi
 	if e, err = direct.Listen(addr, inside, o); err != nil {
 		return nil, "", err
 	}
-	l.Data = direct.NewGate(l.Data, inside)
+	l.Data = direct.NewServerConn(l.Data, inside)
 	return e, e.Address(host), nil
 }

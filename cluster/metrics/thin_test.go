@@ -1,4 +1,4 @@
-package cluster
+package metrics
 
 import (
 	"log/slog"
@@ -24,8 +24,8 @@ func TestMetricsFileStaysShort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newMetrics(pipe, t.TempDir(), slog.New(slog.DiscardHandler))
-	m.open(nil)
+	m := New(pipe, t.TempDir(), slog.New(slog.DiscardHandler))
+	m.Open(nil)
 	read := func() (losses, accuracies int, text string) {
 		b, err := os.ReadFile(filepath.Join(m.dir, MetricsFile))
 		if err != nil {
@@ -41,12 +41,12 @@ func TestMetricsFileStaysShort(t *testing.T) {
 				t.Errorf("%d losses after %d steps", n, short)
 			}
 		}
-		m.losses(step, []float64{float64(step + 1)})
+		m.Losses(step, []float64{float64(step + 1)})
 		if (step+1)%evaluated == 0 {
-			m.named(step+1, "accuracy", 0.5)
+			m.Named(step+1, "accuracy", 0.5)
 		}
 	}
-	m.progress(0, long, watch.Finished)
+	m.Progress(0, long, watch.Finished)
 	n, acc, text := read()
 	if most := wholeSteps * 3; n > most || acc != long/evaluated {
 		t.Errorf("%d losses of %d steps, want %d at most; %d accuracies of %d", n, long, most, acc, long/evaluated)
@@ -58,7 +58,7 @@ func TestMetricsFileStaysShort(t *testing.T) {
 	if !strings.Contains(text, `"loss":10001.5,"step":10002,`) {
 		t.Error("the line of step 10002 has not the mean of two losses")
 	}
-	m.close()
+	m.Close()
 	if more, _, _ := read(); more != n {
 		t.Errorf("%d lines after the end, %d before", more, n)
 	}

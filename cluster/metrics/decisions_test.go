@@ -1,4 +1,4 @@
-package cluster
+package metrics
 
 import (
 	"os"
@@ -60,7 +60,7 @@ func TestDecisionsFile(t *testing.T) {
 		if want := c.want + string(ds[c.newest].Encode()) + "\n"; err != nil || string(got) != want {
 			t.Errorf("%s: the file has %d bytes, want %d: %.200s", what, len(got), len(want), got)
 		}
-		if _, err := readDecisions(dir); (err == nil) != (what != "lost") {
+		if _, err := ReadDecisions(dir); (err == nil) != (what != "lost") {
 			t.Errorf("%s: read again: %v", what, err)
 		}
 	}
@@ -85,7 +85,14 @@ func TestDecisionsWait(t *testing.T) {
 	f.f = file
 	noError(t, f.add(b))
 	noError(t, f.Close())
-	if ds, err := readDecisions(dir); err != nil || len(ds) != 2 {
+	if ds, err := ReadDecisions(dir); err != nil || len(ds) != 2 {
 		t.Errorf("%d decisions, %v", len(ds), err)
+	}
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -1,4 +1,8 @@
-package cluster
+// Package metrics records what a job's coordinator measures and decides: the files of a run, and
+// the history that curves are drawn from.
+//
+// Its API may change.
+package metrics
 
 import (
 	"encoding/json"
@@ -17,18 +21,18 @@ import (
 	"tributary/watch"
 )
 
-// metrics writes a job's losses, named metrics and decisions to files and
+// Recorder writes a job's losses, named metrics and decisions to files and
 // keeps the newest values for the status. Lines of metrics.jsonl are
 // {"t":…,"timeline":…,"step":…,"<name>":…}, where t is in seconds of the job's
 // coordinators at work, one after the other, step counts updates from 1 and name is
 // loss, accuracy, steps_per_second or what a worker reported; late in a long run it is
 // a mean, see [thinned]. Lines of events.jsonl are
 // each a [watch.Event].
-type metrics struct {
+type Recorder struct {
 	log     *slog.Logger
 	start   time.Time
-	reached uint64 // the last step of the coordinator before
-	source  uint64 // names this history to those who ask
+	Reached uint64 // the last step of the coordinator before
+	Source  uint64 // names this history to those who ask
 
 	mu        sync.Mutex
 	last      watch.Status // as somebody asked for it; guarded by mu, as everything below
@@ -68,8 +72,9 @@ const (
 	DecisionsFile = "decisions.jsonl"
 )
 
-func newMetrics(pipe *plan.Pipeline, dir string, log *slog.Logger) *metrics {
-	m := &metrics{log: log, start: time.Now(), source: rand.Uint64(), hist: &watch.History{}, dir: dir, ranks: pipe.Ranks, federated: pipe.Spec.IsFederated(), draws: pipe.Spec.Draws(),
+// New returns the recorder of a job whose files are in dir. It writes none before [Recorder.Open].
+func New(pipe *plan.Pipeline, dir string, log *slog.Logger) *Recorder {
+	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir, ranks: pipe.Ranks, federated: pipe.Spec.IsFederated(), draws: pipe.Spec.Draws(),
 		known: pipe.Spec.Measures(), newest: map[string]float64{}}
 	push, pull := pipe.StepBytes()
 	m.pushed, m.handed = float64(push)*float64(pipe.Ranks), float64(pull)
@@ -77,8 +82,8 @@ func newMetrics(pipe *plan.Pipeline, dir string, log *slog.Logger) *metrics {
 	return m
 }
 
-// open opens the files, for a coordinator that goes on from a record.
-func (m *metrics) open(from *ledger.Record) {
+// Open opens the files, for a coordinator that goes on from a record.
+func (m *Recorder) Open(from *ledger.Record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := os.MkdirAll(m.dir, 0o755); err != nil {
@@ -86,7 +91,7 @@ func (m *metrics) open(from *ledger.Record) {
 		return
 	}
 	before, reached := lastLine(filepath.Join(m.dir, MetricsFile))
-	m.start, m.reached = time.Now().Add(-before), reached
+	m.start, m.Reached = time.Now().Add(-before), reached
 	m.file = m.openFile(MetricsFile, os.O_APPEND)
 	var err error
 	if m.decisions, err = openDecisions(m.dir, from); err != nil {
@@ -98,7 +103,7 @@ func (m *metrics) open(from *ledger.Record) {
 	}
 }
 
-func (m *metrics) openFile(name string, how int) *os.File {
+func (m *Recorder) openFile(name string, how int) *os.File {
 	f, err := os.OpenFile(filepath.Join(m.dir, name), os.O_CREATE|os.O_WRONLY|how, 0o644)
 	if err != nil {
 		m.log.Warn("file is not written", "err", err)
@@ -107,7 +112,7 @@ func (m *metrics) openFile(name string, how int) *os.File {
 	return f
 }
 
-func (m *metrics) lineLocked(f *os.File, v any) {
+func (m *Recorder) lineLocked(f *os.File, v any) {
 	if f == nil {
 		return
 	}
@@ -120,7 +125,7 @@ func (m *metrics) lineLocked(f *os.File, v any) {
 	}
 }
 
-func (m *metrics) metricLocked(step uint64, name string, x float64) {
+func (m *Recorder) metricLocked(step uint64, name string, x float64) {
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		return // JSON has no word for it, and the job halts for its own reason
 	}
@@ -131,21 +136,22 @@ func (m *metrics) metricLocked(step uint64, name string, x float64) {
 	}
 }
 
-func (m *metrics) valueLocked(name string, step uint64, x float64) {
+func (m *Recorder) valueLocked(name string, step uint64, x float64) {
 	m.lineLocked(m.file, map[string]any{"t": m.atWorkLocked(), "timeline": m.timeline, "step": step, name: x})
 }
 
 // atWorkLocked is for how many seconds the job's coordinators have been at work.
-func (m *metrics) atWorkLocked() float64 { return math.Round(time.Since(m.start).Seconds()*1e3) / 1e3 }
+func (m *Recorder) atWorkLocked() float64 { return math.Round(time.Since(m.start).Seconds()*1e3) / 1e3 }
 
-// begins hears which timeline it is.
-func (m *metrics) begins(timeline uint64) {
+// Begins hears which timeline it is.
+func (m *Recorder) Begins(timeline uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.timeline = timeline
 }
 
-func (m *metrics) decided(d *ledger.Decision) {
+// Decided appends a decision that stands.
+func (m *Recorder) Decided(d *ledger.Decision) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if d.Kind == ledger.Begin && d.Timeline != m.timeline {
@@ -157,8 +163,8 @@ func (m *metrics) decided(d *ledger.Decision) {
 	}
 }
 
-// losses takes the losses of the updates step+1, step+2, …
-func (m *metrics) losses(step uint64, x []float64) {
+// Losses takes the losses of the updates step+1, step+2, …
+func (m *Recorder) Losses(step uint64, x []float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, l := range x {
@@ -168,7 +174,8 @@ func (m *metrics) losses(step uint64, x []float64) {
 	}
 }
 
-func (m *metrics) named(step uint64, name string, x float64) {
+// Named takes a value that a worker reported.
+func (m *Recorder) Named(step uint64, name string, x float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if slices.ContainsFunc(m.known, func(k measure.Measure) bool { return k.Name == name }) {
@@ -178,7 +185,7 @@ func (m *metrics) named(step uint64, name string, x float64) {
 }
 
 // measuredLocked are the newest values of what the job reports of its model.
-func (m *metrics) measuredLocked() (all []measure.Value) {
+func (m *Recorder) measuredLocked() (all []measure.Value) {
 	for _, k := range m.known {
 		if x, ok := m.newest[k.Name]; ok && !math.IsNaN(x) && !math.IsInf(x, 0) { // for which JSON has no word
 			all = append(all, k.Of(x))
@@ -198,8 +205,8 @@ type stand struct {
 	ended          bool
 }
 
-// progress takes note of where the job is. It is called all the time.
-func (m *metrics) progress(timeline, step uint64, state watch.State) {
+// Progress takes note of where the job is. It is called all the time.
+func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, was := time.Now(), m.now
@@ -215,7 +222,7 @@ func (m *metrics) progress(timeline, step uint64, state watch.State) {
 		made := step - was.step
 		m.now.made += made
 		if m.federated && !m.round.IsZero() {
-			m.took.add(now.Sub(m.round)/time.Duration(made), made)
+			m.took.Add(now.Sub(m.round)/time.Duration(made), made)
 		}
 		m.round = now
 	} else if timeline != was.timeline {
@@ -223,8 +230,8 @@ func (m *metrics) progress(timeline, step uint64, state watch.State) {
 	}
 }
 
-// status adds to what the coordinator says of the job what is measured here, and keeps it.
-func (m *metrics) status(s watch.Status) {
+// SetStatus adds to what the coordinator says of the job what is measured here, and keeps it.
+func (m *Recorder) SetStatus(s watch.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.StepsPerSec, s.Made = m.now.rate, m.now.made
@@ -238,8 +245,8 @@ func (m *metrics) status(s watch.Status) {
 	m.last, m.heard = s, time.Now()
 }
 
-// rounds are those of a federated job, and what became of the clients that they asked.
-func (m *metrics) rounds() (Times, Clients) {
+// Rounds are those of a federated job, and what became of the clients that they asked.
+func (m *Recorder) Rounds() (Times, Clients) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.draws {
@@ -248,8 +255,8 @@ func (m *metrics) rounds() (Times, Clients) {
 	return m.took, m.clients
 }
 
-// closed writes who was in a round.
-func (m *metrics) closed(r *watch.Round) {
+// RoundClosed writes who was in a round.
+func (m *Recorder) RoundClosed(r *watch.Round) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r.Time = m.atWorkLocked()
@@ -259,8 +266,8 @@ func (m *metrics) closed(r *watch.Round) {
 	m.lineLocked(m.roundFile, r)
 }
 
-// happened writes an event.
-func (m *metrics) happened(e watch.Event) {
+// Happened writes an event.
+func (m *Recorder) Happened(e watch.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	e.Time = time.Now().Round(time.Millisecond)
@@ -269,50 +276,50 @@ func (m *metrics) happened(e watch.Event) {
 	m.unkept = m.unkept || e.Kind == watch.Checkpoint || e.Kind == watch.End
 }
 
-// news is what is new in the history since somebody asked.
-func (m *metrics) news(since watch.Mark) watch.News {
+// News is what is new in the history since somebody asked.
+func (m *Recorder) News(since watch.Mark) watch.News {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.hist.Since(since, m.source)
+	return m.hist.Since(since, m.Source)
 }
 
-// keepEvery is how often the history is kept at most, however dense checkpoints are.
-var keepEvery = 5 * time.Second
+// KeepEvery is how often the history is kept at most, however dense checkpoints are.
+var KeepEvery = 5 * time.Second
 
-// toKeep returns a copy of the history if it is to be kept now, else nil.
-func (m *metrics) toKeep() *watch.History {
+// ToKeep returns a copy of the history if it is to be kept now, else nil.
+func (m *Recorder) ToKeep() *watch.History {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.unkept || time.Since(m.kept) < keepEvery && (!m.now.ended || m.final) {
+	if !m.unkept || time.Since(m.kept) < KeepEvery && (!m.now.ended || m.final) {
 		return nil
 	}
 	m.unkept, m.kept, m.final, m.keeping = false, time.Now(), m.now.ended, true
 	return m.hist.Clone()
 }
 
-// wasKept hears what became of a copy that was to be kept.
-func (m *metrics) wasKept(ok bool) {
+// WasKept hears what became of a copy that was to be kept.
+func (m *Recorder) WasKept(ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.keeping, m.unkept = false, m.unkept || !ok
 }
 
-// isKept reports whether all of the history is kept.
-func (m *metrics) isKept() bool {
+// IsKept reports whether all of the history is kept.
+func (m *Recorder) IsKept() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.unkept && !m.keeping
 }
 
-// forget drops the history, which is kept.
-func (m *metrics) forget() {
+// Forget drops the history, which is kept.
+func (m *Recorder) Forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hist = &watch.History{}
 }
 
-// goOn continues a history that was kept.
-func (m *metrics) goOn(b []byte) {
+// Continue continues a history that was kept.
+func (m *Recorder) Continue(b []byte) {
 	h, err := watch.DecodeHistory(b)
 	if err != nil {
 		m.log.Warn("curves and events of before cannot be read", "err", err)
@@ -329,18 +336,20 @@ func (m *metrics) goOn(b []byte) {
 	}
 }
 
-// waits says whom the job waits for while there is no coordinator to say so.
-func (m *metrics) waits(whom string) {
-	m.waitsFor(&watch.Wait{Kind: watch.ForCoordinator, Text: whom})
+// Waits says whom the job waits for while there is no coordinator to say so.
+func (m *Recorder) Waits(whom string) {
+	m.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Text: whom})
 }
 
-func (m *metrics) waitsFor(w *watch.Wait) {
+// WaitsFor is [Recorder.Waits] with names and a hint.
+func (m *Recorder) WaitsFor(w *watch.Wait) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last.WaitingFor = w
 }
 
-func (m *metrics) snapshot() watch.Status {
+// Status is the last one that was set, with its age.
+func (m *Recorder) Status() watch.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.last
@@ -350,7 +359,8 @@ func (m *metrics) snapshot() watch.Status {
 	return s
 }
 
-func (m *metrics) close() {
+// Close writes what is left and closes the files.
+func (m *Recorder) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.thin.rest(m.valueLocked)

@@ -1,4 +1,4 @@
-package cluster
+package metrics
 
 import (
 	"bufio"
@@ -112,8 +112,8 @@ func (d *decisionsFile) Close() error {
 	return errors.Join(err, d.f.Close())
 }
 
-// readDecisions reads the decisions of a job, which have no gaps.
-func readDecisions(dir string) (ds []*ledger.Decision, err error) {
+// ReadDecisions reads the decisions of a job, which have no gaps.
+func ReadDecisions(dir string) (ds []*ledger.Decision, err error) {
 	f, err := os.Open(filepath.Join(dir, DecisionsFile))
 	if err != nil {
 		return nil, err
@@ -138,8 +138,8 @@ func readDecisions(dir string) (ds []*ledger.Decision, err error) {
 	}
 }
 
-// writeDecisions writes the file anew.
-func writeDecisions(dir string, ds []*ledger.Decision) error {
+// WriteDecisions writes the file anew.
+func WriteDecisions(dir string, ds []*ledger.Decision) error {
 	var b bytes.Buffer
 	for _, d := range ds {
 		b.Write(d.Encode())
