@@ -95,14 +95,32 @@ func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) 
 	return w.point(ctx, optim.Eval, v)
 }
 
-// Beside fetches the slot that the clients of a round get with the parameters
-// ([optim.Spec.Beside]), at the version that work was handed out for; nil if the rule
-// has none. Errors are those of EvalParams.
+// Beside fetches the slot that goes with the parameters ([optim.Spec.Beside]), at the version
+// that work was handed out for: a reference or target model (optimizer.shadow), or what the
+// clients of a round need; nil if the rule has none. A shadow is fetched only when it has
+// moved, and is read only. Errors are those of EvalParams.
 func (w *Worker) Beside(ctx context.Context, work *Work) ([]float32, error) {
-	if w.Plan().Rule.Beside == "" {
+	rule := w.Plan().Rule
+	switch {
+	case rule.Beside == "":
 		return nil, nil
+	case rule.Shadow == nil:
+		return w.point(ctx, optim.Beside, work.Version)
 	}
-	return w.point(ctx, optim.Beside, work.Version)
+	if since := rule.Shadow.Since(work.Version); w.reference.data == nil || w.reference.since != since {
+		x, err := w.point(ctx, optim.Beside, since)
+		if err != nil {
+			return nil, err
+		}
+		w.reference = reference{since, x}
+	}
+	return w.reference.data, nil
+}
+
+// reference is the shadow that a worker fetched last, and the version at which it moved.
+type reference struct {
+	since uint64
+	data  []float32
 }
 
 // Slot fetches slot i of the update rule, which has a value per parameter, as it is at the
@@ -138,7 +156,7 @@ func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]floa
 		case optim.Eval:
 			what = "point of evaluation"
 		case optim.Beside:
-			what = "what clients get beside the parameters"
+			what = "what workers get beside the parameters"
 		}
 		return nil, fmt.Errorf("%s at version %d: %w", what, v, err)
 	}

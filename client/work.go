@@ -16,8 +16,11 @@ type Work struct {
 	Params  []float32
 	// Prev are the parameters of the version before, in steps whose roles have
 	// optim.GradPrev.
-	Prev  []float32
-	Ranks []int
+	Prev []float32
+	// Shadow is the reference or target model, for a caller that passes work on: Pull leaves
+	// it nil, and [Worker.Beside] fetches it.
+	Shadow []float32
+	Ranks  []int
 	// Roles are what a contribution carries; Update is the number of the update
 	// from 1, and Phase the phase of it. Contributions to all phases of an
 	// update are taken on the same examples.

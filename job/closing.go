@@ -91,7 +91,7 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 		c.bad("closing.spread", "changes closing.deadline, which is not set")
 	case !s.IsFederated() && x.Quorum == 0:
 		c.bad("closing.quorum", "got 0, so that no step closes without everybody, whatever the deadline: want 1 to %d", all)
-	case x.Late == LateCounts && rule != nil && (rule.Beside != "" || rule.Optional != nil || len(rule.Phases) > 1 || rule.History() > 0):
+	case x.Late == LateCounts && rule != nil && (rule.BesideChanges() || rule.Optional != nil || len(rule.Phases) > 1 || rule.History() > 0):
 		c.bad("closing.late", "%s needs contributions made for the step that they count in: want drop", rule.Name)
 	case x.Late == LateCounts && s.Encoding.Feedback():
 		c.bad("closing.late", "what %s holds back belongs to the next step: want drop, or another encoding.push", s.Encoding.Push)

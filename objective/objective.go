@@ -79,6 +79,10 @@ type Def struct {
 	Past func(v optim.Values, parameters int) []layout.Tensor
 	// Remember brings these tensors up to date at the end of a task.
 	Remember func(v optim.Values, t *Ended, now [][]float64)
+	// Shadow returns the reference or target model that the formula needs: how it moves unless
+	// optimizer.shadow says otherwise, or Reference alone for one that stays at the start. Nil
+	// and the zero value mean that it needs none.
+	Shadow func(v optim.Values) optim.ShadowSpec
 	// Unweighted says that weights of examples mean nothing to the formula.
 	Unweighted bool
 	// Estimate says that the value is no loss: rules that use the loss refuse it.

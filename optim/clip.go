@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"tributary/internal/vec"
+	"tributary/layout"
 )
 
 // ClipSpec says how gradients are bounded before an update rule sees them. A
@@ -62,7 +63,11 @@ func (c ClipSpec) check() error {
 // Value and norms are torch.nn.utils.clip_grad_value_ and clip_grad_norm_;
 // adaptive is Brock et al., "High-Performance Large-Scale Image Recognition
 // Without Normalization", ICML 2021, equation 3, arXiv:2102.06171.
-func Clip[T Float](rule Rule[T], c ClipSpec) (Rule[T], error) {
+func Clip[T Float](rule Rule[T], c ClipSpec) (Rule[T], error) { return ClipOnly(rule, c, nil) }
+
+// ClipOnly is [Clip] for some tensors: the others are neither bounded nor part of a norm.
+// Nil stands for all.
+func ClipOnly[T Float](rule Rule[T], c ClipSpec, only func(*layout.Tensor) bool) (Rule[T], error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
@@ -77,7 +82,7 @@ func Clip[T Float](rule Rule[T], c ClipSpec) (Rule[T], error) {
 	case slices.Contains(roles, GradPrev):
 		return nil, fmt.Errorf("clip: %s subtracts gradients at two points, which clipping one of them would falsify", inner.Name)
 	}
-	r := &clip[T]{rule: rule, spec: *inner, value: c.Value, phase: len(inner.Phases) - 1}
+	r := &clip[T]{rule: rule, spec: *inner, only: only, value: c.Value, phase: len(inner.Phases) - 1}
 	r.spec.Name = inner.Name + " with clipping"
 	var passes []Pass
 	for _, s := range []clipStage{{clipRows, c.Adaptive}, {clipTensor, c.TensorNorm}, {clipModel, c.Norm}} {
@@ -121,6 +126,7 @@ type clip[T Float] struct {
 	phase  int
 	value  float64 // 0: none
 	stages []clipStage
+	only   func(*layout.Tensor) bool // nil: all
 }
 
 // Spec implements [Rule].
@@ -178,7 +184,7 @@ func (r *clip[T]) Apply(pass int, k *Step, s *Span[T]) {
 		return
 	}
 	n := len(r.stages)
-	if g := s.G[Grad]; g != nil { // an optional role may be absent
+	if g := s.G[Grad]; g != nil && (r.only == nil || r.only(s.Tensor.Info)) { // an optional role may be absent
 		checkLen(len(s.W), len(g))
 		if v := T(r.value); r.value > 0 {
 			vec.Clamp(g, g, -v, v)

@@ -190,6 +190,9 @@ func (r *Runner[T]) phase(phase int, in *Input[T]) {
 	r.model = append(r.model[:0], k.Next...)
 	for _, p := range r.shards {
 		copy(p.w, p.hand)
+		if r.spec.Shadow.Moves(k.T * uint64(len(r.spec.Phases))) {
+			p.copyBuffers(r.l, p.slots[r.spec.Shadow.Slot])
+		}
 		for ti := range p.tensors {
 			ts := &p.tensors[ti]
 			for si := range ts.Slots {
@@ -221,6 +224,15 @@ func (p *part[T]) carry(l *layout.Layout, x []T) {
 	for _, b := range p.blocks {
 		if t := &l.Tensors[b.Tensor]; t.Buffer && !t.Merge.Fixed() && x != nil {
 			copy(p.hand[b.Lo-p.Lo:b.Hi-p.Lo], x[b.Lo:])
+		}
+	}
+}
+
+// copyBuffers gives a slot the values of the buffers.
+func (p *part[T]) copyBuffers(l *layout.Layout, slot []T) {
+	for _, b := range p.blocks {
+		if l.Tensors[b.Tensor].Buffer {
+			copy(slot[b.Lo-p.Lo:b.Hi-p.Lo], p.w[b.Lo-p.Lo:])
 		}
 	}
 }

@@ -109,6 +109,9 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 		for phase := range spec.Phases {
 			work.Update, work.Phase, work.Roles = u, phase, spec.Roles(phase, u)
 			work.Step = (u-1)*uint64(len(spec.Phases)) + uint64(phase)
+			if spec.Beside != "" && spec.Shadow.Moves(work.Step) {
+				work.Shadow = t.rule.Point(optim.Beside)
+			}
 			all := make([]aggregate.Contribution[float32], t.plan.Ranks)
 			for rank := range all {
 				all[rank] = contributed(contribution(&work, rank))

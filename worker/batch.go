@@ -15,6 +15,7 @@ type batch struct {
 	criterion *criterion          // below the model; nil: cross-entropy
 	estimate  *estimate.Estimator // of the model's gradients; nil: they are computed
 	own       rng.Key             // of what a rank draws for it; 0: that of the batch
+	shadow    []float32           // parameters of the reference or target model, read only; nil: the job has none
 	x         []float32
 	y         []int32
 

@@ -254,6 +254,13 @@ func (p *Pipeline) pushed() string {
 	if spec.Eval != "" {
 		lines = append(lines, "evaluated and exported: the slot "+spec.Eval+" in place of the parameters")
 	}
+	if spec.Shadow != nil && spec.Beside != "" {
+		when := "once"
+		if spec.BesideChanges() {
+			when = fmt.Sprintf("every %d updates", spec.Shadow.Period/p.Phases)
+		}
+		lines = append(lines, "workers get the shadow as their reference, "+when)
+	}
 	if !p.Dense {
 		lines = append(lines, "row-sparse contributions are taken: what no rank names keeps parameters and state")
 	}

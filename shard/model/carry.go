@@ -48,6 +48,19 @@ func (m *Model) carry(in Staged, ci int, sc *Step) {
 	}
 }
 
+// shadowBuffers gives a shadow that moves at version v the buffers of chunk ci.
+func (m *Model) shadowBuffers(ci int, v uint64) {
+	if !m.spec.Shadow.Moves(v) {
+		return
+	}
+	m.work.blocks = m.lay.Blocks(m.work.blocks[:0], m.first+ci)
+	for _, b := range m.work.blocks {
+		if m.lay.Tensors[b.Tensor].Buffer {
+			copy(m.span(m.spec.Shadow.Slot, b.Tensor, b.Lo, b.Hi), m.vers.part(v, b.Range))
+		}
+	}
+}
+
 // merged is what the values that the ranks pushed in role number ro become for
 // parameters r of a chunk, which are a buffer's.
 func (m *Model) merged(in Staged, how layout.Merge, ci, ro int, r layout.Range, sc *Step) []float32 {

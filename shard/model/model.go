@@ -129,9 +129,20 @@ func (m *Model) Slot(i, ci int) []float32 {
 // evaluation, or what clients get.
 func (m *Model) Point() (p optim.Point, ok bool) { return m.point, m.eval >= 0 }
 
+// Reference says when that point changes, if it is a shadow that workers get; else it is nil.
+func (m *Model) Reference() *optim.Shadowing {
+	if m.point != optim.Beside {
+		return nil
+	}
+	return m.spec.Shadow
+}
+
 // AppendPoint appends that of a chunk, whose newest version is v: a slot, but for buffers,
-// which have none.
+// which only a reference has of its own.
 func (m *Model) AppendPoint(dst []float32, ci int, v uint64) []float32 {
+	if m.Reference() != nil {
+		return append(dst, m.Slot(m.eval, ci)...)
+	}
 	for _, b := range m.lay.Blocks(nil, m.first+ci) {
 		x := m.span(m.eval, b.Tensor, b.Lo, b.Hi)
 		if x == nil || m.lay.Tensors[b.Tensor].Buffer {

@@ -28,6 +28,7 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 	}
 	for ci := lo; ci < hi; ci++ {
 		m.carry(in, ci, sc)
+		m.shadowBuffers(ci, sc.T+1)
 		m.eachSpan(in, ci, sc, true, func(_ int, _ layout.Block, sp *optim.Span[float32]) {
 			if m.cfg.Sums {
 				sp.Scratch = m.spanScratch(sp.At+sp.Tensor.Info.Offset, len(sp.W))
