@@ -81,7 +81,7 @@ func (s *Spec) KeepsStates() bool {
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
 	}
-	return s.RankState || s.KeepsClients() || ok && d.Memory != nil
+	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || ok && d.Memory != nil
 }
 
 // wantsFull says whether workers take gradients over all of their examples.

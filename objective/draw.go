@@ -16,6 +16,11 @@ type Moment struct {
 	Own   rng.Key // of this batch
 	Epoch uint64
 	Share float64 // of all examples, those in the batch
+
+	// In a job with a world Epoch is the number of the rollout, and:
+	Reuse    int     // batches taken of it before this one
+	Last     bool    // this is its last batch
+	Progress float64 // share of the job that was done when it was sampled
 }
 
 // drawn is a column of the batch or, if it has none of that name, numbers drawn for it.

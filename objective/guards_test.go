@@ -22,7 +22,7 @@ func TestGuards(t *testing.T) {
 	wild := func(i int) float64 { return []float64{1e4, -1e4, 0, 1e4, 3}[i%5] }
 	for _, name := range Names() {
 		d, _ := Lookup(name)
-		if d.Own != nil || d.Memory != nil || d.Library {
+		if d.Own != nil || d.Memory != nil || d.Library || d.Policy != nil {
 			continue // what they learn is part of the batch: own_test.go
 		}
 		for _, s := range []shape{

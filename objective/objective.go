@@ -83,6 +83,8 @@ type Def struct {
 	// optimizer.shadow says otherwise, or Reference alone for one that stays at the start. Nil
 	// and the zero value mean that it needs none.
 	Shadow func(v optim.Values) optim.ShadowSpec
+	// Policy is set if the examples are sampled from a world.
+	Policy *Policy
 	// Unweighted says that weights of examples mean nothing to the formula.
 	Unweighted bool
 	// Estimate says that the value is no loss: rules that use the loss refuse it.
@@ -196,6 +198,7 @@ func (l *Loss) Along(vectors ...[]float64) []tape.Value {
 type Batch struct {
 	Hyper   optim.Values
 	Labels  []int // class of each example
+	Shape   Shape // of the world, if there is one
 	tape    tape.Tape
 	columns []column
 	inner   []tape.Value // scratch of grad

@@ -19,17 +19,18 @@ const ownPrefix = "objective."
 // float32, and what the data have beside examples, for the columns of a formula, and hands
 // the derivatives back.
 type criterion struct {
-	loss    *objective.Loss
-	classes int
-	tensors []layout.Tensor // of its own, named objective.NAME
-	by      []string        // what gradients are taken by: logits, scores of copies, then the tensors
-	copies  []int           // of each example, behind the scores in by
-	forms   int             // rows that the model scores for each example: itself and all copies
-	labels  []int
-	columns [][]float64 // what is in by, then the vectors
-	beside  []beside    // numbers of the current batch
-	memory  memory
-	past    past
+	loss     *objective.Loss
+	classes  int
+	tensors  []layout.Tensor // of its own, named objective.NAME
+	by       []string        // what gradients are taken by: logits, scores of copies, then the tensors
+	copies   []int           // of each example, behind the scores in by
+	forms    int             // rows that the model scores for each example: itself and all copies
+	labels   []int
+	columns  [][]float64 // what is in by, then the vectors
+	beside   []beside    // numbers of the current batch
+	memory   memory
+	past     past
+	rollouts *rollouts // where the columns come from; nil: from data
 
 	scores, there, derivative []float32 // of adversarial copies
 }
@@ -38,6 +39,14 @@ type criterion struct {
 type beside struct {
 	*dataset.Beside
 	data []float64
+}
+
+// criterion is the job's objective; nil is cross-entropy.
+func (t *Task) criterion() (*criterion, error) {
+	if t.Spec.HasWorld() {
+		return t.worldCriterion()
+	}
+	return criterionOf(t.Spec, t.Train)
 }
 
 // criterionOf is the job's objective for its examples; nil is cross-entropy.
@@ -94,16 +103,21 @@ func newCriterion(l *objective.Loss, d *dataset.Examples) *criterion {
 	if l.Own != nil {
 		c.tensors = l.Own(l.Hyper(), d.Classes)
 	}
+	c.name()
+	return c
+}
+
+// name completes what gradients are taken by, and gives the tensors their names in the model.
+func (c *criterion) name() {
 	for i := range c.tensors {
 		t := &c.tensors[i]
 		c.by = append(c.by, t.Name)
 		t.Name = ownPrefix + t.Name
 	}
-	if l.Past != nil {
+	if c.loss.Past != nil {
 		c.by = append(c.by, "parameters")
 	}
 	c.columns = make([][]float64, 2*len(c.by))
-	return c
 }
 
 func (c *criterion) scored(name string, copies int) {
@@ -196,11 +210,14 @@ func (c *criterion) begin(y []int32) (n int) {
 func (c *criterion) Take(y []int32, s *train.Scored) float64 {
 	n := c.begin(y)
 	c.each(n, s, c.give)
+	if r := c.rollouts; r != nil {
+		r.Complete(&r.models)
+	}
 	value, grads := c.loss.Take(c.by...)
 	if c.loss.Memory != nil {
 		c.memory.note(c.loss.Value(objective.Memory).Data())
 	}
-	if c.loss.Estimate {
+	if c.loss.Estimate && c.rollouts == nil {
 		value = c.loss.Plain()
 	}
 	c.each(n, s, func(i, _ int, x slot) {

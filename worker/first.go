@@ -83,7 +83,7 @@ func (t *Task) first(l *layout.Layout, given []float32) ([]float32, error) {
 
 // start gives the tensors in w that follow from the first batch their values.
 func (t *Task) start(w []float32) error {
-	c, err := criterionOf(t.Spec, t.Train)
+	c, err := t.criterion()
 	if err != nil || c == nil || c.loss.Start == nil {
 		return err
 	}

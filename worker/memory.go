@@ -40,6 +40,8 @@ func (b *batch) remembers() bool { return b.criterion != nil && b.criterion.loss
 // keeps is how many numbers a rank keeps from step to step.
 func (b *batch) keeps() int {
 	switch {
+	case b.rollouts() != nil && !b.task.Spec.IsFederated():
+		return b.rollouts().StateLen()
 	case b.remembers():
 		return b.task.Train.N
 	case b.estimate != nil && b.estimate.State != nil:
@@ -63,7 +65,7 @@ func (b *batch) checkMemory() error {
 // begin is called before a rank computes, and end with what it computed.
 func (c *calculator) begin(rank int) {
 	n := c.keeps()
-	if n == 0 {
+	if n == 0 || c.rollouts() != nil {
 		return
 	}
 	before := c.states[rank]
@@ -87,10 +89,10 @@ func (c *calculator) end(con *client.Contribution) {
 	if c.keeps() == 0 {
 		return
 	}
-	var after []float32
+	after := c.states[con.Rank]
 	if c.estimate != nil {
 		after = c.estimate.Kept
-	} else {
+	} else if c.remembers() {
 		after = c.criterion.memory.after
 	}
 	c.states[con.Rank], con.State = after, wire.Bytes32(after)

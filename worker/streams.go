@@ -15,6 +15,9 @@ type streams struct {
 }
 
 func newStreams(t *Task, ranks int) *streams {
+	if t.World != nil {
+		return nil
+	}
 	if !t.Spec.Estimate.IsZero() { // which compares losses of the same examples
 		ranks = 1
 	}

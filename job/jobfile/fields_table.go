@@ -63,6 +63,13 @@ var about = []Field{
 	{Path: "data.balance", Range: "true, false", Meaning: "Weights every class the same in the training loss, however rare it is."},
 	{Path: "data.only", Range: "list of classes, counted from 0", Meaning: "Trains on these classes alone, to learn one task after the other. None: all."},
 	{Path: "data.upsample", Range: "path of a model file", Meaning: "A model that ps up or ps model saved, on every worker, best after a few epochs. The training examples that it has not learned are seen twice per epoch."},
+	{Path: "world.name", Range: "see the command rules --world", Meaning: "Environment that a policy samples its examples from, in place of data. world: cartpole is short for this field. It sets the defaults of games, steps and epochs."},
+	{Path: "world.games", Range: "1 to 65536", Meaning: "Environments, pairs or groups that each rank samples at once."},
+	{Path: "world.steps", Range: "1 to 65536", Meaning: "Moves of each game in a rollout, or the most tokens of an answer."},
+	{Path: "world.epochs", Range: "1 or more", Meaning: "Passes over a rollout before the next is sampled. In rounds federated.local.epochs says it."},
+	{Path: "world.replay", Range: "0 to 65536", Meaning: "Earlier rollouts that a rank keeps as a replay buffer; batches are drawn from all of them."},
+	{Path: "world.hyper", Range: "those of the world: rules --world NAME", Meaning: "Its hyper-parameters."},
+
 	{Path: "distill.teacher", Range: "path of a safetensors file", Meaning: "Trained model whose logits workers distil; on every worker. Only for rules that take the gradient of a distillation loss, such as dot."},
 	{Path: "distill.kind", Range: "as model.kind, not tensors", Meaning: "The teacher's model, for the job's data."},
 	{Path: "distill.hidden", Range: "as model.hidden", Meaning: "Its hidden layers."},

@@ -32,6 +32,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	}
 	expandDecentralized(s, root)
 	expandEstimate(s, root)
+	expandWorld(s, root)
 	if !s.IsSearch() && nodeAt(root, "search") != nil {
 		s.Search = DefaultSearch
 	}
@@ -104,6 +105,7 @@ func expandWords(root *yaml.Node) {
 	expandWord(root, "encoding", "push", map[string]string{"pull": string(job.F32), "keep": "0"})
 	expandWord(root, "objective", "rule", nil)
 	expandWord(root, "estimate", "rule", nil)
+	expandWord(root, "world", "name", nil)
 }
 
 // expandWord writes out what a single word says that stands in place of a section: the
@@ -151,7 +153,7 @@ func expandDecentralized(s *job.Spec, root *yaml.Node) {
 
 // byRounds clears the fields whose place rounds and clients take.
 func byRounds(s *job.Spec) {
-	s.Ranks, s.Steps, s.Batch, s.Staleness = 0, 0, 0, 0
+	s.Ranks, s.Steps, s.Batch, s.Staleness, s.World.Epochs = 0, 0, 0, 0, 0
 	s.Checkpoint.Every, s.Eval.Every = 10, 1
 }
 

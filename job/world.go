@@ -1,0 +1,129 @@
+package job
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"tributary/objective"
+	"tributary/optim"
+	"tributary/world"
+)
+
+// Limits of the section world.
+const (
+	maxGames     = 1 << 16
+	maxRankState = 1 << 20 // bytes, as the protocol has it
+	maxRollout   = 1 << 26 // bytes, of a client's, which never travels
+)
+
+// HasWorld reports whether the job samples its examples from a world.
+func (s *Spec) HasWorld() bool { return !s.World.IsZero() }
+
+// NewSource makes the job's world with its objective.
+func (s *Spec) NewSource() (*world.Source, error) {
+	if d, ok := objective.Lookup(s.Loss.Rule); s.Loss.Rule == "" || ok && d.Policy == nil {
+		return nil, errors.New("has no labels: want an objective of policies, such as ppo for games or dpo for preferences (ps rules --objective)")
+	}
+	l, err := s.loss()
+	if err != nil {
+		return nil, err
+	}
+	return world.NewSource(s.World, l, s.Seed)
+}
+
+// checkWorld checks the section world, and what does not go together with it.
+func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
+	l, lossErr := s.loss()
+	if !s.HasWorld() {
+		if lossErr == nil && l.Policy != nil && !s.OwnWorkers() {
+			c.errors("objective.rule", world.Lacks(l, s.Data.Name, l.Columns))
+		}
+		return
+	}
+	w, before := &s.World, len(c.problems)
+	if _, err := world.Find(w.Name); err != nil {
+		c.errors("world.name", err)
+		return
+	}
+	c.between("world.games", w.Games, 1, maxGames)
+	c.between("world.steps", w.Steps, 1, maxGames)
+	c.between("world.replay", w.Replay, 0, maxGames)
+	if !s.IsFederated() {
+		c.between("world.epochs", w.Epochs, 1, maxBatch)
+	}
+	s.checkBesideWorld(c, rule)
+	if len(c.problems) > before || lossErr != nil && s.Loss.Rule != "" {
+		return
+	}
+	switch source, err := s.NewSource(); {
+	case errors.Is(err, optim.ErrHyper):
+		c.errors("world.hyper", err)
+	case err != nil:
+		c.errors("world", err)
+	default:
+		s.checkRollout(c, source)
+	}
+}
+
+// checkBesideWorld refuses what needs a fixed set of examples, or an order of updates that
+// the job does not have.
+func (s *Spec) checkBesideWorld(c *checker, rule optim.Rule[float32]) {
+	const needsData = "needs data, and the job has a world: leave it out"
+	e, rounds := s.Estimator(), s.IsFederated()
+	for _, x := range []struct {
+		path string
+		bad  bool
+		text string
+	}{
+		{"model.kind", s.Model.Kind != "mlp" && s.Model.Kind != "softmax", "the policy of a world is mlp or softmax"},
+		{"model.adapters", s.Model.Adapters != Adapters{}, needsData},
+		{"distill.teacher", s.Distill.Teacher != "", needsData},
+		{"eval.curvature", s.Eval.Curvature, needsData},
+		{"objective.ranks", len(s.Loss.Ranks) > 0, needsData},
+		{"decentralized", s.IsDecentralized(), needsData},
+		{"federated.fraction_evaluate", s.Federated.FractionEvaluate > 0, needsData},
+		{"federated.holdout", s.Federated.Holdout > 0, needsData},
+		{"estimate.rule", e != nil, needsData},
+		{"optimizer.rule", rule != nil && (s.wantsFull(rule.Spec()) || slices.Contains(rule.Spec().AllRoles(), optim.HessGrad)),
+			"takes a gradient over all examples or by sampled labels, and a world has neither: want another rule, such as adam"},
+		{"world.epochs", rounds && s.World.Epochs != 0, "leave it out: federated.local.epochs says it"},
+		{"world.replay", rounds && s.World.Replay != 0, "clients keep no rollout from round to round: leave out replay or federated"},
+		{"world.epochs", s.Staleness < 0 && s.World.Epochs > 1, "an asynchronous job (staleness: -1) uses a rollout once: want epochs: 1, or a staleness of 0 or more"},
+	} {
+		if x.bad {
+			c.bad(x.path, "%s", x.text)
+		}
+	}
+}
+
+// checkRollout checks the sizes of a rollout and of its batches.
+func (s *Spec) checkRollout(c *checker, source *world.Source) {
+	w, spec := &s.World, source.Spec()
+	path, batch, room := "batch", s.Batch, maxRankState
+	if s.IsFederated() {
+		path, batch, room = "federated.local.batch", s.Federated.Local.Batch, maxRollout
+	}
+	if bytes := 4 * source.StateLen(); bytes > room {
+		sum, smaller := fmt.Sprintf("%d games × %d steps", w.Games, w.Steps), "world.games or world.steps"
+		if w.Replay > 0 {
+			sum, smaller = fmt.Sprintf("%d rollouts × %s", 1+w.Replay, sum), "world.replay, "+smaller
+		}
+		c.bad("world", "%s × about %d bytes are %d bytes, and a rank has room for %d: make %s smaller, and use more ranks", sum, bytes/((1+w.Replay)*w.Games*w.Steps), bytes, room, smaller)
+	} else if batch > 0 && spec.Units%batch != 0 {
+		c.bad(path, "%d does not divide the %d %s of a rollout: the nearest that does is %d", batch, spec.Units, spec.Unit, nearestDivisor(spec.Units, batch))
+	}
+}
+
+// nearestDivisor is the divisor of n that is nearest to x, the smaller of two.
+func nearestDivisor(n, x int) int {
+	x = min(x, n)
+	for d := 0; ; d++ {
+		if n%(x-d) == 0 {
+			return x - d
+		}
+		if n%(x+d) == 0 {
+			return x + d
+		}
+	}
+}

@@ -1,0 +1,92 @@
+// Package rl registers the objectives of reinforcement learning, and holds the estimators that
+// they share. Each is a formula over the columns of a game's rollout (package world). Where a
+// batch already has a column that a formula would derive, such as logp or values, it takes that.
+//
+// Its API may change.
+package rl
+
+import (
+	"math"
+	"slices"
+
+	"tributary/objective"
+	"tributary/optim"
+	"tributary/tape"
+)
+
+type (
+	batch = objective.Batch
+	value = tape.Value
+)
+
+var inf = math.Inf(1)
+
+func number(name string, x, lo, hi float64, doc string) optim.Hyper {
+	return optim.Hyper{Name: name, Default: x, Min: lo, Max: hi, Doc: doc}
+}
+
+func count(name string, n, lo, hi int, doc string) optim.Hyper {
+	return optim.Hyper{Name: name, Default: n, Min: float64(lo), Max: float64(hi), Doc: doc}
+}
+
+// choice is a word; the first is the default.
+func choice(name, doc string, words ...string) optim.Hyper {
+	return optim.Hyper{Name: name, Default: words[0], Choices: words, Doc: doc}
+}
+
+// withDefaults returns hypers with other defaults for some.
+func withDefaults(hypers []optim.Hyper, defaults map[string]any) []optim.Hyper {
+	hypers = slices.Clone(hypers)
+	for i := range hypers {
+		if x, ok := defaults[hypers[i].Name]; ok {
+			hypers[i].Default = x
+		}
+	}
+	return hypers
+}
+
+// column is the batch's column of that name, which derive makes if there is none.
+func column(b *batch, name string, derive func() value) value {
+	if !b.Has(name) {
+		b.Put(name, derive())
+	}
+	return b.Get(name)
+}
+
+func data(b *batch, name string) []float64 { return b.Get(name).Data() }
+
+// Rows are n rows of x: from, from+stride, and so on.
+func Rows(x tape.Value, from, stride, n int) tape.Value {
+	rows := x.Tape().Ints(n)
+	for i := range rows {
+		rows[i] = from + i*stride
+	}
+	return x.Gather(rows)
+}
+
+func indices(x value) []int {
+	out := x.Tape().Ints(len(x.Data()))
+	for i, v := range x.Data() {
+		out[i] = int(v)
+	}
+	return out
+}
+
+func square(x value) value { return x.Mul(x) }
+
+func mse(a, b value) value { return square(a.Sub(b)).Mean() }
+
+// not is 1 − x.
+func not(x value) value { return x.Neg().Plus(1) }
+
+// moments are the mean and the standard deviation, whose divisor is n − lost.
+func moments(x []float64, lost int) (mean, std float64) {
+	for _, v := range x {
+		mean += v
+	}
+	mean /= float64(max(1, len(x)))
+	for _, v := range x {
+		std += (v - mean) * (v - mean)
+	}
+	return mean, math.Sqrt(std / float64(max(1, len(x)-lost)))
+}

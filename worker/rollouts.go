@@ -1,0 +1,153 @@
+package worker
+
+import (
+	"slices"
+
+	"tributary/client"
+	"tributary/dataset"
+	"tributary/job"
+	"tributary/layout"
+	"tributary/objective"
+	"tributary/train"
+	"tributary/world"
+)
+
+// worldSet stands for the data of a job with a world: it has their shape and no examples.
+func worldSet(s *job.Spec) (*dataset.Set, error) {
+	source, err := s.NewSource()
+	if err != nil {
+		return nil, err
+	}
+	shape := dataset.Examples{Name: s.World.Name, Dim: source.Spec().Inputs, Classes: source.Outputs()}
+	return &dataset.Set{Train: &shape, Test: &shape, Summary: &dataset.Summary{}}, nil
+}
+
+// worldTask is [TaskOn] for a job with a world.
+func worldTask(s *job.Spec) (*Task, error) {
+	set, err := worldSet(s)
+	if err != nil {
+		return nil, err
+	}
+	t := &Task{Spec: s, Set: set, model: modelSpec(&s.Model)}
+	m, c, err := t.newModel(nil)
+	if err != nil {
+		return nil, err
+	}
+	t.World = c.rollouts.Spec()
+	if s.IsFederated() { // every client has the units of a rollout
+		t.Parts = slices.Repeat([][]int{make([]int, t.World.Units)}, s.Federated.Clients)
+	}
+	l, err := layout.New(m.Tensors(), 0)
+	if err != nil {
+		return nil, err
+	}
+	given, err := fromFile(s, l)
+	if err != nil {
+		return nil, err
+	}
+	t.initial, err = t.first(l, given)
+	return t, err
+}
+
+// policy is the model at some parameters, as a world sees it.
+type policy struct {
+	layers          train.Model // without the objective's tensors
+	inputs, outputs int
+	own             int // where those begin
+	params, scores  []float32
+}
+
+// Scores implements [world.Model].
+func (p *policy) Scores(x []float32) []float32 {
+	n := len(x) / p.inputs
+	p.scores = slices.Grow(p.scores[:0], n*p.outputs)[:n*p.outputs]
+	p.layers.Scores(p.params[:p.own], x, n, p.scores)
+	return p.scores
+}
+
+// Own implements [world.Model].
+func (p *policy) Own() []float32 { return p.params[p.own:] }
+
+// rollouts are the source of batches in a job with a world.
+type rollouts struct {
+	*world.Source
+	now, start, reference policy
+	models                world.Models
+	err                   error // why a rollout could not be sampled
+}
+
+func (t *Task) newRollouts() (*rollouts, error) {
+	source, err := t.Spec.NewSource()
+	if err != nil {
+		return nil, err
+	}
+	layers, err := train.NewModel(t.model, train.Shape(t.Train.Shape()))
+	if err != nil {
+		return nil, err
+	}
+	p := policy{layers: layers, inputs: t.Train.Dim, outputs: t.Train.Classes, params: t.initial}
+	for _, tensor := range layers.Tensors() {
+		p.own += tensor.Len
+	}
+	r := &rollouts{Source: source, now: p, start: p, reference: p}
+	r.models = world.Models{Now: &r.now, Start: &r.start, Reference: &r.reference}
+	return r, nil
+}
+
+// at returns the models at params. Without a shadow the reference is the start.
+func (r *rollouts) at(params, shadow []float32) *world.Models {
+	if r.now.params, r.reference.params = params, shadow; shadow == nil {
+		r.reference.params = r.start.params
+	}
+	return &r.models
+}
+
+// worldCriterion is the job's objective over the columns of its world.
+func (t *Task) worldCriterion() (*criterion, error) {
+	r, err := t.newRollouts()
+	if err != nil {
+		return nil, err
+	}
+	l := r.Loss()
+	c := &criterion{loss: l, classes: r.Outputs(), by: []string{objective.Scores}, copies: []int{1}, forms: 1, rollouts: r, tensors: r.Own()}
+	c.name()
+	return c, nil
+}
+
+// rollouts is nil in a job with data.
+func (b *batch) rollouts() *rollouts {
+	if b.criterion == nil {
+		return nil
+	}
+	return b.criterion.rollouts
+}
+
+// Err says why the last batch could not be sampled; what was computed of it is void.
+func (b *batch) Err() error {
+	if r := b.rollouts(); r != nil {
+		return r.err
+	}
+	return nil
+}
+
+// sample makes batch number at.Reuse of a rollout, of n units, the current one.
+func (b *batch) sample(state world.State, whose, n int, at objective.Moment) {
+	x := b.rollouts().Draw(state, whose, at.Reuse, n)
+	b.room(len(x) / b.task.Train.Dim)
+	copy(b.x, x)
+	b.criterion.loss.At(at)
+}
+
+// roll makes a rank's next batch the current one, from a new rollout if one is due.
+func (c *calculator) roll(work *client.Work, rank int) {
+	r, s := c.rollouts(), c.task.Spec
+	lasts := uint64(s.World.Epochs * r.Spec().Units / s.Batch) // updates
+	number, reuse := (work.Update-1)/lasts, (work.Update-1)%lasts
+	models := r.at(work.Params, c.shadow)
+	if !world.State(c.states[rank]).Holds(number) {
+		c.states[rank], r.err = r.Advance(c.states[rank], models, world.Moment{Rank: rank, Number: number, Version: work.Version})
+	}
+	at := c.moment(number, uint64(rank), work.Update)
+	at.Reuse, at.Last, at.Progress = int(reuse), reuse == lasts-1, float64(number*lasts)/float64(s.Steps)
+	c.sample(c.states[rank], rank, s.Batch, at)
+}

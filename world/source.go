@@ -1,0 +1,228 @@
+package world
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"tributary/internal/rng"
+	"tributary/layout"
+	"tributary/measure"
+	"tributary/objective"
+	"tributary/optim"
+	"tributary/tape"
+)
+
+// Source makes the batches of an objective from the rollouts of a world. It is used by one
+// goroutine.
+type Source struct {
+	World
+	config  Config
+	loss    *objective.Loss
+	key     rng.Key
+	columns []Column // the world's, and those that the objective prepares
+	own     []layout.Tensor
+
+	kept     []Rollout // views of a state
+	order    []int     // of the units in an epoch
+	orderKey rng.Key
+	batch    *Rollout
+	x        []float32 // that the model scores for batch
+}
+
+// NewSource makes a world for an objective that has a Policy.
+func NewSource(c Config, l *objective.Loss, seed uint64) (*Source, error) {
+	d, err := Find(c.Name)
+	if err != nil {
+		return nil, err
+	}
+	hyper, err := (&optim.Def{Name: d.Name, Hypers: d.Hypers}).Resolve(c.Hyper)
+	if err != nil {
+		return nil, err
+	}
+	w, err := d.New(Setup{Games: c.Games, Steps: c.Steps, Hyper: hyper, Seed: seed, Loss: l})
+	if err != nil {
+		return nil, err
+	}
+	spec := w.Spec()
+	if err := suits(l, c.Name, spec); err != nil {
+		return nil, err
+	}
+	l.Batch().Shape = spec.Shape
+	s := &Source{World: w, config: c, loss: l, key: rng.New(seed, "world"), columns: slices.Clone(spec.Columns), own: ownOf(l, spec.Shape), kept: make([]Rollout, 1+c.Replay)}
+	for _, name := range l.Policy.Prepared {
+		s.columns = append(s.columns, Column{Name: name, Rows: spec.Columns[0].Rows, Cols: 1})
+	}
+	return s, nil
+}
+
+// suits says why an objective cannot learn from a world.
+func suits(l *objective.Loss, name string, s *Spec) error {
+	lacks := slices.DeleteFunc(slices.Clone(l.Columns), func(c string) bool { return find(s.Columns, c) >= 0 || slices.Contains(s.Derived, c) })
+	if len(lacks) > 0 {
+		return Lacks(l, name, lacks)
+	}
+	if l.Policy.Check == nil {
+		return nil
+	}
+	if err := l.Policy.Check(l.Hyper(), s.Shape); err != nil {
+		return fmt.Errorf("%s %w", l.Name, err)
+	}
+	return nil
+}
+
+// Lacks is the error for data or a world without columns that an objective needs.
+func Lacks(l *objective.Loss, name string, columns []string) error {
+	try := "world.name=" + l.Policy.World
+	for _, set := range l.Policy.Settings {
+		if strings.HasPrefix(set, "world.hyper.") {
+			try += " " + set
+		}
+	}
+	return fmt.Errorf("%s needs the columns %s, which %s lacks: try %s", l.Name, strings.Join(columns, ", "), name, try)
+}
+
+func ownOf(l *objective.Loss, s objective.Shape) []layout.Tensor {
+	if l.Policy.Own == nil {
+		return nil
+	}
+	return l.Policy.Own(l.Hyper(), s)
+}
+
+// Loss is the objective.
+func (s *Source) Loss() *objective.Loss { return s.loss }
+
+// Own returns the objective's own tensors.
+func (s *Source) Own() []layout.Tensor { return slices.Clone(s.own) }
+
+// Outputs is how many scores the model gives for an input.
+func (s *Source) Outputs() int {
+	if f := s.loss.Policy.Outputs; f != nil {
+		return f(s.loss.Hyper(), s.Spec().Shape)
+	}
+	return s.Spec().Outputs
+}
+
+// StateLen is how many numbers a [State] has.
+func (s *Source) StateLen() int { return header + len(s.kept)*size(s.columns, s.Spec().Units) }
+
+// view returns the rollouts of a state, the newest first. They last until the next call.
+func (s *Source) view(state State) []Rollout {
+	units := s.Spec().Units
+	kept, n := s.kept[:state.count(countKept)], size(s.columns, units)
+	for i := range kept {
+		kept[i].over(state[header+i*n:], s.columns, units)
+	}
+	return kept
+}
+
+// Advance samples a rank's rollout and returns the state with it. It sets at.Key itself.
+func (s *Source) Advance(before State, m *Models, at Moment) (State, error) {
+	state := make(State, s.StateLen())
+	if before != nil {
+		n := copy(state, before[:header+size(s.columns, s.Spec().Units)])
+		copy(state[n:], before[header:])
+	}
+	state.setCount(countNumber, at.Number)
+	state.setCount(countVersion, at.Version)
+	state.setCount(countKept, min(state.count(countKept)+1, uint64(len(s.kept))))
+	at.Key = s.key.With(uint64(at.Rank)).With(at.Number)
+	r := &s.view(state)[0]
+	if err := s.Sample(r, m, at); err != nil {
+		return state, fmt.Errorf("world %s: rank %d: %w", s.config.Name, at.Rank, err)
+	}
+	if s.loss.Policy.Prepare != nil {
+		s.prepare(r, m, at)
+	}
+	return state, nil
+}
+
+// prepare stores what the objective computes once for a rollout.
+func (s *Source) prepare(r *Rollout, m *Models, at Moment) {
+	s.x = s.Inputs(s.x[:0], r)
+	s.loss.Begin(nil)
+	s.loss.At(objective.Moment{Job: s.key, Own: at.Key.WithString("prepare"), Epoch: at.Number})
+	b := s.loss.Batch()
+	putModel(b, "", m.Now, s.x, s.own)
+	s.put(r, m)
+	s.loss.Policy.Prepare(b)
+	for _, name := range s.loss.Policy.Prepared {
+		narrow(r.Column(name), b.Get(name).Data())
+	}
+}
+
+// Draw makes batch number i of a rank's rollout, of n units, the current one, and returns
+// the rows for the model to score. Each epoch has an order of its own, of all units kept.
+func (s *Source) Draw(state State, rank, i, n int) []float32 {
+	kept, units := s.view(state), s.Spec().Units
+	epoch, lo := i*n/units, i*n%units
+	key := s.key.WithString("order").With(uint64(rank)).With(state.count(countNumber)).With(uint64(epoch))
+	if all := len(kept) * units; key != s.orderKey || len(s.order) != all {
+		s.order, s.orderKey = slices.Grow(s.order[:0], all)[:all], key
+		key.Perm(s.order)
+	}
+	if s.batch == nil || s.batch.Units != n {
+		s.batch = NewRollout(s.columns, n)
+	}
+	s.batch.share(&kept[0])
+	for to, at := range s.order[lo : lo+n] {
+		s.batch.copyUnit(to, &kept[at/units], at%units)
+	}
+	s.x = s.Inputs(s.x[:0], s.batch)
+	return s.x
+}
+
+// Complete adds the columns of the current batch to the objective's, which has the scores and
+// its own tensors.
+func (s *Source) Complete(m *Models) { s.put(s.batch, m) }
+
+func (s *Source) put(r *Rollout, m *Models) {
+	b := s.loss.Batch()
+	for i := range r.columns {
+		b.Put(r.columns[i].Name, Matrix(b.Tape(), r.columns[i].Cols, r.data[i]))
+	}
+	if s.loss.Policy.Target {
+		putModel(b, objective.Target, m.Reference, s.x, s.own)
+	}
+	s.Derive(b, r, m)
+}
+
+// putModel gives b a model's scores of x and its own tensors, under names with a prefix.
+func putModel(b *objective.Batch, prefix string, m Model, x []float32, own []layout.Tensor) {
+	scores := m.Scores(x)
+	b.Put(prefix+objective.Scores, Matrix(b.Tape(), len(scores)*b.Shape.Inputs/len(x), scores))
+	w := m.Own()
+	for i := range own {
+		t := &own[i]
+		b.Put(prefix+t.Name, Matrix(b.Tape(), t.Len/t.Shape[0], w[:t.Len]))
+		w = w[t.Len:]
+	}
+}
+
+// Measure evaluates m.Now.
+func (s *Source) Measure(m *Models) []measure.Value {
+	var all []measure.Value
+	for i, x := range s.Evaluate(m) {
+		all = append(all, s.Spec().Measures[i].Of(x))
+	}
+	return all
+}
+
+// Matrix copies rows of so many columns onto a tape.
+func Matrix(t *tape.Tape, cols int, x []float32) tape.Value {
+	v := t.Full(len(x)/cols, cols, 0)
+	widen(v.Data(), x)
+	return v
+}
+
+func widen(to []float64, x []float32) {
+	for i := range to {
+		to[i] = float64(x[i])
+	}
+}
+
+func narrow(to []float32, x []float64) {
+	for i, v := range x {
+		to[i] = float32(v)
+	}
+}
