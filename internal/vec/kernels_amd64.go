@@ -351,4 +351,13 @@ func screen4(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uint32
 func screen4Half(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uint32
 
 //go:noescape
+func screen4Wide(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uint32
+
+//go:noescape
+func screen4HalfWide(b *byte, n int, crc uint32, keys *[5]uint64, lanes *uint32) uint32
+
+//go:noescape
+func extendedFeatures() uint32
+
+//go:noescape
 func turn(dst *float32, dstStride int, src *float32, srcStride int, n int)

@@ -21,17 +21,28 @@ var (
 	shortKeys = [5]uint64{0x740eef02, 0x9e4addf8, 0x9ef68d35, 0x170076fa, 0xdd7e3b0c}
 )
 
+// canFoldWide is for VPCLMULQDQ, which Zen 3, Ice Lake and later processors have.
+var canFoldWide = canScreen && extendedFeatures()&(1<<10) != 0
+
+// Five wide parts are just under 64 KiB. Their keys move a fold on by 128 bytes, and j is 4, 3 and 2.
+const widePart = 13056
+
+var wideKeys = [5]uint64{0x6992cea2, 0x0d3b6092, 0x63c9eceb, 0xe638ec12, 0xab855c16}
+
 // screenFast is [Screen] for the first n bytes of b, as many as the assembly takes.
 func screenFast(crc uint32, b []byte, half bool) (sum uint32, finite bool, n int) {
 	if active == Portable || !canScreen || len(b) < 4*shortPart {
 		return crc, true, 0
 	}
-	f := screen4
+	f, wide := screen4, screen4Wide
 	if half {
-		f = screen4Half
+		f, wide = screen4Half, screen4HalfWide
 	}
 	var top [8]uint32
 	crc = ^crc
+	for ; canFoldWide && len(b)-n >= 5*widePart; n += 5 * widePart {
+		crc = wide(&b[n], widePart, crc, &wideKeys, &top[0])
+	}
 	for ; len(b)-n >= 4*longPart; n += 4 * longPart {
 		crc = f(&b[n], longPart, crc, &longKeys, &top[0])
 	}

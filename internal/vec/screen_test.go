@@ -40,7 +40,7 @@ func TestScreenChecksum(t *testing.T) {
 // A number that is not finite is found wherever it lies: in each part of what is looked at
 // side by side, and in all that is left of it.
 func TestScreenFindsNonFinite(t *testing.T) {
-	x := finiteBytes(4*8192 + 4*512 + 300)
+	x := finiteBytes(5*13056 + 4*8192 + 4*512 + 300)
 	bad := []uint32{math.Float32bits(float32(math.Inf(1))), math.Float32bits(float32(math.Inf(-1))), 0x7f800001, 0xffffffff}
 	for _, p := range paths(t) {
 		force(t, p)

@@ -53,8 +53,11 @@ func run(dir string, check bool) error {
 		writeTile(w, false)
 		writeTile(w, true)
 	}
-	writeScreen(false)
-	writeScreen(true)
+	for _, wide := range []bool{false, true} {
+		writeScreen(false, wide)
+		writeScreen(true, wide)
+	}
+	writeFeatures()
 	writeTurn()
 	file, err := asm.Result()
 	if err != nil {
