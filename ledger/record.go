@@ -216,12 +216,12 @@ func Most(ranks, shards, recent int, federated bool) int {
 	who := func(set int) []Member {
 		ms := make([]Member, ranks)
 		for i := range ms {
-			ms[i] = Member{fmt.Sprintf("%064d", set*ranks+i), 1e9 + uint64(i)}
+			ms[i] = Member{fmt.Sprintf("%064d", set*ranks+i), 1e12 + uint64(i)}
 		}
 		return ms
 	}
 	for i := range r.Epochs {
-		r.Epochs[i] = 1e9
+		r.Epochs[i] = 1e12
 	}
 	for i := range r.Since {
 		r.Since[i] = large

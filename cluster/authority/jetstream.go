@@ -77,7 +77,8 @@ func (o JetStreamOptions) validate() error {
 //
 // All keys begin with an id that is drawn when the bucket is created (hidden
 // from callers). A store that was lost and created anew has another id, so no
-// write can ever land in it by mistake: nobody listens on the old subjects.
+// write can ever land in it by mistake: nobody listens on the old subjects. Its
+// first revision is the time in milliseconds, so it repeats none of the lost one's.
 //
 // Reads go to the server that leads the stream, never to a follower. What was
 // acknowledged survives a kill of the server, and a crash of the machine if
@@ -175,6 +176,7 @@ func (j *JetStream) config(root string) jetstream.StreamConfig {
 		Name: j.streamName(), Description: "tributary authority", Subjects: []string{root + ">"},
 		MaxMsgsPerSubject: 1, MaxMsgs: -1, MaxBytes: -1, MaxMsgSize: -1, MaxConsumers: -1,
 		Storage: jetstream.FileStorage, Replicas: j.o.Replicas, Discard: jetstream.DiscardNew,
+		FirstSeq:    uint64(max(now().UnixMilli(), 1)),
 		AllowRollup: true, DenyDelete: true,
 		AllowMsgTTL: true, SubjectDeleteMarkerTTL: j.o.markerTTL, AllowAtomicPublish: true,
 	}
