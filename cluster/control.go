@@ -65,7 +65,12 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 	}
 	g := svc.AddGroup(admin.Subject(n.opts.Name))
 	for _, e := range n.endpoints() {
-		if err := g.AddEndpoint(e.name, micro.HandlerFunc(func(r micro.Request) { answer(nc, r, e.answer) }), micro.WithEndpointQueueGroupDisabled()); err != nil {
+		handle := func(r micro.Request) {
+			if !n.second.Load() {
+				answer(nc, r, e.answer)
+			}
+		}
+		if err := g.AddEndpoint(e.name, micro.HandlerFunc(handle), micro.WithEndpointQueueGroupDisabled()); err != nil {
 			return nil, fmt.Errorf("control endpoint %s: %w", e.name, err)
 		}
 	}

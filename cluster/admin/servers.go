@@ -25,7 +25,9 @@ type Server struct {
 // Lease is what a node tells in its lease.
 type Lease struct {
 	plan.Versions
-	Memory int64 `json:"memory,omitempty"`
+	Memory int64  `json:"memory,omitempty"`
+	Lock   string `json:"lock,omitempty"`  // ID of the lock on its folder
+	Where  string `json:"where,omitempty"` // process, host and folder, for people
 }
 
 // Servers returns the nodes whose lease is alive, sorted by name.
