@@ -6,8 +6,23 @@ import (
 	"time"
 
 	"tributary/comm/wire"
+	"tributary/protocol"
 )
 
+// pushState sends the state that goes with a new contribution, or says "as before" if the
+// rank's last one had the same. A shard that holds another asks for it.
+func (s *Session) pushState(r *rankState, c *contribution) {
+	before := r.state
+	if r.state = protocol.IdentifyState(c.State); r.state != before || len(c.State) == 0 || s.plan.Clients > 0 {
+		s.sendState(c)
+		return
+	}
+	h := s.header(wire.State)
+	h.Rank, h.Step, h.Count, h.CRC, h.Seq = uint32(c.Rank), c.Step+1, before.Count, before.CRC, before.Seq
+	s.toShard(s.keeper(c.Rank), h, nil)
+}
+
+// sendState sends the whole state.
 func (s *Session) sendState(c *contribution) {
 	h := s.header(wire.State)
 	h.Rank, h.Step, h.CRC = uint32(c.Rank), c.Step+1, wire.Checksum(c.State)

@@ -45,7 +45,7 @@ func (s *states) keep(m *wire.Message) {
 		code = wire.ErrBadShape
 	case len(m.Tail) > protocol.MaxStateBytes:
 		code = wire.ErrTooLarge
-	case !m.Sound():
+	case m.Count == 0 && !m.Sound():
 		code = wire.ErrBadCRC
 	default:
 		code = s.holds(m)
@@ -66,9 +66,24 @@ func (s *states) keep(m *wire.Message) {
 	if c, ok := s.led.Counts(int(m.Rank)); ok && c.By != (ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}) {
 		return // the round counts what another worker made of the client
 	}
-	s.byRank[stateKey{int(m.Rank), m.Step}] = slices.Clone(m.Tail)
+	state, ok := s.meant(m)
+	if !ok {
+		s.ask(int(m.Rank), m.Step)
+		return
+	}
+	s.byRank[stateKey{int(m.Rank), m.Step}] = state
 	s.forget()
 	s.retry()
+}
+
+// meant returns the state that m carries or, if it says "as before", that of the step before.
+// That may be another than the worker means: the step may have closed without the rank.
+func (s *states) meant(m *wire.Message) (state []byte, ok bool) {
+	if m.Count == 0 {
+		return slices.Clone(m.Tail), true
+	}
+	before := s.byRank[stateKey{int(m.Rank), m.Step - 1}]
+	return before, protocol.IdentifyState(before) == protocol.StateID{Count: m.Count, CRC: m.CRC, Seq: m.Seq}
 }
 
 // stateSteps are the first and the last step before which rank's state may still be

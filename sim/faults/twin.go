@@ -71,9 +71,7 @@ func (a *audit) twin() [][]float32 {
 			}
 			c := p.contribution(w, &work, rank, states[who])
 			next[who] = c.State
-			for i := range c.Extra[optim.Control] {
-				c.Extra[optim.Control][i] += float32(0.125 * beside[on][i])
-			}
+			addBeside(&c, beside[on])
 			x := aggregate.Contribution[float32]{Meta: aggregate.Meta{Rank: rank, Examples: c.Examples, Loss: c.Loss, Staleness: uint64(t) - on}, Null: c.Null}
 			for role, g := range c.Extra {
 				x.G[role] = g

@@ -272,9 +272,7 @@ func (x *worker) compute() {
 			state = nil
 		}
 		c := p.contribution(x.w, todo, r, state)
-		for i := range c.Extra[optim.Control] {
-			c.Extra[optim.Control][i] += float32(0.125 * x.beside[i])
-		}
+		addBeside(&c, x.beside)
 		x.lay(&c)
 		outs, err := x.session.Push(c, x.clock())
 		if err != nil && !errors.Is(err, client.ErrNotMine) {
@@ -285,7 +283,7 @@ func (x *worker) compute() {
 			x.states[r] = c.State
 			x.w.audit.pushed(x, &c)
 			x.owed = append(x.owed, rankStep{r, c.Step})
-			if bytes.Equal(state, c.State) && p.RankState {
+			if bytes.Equal(state, c.State) && p.RankState && !p.statesLast() {
 				x.w.fail("%s: the state of rank %d did not change", x.name, r)
 			}
 		}

@@ -1,0 +1,31 @@
+package faults
+
+import (
+	"slices"
+
+	"tributary/client"
+	"tributary/job"
+	"tributary/optim"
+)
+
+// reference gives some of the jobs that can have one a shadow, which their workers need in
+// every step.
+func (p *Plan) reference(s *job.Spec) {
+	if p.Seed%3 != 0 || p.Staleness != 0 || s.Closing.Late == job.LateCounts || !slices.Contains([]string{"sgd", "adamw", "lamb", "sam"}, p.Rule) {
+		return
+	}
+	s.Optimizer.Shadow = []optim.ShadowSpec{{}, {Rate: 0.25}, {Rate: 1, Every: 2}, {Rate: 1, Every: 3, Extrapolate: 0.25}}[p.Seed/3%4]
+	s.Optimizer.Shadow.Reference = true
+}
+
+// addBeside makes a contribution depend on the slot that goes with the parameters.
+func addBeside(c *client.Contribution, beside []float32) {
+	for _, x := range [][]float32{c.Extra[optim.Control], c.Extra[optim.Delta], c.Grad} {
+		if x != nil {
+			for i, b := range beside {
+				x[i] += float32(0.125 * b)
+			}
+			return
+		}
+	}
+}
