@@ -88,8 +88,8 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
         params = [g["params"]] if isinstance(g["params"], torch.Tensor) else list(g["params"])
         if not all(id(p) in names for p in params):
             raise ValueError(f"param_groups[{i}] has parameters that are not among the model's trained ones")
-        hyper = {k: v for k, v in g.items() if k not in ("params", "rule")}
-        theirs.append({"match": [names.pop(id(p)) for p in params], **({"rule": g["rule"]} if "rule" in g else {}), "hyper": hyper})
+        hyper = {k: v for k, v in g.items() if k not in ("params", "rule", "clip")}
+        theirs.append({"match": [names.pop(id(p)) for p in params], **{k: g[k] for k in ("rule", "clip") if k in g}, "hyper": hyper})
         groups.append({**g, "params": params})
     rest = [p for p in named.values() if id(p) in names]
     if rest or not theirs:
@@ -97,7 +97,7 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
     for i, g in enumerate(theirs):
         others = theirs[:i] + theirs[i + 1:]
         heirs = [o for o in others if o.get("rule", rule) == rule]
-        if g.get("rule", rule) == rule and all(k in given or k in o["hyper"] for k in g["hyper"] for o in heirs):
+        if g.get("rule", rule) == rule and "clip" not in g and all(k in given or k in o["hyper"] for k in g["hyper"] for o in heirs):
             for o in heirs:
                 o["hyper"] = {**{k: given[k] for k in g["hyper"] if k in given}, **o["hyper"]}
             rates = [j + 1 for j in range(i)] + [0] + [j + 1 for j in range(i, len(others))]

@@ -1,0 +1,67 @@
+"""A model that follows a running job without training it."""
+
+import math
+from typing import Optional
+
+import numpy as np
+import torch
+
+from .errors import JobDiffers
+from .model import own_name, real, set_value, unwrap
+from .worker import Worker, flags
+
+
+class Follower:
+    """Keeps a model at the newest shadow of a job. `version` counts the updates that the
+    model's values have seen; `ended` is true once they are the job's last."""
+
+    def __init__(self, model: torch.nn.Module, job: str, worker: Worker) -> None:
+        self.job, self.version, self.ended = job, 0, False
+        self._model, self._worker = model, worker
+
+    def update(self) -> bool:
+        """Puts the newest shadow into the model; False if it had that already."""
+        answer = self._worker.ask("follow", name=self.job)
+        if "tensors" in answer:
+            self._install(answer["tensors"], np.frombuffer(self._worker.region(answer["params"]), np.float32))
+        self.version, self.ended = answer["version"], answer.get("final", False)
+        return "tensors" in answer
+
+    @torch.no_grad()
+    def _install(self, tensors: list[dict], values: np.ndarray) -> None:
+        mine = {own_name(n): t for n, t in (*self._model.named_parameters(), *self._model.named_buffers())}
+        shapes = {own_name(t["name"]): tuple(t["shape"] or ()) for t in tensors}
+        for name, shape in shapes.items():
+            here = tuple(real(mine[name]).shape) if name in mine else "none"
+            if here != shape:
+                raise JobDiffers(f"job {self.job!r} has a tensor {name} of shape {shape}, and this model has {here}: want the model that the job trains")
+        at = 0
+        for name, shape in shapes.items():
+            set_value(mine[name], torch.from_numpy(values[at:at + math.prod(shape)].reshape(shape)))
+            at += math.prod(shape)
+
+    def close(self) -> None:
+        """Ends the connection; the model keeps its values."""
+        self._worker.close()
+
+    def __enter__(self) -> "Follower":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def follow(model: torch.nn.Module, job: str, *, nats: Optional[str] = None, join: Optional[str] = None,
+           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> Follower:
+    """Puts the newest shadow of a job (optimizer.shadow) into a model, now and with every
+    `update()`. The process serves no rank, and the job never waits for it."""
+    model = unwrap(model)
+    worker = Worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    try:
+        worker.greet()
+        follower = Follower(model, job, worker)
+        follower.update()
+    except BaseException:
+        worker.close()
+        raise
+    return follower
