@@ -167,7 +167,10 @@ func TestEndpoints(t *testing.T) {
 }
 
 func TestDecisions(t *testing.T) {
-	for f := range reflect.TypeFor[ledger.Decision]().Fields() {
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[ledger.Decision]()) {
+		if f.Anonymous {
+			continue
+		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		mustHave(t, "protocol.md", "| `"+name+"` |")
 	}

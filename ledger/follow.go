@@ -39,6 +39,10 @@ func (f *Follower) Read(tail []byte) iter.Seq[*Decision] {
 		if err != nil {
 			return
 		}
+		if f.contradicts(missed, next) {
+			f.Doubt()
+			return
+		}
 		goes := true
 		if missed != nil {
 			if f.Hear(missed.N); missed.N > f.N {
@@ -51,6 +55,12 @@ func (f *Follower) Read(tail []byte) iter.Seq[*Decision] {
 			}
 		}
 	}
+}
+
+// contradicts reports whether news cannot follow from the decisions so far: timelines never go back.
+func (f *Follower) contradicts(missed *Record, next *Decision) bool {
+	return missed != nil && missed.N > f.N && missed.Timeline < f.Timeline ||
+		next != nil && next.N > f.N && next.Kind == Begin && next.Timeline <= f.Timeline
 }
 
 // Ask returns the number of the first decision to ask for at now, or 0 if none

@@ -19,6 +19,9 @@ func TestFollow(t *testing.T) {
 		for i := range n {
 			d := drawDecision(t, uint64(i+1))
 			d.Reason = strings.ToValidUTF8(strings.ReplaceAll(d.Reason, "\ufffd", ""), "")
+			if d.Kind == Begin {
+				d.Timeline += whole.Timeline + 1
+			}
 			was := whole
 			if !whole.Apply(d) {
 				t.Fatalf("decision %d is not next", i+1)

@@ -147,6 +147,7 @@ func DecodeRecord(b []byte) (*Record, error) {
 	if len(r.Epochs) > MaxShards || len(r.Out) > len(r.Ranks) || len(r.Counted) > len(r.Ranks) || len(r.Since) != len(r.Ranks) || len(r.Expected) > MaxRanks {
 		x.check(fmt.Errorf("%d ranks, %d epochs", len(r.Ranks), len(r.Epochs)))
 	}
+	x.check(r.checkOwners())
 	if x.check(r.Round.check(MaxRanks)); r.Open && r.Round == nil {
 		x.check(errors.New("no round is open"))
 	}
@@ -227,6 +228,12 @@ func Most(ranks, shards, recent int, federated bool) int {
 		r.Since[i] = large
 	}
 	r.Ranks, r.Last = who(0), &Decision{N: 1, Kind: View, Ranks: who(1)}
+	const servers = 256
+	for k := range shards {
+		if r.Owners = append(r.Owners, k%servers); k < servers {
+			r.Servers = append(r.Servers, Server{fmt.Sprintf("%064d", k), 1e12, large})
+		}
+	}
 	if federated {
 		round := &Round{Step: large, Clients: make([]int, ranks), Asked: r.Since}
 		for i := range round.Clients {
@@ -258,7 +265,7 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 	if began {
 		enter()
 		s.Next, s.Closed, s.Round, s.Open, s.Counted = to.Base.Step, nil, nil, false, nil
-		act(&Decision{Kind: Begin, Timeline: to.Timeline, CutTimeline: to.Base.Timeline, Step: to.Base.Step, Epochs: to.Epochs})
+		act(&Decision{Kind: Begin, Timeline: to.Timeline, CutTimeline: to.Base.Timeline, Step: to.Base.Step, Epochs: to.Epochs, Placement: to.Placement})
 	}
 	again := func(r *Round) { // the round that was open has ended without a step
 		if s.Round != nil && r != nil && s.Round.Step == r.Step && s.Round.Try != r.Try {
@@ -290,7 +297,7 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 		act(&Decision{Kind: Cut, Timeline: n.Timeline, Step: n.Step})
 	}
 	if to.Stopped && (began && to.StopAt > to.Base.Step || !began && (!was.Stopped || was.StopAt != to.StopAt)) {
-		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason})
+		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason, Move: to.Moving})
 	}
 }
 
