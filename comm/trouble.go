@@ -2,6 +2,7 @@ package comm
 
 import (
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -24,4 +25,17 @@ func BrokerTrouble(nc *nats.Conn) string {
 	default:
 		return string(m.Data)
 	}
+}
+
+// BrokerCount is where an embedded broker says how many brokers its cluster has when all run.
+const BrokerCount = "tb.broker.count"
+
+// Brokers asks how many brokers the cluster has; 0 if they do not tell.
+func Brokers(nc *nats.Conn) int {
+	m, err := nc.Request(BrokerCount, nil, troubleWait)
+	if err != nil {
+		return 0
+	}
+	n, _ := strconv.Atoi(string(m.Data)) // 0 for anything else
+	return n
 }

@@ -39,8 +39,16 @@ type rig struct {
 // newRig starts a broker and as many servers as the job wants, and submits it.
 func newRig(t *testing.T, s *job.Spec) *rig {
 	t.Helper()
-	r := &rig{t: t, dir: t.TempDir(), port: "0", spec: s, procs: map[string]*proc{}}
-	r.startBroker()
+	return newRigAt(t, s, "")
+}
+
+// newRigAt is newRig with the brokers at url, unless that is "".
+func newRigAt(t *testing.T, s *job.Spec, url string) *rig {
+	t.Helper()
+	r := &rig{t: t, dir: t.TempDir(), url: url, port: "0", spec: s, procs: map[string]*proc{}}
+	if url == "" {
+		r.startBroker()
+	}
 	r.nats = connect(t, r.url)
 	for i := range s.Servers {
 		r.server(fmt.Sprintf("ps-%d", i+1))

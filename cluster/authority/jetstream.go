@@ -32,10 +32,10 @@ var (
 type JetStreamOptions struct {
 	// Bucket is letters, digits, '-' and '_'; default "tributary".
 	Bucket string
-	// Replicas, 1 to 5, is how many servers hold the bucket; default 1. Only
-	// used when the bucket is created.
+	// Replicas, 1 to 5, is how many servers hold the bucket; default: all,
+	// at most 3. Only used when the bucket is created.
 	Replicas int
-	// Limit bounds calls whose context has no deadline; default 5 s.
+	// Limit bounds calls whose context has no deadline; default 5 s, in a cluster 20 s.
 	Limit time.Duration
 
 	markerTTL time.Duration // how long a deletion can be seen; default 1 h
@@ -44,9 +44,6 @@ type JetStreamOptions struct {
 func (o JetStreamOptions) withDefaults() JetStreamOptions {
 	if o.Bucket == "" {
 		o.Bucket = "tributary"
-	}
-	if o.Replicas == 0 {
-		o.Replicas = 1
 	}
 	if o.Limit == 0 {
 		o.Limit = 5 * time.Second
@@ -62,7 +59,7 @@ func (o JetStreamOptions) validate() error {
 	if strings.Trim(o.Bucket, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") != "" {
 		errs = append(errs, fmt.Errorf("bucket %q is not letters, digits, '-' and '_'", o.Bucket))
 	}
-	if o.Replicas < 1 || o.Replicas > 5 {
+	if o.Replicas < 0 || o.Replicas > 5 {
 		errs = append(errs, fmt.Errorf("%d replicas, not 1 to 5", o.Replicas))
 	}
 	if o.Limit < 0 {
@@ -110,6 +107,9 @@ type JetStream struct {
 // limit. One without a reconnect buffer (nats.ReconnectBufSize(-1)) is
 // preferable: what nats.go buffers, it sends when nobody expects it any more.
 func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*JetStream, error) {
+	if o.Limit == 0 && nc.ConnectedClusterName() != "" {
+		o.Limit = electionLimit
+	}
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("authority: %w", err)
@@ -139,13 +139,26 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 	return j, nil
 }
 
+// Reopen opens the store that stands in the place of a lost one, and creates it if there is
+// none. An old copy of j's own store is [ErrStoreLost] still: it would repeat revisions.
+func (j *JetStream) Reopen(ctx context.Context) (*JetStream, error) {
+	next, err := OpenJetStream(ctx, j.nc, j.o)
+	if err == nil && next.root == j.root {
+		err = j.retry(ctx, j.verify)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return next, nil
+}
+
 // attach finds the stream or creates it. Of several that create it at the same
 // time one succeeds; the others find it on their next attempt.
 func (j *JetStream) attach(ctx context.Context) error {
 	prefix := "$KV." + j.o.Bucket + "."
 	s, err := j.js.Stream(ctx, j.streamName())
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		s, err = j.js.CreateStream(ctx, j.config(prefix+rand.Text()+"."))
+		s, err = j.create(ctx, j.config(prefix+rand.Text()+"."))
 	}
 	switch {
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):

@@ -45,12 +45,19 @@ func (j *JetStream) newRecord(subject string, seq uint64, h nats.Header, data []
 // last returns the newest record of key, once. Revision 0 says that there is
 // none, or that the store is not ours.
 func (j *JetStream) last(ctx context.Context, key string) (record, error) {
+	return j.fetch(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
+		return j.stream.GetLastMsgForSubject(ctx, j.root+key)
+	})
+}
+
+// fetch asks the stream's leader for one record, once. Revision 0 says that there is none.
+func (j *JetStream) fetch(ctx context.Context, get func(context.Context) (*jetstream.RawStreamMsg, error)) (record, error) {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
 	if err := j.ready(ctx); err != nil {
 		return record{}, err
 	}
-	m, err := j.stream.GetLastMsgForSubject(ctx, j.root+key)
+	m, err := get(ctx)
 	switch {
 	case errors.Is(err, jetstream.ErrMsgNotFound):
 		return record{}, nil
@@ -112,7 +119,7 @@ func (j *JetStream) listOnce(ctx context.Context, prefix string) (map[string]Ent
 	}
 	defer r.close()
 	found := map[string]Entry{}
-	for !r.caughtUp {
+	for !r.caughtUp() {
 		rec, err := r.next(ctx)
 		switch {
 		case err != nil:

@@ -27,28 +27,47 @@ var errGap = errors.New("the server's messages have a gap")
 // first the newest one of each key, deletions included, then each change. It
 // ends with an error as soon as it may have missed one: when the connection is
 // lost, after a gap, or when the server has been silent. Used by one goroutine.
-//
-// Underneath is a push consumer without acknowledgements. Its messages are
-// numbered without gaps, and heartbeats repeat the last number.
-type reader struct {
+type reader interface {
+	// next waits for a record. One without a key says that nothing happened but
+	// perhaps that the reader has caught up.
+	next(ctx context.Context) (record, error)
+	// caughtUp reports whether all that stood at the start has been delivered.
+	caughtUp() bool
+	close()
+}
+
+// openReader creates a reader, once.
+func (j *JetStream) openReader(ctx context.Context, prefix string) (reader, error) {
+	if j.replicas() <= 1 {
+		return j.openConsumer(ctx, prefix)
+	}
+	if err := j.connected(); err != nil {
+		return nil, err
+	}
+	return &poller{j: j, filter: j.filter(prefix), from: 1}, j.verify(ctx)
+}
+
+// consumer is the [reader] of a bucket on one server: a push consumer without
+// acknowledgements. Its messages are numbered without gaps, and heartbeats repeat
+// the last number.
+type consumer struct {
 	j        *JetStream
 	sub      *nats.Subscription
-	consumer string
+	name     string
 	received uint64 // messages so far
 	initial  uint64 // messages that stood at the start
-	caughtUp bool   // all that stood at the start has been delivered
+	current  bool   // all that stood at the start has been delivered
 
 	ctx    context.Context // ends when the connection is lost; of this reader only
 	cancel context.CancelFunc
 }
 
-// openReader creates a reader, once.
-func (j *JetStream) openReader(ctx context.Context, prefix string) (_ *reader, err error) {
+func (j *JetStream) openConsumer(ctx context.Context, prefix string) (_ *consumer, err error) {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
 	// A consumer in the server's memory may outlive a reconnection or not; the
 	// reader never does.
-	r := &reader{j: j}
+	r := &consumer{j: j}
 	r.ctx, r.cancel = j.whileConnected(context.Background())
 	defer func() {
 		if err != nil {
@@ -77,10 +96,10 @@ func (j *JetStream) openReader(ctx context.Context, prefix string) (_ *reader, e
 		return nil, err
 	}
 	info := c.CachedInfo()
-	r.consumer = info.Name
+	r.name = info.Name
 	// Some may have been delivered before the server wrote its answer.
 	r.initial = info.NumPending + info.Delivered.Consumer
-	r.caughtUp = r.initial == 0
+	r.current = r.initial == 0
 	// The filter matches nothing in another store.
 	if err := j.verify(ctx); err != nil {
 		return nil, err
@@ -93,9 +112,9 @@ func (j *JetStream) filter(prefix string) string {
 	return j.root + prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
 }
 
-// next waits for a record. One without a key says that nothing happened but
-// perhaps that the reader has caught up.
-func (r *reader) next(ctx context.Context) (record, error) {
+func (r *consumer) caughtUp() bool { return r.current }
+
+func (r *consumer) next(ctx context.Context) (record, error) {
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)()
@@ -109,7 +128,7 @@ func (r *reader) next(ctx context.Context) (record, error) {
 		}
 		// The server is idle, so what stood at the start and did not come has
 		// been removed meanwhile.
-		r.caughtUp = true
+		r.current = true
 		return record{}, nil
 	}
 	meta, err := m.Metadata()
@@ -120,21 +139,21 @@ func (r *reader) next(ctx context.Context) (record, error) {
 	if meta.Sequence.Consumer != r.received {
 		return record{}, errGap
 	}
-	r.caughtUp = r.caughtUp || r.received >= r.initial || meta.NumPending == 0
+	r.current = r.current || r.received >= r.initial || meta.NumPending == 0
 	return r.j.newRecord(m.Subject, meta.Sequence.Stream, m.Header, m.Data), nil
 }
 
 // close frees the consumer as far as the connection allows.
-func (r *reader) close() {
+func (r *consumer) close() {
 	r.cancel()
 	if r.sub == nil {
 		return
 	}
 	// Errors mean that it is gone already, or will be when it idles.
 	_ = r.sub.Unsubscribe()
-	if r.consumer != "" && r.j.nc.IsConnected() {
+	if r.name != "" && r.j.nc.IsConnected() {
 		ctx, cancel := context.WithTimeout(context.Background(), heartbeat)
 		defer cancel()
-		_ = r.j.js.DeleteConsumer(ctx, r.j.streamName(), r.consumer)
+		_ = r.j.js.DeleteConsumer(ctx, r.j.streamName(), r.name)
 	}
 }

@@ -31,10 +31,7 @@ func TestJetStream(t *testing.T) {
 	var buckets atomic.Int64
 	authoritytest.Run(t, func(t *testing.T) authority.Authority {
 		return open(t, b.connect(t), authority.JetStreamOptions{Bucket: "b" + strconv.FormatInt(buckets.Add(1), 10)})
-	}, func(t *testing.T, test func(t *testing.T)) {
-		t.Parallel()
-		test(t)
-	})
+	}, inParallel)
 }
 
 // testBroker is a broker that a test stops and starts on one port and store.

@@ -20,7 +20,7 @@ func (j *JetStream) Watch(ctx context.Context, prefix string) (<-chan Entry, err
 	if err := checkPrefix(prefix); err != nil {
 		return nil, fmt.Errorf("watch: %w", err)
 	}
-	var r *reader
+	var r reader
 	err := j.retry(ctx, func(ctx context.Context) (err error) {
 		r, err = j.openReader(ctx, prefix)
 		return err
@@ -64,7 +64,7 @@ type follower struct {
 }
 
 // run reads until ctx ends or the store is lost.
-func (f *follower) run(ctx context.Context, r *reader) {
+func (f *follower) run(ctx context.Context, r reader) {
 	for {
 		f.read(ctx, r)
 		r.close()
@@ -86,10 +86,10 @@ func (f *follower) run(ctx context.Context, r *reader) {
 // read takes records until the reader ends. Each reader begins with all keys,
 // so a key that is missing among them was deleted so long ago that even the
 // deletion has expired.
-func (f *follower) read(ctx context.Context, r *reader) {
+func (f *follower) read(ctx context.Context, r reader) {
 	present := map[string]bool{} // nil once the reader has caught up
 	for {
-		if r.caughtUp && present != nil {
+		if r.caughtUp() && present != nil {
 			f.catchUp(present)
 			present = nil
 		}

@@ -48,7 +48,7 @@ const longest = 24 * time.Hour
 // objects is the store beside the bucket.
 func (j *JetStream) objects(ctx context.Context) (jetstream.ObjectStore, error) {
 	s, err := j.js.CreateOrUpdateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: j.o.Bucket + "-values",
-		Description: "initial parameters of jobs, by their SHA-256", Storage: jetstream.FileStorage, Replicas: j.o.Replicas})
+		Description: "initial parameters of jobs, by their SHA-256", Storage: jetstream.FileStorage, Replicas: j.replicas()})
 	if err != nil {
 		return nil, fmt.Errorf("%w: store of initial parameters: %w", ErrUnavailable, err)
 	}

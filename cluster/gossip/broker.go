@@ -4,41 +4,75 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
+	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 )
 
-// FindBroker returns where the broker of a list serves. With two of them it
-// fails: each has a store, and half of the cluster would land at either.
-func FindBroker(nodes []Node) (string, error) {
-	alive := brokers(nodes)
-	switch len(alive) {
-	case 0:
-		for _, n := range nodes {
-			if n.NATS != "" {
-				return "", fmt.Errorf("the broker, node %s at %s, is %s for %.1f s", n.Name, n.NATS, n.State, n.Seconds)
-			}
-		}
-		return "", errors.New("no member of the cluster is one")
-	case 1:
-		return alive[0], nil
+// AnnounceCluster says which cluster this process's broker belongs to, and on which port it
+// listens for the others. It must not be called after Run.
+func (m *Member) AnnounceCluster(name string, port int) error {
+	if !validName(name) || port < 1 || port > math.MaxUint16 {
+		return fmt.Errorf("gossip: cluster %.70q with route port %d: want 1 to 64 letters, digits, - and _, and a port from 1 to 65535", name, port)
 	}
-	return "", errors.New(several(alive))
+	m.table.self.Cluster, m.table.self.Route = name, uint16(port)
+	return nil
 }
 
-// brokers is where the living ones serve.
-func brokers(nodes []Node) []string {
-	var alive []string
+// Routes returns where the other live brokers of the announced cluster listen for this one.
+func (m *Member) Routes() []string {
+	var routes []string
+	for _, n := range brokers(m.table.nodes()) {
+		if host, _, err := net.SplitHostPort(n.NATS); err == nil && n.Cluster == m.table.self.Cluster && n.Name != m.opts.Name {
+			routes = append(routes, net.JoinHostPort(host, fmt.Sprint(n.RoutePort)))
+		}
+	}
+	return routes
+}
+
+// FindBroker returns where a broker of a list serves: any live one of a cluster of brokers.
+// It fails if they have different stores: half of the processes would land at either.
+func FindBroker(nodes []Node) (string, error) {
+	alive := brokers(nodes)
+	if why := several(alive); why != "" {
+		return "", errors.New(why)
+	}
+	if len(alive) > 0 {
+		return alive[rand.IntN(len(alive))].NATS, nil
+	}
 	for _, n := range nodes {
-		if n.NATS != "" && n.State == Alive && !slices.Contains(alive, n.NATS) {
-			alive = append(alive, n.NATS)
+		if n.NATS != "" {
+			return "", fmt.Errorf("the broker, node %s at %s, is %s for %.1f s", n.Name, n.NATS, n.State, n.Seconds)
+		}
+	}
+	return "", errors.New("no member of the cluster is one")
+}
+
+// brokers are the live ones, one for each address.
+func brokers(nodes []Node) []Node {
+	var alive []Node
+	for _, n := range nodes {
+		if n.NATS != "" && n.State == Alive && !slices.ContainsFunc(alive, func(b Node) bool { return b.NATS == n.NATS }) {
+			alive = append(alive, n)
 		}
 	}
 	return alive
 }
 
-func several(brokers []string) string {
-	return fmt.Sprintf("the cluster has several brokers, at %s; stop all but one", strings.Join(brokers, " and "))
+// several describes brokers that do not share one store; "" if they do.
+func several(brokers []Node) string {
+	if len(brokers) < 2 || !slices.ContainsFunc(brokers, func(b Node) bool { return b.Cluster == "" || b.Cluster != brokers[0].Cluster }) {
+		return ""
+	}
+	at, keep := make([]string, len(brokers)), "one"
+	for i, b := range brokers {
+		if at[i] = b.NATS; b.Cluster != "" {
+			at[i], keep = fmt.Sprintf("%s (--cluster %s)", b.NATS, b.Cluster), "those of one --cluster"
+		}
+	}
+	return fmt.Sprintf("the cluster has several brokers, at %s; stop all but %s", strings.Join(at, " and "), keep)
 }
 
 // diary logs what has changed in a list since it was last looked at.
@@ -73,8 +107,8 @@ func (d *diary) write(log *slog.Logger, nodes []Node) {
 
 // trouble says what the cluster has two of and must not have.
 func trouble(nodes []Node) string {
-	if b := brokers(nodes); len(b) > 1 {
-		return several(b)
+	if why := several(brokers(nodes)); why != "" {
+		return why
 	}
 	for i, n := range nodes {
 		for _, other := range nodes[:i] {

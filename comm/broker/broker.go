@@ -4,7 +4,7 @@
 // the tests use. The subjects, the messages and the code above are the same as
 // with brokers of their own; only where the server runs differs.
 //
-// Its limits: one server, so no replication of the store; every message of a
+// Several form a [Cluster], which replicates the store. Its limits: every message of a
 // JetStream stream is synced to disk before it is acknowledged, which suits
 // small records and not bulk data; memory and disk of the store are bounded.
 //
@@ -12,6 +12,8 @@
 package broker
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -60,6 +62,7 @@ type Options struct {
 	MaxPending int64        // bytes queued for one slow connection before it is cut off; default 256 MiB
 	Name       string       // the server's name, shown to operators; default: a random one
 	Logger     *slog.Logger // nil discards
+	Cluster    Cluster      // needs a Name that stays
 
 	// Either User and Password or Token; required unless Host is loopback.
 	User, Password string
@@ -99,7 +102,7 @@ func (o Options) withDefaults() Options {
 
 // validate reports all problems of o, whose defaults are filled in.
 func (o Options) validate() error {
-	var errs []error
+	errs := []error{o.Cluster.validate(o.Name)}
 	if o.Port < -1 || o.Port > 65535 {
 		errs = append(errs, fmt.Errorf("port %d is not between 1 and 65535", o.Port))
 	}
@@ -159,13 +162,13 @@ func Start(o Options) (*Broker, error) {
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
 	}
 	log := &natsLogger{log: o.Logger, fatal: make(chan string, 1)}
-	srv, err := server.NewServer(&server.Options{
+	srv, err := server.NewServer(o.clustered(&server.Options{
 		ServerName: o.Name, Host: o.Host, Port: o.Port, NoSigs: true,
 		MaxPayload: o.MaxPayload, MaxPending: o.MaxPending,
 		Username: o.User, Password: o.Password, Authorization: o.Token,
 		JetStream: true, StoreDir: b.opts.StoreDir, SyncAlways: true,
 		JetStreamMaxMemory: maxStoreMemory, JetStreamMaxStore: maxStoreDisk,
-	})
+	}))
 	if err != nil {
 		b.closeStore()
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
@@ -224,6 +227,9 @@ func (b *Broker) waitReady(log *natsLogger) error {
 // server hands out nothing better.
 func (b *Broker) explain(msg string) error {
 	if strings.Contains(msg, "address already in use") {
+		if strings.Contains(msg, "router port") {
+			return fmt.Errorf("route %w: %d; give each broker of a machine its own --route-port", ErrPortInUse, b.opts.Cluster.Port)
+		}
 		return fmt.Errorf("%w; choose another port, or 0 for any free one", ErrPortInUse)
 	}
 	return errors.New(msg)
@@ -255,7 +261,7 @@ func (b *Broker) openStore() error {
 	if err := lockFile(f); err != nil {
 		return fmt.Errorf("%w: %s; stop the other broker or choose another directory", ErrStoreInUse, b.opts.StoreDir)
 	}
-	return nil
+	return b.opts.claimStore()
 }
 
 func (b *Broker) closeStore() error {
@@ -275,7 +281,7 @@ func (b *Broker) URL() string { return b.srv.ClientURL() }
 
 // Ready returns nil while the broker serves and can store, else why not.
 func (b *Broker) Ready() error {
-	if err := b.cannotStore(); err != nil {
+	if err := cmp.Or(b.cannotStore(), b.outvoted()); err != nil {
 		return err
 	}
 	if h := b.srv.Healthz(nil); h.Status != "ok" {
@@ -336,11 +342,18 @@ func (b *Broker) Close() error {
 type natsLogger struct {
 	log   *slog.Logger
 	fatal chan string // the first fatal line; room for one
+	said  sync.Map    // by advice: when it was logged last
 }
 
-func (l *natsLogger) Noticef(f string, a ...any) { l.log.Debug("broker", "text", fmt.Sprintf(f, a...)) }
-func (l *natsLogger) Warnf(f string, a ...any)   { l.log.Warn("broker", "text", fmt.Sprintf(f, a...)) }
-func (l *natsLogger) Errorf(f string, a ...any)  { l.log.Error("broker", "text", fmt.Sprintf(f, a...)) }
+func (l *natsLogger) line(level slog.Level, f string, a []any) {
+	if text := fmt.Sprintf(f, a...); !l.advised(text) {
+		l.log.Log(context.Background(), level, "broker", "text", text)
+	}
+}
+
+func (l *natsLogger) Noticef(f string, a ...any) { l.line(slog.LevelDebug, f, a) }
+func (l *natsLogger) Warnf(f string, a ...any)   { l.line(slog.LevelWarn, f, a) }
+func (l *natsLogger) Errorf(f string, a ...any)  { l.line(slog.LevelError, f, a) }
 func (l *natsLogger) Debugf(string, ...any)      {}
 func (l *natsLogger) Tracef(string, ...any)      {}
 

@@ -74,12 +74,16 @@ func (b *Broker) cannotStore() error {
 // tryDisk writes and removes a file where the store is.
 func (b *Broker) tryDisk() error {
 	name := filepath.Join(b.opts.StoreDir, "room")
+	return errors.Join(writeSynced(name, make([]byte, room)), os.Remove(name))
+}
+
+func writeSynced(name string, data []byte) error {
 	f, err := os.Create(name)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(make([]byte, room))
-	return errors.Join(err, f.Sync(), f.Close(), os.Remove(name))
+	_, err = f.Write(data)
+	return errors.Join(err, f.Sync(), f.Close())
 }
 
 func (b *Broker) reopen() error {
@@ -90,7 +94,7 @@ func (b *Broker) reopen() error {
 		MaxMemory: maxStoreMemory, MaxStore: maxStoreDisk})
 }
 
-// answer tells whoever asks on [comm.BrokerReady] what Ready says.
+// answer tells whoever asks on [comm.BrokerReady] what Ready says, and answers [comm.BrokerCount].
 func (b *Broker) answer() error {
 	nc, err := b.Connect(nats.Name("broker"))
 	if err != nil {
@@ -104,5 +108,6 @@ func (b *Broker) answer() error {
 		}
 		m.Respond([]byte(text)) // who asked may be gone
 	})
-	return errors.Join(err, nc.Flush())
+	_, cerr := nc.Subscribe(comm.BrokerCount, func(m *nats.Msg) { m.Respond(fmt.Append(nil, max(1, b.opts.Cluster.Size))) })
+	return errors.Join(err, cerr, nc.Flush())
 }

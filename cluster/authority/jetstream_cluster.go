@@ -1,0 +1,89 @@
+package authority
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"tributary/comm"
+)
+
+const (
+	// mostReplicas survive the failure of one server; more only make writes slower.
+	mostReplicas = 3
+	// electionLimit bounds calls in a cluster, whose servers take up to 9 s to miss a leader,
+	// and as long again after a split vote.
+	electionLimit = 20 * time.Second
+	// pollEvery is how often a watch asks the leader of a cluster for changes.
+	pollEvery = 100 * time.Millisecond
+)
+
+// Codes of a cluster with fewer servers than replicas, and of a server without a cluster.
+const (
+	codeNoPeers      jetstream.ErrorCode = 10005
+	codeNotClustered jetstream.ErrorCode = 10074
+)
+
+// create creates the stream, by default with as many replicas as there are servers. Brokers of
+// this module tell how many they will be; of other servers those count that are there.
+func (j *JetStream) create(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	if cfg.Replicas > 0 || j.nc.ConnectedClusterName() == "" {
+		return j.js.CreateStream(ctx, cfg)
+	}
+	if n := comm.Brokers(j.nc); n > 0 {
+		cfg.Replicas = min(n, mostReplicas)
+		s, err := j.js.CreateStream(ctx, cfg)
+		if tooFew(err) {
+			err = fmt.Errorf("a new store needs %d brokers: start all of cluster %s: %w", cfg.Replicas, j.nc.ConnectedClusterName(), err)
+		}
+		return s, err
+	}
+	for cfg.Replicas = mostReplicas; ; cfg.Replicas-- {
+		if s, err := j.js.CreateStream(ctx, cfg); !tooFew(err) || cfg.Replicas == 1 {
+			return s, err
+		}
+	}
+}
+
+func tooFew(err error) bool {
+	var api *jetstream.APIError
+	return errors.As(err, &api) && (api.ErrorCode == codeNoPeers || api.ErrorCode == codeNotClustered)
+}
+
+// replicas is how many servers hold the bucket.
+func (j *JetStream) replicas() int { return j.stream.CachedInfo().Config.Replicas }
+
+// poller is the [reader] of a replicated bucket: it asks the leader for one record after the
+// other. A consumer would be placed on any replica, also on one that lags or has just died.
+type poller struct {
+	j      *JetStream
+	filter string
+	from   uint64    // the lowest revision that was not delivered
+	idle   bool      // the last question found nothing
+	sure   time.Time // when the store was last verified; zero before the poller has caught up
+}
+
+func (p *poller) next(ctx context.Context) (record, error) {
+	if p.idle {
+		select {
+		case <-time.After(pollEvery):
+		case <-ctx.Done():
+			return record{}, ctx.Err()
+		}
+	}
+	r, err := p.j.fetch(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
+		return p.j.stream.GetMsg(ctx, p.from, jetstream.WithGetMsgSubject(p.filter))
+	})
+	p.from, p.idle = max(p.from, r.Revision+1), r.Revision == 0
+	if err == nil && p.idle && time.Since(p.sure) > heartbeat {
+		p.sure, err = time.Now(), p.j.verify(ctx) // the filter matches nothing in another store
+	}
+	return r, err
+}
+
+func (p *poller) caughtUp() bool { return !p.sure.IsZero() }
+
+func (p *poller) close() {}

@@ -1,0 +1,152 @@
+package broker
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+
+	"tributary/comm"
+)
+
+// ErrOtherCluster is wrapped by Start for a store directory that was used in another cluster, by
+// another of its brokers, or without one. The store was not touched.
+var ErrOtherCluster = errors.New("the store of another broker")
+
+// Cluster makes a broker one of several that replicate one store, which takes writes while a
+// majority of them is connected. The zero value is a broker by itself.
+type Cluster struct {
+	Name   string   // the same on all its brokers, as are their credentials
+	Size   int      // number of brokers
+	Port   int      // where this one listens for the others
+	Routes []string // HOST:PORT of others; this one's own may be among them
+}
+
+// maxBrokers bounds a cluster: brokers beyond the third only carry messages.
+const maxBrokers = 15
+
+// validate reports all problems of the cluster of a broker of this name.
+func (c Cluster) validate(broker string) error {
+	if c.Name == "" {
+		return nil
+	}
+	var errs []error
+	for _, name := range []string{c.Name, broker} {
+		if err := comm.ValidToken(name); err != nil {
+			errs = append(errs, fmt.Errorf("names of cluster and broker: %w", err))
+		}
+	}
+	if c.Size < 2 || c.Size > maxBrokers {
+		errs = append(errs, fmt.Errorf("a cluster has 2 to %d brokers, not %d; it takes 3 to survive a failure", maxBrokers, c.Size))
+	}
+	if c.Port < 1 || c.Port > math.MaxUint16 {
+		errs = append(errs, fmt.Errorf("route port %d is not between 1 and 65535", c.Port))
+	}
+	for _, r := range c.Routes {
+		host, port, _ := net.SplitHostPort(r) // both are empty after an error
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" {
+			errs = append(errs, fmt.Errorf("route %q is not HOST:PORT, with the route port of a broker", comm.Redact(r)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// clustered adds the cluster, if there is one, to the options of the server.
+func (o Options) clustered(s *server.Options) *server.Options {
+	c := o.Cluster
+	if c.Name == "" {
+		return s
+	}
+	// A route sees all messages, so it needs the clients' secret, too.
+	user, password := "broker", fmt.Sprintf("%x", sha256.Sum256([]byte(o.Token+o.Password)))
+	s.Cluster = server.ClusterOpts{Name: c.Name, Host: o.Host, Port: c.Port, Username: user, Password: password,
+		ConnectRetries: math.MaxInt32, PingInterval: 2 * time.Second, MaxPingsOut: 3}
+	s.ReconnectErrorReports = 600 // attempts, one a second
+	// The server takes the number of routes for the size of a new cluster. It drops those to itself.
+	for i := range c.Size {
+		host := net.JoinHostPort(o.Host, strconv.Itoa(c.Port))
+		if i < len(c.Routes) {
+			host = c.Routes[i]
+		}
+		s.Routes = append(s.Routes, &url.URL{Scheme: "nats-route", User: url.UserPassword(user, password), Host: host})
+	}
+	return s
+}
+
+// memberFile names the broker and the cluster that a store belongs to. A single broker has none.
+const memberFile = "cluster"
+
+// claimStore refuses a store that is not this broker's: the server would delete what its cluster
+// does not know, or serve one replica as if it were the whole.
+func (o Options) claimStore() error {
+	const alone = "a broker without a cluster"
+	is := alone
+	if o.Cluster.Name != "" {
+		is = fmt.Sprintf("broker %s of cluster %s", o.Name, o.Cluster.Name)
+	}
+	file := filepath.Join(o.StoreDir, memberFile)
+	text, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	was := strings.TrimSpace(string(text))
+	if _, err := os.Stat(filepath.Join(o.StoreDir, server.JetStreamStoreDir)); was == "" && err == nil {
+		was = alone
+	}
+	switch {
+	case was == is, was == "" && is == alone:
+		return nil
+	case was != "":
+		return fmt.Errorf("%w: %s belongs to %.160q, and this is %s; start it as before, or with an empty --dir (ps restore brings jobs to a new cluster)", ErrOtherCluster, o.StoreDir, was, is)
+	}
+	return writeSynced(file, []byte(is+"\n"))
+}
+
+// outvoted returns an error while this broker is connected to no majority of its cluster.
+func (b *Broker) outvoted() error {
+	c := b.opts.Cluster
+	if n := b.srv.NumRemotes() + 1; c.Name != "" && n <= c.Size/2 {
+		return fmt.Errorf("only %d of the %d brokers of cluster %s can be reached, and the store needs %d: start the others", n, c.Size, c.Name, c.Size/2+1)
+	}
+	return nil
+}
+
+// routeAdvice says what to do about a line of the server that reports a refused route; "" for
+// other lines.
+func routeAdvice(line string) string {
+	switch {
+	case !strings.Contains(line, " - rid:"):
+		return ""
+	case strings.Contains(line, "Rejecting connection, cluster name"), strings.Contains(line, server.ClusterNameConflict.String()):
+		return "a broker of another cluster was refused: compare --cluster and --routes of both"
+	case strings.Contains(line, server.DuplicateServerName.String()), strings.Contains(line, "duplicate name"):
+		return "two brokers have one name: give each its own --name"
+	case strings.Contains(line, "authentication error"), strings.Contains(line, "Authorization Violation"):
+		return "a broker with other credentials was refused: all of a cluster need the same --token or --password"
+	}
+	return ""
+}
+
+// advised reports whether a line is about a refused route. The server retries every second, so
+// each kind is logged once a minute.
+func (l *natsLogger) advised(line string) bool {
+	advice := routeAdvice(line)
+	if advice == "" {
+		return false
+	}
+	if last, ok := l.said.Load(advice); !ok || time.Since(last.(time.Time)) > time.Minute {
+		l.said.Store(advice, time.Now())
+		l.log.Error(advice, "text", line)
+	}
+	return true
+}

@@ -1,0 +1,89 @@
+package broker
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"tributary/internal/ports"
+)
+
+// logLines is a log that a test waits for.
+type logLines chan string
+
+func (l logLines) Write(b []byte) (int, error) {
+	select {
+	case l <- string(b):
+	default:
+	}
+	return len(b), nil
+}
+
+func (l logLines) await(t *testing.T, text string) {
+	t.Helper()
+	for end := time.After(time.Minute); ; {
+		select {
+		case line := <-l:
+			if t.Log(line); strings.Contains(line, text) {
+				return
+			}
+		case <-end:
+			t.Fatalf("not logged: %s", text)
+		}
+	}
+}
+
+// TestStrangers: brokers that do not belong together stay apart, and both say why.
+func TestStrangers(t *testing.T) {
+	for want, change := range map[string]func(*Options){
+		"a broker of another cluster":     func(o *Options) { o.Cluster.Name = "other" },
+		"a broker with other credentials": func(o *Options) { o.Token = "other" },
+		"two brokers have one name":       func(o *Options) { o.Name = "a" },
+	} {
+		t.Run(want, func(t *testing.T) {
+			free, routes := ports.Free(t, 2)
+			logs := map[*Broker]logLines{}
+			for i, name := range []string{"a", "b"} {
+				log := make(logLines, 1000)
+				o := Options{Name: name, Token: "secret", Logger: slog.New(slog.NewTextHandler(log, nil)), Cluster: Cluster{Name: "c", Size: 3, Port: free[i], Routes: routes}}
+				if i == 1 {
+					change(&o)
+				}
+				b, err := Start(o)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer b.Close()
+				logs[b] = log
+			}
+			for b, log := range logs {
+				log.await(t, want)
+				if err := b.Ready(); err == nil || !strings.Contains(err.Error(), "only 1 of the 3 brokers") {
+					t.Errorf("Ready = %v", err)
+				}
+			}
+		})
+	}
+}
+
+// TestStoreOfAnother: a store opens only as what it was.
+func TestStoreOfAnother(t *testing.T) {
+	free, _ := ports.Free(t, 1)
+	in := func(name string) Cluster { return Cluster{Name: name, Size: 3, Port: free[0]} }
+	all := []Options{{}, {Name: "a", Cluster: in("x")}, {Name: "b", Cluster: in("x")}, {Name: "a", Cluster: in("y")}}
+	for first := range 2 {
+		dir := t.TempDir()
+		for _, i := range []int{first, 3, 2, 1, 0} {
+			all[i].StoreDir = dir
+			b, err := Start(all[i])
+			if err == nil {
+				err = b.Close()
+			}
+			if i == first && err != nil || i != first && !errors.Is(err, ErrOtherCluster) {
+				t.Errorf("the store of broker %d, opened by %d: %v", first, i, err)
+			}
+		}
+	}
+}
