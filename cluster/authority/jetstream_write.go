@@ -235,8 +235,9 @@ func (j *JetStream) settle(ctx context.Context, w *write) (uint64, error) {
 		if r.write == w.id {
 			return r.Revision + uint64(len(w.ops)-1-i), nil
 		}
-		// A record that is as old as the call says that no attempt got through.
-		if r.Revision == w.expect[i] || r.Revision != 0 && r.Revision <= w.begin {
+		// A record that is as old as the call says that no attempt got through. So does
+		// none at all: a deletion can be seen for longer than a call takes.
+		if r.Revision == w.expect[i] || r.Revision <= w.begin {
 			maybe = false
 		}
 		found[i] = r
