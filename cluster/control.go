@@ -32,7 +32,8 @@ type endpoint struct {
 
 func (n *Node) endpoints() []endpoint {
 	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
-		{"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole}}
+		{"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
+		{"purge", n.purge}}
 }
 
 // Answer answers a control request within this process, like [Ask] over a connection.

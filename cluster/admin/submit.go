@@ -51,6 +51,9 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		} else if !errors.Is(err, ErrNoJob) {
 			return nil, err
 		}
+		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been broken off
+			return nil, err
+		}
 		placed, err := placeJob(ctx, a, rec, pipe)
 		if err != nil || first == nil {
 			return create(ctx, a, rec, placed, err)
