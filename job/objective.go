@@ -33,14 +33,16 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 		return
 	case rule == nil:
 		return
-	case l.Past == nil && s.Loss.Past != "":
-		c.bad("objective.past", "%s keeps to no past: want aqc or neural_consolidation, or no past", l.Name)
+	case l.Past == nil && !l.Views() && s.Loss.Past != "":
+		c.bad("objective.past", "%s keeps to no past: want aqc, neural_consolidation or sy_con, or no past", l.Name)
 		return
 	case l.Past != nil && s.Model.Adapters != (Adapters{}):
 		c.bad("objective.rule", "%s keeps to all parameters of a model, and adapters are trained in their place: leave out one of the two", l.Name)
 		return
+	case l.Encoder != nil && (s.Model.Adapters != (Adapters{}) || s.Distill.Teacher != "" || s.Eval.Curvature):
+		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
 	case l.Memory != nil && (s.IsFederated() || s.IsDecentralized()):
-		c.bad("objective.rule", "%s remembers a number of each example for every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
+		c.bad("objective.rule", "%s remembers something of the examples of every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
 	case s.IsDecentralized() && l.Carries():
 		c.bad("objective.rule", "%s has a value that servers keep, and decentralized jobs have none: want another objective, or federated", l.Name)
 	}

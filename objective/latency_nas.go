@@ -1,6 +1,7 @@
 package objective
 
 import (
+	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"
 )
@@ -17,28 +18,64 @@ func init() {
 
 where t is a network of one ReLU layer.`,
 		Notes: []string{
-			"Columns beside the scores, which are those of validation examples: alpha, and w1, b1, w2 and b2 of t; with fit encodings and times, and no scores.",
-			"The network's output is the sum of its operations' by e. Train alpha and the weights in turn.",
+			"A job searches one place: the width of one more ReLU layer behind the model. The last of times is that of all its units, each before that of half as many. With so few choices t is e·times, and nothing is fitted.",
+			"Weights learn from every other example of a batch and alpha from the rest; the paper keeps a validation set.",
+			"The width with the greatest objective.alpha is the one that is evaluated and predicts.",
+			"Workers in Go search networks of their own. Columns beside the scores: alpha, and w1, b1, w2 and b2 of t; with fit encodings and times, and no scores.",
 		},
-		Hypers:  []optim.Hyper{number("lambda", 0.03, 0, inf, "weight of the time"), {Name: "fit", Default: false, Doc: "the loss of t itself"}},
-		Library: true,
+		Hypers: []optim.Hyper{number("lambda", 0.03, 0, inf, "weight of the time"), {Name: "fit", Default: false, Doc: "the loss of t itself, for workers in Go"},
+			{Name: "width", Default: 128, Min: 2, Max: 4096, Doc: "of the widest choice"},
+			{Name: "times", Default: optim.List{1, 2, 4, 8, 16}, Max: 1e9, Doc: "what each choice costs, the narrowest first"}},
+		Unweighted: true,
+		Encoder:    &Encoder{Features: func(v optim.Values) int { return v.Int("width") }},
+		Own: func(v optim.Values, classes int) []layout.Tensor {
+			choices := max(1, len(v.List("times")))
+			return append(headTensors(v.Int("width"), choices*classes), layout.Tensor{Name: "alpha", Shape: []int{1, choices}, Len: choices, NoDecay: true})
+		},
+		Answer: func(b *Batch) tape.Value { return b.ofWidth(first(b.Get("alpha"))[0]) },
 		Loss: func(b *Batch) tape.Value {
-			time := func(e tape.Value) tape.Value {
-				return e.Dot(b.Get("w1").T()).Add(b.Get("b1").T()).Above(0).Dot(b.Get("w2").T()).Add(b.Get("b2").T())
+			if b.Has("w1") {
+				return b.withPredictor()
 			}
-			if b.Hyper.Bool("fit") {
-				t := b.Get("times")
-				far := t.Sub(t.Mean())
-				scale := far.Mul(far).Mean().Sqrt()
-				far = time(b.Get("encodings")).Sub(far.Div(scale.Max(b.tape.Number(1e-300))))
-				return far.Mul(far).Mean()
+			e, even := b.Get("alpha").Softmax(), b.tape.Full(len(b.Labels), 1, 0)
+			for i := 0; i < len(b.Labels); i += 2 {
+				even.Data()[i] = 1
 			}
-			s := b.Get("alpha").Softmax()
-			e := s.T().Columns(0, 1).T()
-			for i := 1; i < s.Rows(); i++ {
-				e = e.Beside(s.T().Columns(i, i+1).T())
+			z, odd, times := b.tape.Number(0), even.Neg().Plus(1), b.tape.Full(1, e.Cols(), 0)
+			for j := range e.Cols() {
+				share, scores := e.Columns(j, j+1), b.ofWidth(j)
+				z = z.Add(scores.Mul(share.Stop()).Mul(even)).Add(scores.Stop().Mul(share).Mul(odd))
 			}
-			return b.crossEntropy().Mean().Add(time(e).Sum().Scale(b.Float("lambda")))
+			copy(times.Data(), b.Hyper.List("times"))
+			loss := z.LogSoftmax().Pick(b.Labels).Neg().Mean()
+			return steered(loss, loss.Scale(2)).Add(e.Mul(times).Sum().Scale(b.Float("lambda"))) // each gradient is a mean of half
 		},
 	})
+}
+
+// ofWidth are the scores of choice j, which has the first of the units and a head of its own.
+func (b *Batch) ofWidth(j int) tape.Value {
+	h, w, choices := b.Get("logits"), b.Get("head.weight"), b.Get("alpha").Cols()
+	width, k := max(1, h.Cols()>>(choices-1-j)), w.Cols()/choices
+	return h.Columns(0, width).Above(0).Dot(b.rowsOf(w.Columns(j*k, (j+1)*k), 0, width)).Add(b.Get("head.bias").Columns(j*k, (j+1)*k))
+}
+
+// withPredictor is the loss with a network that predicts the time, or that network's own.
+func (b *Batch) withPredictor() tape.Value {
+	time := func(e tape.Value) tape.Value {
+		return e.Dot(b.Get("w1").T()).Add(b.Get("b1").T()).Above(0).Dot(b.Get("w2").T()).Add(b.Get("b2").T())
+	}
+	if b.Hyper.Bool("fit") {
+		t := b.Get("times")
+		far := t.Sub(t.Mean())
+		scale := far.Mul(far).Mean().Sqrt()
+		far = time(b.Get("encodings")).Sub(far.Div(scale.Max(b.tape.Number(1e-300))))
+		return far.Mul(far).Mean()
+	}
+	s := b.Get("alpha").Softmax()
+	e := s.T().Columns(0, 1).T()
+	for i := 1; i < s.Rows(); i++ {
+		e = e.Beside(s.T().Columns(i, i+1).T())
+	}
+	return b.crossEntropy().Mean().Add(time(e).Sum().Scale(b.Float("lambda")))
 }

@@ -64,6 +64,8 @@ type Def struct {
 	// Own returns the tensors of the objective's own for data of so many classes; nil: none.
 	// They are columns of the batch, too. Buffers among them become what [Batch.Set] says.
 	Own func(v optim.Values, classes int) []layout.Tensor
+	// Encoder is set if the model puts out features in place of the scores of classes.
+	Encoder *Encoder
 	// Start sets what of them follows from the first batch; nil: all follow from the seed.
 	Start func(b *Batch)
 	// Answer is the formula from the model's scores to those whose softmax are the

@@ -350,15 +350,24 @@ func TestOwnGuards(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				z, group, by := make([]float64, 2*n), make([]float64, n), []string{"logits"}
+				k, remembered := 2, n
+				if e := l.Encoder; e != nil {
+					if k = e.Features(l.Hyper()); e.Queue != nil {
+						remembered = e.Queue(l.Hyper())
+					}
+				}
+				z, group, by := make([]float64, k*n), make([]float64, n), []string{"logits"}
 				for i := range z {
 					z[i] = score(i)
 				}
 				l.Begin(make([]int, n))
-				l.Column("logits", n, 2, z)
+				l.Column("logits", n, k, z)
+				l.Column(View, n, k, z)
+				l.Column(OfShadow, 2*n, k, slices.Repeat(z, 2))
+				l.Column(OfPast, 2*n, k, slices.Repeat(z, 2))
 				l.Column("group", n, 1, group)
 				if l.Memory != nil {
-					l.Column(Memory, n, 1, slices.Repeat([]float64{l.Memory(l.Hyper())}, n))
+					l.Column(Memory, remembered, 1, slices.Repeat([]float64{l.Memory(l.Hyper())}, remembered))
 				}
 				if l.Own != nil {
 					for _, x := range l.Own(l.Hyper(), 2) {

@@ -1,6 +1,7 @@
 package objective
 
 import (
+	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"
 )
@@ -14,29 +15,98 @@ func init() {
 
     −ln softmax₀([q·k, q·N]/tau) − ln softmax₀([p·o, p·N]/tau_distill)`,
 		Notes: []string{
-			"Columns of the form moco, unit vectors: q, k, p, z_old, and the queues queue_key and queue_old of earlier k and o. Without z_old it is the first task.",
-			"Columns of the form simclr: the two views z1 and z2, p1 and p2 predicted from them, f1 and f2 of the model before, of any length. Other rows are N.",
-			"On the built-in digits it was no better than going on with cross-entropy.",
+			"The model puts out the representation. A linear probe learns the labels from it without changing it, and is what is evaluated.",
+			"objective.past names the model of the task before; without it there is no second term.",
+			"In the form moco, k comes from the shadow (optimizer.shadow, by default at the rate 0.01), and N from a queue that each rank keeps. In the form simclr, N are the other examples of the batch.",
+			"Views are made by noise and masks, and p by one linear layer: the paper has augmentations of images and an mlp.",
+			"Workers in Go may give the vectors as columns: q, k, p, z_old, queue_key and queue_old; or z1, z2, p1, p2, f1 and f2.",
 		},
-		Hypers:  []optim.Hyper{{Name: "form", Default: "moco", Choices: []string{"moco", "simclr"}, Doc: "where the other examples come from"}, number("tau", 0.2, 1e-9, inf, "temperature"), number("tau_distill", 0.2, 1e-9, inf, "temperature of the second term, in the form moco")},
-		Library: true,
+		Hypers: append([]optim.Hyper{
+			{Name: "form", Default: "moco", Choices: []string{"moco", "simclr"}, Doc: "where the other examples come from"},
+			number("tau", 0.2, 1e-9, inf, "temperature"), number("tau_distill", 0.2, 1e-9, inf, "temperature of the second term, in the form moco"),
+			{Name: "features", Default: 24, Min: 2, Max: 128, Doc: "length of the representation"},
+			{Name: "queue", Default: 128, Min: 1, Max: 1024, Doc: "examples in the queue, in the form moco"},
+		}, distortion...),
+		Unweighted: true,
+		Encoder: &Encoder{Views: true, Features: func(v optim.Values) int { return v.Int("features") },
+			Queue: func(v optim.Values) int { return 2 * v.Int("features") * v.Int("queue") }},
+		Memory: func(optim.Values) float64 { return 0 },
+		Shadow: func(v optim.Values) optim.ShadowSpec {
+			if v.String("form") == "simclr" {
+				return optim.ShadowSpec{}
+			}
+			return optim.ShadowSpec{Rate: 0.01}
+		},
+		Own: func(v optim.Values, classes int) []layout.Tensor {
+			n := v.Int("features")
+			return append(headTensors(n, classes), own("predictor", 0.2, n, n))
+		},
+		Answer: (*Batch).probe,
 		Loss: func(b *Batch) tape.Value {
-			unit := func(name string) tape.Value { return direction(b.Get(name)) }
-			if b.Hyper.String("form") == "simclr" {
-				z, p, o := stacked(unit("z1"), unit("z2")), stacked(unit("p1"), unit("p2")), stacked(unit("f1"), unit("f2")).Stop()
-				return b.apartFrom(z, b.others(z.Rows()/2), z, z, o).Add(b.apartFrom(p, nil, o, o, z)).Mean()
+			if !b.Has(View) {
+				return b.syConOfColumns()
 			}
-			negatives := b.Get("queue_key").Stop()
-			if b.Has("z_old") {
-				negatives = stacked(negatives, b.Get("queue_old").Stop())
-			}
-			value := contrast(b.Get("q"), b.Get("k").Stop(), negatives, b.Float("tau"))
-			if b.Has("z_old") {
-				value = value.Add(contrast(b.Get("p"), b.Get("z_old").Stop(), negatives, b.Float("tau_distill")))
-			}
-			return value.Mean()
+			return b.syConOfViews().Sub(b.probe().LogSoftmax().Pick(b.Labels).Mean())
 		},
 	})
+}
+
+// probe are the scores of a linear classifier of the representation. Unit vectors are
+// lengthened, so that it learns at the model's rate.
+func (b *Batch) probe() tape.Value {
+	return direction(b.Get("logits").Stop()).Scale(8).Dot(b.Get("head.weight")).Add(b.Get("head.bias"))
+}
+
+// syConOfViews is the loss of what the models make of two views.
+func (b *Batch) syConOfViews() tape.Value {
+	n, raw := len(b.Labels), stacked(b.Get("logits"), b.Get(View))
+	z, p, o := direction(raw), direction(raw.Dot(b.Get("predictor"))), b.rowsOf(raw, 0, 0)
+	if b.Has(OfPast) {
+		o = direction(b.Get(OfPast))
+	}
+	if b.Hyper.String("form") == "simclr" {
+		return b.simCLR(z, p, o)
+	}
+	k, size := direction(b.Get(OfShadow)), b.Hyper.Int("queue")
+	queues := b.tape.Matrix(2*size, z.Cols(), b.Get(Memory).Data())
+	keys, olds := b.rowsOf(queues, 0, size), b.rowsOf(queues, size, 2*size)
+	enqueue := func(queue, x tape.Value) tape.Value {
+		return b.rowsOf(stacked(b.rowsOf(x, 0, x.Rows()/2), queue), 0, size)
+	}
+	b.Set(Memory, stacked(enqueue(keys, k), enqueue(olds, o)))
+	return b.moCo(z, k.Gather(b.others(n)), p, o, keys, olds)
+}
+
+// syConOfColumns is the loss of vectors that a worker has made itself.
+func (b *Batch) syConOfColumns() tape.Value {
+	if b.Hyper.String("form") == "simclr" {
+		both := func(first, second string) tape.Value { return direction(stacked(b.Get(first), b.Get(second))) }
+		return b.simCLR(both("z1", "z2"), both("p1", "p2"), both("f1", "f2"))
+	}
+	if !b.Has("z_old") {
+		none := b.tape.Full(0, 0, 0)
+		return b.moCo(b.Get("q"), b.Get("k"), none, none, b.Get("queue_key"), none)
+	}
+	return b.moCo(b.Get("q"), b.Get("k"), b.Get("p"), b.Get("z_old"), b.Get("queue_key"), b.Get("queue_old"))
+}
+
+// moCo is the form with queues. In the first task o has no rows.
+func (b *Batch) moCo(q, k, p, o, keys, olds tape.Value) tape.Value {
+	if o.Rows() == 0 {
+		return contrast(q, k.Stop(), keys.Stop(), b.Float("tau")).Mean()
+	}
+	n := stacked(keys, olds).Stop()
+	return contrast(q, k.Stop(), n, b.Float("tau")).Add(contrast(p, o.Stop(), n, b.Float("tau_distill"))).Mean()
+}
+
+// simCLR is the form without queues, of both views. In the first task o has no rows.
+func (b *Batch) simCLR(z, p, o tape.Value) tape.Value {
+	o = o.Stop()
+	value := b.apartFrom(z, b.others(z.Rows()/2), z, z, o)
+	if o.Rows() > 0 {
+		value = value.Add(b.apartFrom(p, nil, o, o, z))
+	}
+	return value.Mean()
 }
 
 // direction divides rows by their lengths; a row of zeros stays.
@@ -75,6 +145,9 @@ func (b *Batch) apartFrom(a tape.Value, partner []int, near, x, y tape.Value) ta
 		own[i] = i
 	}
 	mask := b.tape.Full(n, 1, -1e300).Place(own, n)
-	all := a.Dot(x.T()).Scale(scale).Add(mask).Beside(a.Dot(y.T()).Scale(scale).Add(mask))
+	all := a.Dot(x.T()).Scale(scale).Add(mask)
+	if y.Rows() > 0 {
+		all = all.Beside(a.Dot(y.T()).Scale(scale).Add(mask))
+	}
 	return all.LogSumExp().Sub(a.Mul(near).Across().Scale(scale))
 }

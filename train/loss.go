@@ -16,6 +16,13 @@ type Loss interface {
 	Answer(scores, own []float32)
 }
 
+// Head is a [Loss] that makes the scores of classes itself, from features that the layers put
+// out in their place. Its Answer leaves them at the beginning of the slice.
+type Head interface {
+	// Features is how many an example has; 0 if the layers put out scores after all.
+	Features() int
+}
+
 // Scored is where a loss is taken, and its derivatives there.
 type Scored struct {
 	Scores, Own     []float32 // n×Classes, and the parameters of the loss's own
@@ -64,11 +71,12 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 	return value
 }
 
-// answer has the loss say what scores mean.
-func (m *network) answer(params, scores []float32) {
+// answer has the loss say what the outputs of the layers mean, and returns the scores.
+func (m *network) answer(params, scores []float32) []float32 {
 	if m.loss != nil {
 		m.loss.Answer(scores, params[m.params:])
 	}
+	return scores[:len(scores)/m.classes*m.answers]
 }
 
 // gathered is memory of n numbers that lasts from call to call.

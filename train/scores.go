@@ -4,10 +4,10 @@ import "math"
 
 // Scores implements [Model].
 func (m *network) Scores(params, x []float32, n int, out []float32) {
-	want("scores", len(out), n*m.classes)
+	want("scores", len(out), n*m.answers)
 	m.run(dual{v: params}, x, n, nil, func(lo, hi int, scores, _ dual) {
 		m.answer(params, scores.v)
-		copy(out[lo*m.classes:hi*m.classes], scores.v)
+		copy(out[lo*m.answers:hi*m.answers], scores.v)
 	})
 }
 
@@ -24,7 +24,7 @@ func (m *network) SampleLabels(params, x []float32, n int, u func(i int) float64
 	m.run(dual{v: params}, x, n, nil, func(lo, hi int, scores, _ dual) {
 		m.answer(params, scores.v)
 		for i := lo; i < hi; i++ {
-			y[i] = sample(scores.v[(i-lo)*m.classes:(i-lo+1)*m.classes], u(i))
+			y[i] = sample(scores.v[(i-lo)*m.answers:(i-lo+1)*m.answers], u(i))
 		}
 	})
 }

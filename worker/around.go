@@ -1,11 +1,13 @@
 package worker
 
 import (
+	"fmt"
 	"math"
 	"slices"
 
 	"tributary/internal/rng"
 	"tributary/layout"
+	"tributary/objective"
 	"tributary/search/landscape"
 	"tributary/train"
 )
@@ -21,6 +23,9 @@ type Around struct {
 
 // Around takes so many training examples, drawn by the seed, or all if there are fewer.
 func (t *Task) Around(examples int) (*Around, error) {
+	if d, _ := objective.Lookup(t.Spec.Loss.Rule); d.Encoder != nil {
+		return nil, fmt.Errorf("a model of the objective %s puts out features, which have no cross-entropy: want one of another objective", d.Name)
+	}
 	m, err := train.NewModel(t.model, train.Shape(t.Train.Shape())) // without tensors of an objective's own
 	if err != nil {
 		return nil, err

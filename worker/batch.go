@@ -57,6 +57,9 @@ func (b *batch) take(examples []int, at objective.Moment) {
 	}
 	b.room(len(examples) * b.criterion.forms)
 	b.criterion.take(b.task.Train, examples, b.x, b.y, at)
+	if b.criterion.viewers != nil {
+		b.view()
+	}
 }
 
 // draw is take of the examples drawn for a rank or client, or of those that the objective

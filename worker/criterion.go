@@ -33,6 +33,7 @@ type criterion struct {
 	rollouts *rollouts // where the columns come from; nil: from data
 
 	scores, there, derivative []float32 // of adversarial copies
+	viewers                   *viewers  // nil unless examples have views
 }
 
 // beside are numbers that the batch has of each example.
@@ -96,6 +97,12 @@ func newCriterion(l *objective.Loss, d *dataset.Examples) *criterion {
 		} else if slices.Contains(l.Columns, b.Name) {
 			c.scored(b.Name, b.Width)
 		}
+	}
+	if l.Encoder != nil {
+		c.classes = c.Features()
+	}
+	if l.Views() {
+		c.scored(objective.View, 1)
 	}
 	if l.Against != nil {
 		c.scored(objective.Adversarial, 1)
@@ -175,8 +182,8 @@ func (c *criterion) take(d *dataset.Examples, examples []int, x []float32, y []i
 			end += len(copies)
 		}
 	}
-	copy(x[end:], x) // those that an attack will move
-	c.memory.examples = append(c.memory.examples[:0], examples...)
+	copy(x[end:], x) // those that an attack will move, or second views
+	c.memory.choose(examples, c.queue())
 	for i := range c.beside {
 		b := &c.beside[i]
 		b.data, _ = b.Gather(b.data[:0], nil, d.Dim, examples)
@@ -201,7 +208,10 @@ func (c *criterion) begin(y []int32) (n int) {
 		c.loss.Column(t.Name, t.Shape[0], t.Shape[1], c.past.data[i])
 	}
 	if c.loss.Memory != nil {
-		c.loss.Column(objective.Memory, n, 1, c.memory.recall())
+		c.loss.Column(objective.Memory, len(c.memory.examples), 1, c.memory.recall())
+	}
+	if c.viewers != nil {
+		c.viewers.give(c.loss, len(y), c.classes)
 	}
 	return n
 }

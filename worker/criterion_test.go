@@ -90,8 +90,8 @@ func (u *underTest) at(v []float32, s float32) (float64, []float32) {
 }
 
 // steered objectives have a gradient that is not that of their value: an adversary climbs
-// what the model descends, and a calibrated model stays as it is.
-var steered = map[string]bool{"road": true, "correctness_aware": true}
+// what the model descends, widths and weights learn from different examples, and a calibrated model stays as it is.
+var steered = map[string]bool{"road": true, "latency_nas": true, "correctness_aware": true}
 
 // Gradients and Hessian-vector products of every objective are those that differences give,
 // with one chunk of examples and with several.

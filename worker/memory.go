@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"fmt"
 
 	"tributary/client"
@@ -16,6 +17,16 @@ type memory struct {
 	before, after []float32 // of all examples, before this step and after it
 	examples      []int     // of the current batch
 	now           []float64
+}
+
+// choose says what a batch sees: the numbers of its examples, or all of a queue of that length.
+func (m *memory) choose(examples []int, queue int) {
+	if queue == 0 {
+		m.examples = append(m.examples[:0], examples...)
+	}
+	for i := len(m.examples); i < queue; i++ {
+		m.examples = append(m.examples, i)
+	}
 }
 
 // recall is what is remembered of the current batch.
@@ -43,7 +54,7 @@ func (b *batch) keeps() int {
 	case b.rollouts() != nil && !b.task.Spec.IsFederated():
 		return b.rollouts().StateLen()
 	case b.remembers():
-		return b.task.Train.N
+		return cmp.Or(b.criterion.queue(), b.task.Train.N)
 	case b.estimate != nil && b.estimate.State != nil:
 		return b.estimate.State(b.model.Tensors())
 	}

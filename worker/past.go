@@ -43,6 +43,9 @@ func pastOf(l *objective.Loss, model train.Model) (*layout.Layout, int, error) {
 
 // keepTo gives the loss below t's model the past that the job names.
 func (t *Task) keepTo(c *criterion) error {
+	if c != nil && c.loss.Views() {
+		return t.addViewers(c)
+	}
 	if c == nil || c.loss.Past == nil {
 		return nil
 	}

@@ -115,6 +115,9 @@ func plain(t *testing.T, s *job.Spec) []float32 {
 	for step := range p.Steps {
 		work := client.Work{Step: step, Version: step, Params: r.Point(optim.Perturbed), Prev: prev, Update: plan.Update(step),
 			Phase: int(step % p.Phases), Roles: plan.Roles(step)}
+		if plan.Rule.Beside != "" {
+			work.Shadow = r.Point(optim.Beside)
+		}
 		r.Phase(work.Phase, combine(t, p, calc, &work))
 		prev = work.Params
 	}

@@ -23,6 +23,12 @@ func (p *Pipeline) objective() []string {
 	if l.Against != nil {
 		lines = append(lines, fmt.Sprintf("a gradient takes %d more by the features, which move adversarial copies", l.Hyper().Int("iterations")))
 	}
+	if l.Encoder != nil {
+		lines = append(lines, fmt.Sprintf("the model puts out %d features, from which the objective makes the scores", l.Encoder.Features(l.Hyper())))
+	}
+	if l.Views() {
+		lines = append(lines, "a gradient takes two views of each example")
+	}
 	own := 0
 	for i := range p.Layout.Tensors {
 		if t := &p.Layout.Tensors[i]; strings.HasPrefix(t.Name, "objective.") {
