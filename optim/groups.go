@@ -40,7 +40,7 @@ var ErrGroups = errors.New("rules do not go together")
 // itself. A composition of rules that are all the same has the bits of the one
 // rule, unless that sums over the model.
 //
-// Groups refuses, with an error that wraps [ErrGroups], rules of several
+// Groups refuses, with an error that wraps [ErrGroups], rules that differ in their
 // phases, and rules that disagree on what is evaluated, on the point at which
 // workers take gradients or on the form of the Hessian's diagonal.
 //
@@ -51,6 +51,9 @@ func Groups[T Float](rules []GroupRule[T]) (Rule[T], error) {
 		return nil, fmt.Errorf("%w: there are none", ErrGroups)
 	case 1:
 		return rules[0].Rule, nil
+	}
+	if len(rules[0].Rule.Spec().Phases) > 1 {
+		return inPhases(rules)
 	}
 	r := &groups[T]{base: rules[0].LR}
 	for _, g := range rules {
@@ -65,6 +68,7 @@ func Groups[T Float](rules []GroupRule[T]) (Rule[T], error) {
 		r.spec.NeedsLoss = r.spec.NeedsLoss || spec.NeedsLoss
 		r.spec.AbsHessian = r.spec.AbsHessian || spec.AbsHessian
 		r.spec.Runs = r.spec.Runs && spec.Runs
+		r.spec.Game, r.spec.Compete = r.spec.Game || spec.Game, spec.Compete
 	}
 	r.spec.Perturb = r.parts[0].spec.Perturb
 	r.spec.Optional = r.optional()
@@ -124,7 +128,9 @@ func (r *groups[T]) agree() error {
 		spec := r.parts[i].spec
 		switch {
 		case len(spec.Phases) > 1:
-			return fmt.Errorf("%w: %s pushes %d times per update, which no group can", ErrGroups, spec.Name, len(spec.Phases))
+			return errPhases(spec)
+		case spec.Compete != first.Compete:
+			return fmt.Errorf("%w: workers solve for the directions of all players at once: want %s, with the same settings but for lr, in all groups", ErrGroups, first.Name)
 		case slices.Contains(spec.Phases[0].Needs, Delta):
 			return fmt.Errorf("%w: %s says what the clients of a round do, to the whole model", ErrGroups, spec.Name)
 		case gradientPoint(spec) != gradientPoint(first):

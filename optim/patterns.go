@@ -1,5 +1,35 @@
 package optim
 
+import "slices"
+
+// Patterns is the value of a hyper-parameter that names tensors, as [Match] reads them.
+type Patterns []string
+
+// Match reports whether one of the patterns matches a name.
+func (ps Patterns) Match(name string) bool {
+	return slices.ContainsFunc(ps, func(p string) bool { return Match(p, name) })
+}
+
+// patternsOf is x as a list of patterns.
+func patternsOf(x any) (ps Patterns, ok bool) {
+	switch x := x.(type) {
+	case Patterns:
+		return x, true
+	case []string:
+		return x, true
+	case []any:
+		for _, e := range x {
+			p, ok := e.(string)
+			if !ok {
+				return nil, false
+			}
+			ps = append(ps, p)
+		}
+		return ps, true
+	}
+	return nil, false
+}
+
 // Match says whether a pattern matches the whole of a tensor's name. In a
 // pattern * stands for any run of characters, also none and also dots and
 // slashes, and ? for one character; all others stand for themselves.

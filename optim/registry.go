@@ -11,7 +11,7 @@ import (
 // Hyper describes one hyper-parameter of a rule.
 type Hyper struct {
 	Name string
-	// Default is a float64, an int, a bool, a Pair, a List, a string (one of Choices)
+	// Default is a float64, an int, a bool, a Pair, a List, Patterns, a string (one of Choices)
 	// or Settings; a value given for the hyper-parameter must be of the same kind.
 	Default any
 	// Min and Max bound the value, both included; each of a pair's or list's values.
@@ -50,6 +50,8 @@ func (h Hyper) Range() string {
 			return "one of " + strings.Join(h.Choices, ", ")
 		}
 		return "a word"
+	case Patterns:
+		return "a list of patterns of tensors"
 	case Settings:
 		return "hyper-parameters by name"
 	}
@@ -282,6 +284,10 @@ func (h Hyper) check(x any) (any, error) {
 			return w, nil
 		} else if ok {
 			return nil, fmt.Errorf("%s: %s", h.Name, NoneOf(w, h.Choices))
+		}
+	case Patterns:
+		if ps, ok := patternsOf(x); ok {
+			return ps, nil
 		}
 	case Settings:
 		switch m := x.(type) {

@@ -3,6 +3,7 @@ package optim
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"tributary/internal/vec"
 )
@@ -22,12 +23,14 @@ where the norm runs over the whole model, without an epsilon, and both gradients
 			"By default (sync_perturbation) the mean gradient of all ranks perturbs, and a step takes two pushes of the same batch. In the paper every worker perturbs by its own gradient; that is sync_perturbation: false, which takes one push.",
 			"There is no ε beside the norm; a gradient of 0 perturbs nothing. Ports add 10⁻¹².",
 			"Decay of the base rule acts in its step alone. In the authors' code the L2 term is part of the loss, so that both gradients see it.",
+			"With only and the objective cdan it is SDAT (Rangwani et al., ICML 2022, arXiv:2206.08213). Groups may have their own base rules and rates; the perturbation is one for all.",
 			"Base is any rule of one push that asks for the same at every step.",
 		},
 		Hypers: []Hyper{
 			number("rho", 0.05, 0, inf, "distance of the perturbation"),
 			settings("rho_schedule", "how rho changes from update to update, as optimizer.schedule says it of the learning rate; lengths are in updates and have to be named"),
 			flag("normalize", true, "move by rho along the gradient, whatever its length; else by rho times the gradient, which needs no sum over the model"),
+			{Name: "only", Default: Patterns{}, Doc: "tensors that are perturbed, and that the norm runs over; none means all"},
 			word("base", "sgd", nil, "name of the rule that takes the step; any of one phase that needs the same roles at every step"),
 			settings("base_hyper", "hyper-parameters of that rule, which has the learning rate"),
 			flag("sync_perturbation", true, "perturb by the mean gradient, with two pushes; else every worker by its own gradient, with one"),
@@ -60,6 +63,7 @@ where the norm runs over the whole model, without an epsilon, and both gradients
 // arXiv:2010.01412.
 type sam[T Float] struct {
 	near Perturbation
+	only Patterns
 	base Rule[T]
 	spec Spec
 }
@@ -81,7 +85,7 @@ func newSAM[T Float](v Values) (Rule[T], error) {
 		return nil, within("sam", "base_hyper", err)
 	}
 	spec := *base.Spec()
-	if len(spec.Phases) > 1 || spec.Optional != nil || spec.Perturb != nil {
+	if len(spec.Phases) > 1 || spec.Optional != nil || spec.Perturb != nil || spec.Compete != (Competition{}) {
 		return nil, &HyperError{"sam", "base", fmt.Sprintf("sam: base: %s does not push the same once per step, which a base rule must", name)}
 	}
 	spec.Name = "sam"
@@ -89,17 +93,44 @@ func newSAM[T Float](v Values) (Rule[T], error) {
 	if err != nil {
 		return nil, err
 	}
+	only := v["only"].(Patterns)
 	if !v.Bool("sync_perturbation") {
+		if len(only) > 0 {
+			return nil, &HyperError{"sam", "only", "sam: only needs sync_perturbation: true"}
+		}
 		spec.Perturb = &near
 		return &perturbed[T]{base, spec}, nil
 	}
-	spec.Runs = false
+	return samOver(base, near, only), nil
+}
+
+// samOver puts the phase of the perturbation before that of base.
+func samOver[T Float](base Rule[T], near Perturbation, only Patterns) *sam[T] {
+	spec := *base.Spec()
+	spec.Name, spec.Runs, spec.Probes = "sam", false, true
 	first := Phase{Needs: []Role{Grad}, Passes: []Pass{{Reduce: []Reduction{{Name: "norm", Op: Sum, Over: Model}}}, {}}}
 	if near.Raw {
 		first.Passes = []Pass{{}}
 	}
 	spec.Phases = []Phase{first, spec.Phases[0]}
-	return &sam[T]{near, base, spec}, nil
+	return &sam[T]{near, only, base, spec}
+}
+
+// over is [Groups] for SAM: one perturbation, and the base rules in groups.
+func (r *sam[T]) over(rules []GroupRule[T]) (Rule[T], error) {
+	bases := slices.Clone(rules)
+	for i := range bases {
+		other, ok := bases[i].Rule.(*sam[T])
+		if !ok || other.near.Text != r.near.Text || !slices.Equal(other.only, r.only) {
+			return nil, errPhases(&r.spec)
+		}
+		bases[i].Rule = other.base
+	}
+	base, err := Groups(bases)
+	if err != nil {
+		return nil, err
+	}
+	return samOver(base, r.near, r.only), nil
 }
 
 // samPoint is where the second gradient is taken.
@@ -154,7 +185,14 @@ func (r *sam[T]) Apply(pass int, k *Step, s *Span[T]) {
 	}
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]))
-	if pass == 0 && !r.near.Raw {
+	sums := pass == 0 && !r.near.Raw
+	if len(r.only) > 0 && !r.only.Match(s.Tensor.Info.Name) {
+		if !sums {
+			copy(s.Out, s.W)
+		}
+		return
+	}
+	if sums {
 		s.Sums[0][0] += vec.Dot(s.G[Grad], s.G[Grad])
 		return
 	}

@@ -1,0 +1,19 @@
+package optim
+
+func init() {
+	ruleVariants = append(ruleVariants,
+		ruleVariant{name: "aog"},
+		ruleVariant{name: "optimistic"},
+		ruleVariant{name: "optimistic", hyper: map[string]any{"mode": "convex", "warm_start": true}},
+		ruleVariant{name: "optimistic", hyper: map[string]any{"mode": "strongly_convex", "entropic": true}, drifts: true},
+		ruleVariant{name: "exp_gradient", drifts: true},
+		ruleVariant{name: "extragradient"},
+		ruleVariant{name: "extragradient", hyper: map[string]any{"anchored": true}},
+		ruleVariant{name: "runge_kutta"},
+		ruleVariant{name: "runge_kutta", hyper: map[string]any{"order": 4}},
+		ruleVariant{name: "runge_kutta", hyper: map[string]any{"midpoint": true}},
+		ruleVariant{name: "cgo"},
+		ruleVariant{name: "cgo", hyper: map[string]any{"optimistic": true}},
+		ruleVariant{name: "sam", hyper: map[string]any{"only": []any{"b", "w*"}}},
+	)
+}
