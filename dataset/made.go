@@ -21,11 +21,14 @@ type recipe struct {
 }
 
 // recipes are those that [Names] lists.
-var recipes = []recipe{auctions, lists, returns, applicants, reviews, circle}
+var recipes = []recipe{auctions, lists, returns, applicants, reviews, circle, causes, knapsacks, blank}
 
 // Made names the first data set of the program's own that has such a column, "" if none
 // has, and says whether it holds copies of examples, which a csv file cannot.
 func Made(column string) (name string, copies bool) {
+	if column == targetDomain {
+		return "domains", true
+	}
 	for _, r := range recipes {
 		if i := slices.IndexFunc(r.beside, func(b Beside) bool { return b.Name == column }); i >= 0 {
 			return r.name, r.beside[i].Copies != nil && column != Counterpart

@@ -97,6 +97,9 @@ func (s *Summary) Line() string {
 		classes = append(classes, fmt.Sprintf("%s (%d)", c.Label, c.Examples))
 	}
 	line := fmt.Sprintf("%d rows, %d features; %s is one of %d classes: %s", s.Rows, s.Features, s.Label, len(classes), list(classes, 10))
+	if len(classes) == 0 {
+		line = fmt.Sprintf("%d rows, %d features", s.Rows, s.Features)
+	}
 	for _, c := range s.Columns {
 		if c.Kind == "left out" {
 			out = append(out, fmt.Sprintf("%s (%s)", c.Name, c.Why))

@@ -14,15 +14,17 @@ import (
 // rowReader reads the rows of a table: lines of cells with a separator between
 // them, as spreadsheets and statistics programs write them, or JSON objects.
 type rowReader struct {
-	read      func() (row []string, line int, err error)
-	guard     *guard
-	text      *textReader
-	separator rune
-	top       top
-	width     int  // cells of a row, from the first one
-	blank     int  // rows without any cell filled, which are skipped
-	line      int  // of the last row
-	named     bool // the first row has names, whatever it looks like
+	read       func() (row []string, line int, err error)
+	guard      *guard
+	text       *textReader
+	separator  rune
+	top        top
+	width      int  // cells of a row, from the first one
+	blank      int  // rows without any cell filled, which are skipped
+	line       int  // of the last row
+	named      bool // the first row has names, whatever it looks like
+	unlabelled bool // each row gets one of halves as its last cell
+	rows       int
 }
 
 const (
@@ -76,7 +78,7 @@ func (s *Source) rows(f io.Reader, keys []string) (t *rowReader, err error) {
 	} else if t, err = newRows(br, s.Separator, s.Label == "" || s.Label == "last"); err != nil {
 		return nil, err
 	}
-	t.guard, t.text = g, text
+	t.guard, t.text, t.unlabelled = g, text, s.Unlabelled
 	return t, nil
 }
 
@@ -243,6 +245,9 @@ func (t *rowReader) next() ([]string, error) {
 		}
 		if len(row) != t.width {
 			return nil, fmt.Errorf("line %d has %d cells, the first one %d", t.line, len(row), t.width)
+		}
+		if t.rows++; t.unlabelled {
+			row = append(row, halves[t.rows%2])
 		}
 		return row, nil
 	}

@@ -75,7 +75,7 @@ func rules(t *testing.T) []string {
 			t.Fatal(err)
 		}
 		s := r.Spec()
-		if slices.Contains(s.AllRoles(), optim.Delta) {
+		if slices.Contains(s.AllRoles(), optim.Delta) || s.Compete != (optim.Competition{}) {
 			continue
 		}
 		kind := fmt.Sprint(s.Eval != "", s.NeedsLoss, s.Optional != nil, s.Perturb != nil, s.Runs)

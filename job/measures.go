@@ -10,5 +10,5 @@ func (s *Spec) Measures() []measure.Measure {
 			return source.Spec().Measures
 		}
 	}
-	return []measure.Measure{measure.Accuracy, measure.TestLoss}
+	return s.problemMeasures(measure.Accuracy, measure.TestLoss)
 }

@@ -62,6 +62,9 @@ func (m Measure) number(x float64) string {
 	case Percent:
 		return fmt.Sprintf("%.2f", 100*x)
 	case "":
+		if size := math.Abs(x); size > 0 && size < 1e-3 || size >= 1e6 {
+			return fmt.Sprintf("%.2e", x)
+		}
 		return fmt.Sprintf("%.4f", x)
 	}
 	return fmt.Sprintf("%.1f", x)

@@ -15,6 +15,7 @@ type Moment struct {
 	Job   rng.Key // the same for all
 	Own   rng.Key // of this batch
 	Epoch uint64
+	Stage Stage
 	Share float64 // of all examples, those in the batch
 
 	// In a job with a world Epoch is the number of the rollout, and:

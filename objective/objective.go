@@ -87,6 +87,8 @@ type Def struct {
 	Shadow func(v optim.Values) optim.ShadowSpec
 	// Policy is set if the examples are sampled from a world.
 	Policy *Policy
+	// Problem is for games, graphs and decisions.
+	Problem
 	// Unweighted says that weights of examples mean nothing to the formula.
 	Unweighted bool
 	// Estimate says that the value is no loss: rules that use the loss refuse it.

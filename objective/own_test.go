@@ -338,7 +338,7 @@ func init() {
 func TestOwnGuards(t *testing.T) {
 	for _, name := range Names() {
 		d, _ := Lookup(name)
-		if d.Own == nil && d.Memory == nil {
+		if d.Game || d.Alone || d.Own == nil && d.Memory == nil {
 			continue
 		}
 		for what, score := range map[string]func(i int) float64{

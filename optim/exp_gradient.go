@@ -27,7 +27,7 @@ type expGradient[T Float] struct{ spec Spec }
 func newExpGradient[T Float](Values) (Rule[T], error) {
 	r := &expGradient[T]{elementWise("exp_gradient")}
 	r.spec.Game = true
-	return project[T](r, Set{Kind: softmax}), nil
+	return keepIn[T](r, Set{Kind: softmax}), nil
 }
 
 // Spec implements [Rule].

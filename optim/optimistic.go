@@ -91,7 +91,7 @@ func newOptimistic[T Float](v Values) (Rule[T], error) {
 		r.factor = func(t, _ float64) float64 { return 2 / (lambda * t) }
 	}
 	if v.Bool("entropic") {
-		return project(r.within(Set{Kind: logSoftmax}), Set{Kind: softmax}), nil
+		return keepIn(r.within(Set{Kind: logSoftmax}), Set{Kind: softmax}), nil
 	}
 	return r.within(Set{}), nil
 }

@@ -22,10 +22,10 @@ func Project[T Float](rule Rule[T], c Set) (Rule[T], error) {
 	case in.Eval != "":
 		return nil, fmt.Errorf("%s is evaluated at a point of its own, which would leave the set: want another rule, such as sgd or adam", in.Name)
 	}
-	return project(rule, c), nil
+	return keepIn(rule, c), nil
 }
 
-func project[T Float](rule Rule[T], c Set) Rule[T] {
+func keepIn[T Float](rule Rule[T], c Set) Rule[T] {
 	r := &projected[T]{rule: rule, spec: *rule.Spec(), set: c}
 	r.spec.Runs, r.spec.Within = false, c
 	if c.Kind == softmax {

@@ -49,13 +49,13 @@ func (c Set) String() string {
 // otherwise.
 func ParseSet(text string) (Set, error) {
 	words := strings.Fields(text)
-	if len(words) == 0 {
+	if len(words) == 0 || text == "none" {
 		return Set{}, nil
 	}
 	c := Set{Kind: words[0], Radius: 1, Low: -1, High: 1}
 	numbers, ok := map[string][]*float64{Simplex: {&c.Margin}, Ball: {&c.Radius}, Box: {&c.Low, &c.High}}[c.Kind]
 	if !ok {
-		return Set{}, errors.New(NoneOf(c.Kind, []string{Simplex, Ball, Box}))
+		return Set{}, errors.New(NoneOf(c.Kind, []string{Simplex, Ball, Box, "none"}))
 	}
 	ok = len(words) == 1 || len(words) == 1+len(numbers)
 	for i := 1; ok && i < len(words); i++ {
@@ -144,4 +144,19 @@ func normalize(x []float64, logarithms bool) {
 			x[i] = math.Exp(x[i])
 		}
 	}
+}
+
+// Residual is ‖z − P(z − field)‖ with the projection P onto a set: 0 where no player of a game
+// gains by moving.
+func Residual[T Float](c Set, z, field []T, rowLen int) float64 {
+	moved, sum := make([]float64, len(z)), 0.0
+	for i := range moved {
+		moved[i] = float64(z[i]) - float64(field[i])
+	}
+	c.Project(moved, rowLen)
+	for i, x := range moved {
+		d := float64(z[i]) - x
+		sum += float64(d * d)
+	}
+	return math.Sqrt(sum)
 }

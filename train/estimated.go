@@ -30,6 +30,9 @@ func (m *network) value(params, x []float32, y []int32, n int) float64 {
 		loss, _ := m.crossEntropy(params, x, y, n, nil)
 		return loss
 	}
+	if m.featured {
+		return m.descend(dual{v: params}, x, y, n, m.gathered(&m.waste, m.total()))
+	}
 	all, by := m.gathered(&m.all.v, n*m.classes), m.gathered(&m.byAll.v, n*m.classes)
 	m.run(dual{v: params}, x, n, nil, func(lo, hi int, scores, _ dual) { copy(all[lo*m.classes:hi*m.classes], scores.v) })
 	own := params[m.params:]

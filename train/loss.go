@@ -37,21 +37,27 @@ type Scored struct {
 	// or in a Hessian-vector product into ByParamsAlong, adds to what comes from the scores.
 	Params, ByParams           []float32
 	ParamsAlong, ByParamsAlong []float32
+
+	Features Features // of a [Featured] loss
 }
 
 // descend is Grad with a loss, or with p.r HVP.
 func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) (value float64) {
 	own := layout.Range{Lo: m.params, Hi: len(p.v)}
-	take := func(scores, by dual) {
-		s := Scored{Scores: scores.v, Own: p.v[own.Lo:], ByScores: by.v, ByOwn: out[own.Lo:], Along: scores.r, ByAlong: by.r}
+	take := func(scores, by dual, f Features) {
+		s := Scored{Features: f, Scores: scores.v, Own: p.v[own.Lo:], ByScores: by.v, ByOwn: out[own.Lo:], Along: scores.r, ByAlong: by.r}
 		if s.Params, s.ByParams = p.v[:own.Lo], out[:own.Lo]; p.r != nil {
 			s.OwnAlong, s.ByOwn, s.ByOwnAlong = p.r[own.Lo:], m.gathered(&m.ownGrad, own.Len()), out[own.Lo:]
 			s.ParamsAlong, s.ByParams, s.ByParamsAlong = p.r[:own.Lo], nil, out[:own.Lo]
 		}
 		value = m.loss.Take(y, &s)
 	}
+	if m.featured {
+		m.withFeatures(p, x, n, out, take)
+		return value
+	}
 	if n <= chunk {
-		m.run(p, x, n, out, func(_, _ int, scores, by dual) { take(scores, by) })
+		m.run(p, x, n, out, func(_, _ int, scores, by dual) { take(scores, by, Features{}) })
 		return value
 	}
 	// The loss needs all scores at once, where layers take a chunk at a time: one more
@@ -66,7 +72,7 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 	scores, by := room(&m.all), room(&m.byAll)
 	rows := func(lo, hi int) layout.Range { return layout.Range{Lo: lo * m.classes, Hi: hi * m.classes} }
 	m.run(p, x, n, nil, func(lo, hi int, s, _ dual) { scores.cut(rows(lo, hi)).copy(s) })
-	take(scores, by)
+	take(scores, by, Features{})
 	m.run(p, x, n, out, func(lo, hi int, _, b dual) { b.copy(by.cut(rows(lo, hi))) })
 	return value
 }

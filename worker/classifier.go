@@ -22,7 +22,7 @@ const (
 // Describe adds to the metadata of a job's model file what [OpenClassifier]
 // needs. A model of tensors, or the table of a search, has nothing of the kind.
 func Describe(rec *job.Record, meta map[string]string) error {
-	if rec.Data == nil || rec.Spec.IsSearch() {
+	if rec.Data == nil || rec.Spec.IsSearch() || rec.Spec.Model.Kind == job.NoModel {
 		return nil
 	}
 	m := rec.Spec.Model

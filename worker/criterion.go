@@ -289,6 +289,9 @@ func (c *criterion) each(n int, s *train.Scored, f func(i, rows int, x slot)) {
 		f(i, n*copies, slot{cut(s.Scores, lo, size), cut(s.ByScores, lo, size), cut(s.Along, lo, size), cut(s.ByAlong, lo, size), false})
 		lo += size
 	}
+	if x := &s.Features; c.loss.Problem.Features {
+		f(len(c.copies)+len(c.tensors), n*c.forms, slot{x.At, x.By, x.Along, x.ByAlong, false})
+	}
 	if c.own(s, f); c.loss.Past != nil {
 		f(len(c.by)-1, 1, slot{s.Params, s.ByParams, s.ParamsAlong, s.ByParamsAlong, false})
 	}

@@ -22,6 +22,9 @@ func (t *Task) Outcome(params []float32) ([]measure.Value, error) {
 	if err != nil || t.World != nil {
 		return all, err
 	}
+	if _, classifies := measure.Find(all, measure.Accuracy.Name); !classifies {
+		return all, nil
+	}
 	error, err := t.Calibration(params)
 	return append(all, measure.Calibration.Of(error)), err
 }
@@ -40,5 +43,5 @@ func (b *batch) measure(params []float32) []measure.Value {
 	}
 	t := b.task
 	loss, correct := b.model.Eval(params, t.Test.X, t.Test.Y, t.Test.N)
-	return []measure.Value{measure.Accuracy.Of(float64(correct) / float64(t.Test.N)), measure.TestLoss.Of(loss)}
+	return t.judge(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss))
 }

@@ -253,7 +253,7 @@ func TestEveryRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if slices.Contains(r.Spec().AllRoles(), optim.Delta) {
+		if slices.Contains(r.Spec().AllRoles(), optim.Delta) || r.Spec().Compete != (optim.Competition{}) { // games: package trial
 			continue
 		}
 		t.Run(rule, func(t *testing.T) {

@@ -1,0 +1,115 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"tributary/layout"
+	"tributary/measure"
+	"tributary/objective"
+	"tributary/optim"
+)
+
+// NoModel is the kind of model of an objective whose own tensors are all parameters.
+const NoModel = "none"
+
+// Problem is what the job's objective declares of itself as a game, graph or decision.
+func (s *Spec) Problem() objective.Problem {
+	d, _ := objective.Lookup(s.Loss.Rule)
+	return d.Problem
+}
+
+// problemMeasures are those of the objective, given a classifier's.
+func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
+	p := s.Problem()
+	if p.Alone || p.Measures != nil {
+		all = slices.Clone(p.Measures)
+	}
+	if p.Game {
+		all = append(all, objective.Residual)
+	}
+	return all
+}
+
+// checkGame says what does not go with games, their rules, and objectives without a model.
+func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
+	p, name, rounds := s.Problem(), s.Loss.Rule, s.IsFederated() || s.IsDecentralized()
+	switch {
+	case p.Alone && s.Model.Kind != NoModel:
+		c.bad("model.kind", "got %s, and all parameters of %s are its own: want none", s.Model.Kind, name)
+	case !p.Alone && s.Model.Kind == NoModel:
+		c.bad("model.kind", "none is for objectives whose parameters are their own, such as nash or cosmo: want one of them, or a model such as mlp")
+	case p.Features && !p.Alone && len(s.Model.Hidden)+len(s.Model.Channels) == 0:
+		c.bad("model.kind", "in %s the hidden layers are a player, and %s has no parameters there: want mlp or cnn", name, s.Model.Kind)
+	case p.Alone && p.Features && s.Data.Name == "none":
+		c.bad("data.name", "%s learns from the columns of a table: want a csv file, or %s", name, p.Data)
+	case p.Alone && s.Data.Label != "":
+		c.bad("data.label", "%s predicts no label: leave it out; data.ignore leaves out columns", name)
+	case (p.Alone || p.Game) && rounds:
+		c.bad("objective.rule", "%s is trained in steps of all ranks: leave out the section federated or decentralized", name)
+	case p.Alone && (s.Eval.Curvature || s.Model.Adapters != Adapters{}):
+		c.bad("model.kind", "eval.curvature and model.adapters are for networks, and %s has none: leave them out", name)
+	case p.Game && !s.Estimate.IsZero():
+		c.bad("estimate", "%s is a game, whose field does not follow from one loss: leave out the estimate", name)
+	}
+	if l, err := s.loss(); err == nil && p.Check != nil {
+		c.errors("objective.hyper", p.Check(l.Hyper()))
+	}
+	if rule == nil {
+		return
+	}
+	switch r := rule.Spec(); {
+	case (p.Game || r.Game) && s.Staleness != 0 && len(r.Phases) == 1: // else checkStale says it
+		c.bad("staleness", "got %d, but all players of a game must move from the same version: want 0", s.Staleness)
+	case (p.Game || r.Game) && s.Closing.Late == LateCounts:
+		c.bad("closing.late", "all players of a game must move from the same version: want drop")
+	case r.Compete != optim.Competition{} && p.Rival == "" && !s.OwnWorkers():
+		c.bad("optimizer.rule", "%s needs a player that maximises, and this job has no parameters of one: want an objective such as saddle or dann, or another rule", r.Name)
+	case p.Game && r.NeedsLoss:
+		c.bad("optimizer.rule", "%s chooses its step by the loss, and a game has none: want another rule, such as extragradient", r.Name)
+	case s.IsDecentralized() && s.Optimizer.Project != "":
+		c.bad("optimizer.project", "is done by servers, and decentralized jobs have none: leave it out")
+	}
+}
+
+// project keeps a rule's parameters in the set of a text.
+func project(rule optim.Rule[float32], text string) (optim.Rule[float32], error) {
+	set, err := optim.ParseSet(text)
+	if err != nil {
+		return nil, err
+	}
+	return optim.Project(rule, set)
+}
+
+// Sets are what the default group and each of [Optimizer.Groups] is kept in.
+func (o *Optimizer) Sets() []optim.Set {
+	sets := make([]optim.Set, 1+len(o.Groups))
+	for i, g := range append([]Group{{}}, o.Groups...) {
+		if rule, err := optim.New[float32](o.group(&g)); err == nil {
+			if rule, err = project(rule, cmp.Or(g.Project, o.Project)); err == nil { // else the job is refused
+				sets[i] = rule.Spec().Within
+			}
+		}
+	}
+	return sets
+}
+
+// checkSets checks what the rules say about tensors, whose groups are assigned.
+func (o *Optimizer) checkSets(c *checker, tensors []layout.Tensor) {
+	sets := o.Sets()
+	for _, t := range tensors {
+		row := t.Shape[min(1, max(0, len(t.Shape)-1)):]
+		if !t.Buffer && sets[t.Group].Kind == optim.Simplex && !slices.ContainsFunc(row, func(n int) bool { return n > 1 }) {
+			c.bad("optimizer", "%s has rows of one element, which in a simplex is always 1: put it in a group with another set, such as project: box 0 1", t.Name)
+		}
+	}
+	d, _ := optim.Lookup(o.Rule)
+	values, _ := d.Resolve(o.Hyper) // checked with the rule
+	for _, h := range d.Hypers {
+		patterns, _ := values[h.Name].(optim.Patterns)
+		for i, p := range patterns {
+			c.matching(fmt.Sprintf("optimizer.hyper.%s[%d]", h.Name, i), p, tensors, func(*layout.Tensor) {})
+		}
+	}
+}

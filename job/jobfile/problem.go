@@ -1,0 +1,30 @@
+package jobfile
+
+import (
+	"go.yaml.in/yaml/v3"
+
+	"tributary/job"
+	"tributary/objective"
+	"tributary/optim"
+)
+
+// expandProblem gives an objective that is no classifier's loss its own model, data and update
+// rule, where the job has the default ones and the file names no others.
+func expandProblem(s *job.Spec, root *yaml.Node) {
+	d, ok := objective.Lookup(valueAt(root, "objective", "rule"))
+	if !ok || d.Name == s.Loss.Rule {
+		return
+	}
+	p, plain := &d.Problem, job.Default()
+	if p.Alone {
+		s.Model = job.Model{Kind: job.NoModel}
+	}
+	if p.Data != "" && s.Data.Name == plain.Data.Name {
+		s.Data.Name = p.Data
+	}
+	if p.Rule == "" || s.Optimizer.Rule != plain.Optimizer.Rule || valueAt(root, "optimizer", "rule") != "" {
+		return
+	}
+	s.Optimizer.Rule, s.Optimizer.Hyper, s.Optimizer.Schedule = p.Rule, map[string]any{"lr": p.Rate}, optim.ScheduleSpec{Kind: "constant"}
+	s.Steps = max(s.Steps, p.Steps)
+}

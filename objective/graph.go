@@ -1,0 +1,45 @@
+package objective
+
+import (
+	"tributary/measure"
+	"tributary/optim"
+	"tributary/tape"
+)
+
+// What objectives have in common that learn which columns of the data drive which.
+
+// graphHypers come after an objective's own.
+func graphHypers(own ...optim.Hyper) []optim.Hyper {
+	return append(own, number("threshold", 0.3, 0, inf, "least effect that is an edge"),
+		optim.Hyper{Name: "standardize", Default: false, Doc: "divide each column by its deviation in the batch: for columns of different units, at the price of less certain directions"})
+}
+
+// graphProblem is that of a matrix of effects.
+func graphProblem(effects func(b *Batch) tape.Value) Problem {
+	edges := func(b *Batch) tape.Value {
+		return effects(b).Abs().Step(b.Float("threshold"))
+	}
+	return Problem{Features: true, Alone: true, Data: "causes", Rule: "adam", Rate: 0.01, Steps: 3000,
+		Measures: []measure.Measure{measure.TestLoss, {Name: "edges", Title: "graph", Unit: "edges", Better: measure.Lower}},
+		Judge: func(b *Batch) []float64 {
+			return []float64{b.unexplained(effects(b)).Mean().Float(), edges(b).Sum().Float()}
+		},
+		Graph: func(b *Batch) tape.Value { return effects(b).Mul(edges(b)) }}
+}
+
+// Covariance is the column that may take the place of [Features] in a graph's batch.
+const Covariance = "covariance"
+
+// unexplained is the mean square of each column, less what the others explain by the effects w.
+func (b *Batch) unexplained(w tape.Value) tape.Value {
+	rest := b.identity(w.Rows()).Sub(w)
+	if b.Has(Covariance) {
+		return rest.Mul(b.Get(Covariance).Dot(rest)).Down()
+	}
+	squares := func(x tape.Value) tape.Value { return x.Mul(x).Down().Scale(1 / float64(x.Rows())) }
+	x := b.Get(Features).Stop()
+	if b.Hyper.Bool("standardize") {
+		x = x.Div(squares(x).Plus(1e-100).Sqrt())
+	}
+	return squares(x.Dot(rest))
+}

@@ -1,0 +1,96 @@
+package objective
+
+import (
+	"math"
+	"slices"
+
+	"tributary/layout"
+	"tributary/optim"
+	"tributary/tape"
+)
+
+// NoiseLevels is the column that may give colide its σ in place of the batch's own.
+const NoiseLevels = "noise_levels"
+
+func init() {
+	Register(Def{
+		Name:  "colide",
+		Doc:   "learns a graph without cycles over the columns of a table together with their noise, so that one penalty serves all noise levels",
+		Paper: "Saboksayr et al., ICLR 2024, arXiv:2310.02895; SAMiatto/colide model.py",
+		Formula: `With q_j the mean square of column j of X − X·W, and σ² the mean of q or, heteroscedastic, σ_j² = q_j,
+
+    μ·(Σ (q_j/σ_j + σ_j)/2 + lambda1·Σ|W|) − ln det(s·I − W∘W) + d·ln s
+
+The updates are cut into equal stages; each has a tenth of the μ before, and an s that is smaller by 0.1.`,
+		Notes: []string{
+			"Servers take no step back: where W has left the domain of the logarithm, s grows until it is inside. graph.Colide has the authors' loop with its backtracking.",
+			"σ is that of a rank's batch. A gradient inverts a matrix of d×d.",
+		},
+		Hypers: graphHypers(number("lambda1", 0.05, 0, inf, "weight of Σ|W|"), optim.Hyper{Name: "heteroscedastic", Default: false, Doc: "a noise level for each column"},
+			optim.Hyper{Name: "stages", Default: 4, Min: 1, Max: 8, Doc: "with a falling μ"}, number("mu", 1, 0, inf, "of the first stage"), number("s", 1, 0.1, inf, "of the first stage")),
+		Problem: graphProblem(func(b *Batch) tape.Value { return b.Get("effects") }), Flat: true, Unweighted: true,
+		Own: func(v optim.Values, _ int) []layout.Tensor {
+			return []layout.Tensor{own("effects", 0, Width(v), Width(v))}
+		},
+		Loss: func(b *Batch) tape.Value {
+			w, stages := b.Get("effects"), float64(b.Hyper.Int("stages"))
+			stage, sigma := min(math.Floor(b.moment.Stage.done()*stages), stages-1), b.noiseLevels()
+			if b.Has(NoiseLevels) {
+				sigma = b.Get(NoiseLevels)
+			}
+			score := b.unexplained(w).Div(sigma).Add(sigma).Sum().Scale(0.5).Add(w.Abs().Sum().Scale(b.Float("lambda1")))
+			s := max(0.1, b.Float("s")-stage/10)
+			h, slope, inside := Cyclicity(w.Data(), w.Rows(), s)
+			for ; !inside && s < math.MaxFloat32; h, slope, inside = Cyclicity(w.Data(), w.Rows(), s) {
+				s *= 1.5
+			}
+			cycles := steered(b.tape.Number(h), w.Mul(b.tape.Matrix(w.Rows(), w.Rows(), slope)).Sum())
+			return score.Scale(b.Float("mu") * math.Pow(0.1, stage)).Add(cycles)
+		},
+	})
+}
+
+// noiseLevels is the σ that fits the batch best, without a gradient.
+func (b *Batch) noiseLevels() tape.Value {
+	q := b.unexplained(b.Get("effects").Stop())
+	if !b.Hyper.Bool("heteroscedastic") {
+		q = q.Mean()
+	}
+	return q.Plus(1e-100).Sqrt()
+}
+
+// NoiseLevels returns colide's σ for the batch.
+func (l *Loss) NoiseLevels() []float64 { return slices.Clone(l.batch.noiseLevels().Data()) }
+
+// Cyclicity returns −ln det(s·I − W∘W) + d·ln s, which is 0 only if the d×d effects w have no
+// cycle, and its gradient. It reports whether w is in the domain where that holds.
+//
+// Bello et al., "DAGMA", NeurIPS 2022, arXiv:2209.08037.
+func Cyclicity(w []float64, d int, s float64) (h float64, grad []float64, inside bool) {
+	m := make([]float64, len(w))
+	for i, x := range w {
+		if m[i] = -float64(x * x); i%(d+1) == 0 {
+			m[i] += s
+		}
+	}
+	for k := range d { // Gauss-Jordan in place: in the domain all pivots are positive
+		row, pivot := m[k*d:][:d], m[k*d+k]
+		h, row[k] = h-math.Log(pivot/s), 1
+		for j := range row {
+			row[j] /= pivot
+		}
+		for i := range d {
+			if factor := m[i*d+k]; i != k {
+				m[i*d+k] = 0
+				for j, x := range row {
+					m[i*d+j] -= float64(factor * x)
+				}
+			}
+		}
+	}
+	grad = make([]float64, len(w))
+	for i, x := range w {
+		grad[i] = 2 * x * m[i%d*d+i/d]
+	}
+	return h, grad, slices.Min(m) >= -1e-6 && h-h == 0
+}

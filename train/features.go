@@ -1,0 +1,62 @@
+package train
+
+// Featured is a [Loss] that may see the input of the last layer, too: [Scored.Features].
+type Featured interface {
+	// Sees reports whether it does, at so many features of each example. It is called before
+	// Tensors.
+	Sees(width int) bool
+}
+
+// Features are the input of the last layer, n rows, with derivatives as [Scored] has them of
+// scores.
+type Features struct{ At, By, Along, ByAlong []float32 }
+
+// width is the number of the last layer's inputs.
+func (m *network) width() int {
+	if len(m.layers) < 2 {
+		return m.dim
+	}
+	return m.layers[len(m.layers)-2].outLen()
+}
+
+// withFeatures is run for a loss that sees features: all examples at once.
+func (m *network) withFeatures(p dual, x []float32, n int, grad []float32, top func(scores, by dual, f Features)) {
+	want("parameters", len(p.v), m.total())
+	want("inputs", len(x), n*m.dim)
+	m.reserve(max(1, n), p.r != nil)
+	last, size := len(m.layers)-1, n*m.width()
+	scores, by := m.forward(p, dual{v: x}, n), m.rows(m.by, last, n, p)
+	in, dx := dual{v: x}, dual{}
+	if last > 0 {
+		in, dx = m.rows(m.act, last-1, n, p), m.rows(m.by, last-1, n, p)
+	}
+	f := Features{At: in.v, By: m.gathered(&m.byAll.v, size), Along: in.r}
+	if p.r != nil {
+		if f.ByAlong = m.gathered(&m.byAll.r, size); last == 0 { // the data do not move
+			f.Along = m.gathered(&m.all.r, size)
+		}
+	}
+	top(scores, by, f)
+	m.layers[last].backward(p, in, scores, by, dx, grad, n)
+	for i := range dx.v {
+		dx.v[i] += f.By[i]
+	}
+	for i := range dx.r {
+		dx.r[i] += f.ByAlong[i]
+	}
+	below := *m
+	below.layers = m.layers[:last]
+	below.backward(p, dual{v: x}, dual{}, grad, n)
+}
+
+// nothing is the only layer of a model of kind none, whose parameters are all the loss's: it
+// gives so many scores of 0.
+type nothing int
+
+func (l nothing) outLen() int { return int(l) }
+
+func (nothing) reserve(int) {}
+
+func (nothing) forward(_, _, y dual, _ int) { clear(y.v); clear(y.r) }
+
+func (nothing) backward(_, _, _, _, dx dual, _ []float32, _ int) { clear(dx.v) }
