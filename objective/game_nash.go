@@ -29,7 +29,7 @@ which is unbiased, and so is the mean of its gradient over ranks. The gradient i
 		Hypers: []optim.Hyper{
 			{Name: "actions", Default: optim.List{4, 4, 4}, Min: 0, Max: 1 << 10, Doc: "how many each player has"},
 			{Name: "payoffs", Default: optim.List{}, Min: -inf, Max: inf, Doc: "by player, then by the action of player 1, 2, …; none: drawn from 0 to 1 by the seed"},
-			{Name: "samples", Default: 1, Min: 0, Max: 1 << 16, Doc: "profiles of actions in each estimate; 0: the exact expectation"},
+			{Name: "samples", Default: 8, Min: 0, Max: 1 << 16, Doc: "profiles of actions in each estimate; 0: the exact expectation"},
 			number("temperature", 0.02, 0, inf, "weight of the strategies' entropy"),
 			{Name: "start", Default: optim.List{}, Max: 1, Doc: "first strategies, one after the other; none: uniform"},
 		},

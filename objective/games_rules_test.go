@@ -85,7 +85,9 @@ func replayAOG(c *golden.Case) {
 		sides, rest = append(sides, side{size: s.Int("size"), set: set}), rest[s.Int("size"):]
 	}
 	var t tape.Tape
-	field := func(_ int, z []float64) []float64 { return onTape(&t, in["M"]).Dot(t.Column(z)).Add(onTape(&t, in["q"])).Data() }
+	field := func(_ int, z []float64) []float64 {
+		return onTape(&t, in["M"]).Dot(t.Column(z)).Add(onTape(&t, in["q"])).Data()
+	}
 	m := newMatch("aog", nil, start, sides...)
 	m.update(in.Float("eta"), field)
 	for _, step := range c.Steps {
@@ -109,7 +111,7 @@ func replayEntropic(c *golden.Case) {
 	start := in.Flat("x0")
 	sides := []side{{size: len(start)}}
 	if n := len(in.List("A")); n > 0 {
-		sides = []side{{size: n}, {size: len(start) - n}}
+		sides, start = []side{{size: n}, {size: n}}, slices.Repeat([]float64{1 / float64(n)}, 2*n)
 	}
 	m := newMatch("optimistic", hyper, start, sides...)
 	for _, step := range c.Steps {
@@ -161,7 +163,9 @@ func saddleOf(in golden.Values) func(x, y tape.Value) tape.Value {
 		if in.Text("function") == "cubic" {
 			return x.Mul(x).Mul(y).Sum()
 		}
-		form := func(a tape.Value, name string, b tape.Value) tape.Value { return a.Dot(onTape(x.Tape(), in[name])).Dot(b.T()) }
+		form := func(a tape.Value, name string, b tape.Value) tape.Value {
+			return a.Dot(onTape(x.Tape(), in[name])).Dot(b.T())
+		}
 		f := form(x, "A", y)
 		if in.Has("P") {
 			f = f.Add(form(x, "P", x).Sub(form(y, "Q", y)).Scale(0.5))

@@ -202,7 +202,7 @@ func (b *bed[T]) checkWrites(t *testing.T, v ruleVariant, pass func(), last bool
 	}
 	for i, x := range before {
 		// A phase that is not the last hands out a point in its last pass.
-		mayWrite := last || i == 1 && len(b.spec.Phases) > 1
+		mayWrite := last || i == 1 && len(b.spec.Phases) > 1 || i >= 2 && b.spec.Slots[i-2].Transient
 		if (i == 0 || !mayWrite) && !equalBits(x, b.guards[i]) {
 			t.Errorf("%v: phase %d changed slice %d", v, b.k.Phase, i)
 		}

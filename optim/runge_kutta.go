@@ -53,7 +53,7 @@ func (r *staged[T]) named(name string) *staged[T] {
 	case r.anchored:
 		r.spec.Slots = []Slot{{Name: "start", FromParams: true}}
 	case r.weights != nil:
-		r.spec.Slots = []Slot{{Name: "sum"}}
+		r.spec.Slots = []Slot{{Name: "sum", Transient: true}}
 	}
 	return r
 }

@@ -121,6 +121,9 @@ func (c *criterion) name() {
 		c.by = append(c.by, t.Name)
 		t.Name = ownPrefix + t.Name
 	}
+	if c.loss.Problem.Features {
+		c.by = append(c.by, objective.Features)
+	}
 	if c.loss.Past != nil {
 		c.by = append(c.by, "parameters")
 	}

@@ -34,6 +34,9 @@ func (t *Task) Tried() string {
 	if t.World != nil {
 		return t.World.Tried
 	}
+	if t.Spec.Data.Name == "none" {
+		return ""
+	}
 	return fmt.Sprintf("%d examples", t.Test.N)
 }
 

@@ -75,16 +75,17 @@ const judgedExamples = 1000
 
 // look takes the objective at params, of examples spread over d, and returns its gradient.
 func (t *Task) look(d *dataset.Examples, params []float32) (b batch, grad []float32, err error) {
-	if b.model, b.criterion, err = t.newModel(nil); err != nil {
+	on, set := *t, *t.Set
+	on.Set, set.Train = &set, d
+	if b.model, b.criterion, err = on.newModel(nil); err != nil {
 		return b, nil, err
 	}
 	examples := make([]int, min(d.N, judgedExamples))
 	for i := range examples {
 		examples[i] = i * d.N / len(examples)
 	}
-	b.task, grad = t, make([]float32, len(params))
-	b.room(len(examples) * b.criterion.forms)
-	b.criterion.take(d, examples, b.x, b.y, b.moment(0))
+	b.task, grad = &on, make([]float32, len(params))
+	b.take(examples, b.moment(0))
 	b.grad(params, grad)
 	return b, grad, nil
 }
