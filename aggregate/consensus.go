@@ -22,7 +22,7 @@ func init() {
 			return &solver{Spec{Name: "consensus", Once: true}, func(k *Step) {
 				x := make([]float64, k.M)
 				for i := range x {
-					if x[i] = -alpha * k.Rows[i].Loss; math.IsNaN(x[i]) {
+					if x[i] = float64(-alpha * k.Rows[i].Loss); math.IsNaN(x[i]) {
 						x[i] = math.Inf(-1)
 					}
 				}

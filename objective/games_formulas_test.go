@@ -19,13 +19,13 @@ type position struct {
 }
 
 func strategic(name string, hyper settings, z []float64) *position {
-	return positionOf(sure(objective.New(objective.Config{Rule: name, Hyper: hyper})), nil, z)
+	return positionOf(sure(objective.New(objective.Config{Rule: name, Hyper: hyper})), nil, 2, z)
 }
 
-func positionOf(l *objective.Loss, labels []int, z []float64) *position {
+func positionOf(l *objective.Loss, labels []int, classes int, z []float64) *position {
 	p := &position{Loss: l}
 	l.Begin(labels)
-	for _, t := range l.Own(l.Hyper(), 3) {
+	for _, t := range l.Own(l.Hyper(), classes) {
 		l.Column(t.Name, t.Shape[0], t.Shape[1], z[:t.Len])
 		p.by, z = append(p.by, t.Name), z[t.Len:]
 	}
@@ -90,22 +90,26 @@ func replayProjections(c *golden.Case) {
 	c.Near(c.Expect, "x", p.Value("player1").Data())
 }
 
-// adaptation is the field of the files' network, 3 inputs, 4 features and 3 classes, with the
+// adaptation is the field of the files' network, of h features and k classes, with the
 // objective's tensors behind its own.
-func adaptation(l *objective.Loss, data golden.Values, z []float64) (field []float64, value float64) {
+func adaptation(l *objective.Loss, data golden.Values, h, k int, z []float64) (field []float64, value float64) {
 	var t tape.Tape
-	w := []tape.Value{t.Matrix(4, 3, z[:12]), t.Matrix(1, 4, z[12:16]), t.Matrix(3, 4, z[16:28]), t.Matrix(1, 3, z[28:31])}
-	f := onTape(&t, slices.Concat(data.List("x_source"), data.List("x_target"))).Dot(w[0].T()).Add(w[1]).Tanh()
+	var w []tape.Value
+	x := onTape(&t, slices.Concat(data.List("x_source"), data.List("x_target")))
+	for _, shape := range [][2]int{{h, x.Cols()}, {1, h}, {k, h}, {1, k}} {
+		w, z = append(w, t.Matrix(shape[0], shape[1], z[:shape[0]*shape[1]])), z[shape[0]*shape[1]:]
+	}
+	f := x.Dot(w[0].T()).Add(w[1]).Tanh()
 	scores, n := f.Dot(w[2].T()).Add(w[3]), f.Rows()/2
-	l.Sees(4)
-	p := positionOf(l, golden.Get[[]int](data, "y_source"), z[31:])
-	l.Column("logits", n, 3, scores.Data()[:3*n])
-	l.Column("target_domain", n, 3, scores.Data()[3*n:])
-	l.Column(objective.Features, 2*n, 4, f.Data())
+	l.Sees(h)
+	p := positionOf(l, golden.Get[[]int](data, "y_source"), k, z)
+	l.Column("logits", n, k, scores.Data()[:k*n])
+	l.Column("target_domain", n, k, scores.Data()[k*n:])
+	l.Column(objective.Features, 2*n, h, f.Data())
 	p.by = append([]string{"logits", "target_domain", objective.Features}, p.by...)
 	g := p.field()
-	chain := scores.Mul(t.Matrix(2*n, 3, g[:6*n])).Sum().Add(f.Mul(t.Matrix(2*n, 4, g[6*n:14*n])).Sum())
-	return append(joined(tape.Grad(nil, chain, w...)), g[14*n:]...), p.value
+	chain := scores.Mul(t.Matrix(2*n, k, g[:2*n*k])).Sum().Add(f.Mul(t.Matrix(2*n, h, g[2*n*k:][:2*n*h])).Sum())
+	return append(joined(tape.Grad(nil, chain, w...)), g[2*n*(k+h):]...), p.value
 }
 
 func replayDANN(c *golden.Case) {
@@ -121,7 +125,7 @@ func replayDANN(c *golden.Case) {
 	m := newMatch(rule, hyper, flat(in.Of("params")), side{size: 31}, side{size: 5})
 	for _, step := range c.Steps {
 		m.update(in.Float("eta"), func(phase int, z []float64) []float64 {
-			field, value := adaptation(l, in, z)
+			field, value := adaptation(l, in, 4, 3, z)
 			if c.Near(golden.Values{"field": flat(golden.Get[[]golden.Values](step.Inputs, "fields")[phase])}, "field", field); phase == 0 {
 				c.Near(step.Expect, "task_loss", value)
 			}
@@ -142,17 +146,19 @@ func replaySDAT(c *golden.Case) {
 		want := flat(v.Of(name))
 		c.Near(golden.Values{name: want}, name, got[:len(want)])
 	}
-	in, hyper := c.Inputs, settings{"hidden": 5}
+	size := func(name string) int { return len(c.Inputs.Of("params").Flat(name)) }
+	in, hyper, h, k := c.Inputs, settings{"hidden": size("domain.0.bias")}, size("net.feature.bias"), size("net.head.bias")
 	for _, name := range []string{"trade_off", "mcc", "entropy_conditioning", "temperature", "reversal_steps"} {
 		hyper[name] = in[name]
 	}
 	l, rates := sure(objective.New(objective.Config{Rule: "cdan", Hyper: hyper})), in.Of("group_rates")
 	m := newMatch("sam", settings{"rho": in["rho"], "only": []any{"net.*"}, "base_hyper": settings{"momentum": in["momentum"], "nesterov": true, "weight_decay": in["weight_decay"]}},
-		flat(in.Of("params")), side{name: "net.", size: 16, rate: rates.Float("feature")}, side{name: "net.", size: 15, rate: rates.Float("head")}, side{size: 71, rate: rates.Float("domain")})
+		flat(in.Of("params")), side{name: "net.", size: size("net.feature.weight") + h, rate: rates.Float("feature")},
+		side{name: "net.", size: k*h + k, rate: rates.Float("head")}, side{size: size("domain.0.bias")*(k*h+2) + 1, rate: rates.Float("domain")})
 	for i, step := range c.Steps {
 		m.update(step.Expect.Flat("rates")[0], func(phase int, z []float64) []float64 {
 			l.At(objective.Moment{Stage: objective.Stage{Update: uint64(in.Int("reversal_start") + i + 1), Probe: phase == 0}})
-			field, value := adaptation(l, step.Inputs, z)
+			field, value := adaptation(l, step.Inputs, h, k, z)
 			near(step.Inputs, []string{"grad_task", "grad_total"}[phase], field)
 			c.Near(step.Expect, fmt.Sprint("task_loss", []string{"", "_perturbed"}[phase]), value)
 			if phase == 0 {

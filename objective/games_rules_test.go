@@ -111,7 +111,12 @@ func replayEntropic(c *golden.Case) {
 	start := in.Flat("x0")
 	sides := []side{{size: len(start)}}
 	if n := len(in.List("A")); n > 0 {
-		sides, start = []side{{size: n}, {size: n}}, slices.Repeat([]float64{1 / float64(n)}, 2*n)
+		sides, start = []side{{size: n}, {size: n}}, c.Steps[0].Expect.Flat("x_hat")
+		for i, x := range c.Steps[0].Expect.Flat("x") { // the file has no start: undo the first step
+			start[i] *= start[i] / x
+		}
+		both := new(tape.Tape).Matrix(2, n, start)
+		start = both.Div(both.Across()).Data()
 	}
 	m := newMatch("optimistic", hyper, start, sides...)
 	for _, step := range c.Steps {

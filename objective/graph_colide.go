@@ -21,13 +21,14 @@ func init() {
 
     μ·(Σ (q_j/σ_j + σ_j)/2 + lambda1·Σ|W|) − ln det(s·I − W∘W) + d·ln s
 
-The updates are cut into equal stages; each has a tenth of the μ before, and an s that is smaller by 0.1.`,
+The updates are cut into equal stages; in each the last two terms count ten times more than before, and s is smaller by 0.1.`,
 		Notes: []string{
 			"Servers take no step back: where W has left the domain of the logarithm, s grows until it is inside. graph.Colide has the authors' loop with its backtracking.",
+			"The authors divide μ by ten and restart Adam. The ratio is the same here, and Adam needs no restart.",
 			"σ is that of a rank's batch. A gradient inverts a matrix of d×d.",
 		},
 		Hypers: graphHypers(number("lambda1", 0.05, 0, inf, "weight of Σ|W|"), optim.Hyper{Name: "heteroscedastic", Default: false, Doc: "a noise level for each column"},
-			optim.Hyper{Name: "stages", Default: 4, Min: 1, Max: 8, Doc: "with a falling μ"}, number("mu", 1, 0, inf, "of the first stage"), number("s", 1, 0.1, inf, "of the first stage")),
+			optim.Hyper{Name: "stages", Default: 4, Min: 1, Max: 8, Doc: "with a growing weight of cycles"}, number("mu", 1, 0, inf, "weight of the fit"), number("s", 1, 0.1, inf, "of the first stage")),
 		Problem: graphProblem(func(b *Batch) tape.Value { return b.Get("effects") }), Flat: true, Unweighted: true,
 		Own: func(v optim.Values, _ int) []layout.Tensor {
 			return []layout.Tensor{own("effects", 0, Width(v), Width(v))}
@@ -45,7 +46,7 @@ The updates are cut into equal stages; each has a tenth of the μ before, and an
 				s *= 1.5
 			}
 			cycles := steered(b.tape.Number(h), w.Mul(b.tape.Matrix(w.Rows(), w.Rows(), slope)).Sum())
-			return score.Scale(b.Float("mu") * math.Pow(0.1, stage)).Add(cycles)
+			return score.Scale(b.Float("mu")).Add(cycles.Scale(math.Pow(10, stage)))
 		},
 	})
 }

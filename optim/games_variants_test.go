@@ -1,6 +1,9 @@
 package optim
 
 func init() {
+	for _, name := range []string{"aog", "cgo", "exp_gradient", "extragradient", "optimistic", "runge_kutta"} {
+		withoutGolden[name] = "files of games, in objective/games_rules_test.go"
+	}
 	ruleVariants = append(ruleVariants,
 		ruleVariant{name: "aog"},
 		ruleVariant{name: "optimistic"},

@@ -152,6 +152,7 @@ func (r *optimistic[T]) Apply(pass int, k *Step, s *Span[T]) {
 	}
 	switch {
 	case r.adaptive:
+		checkLen(len(g), len(s.Slots[1]))
 		copy(s.Slots[1], g)
 	case r.anchored && k.T == 1:
 		copy(s.Slots[1], z)

@@ -104,8 +104,14 @@ func (r *projected[T]) Apply(pass int, k *Step, s *Span[T]) {
 		exchange(copies, s.Slots)
 	default:
 		checkLen(len(s.W), len(s.Out))
+		if g := s.G[Grad]; g != nil {
+			checkLen(len(s.W), len(g))
+		}
 		for i, x := range s.Scratch[r.scratch[k.Phase]:][:r.slots] {
-			copy(s.Slots[i], x)
+			if s.Slots[i] != nil {
+				checkLen(len(x), len(s.Slots[i]))
+				copy(s.Slots[i], x)
+			}
 		}
 		s.fromTensor(s.Out)
 	}

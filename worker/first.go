@@ -16,7 +16,7 @@ import (
 // GivesFirst reports whether a job begins with other parameters than those of its seed.
 func GivesFirst(s *job.Spec) bool {
 	d, ok := objective.Lookup(s.Loss.Rule)
-	return initFile(s) != "" || ok && d.Start != nil
+	return !s.IsSearch() && (initFile(s) != "" || ok && d.Start != nil) // a table begins empty
 }
 
 // FirstParams are those that a job begins with if [GivesFirst]. The tensors of an

@@ -58,6 +58,14 @@ func ending(t testing.TB, task *worker.Task) (params []float32, last []measure.V
 	return params, last
 }
 
+// workerCounts are those of the clusters that a result without one is compared with.
+func workerCounts() []int {
+	if os.Getenv("TRIBUTARY_LONG") == "1" {
+		return []int{1, 2, 5}
+	}
+	return []int{2}
+}
+
 const smallNet = "model={kind: mlp, hidden: [5]}; chunk=100; "
 
 // Games, graphs and estimates give one model without a cluster and with 1, 2 and 5 workers, of which
@@ -78,7 +86,7 @@ func TestSameModel(t *testing.T) {
 			t.Parallel()
 			sets = "chunk=7; " + sets + "; steps=8; ranks=5; batch=4; shards=3; eval.every=0; checkpoint.every=0"
 			want, _ := ending(t, taskWith(t, sets))
-			for _, n := range []int{1, 2, 5} {
+			for _, n := range workerCounts() {
 				if !slices.Equal(want, onCluster(t, taskWith(t, fmt.Sprintf("%s; workers=%d; servers=%d", sets, n, min(n, 3))), n-1)) {
 					t.Errorf("%d workers give other parameters", n)
 				}

@@ -58,7 +58,7 @@ func TestSearch(t *testing.T) {
 					}
 				}
 			}
-			for _, workers := range []int{1, 2, 5} {
+			for _, workers := range workerCounts() {
 				if got := onCluster(t, tuned(t, way.Name, workers), workers-1); !slices.Equal(got, want) {
 					t.Errorf("%d workers: the table is not that of a loop:\n%v\n%v", workers, got, want)
 				}
