@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"tributary/internal/rng"
+	"tributary/layout"
 )
 
 func init() {
@@ -21,7 +22,7 @@ and again from the draw if none were trained. A pair that rests adds nothing to 
 		Differs: []string{
 			"The rule does not know how long the job is: over stands for three quarters of its updates.",
 			"Each weight's pair is drawn by itself. In the reference those of one layer can rest together.",
-			"Adapters are known by their names, with .lora_a or .lora_b (any case) in them. A model without any takes the base rule's steps.",
+			"Adapters are known by their names, with .lora_a or .lora_b (any case) in them. A model without any takes the base rule's steps, with a warning.",
 			"Clipping by a norm counts the gradients of pairs that rest.",
 			"A job that begins with trained adapters rests none of them at the first gradient.",
 		},
@@ -76,6 +77,14 @@ func newCoTo[T Float](v Values) (Rule[T], error) {
 	r := &coto[T]{base: base, initial: v.Float("initial_p"), over: v.Float("over"), key: rng.New(uint64(v.Float("seed")), "coto"), spec: *in, w: len(in.Slots)}
 	r.spec.Name, r.spec.Eval, r.spec.Runs = "coto", "w", false
 	r.spec.Slots = append(in.Slots[:len(in.Slots):len(in.Slots)], Slot{Name: "w", FromParams: true})
+	r.spec.Idle = func(tensors []layout.Tensor) string {
+		for i := range tensors {
+			if _, _, ok := adapterPair(tensors[i].Name); ok {
+				return ""
+			}
+		}
+		return fmt.Sprintf("coto finds no adapters (tensors with .lora_a or .lora_b in their names) and trains as %s does: set model.adapters, or optimizer.rule=%[1]s", name)
+	}
 	draws := Pass{Reduce: []Reduction{{Name: "draws", Op: Max, Over: Model, Width: 2}}}
 	r.spec.Phases = []Phase{{Needs: in.Phases[0].Needs, Passes: append([]Pass{draws}, in.Phases[0].Passes...)}}
 	return r, nil
