@@ -56,37 +56,61 @@ func Replay(t *testing.T, prefix string, replays map[string]func(c *Case)) {
 			if replay == nil {
 				t.Fatal("nothing replays this file")
 			}
-			b, err := open(path)
-			if err != nil {
-				t.Fatal(err)
+			replayFile(t, path, replay)
+		})
+	}
+}
+
+// Objective runs every case of the files of one objective that package objective leaves to
+// another. root is the way to the module's folder.
+func Objective(t *testing.T, root, name string, replay func(c *Case)) {
+	t.Helper()
+	dir := filepath.Join(root, "objective", "testdata", "golden")
+	if other := os.Getenv("TRIBUTARY_GOLDEN"); other != "" {
+		dir = filepath.Join(other, "objectives")
+	}
+	files, err := filepath.Glob(filepath.Join(dir, name+"-*.json"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no golden files of %s in %s: %v", name, dir, err)
+	}
+	for _, path := range files {
+		t.Run(filepath.Base(path), func(t *testing.T) { replayFile(t, path, replay) })
+	}
+}
+
+func replayFile(t *testing.T, path string, replay func(c *Case)) {
+	b, err := open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var f struct {
+		Hyper     Values
+		Tolerance struct{ Float64 tolerance }
+		Cases     []*Case
+	}
+	if err := json.Unmarshal(b, &f); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range f.Cases {
+		t.Run(c.Name, func(t *testing.T) {
+			c.T, c.tolerance = t, f.Tolerance.Float64
+			if c.Inputs == nil {
+				c.Inputs = Values{}
 			}
-			var f struct {
-				Hyper     Values
-				Tolerance struct{ Float64 tolerance }
-				Cases     []*Case
+			for k, v := range f.Hyper {
+				if _, ok := c.Inputs[k]; !ok {
+					c.Inputs[k] = v
+				}
 			}
-			if err := json.Unmarshal(b, &f); err != nil {
-				t.Fatal(err)
-			}
-			for _, c := range f.Cases {
-				t.Run(c.Name, func(t *testing.T) {
-					c.T, c.tolerance = t, f.Tolerance.Float64
-					if c.Inputs == nil {
-						c.Inputs = Values{}
-					}
-					for k, v := range f.Hyper {
-						if _, ok := c.Inputs[k]; !ok {
-							c.Inputs[k] = v
-						}
-					}
-					replay(c)
-				})
-			}
+			replay(c)
 		})
 	}
 }
 
 func open(path string) ([]byte, error) {
+	if filepath.Ext(path) != ".gz" {
+		return os.ReadFile(path)
+	}
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"testing"
+
+	"tributary/internal/golden"
+)
+
+func TestGolden(t *testing.T) {
+	list, rows, tables := golden.Get[[]float64], golden.Get[[][]float64], golden.Get[[][][]float64]
+	golden.Objective(t, "../..", "private_experts", func(c *golden.Case) {
+		in := c.Inputs
+		e := experts{in.Int("max_switches"), in.Float("l_star"), in.Float("threshold"), in.Float("eta"), in.Float("scale_threshold"), in.Float("scale_query"),
+			list(in, "uniform"), list(in, "laplace_threshold"), list(in, "laplace_query")}
+		followed := e.play(rows(in, "losses"))
+		for t, want := range golden.Get[[]golden.Values](c.Expect, "rounds") {
+			c.Near(want, "expert", followed[t])
+		}
+		c.Near(c.Expect, "regret", regret(rows(in, "losses"), followed))
+	})
+	golden.Objective(t, "../..", "dp_ftrl", func(c *golden.Case) {
+		in := c.Inputs
+		noise, gradients := tables(in, "noise"), rows(in, "gradients")
+		f := ftrl{tree{scale: in.Float("noise_std"), noise: func(level, node int) []float64 { return noise[level][node] }}, list(in, "w0"), in.Float("lr"), in.Float("clip")}
+		var w [][]float64
+		for _, g := range gradients {
+			w = append(w, f.step(g))
+		}
+		c.Near(c.Expect, "clipped", gradients)
+		c.Near(c.Expect, "w", w)
+	})
+	golden.Objective(t, "../..", "user_level_private", func(c *golden.Case) {
+		in := c.Inputs
+		u := users{tables(in, "x"), rows(in, "targets"), in.Float("lambda"), list(in, "center")}
+		w, distances, err := u.release(in.Float("noise_multiplier"), list(in, "normal"))
+		if err != nil {
+			c.Fatal(err)
+		}
+		c.Near(c.Expect, "released", w)
+		c.Near(c.Expect, "leave_one_out_distance", distances)
+		x, radius := truncatedLaplace(in.Float("epsilon"), in.Float("delta"), in.Float("uniform"))
+		c.Near(c.Expect.Of("truncated_laplace"), "value", x)
+		c.Near(c.Expect.Of("truncated_laplace"), "radius", radius)
+	})
+}
+
+func Example() {
+	main()
+	// Output:
+	// mechanisms only: nothing here is a guarantee of privacy
+	// experts, 2000 rounds: mean regret 87, of the noisy leader 515
+	// experts, 10000 rounds: mean regret 107, of the noisy leader 720
+	// DP-FTRL, 2000 rounds: 0.24 from the true weights
+	// 50 users of 4 examples: deletion sensitivity 0.046, released 0.19 from the true weights
+	// 50 users of 64 examples: deletion sensitivity 0.009, released 0.05 from the true weights
+	// a test of that sensitivity might delete 7 users, of at most 14
+}
