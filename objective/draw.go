@@ -21,6 +21,7 @@ type Moment struct {
 	// In a job with a world Epoch is the number of the rollout, and:
 	Reuse    int     // batches taken of it before this one
 	Last     bool    // this is its last batch
+	Part     string  // of the formula that [Policy.Step] asks for; empty: the loss
 	Progress float64 // share of the job that was done when it was sampled
 }
 

@@ -32,8 +32,26 @@ type Policy struct {
 	// Target says that the batch has the scores and own tensors of the shadow too, under
 	// names that begin with [Target].
 	Target bool
+	// Greedy reports whether rollouts have the column greedy_return, of the policy and of the
+	// target: what the likeliest actions earn from each game's start. nil: never.
+	Greedy func(v optim.Values) bool
+	// Pooled reports whether the first batch of a rollout only carries statistics to all ranks.
+	// nil: never.
+	Pooled func(v optim.Values) bool
+	// Step returns a change of the parameters, or nil, that a client adds to its local steps. An
+	// objective with one needs rounds.
+	Step func(v optim.Values, at Surface) []float64
 	// Check says why the objective does not suit rollouts of a shape; nil: it suits all.
 	Check func(v optim.Values, s Shape) error
+}
+
+// Surface is a formula over a whole rollout, around the parameters that sampled it. part
+// becomes [Moment.Part]. The caller owns the vectors that are returned.
+type Surface interface {
+	// Grad returns value and gradient after a step; nil is none.
+	Grad(part string, step []float64) (float64, []float64)
+	// HVP returns the Hessian times v.
+	HVP(part string, v []float64) []float64
 }
 
 // Target begins the names of columns that come from the shadow.
@@ -46,6 +64,8 @@ type Shape struct {
 	// log standard deviation of a Gaussian.
 	Continuous bool
 	Steps      int // of a game in a rollout
+	Horizon    int // moves of every episode; 0: they differ
+	Replay     int // earlier rollouts in batches, which then have the column age
 	Group      int // consecutive games or answers that share a start
 }
 

@@ -21,9 +21,6 @@ var (
 	valueHyper   = number("vf_coef", 0.5, 0, inf, "weight of the value loss")
 )
 
-// moveColumns are what every objective of games needs.
-var moveColumns = []string{"observations", "actions", "rewards"}
-
 func actorCriticHypers(own ...optim.Hyper) []optim.Hyper {
 	return slices.Concat(own, []optim.Hyper{gammaHyper, lambdaHyper, entropyHyper, valueHyper,
 		choice("time_limit", "treatment of a truncated episode", Bootstrap, Mask, Brax),
@@ -34,17 +31,15 @@ func actorCriticHypers(own ...optim.Hyper) []optim.Hyper {
 }
 
 // actorCritic is the Policy of such an objective, with further tensors unless more is nil.
-func actorCritic(more func(optim.Values, objective.Shape) []layout.Tensor, settings ...string) *objective.Policy {
+func actorCritic(more tensors, settings ...string) *objective.Policy {
 	return &objective.Policy{World: "cartpole", Settings: settings, Prepare: estimate, Prepared: []string{"old_values", "advantages", "returns", "advantage_mean", "advantage_square"},
+		Pooled: func(v optim.Values) bool { return v.String("normalize") == "all" },
 		Own: func(v optim.Values, s objective.Shape) []layout.Tensor {
 			all := critic.tensors(v, s.Inputs, 1)
 			if v.String("normalize") == "all" {
 				all = append(all, buffer("moments", 2))
 			}
-			if more != nil {
-				all = append(all, more(v, s)...)
-			}
-			return all
+			return append(all, more.of(v, s)...)
 		}}
 }
 
@@ -138,12 +133,16 @@ func withEntropy(b *batch, loss value) value {
 
 // withCritic completes the loss of a policy by those of the entropy and the critic.
 func withCritic(b *batch, policy value) value {
-	loss, c := withEntropy(b, policy.Mean()), b.Float("vf_coef")
+	return withEntropy(b, policy.Mean()).Add(criticLoss(b))
+}
+
+func criticLoss(b *batch) value {
+	c := b.Float("vf_coef")
 	switch {
 	case c == 0:
-		return loss
+		return b.Tape().Number(0)
 	case b.Hyper.String("value_loss") == "max":
-		return loss.Add(worseError(b).Mean().Scale(c))
+		return worseError(b).Mean().Scale(c)
 	}
-	return loss.Add(mse(clippedValues(b), b.Get("returns")).Scale(c))
+	return mse(clippedValues(b), b.Get("returns")).Scale(c)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"tributary/layout"
+	"tributary/objective"
 	"tributary/optim"
 )
 
@@ -32,6 +33,14 @@ func (n network) tensors(v optim.Values, in, out int) (all []layout.Tensor) {
 // of is the output for the rows x.
 func (n network) of(b *batch, x value) value { return n.apply(b, x, b.Get) }
 
+// fixed is of without a gradient by the network's parameters.
+func (n network) fixed(b *batch, x value) value {
+	return n.apply(b, x, func(name string) value { return b.Get(name).Stop() })
+}
+
+// target is of with the parameters of the shadow.
+func (n network) target(b *batch, x value) value { return (objective.Target + n).fixed(b, x) }
+
 func (n network) apply(b *batch, x value, weights func(string) value) value {
 	for i := range b.Hyper.Int("layers") + 1 {
 		if i > 0 {
@@ -40,6 +49,16 @@ func (n network) apply(b *batch, x value, weights func(string) value) value {
 		x = x.Dot(weights(n.name(".w", i))).Add(weights(n.name(".b", i)))
 	}
 	return x
+}
+
+// tensors lists some of an objective's own; nil lists none.
+type tensors func(optim.Values, objective.Shape) []layout.Tensor
+
+func (f tensors) of(v optim.Values, s objective.Shape) []layout.Tensor {
+	if f == nil {
+		return nil
+	}
+	return f(v, s)
 }
 
 // tensor begins with uniform numbers up to size.

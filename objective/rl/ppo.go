@@ -25,7 +25,7 @@ func init() {
 		},
 		Hypers: actorCriticHypers(clipHyper, choice("surrogate", "what keeps the policy near the old one", "clip", "penalty", "plain"),
 			number("beta", 1, 0, inf, "first weight of the penalty"), number("target_kl", 0, 0, inf, "divergence from the old policy to aim at; 0: none")),
-		Columns: moveColumns, Estimate: true,
+		Columns: onPolicy, Estimate: true,
 		Policy: actorCritic(func(v optim.Values, _ objective.Shape) []layout.Tensor {
 			if v.String("surrogate") != "penalty" {
 				return nil

@@ -6,6 +6,7 @@
 package rl
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -19,6 +20,13 @@ type (
 	value = tape.Value
 )
 
+// What objectives need of a world. Stored rollouts have no old_logp.
+var (
+	offPolicy = []string{"observations", "actions", "rewards"}
+	onPolicy  = []string{"observations", "actions", "rewards", "old_logp"}
+	withNext  = []string{"observations", "actions", "rewards", "next_logits"}
+)
+
 var inf = math.Inf(1)
 
 func number(name string, x, lo, hi float64, doc string) optim.Hyper {
@@ -27,6 +35,10 @@ func number(name string, x, lo, hi float64, doc string) optim.Hyper {
 
 func count(name string, n, lo, hi int, doc string) optim.Hyper {
 	return optim.Hyper{Name: name, Default: n, Min: float64(lo), Max: float64(hi), Doc: doc}
+}
+
+func list(name, doc string) optim.Hyper {
+	return optim.Hyper{Name: name, Default: optim.List{}, Min: -1e30, Max: 1e30, Doc: doc}
 }
 
 // choice is a word; the first is the default.
@@ -90,3 +102,39 @@ func moments(x []float64, lost int) (mean, std float64) {
 	}
 	return mean, math.Sqrt(std / float64(max(1, len(x)-lost)))
 }
+
+// withOne appends a column of ones.
+func withOne(x value) value { return x.Beside(x.Tape().Full(x.Rows(), 1, 1)) }
+
+// norm is the length of each row.
+func norm(x value) value { return square(x).Across().Sqrt() }
+
+func huber(e value, delta float64) value {
+	inner := e.Clip(-delta, delta)
+	return inner.Mul(e.Sub(inner.Scale(0.5)))
+}
+
+// meanBy is a weighted mean, and 0 if nothing has weight.
+func meanBy(x, weights value) value {
+	return x.Mul(weights).Sum().Scale(1 / cmp.Or(weights.Sum().Float(), 1))
+}
+
+// mask is 1 for the rows that count: all, unless the batch says otherwise.
+func mask(b *batch) value {
+	return column(b, "mask", func() value { return b.Tape().Full(b.Get("old_logp").Rows(), 1, 1) })
+}
+
+// mapped is f of each element, without a derivative.
+func mapped(x value, f func(float64) float64) value {
+	y := x.Tape().Full(x.Rows(), x.Cols(), 0)
+	for i, v := range x.Data() {
+		y.Data()[i] = f(v)
+	}
+	return y
+}
+
+// withSlope is y with the derivative slope by x.
+func withSlope(y, x, slope value) value { return y.Stop().Add(x.Sub(x.Stop()).Mul(slope.Stop())) }
+
+// gradient is that of the sum of y by x.
+func gradient(y, x value) value { return tape.Grad(nil, y.Sum(), x)[0] }

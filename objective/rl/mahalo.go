@@ -1,0 +1,67 @@
+package rl
+
+import (
+	"math"
+
+	"tributary/layout"
+	"tributary/objective"
+	"tributary/optim"
+)
+
+const rewardModel network = "reward"
+
+func init() {
+	policy := twinPolicy(func(v optim.Values, s objective.Shape) []layout.Tensor {
+		return append(rewardModel.tensors(v, 2*s.Inputs+1, 1), tensor("log_alpha", 1, 1, 0))
+	})
+	objective.Register(objective.Def{
+		Name:  "mahalo",
+		Doc:   "offline learning against critics and a reward model that are pessimistic about the policy",
+		Paper: "Li, Boots and Cheng, ICML 2023; AnqiLi/mahalo mahalo.py",
+		Formula: `With ns(l, g, w) = l/w + g if w > 1, else l + w·g, and B the Bellman error under the learned reward R,
+
+    critics       Σᵢ ns(Qᵢ(s, π) − Qᵢ(s, a), Bᵢ, beta)
+    reward        ns(Σᵢ Bᵢ, (R − r)², ratio)
+    policy        ns(−Q₂(s, π), −H, α)
+    temperature   ln α·(H − target_entropy)`,
+		Notes: []string{
+			"It is meant for world.stored. All stored moves have rewards; the paper also uses moves without.",
+			"One update moves all four, without the authors' warm start and their bound on the weights. optimizer.groups can give the policy their much smaller rate.",
+		},
+		Hypers: append([]optim.Hyper{gammaHyper, number("beta", 10, 0, inf, "weight of the Bellman error against pessimism"), number("ratio", 1e5, 0, inf, "weight of the reward labels"),
+			number("target_entropy", -1, -inf, inf, "entropy that the temperature aims at"), number("max_value", 1e6, 0, 1e30, "bound of next values"), number("max_reward", 1e6, 0, 1e30, "bound of learned rewards")}, deepHypers...),
+		Columns: withNext, Estimate: true, Shadow: following, Policy: policy,
+		Loss: func(b *batch) value {
+			own, logAlpha := b.Get("observations").Beside(drawn(b, "")), b.Get("log_alpha")
+			h := LogProbability(b, b.Get("logits"), drawn(b, "")).Mean().Neg()
+			policy := normalisedSum(twins[1].fixed(b, own).Mean().Neg(), h.Neg(), math.Exp(logAlpha.Float()))
+			return pessimism(b, own.Stop()).Add(policy).Add(logAlpha.Scale(h.Float() - b.Float("target_entropy")))
+		},
+	})
+}
+
+func normalisedSum(loss, regulariser value, w float64) value {
+	if w > 1 {
+		return loss.Scale(1 / w).Add(regulariser)
+	}
+	return loss.Add(regulariser.Scale(w))
+}
+
+// pessimism is the loss of critics and reward model, for the policy's own actions.
+func pessimism(b *batch, own value) value {
+	within := func(x value, bound string) value { return x.Clip(-b.Float(bound), b.Float(bound)) }
+	learned := rewardModel.of(b, b.Get("observations").Beside(b.Get("next_observations")).Beside(b.Get("terminated")))
+	r, next := within(learned, "max_reward"), b.Get("next_observations").Beside(drawn(b, "next_").Stop())
+	ofTarget := future(b, within(twins[0].target(b, next).Min(twins[1].target(b, next)), "max_value"))
+	bellman := func(q, r, ofOwn value) value { return mse(q, r.Add(ofTarget)).Add(mse(q, r.Add(ofOwn))).Scale(0.5) }
+	critics, byReward := b.Tape().Number(0), b.Tape().Number(0)
+	for _, net := range twins {
+		q, ofOwn := net.of(b, taken(b, "")), future(b, within(net.of(b, next), "max_value"))
+		critics = critics.Add(normalisedSum(net.of(b, own).Sub(q).Mean(), bellman(q, r.Stop(), ofOwn), b.Float("beta")))
+		byReward = byReward.Add(bellman(q.Stop(), r, ofOwn.Stop()))
+	}
+	if b.Has("labelled") { // the rewards are of other moves
+		learned = rewardModel.of(b, b.Get("labelled"))
+	}
+	return critics.Add(normalisedSum(byReward, mse(learned, b.Get("rewards")), b.Float("ratio")))
+}

@@ -1,0 +1,23 @@
+package rl
+
+import "tributary/objective"
+
+func init() {
+	objective.Register(objective.Def{
+		Name:    "sample_dropout",
+		Doc:     "PPO without the samples whose ratio has moved far",
+		Paper:   "LinZichuan/sdpo baselines/ppo2/model.py",
+		Formula: `The loss of ppo, with the policy's term averaged over the samples with |ρ − 1| < delta, or over all if there is none.`,
+		Notes:   []string{"It stands in for D-PPO (arXiv:2310.20380), whose rule for dropping samples could not be read."},
+		Hypers:  actorCriticHypers(clipHyper, number("delta", 0.5, 0, inf, "distance of a ratio from 1 at which its sample is dropped")),
+		Columns: onPolicy, Estimate: true,
+		Policy: actorCritic(nil),
+		Loss: func(b *batch) value {
+			policy := clipped(b, advantages(b, 1))
+			if keep := ratio(b).Plus(-1).Abs().Neg().Step(-b.Float("delta")); keep.Sum().Float() > 0 {
+				policy = meanBy(policy, keep)
+			}
+			return withCritic(b, policy)
+		},
+	})
+}

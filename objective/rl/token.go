@@ -1,0 +1,138 @@
+package rl
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"tributary/layout"
+	"tributary/objective"
+	"tributary/optim"
+)
+
+func init() {
+	register := func(name, doc, paper string, defaults map[string]any, settings []string, notes ...string) {
+		objective.Register(objective.Def{
+			Name: name, Doc: doc, Paper: paper, Notes: notes,
+			Formula: `A move is a token and an episode an answer. With whitened advantages A,
+
+    m = max(−ρ·A, −clip(ρ, 1 − clip_low, 1 + clip_high)·A), at most −dual_clip·A where A < 0
+    m + kl_coef·KL(π‖π_start) + vf_coef·½·max((V − R)², (V_clipped − R)²)
+
+A is estimated with lambda, the value targets R with lambda_critic.`,
+			Hypers: withDefaults(tokenHypers, defaults), Columns: onPolicy, Estimate: true, Loss: tokenLoss,
+			Shadow: func(v optim.Values) optim.ShadowSpec { return optim.ShadowSpec{Reference: v.Float("kl_coef") > 0} },
+			Policy: &objective.Policy{World: "corridor", Sequences: true, Target: true, Settings: append([]string{"batch=8"}, settings...), Check: checkTokens,
+				Prepare: estimateTokens, Prepared: []string{"old_values", "advantages", "returns", "finished"},
+				Own: func(v optim.Values, s objective.Shape) []layout.Tensor { return critic.tensors(v, s.Inputs, 1) }},
+		})
+	}
+	register("ppo_token", "PPO for long answers, with a critic or with group advantages", "volcengine/verl trainer/ppo/core_algos.py", nil, nil)
+	register("vc_ppo", "token PPO whose critic is trained first, and on Monte Carlo returns", "arXiv:2503.01491", map[string]any{"lambda_critic": 1.0, "pretrain": 20}, nil,
+		"The paper could not be read; the rule follows its description in VAPO. Pretraining lasts a fixed number of rollouts.")
+	register("t_ppo", "token PPO that learns from windows of unfinished answers", "arXiv:2506.15050", map[string]any{"lambda_critic": 1.0, "finished_only": true}, []string{"world.steps=96"},
+		"Partly pinned: that an unfinished answer keeps the value of its last token is from second-hand summaries.", "The window is world.steps. The critic sees the last window of an answer; the paper's sees all of it.")
+}
+
+var tokenHypers = append([]optim.Hyper{
+	number("clip_low", 0.2, 1e-6, 1, "how far a ratio may fall"), number("clip_high", 0.2, 1e-6, 1, "how far a ratio may rise"), number("dual_clip", 3, 1, 1e9, "greatest ratio that counts where A < 0"),
+	choice("aggregate", "of the tokens' losses", "token-mean", "seq-mean-token-sum", "seq-mean-token-mean", "seq-mean-token-sum-norm"),
+	choice("advantage", "from the critic, or from the group with (GRPO) or without its deviation", "gae", "group", "centred"),
+	number("gamma", 1, 0, 1, "discount"), lambdaHyper, number("lambda_critic", 0.95, 0, 1, "of the value targets"), number("alpha", 0, 0, inf, "above 0, lambda is 1 − 1/(alpha·length)"),
+	count("pretrain", 0, 0, 1<<30, "rollouts in which only the critic learns"), {Name: "finished_only", Default: false, Doc: "the critic learns from finished answers only"},
+	list("prior", "weights of the observation and a bias: a fixed term of the critic, as if it began as a reward model"),
+	number("clip_vf", 0.5, 0, inf, "how far a value may move; 0: any distance"), number("vf_coef", 1, 0, inf, "weight of the value loss"), entropyHyper,
+	number("kl_coef", 0, 0, inf, "weight of the divergence from the reference"), choice("kl", "its estimator", "k3", "k1", "k2"),
+}, withDefaults(networkHypers, map[string]any{"layers": 0})...)
+
+func checkTokens(v optim.Values, s objective.Shape) error {
+	if n := len(v.List("prior")); n > 0 && n != s.Inputs+1 {
+		return fmt.Errorf("has a prior of %d numbers: want %d weights and a bias", n, s.Inputs)
+	}
+	if v.String("advantage") != "gae" {
+		return wholeEpisodes(s, true)
+	}
+	return nil
+}
+
+func tokenValues(b *batch) value {
+	if prior := b.Hyper.List("prior"); len(prior) > 0 {
+		b.Put("values", values(b).Add(withOne(b.Get("observations")).Dot(b.Tape().Column(prior))))
+	}
+	return values(b)
+}
+
+// estimateTokens prepares a rollout answer by answer. An unfinished one keeps the value of its
+// last token.
+func estimateTokens(b *batch) {
+	b.Put("old_values", tokenValues(b))
+	v := data(b, "old_values")
+	all := Trace{data(b, "rewards"), v, slices.Clone(v), data(b, "terminated"), data(b, "truncated")}
+	var advantages, returns, finished []float64
+	for i, goesOn := range continues(b).Data() {
+		if goesOn == 1 {
+			all.Next[i] = v[i+1]
+			continue
+		}
+		answer, lambda := all.cut(len(returns), i+1), b.Float("lambda")
+		if alpha := b.Float("alpha"); alpha > 0 {
+			lambda = max(0, 1-1/(alpha*float64(len(answer.Rewards))))
+		}
+		a, _ := answer.GAE(b.Float("gamma"), lambda, Bootstrap)
+		_, r := answer.GAE(b.Float("gamma"), b.Float("lambda_critic"), Bootstrap)
+		advantages, returns, finished = append(advantages, a...), append(returns, r...), append(finished, slices.Repeat(all.Terminated[i:i+1], len(r))...)
+	}
+	b.Put("returns", b.Tape().Column(returns))
+	b.Put("finished", b.Tape().Column(finished))
+	if kind := b.Hyper.String("advantage"); kind != "gae" {
+		b.Put("advantages", perMove(b, groupAdvantages(b, kind == "group")))
+		return
+	}
+	mean, std := moments(advantages, 1)
+	b.Put("raw_advantages", b.Tape().Column(advantages))
+	b.Put("advantages", b.Get("raw_advantages").Plus(-mean).Scale(1/math.Sqrt(std*std+1e-8)))
+}
+
+func tokenLoss(b *batch) value {
+	tokenValues(b)
+	counted := mask(b)
+	if b.Hyper.Bool("finished_only") {
+		counted = counted.Mul(b.Get("finished"))
+	}
+	loss := overTokens(b, worseError(b), counted).Scale(b.Float("vf_coef"))
+	if b.Moment().Epoch < uint64(b.Hyper.Int("pretrain")) {
+		return loss
+	}
+	a := b.Get("advantages")
+	policy := clippedSurrogate(ratio(b), a, b.Float("clip_low"), b.Float("clip_high")).Min(a.Abs().Scale(b.Float("dual_clip")))
+	if c := b.Float("kl_coef"); c > 0 {
+		policy = policy.Add(klEstimate(b.Hyper.String("kl"), logp(b).Sub(LogProbability(b, b.Get(objective.Target+"logits"), b.Get("actions")))).Scale(c))
+	}
+	return withEntropy(b, loss.Add(overTokens(b, policy, mask(b))))
+}
+
+// klEstimate estimates the divergence from a reference by the log-ratio d of a sample.
+func klEstimate(kind string, d value) value {
+	switch kind {
+	case "k1":
+		return d
+	case "k2":
+		return square(d).Scale(0.5)
+	}
+	d = d.Clip(-20, 20)
+	return d.Neg().Exp().Add(d).Plus(-1).Clip(-10, 10)
+}
+
+// overTokens aggregates the losses of the tokens that count. Games without any do not count.
+func overTokens(b *batch, loss, counted value) value {
+	sums, lengths := perGame(b, loss.Mul(counted)), perGame(b, counted)
+	switch b.Hyper.String("aggregate") {
+	case "token-mean":
+		return meanBy(loss, counted)
+	case "seq-mean-token-mean":
+		sums = sums.Div(lengths.Plus(1e-8))
+	case "seq-mean-token-sum-norm":
+		sums = sums.Scale(1 / float64(b.Shape.Steps))
+	}
+	return meanBy(sums, lengths.Step(0))
+}
