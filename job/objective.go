@@ -43,7 +43,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
 	case l.Memory != nil && (s.IsFederated() || s.IsDecentralized()):
 		c.bad("objective.rule", "%s remembers something of the examples of every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
-	case s.IsDecentralized() && l.Carries():
+	case s.IsDecentralized() && (l.Carries() || l.Shadow != nil):
 		c.bad("objective.rule", "%s has a value that servers keep, and decentralized jobs have none: want another objective, or federated", l.Name)
 	}
 	s.checkRanks(c, l)

@@ -104,6 +104,12 @@ func (s *Spec) checkRollout(c *checker, source *world.Source) {
 	if s.IsFederated() {
 		path, batch, room = "federated.local.batch", s.Federated.Local.Batch, maxRollout
 	}
+	switch l := source.Loss(); {
+	case l.Policy.Step != nil && !s.IsFederated():
+		c.bad("objective.rule", "%s takes its step in a round: want a section federated, as ps up --set world=%s --set objective=%s --print has it", l.Name, w.Name, l.Name)
+	case l.Policy.Pooled != nil && l.Policy.Pooled(l.Hyper()) && (s.Staleness != 0 || w.Epochs*spec.Units < 2*batch):
+		c.bad("objective.hyper", "statistics of all ranks travel with the first batch of a rollout: want staleness 0, no rounds and two or more batches a rollout, or normalize: rank")
+	}
 	if bytes := 4 * source.StateLen(); bytes > room {
 		sum, smaller := fmt.Sprintf("%d games × %d steps", w.Games, w.Steps), "world.games or world.steps"
 		if w.Replay > 0 {

@@ -23,6 +23,8 @@ type Policy struct {
 	Outputs func(v optim.Values, s Shape) int
 	// Act turns the scores into the logits that games are played with; nil: they are the same.
 	Act func(b *Batch, scores tape.Value) tape.Value
+	// ActionValues says that Act sets the column action_values, for the hyper-parameter gamma.
+	ActionValues bool
 	// Prepare sees each rollout once, whole, at the parameters that sampled it. It sets the
 	// columns Prepared, of one number a row, which are stored with the rollout.
 	Prepare  func(b *Batch)

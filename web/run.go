@@ -213,7 +213,7 @@ func about(s *job.Spec, parameters int) string {
 		model += fmt.Sprintf("%c%d", " -"[min(i, 1)], n)
 	}
 	if s.Data.Name != "" {
-		model += " on " + cmp.Or(s.Data.Path, s.Data.Name)
+		model += " on " + cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
 	}
 	for _, x := range []string{model, cmp.Or(s.Strategy, s.Optimizer.Rule)} {
 		if x != "" {

@@ -97,7 +97,7 @@ func (t *trial) buffer(rank int, role optim.Role) []float32 {
 
 func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32, error) {
 	spec, s := t.plan.Rule.Spec(), t.task.Spec
-	contribution, err := t.task.Contributions(&plan.Worker{Terms: protocol.Terms{Layout: t.plan.Layout, Ranks: t.plan.Ranks, Seed: s.Seed, Push: wire.F32}, Rule: spec}, t.buffer)
+	calc, err := newCalculator(t.task, &plan.Worker{Terms: protocol.Terms{Layout: t.plan.Layout, Ranks: t.plan.Ranks, Seed: s.Seed, Push: wire.F32}, Rule: spec}, t.buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,10 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 			}
 			all := make([]aggregate.Contribution[float32], t.plan.Ranks)
 			for rank := range all {
-				all[rank] = contributed(contribution(&work, rank))
+				all[rank] = contributed(calc.contribution(&work, rank))
+			}
+			if err := calc.failure(); err != nil {
+				return nil, err
 			}
 			in, err := t.agg.Step(all)
 			if err != nil {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -25,6 +26,9 @@ type Around struct {
 func (t *Task) Around(examples int) (*Around, error) {
 	if d, _ := objective.Lookup(t.Spec.Loss.Rule); d.Encoder != nil {
 		return nil, fmt.Errorf("a model of the objective %s puts out features, which have no cross-entropy: want one of another objective", d.Name)
+	}
+	if t.World != nil {
+		return nil, errors.New("the loss around a model is taken on data, and this job has a world: try ps play")
 	}
 	m, err := train.NewModel(t.model, train.Shape(t.Train.Shape())) // without tensors of an objective's own
 	if err != nil {

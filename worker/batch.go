@@ -60,6 +60,7 @@ func (b *batch) take(examples []int, at objective.Moment) {
 	if b.criterion.viewers != nil {
 		b.view()
 	}
+	b.scoreShadow()
 }
 
 // draw is take of the examples drawn for a rank or client, or of those that the objective

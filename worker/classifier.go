@@ -25,6 +25,9 @@ func Describe(rec *job.Record, meta map[string]string) error {
 	if rec.Data == nil || rec.Spec.IsSearch() || rec.Spec.Model.Kind == job.NoModel {
 		return nil
 	}
+	if rec.Spec.HasWorld() {
+		return describePolicy(rec.Spec, meta)
+	}
 	m := rec.Spec.Model
 	m.Init, m.Adapters = "", job.Adapters{} // where the parameters began says nothing of these
 	b, err := json.Marshal(m)
@@ -56,6 +59,9 @@ func OpenClassifier(path string) (*Classifier, error) {
 	meta, err := checkpoint.ReadMetadata(path)
 	if err != nil {
 		return nil, err
+	}
+	if meta[metaPolicy] != "" {
+		return nil, fmt.Errorf("%s is a policy and classifies nothing: try ps play", path)
 	}
 	if meta[metaModel] == "" || meta[metaData] == "" {
 		return nil, fmt.Errorf("%s does not say how rows become examples: want the model of a job with data, saved by ps up, ps model or ps simulate", path)

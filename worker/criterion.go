@@ -30,6 +30,7 @@ type criterion struct {
 	beside   []beside    // numbers of the current batch
 	memory   memory
 	past     past
+	ofShadow []float32 // its scores of the current batch
 	rollouts *rollouts // where the columns come from; nil: from data
 
 	scores, there, derivative []float32 // of adversarial copies
@@ -203,6 +204,7 @@ func (c *criterion) begin(y []int32) (n int) {
 		c.labels = append(c.labels, int(class))
 	}
 	c.loss.Begin(c.labels)
+	c.putShadow()
 	for i := range c.beside {
 		b := &c.beside[i]
 		c.loss.Column(b.Name, n, b.Width, b.data)

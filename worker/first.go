@@ -60,8 +60,12 @@ func fromFile(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	if err != nil {
 		return nil, fmt.Errorf("model.init: %w", err)
 	}
+	critics, err := continuesPolicy(s, file, meta)
+	if err != nil {
+		return nil, fmt.Errorf("model.init: %w", err)
+	}
 	own := slices.IndexFunc(l.Tensors, func(t layout.Tensor) bool { return strings.HasPrefix(t.Name, ownPrefix) })
-	if own > 0 && meta[metaLoss] == "" {
+	if own > 0 && meta[metaLoss] == "" && !critics {
 		if l, err = layout.New(l.Tensors[:own], 0); err != nil {
 			return nil, err
 		}

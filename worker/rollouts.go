@@ -1,13 +1,20 @@
 package worker
 
 import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
 	"slices"
+	"sync"
 
 	"tributary/client"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/objective"
+	"tributary/optim"
 	"tributary/train"
 	"tributary/world"
 )
@@ -19,34 +26,55 @@ func worldSet(s *job.Spec) (*dataset.Set, error) {
 		return nil, err
 	}
 	shape := dataset.Examples{Name: s.World.Name, Dim: source.Spec().Inputs, Classes: source.Outputs()}
-	return &dataset.Set{Train: &shape, Test: &shape, Summary: &dataset.Summary{}}, nil
+	return &dataset.Set{Train: &shape, Test: &dataset.Examples{}, Summary: &dataset.Summary{}}, nil
 }
 
 // worldTask is [TaskOn] for a job with a world.
 func worldTask(s *job.Spec) (*Task, error) {
-	set, err := worldSet(s)
+	t, _, err := shapeTask(s)
 	if err != nil {
 		return nil, err
+	}
+	if s.IsFederated() { // every client has the units of a rollout
+		t.Parts = slices.Repeat([][]int{make([]int, t.World.Units)}, s.Federated.Clients)
+	}
+	if s.World.Stored == "" {
+		return t, nil
+	}
+	source, err := s.NewSource()
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.ReadFile(s.World.Stored)
+	if err != nil {
+		return nil, fmt.Errorf("world.stored: %w", err)
+	}
+	if t.stored, err = source.ReadMoves(file); err != nil {
+		return nil, fmt.Errorf("world.stored: %s: %w", s.World.Stored, err)
+	}
+	t.Digest, t.Train.N = fmt.Sprintf("%x", sha256.Sum256(file)), len(t.stored)
+	return t, nil
+}
+
+// shapeTask is the part of worldTask that reads no file, with the layout of the model.
+func shapeTask(s *job.Spec) (*Task, *layout.Layout, error) {
+	set, err := worldSet(s)
+	if err != nil {
+		return nil, nil, err
 	}
 	t := &Task{Spec: s, Set: set, model: modelSpec(&s.Model)}
 	m, c, err := t.newModel(nil)
 	if err != nil {
-		return nil, err
-	}
-	t.World = c.rollouts.Spec()
-	if s.IsFederated() { // every client has the units of a rollout
-		t.Parts = slices.Repeat([][]int{make([]int, t.World.Units)}, s.Federated.Clients)
+		return nil, nil, err
 	}
 	l, err := layout.New(m.Tensors(), 0)
-	if err != nil {
-		return nil, err
-	}
-	given, err := fromFile(s, l)
-	if err != nil {
-		return nil, err
-	}
-	t.initial, err = t.first(l, given)
-	return t, err
+	t.World = c.rollouts.Spec()
+	t.initial = sync.OnceValues(func() ([]float32, error) {
+		given, unread := fromFile(s, l)
+		w, err := t.first(l, given)
+		return w, errors.Join(unread, err)
+	})
+	return t, l, err
 }
 
 // policy is the model at some parameters, as a world sees it.
@@ -55,24 +83,33 @@ type policy struct {
 	inputs, outputs int
 	own             int // where those begin
 	params, scores  []float32
+	initial         func() []float32 // stands in for params that are nil
+}
+
+func (p *policy) parameters() []float32 {
+	if p.params == nil {
+		return p.initial()
+	}
+	return p.params
 }
 
 // Scores implements [world.Model].
 func (p *policy) Scores(x []float32) []float32 {
 	n := len(x) / p.inputs
 	p.scores = slices.Grow(p.scores[:0], n*p.outputs)[:n*p.outputs]
-	p.layers.Scores(p.params[:p.own], x, n, p.scores)
+	p.layers.Scores(p.parameters()[:p.own], x, n, p.scores)
 	return p.scores
 }
 
 // Own implements [world.Model].
-func (p *policy) Own() []float32 { return p.params[p.own:] }
+func (p *policy) Own() []float32 { return p.parameters()[p.own:] }
 
 // rollouts are the source of batches in a job with a world.
 type rollouts struct {
 	*world.Source
 	now, start, reference policy
 	models                world.Models
+	stays                 bool  // the shadow is the start
 	err                   error // why a rollout could not be sampled
 }
 
@@ -85,21 +122,41 @@ func (t *Task) newRollouts() (*rollouts, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := policy{layers: layers, inputs: t.Train.Dim, outputs: t.Train.Classes, params: t.initial}
+	p := policy{layers: layers, inputs: t.Train.Dim, outputs: t.Train.Classes}
 	for _, tensor := range layers.Tensors() {
 		p.own += tensor.Len
 	}
-	r := &rollouts{Source: source, now: p, start: p, reference: p}
+	if t.stored != nil {
+		source.Store(t.stored)
+	}
+	r := &rollouts{Source: source, stays: t.Spec.Shadow() == optim.ShadowSpec{Reference: true}}
+	p.initial = func() []float32 { // late, because most worlds never ask, and model.init may be elsewhere
+		w, err := t.initial()
+		r.err = cmp.Or(r.err, err)
+		return w
+	}
+	r.now, r.start, r.reference = p, p, p
 	r.models = world.Models{Now: &r.now, Start: &r.start, Reference: &r.reference}
 	return r, nil
 }
 
 // at returns the models at params. Without a shadow the reference is the start.
 func (r *rollouts) at(params, shadow []float32) *world.Models {
-	if r.now.params, r.reference.params = params, shadow; shadow == nil {
-		r.reference.params = r.start.params
+	if r.now.params, r.reference.params = params, shadow; r.stays && shadow != nil {
+		r.start.params = shadow
 	}
 	return &r.models
+}
+
+// advance returns a state that holds the rollout of a moment: the given one if it does.
+func (r *rollouts) advance(state world.State, params, shadow []float32, at world.Moment) world.State {
+	models := r.at(params, shadow)
+	if state.Holds(at.Number) {
+		return state
+	}
+	state, err := r.Advance(state, models, at)
+	r.err = cmp.Or(r.err, err)
+	return state
 }
 
 // worldCriterion is the job's objective over the columns of its world.
@@ -143,11 +200,16 @@ func (c *calculator) roll(work *client.Work, rank int) {
 	r, s := c.rollouts(), c.task.Spec
 	lasts := uint64(s.World.Epochs * r.Spec().Units / s.Batch) // updates
 	number, reuse := (work.Update-1)/lasts, (work.Update-1)%lasts
-	models := r.at(work.Params, c.shadow)
-	if !world.State(c.states[rank]).Holds(number) {
-		c.states[rank], r.err = r.Advance(c.states[rank], models, world.Moment{Rank: rank, Number: number, Version: work.Version})
-	}
+	c.states[rank] = r.advance(c.states[rank], work.Params, c.shadow, world.Moment{Rank: rank, Number: number, Version: work.Version})
 	at := c.moment(number, uint64(rank), work.Update)
 	at.Reuse, at.Last, at.Progress = int(reuse), reuse == lasts-1, float64(number*lasts)/float64(s.Steps)
 	c.sample(c.states[rank], rank, s.Batch, at)
+}
+
+// failure says why what was computed last is void.
+func (c *calculator) failure() error {
+	if c.rounds != nil {
+		return c.rounds.clients.Err()
+	}
+	return c.Err()
 }

@@ -133,28 +133,20 @@ func (p *play) choose(logits []float64, k rng.Key) float64 {
 		}
 		return float64(float32(logits[0] + math.Exp(rl.BoundLogStd(logits[1]))*k.Normal(0))) // as it is stored
 	}
-	best, top := 0, math.Inf(-1)
-	for a, z := range logits {
-		if !p.greedy {
-			z -= math.Log(-math.Log(k.Float64(uint64(a)))) // Gumbel noise
-		}
-		if z > top {
-			best, top = a, z
-		}
+	if p.greedy {
+		return float64(max(0, slices.Index(logits, slices.Max(logits))))
 	}
-	return float64(best)
+	return float64(rl.Sample(logits, k))
 }
 
-// episodes plays n whole episodes and calls each with their moves.
-func (w *games) episodes(m Model, n int, k rng.Key, greedy bool, each func(episode int, m *Move)) {
-	p := w.newPlay(m, n, 1, k)
+// finish plays one whole episode of every game and calls each with their moves.
+func (p *play) finish(greedy bool, each func(game int, m Move)) {
 	p.greedy = greedy
-	for over := make([]bool, n); slices.Contains(over, false); {
-		moves := p.step()
-		for g := range moves {
+	for over := make([]bool, len(p.moves)); slices.Contains(over, false); {
+		for g, m := range p.step() {
 			if !over[g] {
-				each(g, &moves[g])
-				over[g] = moves[g].Terminated || moves[g].Truncated
+				each(g, m)
+				over[g] = m.Terminated || m.Truncated
 			}
 		}
 	}

@@ -27,6 +27,7 @@ type Source struct {
 	order    []int     // of the units in an epoch
 	orderKey rng.Key
 	batch    *Rollout
+	age      []float64 // of its units, in rollouts
 	x        []float32 // that the model scores for batch
 }
 
@@ -40,11 +41,15 @@ func NewSource(c Config, l *objective.Loss, seed uint64) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := d.New(Setup{Games: c.Games, Steps: c.Steps, Hyper: hyper, Seed: seed, Loss: l})
+	w, err := d.New(Setup{Games: c.Games, Steps: c.Steps, Hyper: hyper, Stored: c.Stored != "", Seed: seed, Loss: l})
 	if err != nil {
 		return nil, err
 	}
+	if _, ok := w.(*games); !ok && c.Stored != "" {
+		return nil, fmt.Errorf("%s has no moves that could be stored: leave out world.stored", c.Name)
+	}
 	spec := w.Spec()
+	spec.Replay = c.Replay
 	if err := suits(l, c.Name, spec); err != nil {
 		return nil, err
 	}
@@ -152,21 +157,28 @@ func (s *Source) prepare(r *Rollout, m *Models, at Moment) {
 }
 
 // Draw makes batch number i of a rank's rollout, of n units, the current one, and returns
-// the rows for the model to score. Each epoch has an order of its own, of all units kept.
+// the rows for the model to score. Each epoch has an order of its own; a replay buffer is
+// drawn from with replacement.
 func (s *Source) Draw(state State, rank, i, n int) []float32 {
 	kept, units := s.view(state), s.Spec().Units
 	epoch, lo := i*n/units, i*n%units
 	key := s.key.WithString("order").With(uint64(rank)).With(state.count(countNumber)).With(uint64(epoch))
-	if all := len(kept) * units; key != s.orderKey || len(s.order) != all {
-		s.order, s.orderKey = slices.Grow(s.order[:0], all)[:all], key
+	if len(kept) > 1 {
+		s.order, s.orderKey = slices.Grow(s.order[:0], units)[:units], 0
+		for at := lo; at < lo+n; at++ {
+			s.order[at] = key.IntN(uint64(at), len(kept)*units)
+		}
+	} else if key != s.orderKey {
+		s.order, s.orderKey = slices.Grow(s.order[:0], units)[:units], key
 		key.Perm(s.order)
 	}
 	if s.batch == nil || s.batch.Units != n {
-		s.batch = NewRollout(s.columns, n)
+		s.batch, s.age = NewRollout(s.columns, n), make([]float64, n)
 	}
 	s.batch.share(&kept[0])
 	for to, at := range s.order[lo : lo+n] {
 		s.batch.copyUnit(to, &kept[at/units], at%units)
+		s.age[to] = float64(at / units)
 	}
 	s.x = s.Inputs(s.x[:0], s.batch)
 	return s.x
@@ -174,14 +186,17 @@ func (s *Source) Draw(state State, rank, i, n int) []float32 {
 
 // Complete adds the columns of the current batch to the objective's, which has the scores and
 // its own tensors.
-func (s *Source) Complete(m *Models) { s.put(s.batch, m) }
+func (s *Source) Complete(m *Models) {
+	s.loss.Column("age", len(s.age), 1, s.age)
+	s.put(s.batch, m)
+}
 
 func (s *Source) put(r *Rollout, m *Models) {
 	b := s.loss.Batch()
 	for i := range r.columns {
 		b.Put(r.columns[i].Name, Matrix(b.Tape(), r.columns[i].Cols, r.data[i]))
 	}
-	if s.loss.Policy.Target {
+	if l := s.loss; l.Policy.Target && (l.Shadow == nil || !l.Shadow(l.Hyper()).IsZero()) {
 		putModel(b, objective.Target, m.Reference, s.x, s.own)
 	}
 	s.Derive(b, r, m)

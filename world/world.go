@@ -22,6 +22,8 @@ type Config struct {
 	Games  int    `json:"games" yaml:"games"`                       // environments, pairs or groups of each rank
 	Steps  int    `json:"steps" yaml:"steps"`                       // moves of a game in a rollout, or tokens of an answer
 	Epochs int    `json:"epochs,omitempty" yaml:"epochs,omitempty"` // passes over a rollout
+	// Stored is a CSV file of moves to learn from, on the workers' machines.
+	Stored string `json:"stored,omitempty" yaml:"stored,omitempty"`
 	// Replay is how many earlier rollouts are kept to draw batches from.
 	Replay int            `json:"replay,omitempty" yaml:"replay,omitempty"`
 	Hyper  map[string]any `json:"hyper,omitempty" yaml:"hyper,omitempty"`
@@ -29,7 +31,7 @@ type Config struct {
 
 // IsZero reports whether nothing was chosen.
 func (c Config) IsZero() bool {
-	return c.Name == "" && c.Games == 0 && c.Steps == 0 && c.Epochs == 0 && c.Replay == 0 && len(c.Hyper) == 0
+	return c.Name == "" && c.Stored == "" && c.Games == 0 && c.Steps == 0 && c.Epochs == 0 && c.Replay == 0 && len(c.Hyper) == 0
 }
 
 // Def defines a world under a name.
@@ -51,6 +53,7 @@ type Def struct {
 type Setup struct {
 	Games, Steps int
 	Hyper        optim.Values
+	Stored       bool // the job names stored moves
 	Seed         uint64
 	Loss         *objective.Loss // its Policy is not nil
 }

@@ -10,6 +10,7 @@ import (
 	"tributary/internal/pagetest"
 	"tributary/objective"
 	"tributary/optim"
+	"tributary/world"
 )
 
 // docs/reference/optimizers.md says of every rule what the rule says of itself.
@@ -61,6 +62,16 @@ func TestObjectivesPage(t *testing.T) {
 		b.WriteString(markdownList(x.Notes))
 	}
 	pagetest.Keep(t, "../../docs/reference/objectives.md", b.String())
+}
+
+// docs/reference/worlds.md says of every world what it says of itself.
+func TestWorldsPage(t *testing.T) {
+	page := "# Worlds\n\nAll values of `world`, as `ps rules --world NAME` explains them. [How policies are trained](../policies.md).\n"
+	for _, name := range world.Names() {
+		x := describeWorld(name)
+		page += fmt.Sprintf("\n## `%s`\n\n%s. %s\n\n%s", name, pagetest.Escape(sentence(x.Doc)), x.Formula, hyperTable(x.Hypers))
+	}
+	pagetest.Keep(t, "../../docs/reference/worlds.md", page)
 }
 
 // docs/reference/estimates.md says of every estimate what it says of itself.

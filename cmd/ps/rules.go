@@ -23,6 +23,7 @@ type rulesCmd struct {
 	Strategy  bool   `help:"Federated strategies, instead of update rules."`
 	Objective bool   `help:"Losses of built-in models, instead of update rules."`
 	Estimate  bool   `help:"Estimates of gradients from losses, instead of update rules."`
+	World     bool   `help:"Worlds that policies are trained in, instead of update rules."`
 	JSON      bool   `name:"json" help:"Print JSON."`
 }
 
@@ -35,6 +36,8 @@ func (c *rulesCmd) print(w io.Writer) error {
 		return c.printStrategies(w)
 	case c.Objective:
 		return c.printObjectives(w)
+	case c.World:
+		return c.printWorlds(w)
 	case c.Estimate:
 		return c.printEstimates(w)
 	}

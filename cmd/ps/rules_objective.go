@@ -73,7 +73,10 @@ func (x *objectiveInfo) entry(w io.Writer) {
 
 // page prints all there is to say about the objective.
 func (x *objectiveInfo) page(w io.Writer) error {
-	fmt.Fprintf(w, "%s: %s\nfrom %s\n", x.Name, x.Doc, x.From)
+	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
+	if x.From != "" {
+		fmt.Fprintf(w, "from %s\n", x.From)
+	}
 	if n := x.needs(); n != "" {
 		fmt.Fprintf(w, "needs %s\n", n)
 	}

@@ -8,6 +8,6 @@ import (
 
 // A job file is read without a disk.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "aggregate", "aggregate/solve", "estimate", "fedopt", "internal/bounded", "internal/rng", "internal/seeded", "internal/vec", "job", "layout", "ledger", "measure", "objective", "objective/rl", "optim", "role", "round", "search", "tape", "world")
+	deptest.Ours(t, "aggregate", "aggregate/solve", "estimate", "fedopt", "internal/bounded", "internal/rng", "internal/seeded", "internal/vec", "job", "layout", "ledger", "measure", "objective", "objective/rl", "optim", "role", "round", "search", "tape", "world", "world/mdp")
 	deptest.Pure(t, "go.yaml.in/yaml/v3")
 }

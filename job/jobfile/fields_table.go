@@ -67,6 +67,7 @@ var about = []Field{
 	{Path: "world.games", Range: "1 to 65536", Meaning: "Environments, pairs or groups that each rank samples at once."},
 	{Path: "world.steps", Range: "1 to 65536", Meaning: "Moves of each game in a rollout, or the most tokens of an answer."},
 	{Path: "world.epochs", Range: "1 or more", Meaning: "Passes over a rollout before the next is sampled. In rounds federated.local.epochs says it."},
+	{Path: "world.stored", Range: "file", Meaning: "Moves to learn from, as ps play -o FILE.csv writes them, on the workers' machines. The world is then played only to evaluate, or to compare with them (ailboost)."},
 	{Path: "world.replay", Range: "0 to 65536", Meaning: "Earlier rollouts that a rank keeps as a replay buffer; batches are drawn from all of them."},
 	{Path: "world.hyper", Range: "those of the world: rules --world NAME", Meaning: "Its hyper-parameters."},
 

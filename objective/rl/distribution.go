@@ -3,6 +3,7 @@ package rl
 import (
 	"math"
 
+	"tributary/internal/rng"
 	"tributary/objective"
 	"tributary/tape"
 )
@@ -59,4 +60,15 @@ func divergence(b *batch, p, q value) value {
 	mp, sp := gaussian(p)
 	mq, sq := gaussian(q)
 	return sp.Scale(2).Exp().Add(square(mp.Sub(mq))).Div(sq.Scale(2).Exp()).Plus(-1).Scale(0.5).Add(sq).Sub(sp).Across()
+}
+
+// Sample draws from the softmax of logits, by Gumbel noise.
+func Sample(logits []float64, k rng.Key) (action int) {
+	top := math.Inf(-1)
+	for a, z := range logits {
+		if z -= math.Log(-math.Log(k.Float64(uint64(a)))); z > top {
+			action, top = a, z
+		}
+	}
+	return action
 }

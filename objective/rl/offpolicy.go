@@ -19,7 +19,7 @@ var twins = [2]network{"q1", "q2"}
 func following(optim.Values) optim.ShadowSpec { return optim.ShadowSpec{Rate: 0.005, Reference: true} }
 
 // replaySettings take 32 batches from the buffer for each rollout.
-var replaySettings = []string{"world={games: 4, steps: 16, epochs: 32, replay: 150}", "batch=64", "steps=8000"}
+var replaySettings = []string{"world={games: 4, steps: 16, epochs: 32, replay: 120}", "batch=64", "steps=8000"}
 
 var deepHypers = withDefaults(networkHypers, map[string]any{"layers": 2})
 
@@ -119,6 +119,7 @@ func greedy(q value) []int {
 
 // explore are the logits of the ε-greedy policy of action values.
 func explore(b *batch, q value) value {
+	b.Put("action_values", q)
 	e := b.Float("epsilon")
 	return b.Tape().Full(q.Rows(), 1, 1-e).Place(greedy(q), q.Cols()).Plus(e / float64(q.Cols())).Log()
 }

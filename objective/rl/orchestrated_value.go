@@ -27,7 +27,7 @@ where unmapped values are clipped to 0 … 1/(1 − gamma).`,
 			number("beta_reg", 0.1, 0, 1, "step in the unmapped space"), number("c", 0.5, 1e-3, inf, "scale of the logarithm"), number("log_eps", 0.01687, 1e-30, 1, "least argument of the logarithm"), number("gamma", 0.96, 0, 0.9999, "discount"), epsilonHyper},
 		Columns: withNext, Estimate: true,
 		Shadow: func(optim.Values) optim.ShadowSpec { return optim.ShadowSpec{Rate: 1, Every: 100, Reference: true} },
-		Policy: &objective.Policy{World: "tables", Settings: replaySettings, Target: true,
+		Policy: &objective.Policy{World: "tables", Settings: replaySettings, ActionValues: true, Target: true,
 			Outputs: func(v optim.Values, s objective.Shape) int { return len(channels(v)) * s.Outputs },
 			Act:     func(b *batch, z value) value { return explore(b, orchestrate(b, z)) },
 			Check: func(v optim.Values, s objective.Shape) error {

@@ -22,7 +22,7 @@ func init() {
 			number("tau", 1, 0, 1e30, "where Huber's error turns linear"), number("beta", 1, 0, inf, "decay of h's weights"), number("eta", 1, 0, inf, "factor of h's gradient"), gammaHyper, epsilonHyper},
 			withDefaults(networkHypers, map[string]any{"layers": 0})...),
 		Columns: withNext, Estimate: true, Flat: true,
-		Policy: &objective.Policy{World: "tables", Settings: replaySettings, Act: explore, Check: discrete,
+		Policy: &objective.Policy{World: "tables", Settings: replaySettings, ActionValues: true, Act: explore, Check: discrete,
 			Own: func(v optim.Values, s objective.Shape) []layout.Tensor {
 				return secondary.tensors(v, s.Inputs, s.Outputs)
 			}},

@@ -1,0 +1,56 @@
+package rl
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"tributary/tape"
+)
+
+// The parts of CAMRL (huanghanchi/CAMRL), which schedules the transfer between tasks. The
+// published program does not run, so they follow its formulas.
+
+// MultiTaskChance is the probability of training the tasks together in an episode.
+func MultiTaskChance(episode int, normalisedLosses []float64) float64 {
+	mean, std := moments(normalisedLosses, 0)
+	outlying := 0.0
+	for _, l := range normalisedLosses {
+		if math.Abs(l-mean) > 2*std {
+			outlying++
+		}
+	}
+	return (outlying/float64(len(normalisedLosses)) + math.Exp(-float64(episode)/1000) + math.Exp(-mean/40)) / 3
+}
+
+// TransferTerms are two terms of the loss of a task's row of the transfer matrix, a column: a hard
+// task should give little, and tasks should get in the order of their losses.
+func TransferTerms(row tape.Value, losses []float64, task int, mu float64) (reference, ranking tape.Value) {
+	const sharpness, shift = 200, 0.01
+	reference = row.Abs().Sum().Sub(Rows(row, task, 1, 1).Abs()).Scale(mu).Plus(1).Scale(losses[task])
+	raised := slices.Clone(losses)
+	raised[task]++
+	l := row.Tape().Column(raised)
+	rank := l.T().Sub(l).Step(0).Across().Plus(1)
+	soft := not(row.Plus(-shift).Sub(row.T()).Scale(sharpness).Tanh()).Scale(0.5).Across()
+	return reference, square(rank.Sub(soft)).Sum()
+}
+
+// AutoWeighted adds terms, each divided by the variance of its history, and the logarithms of
+// the deviations.
+func AutoWeighted(terms []float64, history [][]float64) (sum float64) {
+	for i, term := range terms {
+		_, std := moments(history[i], 0)
+		sum += term/(std*std) + math.Log(std)
+	}
+	return sum
+}
+
+// FrankWolfe returns x after step k, from 0, towards the best corner of the cube of a radius.
+func FrankWolfe(x, gradient []float64, radius float64, k int) []float64 {
+	out := make([]float64, len(x))
+	for i := range x {
+		out[i] = x[i] + 2/float64(k+2)*(-radius*float64(cmp.Compare(gradient[i], 0))-x[i])
+	}
+	return out
+}

@@ -1,0 +1,119 @@
+// Package mdp solves small Markov decision processes exactly, and compares reward functions.
+//
+// Its API may change.
+package mdp
+
+import (
+	"math"
+	"slices"
+
+	"tributary/aggregate/solve"
+)
+
+// Process is given by tables over state, action and next state. A policy is a table of
+// probabilities over state and action.
+type Process struct{ Transition, Reward [][][]float64 }
+
+// States is how many there are.
+func (p Process) States() int { return len(p.Transition) }
+
+// Actions is how many each state has.
+func (p Process) Actions() int { return len(p.Transition[0]) }
+
+// Move returns where an action leads at a uniform number, and its reward.
+func (p Process) Move(state, action int, uniform float64) (next int, reward float64) {
+	for chances := p.Transition[state][action]; next < len(chances)-1; next++ {
+		if uniform -= chances[next]; uniform < 0 {
+			break
+		}
+	}
+	return next, p.Reward[state][action][next]
+}
+
+// Terminal reports whether every action stays in the state and earns nothing.
+func (p Process) Terminal(s int) bool {
+	for a := range p.Actions() {
+		if p.Transition[s][a][s] != 1 || p.Reward[s][a][s] != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// Table returns f of every state, action and next state.
+func Table(states, actions int, f func(s, a, next int) float64) [][][]float64 {
+	return each(states, func(s int) [][]float64 {
+		return each(actions, func(a int) []float64 { return each(states, func(next int) float64 { return f(s, a, next) }) })
+	})
+}
+
+func each[T any](n int, f func(int) T) []T {
+	out := make([]T, n)
+	for i := range out {
+		out[i] = f(i)
+	}
+	return out
+}
+
+// Q are the action values in a state, given the values v of next states.
+func (p Process) Q(s int, v []float64, gamma float64) []float64 {
+	return each(p.Actions(), func(a int) float64 {
+		return solve.Dot(p.Transition[s][a], p.Reward[s][a]) + gamma*solve.Dot(p.Transition[s][a], v)
+	})
+}
+
+// maxSweeps ends an iteration that does not settle.
+const maxSweeps = 20000
+
+// iterate applies backup to values of 0, so many times or until nothing changes.
+func (p Process) iterate(sweeps int, backup func(s int, v []float64) float64) []float64 {
+	v, before := make([]float64, p.States()), []float64(nil)
+	for ; sweeps > 0 && !slices.Equal(v, before); sweeps-- {
+		v, before = each(len(v), func(s int) float64 { return backup(s, v) }), v
+	}
+	return v
+}
+
+func (p Process) expected(policy [][]float64, gamma float64, sweeps int) []float64 {
+	return p.iterate(sweeps, func(s int, v []float64) float64 { return solve.Dot(policy[s], p.Q(s, v, gamma)) })
+}
+
+// Values are the discounted values of a policy.
+func (p Process) Values(policy [][]float64, gamma float64) []float64 {
+	return p.expected(policy, gamma, maxSweeps)
+}
+
+// Returns are the expected sums of the rewards of so many moves.
+func (p Process) Returns(policy [][]float64, moves int) []float64 {
+	return p.expected(policy, 1, moves)
+}
+
+// Optimal are the discounted values of the best policy.
+func (p Process) Optimal(gamma float64) []float64 {
+	return p.iterate(maxSweeps, func(s int, v []float64) float64 { return slices.Max(p.Q(s, v, gamma)) })
+}
+
+// Average returns the reward per move of a policy under which the process mixes, and the
+// differential values, whose stationary mean is 0.
+func (p Process) Average(policy [][]float64) (reward float64, differential []float64) {
+	const long = 500
+	v := p.Returns(policy, long)
+	reward = solve.Dot(policy[0], p.Q(0, v, 1)) - v[0]
+	return reward, each(len(v), func(s int) float64 { return v[s] - long*reward })
+}
+
+// RiskAverse are the certainty equivalents −ln E exp(−alpha·return)/alpha of episodes that end
+// in the last state.
+func (p Process) RiskAverse(policy [][]float64, alpha float64) []float64 {
+	return p.iterate(maxSweeps, func(s int, v []float64) (sum float64) {
+		if s == len(v)-1 {
+			return 0
+		}
+		for a, chances := range p.Transition[s] {
+			for next, chance := range chances {
+				sum += policy[s][a] * chance * math.Exp(-alpha*(p.Reward[s][a][next]+v[next]))
+			}
+		}
+		return -math.Log(sum) / alpha
+	})
+}

@@ -1,0 +1,142 @@
+package world
+
+import (
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"tributary/internal/rng"
+)
+
+// Stored rollouts are a CSV file with a row for each move, episode after episode.
+
+// moveColumns are the names of a move's numbers.
+func moveColumns(inputs int) []string {
+	names := []string{"action", "reward", "terminated", "truncated"}
+	for _, prefix := range []string{"observation_", "next_observation_"} {
+		for i := range inputs {
+			names = append(names, prefix+strconv.Itoa(i))
+		}
+	}
+	return names
+}
+
+// WriteMoves writes episodes as [Source.ReadMoves] reads them.
+func WriteMoves(w io.Writer, episodes []Episode) error {
+	rows := [][]string{append([]string{"episode"}, moveColumns(len(episodes[0][0].Observation))...)}
+	for i, e := range episodes {
+		for _, m := range e {
+			row := []string{strconv.Itoa(i)}
+			for _, x := range slices.Concat([]float32{float32(m.Action), float32(m.Reward), oneIf(m.Terminated), oneIf(m.Truncated)}, m.Observation, m.Next) {
+				row = append(row, strconv.FormatFloat(float64(x), 'g', -1, 32))
+			}
+			rows = append(rows, row)
+		}
+	}
+	return csv.NewWriter(w).WriteAll(rows)
+}
+
+// ReadMoves reads stored rollouts for a source with [Config.Stored]. Columns are found by their
+// names, and others are ignored. Beside semicolons or tabs a comma is a decimal point.
+func (s *Source) ReadMoves(file []byte) ([]Move, error) {
+	w := s.World.(*games)
+	file = bytes.TrimLeft(file, "\ufeff\r\n")
+	rows := csv.NewReader(bytes.NewReader(file))
+	if i := bytes.IndexAny(file, ",;\t|"); i >= 0 {
+		rows.Comma = rune(file[i])
+	}
+	rows.FieldsPerRecord = -1
+	head, _ := rows.Read() // without one, the first column is missing
+	names := moveColumns(w.spec.Inputs)
+	at, err := locate(head, names)
+	if err != nil {
+		return nil, fmt.Errorf("%w: want moves of %s, with observations of %d numbers, in UTF-8 as ps play -o FILE.csv writes them", err, s.config.Name, w.spec.Inputs)
+	}
+	var moves []Move
+	for {
+		row, err := rows.Read()
+		switch {
+		case err == io.EOF && len(moves) == 0:
+			return nil, errors.New("no moves below the header: ps play -o FILE.csv writes some")
+		case err == io.EOF:
+			moves[len(moves)-1].Truncated = true // nothing follows it
+			return moves, nil
+		case err != nil:
+			return nil, err
+		case strings.TrimSpace(strings.Join(row, "")) == "":
+			continue
+		}
+		line, _ := rows.FieldPos(0)
+		if len(row) != len(head) {
+			return nil, fmt.Errorf("line %d: %d cells, and the header has %d", line, len(row), len(head))
+		}
+		x := make([]float32, len(names))
+		for i, name := range names {
+			if x[i], err = w.cell(name, row[at[i]], rows.Comma != ','); err != nil {
+				return nil, fmt.Errorf("line %d: %s is %.40q: %w", line, name, row[at[i]], err)
+			}
+		}
+		moves = append(moves, Move{Action: float64(x[0]), Reward: float64(x[1]), Terminated: x[2] == 1, Truncated: x[3] == 1,
+			Observation: x[4:][:w.spec.Inputs], Next: x[4+w.spec.Inputs:], allowed: w.Actions})
+	}
+}
+
+// locate returns the place of each name in a header.
+func locate(head, names []string) ([]int, error) {
+	at := slices.Repeat([]int{-1}, len(names))
+	for place, name := range head {
+		name = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), " ", "_")
+		switch i := slices.Index(names, name); {
+		case i >= 0 && at[i] < 0:
+			at[i] = place
+		case i >= 0 || strings.HasPrefix(name, "observation_"):
+			return nil, fmt.Errorf("the column %s is one too many", name)
+		}
+	}
+	if i := slices.Index(at, -1); i >= 0 {
+		return nil, fmt.Errorf("the first line names no column %s", names[i])
+	}
+	return at, nil
+}
+
+// cell reads a number of the named column.
+func (w *games) cell(name, text string, decimalComma bool) (float32, error) {
+	if text = strings.TrimSpace(text); decimalComma {
+		text = strings.Replace(text, ",", ".", 1)
+	}
+	flag := name == "terminated" || name == "truncated"
+	if b, err := strconv.ParseBool(text); flag && err == nil {
+		return oneIf(b), nil
+	}
+	switch x, err := strconv.ParseFloat(text, 32); {
+	case flag && (err != nil || x != 0 && x != 1):
+		return 0, errors.New("want 0 or 1")
+	case err != nil || math.IsNaN(x) || math.IsInf(x, 0):
+		return 0, errors.New("want a finite number")
+	case name == "action" && w.Actions > 0 && (x != math.Floor(x) || x < 0 || x >= float64(w.Actions)):
+		return 0, fmt.Errorf("want a whole number from 0 to %d", w.Actions-1)
+	default:
+		return float32(x), nil
+	}
+}
+
+// Store gives the source the moves that [Source.ReadMoves] returned. They are only read.
+func (s *Source) Store(moves []Move) { s.World.(*games).stored = moves }
+
+// recall fills the columns with a prefix from the stored moves: for each game consecutive
+// ones, from a random place.
+func (w *games) recall(r *Rollout, prefix string, k rng.Key) {
+	put := w.writer(r, prefix)
+	for g := range w.setup.Games {
+		from := k.WithString("stored").IntN(uint64(g), len(w.stored))
+		for t := range w.setup.Steps {
+			put(g*w.setup.Steps+t, &w.stored[(from+t)%len(w.stored)])
+		}
+	}
+}
