@@ -1,5 +1,7 @@
 package watch
 
+import "tributary/measure"
+
 // RoundsFile is the name of the file of rounds in the folder of a federated job.
 const RoundsFile = "rounds.jsonl"
 
@@ -12,8 +14,15 @@ type Round struct {
 	Loss     float64 `json:"loss"`                // of the clients that counted, by weight
 	Accuracy float64 `json:"accuracy,omitempty"`  // on the test examples; absent if not measured
 	TestLoss float64 `json:"test_loss,omitempty"` // absent also if it is not finite
-	*Judged          // nil unless clients evaluate the model
-	*Apart           // nil with a server
+	// Measures take the place of these two for a policy.
+	Measures []measure.Value `json:"measures,omitempty"`
+	*Judged                  // nil unless clients evaluate the model
+	*Apart                   // nil with a server
+}
+
+// Measured are the figures of the model, first what it is judged by; none if it was not evaluated.
+func (r *Round) Measured() []measure.Value {
+	return (&Status{Measures: r.Measures, Accuracy: r.Accuracy}).Measured()
 }
 
 // Judged is what clients make of the model after a round, on examples of their own and

@@ -29,7 +29,7 @@ type benchCompareCmd struct {
 type comparison struct {
 	Name     string
 	Title    string
-	Job      string   // file, beside the one that says so
+	Job      string   // file, beside the one that says so; empty: the built-in job
 	Set      []string // assignments for all variants
 	Tune     uint64
 	Seeds    []uint64 // without a gap, as ps simulate --seeds has them
@@ -99,7 +99,9 @@ func readComparisons(file string) ([]comparison, error) {
 		if why := x.problem(); why != "" {
 			return nil, fmt.Errorf("%s: %s: want %s", file, x.Name, why)
 		}
-		x.Job = filepath.Join(filepath.Dir(file), x.Job)
+		if x.Job != "" {
+			x.Job = filepath.Join(filepath.Dir(file), x.Job)
+		}
 	}
 	return all, nil
 }

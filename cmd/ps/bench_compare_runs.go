@@ -20,6 +20,7 @@ import (
 	"gonum.org/v1/gonum/stat"
 
 	"tributary/job"
+	"tributary/measure"
 	"tributary/sim/federated"
 	"tributary/sim/trial"
 	"tributary/watch"
@@ -28,24 +29,35 @@ import (
 
 // curve is what a run measured.
 type curve struct {
-	Key      string    `json:"key"` // digest of the job's record, and of where the run ends
-	AccSteps []float64 `json:"acc_steps"`
-	Acc      []float64 `json:"acc"`
-	Diverged bool      `json:"diverged,omitempty"` // the parameters left the finite numbers
+	Key      string          `json:"key"` // digest of the job's record, and of where the run ends
+	AccSteps []float64       `json:"acc_steps"`
+	Acc      []float64       `json:"acc"`
+	Diverged bool            `json:"diverged,omitempty"` // the parameters left the finite numbers
+	Of       measure.Measure `json:"of,omitzero"`        // what Acc is; zero: the accuracy
 }
 
-// settled is the mean test accuracy over the last quarter of the evaluations: with few and
+func (r *curve) measure() measure.Measure { return cmp.Or(r.Of, measure.Accuracy) }
+
+// failed is the figure of a run that diverged. Only an accuracy has a worst value.
+func (r *curve) failed() float64 {
+	if r.measure() == measure.Accuracy {
+		return 0
+	}
+	return math.NaN()
+}
+
+// settled is the mean over the last quarter of the evaluations: with few and
 // unlike clients a round, that of a single round is a matter of luck.
 func (r *curve) settled() float64 {
 	if r.Diverged || len(r.Acc) == 0 {
-		return 0
+		return r.failed()
 	}
 	return stat.Mean(r.Acc[len(r.Acc)-(len(r.Acc)+3)/4:], nil)
 }
 
 func (r *curve) last() float64 {
 	if r.Diverged || len(r.Acc) == 0 {
-		return 0
+		return r.failed()
 	}
 	return r.Acc[len(r.Acc)-1]
 }
@@ -65,7 +77,7 @@ func (r *curve) before(o *curve, target float64) bool {
 	if a, b := r.rounds(target), o.rounds(target); target > 0 && a != b {
 		return a < b
 	}
-	return r.settled() > o.settled()
+	return r.measure().Beats(r.settled(), o.settled())
 }
 
 // kept are the runs of a comparison, each a JSON line of a file, so that what was broken
@@ -164,22 +176,22 @@ func (k *kept) one(ctx context.Context, task *worker.Task, target float64) (*cur
 	if r != nil {
 		return r, nil
 	}
-	r = &curve{Key: key}
+	r = &curve{Key: key, Of: task.Spec.Measures()[0]}
 	done := uint64(0)
-	note := func(step uint64, accuracy float64) error {
-		done = step
-		if accuracy > 0 {
-			r.AccSteps, r.Acc = append(r.AccSteps, float64(step)), append(r.Acc, accuracy)
+	note := func(step uint64, all []measure.Value) error {
+		if done = step; len(all) == 0 {
+			return nil
 		}
-		if target > 0 && accuracy >= target {
+		r.AccSteps, r.Acc = append(r.AccSteps, float64(step)), append(r.Acc, all[0].Value)
+		if target > 0 && all[0].Value >= target {
 			return errReached
 		}
 		return nil
 	}
 	if task.Spec.IsFederated() {
-		_, _, err = federated.Run(ctx, task, federated.Options{}, func(x *watch.Round) error { return note(x.Round, x.Accuracy) })
+		_, _, err = federated.Run(ctx, task, federated.Options{}, func(x *watch.Round) error { return note(x.Round, x.Measured()) })
 	} else {
-		_, err = trial.Run(ctx, task, func(x trial.Measured) error { return note(x.Step, x.Accuracy) })
+		_, err = trial.Run(ctx, task, func(x trial.Measured) error { return note(x.Step, x.Measures) })
 	}
 	if r.Diverged = errors.Is(err, federated.ErrNotFinite) || errors.Is(err, trial.ErrNotFinite); err != nil && !r.Diverged && !errors.Is(err, errReached) {
 		return nil, err
@@ -188,7 +200,7 @@ func (k *kept) one(ctx context.Context, task *worker.Task, target float64) (*cur
 	defer k.mu.Unlock()
 	k.made++
 	s := task.Spec
-	fmt.Fprintf(os.Stderr, "%s: %s, seed %d, rates %v and %v: %.1f %% after %d updates\n", s.Name, cmp.Or(s.Strategy, s.Loss.Rule, s.Optimizer.Rule), s.Seed, s.Federated.Local.LR, s.Optimizer.Hyper["lr"], 100*r.settled(), done)
+	fmt.Fprintf(os.Stderr, "%s: %s, seed %d, rates %v and %v: %s after %d updates\n", s.Name, cmp.Or(s.Strategy, s.Loss.Rule, s.Optimizer.Rule), s.Seed, s.Federated.Local.LR, s.Optimizer.Hyper["lr"], r.Of.Text(r.settled()), done)
 	if k.file == nil {
 		return r, nil
 	}

@@ -3,12 +3,13 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"gonum.org/v1/gonum/stat"
-
 	"tributary/curves"
 	"tributary/internal/shell"
+	"tributary/measure"
 )
 
 // print prints the table, and how to repeat the run that is best in it.
@@ -19,7 +20,9 @@ func (x *comparison) print() {
 	for _, f := range fields {
 		head = append(head, "`"+f+"`")
 	}
-	columns := []string{"test accuracy", "at the end", "median of the grid"}
+	scale, number, unit := x.format()
+	spread := number + " ± " + number + unit
+	columns := []string{x.measure().Title, "at the end", "median of the grid"}
 	if x.Target > 0 {
 		columns = []string{fmt.Sprintf("rounds to %v %%", 100*x.Target)}
 	} else if len(fields) == 0 {
@@ -38,25 +41,42 @@ func (x *comparison) print() {
 		if x.Target > 0 {
 			row = append(row, spreadOf(v.runs, 1, "%.0f ± %.0f", func(r *curve) float64 { return r.rounds(x.Target) }))
 		} else {
-			row = append(row, spreadOf(v.runs, 100, "%.1f ± %.1f %%", (*curve).settled), spreadOf(v.runs, 100, "%.1f ± %.1f %%", (*curve).last))
+			row = append(row, spreadOf(v.runs, scale, spread, (*curve).settled), spreadOf(v.runs, scale, spread, (*curve).last))
 			if len(fields) > 0 {
-				row = append(row, fmt.Sprintf("%.1f %%", 100*median(valuesOf(v.tuned, (*curve).settled))))
+				row = append(row, fmt.Sprintf(number+unit, scale*median(valuesOf(v.tuned, (*curve).settled))))
 			}
 		}
 		fmt.Printf("| %s |\n", strings.Join(row, " | "))
-		if x.mean(v) > x.mean(best) {
+		if x.measure().Beats(x.mean(v), x.mean(best)) {
 			best = v
 		}
 	}
 	command := "ps up"
-	if x.rounds {
+	if x.rounds && x.Job != "" {
 		command = "ps simulate"
 	}
-	fmt.Printf("\n    %s %s", command, shell.Quote(x.Job))
+	if x.Job != "" {
+		command += " " + shell.Quote(x.Job)
+	}
+	fmt.Printf("\n    %s", command)
 	for _, set := range append(x.sets(best, best.best), fmt.Sprint("seed=", x.Seeds[0])) {
 		fmt.Printf(" --set %s", shell.Quote(set))
 	}
 	fmt.Printf(" --seeds %d    # %s\n", len(x.Seeds), best.Name)
+}
+
+// measure is what the variants are judged by.
+func (x *comparison) measure() measure.Measure { return x.Variants[0].runs[0].measure() }
+
+// format says how its values are printed.
+func (x *comparison) format() (scale float64, number, unit string) {
+	switch {
+	case x.measure().Unit == measure.Percent:
+		return 100, "%.1f", " %%"
+	case slices.ContainsFunc(x.Variants, func(v variant) bool { return math.Abs(x.mean(&v)) >= 100 }):
+		return 1, "%.0f", ""
+	}
+	return 1, "%.3f", ""
 }
 
 // mean is what variants are ordered by.
@@ -83,11 +103,11 @@ func spreadOf(runs []*curve, scale float64, format string, f func(*curve) float6
 	return fmt.Sprintf(format, scale*mean, scale*deviation)
 }
 
-// draw draws the mean test accuracy of all variants, as far as all of their runs went.
+// draw draws the mean curves of all variants, as far as all of their runs went.
 func (x *comparison) draw(path string) error {
 	var all []curves.Measured
 	for _, v := range x.Variants {
-		m := curves.Measured{Name: v.Name, AccSteps: v.runs[0].AccSteps}
+		m := curves.Measured{Name: v.Name, Of: x.measure().Title, AccSteps: v.runs[0].AccSteps}
 		for _, r := range v.runs {
 			m.AccSteps = m.AccSteps[:min(len(m.AccSteps), len(r.AccSteps))]
 		}

@@ -78,7 +78,7 @@ func TestCompare(t *testing.T) {
 	}
 	text, err := os.ReadFile(keep)
 	if err == nil {
-		err = os.WriteFile(keep, bytes.TrimSuffix(text, []byte("]}\n")), 0o644)
+		err = os.WriteFile(keep, bytes.TrimSuffix(text, []byte("}\n")), 0o644)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package rl
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"tributary/layout"
@@ -88,9 +87,15 @@ func estimateTokens(b *batch) {
 		b.Put("advantages", perMove(b, groupAdvantages(b, kind == "group")))
 		return
 	}
-	mean, std := moments(advantages, 1)
 	b.Put("raw_advantages", b.Tape().Column(advantages))
-	b.Put("advantages", b.Get("raw_advantages").Plus(-mean).Scale(1/math.Sqrt(std*std+1e-8)))
+	b.Put("advantages", whitened(b.Get("raw_advantages")))
+}
+
+// whitened has the guards of the reference, whose means divide by n + 1e-8.
+func whitened(a value) value {
+	n := float64(a.Rows())
+	a = a.Sub(a.Sum().Scale(1 / (n + 1e-8)))
+	return a.Div(square(a).Sum().Scale(n / (n + 1e-8) / max(1, n-1)).Plus(1e-8).Sqrt())
 }
 
 func tokenLoss(b *batch) value {

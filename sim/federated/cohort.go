@@ -100,6 +100,7 @@ func (f *federation) train(ctx context.Context, d *decided) error {
 		}
 		x.X, x.Beside = f.given[step], beside
 		w.Train(c.Client, step+1, x)
+		errs[i] = w.Err()
 		c.Examples, c.Loss = len(f.task.Parts[c.Client]), x.Loss
 		if why := worker.Refused(p, x); why != "" {
 			c.Outcome, c.Loss = why, 0
