@@ -10,7 +10,7 @@ import (
 // scoreShadow gives an objective of data that has a shadow its scores of the current batch.
 func (b *batch) scoreShadow() {
 	c, n := b.criterion, b.examples()
-	if c.loss.Shadow == nil || b.shadow == nil {
+	if c.loss.Shadow == nil || c.viewers != nil || b.shadow == nil {
 		return
 	}
 	c.ofShadow = slices.Grow(c.ofShadow[:0], n*c.classes)[:n*c.classes]
