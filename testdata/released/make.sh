@@ -66,7 +66,8 @@ cluster() { # FOLDER: in final, all jobs go to their end
 		done
 		if [ "$1" = store ] && [ "$job" != finished ]; then
 			until_made "$(if [ "$job" = rounds ]; then echo 3; else echo 150; fi)" "$1"/ps-*/"$job"/metrics.jsonl
-			ps stop "$job" --nats "$nats"
+			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
+				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi
 		for w in $workers; do wait "$w" || :; done
 		if [ "$1" = whole ]; then ps model "$job" --no-eval --nats "$nats" -o "final/$job.safetensors"; fi
