@@ -53,6 +53,9 @@ func (p *Plan) drawRounds(d *dice) {
 	} else {
 		p.Clients, p.Invite = 0, 1
 	}
+	if p.Clients > 0 && p.Waits.MaxLag > 0 && p.Seed%2 == 0 { // late clients must outlive coordinators
+		p.Faults.CoordRestart = 2 * time.Second
+	}
 	slow := p.Waits.Deadline > 0 && p.Faults.Confirm > 100*time.Millisecond // one after the other would always be too late
 	if p.Clients > 0 && d.chance(0.5) && !slow {
 		p.Tickets = d.pick(1, 3)
