@@ -1,6 +1,7 @@
 package curves
 
 import (
+	"fmt"
 	"image/color"
 	"math"
 
@@ -64,7 +65,10 @@ func Contours(path string, surfaces []Surface) error {
 		s := &surfaces[i]
 		p := plot.New()
 		p.Title.Text = s.Name
-		p.Add(plotter.NewContour(grid{s, lo, hi}, lines, moreland.SmoothBlueRed().Palette(levels)))
+		p.X.Label.Text = fmt.Sprintf("loss from %.2g (blue) to %.2g (red)", math.Exp(lines[0]), math.Exp(lines[levels-1]))
+		contour := plotter.NewContour(grid{s, lo, hi}, lines, moreland.SmoothBlueRed().Palette(levels))
+		contour.Min, contour.Max = lo, hi // or each surface has its own colors
+		p.Add(contour)
 		var xys plotter.XYs
 		for _, x := range s.Path {
 			xys = append(xys, plotter.XY{X: x[0], Y: x[1]})

@@ -20,7 +20,7 @@ func (s *Spec) Problem() objective.Problem {
 	return d.Problem
 }
 
-// problemMeasures are those of the objective, given a classifier's.
+// problemMeasures are those of the objective and of eval.curvature, given a classifier's.
 func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 	p := s.Problem()
 	if p.Alone || p.Measures != nil {
@@ -28,6 +28,9 @@ func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 	}
 	if p.Game {
 		all = append(all, objective.Residual)
+	}
+	if s.Eval.Curvature {
+		all = append(all, measure.Sharpness, measure.GradientNorm)
 	}
 	return all
 }

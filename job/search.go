@@ -3,6 +3,7 @@ package job
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"tributary/aggregate"
@@ -23,6 +24,17 @@ func (s *Spec) Trial() *Spec {
 	return &t
 }
 
+// Rows is the search as its table has it, with a row for each rank and step, so that no question
+// is asked twice. With a quorum slow ranks leave rows empty, and the table has enough further
+// steps to make up for them; ranks stop asking once it has search.trials answers.
+func (s *Spec) Rows() *search.Config {
+	c := s.Search
+	if q := s.Closing.Quorum; q > 0 && q < c.Parallel {
+		c.Trials = (c.Trials + q - 1) / q * c.Parallel
+	}
+	return &c
+}
+
 // Served returns the job as servers run it: s itself or, of a search, the table of answers, to
 // which every step adds those of its ranks.
 func (s *Spec) Served() *Spec {
@@ -32,7 +44,7 @@ func (s *Spec) Served() *Spec {
 	t := *s
 	t.Steps, t.Ranks = s.StepCount(), s.RankCount()
 	t.Search, t.Distill = search.Config{}, Default().Distill
-	t.Loss.Rule, t.Loss.Hyper = "", nil
+	t.Loss, t.Estimate = Default().Loss, Default().Estimate
 	t.Optimizer = Optimizer{Rule: "sgd", Hyper: map[string]any{"lr": 1.0}, Schedule: optim.ScheduleSpec{Kind: "constant"}}
 	t.Aggregate = aggregate.Config{Rule: "sum"}
 	t.Checkpoint.Every, t.Eval.Every = min(1, s.Checkpoint.Every), min(1, s.Eval.Every) // counted in steps of the search
@@ -53,7 +65,7 @@ func Unsearched(field string) string {
 	switch {
 	case !known:
 		return ""
-	case section == "model" || section == "optimizer" || section == "objective" || section == "aggregate" || section == "distill" || strings.HasPrefix(field, "data.partition"),
+	case section == "model" || section == "optimizer" || section == "objective" || section == "estimate" || section == "aggregate" || section == "distill" || strings.HasPrefix(field, "data.partition"),
 		section == "batch" || section == "steps" || section == "ranks" || section == "on_bad":
 		return ""
 	case section == "data":
@@ -76,7 +88,13 @@ func (s *Spec) checkSearch(c *checker) {
 	c.word("search.by", x.By, waysToSearch())
 	c.between("search.trials", x.Trials, 1, maxTrials)
 	c.between("search.parallel", x.Parallel, 1, ledger.MaxRanks)
-	measures := append(search.Measures[:len(search.Measures):len(search.Measures)], t.searched()...)
+	if p := &x.Landscape; !p.IsZero() {
+		if !(p.Points >= 2 && p.Examples > 0 && p.Range > 0 && x.Trials == p.Points*p.Points) || s.Closing.Impatient() {
+			c.bad("search.landscape", "want points, examples, a range, a trial for every point and no quorum, as ps landscape --cluster submits it")
+		}
+		return
+	}
+	measures := t.Searched()
 	c.word("search.minimise", x.Minimise, measures)
 	c.steps("search.steps", x.Steps, 0)
 	for i := range x.Keep {
@@ -115,17 +133,30 @@ func (s *Spec) checkSearch(c *checker) {
 		c.bad("data.name", "examples of a text overlap, so none can be held out for trials: want other data")
 	case s.Data.Upsample != "":
 		c.bad("data.upsample", "would show trials some of the examples that they are judged on: leave it out")
-	case len(c.problems) == 0:
-		s.Served().check(c) // closing.quorum
+	case x.By == "race" && x.Parallel < 2:
+		c.bad("search.parallel", "got %d, and a race is between trials of one step: want 2 or more", x.Parallel)
+	case s.Closing.Quorum > 0 && (x.By == "race" || x.By == "grid"):
+		c.bad("closing.quorum", "a %s needs all trials of each step: leave it out, or search by config", x.By)
+	case s.Closing.Quorum > 0 && s.Closing.Grace == 0 && s.Closing.Deadline == 0:
+		c.bad("closing.grace", "without it a step waits for the slowest trial, whatever the quorum: want a time such as 1s")
+	default:
+		s.Served().checkClosing(c, nil)
 	}
 }
 
-// searched are the job's measures as searches name them.
-func (s *Spec) searched() (names []string) {
-	for _, m := range s.Measures() {
+// Searched are the measures by which a search can judge the job, the usual one first.
+func (s *Spec) Searched() (names []string) {
+	all := s.Measures()
+	if slices.Contains(all, measure.TestLoss) {
+		names = append(names, "loss")
+	}
+	if slices.Contains(all, measure.Accuracy) {
+		names = append(names, "error")
+	}
+	for _, m := range all {
 		names = append(names, Minimised(m))
 	}
-	return names
+	return append(names, "seconds", "parameters")
 }
 
 // Minimised is the name by which searches minimise a measure.

@@ -38,6 +38,12 @@ var (
 	Calibration = Measure{"calibration_error", "calibration error", Percent, Lower}
 )
 
+// What eval.curvature reports of the training loss.
+var (
+	Sharpness    = Measure{Name: "largest_eigenvalue", Title: "largest eigenvalue", Better: Lower}
+	GradientNorm = Measure{Name: "gradient_norm", Title: "gradient norm", Better: Lower}
+)
+
 // Of returns the measure with a value.
 func (m Measure) Of(x float64) Value { return Value{m, x} }
 

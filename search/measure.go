@@ -6,10 +6,6 @@ import (
 	"strings"
 )
 
-// Measures are what trials are judged by, beside what a job reports of its own. All are to be
-// small: of a measure that is better the higher, the table has the negative, named -NAME.
-var Measures = []string{"loss", "error", "seconds", "parameters"}
-
 // Limit is what a trial must keep, written as in "seconds < 20".
 type Limit struct {
 	Measure string

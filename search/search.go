@@ -24,10 +24,12 @@ type Config struct {
 	Over     []Over `json:"over" yaml:"over"`
 	// Steps of a trial; 0: those of the job.
 	Steps    uint64  `json:"steps,omitempty" yaml:"steps,omitempty"`
-	Minimise string  `json:"minimise" yaml:"minimise"` // one of [Measures]
+	Minimise string  `json:"minimise" yaml:"minimise"` // a measure; -NAME of one that is better the higher
 	Keep     []Limit `json:"keep,omitempty" yaml:"keep,omitempty"`
 	// Holdout is the share of the training examples that trials are judged on, and do not see.
 	Holdout float64 `json:"holdout" yaml:"holdout"`
+	// Landscape, if there is one, is what trials measure in place of training.
+	Landscape Plane `json:"landscape,omitzero" yaml:"landscape,omitempty"`
 }
 
 // StepCount is how many steps ask all trials.

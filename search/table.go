@@ -32,8 +32,8 @@ func (c *Config) Columns() []string {
 	return append(append(names, c.Measured()...), answers, failed)
 }
 
-// Measured are the measures in the table: what is minimised and limited. Loss and error come
-// together.
+// Measured are the measures in the table: what is minimised and limited. The loss comes with
+// the error.
 func (c *Config) Measured() []string {
 	var names []string
 	add := func(name string) {
@@ -45,9 +45,8 @@ func (c *Config) Measured() []string {
 	for i := range c.Keep {
 		add(c.Keep[i].Measure)
 	}
-	if slices.Contains(names, "loss") || slices.Contains(names, "error") {
+	if slices.Contains(names, "error") {
 		add("loss")
-		add("error")
 	}
 	return names
 }
@@ -105,7 +104,6 @@ func (t *Table) Rows() []Row {
 	measured := c.Measured()
 	for n := range c.Trials {
 		cell := func(column int) float32 { return t.w[column*c.Trials+n] }
-		// A late answer may meet a second one to the same question: their sum says nothing.
 		if cell(len(c.Over)+len(measured)) != 1 {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 
 	"tributary/internal/rng"
 	"tributary/layout"
+	"tributary/measure"
 	"tributary/objective"
 	"tributary/search/landscape"
 	"tributary/train"
@@ -20,6 +21,8 @@ type Around struct {
 	x     []float32
 	y     []int32
 	seed  uint64
+	all   []layout.Tensor // of the job, with the objective's own
+	moved []float32       // scratch of LossAt
 }
 
 // Around takes so many training examples, drawn by the seed, or all if there are fewer.
@@ -34,11 +37,19 @@ func (t *Task) Around(examples int) (*Around, error) {
 	if err != nil {
 		return nil, err
 	}
+	whole, err := t.NewModel()
+	if err != nil {
+		return nil, err
+	}
+	n := len(m.Tensors())
+	if n == 0 || t.World != nil || !slices.Equal(whole.Tensors()[n-1].Shape, m.Tensors()[n-1].Shape) {
+		return nil, fmt.Errorf("the model of %s has no matrices that score classes: want a classifier, such as an mlp", t.Spec.Loss.Rule)
+	}
 	order := make([]int, t.Train.N)
 	rng.New(t.Spec.Seed, "landscape").Perm(order)
 	order = order[:min(examples, len(order))]
 	slices.Sort(order)
-	a := &Around{model: m, x: make([]float32, len(order)*t.Train.Dim), y: make([]int32, len(order)), seed: t.Spec.Seed}
+	a := &Around{model: m, all: whole.Tensors(), x: make([]float32, len(order)*t.Train.Dim), y: make([]int32, len(order)), seed: t.Spec.Seed}
 	t.Train.Gather(order, a.x, a.y)
 	return a, nil
 }
@@ -46,6 +57,7 @@ func (t *Task) Around(examples int) (*Around, error) {
 // Fork returns one for another goroutine, with the same examples.
 func (a *Around) Fork(t *Task) (*Around, error) {
 	b := *a
+	b.moved = nil
 	var err error
 	b.model, err = train.NewModel(t.model, train.Shape(t.Train.Shape()))
 	return &b, err
@@ -75,10 +87,7 @@ const lanczosSteps = 16
 
 // Curvature measures the loss of the sample at params.
 func (a *Around) Curvature(params []float32) Curvature {
-	n := 0
-	for _, t := range a.model.Tensors() {
-		n += t.Len
-	}
+	n := a.size()
 	params = params[:n]
 	grad, v32, out32 := make([]float32, n), make([]float32, n), make([]float32, n)
 	times := func(v, out []float64) {
@@ -102,4 +111,26 @@ func (a *Around) Curvature(params []float32) Curvature {
 		c.Along = landscape.Rayleigh(times, g)
 	}
 	return c
+}
+
+// size is the number of the layers' parameters.
+func (a *Around) size() int {
+	last := a.Tensors()[len(a.Tensors())-1]
+	return last.Offset + last.Len
+}
+
+// curvatureExamples bound the sample that the curvature is measured on while a job trains.
+const curvatureExamples = 1000
+
+// curvature are the measures of eval.curvature; none without it.
+func (t *Task) curvature(params []float32) []measure.Value {
+	if !t.Spec.Eval.Curvature {
+		return nil
+	}
+	a, err := t.Around(curvatureExamples)
+	if err != nil { // such a job is refused
+		return nil
+	}
+	c := a.Curvature(params)
+	return []measure.Value{measure.Sharpness.Of(c.Largest), measure.GradientNorm.Of(c.Gradient)}
 }

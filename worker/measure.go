@@ -46,5 +46,5 @@ func (b *batch) measure(params []float32) []measure.Value {
 	}
 	t := b.task
 	loss, correct := b.model.Eval(params, t.Test.X, t.Test.Y, t.Test.N)
-	return t.judge(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss))
+	return append(t.judge(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss)), t.curvature(params)...)
 }

@@ -51,6 +51,11 @@ const mostColumns = 2000
 // checkProblem says what is wrong with the objective's tensors.
 func (t *Task) checkProblem(tensors []layout.Tensor) error {
 	p, name := t.Spec.Problem(), t.Spec.Loss.Rule
+	if t.Spec.Eval.Curvature {
+		if _, err := t.Around(1); err != nil {
+			return fmt.Errorf("eval.curvature: %w", err)
+		}
+	}
 	if n := t.Train.Dim; p.Graph != nil && (n < 2 || n > mostColumns) {
 		return fmt.Errorf("objective: %s finds effects between 2 to %d columns, and %s has %d", name, mostColumns, t.Train.Name, n)
 	}

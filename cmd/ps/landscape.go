@@ -3,13 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,7 +19,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/curves"
 	"tributary/job"
-	"tributary/layout"
+	"tributary/search"
 	"tributary/search/landscape"
 	"tributary/worker"
 )
@@ -36,7 +36,6 @@ type viewed struct {
 	name   string
 	task   *worker.Task
 	around *worker.Around
-	layout *layout.Layout
 	params []float32
 }
 
@@ -78,52 +77,26 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 	}
 	m := &viewed{name: path, task: task}
 	if m.around, err = task.Around(f.Examples); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if m.layout, err = layout.New(m.around.Tensors(), 0); err != nil {
-		return nil, err
-	}
-	if m.params, err = checkpoint.ReadSafetensors(path, m.layout); err != nil {
+	if m.params, err = m.around.Read(path); err != nil {
 		return nil, fmt.Errorf("%w; %s says what model it should be", err, file)
 	}
 	return m, nil
 }
 
-// curvatureCmd measures how the loss bends at a finished model.
-type curvatureCmd struct{ finishedFlags }
-
-// Run prints a line for each model.
-func (c *curvatureCmd) Run() error {
-	all, err := c.open()
-	if err != nil {
-		return err
-	}
-	for _, m := range all {
-		x := m.around.Curvature(m.params)
-		fmt.Printf(`%s
-largest eigenvalue  %.4g  of the Hessian of the training loss (%d examples)
-stable rate         %.4g  = 2/eigenvalue: gradient descent diverges above it; adaptive rules have their own scale
-gradient            %.4g  its norm; the loss bends by %.4g along it
-`, m.name, x.Largest, m.around.Examples(), landscape.StableRate(x.Largest), x.Gradient, x.Along)
-		if s := m.task.Spec; !s.IsFederated() {
-			if rate, err := s.NewSchedule(); err == nil {
-				fmt.Printf("rate of the job     %.4g  at its last step (%s)\n", rate(s.StepCount()), s.Optimizer.Rule)
-			}
-		}
-	}
-	return nil
-}
-
 // landscapeCmd draws the loss around finished models.
 type landscapeCmd struct {
 	finishedFlags
-	Out    string  `short:"o" help:"Picture to write; the table goes beside it, as CSV." default:"landscape.png" type:"path"`
-	Points int     `help:"Points along each direction." default:"51"`
-	Range  float64 `help:"How far to go each way: 1 is the length of the model's own filters." default:"1"`
-	Norm   string  `help:"What gives directions their length: filter, layer or weight." default:"filter"`
-	Path   bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
-	Seed   uint64  `help:"Seed of the directions." default:"1"`
-	Cores  int     `help:"Points evaluated in parallel (default: all cores)."`
+	Out       string  `short:"o" help:"Picture to write; the table goes beside it, as CSV." default:"landscape.png" type:"path"`
+	Points    int     `help:"Points along each direction." default:"51"`
+	Range     float64 `help:"How far to go each way: 1 is the length of the model's own filters." default:"1"`
+	Norm      string  `help:"What gives directions their length: filter, layer or weight." default:"filter"`
+	Path      bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
+	Seed      uint64  `help:"Seed of the directions." default:"1"`
+	Cores     int     `help:"Points evaluated in parallel (default: all cores)."`
+	OnCluster bool    `name:"cluster" help:"Submit the points as a job to a running cluster, for slow evaluations. Its workers need the model file at the same path."`
+	cli.Broker
 }
 
 // Run draws all models with the same contours.
@@ -131,6 +104,8 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 	switch {
 	case c.Points < 3 || c.Points > 1001:
 		return fmt.Errorf("--points %d: want 3 to 1001", c.Points)
+	case c.OnCluster && (c.Points > 100 || c.Path):
+		return errors.New("--cluster takes random directions and up to 100 --points: leave out --path, or --cluster")
 	case !(c.Range > 0 && c.Range <= 100):
 		return fmt.Errorf("--range %v: want above 0, up to 100", c.Range)
 	case !strings.HasSuffix(c.Out, ".png"):
@@ -146,7 +121,7 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 		s := &surfaces[i]
-		fmt.Printf("%s  loss %.4f; mean at half a filter's length %.4f, at a whole one %.4f\n", m.name, m.around.Loss(m.params), ring(s, 0.5), ring(s, 1))
+		fmt.Printf("%s  loss %.4f; mean at distance %v: %.4f, at %v: %.4f\n", m.name, m.around.Loss(m.params), c.Range/2, ring(s, c.Range/2), c.Range, ring(s, c.Range))
 	}
 	table := strings.TrimSuffix(c.Out, ".png") + ".csv"
 	if err := errors.Join(curves.Contours(c.Out, surfaces), saveSurfaces(table, surfaces)); err != nil {
@@ -158,74 +133,65 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 
 // surface measures the loss of a model over two directions.
 func (c *landscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, error) {
-	s := curves.Surface{Name: filepath.Base(filepath.Dir(m.name)), Axis: make([]float64, c.Points), Z: make([][]float64, c.Points)}
-	for i := range s.Axis {
-		s.Axis[i] = c.Range * (2*float64(i)/float64(c.Points-1) - 1)
-	}
-	centre := wide(m.params)
-	path, err := passed(filepath.Dir(m.name), m.layout.P)
+	s, z := curves.Surface{Name: filepath.Base(filepath.Dir(m.name))}, make([]float64, c.Points*c.Points)
+	plane, err := m.around.Plane(search.Plane{Points: c.Points, Range: c.Range, Norm: c.Norm, Seed: c.Seed, Examples: c.Examples}, m.params)
 	if err != nil {
 		return s, err
 	}
-	d1, d2 := landscape.Draw(c.Seed, 1, len(centre)), landscape.Draw(c.Seed, 2, len(centre))
+	for i := range c.Points {
+		s.Axis, s.Z = append(s.Axis, plane.At(i)), append(s.Z, z[i*c.Points:][:c.Points])
+	}
+	if s.Path, err = c.trajectory(filepath.Dir(m.name), plane); err != nil {
+		return s, err
+	}
+	if c.OnCluster {
+		return s, c.onCluster(ctx, m, plane.Plane, z)
+	}
+	return s, c.onCores(ctx, m, plane, z)
+}
+
+// trajectory places the checkpoints of a run in a plane, which --path turns to them first.
+func (c *landscapeCmd) trajectory(dir string, p *worker.Plane) (places [][2]float64, err error) {
+	path, err := passed(dir, len(p.Centre))
+	if err != nil {
+		return nil, err
+	}
+	path = slices.DeleteFunc(path, func(x []float64) bool { return slices.Equal(x, p.Centre) })
 	if c.Path {
 		if len(path) < 2 {
-			return s, fmt.Errorf("%d checkpoints beside the model: --path wants two or more (checkpoint.keep)", len(path))
+			return nil, fmt.Errorf("%d earlier checkpoints beside the model: --path wants two or more (checkpoint.keep)", len(path))
 		}
-		d1, d2, _ = landscape.Principal(append(path[:len(path):len(path)], centre))
-		for i, l := 0, math.Sqrt(landscape.Squares(centre)); i < len(d1); i++ { // 1 is the length of the model
-			d1[i], d2[i] = d1[i]*l, d2[i]*l
+		p.First, p.Second, _ = landscape.Principal(append(slices.Clip(path), p.Centre))
+		for i, l := 0, math.Sqrt(landscape.Squares(p.Centre)); i < len(p.First); i++ { // 1 is the length of the model
+			p.First[i], p.Second[i] = p.First[i]*l, p.Second[i]*l
 		}
-	} else if err := errors.Join(landscape.Normalise(m.layout.Tensors, centre, d1, c.Norm, false), landscape.Normalise(m.layout.Tensors, centre, d2, c.Norm, false)); err != nil {
-		return s, fmt.Errorf("--norm: %w", err)
 	}
-	if landscape.Squares(d1) == 0 {
-		return s, errors.New("has no matrices, whose filters give directions their length")
-	}
-	if len(path) > 0 {
-		for _, p := range path {
-			for i := range p {
-				p[i] -= centre[i]
-			}
-			a, b := landscape.Place(p, d1, d2)
-			s.Path = append(s.Path, [2]float64{a, b})
+	for _, x := range path {
+		for i := range x {
+			x[i] -= p.Centre[i]
 		}
-		s.Path = append(s.Path, [2]float64{})
+		a, b := landscape.Place(x, p.First, p.Second)
+		places = append(places, [2]float64{a, b})
 	}
-	cores := c.Cores
-	if cores <= 0 {
-		cores = runtime.GOMAXPROCS(0)
-	}
-	g, ctx := errgroup.WithContext(ctx)
+	return append(places, [2]float64{}), nil
+}
+
+// onCores measures the losses z in this process, with the precision of a search's table.
+func (c *landscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Plane, z []float64) error {
+	cores := min(cmp.Or(max(0, c.Cores), runtime.GOMAXPROCS(0)), len(z))
+	var g errgroup.Group
 	for k := range cores {
 		g.Go(func() error {
 			around, err := m.around.Fork(m.task)
-			if err != nil {
-				return err
-			}
-			at := make([]float32, len(centre))
-			for row := k; row < c.Points; row += cores {
-				s.Z[row] = make([]float64, c.Points)
-				for i, a := range s.Axis {
-					if err := ctx.Err(); err != nil {
-						return err
-					}
-					landscape.Along(at, centre, d1, d2, a, s.Axis[row])
-					s.Z[row][i] = around.Loss(at)
+			for i := k; i < len(z) && err == nil; i, err = i+cores, ctx.Err() {
+				if z[i] = float64(float32(around.LossAt(plane, i))); math.IsNaN(z[i]) {
+					z[i] = math.Inf(1)
 				}
 			}
-			return nil
+			return err
 		})
 	}
-	return s, g.Wait()
-}
-
-func wide(x []float32) []float64 {
-	out := make([]float64, len(x))
-	for i, v := range x {
-		out[i] = float64(v)
-	}
-	return out
+	return g.Wait()
 }
 
 // passed are the parameters in the checkpoints of a run, the oldest first.
@@ -246,7 +212,8 @@ func passed(dir string, n int) (path [][]float64, err error) {
 			}
 			err = lerr
 			for _, x := range sections {
-				if x.Name == "params" && x.Hi <= n {
+				if x.Name == "params" && x.Lo < n { // what comes behind is the objective's own
+					x.F32 = x.F32[:min(x.Hi, n)-x.Lo]
 					for i, v := range x.F32 {
 						at[x.Lo+i] = float64(v)
 					}
@@ -277,22 +244,19 @@ func ring(s *curves.Surface, r float64) float64 {
 
 // saveSurfaces writes a line for each point, with the loss of each model.
 func saveSurfaces(path string, all []curves.Surface) error {
-	var b strings.Builder
-	w := csv.NewWriter(&b)
 	head := []string{"first", "second"}
 	for _, s := range all {
 		head = append(head, s.Name)
 	}
-	_ = w.Write(head) // into memory
+	lines := [][]string{head}
 	for j, y := range all[0].Axis {
 		for i, x := range all[0].Axis {
 			line := []string{strconv.FormatFloat(x, 'g', 6, 64), strconv.FormatFloat(y, 'g', 6, 64)}
 			for _, s := range all {
 				line = append(line, strconv.FormatFloat(s.Z[j][i], 'g', 6, 64))
 			}
-			_ = w.Write(line)
+			lines = append(lines, line)
 		}
 	}
-	w.Flush()
-	return checkpoint.WriteFile(path, []byte(b.String()))
+	return saveTable(path, lines)
 }

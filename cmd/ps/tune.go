@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -33,9 +32,9 @@ type tuneCmd struct {
 	jobFlags
 	Over     []string `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
 	Trials   int      `help:"Number of trials (default: 40)." placeholder:"N"`
-	By       string   `help:"How the next trial is chosen: config, improvement or random (default: config)." placeholder:"WAY"`
+	By       string   `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64   `help:"Length of a trial (default: that of the job)." placeholder:"N"`
-	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss)." placeholder:"MEASURE"`
+	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss, or what the job is judged by)." placeholder:"MEASURE"`
 	Keep     []string `help:"A limit, as in --keep 'seconds < 20'; may be repeated." sep:"none" placeholder:"LIMIT"`
 	runFlags
 }
@@ -72,6 +71,7 @@ func (c *tuneCmd) search() (*job.Spec, error) {
 	if !s.IsSearch() {
 		s.Name = tunePrefix + s.Name[:min(len(s.Name), 63-len(tunePrefix))]
 		s.Search = jobfile.DefaultSearch
+		s.Search.Minimise = s.Searched()[0]
 	}
 	x := &s.Search
 	var errs []error
@@ -119,53 +119,54 @@ func (c *tuneCmd) search() (*job.Spec, error) {
 
 // searched reports how a search ended, with its files saved.
 func (u *up) searched(s *watch.Status, o *outcome, took time.Duration) error {
-	x := &u.spec.Search
-	table := x.Table(o.params)
-	rows := table.Rows()
-	file := func(name string) string { return filepath.Join(u.dir, name) }
-	if err := saveTrials(file(trialsFile), u.spec, rows); err != nil {
-		return err
-	}
-	u.show.say("%s after %d of %d trials in %.1f s", s.State, len(rows), x.Trials, took.Seconds())
-	best, feasible := table.Best(u.spec.Seed)
-	if best == nil {
-		if len(rows) == 0 {
-			return errors.New("no trial has ended")
-		}
-		last := &rows[len(rows)-1]
-		return fmt.Errorf("all %d trials failed, the last one: %s; all reasons are in %s", len(rows), fault(u.spec, last), file(trialsFile))
-	}
-	o.Measures = worker.JudgedAs(u.spec, best)
-	err := errors.Join(saveTensors(file(modelFile), u.pipe.Layout, o.params, map[string]string{"format": "pt"}),
-		drawTrials(file(settingsFile), x, rows, best.Number), o.saveSummary(file(summaryFile), s, took))
-	if err != nil {
-		return err
-	}
-	u.result = o
-	if !feasible {
-		return fmt.Errorf("no trial keeps %s: the nearest is trial %d with %s (%s)", limits(x), best.Number, settingsText(x, best), measuredText(x, best))
-	}
-	job, err := bestJob(u.spec, best.Settings)
-	if err == nil {
-		var b []byte
-		if b, err = jobfile.Marshal(job); err == nil {
-			err = checkpoint.WriteFile(file(bestFile), b)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	u.log.Info("ended", "state", s.State, "trials", len(rows), "best", best.Number, "took", took)
-	u.show.say("best           trial %d: %s", best.Number, settingsText(x, best))
-	u.show.say("held out       %s", measuredText(x, best))
-	u.show.say("trials         %s", file(trialsFile))
-	u.show.say("settings       %s", file(settingsFile))
-	u.show.say("digest         %s", checkpoint.Digest(o.params))
+	u.show.say("%s after %.1f s", s.State, took.Seconds())
+	best, err := saveSearch(u.dir+string(filepath.Separator), u.task, o.params, u.show.say)
 	if s.State == watch.Stopped {
 		u.show.say("resume with    %s", u.again())
 	}
-	u.show.say("train it with  ps up %s", shell.Quote(file(bestFile)))
-	return nil
+	if best == nil {
+		return err
+	}
+	o.Measures, u.result = worker.JudgedAs(u.spec, best), o
+	u.log.Info("ended", "state", s.State, "best", best.Number, "took", took)
+	u.show.say("digest         %s", checkpoint.Digest(o.params))
+	return errors.Join(err, saveModel(filepath.Join(u.dir, modelFile), u.pipe.Layout, o.params, u.rec),
+		o.saveSummary(filepath.Join(u.dir, summaryFile), s, took))
+}
+
+// saveSearch writes the files of a search, whose names begin with prefix, and says what it found.
+// It returns the best trial, also if that misses a limit.
+func saveSearch(prefix string, task *worker.Task, params []float32, say func(string, ...any)) (*search.Row, error) {
+	x, table := &task.Spec.Search, task.Spec.Rows().Table(params)
+	rows := table.Rows()
+	if err := saveTrials(prefix+trialsFile, task, rows); err != nil {
+		return nil, err
+	}
+	if say("trials         %d of %d, in %s", len(rows), x.Trials, prefix+trialsFile); len(rows) == 0 {
+		return nil, nil
+	}
+	best, feasible := table.Best(task.Spec.Seed)
+	if best == nil {
+		return nil, fmt.Errorf("all %d trials failed, the last one: %s", len(rows), task.WhyFailed(&rows[len(rows)-1]))
+	}
+	if err := drawTrials(prefix+settingsFile, x, rows, best.Number); err != nil {
+		return best, err
+	}
+	if say("settings       %s", prefix+settingsFile); !feasible {
+		return best, fmt.Errorf("infeasible: no trial keeps %s; the nearest is trial %d with %s (%s)", limits(x), best.Number, settingsText(x, best), measuredText(x, best))
+	}
+	job, err := bestJob(task.Spec, best.Settings)
+	if err != nil {
+		return best, err
+	}
+	text, err := jobfile.Marshal(job)
+	if err != nil {
+		return best, err
+	}
+	say("best           trial %d: %s", best.Number, settingsText(x, best))
+	say("held out       %s", measuredText(x, best))
+	say("train it with  ps up %s", shell.Quote(prefix+bestFile))
+	return best, checkpoint.WriteFile(prefix+bestFile, text)
 }
 
 // bestJob is the job with the settings of a trial, as long as the job itself.
@@ -204,31 +205,14 @@ func measuredText(x *search.Config, r *search.Row) string {
 	return strings.Join(all, ", ")
 }
 
-// fault is why a trial failed. That a job is refused follows from its settings.
-func fault(s *job.Spec, r *search.Row) string {
-	switch r.Fault {
-	case search.Fine:
-		return ""
-	case search.NotFinite:
-		return worker.ErrNotFinite.Error()
-	case search.Refused:
-		if _, err := jobfile.Trial(s, r.Settings); err != nil {
-			return strings.ReplaceAll(err.Error(), "\n", "; ")
-		}
-	}
-	return "see the worker's log"
-}
-
 // saveTrials writes what was tried and what came out, a line for each trial.
-func saveTrials(path string, s *job.Spec, rows []search.Row) error {
-	var b strings.Builder
-	w := csv.NewWriter(&b)
-	x := &s.Search
+func saveTrials(path string, task *worker.Task, rows []search.Row) error {
+	x := &task.Spec.Search
 	head := []string{"trial"}
 	for i := range x.Over {
 		head = append(head, x.Over[i].Field)
 	}
-	_ = w.Write(append(append(head, x.Measured()...), "failed")) // into memory
+	lines := [][]string{append(append(head, x.Measured()...), "failed")}
 	for i := range rows {
 		r := &rows[i]
 		line := []string{strconv.Itoa(r.Number)}
@@ -242,10 +226,9 @@ func saveTrials(path string, s *job.Spec, rows []search.Row) error {
 			}
 			line = append(line, cell)
 		}
-		_ = w.Write(append(line, fault(s, r)))
+		lines = append(lines, append(line, task.WhyFailed(r)))
 	}
-	w.Flush()
-	return checkpoint.WriteFile(path, []byte(b.String()))
+	return saveTable(path, lines)
 }
 
 // drawTrials draws the result over each setting.

@@ -38,7 +38,7 @@ func Trial(s *job.Spec, settings []float32) (*job.Spec, error) {
 
 func first(field string) int {
 	last := field[strings.LastIndex(field, ".")+1:]
-	if last == "rule" || sorts[last] || field == "objective" {
+	if last == "rule" || sorts[last] || field == "objective" || field == "estimate" {
 		return 0
 	}
 	return 1

@@ -53,7 +53,7 @@ func TestSearch(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					for column, x := range append(slices.Clone(settings), float32(m["loss"]), float32(m["error"]), 1, 0) {
+					for column, x := range append(slices.Clone(settings), float32(m["loss"]), 1, 0) {
 						want[column*c.Trials+first+i] = x
 					}
 				}

@@ -1,0 +1,65 @@
+"""Training a PyTorch model from its losses alone."""
+
+from typing import Any, Callable, Optional
+
+import torch
+
+from .errors import TributaryError
+from .model import Named, tensors_of
+from .torch import Optimizer
+
+
+class ZerothOrder(Optimizer):
+    """An optimizer that needs no backward pass (MeZO), so that the model's device holds no
+    gradients, activations for them, or optimizer state.
+
+        opt = tributary.ZerothOrder(model, "job", lr=1e-6)
+        for x, y in opt.loader(dataset):
+            opt.step(lambda: loss_fn(model(x), y))
+
+    A rank's step calls the closure twice for each of `directions`, at the parameters plus
+    and minus `mu` times a random vector of signs (or draw="normal"), and pushes one number
+    for each. Buffers, such as running means, stay with this process.
+
+    Other options are those of `Optimizer`, without `group`.
+    """
+
+    def __init__(self, model: torch.nn.Module, job: str, *, directions: int = 1, mu: float = 1e-3, draw: str = "signs",
+                 rule: str = "sgd", settings: Optional[dict] = None, **options: Any) -> None:
+        if options.get("group") is not None:
+            raise ValueError("ZerothOrder has no gradients for a process group to average: let each process join the job by itself")
+        estimate = {"rule": "directions", "hyper": {"directions": directions, "mu": mu, "draw": draw}}
+        super().__init__(model, job, rule=rule, settings={"estimate": estimate, "encoding": "seeds", **(settings or {})}, **options)
+
+    @staticmethod
+    def _tensors_of(model: torch.nn.Module) -> tuple[Named, Named, Named, Named]:
+        named, buffers, frozen, kept = tensors_of(model)
+        return named, {}, frozen, {**kept, **buffers}
+
+    def _compute(self, closure: Optional[Callable[[], Any]], loss: Any, examples: float) -> Any:
+        """Takes the losses of the rank that is due, and returns their mean."""
+        if closure is None:
+            raise TributaryError("step() needs a function that returns the loss: opt.step(lambda: loss_fn(model(x), y))")
+        if examples == 0:
+            return None
+        draws = [(g, g.get_state()) for g in self._generators if hasattr(g, "get_state")]
+        losses: list[float] = []
+
+        def loss_at(params: dict) -> float:
+            self._install(lambda: params)
+            for generator, state in draws:  # the same dropout at every point
+                generator.set_state(state)
+            value = closure()
+            if value is None:
+                raise TributaryError("the function given to step() returned nothing: return the loss")
+            losses.append(float(value))
+            return losses[-1]
+
+        try:
+            self.session.estimate(self._left[0], loss_at)
+        finally:
+            self.train()
+        return torch.tensor(sum(losses) / len(losses))
+
+    def _hand_over(self, rank: int) -> None:
+        """The worker process has the estimate already."""

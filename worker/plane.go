@@ -1,0 +1,74 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+
+	"tributary/checkpoint"
+	"tributary/layout"
+	"tributary/search"
+	"tributary/search/landscape"
+)
+
+// Read returns the parameters of the model's layers in a file.
+func (a *Around) Read(path string) ([]float32, error) {
+	l, err := layout.New(a.all, 0)
+	if err != nil {
+		return nil, err
+	}
+	params, err := checkpoint.ReadSafetensors(path, l)
+	if err != nil {
+		return nil, err
+	}
+	return params[:a.size()], nil
+}
+
+// Plane is a landscape's grid with its two directions through a model.
+type Plane struct {
+	search.Plane
+	Centre, First, Second []float64
+}
+
+// Plane draws the directions through params.
+func (a *Around) Plane(grid search.Plane, params []float32) (*Plane, error) {
+	p := &Plane{grid, make([]float64, len(params)), landscape.Draw(grid.Seed, 1, len(params)), landscape.Draw(grid.Seed, 2, len(params))}
+	for i, x := range params {
+		p.Centre[i] = float64(x)
+	}
+	for _, d := range [][]float64{p.First, p.Second} {
+		if err := landscape.Normalise(a.Tensors(), p.Centre, d, grid.Norm, false); err != nil {
+			return nil, err
+		}
+	}
+	if landscape.Squares(p.First) == 0 {
+		return nil, errors.New("all its matrices are 0, and their filters give directions their length")
+	}
+	return p, nil
+}
+
+// LossAt is the loss at a point of a plane; they count along the first direction, row by row.
+func (a *Around) LossAt(p *Plane, point int) float64 {
+	if a.moved == nil {
+		a.moved = make([]float32, len(p.Centre))
+	}
+	landscape.Along(a.moved, p.Centre, p.First, p.Second, p.At(point%p.Points), p.At(point/p.Points))
+	return a.Loss(a.moved)
+}
+
+// landscape returns what answers the trials of a search that is one.
+func (t *Task) landscape() (func(point int) float64, error) {
+	grid := t.Spec.Search.Landscape
+	a, err := t.Around(grid.Examples)
+	if err != nil {
+		return nil, err
+	}
+	params, err := a.Read(grid.Model)
+	if err == nil && checkpoint.Digest(params) != grid.Digest {
+		err = fmt.Errorf("%s is another model here", grid.Model)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("search.landscape.model: %w: copy the file to the same path on this machine", err)
+	}
+	p, err := a.Plane(grid, params)
+	return func(point int) float64 { return a.LossAt(p, point) }, err
+}
