@@ -127,6 +127,8 @@ func (t *Tape) back(v, g Value) {
 		t.give(n.a, g)
 	case lse:
 		t.give(n.a, a.Sub(v).Exp().Mul(g))
+	case reshape:
+		t.give(n.a, g.Reshape(a.Rows(), a.Cols()))
 	case transpose:
 		t.give(n.a, g.T())
 	case dot:

@@ -40,6 +40,7 @@ const (
 	beside  // columns of a, then those of b
 	columns // from k on
 	pad     // the transpose of columns
+	reshape
 )
 
 // binary computes an operation on two operands element by element.
@@ -378,6 +379,13 @@ func (a Value) T() Value {
 	return v
 }
 
+// Reshape is the elements of a, in their order, as rows×cols.
+func (a Value) Reshape(rows, cols int) Value {
+	v := a.t.Matrix(rows, cols, a.Data())
+	v.node().op, v.node().a = reshape, a.i
+	return v
+}
+
 // Dot is the matrix product a·b.
 func (a Value) Dot(b Value) Value {
 	if x, y := a.node(), b.node(); x.cols != y.rows {
@@ -429,6 +437,12 @@ func (a Value) Place(idx []int, cols int) Value {
 func (a Value) Gather(idx []int) Value {
 	v, d := a.indexed(gather, len(idx), a.node().cols, idx)
 	n := a.node()
+	if n.cols == 1 {
+		for i, from := range idx {
+			d[i] = n.data[from]
+		}
+		return v
+	}
 	for i, from := range idx {
 		copy(d[i*n.cols:(i+1)*n.cols], n.data[from*n.cols:(from+1)*n.cols])
 	}
@@ -440,6 +454,12 @@ func (a Value) Scatter(idx []int, rows int) Value {
 	v, d := a.indexed(scatter, rows, a.node().cols, idx)
 	clear(d)
 	n := a.node()
+	if n.cols == 1 {
+		for i, to := range idx {
+			d[to] += n.data[i]
+		}
+		return v
+	}
 	for i, to := range idx {
 		row := d[to*n.cols : (to+1)*n.cols]
 		elements(add, row, row, n.row(i))

@@ -42,6 +42,8 @@ var formulas = []struct {
 	{"log-sum-exp", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.LogSumExp().Mul(b) }},
 	{"softmax", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Softmax().Mul(b) }},
 	{"transpose", [4]int{3, 4, 4, 3}, func(a, b Value) Value { return a.T().Mul(b).Mul(b) }},
+	{"reshape", [4]int{3, 4, 6, 2}, func(a, b Value) Value { return a.Reshape(6, 2).Mul(b).Exp() }},
+	{"gather of a column", [4]int{3, 1, 5, 1}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}).Mul(b).Exp() }},
 	{"dot", [4]int{3, 4, 4, 2}, func(a, b Value) Value { return a.Dot(b).Mul(a.Dot(b)) }},
 	{"pick", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.Pick([]int{2, 0, 2}).Mul(b).Exp() }},
 	{"place", [4]int{3, 1, 3, 4}, func(a, b Value) Value { return a.Place([]int{2, 0, 2}, 4).Mul(b).Exp() }},
