@@ -8,6 +8,8 @@ import (
 	"tributary/objective"
 	"tributary/optim"
 	"tributary/world"
+	_ "tributary/world/letters" // registers itself
+	_ "tributary/world/points"  // likewise
 )
 
 // Limits of the section world.

@@ -1,6 +1,10 @@
 package objective
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+
 	"tributary/optim"
 	"tributary/tape"
 )
@@ -17,9 +21,15 @@ type answers struct {
 	n     int   // answers
 }
 
-// registerAnswers adds a loss over answers.
+// registerAnswers adds a loss over answers. One that reads a reference gets the first parameters.
 func registerAnswers(d Def, loss func(a answers) tape.Value) {
-	d.Unweighted, d.Library = true, true
+	if d.Unweighted = true; d.Policy == nil {
+		d.Policy = &Policy{}
+	}
+	d.Policy.World, d.Policy.Settings = cmp.Or(d.Policy.World, "letters"), suited[d.Name]
+	if d.Shadow == nil && slices.ContainsFunc(d.Columns, func(c string) bool { return strings.HasPrefix(c, "ref") }) {
+		d.Shadow = follows(0, 0)
+	}
 	d.Loss = func(b *Batch) tape.Value {
 		a := answers{Batch: b}
 		if b.Has("answer") {
@@ -29,6 +39,16 @@ func registerAnswers(d Def, loss func(a answers) tape.Value) {
 	}
 	Register(d)
 }
+
+// follows is a reference that moves by a rate every so many updates, unless the job says otherwise.
+func follows(rate float64, every uint64) func(optim.Values) optim.ShadowSpec {
+	return func(optim.Values) optim.ShadowSpec {
+		return optim.ShadowSpec{Rate: rate, Every: every, Reference: true}
+	}
+}
+
+// iterated is the reference of a loss that works in iterations.
+var iterated = follows(1, 100)
 
 // oneOf is a hyper-parameter that is a word; the first is the default.
 func oneOf(name, doc string, words ...string) optim.Hyper {

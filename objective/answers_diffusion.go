@@ -7,8 +7,8 @@ import (
 	"tributary/tape"
 )
 
-// Preferences between samples of a diffusion model. A row is a noisy sample, and the model's
-// scores are the noise that it predicts.
+// Preferences between samples of a diffusion model. A row is a noisy sample, and the column
+// `predicted` the noise that the model sees in it.
 
 func init() {
 	registerAnswers(Def{
@@ -20,6 +20,7 @@ func init() {
     −ln σ(−beta/2·scale·(2·preference − 1)·(e(chosen) − e(rejected)))`,
 		Notes:   []string{"scale is in the authors' code and not in the paper. That code gives all pairs of a batch the preference of the first; this does not."},
 		Hypers:  []optim.Hyper{strength(2000), number("scale", 10, 0, inf, "further factor of the margin")},
+		Policy:  &Policy{World: "points"},
 		Columns: withPairs("noise", "ref_err", "preference"),
 	}, func(a answers) tape.Value {
 		return a.logistic(a.margin(a.denoising()).Mul(a.Get("preference").Plus(-0.5)).Scale(-a.Float("scale")))
@@ -34,6 +35,8 @@ func init() {
 		Notes: []string{"The formula is as quoted in reviews, and beta is not checked against the paper.",
 			"The paper draws its reference from seven earlier checkpoints; a job has one, optimizer.shadow."},
 		Hypers:  []optim.Hyper{strength(2000), {Name: "flip", Default: true, Doc: "false: s is always 1"}},
+		Policy:  &Policy{World: "points"},
+		Shadow:  follows(1, 30),
 		Columns: []string{"chosen", "generated", "noise", "ref_err"},
 	}, func(a answers) tape.Value {
 		e := a.denoising()
@@ -50,12 +53,11 @@ func init() {
 		Formula: `With r = mean over coordinates of ((next − ref_mean)² − (next − mean)²)/(2·std²), clipped to ln(1 ± clip),
 
     −ln σ(beta·(r(chosen) − r(rejected)))`,
-		Notes:   []string{"The mean of the step is the column mean, or origin + slope·scores."},
 		Hypers:  []optim.Hyper{strength(10), ratioClip("clip", 0.1)},
-		Columns: withPairs("next", "ref_mean", "std"),
+		Policy:  &Policy{World: "points"},
+		Columns: withPairs("next", "mean", "ref_mean", "std"),
 	}, func(a answers) tape.Value {
-		mean := a.givenOr("mean", func() tape.Value { return a.Get("origin").Add(a.Get("logits").Mul(a.Get("slope"))) })
-		r := a.meanSquare(a.Get("ref_mean"), "next").Sub(a.meanSquare(mean, "next")).Div(a.squared(a.Get("std")).Scale(2))
+		r := a.meanSquare(a.Get("ref_mean"), "next").Sub(a.meanSquare(a.Get("mean"), "next")).Div(a.squared(a.Get("std")).Scale(2))
 		return a.logistic(a.margin(a.within(r, math.Log1p(-a.Float("clip")), math.Log1p(a.Float("clip")))))
 	})
 }
@@ -67,5 +69,5 @@ func (a answers) meanSquare(x tape.Value, column string) tape.Value {
 
 // denoising is the model's error less the reference's.
 func (a answers) denoising() tape.Value {
-	return a.givenOr("err", func() tape.Value { return a.meanSquare(a.Get("logits"), "noise") }).Sub(a.Get("ref_err"))
+	return a.givenOr("err", func() tape.Value { return a.meanSquare(a.Get("predicted"), "noise") }).Sub(a.Get("ref_err"))
 }

@@ -32,7 +32,7 @@ func init() {
 		Formula: `With x = beta·u for the margin u of dpo, and s = σ(x/tau),
 
     −(1 − s)·ln σ(x) + s·exp(−x)`,
-		Notes:   []string{"Near x = 0 the loss rises with the margin, as in the authors' code: a policy that starts at its reference first moves the wrong way."},
+		Notes:   []string{"Near x = 0 the loss rises with the margin, as in the authors' code: in letters a policy that starts at its reference moves the wrong way and stays there, unless tau is larger, such as 0.5."},
 		Hypers:  []optim.Hyper{strength(0.05), number("tau", 0.05, 1e-9, 1, "width of the blend")},
 		Columns: withPairs("ref"),
 	}, func(a answers) tape.Value {
@@ -46,10 +46,11 @@ func init() {
 		Paper: "Liu et al., NeurIPS 2024",
 	}, 0.01, 0.005, "sum", "mean"), answers.regularized)
 	registerAnswers(withLikelihood(Def{
-		Name:  "irpo",
-		Doc:   "rpo with the settings for pairs of a correct and a wrong answer, in iterations",
-		Paper: "Pang et al., 2024",
-		Notes: []string{"optimizer.shadow makes the iterations."},
+		Name:   "irpo",
+		Doc:    "rpo with the settings for pairs of a correct and a wrong answer, in iterations",
+		Paper:  "Pang et al., 2024",
+		Notes:  []string{inIterations},
+		Shadow: iterated,
 	}, 0.1, 1, "mean", "sum"), answers.regularized)
 	registerAnswers(Def{
 		Name:  "f_dpo",

@@ -44,7 +44,8 @@ func init() {
 		Notes: []string{"As in the authors' code, a token pays for its own divergence only."},
 		Hypers: []optim.Hyper{number("gamma", 0.99, 0, 1, "discount"), number("kl", 0.05, 0, inf, "weight of the divergence from the reference"),
 			number("clip_reward", 5, 0, inf, "largest difference of rewards")},
-		Columns: []string{"reward", "greedy_reward", "ref"},
+		Columns:  []string{"reward", "greedy_reward", "ref"},
+		Estimate: true,
 	}, func(a answers) tape.Value {
 		lead := a.within(a.Get("reward").Sub(a.Get("greedy_reward")), -a.Float("clip_reward"), a.Float("clip_reward")).Data()
 		returns, gamma := a.tape.Full(len(a.owner), 1, 0), a.Float("gamma")

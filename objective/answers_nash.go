@@ -7,7 +7,7 @@ import (
 
 // Losses that seek the equilibrium of a preference, which no reward need explain.
 
-const inIterations = "The reference is the policy at the start of an iteration: optimizer.shadow with rate 1."
+const inIterations = "The reference is the policy at the start of an iteration: every 100 updates, or optimizer.shadow.every."
 
 func init() {
 	registerAnswers(Def{
@@ -19,6 +19,7 @@ func init() {
     (h(chosen) − h(rejected) − 1/(2·eta))²`,
 		Notes:   []string{inIterations},
 		Hypers:  []optim.Hyper{number("eta", 0.0075, 1e-9, inf, "inverse step size of an iteration"), number("tau", 0.0025, 0, inf, "pull towards the initial policy")},
+		Shadow:  iterated,
 		Columns: withPairs("ref", "initial"),
 	}, func(a answers) tape.Value {
 		eta := a.Float("eta")
@@ -32,6 +33,7 @@ func init() {
 		Formula: "The mean over both answers of a pair of\n\n    (logp − ref − (P − ½)/beta)²",
 		Notes:   []string{inIterations, "The average policy converges; the last one may circle."},
 		Hypers:  []optim.Hyper{strength(0.001), oneOf("form", "P is the win rate in the group, or against the other answer", "soft", "single")},
+		Shadow:  iterated,
 		Columns: withPairs("ref", "win_rate", "preference"),
 	}, func(a answers) tape.Value {
 		g, k := a.total(a.gain()), 1/a.Float("beta")
@@ -51,6 +53,7 @@ func init() {
     −q·ln σ(eta·u) − (1 − q)·ln σ(−eta·u)`,
 		Notes:   []string{inIterations, "The default of eta is not checked against the paper."},
 		Hypers:  []optim.Hyper{number("eta", 0.1, 1e-9, inf, "inverse step size of an iteration")},
+		Shadow:  iterated,
 		Columns: withPairs("ref", "win_rate"),
 	}, func(a answers) tape.Value {
 		x := a.implicit().Scale(a.Float("eta"))

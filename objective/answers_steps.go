@@ -10,8 +10,8 @@ import (
 
 // Losses that tell the turns or steps of an answer apart.
 
-// degrees is how many classes the head of `degree` has.
-const degrees = 4
+// Degrees is how many classes the head of `degree` has.
+const Degrees = 4
 
 func init() {
 	registerAnswers(Def{
@@ -45,7 +45,8 @@ func init() {
 		Notes: []string{"The value is a surrogate, not a likelihood."},
 		Hypers: []optim.Hyper{strength(0.1), number("temp", 1, 0, inf, "how much the rewards of steps matter"),
 			number("token_rate", 1, 0, inf, "how soon a token that has moved counts less")},
-		Columns: []string{"group", "reward", "ref", "step_reward"},
+		Columns:  []string{"group", "reward", "ref", "step_reward"},
+		Estimate: true,
 	}, func(a answers) tape.Value {
 		g := a.gain().Stop()
 		side := func(sign float64) tape.Value {
@@ -68,9 +69,9 @@ func init() {
 			"The four degrees and the weight are recalled, not checked against the paper."},
 		Hypers:  []optim.Hyper{strength(0.1), number("weight", 1, 0, inf, "of the head's loss")},
 		Columns: withPairs("ref", "degraded", "degree"),
-		Own: func(_ optim.Values, tokens int) []layout.Tensor {
-			return []layout.Tensor{own("head", 1/math.Sqrt(float64(tokens)), tokens, degrees)}
-		},
+		Policy: &Policy{Own: func(_ optim.Values, s Shape) []layout.Tensor {
+			return []layout.Tensor{own("head", 1/math.Sqrt(float64(s.Outputs)), s.Outputs, Degrees)}
+		}},
 	}, func(a answers) tape.Value {
 		z := a.givenOr("degree_logits", func() tape.Value {
 			return a.of("degraded", a.average(a.visited(a.Get("logits").Dot(a.Get("head")))))
@@ -84,15 +85,15 @@ func init() {
 		Formula: `The mean over an answer's correct steps t, and its start (Q = 0) if a step is wrong, of
 
     ln(eps + 1 + Σ exp Q(correct steps up to t) + Σ exp(Q(wrong steps) + zeta)) − Q(t)`,
-		Notes:   []string{"Q is the column q, or the log-ratio of the answer up to the step, which makes the reward model a policy, too."},
+		Notes:   []string{"Q is the column q, or the sum up to the step of the tokens' scores less the reference's."},
 		Hypers:  []optim.Hyper{number("zeta", 4, 0, inf, "margin between correct and wrong steps"), number("eps", 1e-5, 0, 1, "added inside the logarithm")},
-		Columns: []string{"step_label", "ref"},
+		Columns: []string{"step_label", "ref_logits"},
 	}, answers.rankedSteps)
 }
 
 func (a answers) rankedSteps() tape.Value {
 	q := a.givenOr("q", func() tape.Value {
-		g := a.gain()
+		g := a.shifted()
 		return a.perToken(a.total(g)).Sub(a.toGo(g, 1)).Add(g)
 	})
 	label := a.Get("step_label").Data()

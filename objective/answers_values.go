@@ -3,6 +3,7 @@ package objective
 import (
 	"math"
 
+	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"
 )
@@ -31,7 +32,8 @@ func init() {
 		Notes: []string{"log is advantage-weighted regression, the paper's baseline.", "Advantages are not whitened. Without the column old_value they come from the present critic."},
 		Hypers: append([]optim.Hyper{oneOf("form", "see the formula", "square", "log"), number("lambda", 1, 1e-9, inf, "temperature"),
 			number("vf", 1, 0, inf, "weight of the critic's loss"), number("kl", 0.05, 0, inf, "penalty in the reward")}, returns...),
-		Columns: []string{"token_reward", "old", "ref"},
+		Columns: []string{"token_reward", "old", "ref", "states"},
+		Policy:  &Policy{Own: func(_ optim.Values, s Shape) []layout.Tensor { return valueNet.tensors(s.Inputs, criticWidth) }},
 	}, func(a answers) tape.Value {
 		reward := a.Get("token_reward").Sub(a.Get("old").Sub(a.Get("ref")).Scale(a.Float("kl")))
 		advantage, miss := a.fitted(a.stateValue(), reward)
@@ -50,7 +52,7 @@ func init() {
 		Hypers:  returns,
 		Columns: []string{"token_reward", "ref_logits"},
 	}, func(a answers) tape.Value {
-		value := a.givenOr("value", func() tape.Value { return a.written(a.Get("logits").Sub(a.Get("ref_logits"))) })
+		value := a.givenOr("value", a.shifted)
 		_, miss := a.fitted(value, a.Get("token_reward"))
 		return miss
 	})
@@ -63,15 +65,35 @@ func init() {
     Q:      softplus(u) − preference·u + chi2·mean r²
     V:      mean |expectile − [e < 0]|·e²
     policy: −mean constant[min(exp(e/beta), clip_score)]·logp`,
-		Notes: []string{"Without the column target_q the target is the present Q. The authors have two Q networks and an average of each."},
+		Notes: []string{"There is one Q network, whose target is the shadow; the authors take the lesser of two. There is no unlabelled replay data."},
 		Hypers: []optim.Hyper{number("discount", 0.99, 0, 1, "of the next value"), number("chi2", 0.5, 0, inf, "keeps rewards small"),
 			number("expectile", 0.7, 0, 1, "of Q that V learns"), strength(0.33), number("clip_score", 100, 1, inf, "largest weight of a token")},
-		Columns: withPairs("preference"),
+		Columns: withPairs("preference", "states"),
+		Shadow:  follows(0.005, 1),
+		Policy: &Policy{Target: true, Own: func(_ optim.Values, s Shape) []layout.Tensor {
+			q := append(qNet.tensors(s.Inputs, criticWidth)[:2], own(qNet.w2, 0.1, criticWidth, s.Outputs), own(qNet.b2, 0.1, 1, s.Outputs))
+			return append(q, valueNet.tensors(s.Inputs, criticWidth)...)
+		}},
 	}, answers.inverse)
 }
 
+// shifted is each token's score less the reference's.
+func (a answers) shifted() tape.Value { return a.written(a.Get("logits").Sub(a.Get("ref_logits"))) }
+
+// The critics, which see the column `states`.
+var valueNet, qNet, targetNet = network("value"), network("q"), network(Target + "q")
+
+const criticWidth = 24
+
 // stateValue is the critic's value before each token.
-func (a answers) stateValue() tape.Value { return a.Get("value") }
+func (a answers) stateValue() tape.Value {
+	return a.givenOr("value", func() tape.Value { return a.visited(valueNet.of(a.Batch, a.Get("states"), false)) })
+}
+
+// tokenValue is a column, or a network's value of each token.
+func (a answers) tokenValue(column string, n *small) tape.Value {
+	return a.givenOr(column, func() tape.Value { return a.written(n.of(a.Batch, a.Get("states"), false)) })
+}
 
 // fitted returns the generalised advantage of each token, and half the squared error of its value.
 func (a answers) fitted(value, reward tape.Value) (advantage, miss tape.Value) {
@@ -82,12 +104,12 @@ func (a answers) fitted(value, reward tape.Value) (advantage, miss tape.Value) {
 }
 
 func (a answers) inverse() tape.Value {
-	q, v := a.Get("q"), a.stateValue()
+	q, v := a.tokenValue("q", &qNet), a.stateValue()
 	r := q.Sub(a.givenOr("next_value", func() tape.Value {
 		next, _ := a.later(v.Stop(), 1)
 		return next
 	}).Scale(a.Float("discount")))
-	u, e := a.margin(a.total(r)), a.givenOr("target_q", q.Stop).Sub(v)
+	u, e := a.margin(a.total(r)), a.tokenValue("target_q", &targetNet).Sub(v)
 	critic := u.Softplus().Sub(u.Mul(a.Get("preference"))).Mean().Add(a.squared(r).Mean().Scale(a.Float("chi2")))
 	value := e.Neg().Step(0).Plus(-a.Float("expectile")).Abs().Mul(a.squared(e))
 	weight := a.within(e.Stop().Scale(1/a.Float("beta")), -inf, math.Log(a.Float("clip_score"))).Exp()

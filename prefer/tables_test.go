@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"tributary/internal/golden"
+	"tributary/layout"
+	"tributary/optim"
 	"tributary/prefer"
 )
 
@@ -55,4 +57,33 @@ func nashTable(c *golden.Case) {
 	}
 }
 
-func extrapolated(c *golden.Case) {}
+// extrapolated takes the exact solution of an iteration as one step of SGD, under a shadow that
+// pushes the parameters on.
+func extrapolated(c *golden.Case) {
+	theta := flat(c.Inputs["theta"])
+	sgd, err := optim.New[float64]("sgd", nil)
+	if err != nil {
+		c.Fatal(err)
+	}
+	rule, err := optim.Shadow(sgd, optim.ShadowSpec{Rate: 1, Reference: true, Extrapolate: c.Inputs.Float("alpha")})
+	l, layoutErr := layout.New([]layout.Tensor{{Name: "theta", Shape: []int{len(theta)}}}, 0)
+	if err != nil || layoutErr != nil {
+		c.Fatal(err, layoutErr)
+	}
+	centred := func(x []float64, factor float64) []float64 {
+		mean, _ := prefer.Moments(x)
+		return series(len(x), func(i int) float64 { return factor * (x[i] - mean) })
+	}
+	r := optim.NewRunner(rule, l, theta, optim.RunnerOptions{})
+	for _, step := range c.Steps {
+		reward := flat(c.Inputs["reward"])
+		if c.Inputs.Text("base") == "sppo" {
+			reward = winRates(matrix(c, "preference"), normalized(r.Params()))
+		}
+		in := optim.Input[float64]{LR: c.Inputs.Float("eta")}
+		in.G[optim.Grad] = centred(reward, -1)
+		r.Step(in)
+		same(c, step.Expect, "theta", centred(r.Point(optim.Beside), 1)...)
+		same(c, step.Expect, "theta_hat", centred(r.Slot("shadow_iterate"), 1)...)
+	}
+}
