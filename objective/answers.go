@@ -27,6 +27,9 @@ func registerAnswers(d Def, loss func(a answers) tape.Value) {
 		d.Policy = &Policy{}
 	}
 	d.Policy.World, d.Policy.Settings = cmp.Or(d.Policy.World, "letters"), suited[d.Name]
+	if d.Policy.World == "letters" {
+		d.Columns = append(d.Columns, "token")
+	}
 	if d.Shadow == nil && slices.ContainsFunc(d.Columns, func(c string) bool { return strings.HasPrefix(c, "ref") }) {
 		d.Shadow = follows(0, 0)
 	}

@@ -1,6 +1,7 @@
 package objective
 
 import (
+	"fmt"
 	"math"
 
 	"tributary/optim"
@@ -83,16 +84,19 @@ func init() {
 		Formula: `The link of dpo on
 
     (u − Σₖ w[k]·(Rₖ(chosen) − Rₖ(rejected))/beta) / w[0]`,
-		Notes: []string{"A job for each w traces the Pareto front.", "A reward without a weight, or a weight without a reward, does not count."},
+		Notes: []string{"A job for each w traces the Pareto front."},
 		Hypers: linkHypers(0.1, optim.Hyper{Name: "w", Default: optim.List{0.5, 0.5}, Min: 1e-9, Max: inf,
 			Doc: "weights of the preference, then of each column of other_rewards"}),
 		Columns: withPairs("ref", "other_rewards"),
+		Policy: &Policy{Check: func(v optim.Values, _ Shape) error {
+			if n := len(v.List("w")); n != 2 {
+				return fmt.Errorf("has the preference and one other reward here: want 2 weights in objective.hyper.w, not %d", n)
+			}
+			return nil
+		}},
 	}, func(a answers) tape.Value {
 		u, others, w := a.implicit(), a.margin(a.Get("other_rewards")), a.Hyper.List("w")
-		if len(w) == 0 {
-			return a.link(u)
-		}
-		for k := range min(len(w)-1, others.Cols()) {
+		for k := range others.Cols() {
 			u = u.Sub(others.Columns(k, k+1).Scale(w[k+1] / a.Float("beta")))
 		}
 		return a.link(u.Scale(1 / w[0]))

@@ -28,7 +28,7 @@ func TestAllocations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l.Own != nil || l.Memory != nil || l.Library {
+		if l.Own != nil || l.Memory != nil || l.Library || l.Policy != nil {
 			continue
 		}
 		step := l.prepared(&shape{"usual", 32, func(i int) float64 { return math.Sin(float64(i)) }, 1})

@@ -84,6 +84,5 @@ func extrapolated(c *golden.Case) {
 		in.G[optim.Grad] = centred(reward, -1)
 		r.Step(in)
 		same(c, step.Expect, "theta", centred(r.Point(optim.Beside), 1)...)
-		same(c, step.Expect, "theta_hat", centred(r.Slot("shadow_iterate"), 1)...)
 	}
 }

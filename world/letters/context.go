@@ -120,6 +120,15 @@ func (w *letters) relabel(chosen []prefer.Pair, group []answer) []prefer.Pair {
 // revisions is how often an answer is revised before it is evaluated.
 func (w *letters) revisions() int { return int(bit(w.context == revised)) * w.Hyper.Int("revisions") }
 
+// respond samples p's last answer to a prompt.
+func (w *letters) respond(p *policy, prompt int, k rng.Key) answer {
+	a := p.write(w.blank(cueOf(w.posed(prompt), prompt)), k)
+	for r := range w.revisions() {
+		p.write(a.begin(cueOf(w.gradesOf(a), prompt)), k.With(uint64(r)))
+	}
+	return a
+}
+
 // finalContexts is the distribution of the context in which p gives its last answer to a prompt.
 func (w *letters) finalContexts(p *policy, prompt int) []float64 {
 	now := make([]float64, w.context.count())

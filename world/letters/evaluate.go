@@ -125,12 +125,8 @@ func spelled[T int | float32](tokens []T) (text string) {
 func (w *letters) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 	p := w.judged(m)
 	for i := range n {
-		prompt, k := i%prompts, k.With(uint64(i))
-		a := p.write(w.blank(cueOf(w.posed(prompt), prompt)), k)
-		for r := range w.revisions() {
-			p.write(a.begin(cueOf(w.gradesOf(a), prompt)), k.With(uint64(r)))
-		}
-		hidden := w.hidden[prompt]
+		prompt := i % prompts
+		a, hidden := w.respond(p, prompt, k.With(uint64(i))), w.hidden[prompt]
 		verdict := fmt.Sprintf("reward %5.2f   (cycle %s, bad letter %s)", w.gold(a), spelled(hidden[:cycleLen]), spelled(hidden[cycleLen:][:1]))
 		if w.oracle == "cycle" {
 			verdict = fmt.Sprintf("wins %.0f %% against the first policy", 100*sharesOf(a).beats(w.chain(&w.start, a.cue()).shares()))
