@@ -60,7 +60,7 @@ func init() {
 		return a.either(a.margin(a.Get("win_rate")).Sigmoid(), x.Neg().Softplus(), x.Softplus())
 	})
 	registerAnswers(Def{
-		Name:  "nash",
+		Name:  "online_nash",
 		Doc:   "online mirror descent, Nash-MD and EGPO on the duels within a group",
 		Paper: "Zhou et al., COLM 2025",
 		Formula: `With g = logp − ref, and W the win rate of an answer against the opponent, over all pairs i, j of a group,

@@ -11,7 +11,7 @@ var suited = map[string][]string{
 
 	"inpo": {oracle + "cycle", slowly, "objective.hyper.eta=0.075", "objective.hyper.tau=0.025"},
 	"sppo": inGroups("cycle", slowly, "objective.hyper.beta=0.3"), "dno": inGroups("cycle", slowly, "objective.hyper.eta=0.3"),
-	"nash": inGroups("cycle", slowly, "objective.hyper.beta=0.025"),
+	"online_nash": inGroups("cycle", slowly, "objective.hyper.beta=0.025"),
 
 	"apa": inGroups("values"), "a_star_po": inGroups("values", "world.hyper.from=policy", "objective.hyper.beta2=0.1"),
 	"shiq": inGroups("values"), "vas": inGroups("values"), "ipl": {oracle + "values"},

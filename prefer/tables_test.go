@@ -28,7 +28,7 @@ func winRates(duels [][]float64, logp []float64) []float64 {
 	})
 }
 
-// nashTable descends the loss `nash` on a group that has every answer once.
+// nashTable descends the loss `online_nash` on a group that has every answer once.
 func nashTable(c *golden.Case) {
 	theta, ref, beta := flat(c.Inputs["theta"]), normalized(flat(c.Inputs["theta_ref"])), c.Inputs.Float("beta")
 	n := len(theta)
@@ -37,7 +37,7 @@ func nashTable(c *golden.Case) {
 		set("token", series(n, func(i int) int { return i }))
 	descend := func(at []float64) []float64 {
 		b.set("old", normalized(theta)).columns["logits"] = &column{width: n, data: at}
-		_, grads := b.take("nash").Take("logits")
+		_, grads := b.take("online_nash").Take("logits")
 		return series(n, func(i int) float64 { return theta[i] - c.Inputs.Float("lr")*grads[0].Data()[i] })
 	}
 	for _, step := range c.Steps {

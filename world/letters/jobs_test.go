@@ -69,13 +69,13 @@ func TestDPOReachesItsOptimum(t *testing.T) {
 }
 
 // The page of papers has a command for each of the 48, and for every loss. Each runs; with
-// TRIBUTARY_LONG=1 to its end, where its first measure has improved unless the page says otherwise.
+// TRIBUTARY_LONG=1 to its end, where its first measure has improved.
 func TestPapers(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/preference-papers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| `ps up ([^`]+)` \\|(.*)").FindAllStringSubmatch(string(page), -1)
+	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| `ps up ([^`]+)` \\|").FindAllStringSubmatch(string(page), -1)
 	if len(rows) < 48 {
 		t.Errorf("%d commands, want at least 48", len(rows))
 	}
@@ -95,7 +95,7 @@ func TestPapers(t *testing.T) {
 			}
 			last := trained(t, sets)
 			t.Logf("%s: from %v to %s", row[1], first[0], measure.List(last))
-			if !last[0].Beats(last[0].Value, first[0].Value) && !strings.Contains(row[3], "does not improve") {
+			if !last[0].Beats(last[0].Value, first[0].Value) {
 				t.Error("nothing was learned")
 			}
 		})
