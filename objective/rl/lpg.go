@@ -24,7 +24,7 @@ func learnedGradient(b *batch) value {
 	times := func(x value, name string) value { return x.Dot(b.Get("lpg." + name)) }
 	layer := func(x value, name string) value { return times(x, name).Add(b.Get("lpg." + name + "b")) }
 	embed := func(y value) value { return layer(layer(y, "e1").Above(0), "e2") }
-	pi, y, alive := b.Get("pi").Plus(1e-8), b.Get("y"), not(b.Get("done"))
+	pi, y, alive := b.Get("pi"), b.Get("y"), not(b.Get("done"))
 	inputs := b.Get("rewards").Beside(b.Get("done")).Beside(pi.Stop()).Beside(embed(y.Stop())).Beside(embed(b.Get("y_next").Stop()).Mul(alive))
 	if b.Has("time") {
 		inputs = inputs.Beside(b.Get("time").Spread(pi.Rows(), 2))

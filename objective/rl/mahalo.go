@@ -58,7 +58,7 @@ func pessimism(b *batch, own value) value {
 	for _, net := range twins {
 		q, ofOwn := net.of(b, taken(b, "")), future(b, within(net.of(b, next), "max_value"))
 		critics = critics.Add(normalisedSum(net.of(b, own).Sub(q).Mean(), bellman(q, r.Stop(), ofOwn), b.Float("beta")))
-		byReward = byReward.Add(bellman(q.Stop(), r, ofOwn.Stop()))
+		byReward = byReward.Add(bellman(q.Stop(), learned, ofOwn.Stop()))
 	}
 	if b.Has("labelled") { // the rewards are of other moves
 		learned = rewardModel.of(b, b.Get("labelled"))

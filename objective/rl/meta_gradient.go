@@ -1,6 +1,7 @@
 package rl
 
 import (
+	"math"
 	"slices"
 
 	"tributary/layout"
@@ -34,15 +35,18 @@ func init() {
 			next := column(b, "next_outer_values", func() value { return outerCritic.of(b, b.Get("next_observations")) })
 			outer := lambdaError(b, v, next, b.Tape().Number(b.Float("outer_discount")))
 			inner := lambdaError(b, values(b), nextValues(b), discount.Stop())
-			critics := square(inner).Add(square(outer)).Mean().Scale(b.Float("vf_coef"))
+			critics := square(inner).Scale(b.Float("vf_coef")).Add(square(outer)).Mean()
 			if !b.Hyper.Bool("outer_value") {
 				outer = lambdaError(b, values(b), nextValues(b), b.Tape().Number(b.Float("outer_discount")))
 			}
-			if b.Put("advantages", inner.Stop()); inner.Rows() > b.Shape.Steps && b.Float("inner_lr") > 0 {
+			if inner.Rows() > b.Shape.Steps && b.Float("inner_lr") > 0 {
 				meta := outerLoss(b, lambdaError(b, values(b).Stop(), nextValues(b), discount), outer.Stop())
 				critics = critics.Add(meta.Sub(meta.Stop()))
 			}
-			return withEntropy(b, critics.Sub(logp(b).Mul(advantages(b, 0)).Mean()))
+			if mean, std := moments(inner.Data(), 0); b.Hyper.String("normalize") == "rank" {
+				inner = inner.Plus(-mean).Scale(1 / math.Sqrt(std*std+1e-5))
+			}
+			return withEntropy(b, critics.Sub(logp(b).Mul(inner.Stop()).Mean()))
 		},
 	})
 }

@@ -13,11 +13,11 @@ func init() {
 		Columns: onPolicy, Estimate: true,
 		Policy: actorCritic(nil),
 		Loss: func(b *batch) value {
-			policy := clipped(b, advantages(b, 1))
-			if keep := ratio(b).Plus(-1).Abs().Neg().Step(-b.Float("delta")); keep.Sum().Float() > 0 {
-				policy = meanBy(policy, keep)
+			keep := ratio(b).Plus(-1).Abs().Neg().Step(-b.Float("delta"))
+			if keep.Sum().Float() == 0 {
+				keep = not(keep)
 			}
-			return withCritic(b, policy)
+			return withCritic(b, clipped(b, advantages(b, 1)).Mul(keep).Sum().Div(keep.Sum().Plus(1e-8)))
 		},
 	})
 }

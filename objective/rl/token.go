@@ -137,7 +137,7 @@ func overTokens(b *batch, loss, counted value) value {
 	case "seq-mean-token-mean":
 		sums = sums.Div(lengths.Plus(1e-8))
 	case "seq-mean-token-sum-norm":
-		sums = sums.Scale(1 / float64(b.Shape.Steps))
+		return sums.Sum().Scale(1 / float64(b.Shape.Steps))
 	}
 	return meanBy(sums, lengths.Step(0))
 }
