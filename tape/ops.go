@@ -395,14 +395,27 @@ func (a Value) Dot(b Value) Value {
 	clear(d)
 	x, y := a.node(), b.node()
 	for i := range x.rows {
-		row := d[i*y.cols : (i+1)*y.cols]
-		for k, w := range x.row(i) {
-			for j, z := range y.data[k*y.cols : (k+1)*y.cols] {
-				row[j] += w * z
-			}
-		}
+		addRows(d[i*y.cols:(i+1)*y.cols], x.row(i), y.data)
 	}
 	return v
+}
+
+// addRows adds the rows of y to sum, each times its weight, in their order. Four at a time
+// spare loads and stores.
+func addRows(sum, weights, y []float64) {
+	n := len(sum)
+	for ; len(weights) >= 4; weights, y = weights[4:], y[4*n:] {
+		w0, w1, w2, w3 := weights[0], weights[1], weights[2], weights[3]
+		y0, y1, y2, y3 := y[:n], y[n:][:n], y[2*n:][:n], y[3*n:][:n]
+		for j, s := range sum {
+			sum[j] = s + w0*y0[j] + w1*y1[j] + w2*y2[j] + w3*y3[j]
+		}
+	}
+	for k, w := range weights {
+		for j, z := range y[k*n:][:n] {
+			sum[j] += w * z
+		}
+	}
 }
 
 // indexed is an operation on the rows or elements that idx names. idx must not change
