@@ -19,7 +19,7 @@ func init() {
 			{Name: "outliers", Default: 0.0, Max: 1, Doc: "share of rewards that are off by ±100"},
 		},
 		Games: 8, Steps: 64, Epochs: 4,
-		Settings: []string{"steps=2000"},
+		Settings: []string{"model.kind=softmax", "optimizer.hyper.lr=0.01", "steps=2000"},
 	}, tables)
 }
 

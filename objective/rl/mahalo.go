@@ -14,6 +14,7 @@ func init() {
 	policy := twinPolicy(func(v optim.Values, s objective.Shape) []layout.Tensor {
 		return append(rewardModel.tensors(v, 2*s.Inputs+1, 1), tensor("log_alpha", 1, 1, 0))
 	})
+	policy.Settings = append(policy.Settings, "objective.hyper={gamma: 0.9, beta: 1, warm_start: 80}", "optimizer.schedule.kind=cosine")
 	objective.Register(objective.Def{
 		Name:  "mahalo",
 		Doc:   "offline learning against critics and a reward model that are pessimistic about the policy",
@@ -26,15 +27,18 @@ func init() {
     temperature   ln α·(H − target_entropy)`,
 		Notes: []string{
 			"It is meant for world.stored. All stored moves have rewards; the paper also uses moves without.",
-			"One update moves all four, without the authors' warm start and their bound on the weights. optimizer.groups can give the policy their much smaller rate.",
+			"One update moves all four, without the authors' bound on the weights. optimizer.groups can give the policy their much smaller rate.",
 		},
-		Hypers: append([]optim.Hyper{gammaHyper, number("beta", 10, 0, inf, "weight of the Bellman error against pessimism"), number("ratio", 1e5, 0, inf, "weight of the reward labels"),
+		Hypers: append([]optim.Hyper{gammaHyper, count("warm_start", 0, 0, 1<<30, "rollouts in which the policy clones the stored actions"), number("beta", 10, 0, inf, "weight of the Bellman error against pessimism"), number("ratio", 1e5, 0, inf, "weight of the reward labels"),
 			number("target_entropy", -1, -inf, inf, "entropy that the temperature aims at"), number("max_value", 1e6, 0, 1e30, "bound of next values"), number("max_reward", 1e6, 0, 1e30, "bound of learned rewards")}, deepHypers...),
 		Columns: withNext, Estimate: true, Shadow: following, Policy: policy,
 		Loss: func(b *batch) value {
 			own, logAlpha := b.Get("observations").Beside(drawn(b, "")), b.Get("log_alpha")
 			h := LogProbability(b, b.Get("logits"), drawn(b, "")).Mean().Neg()
 			policy := normalisedSum(twins[1].fixed(b, own).Mean().Neg(), h.Neg(), math.Exp(logAlpha.Float()))
+			if b.Moment().Epoch < uint64(b.Hyper.Int("warm_start")) {
+				policy = logp(b).Mean().Neg()
+			}
 			return pessimism(b, own.Stop()).Add(policy).Add(logAlpha.Scale(h.Float() - b.Float("target_entropy")))
 		},
 	})

@@ -25,7 +25,8 @@ func init() {
 			lambdaHyper, number("ent_coef", 0.005, 0, inf, "weight of the entropy"), valueHyper, choice("normalize", "advantages are standardised over the rank's batch, or not", "none", "rank")}, networkHypers...),
 		Columns: onPolicy, Estimate: true,
 		Policy: &objective.Policy{World: "chain", Sequences: true, Check: discrete,
-			Settings: []string{"model.kind=softmax", "world.epochs=1", "batch=8", "steps=1000", "optimizer.rule=sgd", "optimizer.hyper.lr=0.5", "optimizer.groups=[{match: [objective.*], rule: adam, hyper: {lr: 0.01}}]"},
+			Settings: []string{"model.kind=softmax", "world.epochs=1", "batch=8", "steps=500", "objective.hyper={lambda: 1, hidden: 8, ent_coef: 0}", "optimizer.rule=sgd", "optimizer.hyper.lr=2",
+				"optimizer.groups=[{match: [objective.eta], rule: adam, hyper: {lr: 0.1}}, {match: [objective.*], rule: adam, hyper: {lr: 0.01}}]"},
 			Own: func(v optim.Values, s objective.Shape) []layout.Tensor {
 				return slices.Concat(critic.tensors(v, s.Inputs, 1), outerCritic.tensors(v, s.Inputs, 1), []layout.Tensor{tensor("eta", 1, 1, 0)})
 			}},

@@ -19,7 +19,7 @@ var twins = [2]network{"q1", "q2"}
 func following(optim.Values) optim.ShadowSpec { return optim.ShadowSpec{Rate: 0.005, Reference: true} }
 
 // replaySettings take 32 batches from the buffer for each rollout.
-var replaySettings = []string{"world={games: 4, steps: 16, epochs: 32, replay: 120}", "batch=64", "steps=8000"}
+var replaySettings = []string{"world={games: 4, steps: 16, epochs: 32, replay: 120}", "batch=64", "steps=4000"}
 
 var deepHypers = withDefaults(networkHypers, map[string]any{"layers": 2})
 
@@ -40,7 +40,7 @@ func discrete(_ optim.Values, s objective.Shape) error {
 // twinPolicy is the Policy of an objective with the twins and more tensors. Its Gaussian has
 // a mean in ±1 and a standard deviation from 0.03 to 0.6.
 func twinPolicy(more tensors) *objective.Policy {
-	return &objective.Policy{World: "pendulum", Settings: replaySettings, Target: true, Check: continuous,
+	return &objective.Policy{World: "pendulum", Settings: append([]string{"optimizer.shadow.rate=0.02"}, replaySettings...), Target: true, Check: continuous,
 		Act: func(_ *batch, z value) value {
 			return z.Columns(0, 1).Tanh().Beside(z.Columns(1, 2).Plus(1).Tanh().Scale(1.5).Plus(-2))
 		},

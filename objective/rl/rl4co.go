@@ -34,7 +34,7 @@ func init() {
 			return optim.ShadowSpec{Rate: 1, Every: 100, Reference: true}
 		},
 		Policy: &objective.Policy{World: "tours", Sequences: true, Greedy: greedy, Prepare: prepareBaseline, Prepared: []string{"baseline"},
-			Settings: []string{"world={games: 64, epochs: 1, hyper: {group: 8}}", "batch=64", "steps=1000", "optimizer.hyper.lr=0.001"},
+			Settings: []string{"world={games: 64, epochs: 1, hyper: {group: 8}}", "batch=64", "steps=1000", "objective.hyper.ent_coef=0.3"},
 			Act:      func(b *batch, z value) value { return z.Tanh().Scale(b.Float("tanh_clipping")) },
 			Check: func(v optim.Values, s objective.Shape) error {
 				return cmp.Or(discrete(v, s), wholeEpisodes(s, v.String("baseline") == "shared"))

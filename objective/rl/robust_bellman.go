@@ -22,7 +22,7 @@ func init() {
 			number("tau", 1, 0, 1e30, "where Huber's error turns linear"), number("beta", 1, 0, inf, "decay of h's weights"), number("eta", 1, 0, inf, "factor of h's gradient"), gammaHyper, epsilonHyper},
 			withDefaults(networkHypers, map[string]any{"layers": 0})...),
 		Columns: withNext, Estimate: true, Flat: true,
-		Policy: &objective.Policy{World: "tables", Settings: replaySettings, ActionValues: true, Act: explore, Check: discrete,
+		Policy: &objective.Policy{World: "tables", Settings: append([]string{"objective.hyper.gamma=0.9"}, replaySettings...), ActionValues: true, Act: explore, Check: discrete,
 			Own: func(v optim.Values, s objective.Shape) []layout.Tensor {
 				return secondary.tensors(v, s.Inputs, s.Outputs)
 			}},
@@ -35,7 +35,8 @@ func init() {
 				first = h
 			}
 			primary := influence(b, h).Mul(later).Sub(influence(b, first).Mul(q)).Mul(rho).Mean()
-			decay := square(b.Get(secondary.name(".w", b.Hyper.Int("layers")))).Sum().Scale(b.Float("beta"))
+			last := b.Hyper.Int("layers")
+			decay := square(b.Get(secondary.name(".w", last))).Sum().Add(square(b.Get(secondary.name(".b", last))).Sum()).Scale(b.Float("beta"))
 			return primary.Sub(primary.Stop()).Add(mse(h, rho.Mul(d)).Add(decay).Scale(b.Float("eta") / 2))
 		},
 	})

@@ -13,7 +13,7 @@ import (
 const surrogatePart, divergencePart, fisherPart = "surrogate", "divergence", "fisher"
 
 func init() {
-	policy := actorCritic(nil, "federated={clients: 2, rounds: 40, min_train_nodes: 1, min_available_nodes: 1, local: {epochs: 5, batch: 64, lr: 0.02}}", "world={games: 8, steps: 256}")
+	policy := actorCritic(nil, "federated={clients: 2, rounds: 25, min_train_nodes: 1, min_available_nodes: 1, local: {epochs: 5, batch: 64, lr: 0.02}}", "world={games: 8, steps: 256}")
 	policy.Step = trustRegionStep
 	objective.Register(objective.Def{
 		Name:  "trpo",
