@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"tributary/internal/vec"
+	"tributary/layout"
 )
 
 // The shadow follows the parameters as a plain loop has it, on any number of shards, and
@@ -58,5 +59,49 @@ func TestShadowRefuses(t *testing.T) {
 		if _, err := Shadow(rule, c); err == nil {
 			t.Errorf("%s with %+v was taken", name, c)
 		}
+	}
+}
+
+// adamPass is one pass of AdamW over so many spans, as a shard makes it.
+func adamPass(t testing.TB, c ShadowSpec, spans int) func() {
+	rule, err := New[float32]("adamw", nil)
+	if err == nil {
+		rule, err = Shadow(rule, c)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	all, tensor := make([]Span[float32], spans), &TensorState{Info: &layout.Tensor{}}
+	vector := func() []float32 { return slices.Repeat([]float32{0.5}, spans*SpanLen) }
+	w, out, g, slots := vector(), vector(), vector(), [][]float32{vector(), vector(), vector()}
+	for i := range all {
+		lo, hi := i*SpanLen, (i+1)*SpanLen
+		all[i] = Span[float32]{Tensor: tensor, W: w[lo:hi], Out: out[lo:hi], Slots: cut(slots, lo, hi)}
+		all[i].G[Grad] = g[lo:hi]
+	}
+	k := &Step{T: 1, LR: 1e-3}
+	return func() {
+		rule.Prepare(0, k)
+		for i := range all {
+			rule.Apply(0, k, &all[i])
+		}
+	}
+}
+
+func TestShadowAllocations(t *testing.T) {
+	if n := testing.AllocsPerRun(5, adamPass(t, ShadowSpec{Rate: 0.1}, 2)); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+// BenchmarkShadow is AdamW's pass over 10 M parameters without a shadow and with one.
+func BenchmarkShadow(b *testing.B) {
+	for i, name := range []string{"without", "with"} {
+		b.Run(name, func(b *testing.B) {
+			pass := adamPass(b, ShadowSpec{Rate: 0.02 * float64(i)}, 2500)
+			for b.Loop() {
+				pass()
+			}
+		})
 	}
 }

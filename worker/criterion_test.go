@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/dataset"
+	"tributary/internal/objectivetest"
 	"tributary/internal/rng"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -18,19 +18,12 @@ import (
 // objectiveJob is a small job with an objective, on data that serve it.
 func objectiveJob(t *testing.T, name string, sets ...string) *job.Spec {
 	t.Helper()
-	d, ok := objective.Lookup(name)
-	data := "digits"
-	switch {
-	case len(d.Columns) > 0:
-		data, _ = dataset.Made(d.Columns[0])
-	case d.Classes == 2:
-		data = "returns"
-	}
+	_, ok := objective.Lookup(name)
 	s := job.Default()
 	if ok {
 		s.Loss.Rule = name
 	}
-	for _, set := range append([]string{"data.name=" + data, "name=job-" + name, "checkpoint.every=0"}, sets...) {
+	for _, set := range append([]string{"data.name=" + objectivetest.Data(name), "name=job-" + name, "checkpoint.every=0"}, sets...) {
 		if err := jobfile.Set(s, set); err != nil {
 			t.Fatal(err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/objectivetest"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/layout"
@@ -131,15 +132,15 @@ func TestTrialIsTheJob(t *testing.T) {
 
 // Objectives with tensors or a memory of their own have one result for any number of servers
 // and workers, also if one of these leaves and others take over its ranks. Their tensors have
-// a rule of their own, and learn.
+// a rule of their own, and learn. All have a shadow.
 func TestOwnTensors(t *testing.T) {
-	for name, data := range map[string]string{"legendretron": "digits", "correctness_aware": "digits", "aldr": "digits", "road": "applicants", "meco": "returns", "nce": "returns"} {
+	for _, name := range objectivetest.Names("legendretron", "correctness_aware", "aldr", "road", "meco", "nce", "sy_con", "latency_nas") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var want []float32
 			for _, n := range []int{1, 3} {
 				s := job.Default()
-				sets := []string{"name=own", "objective=" + name, "data.name=" + data, "steps=24", "ranks=3", "batch=12", "chunk=100", "shards=3", "eval.every=0", "checkpoint.every=10",
+				sets := []string{"name=own", "objective=" + name, "data.name=" + objectivetest.Data(name), "optimizer.shadow.rate=0.25", "steps=24", "ranks=3", "batch=12", "chunk=100", "shards=3", "eval.every=0", "checkpoint.every=10",
 					fmt.Sprint("servers=", n), fmt.Sprint("workers=", n)}
 				trained := map[string]string{"legendretron": "objective.w1", "correctness_aware": "objective.b2", "road": "objective.adversary.w1", "nce": "objective.constant"}[name]
 				if trained != "" {
