@@ -20,7 +20,7 @@ where t is a network of one ReLU layer.`,
 		Notes: []string{
 			"A job searches one place: the width of one more ReLU layer behind the model. The last of times is that of all its units, each before that of half as many. With so few choices t is e·times, and nothing is fitted.",
 			"Weights learn from every other example of a batch and alpha from the rest; the paper keeps a validation set.",
-			"The width with the greatest objective.alpha is the one that is evaluated and predicts.",
+			"The width with the greatest objective.alpha is evaluated and predicts. The paper trains its choice anew; here the weights of each width learn from its own loss and not from that of the mixture.",
 			"Workers in Go search networks of their own. Columns beside the scores: alpha, and w1, b1, w2 and b2 of t; with fit encodings and times, and no scores.",
 		},
 		Hypers: []optim.Hyper{number("lambda", 0.03, 0, inf, "weight of the time"), {Name: "fit", Default: false, Doc: "the loss of t itself, for workers in Go"},
@@ -37,18 +37,18 @@ where t is a network of one ReLU layer.`,
 			if b.Has("w1") {
 				return b.withPredictor()
 			}
-			e, even := b.Get("alpha").Softmax(), b.tape.Full(len(b.Labels), 1, 0)
-			for i := 0; i < len(b.Labels); i += 2 {
-				even.Data()[i] = 1
+			e, n := b.Get("alpha").Softmax(), len(b.Labels)
+			half := func(z tape.Value, from int) tape.Value { // the loss of every other example
+				return z.LogSoftmax().Pick(b.Labels).Gather(b.every(from, 2, (n+1-from)/2)).Mean().Neg()
 			}
-			z, odd, times := b.tape.Number(0), even.Neg().Plus(1), b.tape.Full(1, e.Cols(), 0)
+			mixed, alone, times := b.tape.Number(0), b.tape.Number(0), b.tape.Full(1, e.Cols(), 0)
 			for j := range e.Cols() {
-				share, scores := e.Columns(j, j+1), b.ofWidth(j)
-				z = z.Add(scores.Mul(share.Stop()).Mul(even)).Add(scores.Stop().Mul(share).Mul(odd))
+				z := b.ofWidth(j)
+				mixed, alone = mixed.Add(z.Stop().Mul(e.Columns(j, j+1))), alone.Add(half(z, 0))
 			}
 			copy(times.Data(), b.Hyper.List("times"))
-			loss := z.LogSoftmax().Pick(b.Labels).Neg().Mean()
-			return steered(loss, loss.Scale(2)).Add(e.Mul(times).Sum().Scale(b.Float("lambda"))) // each gradient is a mean of half
+			value := half(mixed, 1).Add(e.Mul(times).Sum().Scale(b.Float("lambda")))
+			return steered(value, value.Add(alone))
 		},
 	})
 }

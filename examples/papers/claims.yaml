@@ -60,14 +60,14 @@
 - name: groups
   measure: gap between the groups' acceptance rates
   set: [data.name=applicants, "model.hidden=[16]"]
-  variants: [*plain, {name: road, set: [objective=road, objective.hyper.lambda=3]}]
+  variants: [*plain, {name: road, set: [objective=road]}, {name: road with lambda 3, set: [objective=road, objective.hyper.lambda=3]}]
 - name: guidance
   measure: guided samples near their centre
   set: [data.name=circle, "model.hidden=[64, 64]", steps=600, objective=cfg_diffusion]
   variants: [{name: usual loss, set: [objective.hyper.guidance=0]}, {name: cfg_diffusion}]
 - name: width
   measure: chosen width
-  set: ["model={kind: softmax, hidden: []}", ranks=1, objective=latency_nas]
+  set: ["model={kind: softmax, hidden: []}", ranks=2, objective=latency_nas]
   variants: [{name: lambda 0, set: [objective.hyper.lambda=0]}, {name: lambda 0.03}]
 - name: worst-rank
   measure: loss of the worst class

@@ -140,7 +140,7 @@ func TestOwnTensors(t *testing.T) {
 			var want []float32
 			for _, n := range []int{1, 3} {
 				s := job.Default()
-				sets := []string{"name=own", "objective=" + name, "data.name=" + objectivetest.Data(name), "optimizer.shadow.rate=0.25", "steps=24", "ranks=3", "batch=12", "chunk=100", "shards=3", "eval.every=0", "checkpoint.every=10",
+				sets := []string{"name=own", "objective=" + name, "data.name=" + objectivetest.Data(name), "optimizer.shadow.rate=0.25", "model={kind: mlp, hidden: [6]}", "steps=24", "ranks=3", "batch=12", "chunk=100", "shards=3", "eval.every=0", "checkpoint.every=10",
 					fmt.Sprint("servers=", n), fmt.Sprint("workers=", n)}
 				trained := map[string]string{"legendretron": "objective.w1", "correctness_aware": "objective.b2", "road": "objective.adversary.w1", "nce": "objective.constant"}[name]
 				if trained != "" {
