@@ -140,7 +140,7 @@ func TestLooseBound(t *testing.T) {
 type rounds[T optim.Float] struct {
 	t       *testing.T
 	g       *golden
-	o       Objective
+	o       LocalWork
 	l       *layout.Layout
 	lr      optim.Schedule
 	agg     *aggregate.Runner[T]
@@ -149,7 +149,7 @@ type rounds[T optim.Float] struct {
 	states  map[string][]T
 }
 
-func newRounds[T optim.Float](t *testing.T, g *golden, s *Strategy, o Objective, l *layout.Layout, w []T, shards int, bound float64) *rounds[T] {
+func newRounds[T optim.Float](t *testing.T, g *golden, s *Strategy, o LocalWork, l *layout.Layout, w []T, shards int, bound float64) *rounds[T] {
 	rule, err := optim.New[T](s.Rule, s.Hyper)
 	if err == nil {
 		rule, err = optim.OfDelta(rule)
@@ -282,7 +282,7 @@ func (g *golden) values(x map[string]numbers) (out []float64) {
 
 // strategy is the one that the file names, and over it what the file says. Where a
 // variant is another framework's, both must agree.
-func (g *golden) strategy(t *testing.T) (*Strategy, Objective) {
+func (g *golden) strategy(t *testing.T) (*Strategy, LocalWork) {
 	g.describes(t)
 	rule, h := g.Rule, g.Hyper
 	name := g.Rule
@@ -311,7 +311,7 @@ func (g *golden) strategy(t *testing.T) (*Strategy, Objective) {
 		s.Hyper[k] = v
 	}
 	num := func(k string) float64 { x, _ := h[k].(float64); return x }
-	o := s.Objective
+	o := s.LocalWork
 	if rule == "fedprox" || rule == "fednova" {
 		o.Mu, o.Momentum = num("mu"), num("momentum")
 	}

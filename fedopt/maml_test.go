@@ -107,7 +107,7 @@ func TestMAML(t *testing.T) {
 			t.Run(c.Name, func(t *testing.T) {
 				in, n := &c.Inputs, float64(len(c.Inputs.Tasks))
 				for _, second := range []bool{true, false} {
-					o := Objective{Adapt: in.LR, AdaptSteps: in.Steps, SecondOrder: second}
+					o := LocalWork{Adapt: in.LR, AdaptSteps: in.Steps, SecondOrder: second}
 					if in.Steps == 0 {
 						o.Adapt = 0
 					}
@@ -184,7 +184,7 @@ func TestMAMLPopulation(t *testing.T) {
 				if adapt > 0 {
 					w = c.Expect.WMaml
 				}
-				tr := NewTrainer[float64](Objective{Adapt: adapt, SecondOrder: adapt > 0}, dim)
+				tr := NewTrainer[float64](LocalWork{Adapt: adapt, SecondOrder: adapt > 0}, dim)
 				sum := make([]float64, dim)
 				for i, s := range in.Covariances {
 					take := func(inner [][]float64, weight float64) {

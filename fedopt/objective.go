@@ -17,8 +17,8 @@ const (
 	MimeLite
 )
 
-// Objective is what clients do in a round.
-type Objective struct {
+// LocalWork is what clients do in a round.
+type LocalWork struct {
 	Mu       float64 // pull of local models back to the server's (FedProx)
 	Momentum float64 // of local steps, from 0 in every round
 	// Adapt is the rate of the step that a client takes before each gradient, so that
@@ -44,7 +44,7 @@ type Objective struct {
 
 // ByRule adds what the server's rule asks for. The rule's hyper-parameters are those
 // of the job; the error says what the objective cannot have beside them.
-func (o Objective) ByRule(rule string, hyper map[string]any) (Objective, error) {
+func (o LocalWork) ByRule(rule string, hyper map[string]any) (LocalWork, error) {
 	method, ok := map[string]Method{"scaffold": Scaffold, "feddyn": FedDyn, "mime_lite": MimeLite}[rule]
 	if !ok {
 		return o, nil
@@ -74,7 +74,7 @@ func (o Objective) ByRule(rule string, hyper map[string]any) (Objective, error) 
 }
 
 // Extra is the role of the second vector that clients push.
-func (o *Objective) Extra() (role optim.Role, ok bool) {
+func (o *LocalWork) Extra() (role optim.Role, ok bool) {
 	switch o.Method {
 	case Scaffold:
 		return optim.Control, true
@@ -86,10 +86,10 @@ func (o *Objective) Extra() (role optim.Role, ok bool) {
 
 // Keeps says whether clients have a state of their own, as long as the model. It
 // must be the one before the round again if the round does not count.
-func (o *Objective) Keeps() bool { return o.Method == Scaffold || o.Method == FedDyn }
+func (o *LocalWork) Keeps() bool { return o.Method == Scaffold || o.Method == FedDyn }
 
 // WantsFull says whether clients need all their examples at once.
-func (o *Objective) WantsFull() bool {
+func (o *LocalWork) WantsFull() bool {
 	return o.LossAtStart || o.Method == MimeLite || o.Method == Scaffold && o.option == 1
 }
 
@@ -149,3 +149,8 @@ func (t *Trainer[T]) end(r *Round[T]) {
 		}
 	}
 }
+
+// Objective is the former name of [LocalWork].
+//
+// Deprecated: use [LocalWork].
+type Objective = LocalWork

@@ -1,6 +1,6 @@
 package fedopt
 
-// surrogate takes a local step by [Objective.Surrogate] smaller ones on what stands for the
+// surrogate takes a local step by [LocalWork.Surrogate] smaller ones on what stands for the
 // loss near the scores at w ([Round.Near]): S, with gradient g. Each goes as far along −g as
 //
 //	S(w − s·g) ≤ S(w) − ½·s·‖g‖²

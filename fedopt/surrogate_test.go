@@ -49,7 +49,7 @@ func TestGoldenSurrogate(t *testing.T) {
 			if h.Init != 1 || h.C != 0.5 || h.Backtrack != 0.9 {
 				t.Fatalf("%+v: the constants are others here", h)
 			}
-			trainer, w := NewTrainer[float64](Objective{Surrogate: h.Steps}, len(c.Weights)), c.Weights
+			trainer, w := NewTrainer[float64](LocalWork{Surrogate: h.Steps}, len(c.Weights)), c.Weights
 			for n, s := range c.Steps {
 				eta := h.Eta
 				if h.Schedule == "stochastic" {

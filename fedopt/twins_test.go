@@ -40,7 +40,7 @@ func train(t *testing.T, name string, rounds int) []float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := s.Objective.ByRule(s.Rule, s.Hyper)
+	o, err := s.LocalWork.ByRule(s.Rule, s.Hyper)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,9 @@
 package job
 
-import "tributary/aggregate"
+import (
+	"tributary/aggregate"
+	"tributary/fedopt"
+)
 
 // Aggregate says how contributions become one.
 //
@@ -12,3 +15,8 @@ type Aggregate = aggregate.Config
 //
 // Deprecated: use [Spec.Numerics].
 const Numerics = numerics
+
+// Objective is what the clients of a federated job do in a round.
+//
+// Deprecated: use [Spec.LocalWork]. The job's objective is [Spec.Loss].
+func (s *Spec) Objective() (fedopt.LocalWork, error) { return s.LocalWork() }

@@ -55,7 +55,7 @@ func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 // estimateObjective says which losses are not to be had without a gradient, or may be taken
 // only once.
 func (c *checker) estimateObjective(s *Spec, m *estimate.Method) {
-	if l, err := s.Objective(); err == nil && s.IsFederated() && (l.SecondOrder || l.Surrogate > 0) {
+	if l, err := s.LocalWork(); err == nil && s.IsFederated() && (l.SecondOrder || l.Surrogate > 0) {
 		c.bad("federated.local", "second_order and surrogate need derivatives, which an estimate does not have: leave them out")
 	}
 	if s.Loss.IsZero() {

@@ -89,7 +89,7 @@ func (s *Spec) KeepsStates() bool {
 // wantsFull says whether workers take gradients over all of their examples.
 func (s *Spec) wantsFull(rule *optim.Spec) bool {
 	if s.IsFederated() {
-		o, err := s.Objective()
+		o, err := s.LocalWork()
 		return err == nil && o.WantsFull()
 	}
 	return slices.Contains(rule.AllRoles(), optim.FullGrad)

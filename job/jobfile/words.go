@@ -56,7 +56,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 // waited for. What the strategy
 // before said of them goes with it.
 func takeOver(s *job.Spec, root *yaml.Node, st *fedopt.Strategy) {
-	l, o := &s.Federated.Local, &st.Objective
+	l, o := &s.Federated.Local, &st.LocalWork
 	l.Mu, l.Momentum, l.Adapt, l.Loss = o.Mu, o.Momentum, o.Adapt, job.LossOfSteps
 	if o.LossAtStart {
 		l.Loss = job.LossAtStart

@@ -18,7 +18,7 @@ import (
 // cohort is what the clients of a round are given and make. Its memory is kept from
 // round to round.
 type cohort struct {
-	o fedopt.Objective
+	o fedopt.LocalWork
 	n int // parameters
 	// given are the parameters that clients got who may still count, by the step for
 	// which they were asked.
@@ -29,7 +29,7 @@ type cohort struct {
 }
 
 func newCohort(spec *job.Spec, n int, dir string) (*cohort, error) {
-	o, err := spec.Objective()
+	o, err := spec.LocalWork()
 	if err != nil {
 		return nil, err
 	}

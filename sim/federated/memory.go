@@ -29,7 +29,7 @@ func MemoryOf(task *worker.Task) (m Memory, err error) {
 	if err != nil {
 		return m, err
 	}
-	o, err := p.Spec.Objective()
+	o, err := p.Spec.LocalWork()
 	if err != nil {
 		return m, err
 	}
@@ -50,7 +50,7 @@ func MemoryOf(task *worker.Task) (m Memory, err error) {
 }
 
 // vectors is how many vectors as long as the model a client takes.
-func vectors(o *fedopt.Objective) int {
+func vectors(o *fedopt.LocalWork) int {
 	n := 1
 	if _, ok := o.Extra(); ok {
 		n++

@@ -127,7 +127,7 @@ func TestLateClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, _ := task.Spec.Objective()
+	o, _ := task.Spec.LocalWork()
 	rec, err := task.Record()
 	if err != nil {
 		t.Fatal(err)
