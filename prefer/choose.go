@@ -50,6 +50,9 @@ func PassPairs(rates []float64, high, gap float64) (pairs []Pair) {
 // Liang et al., CVPR 2025.
 func Extremes(scores []float64, threshold float64) (Pair, bool) {
 	best, worst := slices.Max(scores), slices.Min(scores)
+	if math.IsNaN(best) {
+		return Pair{}, false
+	}
 	return Pair{slices.Index(scores, best), slices.Index(scores, worst)}, 2*Sigmoid(best-worst)-1 > threshold
 }
 
