@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/watch"
@@ -85,11 +86,16 @@ type killPlan struct {
 // run kills along the plan, compares, and returns how many pushes were left
 // incomplete between two of their chunks.
 func (p *killPlan) run(t *testing.T, seed uint64) int {
-	rng := rand.New(rand.NewPCG(seed, 0))
 	spec := smallJob(t, "name=kill", "steps=1000000", "optimizer.schedule={kind: constant}", "window=1", "chunk=48", "shards=2", "workers=3", "batch=4")
 	if p.rule != "" {
 		spec = ruleJob(t, p.rule, "name=kill", "steps=1000000", "optimizer.schedule={kind: constant}", "window=1", "chunk=48", "shards=2", "workers=3", "batch=4")
 	}
+	return p.runOn(t, spec, seed)
+}
+
+// runOn is run for any job that does not end by itself and has a constant learning rate.
+func (p *killPlan) runOn(t *testing.T, spec *job.Spec, seed uint64) int {
+	rng := rand.New(rand.NewPCG(seed, 0))
 	r := newRig(t, spec)
 	s := newSpy(t, r)
 	r.workers()
