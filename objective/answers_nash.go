@@ -70,7 +70,7 @@ func init() {
     nash_md_pg:         −Σ constant[π·(W − beta·g)]·logp`,
 		Notes: []string{
 			"The opponent is the policy π, or for nash_md and nash_md_pg π^(1 − mix)·ref^mix. It is the group with importance weights against old, or against the column sampler if there is one.",
-			"egpo is for an extragradient update rule and one update per rollout: the opponent is the half point, and g keeps its value at old. Its derivative is taken at the half point, which for a table is the paper's step.",
+			"egpo is for optimizer.rule extragradient, without which it is omd, and one update per rollout: the opponent is the half point, and g keeps its value at old. Its derivative is taken at the half point, which for a table is the paper's step.",
 		},
 		Hypers: []optim.Hyper{strength(0.1), oneOf("algorithm", "see the formula", "omd", "egpo", "nash_md", "nash_md_pg", "ipo2"),
 			number("mix", 0.1, 0, 1, "share of the reference in the opponent")},

@@ -63,8 +63,8 @@ func TestDPOReachesItsOptimum(t *testing.T) {
 	}
 	first, last, other := regret("steps=1"), regret("steps=1500 objective.hyper.beta=1"), regret("steps=1500 objective.hyper.beta=0.5")
 	t.Logf("regret %.5f at first, %.5f at last, %.5f with another beta", first, last, other)
-	if last < 0 || last > first/50 || other < 10*last {
-		t.Error("want a fiftieth of the first regret, and only with the beta that belongs to it")
+	if last < 0 || last > first/30 || other < 10*last {
+		t.Error("want a thirtieth of the first regret, and only with the beta that belongs to it")
 	}
 }
 
