@@ -13,7 +13,7 @@ func (s *Spec) cut(tensors []layout.Tensor) *Spec {
 	if err != nil {
 		return s // compiling says it
 	}
-	c, chunks := *s, s.Chunks
+	c, chunks := *s, max(s.Chunks, 8*s.DiLoCo.Fragments) // fragments are then of about one size
 	if e := s.Estimator(); e != nil && e.Seeded() {
 		// The weights of directions travel with every chunk: fewer do. It holds for all encodings,
 		// so that they give the same bits.

@@ -81,7 +81,7 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 		c.bad("closing.max_lag", "got %d, want 0 to %d", x.MaxLag, maxStaleness)
 	}
 	switch {
-	case !x.Impatient() && x.Grace == 0 && x.Spread == 0:
+	case !x.Impatient() && x.Grace == 0 && x.Spread == 0, s.HasFragments():
 		return
 	case s.Staleness < 0:
 		c.bad("closing", "leave it out: asynchronous jobs (staleness: -1) have no steps that close")

@@ -11,7 +11,7 @@ import (
 // version t+N+1. A later phase needs the version its update began with, a
 // gradient at the previous parameters those.
 func Versions(c round.Closing, staleness int, rule *optim.Spec) int {
-	if c.Who == round.Each {
+	if c.Who == round.Each || c.Fragments > 0 {
 		return 1
 	}
 	return 2*staleness + 2 + len(rule.Phases) - 1 + rule.History()

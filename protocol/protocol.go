@@ -19,7 +19,7 @@ import (
 // What is called a step here and in the protocol is one phase of the rule: of
 // a rule with two, such as SAM, updates 1, 2, … are steps 0 and 1, 2 and 3, ….
 // Steps, CutEvery and EvalEvery count such steps and are multiples of the
-// number of phases.
+// number of phases. In a job with fragments each of them is a phase.
 type Terms struct {
 	Job         string
 	Federated   bool // which numerics version counts
@@ -50,6 +50,7 @@ type Terms struct {
 	// NullBad turns a contribution that is not finite into an explicit null one, of weight
 	// zero on every shard. Else it is an error.
 	NullBad bool
+	DiLoCo  DiLoCo
 }
 
 // Update is how the steps of a job change its model.

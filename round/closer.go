@@ -96,6 +96,9 @@ type Site struct {
 
 // NewCloser returns the closer of a shard, at step 0.
 func (c Closing) NewCloser(at Site) Closer {
+	if c.Fragments > 0 {
+		return &fragmented{newLockstep(at)}
+	}
 	switch c.Who {
 	case Decided:
 		return &decided{newLockstep(at)}

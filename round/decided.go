@@ -29,10 +29,15 @@ func (c *decided) Decided(d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.View, ledger.Open:
 		c.DropFormer()
-	case ledger.Close: // this shard reported all members, so they are here
-		if d.Timeline == c.Ledger.Timeline && d.Step == c.open[0] {
-			c.Select(d.Step, d.Ranks[:min(len(d.Ranks), c.Ranks)]) // a peer may send anything
-			c.close(Step{d.Step, c.allChunks(), All})
-		}
+	case ledger.Close:
+		c.closeNamed(d)
+	}
+}
+
+// closeNamed closes the open step with the members of a Close. This shard reported all of them, so they are here.
+func (l *lockstep) closeNamed(d *ledger.Decision) {
+	if d.Timeline == l.Ledger.Timeline && d.Step == l.open[0] {
+		l.Select(d.Step, d.Ranks[:min(len(d.Ranks), l.Ranks)]) // a peer may send anything
+		l.close(Step{d.Step, l.allChunks(), All})
 	}
 }

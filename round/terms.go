@@ -5,6 +5,7 @@
 //   - A shard runs a [Closer]: streaming.go, decided.go or async.go.
 //   - The coordinator and the federated simulation run [Members].
 //   - A worker's session asks for the [Outcome] of what it has in flight.
+//   - With fragments, a shard runs fragments.go, the coordinator [Calls], and each learner a [Pacer].
 //
 // The package is pure: no clock, no network. Its API may change.
 package round
@@ -27,6 +28,8 @@ const (
 type Closing struct {
 	Who  Who
 	Sums bool // not with Each
+	// Fragments, if not 0, is the number of parts of the model that the rounds of learners update in turn.
+	Fragments int
 }
 
 // Atomic reports whether all chunks close together.

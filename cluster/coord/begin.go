@@ -118,6 +118,9 @@ func (c *Coordinator) takeBegin(d *ledger.Decision) {
 
 // forgetShards forgets what shards told of the timeline before.
 func (c *Coordinator) forgetShards() {
+	if c.learners != nil {
+		c.learners.restart()
+	}
 	for i := range c.shards {
 		s := &c.shards[i]
 		clear(s.saved)

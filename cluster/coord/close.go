@@ -52,6 +52,9 @@ func (c *Coordinator) arrived(rank int, now time.Duration) {
 
 // dueClose ends the open step or round as soon as the gate says how.
 func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
+	if c.learners != nil {
+		return c.learners.dueClose(now)
+	}
 	t := c.led.Next
 	if c.cfg.Closing.Who != round.Decided || !c.members.IsOpen() || c.ends(t) {
 		return nil
@@ -83,6 +86,9 @@ func (c *Coordinator) ends(t uint64) bool {
 
 // takeClose goes on to the next step.
 func (c *Coordinator) takeClose(d *ledger.Decision) {
+	if c.learners != nil {
+		c.learners.closed(d)
+	}
 	if c.led.Round != nil {
 		c.outs = append(c.outs, Out{Kind: NoteRound, Round: c.outcomes(d)})
 	}

@@ -43,6 +43,9 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	s.Rollbacks, s.RankMoves = c.led.Rollbacks, c.led.Moves
 	s.Nodes = c.nodes(now)
 	c.slow(&s, now)
+	if c.learners != nil {
+		c.learners.describe(&s)
+	}
 	s.WaitingFor = c.waiting(now)
 	return s
 }

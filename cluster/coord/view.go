@@ -30,6 +30,9 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 // gathers reports whether this coordinator has just started: it lets those it does not know yet
 // join again before it gives their ranks to others.
 func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
+	if c.learners != nil {
+		return c.learners.gathers(now)
+	}
 	return len(alive) < c.cfg.Workers && now-c.started < 2*c.cfg.WorkerTimeout
 }
 

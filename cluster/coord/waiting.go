@@ -75,6 +75,9 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 			return &watch.Wait{Kind: watch.ForServer, Names: c.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which computes", i)}
 		}
 	}
+	if c.learners != nil {
+		return c.learners.waiting(now)
+	}
 	return c.forRanks(now)
 }
 
@@ -152,13 +155,7 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 		return nil
 	}
 	x := &c.shards[lacking]
-	var quiet []int
-	for i := range c.shards {
-		if c.silence(i, now) > quietAfter {
-			quiet = append(quiet, i)
-		}
-	}
-	if len(quiet) > 0 {
+	if quiet := c.quietShards(now); len(quiet) > 0 {
 		return c.forServers(quiet, now)
 	}
 	if slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < x.since }) {
@@ -188,6 +185,16 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	}
 	c.callBack(w, names)
 	return w
+}
+
+// quietShards are those whose heartbeats are overdue.
+func (c *Coordinator) quietShards(now time.Duration) (quiet []int) {
+	for i := range c.shards {
+		if c.silence(i, now) > quietAfter {
+			quiet = append(quiet, i)
+		}
+	}
+	return quiet
 }
 
 func (c *Coordinator) lives(worker string) bool {

@@ -80,6 +80,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.uint("re", uint64(h.Resumes))
 	e.uint("at", h.At)
 	e.uint("rs", h.Resets)
+	e.uint("ru", h.Run)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
 	return e.buf.Bytes()[end:], e.buf.Bytes()[:end]
@@ -256,6 +257,8 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.Resumes = uint8(d.uint(math.MaxUint8))
 	case "at":
 		h.At = d.uint(math.MaxUint64)
+	case "ru":
+		h.Run = d.uint(math.MaxUint64)
 	case "rs":
 		h.Resets = d.uint(math.MaxUint64)
 	default:

@@ -14,7 +14,7 @@ type Use struct {
 
 // Uses are those of all kinds.
 var Uses = [NumKinds]Use{
-	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr rs",
+	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr rs ru",
 		"Tail: one chunk of a contribution in one role", "Ack"},
 	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn",
 		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it", ""},
@@ -80,6 +80,20 @@ var Uses = [NumKinds]Use{
 		"Heartbeat, every 500 ms, with the time spent on the work at hand", ""},
 	Awaited: {"Awaited", "shard → coordinator", "n",
 		"Tail: float64 pairs of a rank and the share of the last ten seconds in which only its worker was missing, at most 8, the latest first. Every second, until nobody is late", ""},
+	Call: {"Call", "worker → coordinator, coordinator → all, → one", "st ru",
+		"In a job with [fragments](../protocol.md#rounds-of-fragments): `st` rounds are called. A learner repeats it every five times `timeouts.retry`, with its [`Pace`](../../protocol/pace.go) as float64 in the tail", "Call, if it is new or the learner is behind"},
+	Journal: {"Journal", "worker → shard", "st pv ru c cr",
+		"The last part of a learner's update, for shard 0; `c` is the number of chunks. Tail: an [`Offer`](../../ledger/update.go) as JSON", "Kept, or Ack with a code"},
+	Kept: {"Kept", "shard → worker", "st ru c",
+		"The shard keeps this part of a learner's update until round `st` closes", ""},
+	Offered: {"Offered", "shard → coordinator", "st wk ru cr er tx",
+		"The shard holds all of a learner's update for the open round. Tail, from shard 0: its Journal. With `er tx` the update is invalid", "a Close decision"},
+	AskCommit: {"AskCommit", "worker → shard", "c st",
+		"Asks for the difference that makes version `st` of a chunk of the shared copy; 0: for its newest values", "Commit, when the version exists; or Ack with a code"},
+	Commit: {"Commit", "shard → worker", "c st e cr",
+		"Tail: in float32 the values of version `st`, in another encoding its difference from the version before", ""},
+	Echo: {"Echo", "worker → shard, shard → worker", "sq",
+		"What a learner sent before it, and has no answer to when it returns, is sent again", "Echo"},
 }
 
 // Common are the keys of fields that all messages of a sender have: of a worker, a shard,

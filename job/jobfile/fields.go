@@ -60,6 +60,8 @@ func defaults() map[string]string {
 	walk(reflect.ValueOf(&defaultFederated).Elem(), "federated.")
 	walk(reflect.ValueOf(&defaultFederated.Partition).Elem(), "data.partition.")
 	walk(reflect.ValueOf(&defaultDecentralized).Elem(), "decentralized.")
+	walk(reflect.ValueOf(&defaultDiLoCo).Elem(), "diloco.")
+	walk(reflect.ValueOf(&defaultLearners).Elem(), "learners.")
 	return out
 }
 

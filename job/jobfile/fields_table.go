@@ -200,6 +200,17 @@ var about = []Field{
 	{Path: "decentralized.mix_power", Range: "0 or more, below power; dsgd_annealed: below 0.5", Meaning: "Exponent of that weight."},
 	{Path: "decentralized.noise", Range: "0 or more", Meaning: "dsgd: standard deviation of noise added to each gradient. dsgd_annealed (0.01): size of the noise added to parameters."},
 
+	{Path: "diloco.every", Range: "1 or more", Meaning: "Inner steps between two commits of a parameter: docs/diloco.md. With this section steps counts passes over all fragments, and the defaults are ranks 64, checkpoint.every 10, timeouts.worker 1m, a quorum of half the live learners and Nesterov momentum."},
+	{Path: "diloco.fragments", Range: "1 to diloco.every, at most the number of chunks", Meaning: "Parts of the model; a round updates one."},
+	{Path: "diloco.align", Range: "shift, replace, blend", Meaning: "How a learner applies a commit. shift keeps the steps made since its update."},
+	{Path: "diloco.mix", Range: "0 to 1", Meaning: "shift, blend: share of its own deviation that a learner keeps."},
+	{Path: "learners.count", Range: "1 to 1024", Meaning: "Learners with which ps simulate runs a job with fragments. Each takes batch examples per inner step."},
+	{Path: "learners.speed", Range: "number or list; none: 1", Meaning: "Inner steps per second. A list repeats over the learners."},
+	{Path: "learners.uplink", Range: "number or list; none: unlimited", Meaning: "Upload speed in Mbit/s."},
+	{Path: "learners.mtbf", Range: "duration; 0: no failures", Meaning: "Mean time for which a learner runs until it fails."},
+	{Path: "learners.repair", Range: "duration", Meaning: "Mean time until it is back."},
+	{Path: "learners.lr", Range: "above 0", Meaning: "Learning rate of the inner optimizer, AdamW."},
+
 	{Path: "closing.quorum", Range: "0 to all ranks or clients; 0: all", Meaning: "Gradients or client updates without which no step commits. A round that misses its quorum is repeated with other clients, up to ten times."},
 	{Path: "closing.grace", Range: "duration; 0: until the deadline", Meaning: "Extra time for stragglers once the quorum is reached."},
 	{Path: "closing.deadline", Range: "duration; 0: none", Meaning: "Longest duration of a step or round."},
@@ -207,8 +218,8 @@ var about = []Field{
 	{Path: "closing.late", Range: "drop, count", Meaning: "Late gradients are dropped, or count in the next step as stale ones."},
 	{Path: "closing.max_lag", Range: "0 to 1024 steps", Meaning: "How many steps later they still count."},
 
-	{Path: "encoding.push", Range: "f32, bf16, f16, int8, topk, sign, seeds", Meaning: "Compression of gradients: docs/compression.md. encoding: int8 is short for this field with parameters in f32."},
-	{Path: "encoding.pull", Range: "f32, bf16, f16", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
+	{Path: "encoding.push", Range: "f32, bf16, f16, int8, int4, topk, sign, seeds", Meaning: "Compression of gradients: docs/compression.md. encoding: int8 is short for this field with parameters in f32."},
+	{Path: "encoding.pull", Range: "f32, bf16, f16; with fragments f32, int8, int4", Meaning: "Compression of the parameters that workers receive. Servers keep and export float32."},
 	{Path: "encoding.keep", Range: "0 to 1; 0: 0.01", Meaning: "topk: share of the gradient's elements that is sent, at least one per chunk."},
 
 	{Path: "checkpoint.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Checkpoint interval. Steps do not wait for checkpoints; in an asynchronous job ranks wait there for each other."},

@@ -33,6 +33,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	expandDecentralized(s, root)
 	expandEstimate(s, root)
 	expandProblem(s, root)
+	expandDiLoCo(s, root)
 	expandWorld(s, root)
 	if !s.IsSearch() && nodeAt(root, "search") != nil {
 		s.Search = DefaultSearch

@@ -53,6 +53,7 @@ func (p *Pipeline) encodings() string {
 		job.BF16:  "rounded to 8 bits, in the range of float32",
 		job.F16:   "rounded to 11 bits; more than 65504 is refused, and what is below 6e-8 becomes 0",
 		job.Int8:  "each 256 numbers rounded at random to 255 steps, so that the mean is right; the same bits for the same seed",
+		job.Int4:  "each 64 numbers rounded at random to 15 steps, so that the mean is right; the same bits for the same seed",
 		job.TopK:  fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
 		job.Seeds: fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
 		job.Sign:  "a sign each, and the mean magnitude of 256; a worker adds what that leaves out to its next push",

@@ -26,6 +26,10 @@ func (p *Pipeline) Explain() string {
 		}
 	}
 	s, l := p.Spec, p.Layout
+	if s.HasFragments() {
+		p.explainFragments(row)
+		return b.String()
+	}
 	if s.Draws() {
 		row("job", "%s: %d rounds; each asks %d of %d clients and counts %d; %d workers at the start serve them", s.Name, p.Steps/p.Phases, p.Ranks, s.Federated.Clients, s.Federated.Trained(), s.Workers)
 	} else {
@@ -58,6 +62,9 @@ func (p *Pipeline) Explain() string {
 
 // ExplainAlone is Explain for a job that runs in a simulation only.
 func (p *Pipeline) ExplainAlone() string {
+	if p.Spec.HasFragments() {
+		return p.Explain()
+	}
 	var b strings.Builder
 	s, l := p.Spec, p.Layout
 	clients := s.Federated.Clients

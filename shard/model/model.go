@@ -29,6 +29,9 @@ type Config struct {
 	Steps    int           // whose scalars are
 	Older    int           // versions before the newest that checkpoints contain
 	Alloc    func(n int) Memory
+	// Fragments, if above 1, take turns: a step updates every so many chunks.
+	Fragments int
+	Shared    bool // it keeps the copy that learners have, see [Model.Shared]
 }
 
 // Staged is what the ranks pushed for one step, as it came. Chunks are numbered in the
@@ -59,6 +62,7 @@ type Model struct {
 	work      scratch
 	list      sums
 	rounded   rounded
+	shared    []float32
 	nonFinite int // parameter that the update being made turned non-finite; −1: none
 }
 
@@ -87,6 +91,7 @@ func (m *Model) Start(initial []float32) {
 	m.initParams(m.cfg.Seed, initial)
 	m.initSlots(m.cfg.Seed)
 	m.agg.start()
+	m.startShared()
 }
 
 // Enter says that versions up to newest belong to a timeline.

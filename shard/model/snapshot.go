@@ -24,7 +24,7 @@ func (m *Model) AppendChunk(parts []snapshot.Section, ci int, v uint64) []snapsh
 	for back := 1; back <= m.cfg.Older && uint64(back) <= v; back++ {
 		add(fmt.Sprintf("params-%d", back), v-uint64(back))
 	}
-	parts = m.copySlots(parts, ci)
+	parts = m.copySlots(m.appendShared(parts, ci), ci)
 	for i, of := range m.agg.slots {
 		for rank, x := range of {
 			parts = append(parts, snapshot.Section{Name: m.agg.section(i, rank), Range: r, F32: slices.Clone(x[r.Lo-m.lo : r.Hi-m.lo])})
@@ -124,7 +124,7 @@ func (m *Model) Restore(v uint64, first bool, initial []float32, parts []snapsho
 	if h := uint64(m.spec.History()); v >= h && m.vers.floor > v-h {
 		return fmt.Errorf("section \"params-%d\" is not whole: the rule %s wants gradients there", v-m.vers.floor+1, m.spec.Name)
 	}
-	return nil
+	return m.restoreShared(first, parts)
 }
 
 // needs is how many values a checkpoint has to have of each section.

@@ -23,6 +23,10 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 	m.list.all = []float64{}
 	m.prepareTensors(n, sc)
 	for ci := range m.cfg.Chunks.Len() {
+		if m.rests(ci, sc.T) { // its blocks add nothing
+			protocol.EachBlock(m.lay, layout.Range{Lo: m.first + ci, Hi: m.first + ci + 1}, func(b layout.Block, t *layout.Tensor) { m.list.open(pass, t, b) })
+			continue
+		}
 		last := -1
 		m.eachSpan(in, ci, sc, false, func(bi int, b layout.Block, sp *optim.Span[float32]) {
 			t := &m.lay.Tensors[b.Tensor]
@@ -47,6 +51,9 @@ func (m *Model) RowSums(in Staged, sc *Step, n int, pass *optim.Pass) []float64 
 	l.all = []float64{}
 	protocol.EachBlock(m.lay, m.cfg.Chunks, func(b layout.Block, t *layout.Tensor) {
 		l.open(pass, t, b)
+		if m.rests(b.Chunk-m.first, sc.T) {
+			return
+		}
 		for lo := b.Lo; lo < b.Hi && len(l.block) > 0 && sc.Agg.Complete(c.spec); lo += optim.SpanLen {
 			hi := min(lo+optim.SpanLen, b.Hi)
 			c.span.At, c.span.Rows, c.span.Out, c.span.Next = lo, m.rows(in, b.Lo/m.lay.ChunkLen-m.first, sc.lead, lo, hi, sc), nil, nil

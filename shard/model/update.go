@@ -27,6 +27,9 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 		m.prepareTensors(last, sc)
 	}
 	for ci := lo; ci < hi; ci++ {
+		if m.rests(ci, sc.T) {
+			continue
+		}
 		m.carry(in, ci, sc)
 		m.shadowBuffers(ci, sc.T+1)
 		m.eachSpan(in, ci, sc, true, func(_ int, _ layout.Block, sp *optim.Span[float32]) {

@@ -1,0 +1,139 @@
+package client
+
+import (
+	"context"
+	"errors"
+
+	"tributary/comm"
+	"tributary/ledger"
+)
+
+var (
+	errNoLearner = errors.New("the job has no diloco.fragments: its workers call Pull and Push")
+	errLearner   = errors.New("the job has diloco.fragments: its workers are learners (Worker.Learn, or tributary.DiLoCo with fragments=)")
+)
+
+// Learn trains in a job with fragments until the job ends, ctx does or step fails. x has room for all
+// parameters and receives the newest. step makes one inner step on x, with the next batch of each
+// stream. To leave without losing steps, call [Worker.Drain] afterwards.
+func (w *Worker) Learn(ctx context.Context, x []float32, step func(ledger.Streams) (tokens uint64, loss float64, err error)) error {
+	for {
+		streams, err := w.exchangeAll(ctx, x)
+		if err != nil {
+			return err
+		}
+		tokens, loss, err := step(streams)
+		if err != nil {
+			return err
+		}
+		if err := w.Stepped(context.WithoutCancel(ctx), tokens, loss); err != nil {
+			return err
+		}
+	}
+}
+
+// Drain sends all fragments of x that have new inner steps. They count in their rounds, also after
+// [Worker.Close].
+func (w *Worker) Drain(ctx context.Context, x []float32) error {
+	err := w.WithLearner(ctx, func(l *Learner) error { l.Drain(); return nil })
+	if err == nil {
+		_, err = w.exchangeAll(ctx, x)
+	}
+	return err
+}
+
+func (w *Worker) exchangeAll(ctx context.Context, x []float32) (ledger.Streams, error) {
+	for {
+		fragments, streams, err := w.Due(ctx)
+		if err != nil || len(fragments) == 0 {
+			return streams, err
+		}
+		if _, err := w.Exchange(ctx, x, fragments); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// WithLearner calls f on the goroutine that owns the learner: to set its overlap, save or resume it.
+func (w *Worker) WithLearner(ctx context.Context, f func(*Learner) error) error {
+	if w.ses.learner == nil {
+		return errNoLearner
+	}
+	var err error
+	if cerr := w.call(ctx, func() { err = f(w.ses.learner) }); cerr != nil {
+		return cerr
+	}
+	return err
+}
+
+// Stepped is [Learner.Stepped].
+func (w *Worker) Stepped(ctx context.Context, tokens uint64, loss float64) error {
+	return w.WithLearner(ctx, func(l *Learner) error { w.send(l.Stepped(tokens, loss, w.now())); return nil })
+}
+
+// Due returns the fragments to exchange. If there are none, the next inner step may begin, on the
+// given streams. The errors are those of [Worker.Pull].
+func (w *Worker) Due(ctx context.Context) (fragments []int, streams ledger.Streams, err error) {
+	l := w.ses.learner
+	if l == nil {
+		return nil, nil, errNoLearner
+	}
+	werr := w.wait(ctx, func() bool {
+		due := l.Due(w.now())
+		fragments, streams, err = due.Fragments, l.Streams(), w.ses.Err()
+		return err != nil || len(fragments) > 0 || !due.Wait
+	})
+	return fragments, streams, errors.Join(werr, err)
+}
+
+// Exchange is [Learner.Exchange].
+func (w *Worker) Exchange(ctx context.Context, x []float32, fragments []int) (changed []int, err error) {
+	err = w.WithLearner(ctx, func(l *Learner) (err error) {
+		var outs []Out
+		changed, outs, err = l.Exchange(x, fragments, w.now())
+		w.send(outs)
+		return err
+	})
+	return changed, err
+}
+
+// queue hands a learner's messages to a goroutine for each connection: a full uplink must not hold
+// up inner steps. What finds no room is a lost message.
+func (w *Worker) queue(outs []Out) {
+	if w.toShards == nil {
+		w.toShards, w.toCoord = make(chan Out, 8*maxChunks), make(chan Out, 8*maxChunks)
+		w.others.Go(func() { w.sendQueued(w.toShards) })
+		w.others.Go(func() { w.sendQueued(w.toCoord) })
+	}
+	for _, o := range outs {
+		to := w.toShards
+		if o.Shard < 0 {
+			to = w.toCoord
+		}
+		select {
+		case to <- o:
+		default:
+		}
+	}
+}
+
+// sendQueued ends with the session; that for the coordinator sends the goodbye first.
+func (w *Worker) sendQueued(queue chan Out) {
+	send := func(o Out) {
+		conn, subject := w.route(&o)
+		if err := conn.Publish(subject, &o.H, o.Tail); comm.Never(err) {
+			w.opts.Logger.Error("can never be sent", "subject", subject, "err", err)
+		}
+	}
+	for {
+		select {
+		case o := <-queue:
+			send(o)
+		case <-w.ended:
+			for queue == w.toCoord && len(queue) > 0 {
+				send(<-queue)
+			}
+			return
+		}
+	}
+}

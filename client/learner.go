@@ -1,0 +1,360 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/comm/wire"
+	"tributary/ledger"
+	"tributary/protocol"
+	"tributary/round"
+)
+
+// Learner is the part of a [Session] that takes part in a job with fragments, as a pure state
+// machine. The application owns its parameters. Before its first inner step, and after telling
+// [Learner.Stepped] of each, it asks what is [Learner.Due] and lets [Learner.Exchange] work on those
+// fragments. All else happens while it computes. [Worker.Learn] does this for a Go program.
+type Learner struct {
+	// Overlap is the number of inner steps after an update at which the learner waits for the
+	// round's commit. It is negative at first: the learner never waits.
+	Overlap int
+
+	s     *Session
+	run   uint64 // the first incarnation of this process
+	state LearnerState
+	sent  []float32 // the parameters as the servers decode them from the last updates
+	pacer round.Pacer
+	link  link
+	up    uplink
+	down  downlink
+
+	started  bool   // the application has all fragments, and streams
+	leaving  bool   // it sends what it has,
+	leavesAt uint64 // for the rounds before this one
+	previous Effort // before the last inner step
+
+	pace                 protocol.Pace
+	began, resumed, told time.Duration // when training began, the inner step did, and the coordinator last heard
+}
+
+// Due is what a learner has to do before its next inner step.
+type Due struct {
+	Fragments []int // for [Learner.Exchange]
+	Wait      bool  // without fragments: it has to ask again later
+}
+
+func newLearner(s *Session) *Learner {
+	p := s.plan
+	l := &Learner{Overlap: -1, s: s, sent: make([]float32, p.Layout.P), pacer: round.Pacer{Every: p.DiLoCo.Every, Fragments: p.Phases, Rounds: p.Steps}}
+	l.state.Fragments = make([]FragmentState, p.Phases)
+	l.link.s, l.up.link = s, &l.link
+	l.down = downlink{link: &l.link, shared: make([]float32, p.Layout.P), scratch: make([]float32, p.Layout.ChunkLen)}
+	l.restart()
+	return l
+}
+
+// Learner returns the session's learner; nil before it has joined, and in a job without fragments.
+func (s *Session) Learner() *Learner { return s.learner }
+
+// restart enters a timeline. The application trains on until its fragments are replaced.
+func (l *Learner) restart() {
+	for _, u := range l.up.uploads {
+		l.pace.Lost += l.share(u.steps)
+	}
+	l.up.uploads = nil
+	l.link.restart()
+	l.down.restart()
+	l.pacer.Restart(l.s.led.Next)
+}
+
+// share is what inner steps of one fragment are of the whole model's.
+func (l *Learner) share(steps uint64) float64 { return float64(steps) / float64(l.s.plan.Phases) }
+
+// handle takes a message of a shard's present owner.
+func (l *Learner) handle(m *wire.Message) {
+	switch {
+	case m.Kind == wire.Commit:
+		l.down.take(m)
+	case m.Kind == wire.Kept && m.Run == l.run:
+		if u := l.up.kept(m); u != nil {
+			l.uploaded(u)
+		}
+	case m.Kind == wire.Echo:
+		l.link.echoed(m)
+	}
+}
+
+// uploaded measures an upload that has ended, whole or not.
+func (l *Learner) uploaded(u *upload) {
+	l.pacer.Uploaded(u.called, u.share())
+	l.pace.Upload = recent(l.pace.Upload, (l.s.now-u.began).Seconds()/max(u.share(), 1/float64(len(u.parts))))
+}
+
+// recent follows a time quickly when it rises, and slowly when it falls.
+func recent(old, x float64) float64 { return max(x, old+(x-old)/4, 1e-9) }
+
+func (l *Learner) decided(d *ledger.Decision) {
+	if d.Kind == ledger.Begin {
+		l.restart()
+	}
+	l.pacer.Opened(l.s.led.Next)
+	l.up.uploads = slices.DeleteFunc(l.up.uploads, func(u *upload) bool {
+		if u.round >= l.s.led.Next {
+			return false
+		}
+		unfinished := u.left > 0
+		if d.Kind == ledger.Close && d.Step == u.round && slices.Contains(d.Ranks, ledger.Member{Worker: l.s.cfg.Worker, Incarnation: l.run}) {
+			l.pace.Counted, u.left = l.pace.Counted+l.share(u.steps), 0
+			l.state.recorded(l.run, u.actions)
+		} else {
+			l.pace.Lost += l.share(u.steps)
+		}
+		if unfinished {
+			l.uploaded(u)
+		}
+		return true
+	})
+}
+
+// advance sends what can be sent. Requests for commits go first: they are small.
+func (l *Learner) advance() {
+	if l.run == 0 {
+		l.run = l.s.inc
+	}
+	if l.s.led.Finished {
+		return
+	}
+	l.down.advance()
+	l.up.advance(l.pace.Upload)
+	l.link.probe()
+	if l.pace.Steps > 0 && l.s.now-l.told >= 5*l.s.cfg.Retry {
+		l.call()
+	}
+}
+
+// call tells the coordinator which rounds are called, and the learner's pace.
+func (l *Learner) call() {
+	s := l.s
+	l.pace.Sent, l.pace.Received, l.told = float64(s.stats.BytesOut), float64(s.stats.BytesIn), s.now
+	h := s.header(wire.Call)
+	h.Step, h.Run = l.pacer.Called(), l.run
+	s.toCoord(h, l.pace.Encode())
+}
+
+// Stepped counts an inner step over so many tokens, or examples. loss may be 0.
+func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out {
+	l.s.outs, l.s.now = l.s.outs[:0], now
+	l.previous = l.state.Effort
+	l.state.add(tokens, loss)
+	p, took := &l.pace, (now - l.resumed).Seconds()
+	p.Steps, p.Tokens, p.Busy, p.Seconds, p.Step = p.Steps+1, p.Tokens+float64(tokens), p.Busy+took, (now - l.began).Seconds(), recent(p.Step, took)
+	if l.resumed = now; l.pacer.Stepped() || p.Steps == 1 {
+		l.call()
+	}
+	return l.s.outs
+}
+
+// Drain makes all fragments with new inner steps due. The learner waits until servers have them.
+func (l *Learner) Drain() { l.leaving, l.leavesAt = true, l.pacer.End() }
+
+// Streams are the ranks that the next inner step reads, with their positions.
+func (l *Learner) Streams() ledger.Streams {
+	return l.state.Streams.After(l.state.Steps - l.state.ReadFrom)
+}
+
+// fresh reports whether the shared copy of a fragment is newer than what the application has.
+func (l *Learner) fresh(q int) bool {
+	v, ok := l.down.version(q)
+	f := &l.state.Fragments[q]
+	return ok && (!f.checked || f.Timeline != l.s.led.Timeline || f.Version != v)
+}
+
+// readiness is that of round t once all fresh fragments are applied.
+func (l *Learner) readiness(t uint64) round.Readiness {
+	q := l.s.plan.FragmentOf(t)
+	f := &l.state.Fragments[q]
+	switch v, ok := l.down.version(q); {
+	case !ok || v != t/l.s.plan.Phases:
+		return round.Stale
+	case f.Sent && !l.fresh(q):
+		return round.Sent
+	case f.From.Steps == l.state.Steps:
+		return round.Untrained
+	}
+	return round.Trained
+}
+
+// rounds are those to send now.
+func (l *Learner) rounds() []uint64 {
+	switch {
+	case !l.started:
+		return nil
+	case l.leaving:
+		return l.pacer.Ready(l.readiness, l.leavesAt)
+	case l.up.busy():
+		return nil
+	}
+	return l.pacer.Choose(l.readiness, l.awaitsCommit())
+}
+
+// awaitsCommit reports whether the learner has used up its overlap in a round that is called.
+func (l *Learner) awaitsCommit() bool {
+	for q, f := range l.state.Fragments {
+		if l.Overlap >= 0 && f.Sent && l.state.Steps-f.From.Steps >= uint64(l.Overlap) && f.Version*l.s.plan.Phases+uint64(q) < l.pacer.Called() {
+			return true
+		}
+	}
+	return false
+}
+
+// Due says what has to happen before the next inner step.
+func (l *Learner) Due(now time.Duration) Due {
+	var d Due
+	for q := range l.state.Fragments {
+		if l.fresh(q) {
+			d.Fragments = append(d.Fragments, q)
+		}
+	}
+	whole := !slices.ContainsFunc(l.state.Fragments, func(f FragmentState) bool { return !f.checked })
+	if whole && (!l.started || len(l.state.Streams) == 0) {
+		l.takeStreams()
+		if !l.started && len(l.state.Streams) > 0 {
+			l.started, l.began = true, now
+			l.pacer.Start()
+		}
+	}
+	for _, t := range l.rounds() {
+		if q := l.s.plan.FragmentOf(t); !slices.Contains(d.Fragments, q) {
+			d.Fragments = append(d.Fragments, q)
+		}
+	}
+	d.Wait, l.resumed = l.waiting() != "", now
+	return d
+}
+
+// waiting says what keeps the learner from its next inner step, or from leaving.
+func (l *Learner) waiting() string {
+	switch led := &l.s.led; {
+	case l.leaving:
+		if l.started && len(l.assigned()) > 0 && (l.up.busy() || l.down.behind()) {
+			return "waiting for the servers to take the last updates"
+		}
+	case led.Next >= l.s.plan.Steps || led.Stopped && led.Next >= led.StopAt:
+		return "waiting for the job's last checkpoint"
+	case !l.started && l.down.behind():
+		return fmt.Sprintf("waiting for the model: %.1f of %.1f MB received", float64(l.s.stats.BytesIn)/1e6, float64(4*l.s.plan.Layout.P)/1e6)
+	case !l.started || len(l.state.Streams) == 0:
+		return fmt.Sprintf("waiting for a data stream: all %d are with other learners", l.s.plan.Ranks)
+	case l.awaitsCommit():
+		return fmt.Sprintf("waiting for a commit, as overlap = %d says", l.Overlap)
+	}
+	return ""
+}
+
+// Exchange applies commits to the given fragments of x, the application's parameters, and makes the
+// updates that are due of them. It touches no other fragment, and returns those that it changed.
+func (l *Learner) Exchange(x []float32, fragments []int, now time.Duration) (changed []int, outs []Out, err error) {
+	s := l.s
+	s.outs, s.now = s.outs[:0], now
+	if len(x) != s.plan.Layout.P {
+		return nil, nil, fmt.Errorf("%d parameters, want %d: %w", len(x), s.plan.Layout.P, wire.ErrBadShape)
+	}
+	for q := range l.state.Fragments {
+		if slices.Contains(fragments, q) && l.fresh(q) {
+			l.apply(x, q)
+			changed = append(changed, q)
+		}
+	}
+	if len(changed) > 0 && l.started {
+		l.takeStreams()
+	}
+	for _, t := range l.rounds() {
+		if slices.Contains(fragments, s.plan.FragmentOf(t)) && s.err == nil {
+			s.err = l.send(x, t)
+		}
+	}
+	s.advance()
+	return changed, s.outs, s.err
+}
+
+// apply brings a fragment of x to the version of the shared copy.
+func (l *Learner) apply(x []float32, q int) {
+	f, timeline := &l.state.Fragments[q], l.s.led.Timeline
+	v, _ := l.down.version(q)
+	if f.Timeline == timeline && f.Version == v && !f.Sent { // saved, and still current
+		f.checked = true
+		return
+	}
+	do, from := ledger.Merge, f.From
+	if !l.started || f.Timeline != timeline {
+		do, from = ledger.Load, l.state.Effort
+	} else if !f.Sent && from.Steps < l.previous.Steps { // the commit came during the last step
+		from = l.previous
+	}
+	for c, r := range l.s.plan.ChunksOf(q) {
+		switch own, shared := x[r.Lo:r.Hi], l.down.shared[r.Lo:r.Hi]; {
+		case do == ledger.Load:
+			copy(own, shared)
+		case f.Sent:
+			l.s.plan.Merge(c, own, shared, l.sent[r.Lo:r.Hi])
+		default:
+			l.s.plan.Merge(c, own, shared, nil)
+		}
+	}
+	if l.started {
+		l.pace.Lost += l.share(from.Steps - f.From.Steps)
+	}
+	*f = FragmentState{Timeline: timeline, Version: v, From: from, checked: true}
+	l.state.note(ledger.Action{Do: do, Timeline: timeline, Fragment: q, Version: v})
+}
+
+// send makes the update for round t.
+func (l *Learner) send(x []float32, t uint64) error {
+	p, st := l.s.plan, &l.state
+	q := p.FragmentOf(t)
+	f := &st.Fragments[q]
+	steps, tokens := st.Steps-f.From.Steps, st.Tokens-f.From.Tokens
+	u := &upload{round: t, run: l.run, steps: steps, weight: protocol.UpdateWeight(tokens, steps), loss: (st.Loss - f.From.Loss) / float64(max(steps, 1)),
+		began: l.s.now, called: l.pacer.Called()}
+	for c, r := range p.ChunksOf(q) {
+		tail, bad := p.EncodeUpdate(c, t, l.run, x[r.Lo:r.Hi], l.down.shared[r.Lo:r.Hi], l.sent[r.Lo:r.Hi])
+		if bad >= 0 {
+			return fmt.Errorf("%w: tensor %q is not finite after inner step %d; the job continues without it: lower the inner learning rate", ErrDiverged, p.Layout.Find(r.Lo+bad).Name, st.Steps)
+		}
+		u.parts = append(u.parts, part{chunk: c, tail: tail})
+	}
+	f.Sent, f.From = true, st.Effort
+	st.note(ledger.Action{Do: ledger.Send, Timeline: f.Timeline, Fragment: q, Version: f.Version, Run: l.run})
+	offer := ledger.Offer{Update: ledger.Update{Steps: steps, Tokens: tokens, Journal: st.Journal}, Streams: l.Streams()}
+	u.parts = append(u.parts, part{chunk: p.Layout.Chunks(), tail: offer.Encode()})
+	u.left, u.actions = len(u.parts), offer.First+uint64(len(offer.Actions))
+	l.up.uploads = append(l.up.uploads, u)
+	l.s.stats.Pushed++
+	return nil
+}
+
+// assigned are the streams that the view gives to this process, at their recorded positions.
+func (l *Learner) assigned() (streams ledger.Streams) {
+	for r, m := range l.s.led.Ranks {
+		if m.Worker == l.s.cfg.Worker && l.run != 0 && l.run <= m.Incarnation && m.Incarnation <= l.s.topInc {
+			streams = append(streams, [2]uint64{uint64(r), l.s.led.Position(r)})
+		}
+	}
+	return streams
+}
+
+// takeStreams makes the assigned streams those that the application reads. None goes back.
+func (l *Learner) takeStreams() {
+	streams, had := l.assigned(), l.Streams()
+	for i, s := range streams {
+		if j := slices.IndexFunc(had, func(h [2]uint64) bool { return h[0] == s[0] }); j >= 0 {
+			streams[i][1] = max(s[1], had[j][1])
+		}
+	}
+	if slices.Equal(streams, had) {
+		return
+	}
+	l.state.Streams, l.state.ReadFrom = streams, l.state.Steps
+	l.state.note(ledger.Action{Do: ledger.Read, Streams: streams})
+}

@@ -1,0 +1,43 @@
+package jobfile
+
+import (
+	"strconv"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"tributary/job"
+	"tributary/protocol"
+)
+
+var (
+	defaultDiLoCo   = job.DiLoCo{Every: 100, Fragments: 1, Align: protocol.Shift, Mix: 0.5}
+	defaultLearners = job.Learners{Count: 4, Repair: job.Duration(10 * time.Minute), LR: 0.003}
+)
+
+// expandDiLoCo sets the defaults that come with the sections diloco and learners.
+func expandDiLoCo(s *job.Spec, root *yaml.Node) {
+	simulated := nodeAt(root, "learners") != nil
+	if !s.HasFragments() && (simulated || nodeAt(root, "diloco") != nil) {
+		s.DiLoCo, s.Ranks, s.Workers = defaultDiLoCo, 64, 1
+		s.Checkpoint.Every, s.Timeouts.Worker = 10, job.Duration(time.Minute)
+		if valueAt(root, "optimizer", "rule") == "" {
+			s.Optimizer.Rule, s.Optimizer.Hyper = "sgd", map[string]any{"lr": 0.7, "momentum": 0.9, "nesterov": true}
+		}
+	}
+	if !simulated {
+		return
+	}
+	if s.Learners.Count == 0 {
+		s.Learners = defaultLearners
+	}
+	if n, err := strconv.Atoi(valueAt(root, "learners", "count")); err == nil {
+		s.Ranks = max(s.Ranks, n)
+	}
+	for _, list := range []string{"speed", "uplink"} { // one number is that of all
+		if n := nodeAt(root, "learners", list); n != nil && n.Kind == yaml.ScalarNode {
+			one := *n
+			*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{&one}}
+		}
+	}
+}

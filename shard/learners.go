@@ -1,0 +1,59 @@
+package shard
+
+import (
+	"tributary/comm/wire"
+	"tributary/ledger"
+)
+
+// learners are the parts of a shard that only a job with fragments has.
+type learners struct {
+	updates updates
+	commits commits
+}
+
+// newLearners returns nil for any other job.
+func (s *Shard) newLearners() *learners {
+	if s.cfg.Closing.Fragments == 0 {
+		return nil
+	}
+	return &learners{
+		updates{core: s.core, in: s.in, pending: make([][]*update, s.cfg.Closing.Fragments)},
+		commits{s.core, s.model, make([]committed, s.cfg.Chunks.Len()), make([]float32, s.cfg.Layout.ChunkLen)},
+	}
+}
+
+// handle takes m over if it is a learner's, and reports whether it was.
+func (l *learners) handle(m *wire.Message) bool {
+	switch m.Kind {
+	case wire.Push, wire.Journal:
+		l.updates.take(m)
+		return true
+	case wire.AskCommit:
+		l.commits.asked(m)
+	case wire.Echo:
+		h := l.commits.header(wire.Echo)
+		h.Seq = m.Seq
+		l.commits.toWorker(m.Worker, h, nil)
+	default:
+		return false
+	}
+	m.Release()
+	return true
+}
+
+// close releases all messages. l may be nil.
+func (l *learners) close() {
+	if l == nil {
+		return
+	}
+	for q := range l.updates.pending {
+		l.updates.drop(q)
+	}
+}
+
+// learnerSite is such a shard as its closer sees it.
+type learnerSite struct{ site }
+
+func (s learnerSite) Report(_ int, t uint64) { s.learners.updates.report(t) }
+
+func (s learnerSite) Select(t uint64, members []ledger.Member) { s.learners.updates.stage(t, members) }

@@ -1,0 +1,190 @@
+package shard
+
+import (
+	"fmt"
+	"slices"
+
+	"tributary/comm/wire"
+	"tributary/ledger"
+	"tributary/role"
+)
+
+// updates keeps what learners send for the next rounds of a job with fragments, one update for each
+// learner and fragment. An update stays until its round closes, also if its learner leaves. Then
+// those that count become the ranks of an ordinary step.
+type updates struct {
+	*core
+	in      *staging
+	pending [][]*update // by fragment, in the order of arrival
+	bytes   int64       // reserved for them
+}
+
+type update struct {
+	by       ledger.Member   // with the first incarnation of its process
+	chunks   []*wire.Message // of the fragment in this shard
+	offer    []byte          // a [ledger.Offer]; only shard 0 gets it
+	lacks    int             // messages
+	reported bool
+}
+
+// take keeps a Push or a Journal, or refuses it. It owns m.
+func (u *updates) take(m *wire.Message) {
+	u.stats.Pushes++
+	u.stats.BytesIn += uint64(len(m.Tail))
+	x, code, why := u.admit(m)
+	if code != wire.OK {
+		u.reject(m, code, why)
+		m.Release()
+		return
+	}
+	h := u.header(wire.Kept)
+	h.Step, h.Run, h.Chunk = m.Step, m.Run, m.Chunk
+	u.toWorker(m.Worker, h, nil)
+	switch i := (int(m.Chunk) - u.cfg.Chunks.Lo) / len(u.pending); {
+	case m.Kind == wire.Journal && x.offer == nil:
+		x.offer = slices.Clone(m.Tail)
+		m.Release()
+	case m.Kind == wire.Push && x.chunks[i] == nil:
+		x.chunks[i] = m
+	default:
+		u.stats.Duplicates++
+		m.Release()
+		return
+	}
+	u.stats.Taken++
+	if x.lacks--; x.lacks == 0 {
+		u.retry()
+	}
+}
+
+// admit returns the update that m is a part of.
+func (u *updates) admit(m *wire.Message) (*update, wire.Code, string) {
+	if code := u.current(&m.Header); code != wire.OK {
+		return nil, code, ""
+	}
+	open := u.closer.FirstOpen()
+	switch {
+	case m.Step < open:
+		return nil, wire.ErrLate, ""
+	case m.Step-open >= u.phases:
+		return nil, wire.ErrAhead, ""
+	}
+	by := ledger.Member{Worker: m.Worker, Incarnation: m.Run}
+	x := u.find(m.Step, by)
+	if x == nil && !slices.Contains(u.led.Ranks, ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}) {
+		return nil, wire.ErrNotInView, ""
+	}
+	if code, why := u.check(m); code != wire.OK || x != nil {
+		return x, code, why
+	}
+	chunks := (u.cfg.Chunks.Hi-1-u.cfg.FirstChunk(m.Step, u.cfg.Chunks.Lo))/len(u.pending) + 1
+	x = &update{by: by, chunks: make([]*wire.Message, chunks), lacks: chunks}
+	if u.cfg.ID == 0 {
+		x.lacks++
+	}
+	// The further ahead an update is, the less of the budget it may fill. The open round is never
+	// held back: shards that admitted different learners could not close it.
+	ahead, q := m.Step-open, u.cfg.FragmentOf(m.Step)
+	if ahead > 0 && u.bytes+u.size(x) > u.cfg.DiLoCo.Room/int64(u.phases)*int64(u.phases-ahead) {
+		u.stats.NoRoom++
+		return nil, wire.ErrBusy, "memory_budget holds early updates back"
+	}
+	u.pending[q], u.bytes = append(u.pending[q], x), u.bytes+u.size(x)
+	return x, wire.OK, ""
+}
+
+// check says what is wrong with a part of an update.
+func (u *updates) check(m *wire.Message) (wire.Code, string) {
+	c, q := int(m.Chunk), u.cfg.FragmentOf(m.Step)
+	switch {
+	case m.Pulled != m.Step/u.phases:
+		return wire.ErrGone, fmt.Sprintf("it is relative to version %d of fragment %d, want %d", m.Pulled, q, m.Step/u.phases)
+	case m.Kind == wire.Journal && !m.Sound():
+		return wire.ErrBadCRC, ""
+	case m.Kind == wire.Journal && u.cfg.ID != 0:
+		return wire.ErrBadShape, "journals are for shard 0"
+	case m.Kind == wire.Journal:
+		if _, err := ledger.DecodeOffer(m.Tail, u.cfg.Ranks); err != nil {
+			return wire.ErrBadShape, err.Error()
+		}
+		return wire.OK, ""
+	case c < u.cfg.Chunks.Lo || c >= u.cfg.Chunks.Hi || c%len(u.pending) != q || m.Role != role.Grad:
+		return wire.ErrBadShape, fmt.Sprintf("chunk %d is not of fragment %d in shard %d", c, q, u.cfg.ID)
+	}
+	return u.in.check(m)
+}
+
+// reject refuses m. The coordinator counts what no retry can mend.
+func (u *updates) reject(m *wire.Message, code wire.Code, why string) {
+	u.refuse(m, code, why)
+	if why != "" && !code.Retry() {
+		h := u.header(wire.Offered)
+		h.Step, h.Worker, h.Run, h.Code, h.Text = m.Step, m.Worker, m.Run, code, why
+		u.toCoord(h, nil)
+	}
+}
+
+func (u *updates) size(x *update) int64 {
+	return int64(len(x.chunks)) * int64(u.cfg.Push.Bytes(u.cfg.Layout.ChunkLen, nil))
+}
+
+func (u *updates) find(t uint64, by ledger.Member) *update {
+	for _, x := range u.pending[u.cfg.FragmentOf(t)] {
+		if x.by == by {
+			return x
+		}
+	}
+	return nil
+}
+
+// report tells the coordinator of the updates for round t that have become whole.
+func (u *updates) report(t uint64) {
+	for _, x := range u.pending[u.cfg.FragmentOf(t)] {
+		if x.lacks == 0 && !x.reported {
+			x.reported = true
+			h := u.header(wire.Offered)
+			h.Step, h.Worker, h.Run, h.CRC = t, x.by.Worker, x.by.Incarnation, wire.Checksum(x.offer)
+			u.toCoord(h, x.offer)
+		}
+	}
+}
+
+// repeat reports again: the coordinator may not have heard.
+func (u *updates) repeat() {
+	for _, x := range u.pending[u.cfg.FragmentOf(u.closer.FirstOpen())] {
+		x.reported = false
+	}
+	u.retry()
+}
+
+// stage makes the updates of members the ranks of step t, in their order, and drops all others.
+func (u *updates) stage(t uint64, members []ledger.Member) {
+	for rank, by := range members {
+		x := u.find(t, by)
+		if x == nil || x.lacks > 0 {
+			u.stop(fmt.Sprintf("round %d closed with an update of %s that shard %d does not have", t, by.Worker, u.cfg.ID))
+			return
+		}
+		for _, m := range x.chunks {
+			m.Pulled = t // to an aggregation it is not stale
+			e := u.in.at(int(m.Chunk)-u.cfg.Chunks.Lo, t, rank, 0)
+			*e = entry{msg: m, member: by, step: t}
+			u.in.view(e)
+		}
+		clear(x.chunks)
+		x.lacks = len(x.chunks)
+	}
+	u.drop(u.cfg.FragmentOf(t))
+}
+
+func (u *updates) drop(fragment int) {
+	for _, x := range u.pending[fragment] {
+		u.bytes -= u.size(x)
+		for _, m := range x.chunks {
+			if m != nil {
+				m.Release()
+			}
+		}
+	}
+	u.pending[fragment] = nil
+}
