@@ -61,6 +61,7 @@ func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {
 		{s.Staleness != 0, "staleness", "learners never wait: want 0"},
 		{s.OnLoss != Reassign, "on_loss", "streams are divided among live learners: want reassign"},
 		{s.RankState, "rank_state", "a stream has only its position: want false"},
+		{s.Data.Partition != Partition{}, "data.partition", "all learners read the same data: leave it out"},
 		{s.Level != "applied", "level", "learners do not wait for checkpoints: want applied"},
 		{s.IsFederated() || s.IsDecentralized() || s.Estimator() != nil, "diloco", "learners train by their own gradients: leave out federated, decentralized and estimate"},
 		{s.Encoding.Feedback() || s.Encoding.Push == Seeds, "encoding.push", "an update must stand by itself: want f32, bf16, f16, int8 or int4"},

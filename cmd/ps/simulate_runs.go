@@ -111,6 +111,9 @@ func newSimulated(s *job.Spec) (*simulated, error) {
 	case s.IsDecentralized():
 		r.name = s.Decentralized.Rule
 		r.curves = []curves.Measured{{Name: "mean model"}, {Name: "worst node"}}
+	case s.HasFragments():
+		r.name = "DiLoCo"
+		r.curves = []curves.Measured{{Name: r.name}}
 	case s.IsFederated():
 		r.name = s.Optimizer.Rule
 		if st, err := fedopt.Find(s.Strategy); err == nil && st.Rule == r.name {

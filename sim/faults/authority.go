@@ -36,7 +36,11 @@ func (w *world) replace(o *coord.Out) uint64 {
 		w.fail("decision %d stands behind decision %d", d.N, a.led.N)
 		return 0
 	}
-	w.audit.decision(d)
+	if w.replay == nil {
+		w.audit.decision(d)
+	} else {
+		w.replay.decision(d)
+	}
 	a.revision++
 	a.record, a.written = o.Tail, a.revision
 	a.led.Apply(d)

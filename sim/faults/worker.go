@@ -25,6 +25,7 @@ type workerNode struct {
 	name   string
 	starts int
 	procs  []*worker
+	saved  *saved // by a learner
 }
 
 func (n *workerNode) hear(m *wire.Message) {
@@ -41,6 +42,7 @@ type worker struct {
 	node    *workerNode
 	session *client.Session
 	view    view
+	app     *application // of a learner
 
 	busy   bool           // the application computes or waits for states
 	todo   client.Work    // what it works on
@@ -170,6 +172,10 @@ func (x *worker) sendAll(outs []client.Out) {
 // compute the step before it first fetches their state.
 func (x *worker) work() {
 	if x.busy {
+		return
+	}
+	if l := x.session.Learner(); l != nil {
+		x.learn(l)
 		return
 	}
 	x.session.Rewound() // it has no state but that of its ranks, which it loads

@@ -120,7 +120,8 @@ type world struct {
 	coordNode int
 	auth      authority
 	audit     audit
-	memory    memory // that processes share
+	replay    *replay // audits a job with fragments
+	memory    memory  // that processes share
 	detours   detours
 	stopped   bool // somebody asked for it, and the job did
 	resumed   bool // and went on
@@ -138,6 +139,9 @@ func newWorld(p Plan, g *golden, trace io.Writer) (*world, error) {
 	w.ranges = w.layout.Shards(w.pipe.Shards)
 	w.auth.led.Keep = p.Keep
 	w.audit.init(w, g)
+	if p.DiLoCo.Fragments > 0 {
+		w.replay = w.newReplay()
+	}
 	var names []string
 	for i := range p.Servers {
 		n := &serverNode{w: w, name: fmt.Sprintf("ps-%d", i+1), disk: map[cutFile][]byte{}, left: map[cutFile][]byte{}}

@@ -1,0 +1,178 @@
+package faults
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"tributary/aggregate"
+	"tributary/checkpoint"
+	"tributary/client"
+	"tributary/comm/wire"
+	"tributary/internal/rng"
+	"tributary/job"
+	"tributary/layout"
+	"tributary/ledger"
+	"tributary/protocol"
+	"tributary/round"
+	"tributary/sim/learners"
+)
+
+// Learners is a bit of seeds whose jobs have fragments. So has that of every eighth plain seed above 1500.
+const Learners = 1 << 60
+
+// drawFragments keeps the machines and faults of such a plan, and replaces its job.
+func (p *Plan) drawFragments(d *dice) {
+	if p.Seed&Learners == 0 && (p.Seed <= 1500 || p.Seed >= Learners || p.Seed%8 != 0) {
+		return
+	}
+	n := d.pick(1, 4)
+	p.DiLoCo = job.DiLoCo{Every: d.pick(n, 3*n), Fragments: n, Align: []string{protocol.Shift, protocol.Shift, protocol.Blend, protocol.Replace}[d.pick(0, 3)], Mix: 0.5}
+	p.Phases, p.Steps, p.CutEvery, p.EvalEvery = uint64(n), uint64(n*d.pick(4, 14)), uint64(n*d.pick(0, 3)), 0
+	p.Chunk, p.Closing = d.pick(3, 5), round.Closing{Who: round.Decided, Fragments: n}
+	p.Staleness, p.Pinned, p.Sparse, p.Broadcast, p.RankState, p.Recompute, p.Near, p.Nulls = 0, false, false, false, false, false, false, 0
+	p.OnLoss, p.Clients, p.Invite, p.Tickets = job.Reassign, 0, 1, 0
+	p.Waits = job.Closing{Quorum: d.pick(0, 1) * d.pick(1, p.Ranks), Late: job.LateDropped}
+	p.Push, p.Pull = []job.EncodingName{job.F32, job.Int8, job.Int4}[d.pick(0, 2)], []job.EncodingName{job.F32, job.Int8, job.Int4}[d.pick(0, 2)]
+	p.Rule, p.LR, p.Hyper = []string{"sgd", "delayed_nesterov", "adamw", "lamb"}[d.pick(0, 3)], 0.1, nil
+	p.Aggregate = aggregate.Config{Rule: []string{"mean", "mean", "rda", "median"}[d.pick(0, 3)]}
+	p.Closing.Sums = p.Rule == "lamb" || p.Aggregate.Rule == "rda"
+}
+
+// application is that of a learner's process.
+type application struct {
+	params  []float32
+	step    time.Duration
+	leaving bool
+}
+
+// saved is a learner's file.
+type saved struct {
+	params []float32
+	state  client.LearnerState
+}
+
+// innerStep moves parameters to a point that depends on all streams and positions.
+func innerStep(x []float32, streams ledger.Streams) {
+	k := rng.New(0, "inner")
+	for _, s := range streams {
+		k = k.With(s[0]).With(s[1])
+	}
+	for i := range x {
+		x[i] += float32(0.1 * (float32(k.Float64(uint64(i))) - x[i]))
+	}
+}
+
+// learn lets a learner exchange what is due, and begin its next inner step.
+func (x *worker) learn(l *client.Learner) {
+	w := x.w
+	if x.app == nil {
+		x.startLearning(l)
+	}
+	if x.session.Err() != nil {
+		return
+	}
+	switch due := l.Due(x.clock()); {
+	case len(due.Fragments) > 0:
+		x.busy = true
+		x.after(w.between(0, 5*time.Millisecond), func() { // it copies them from a GPU
+			_, outs, _ := l.Exchange(x.app.params, due.Fragments, x.clock()) // the session has the error
+			x.busy = false
+			x.do(outs)
+		})
+	case due.Wait:
+	case x.app.leaving:
+		x.node.saved = &saved{x.app.params, l.State()}
+		x.leave()
+		w.after(w.between(50*time.Millisecond, 3*time.Second), x.node.restart)
+	case w.plan.Faults.Leave > 0 && w.bad(0.02):
+		x.app.leaving = true
+		l.Drain()
+	default:
+		if w.chance(0.1) {
+			x.node.saved = &saved{slices.Clone(x.app.params), l.State()}
+		}
+		streams := l.Streams()
+		w.replay.held[wire.Checksum(wire.Bytes32(x.app.params))] = true
+		innerStep(x.app.params, streams)
+		x.busy = true
+		x.after(w.between(x.app.step, 2*x.app.step), func() {
+			x.busy = false
+			x.do(l.Stepped(uint64(len(streams)), 1, x.clock()))
+		})
+	}
+}
+
+func (x *worker) startLearning(l *client.Learner) {
+	w := x.w
+	x.app = &application{params: make([]float32, w.layout.P), step: 20 * time.Millisecond << w.intn(5)}
+	if w.chance(0.2) {
+		l.Overlap = w.intn(w.plan.DiLoCo.Every)
+	}
+	if s := x.node.saved; s != nil && w.chance(0.7) {
+		copy(x.app.params, s.params)
+		if err := l.Resume(s.state); err != nil {
+			w.fail("%s: %v", x.name, err)
+		}
+	}
+}
+
+// replay audits a job with fragments: the decisions alone must give the parameters of every inner
+// step that counted, and every checkpoint, bit for bit.
+type replay struct {
+	*learners.Replay
+	w    *world
+	held map[uint32]bool // checksums of the parameters that learners began an inner step with
+}
+
+func (w *world) newReplay() *replay {
+	all := layout.Range{Hi: w.layout.P}
+	first := given(w.plan.Seed, all)
+	if !w.plan.First {
+		w.layout.InitParams(w.plan.Seed, all, first)
+	}
+	r := &replay{w: w, held: map[uint32]bool{}}
+	inner := func(x []float32, streams ledger.Streams) {
+		if !r.held[wire.Checksum(wire.Bytes32(x))] {
+			w.fail("a learner's parameters differ from those of the replay")
+		}
+		innerStep(x, streams)
+	}
+	r.Replay = learners.NewReplay(w.pipe, first, func() learners.Inner { return inner })
+	return r
+}
+
+// decision follows what is about to be decided.
+func (r *replay) decision(d *ledger.Decision) {
+	err := r.Follow(d)
+	switch d.Kind {
+	case ledger.Close:
+		r.w.moved = r.w.now
+	case ledger.Cut:
+		err = r.compare(ledger.CutID{Timeline: d.Timeline, Step: d.Step})
+	}
+	if err != nil {
+		r.w.fail("replay: %v", err)
+	}
+}
+
+func (r *replay) compare(id ledger.CutID) error {
+	outer, err := r.At(id)
+	if err != nil {
+		return err
+	}
+	want := map[string][]float32{"params": outer.Params, "shared": outer.Shared}
+	for k, owner := range r.w.owner {
+		parts, err := checkpoint.Decode(r.w.servers[owner].read(cutFile{k, id}))
+		if err != nil {
+			return err
+		}
+		for _, p := range parts {
+			if x := want[p.Name]; x != nil && !slices.Equal(p.F32, x[p.Lo:p.Hi]) {
+				return errors.New("a checkpoint has other " + p.Name)
+			}
+		}
+	}
+	r.w.counts.Twins++
+	return nil
+}

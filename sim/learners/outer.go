@@ -1,0 +1,128 @@
+package learners
+
+import (
+	"slices"
+
+	"tributary/aggregate"
+	"tributary/comm/wire"
+	"tributary/job/plan"
+	"tributary/layout"
+	"tributary/optim"
+	"tributary/protocol"
+)
+
+// Outer is the servers of a job with fragments in one process: the plain twin of its shards, with the
+// same bits. Each fragment is a model of its own here.
+type Outer struct {
+	Params []float32
+	Shared []float32 // the copy that learners have
+
+	pipe      *plan.Pipeline
+	fragments []outerFragment
+}
+
+type outerFragment struct {
+	agg  *aggregate.Runner[float32]
+	rule *optim.Runner[float32]
+}
+
+// NewOuter starts from the given parameters.
+func NewOuter(p *plan.Pipeline, first []float32) (*Outer, error) {
+	o := &Outer{Params: slices.Clone(first), Shared: slices.Clone(first), pipe: p}
+	for q := range p.Closing.Fragments {
+		var tensors []layout.Tensor
+		var w []float32
+		for c, r := range p.ChunksOf(q) {
+			w = append(w, first[r.Lo:r.Hi]...)
+			for _, b := range p.Layout.Blocks(nil, c) {
+				if t := p.Layout.Tensors[b.Tensor]; len(tensors) == 0 || tensors[len(tensors)-1].Name != t.Name {
+					t.Shape = []int{0}
+					tensors = append(tensors, t)
+				}
+				tensors[len(tensors)-1].Shape[0] += b.Len()
+			}
+		}
+		l, err := layout.New(tensors, p.Layout.ChunkLen)
+		if err != nil {
+			return nil, err
+		}
+		o.fragments = append(o.fragments, outerFragment{aggregate.NewRunner(p.Agg, l, aggregate.RunnerOptions{Ranks: p.Ranks, Seed: p.Seed}), optim.NewRunner(p.Rule, l, w, optim.RunnerOptions{Seed: p.Seed})})
+	}
+	return o, nil
+}
+
+// Update is a learner's update as servers decode it.
+type Update struct {
+	Grad          []float32 // the chunks of the fragment, one after the other
+	Steps, Tokens uint64
+}
+
+// Commit makes round t.
+func (o *Outer) Commit(t uint64, updates []Update) error {
+	p := o.pipe
+	cs := make([]aggregate.Contribution[float32], len(updates))
+	for i, u := range updates {
+		cs[i].Meta, cs[i].G[optim.Grad] = aggregate.Meta{Rank: i, Examples: protocol.UpdateWeight(u.Tokens, u.Steps), Steps: u.Steps}, u.Grad
+	}
+	f := o.fragments[p.FragmentOf(t)]
+	in, err := f.agg.Step(cs)
+	if err != nil {
+		return err
+	}
+	in.LR = p.LR(t/p.Phases + 1)
+	f.rule.Step(in)
+	w, scratch := f.rule.Params(), make([]float32, p.Layout.ChunkLen)
+	for c, r := range p.ChunksOf(p.FragmentOf(t)) {
+		params, shared := o.Params[r.Lo:r.Hi], o.Shared[r.Lo:r.Hi]
+		if w = w[copy(params, w):]; p.Pull == wire.F32 {
+			copy(shared, params)
+		} else {
+			p.AppendCommit(nil, c, t, params, shared, scratch)
+		}
+	}
+	return nil
+}
+
+// Replica is the parameters of one learner, without the protocol.
+type Replica struct {
+	X []float32
+
+	terms *protocol.Terms
+	sent  map[int][]float32 // by chunk, since its last commit
+}
+
+// NewReplica returns one whose parameters are 0.
+func NewReplica(t *protocol.Terms) *Replica {
+	return &Replica{make([]float32, t.Layout.P), t, map[int][]float32{}}
+}
+
+// Load overwrites a fragment with the shared copy.
+func (r *Replica) Load(fragment int, shared []float32) {
+	for c, at := range r.terms.ChunksOf(fragment) {
+		copy(r.X[at.Lo:at.Hi], shared[at.Lo:at.Hi])
+		delete(r.sent, c)
+	}
+}
+
+// Merge applies a commit of a fragment.
+func (r *Replica) Merge(fragment int, shared []float32) {
+	for c, at := range r.terms.ChunksOf(fragment) {
+		r.terms.Merge(c, r.X[at.Lo:at.Hi], shared[at.Lo:at.Hi], r.sent[c])
+		delete(r.sent, c)
+	}
+}
+
+// Send returns [Update.Grad] for round t; nil if it is not finite.
+func (r *Replica) Send(t, run uint64, shared []float32) (grad []float32) {
+	p := r.terms
+	for c, at := range p.ChunksOf(p.FragmentOf(t)) {
+		r.sent[c] = make([]float32, at.Len())
+		tail, bad := p.EncodeUpdate(c, t, run, r.X[at.Lo:at.Hi], shared[at.Lo:at.Hi], r.sent[c])
+		if bad >= 0 {
+			return nil
+		}
+		grad = append(grad, make([]float32, at.Len())...)
+		protocol.DecodePush(grad[len(grad)-at.Len():], p.Layout, c, p.Push, tail, 0)
+	}
+	return grad
+}

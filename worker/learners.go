@@ -1,0 +1,27 @@
+package worker
+
+import (
+	"errors"
+
+	"tributary/internal/rng"
+)
+
+// LearnerGradient returns what simulated learners compute: it overwrites g with the gradient at x of
+// a batch that is drawn for the learner and its inner step. It is used by one goroutine.
+func (t *Task) LearnerGradient() (func(x []float32, learner int, step uint64, g []float32) (loss float64), error) {
+	if t.World != nil {
+		return nil, errors.New("simulated learners draw their batches from a data set: want data, and no world")
+	}
+	b, err := newBatch(t)
+	if err != nil {
+		return nil, err
+	}
+	indices := make([]int, t.Spec.Batch)
+	return func(x []float32, learner int, step uint64, g []float32) float64 {
+		k := rng.New(t.Spec.Seed, "learner").With(uint64(learner)).With(step)
+		for i := range indices {
+			indices[i] = k.IntN(uint64(i), t.Train.N)
+		}
+		return b.of(indices, x, g, b.moment(step, uint64(learner), step))
+	}, nil
+}
