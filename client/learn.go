@@ -44,11 +44,11 @@ func (w *Worker) Drain(ctx context.Context, x []float32) error {
 
 func (w *Worker) exchangeAll(ctx context.Context, x []float32) (ledger.Streams, error) {
 	for {
-		fragments, streams, err := w.Due(ctx)
-		if err != nil || len(fragments) == 0 {
-			return streams, err
+		due, err := w.Due(ctx)
+		if err != nil || len(due.Fragments) == 0 {
+			return due.Streams, err
 		}
-		if _, err := w.Exchange(ctx, x, fragments); err != nil {
+		if _, err := w.Exchange(ctx, x, due.Fragments); err != nil {
 			return nil, err
 		}
 	}
@@ -73,17 +73,16 @@ func (w *Worker) Stepped(ctx context.Context, tokens uint64, loss float64) error
 
 // Due returns the fragments to exchange. If there are none, the next inner step may begin, on the
 // given streams. The errors are those of [Worker.Pull].
-func (w *Worker) Due(ctx context.Context) (fragments []int, streams ledger.Streams, err error) {
+func (w *Worker) Due(ctx context.Context) (due Due, err error) {
 	l := w.ses.learner
 	if l == nil {
-		return nil, nil, errNoLearner
+		return due, errNoLearner
 	}
 	werr := w.wait(ctx, func() bool {
-		due := l.Due(w.now())
-		fragments, streams, err = due.Fragments, l.Streams(), w.ses.Err()
-		return err != nil || len(fragments) > 0 || !due.Wait
+		due, err = l.Due(w.now()), w.ses.Err()
+		return err != nil || len(due.Fragments) > 0 || !due.Wait
 	})
-	return fragments, streams, errors.Join(werr, err)
+	return due, errors.Join(werr, err)
 }
 
 // Exchange is [Learner.Exchange].

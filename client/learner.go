@@ -40,8 +40,10 @@ type Learner struct {
 
 // Due is what a learner has to do before its next inner step.
 type Due struct {
-	Fragments []int // for [Learner.Exchange]
-	Wait      bool  // without fragments: it has to ask again later
+	Fragments []int          // for [Learner.Exchange]
+	Wait      bool           // without fragments: it has to ask again later
+	Streams   ledger.Streams // that the next inner step reads
+	Rounds    uint64         // that have closed
 }
 
 func newLearner(s *Session) *Learner {
@@ -155,11 +157,12 @@ func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out 
 	return l.s.outs
 }
 
-// Drain makes all fragments with new inner steps due. The learner waits until servers have them.
-func (l *Learner) Drain() { l.leaving, l.leavesAt = true, l.pacer.End() }
+// Drain makes all fragments with new inner steps due. The learner waits until servers have them,
+// or have taken nothing for a minute, or for the time of an upload if that is longer.
+func (l *Learner) Drain() { l.leaving, l.leavesAt, l.link.moved = true, l.pacer.End(), l.s.now }
 
-// Streams are the ranks that the next inner step reads, with their positions.
-func (l *Learner) Streams() ledger.Streams {
+// streams are the ranks that the next inner step reads, with their positions.
+func (l *Learner) streams() ledger.Streams {
 	return l.state.Streams.After(l.state.Steps - l.state.ReadFrom)
 }
 
@@ -229,7 +232,7 @@ func (l *Learner) Due(now time.Duration) Due {
 			d.Fragments = append(d.Fragments, q)
 		}
 	}
-	d.Wait, l.resumed = l.waiting() != "", now
+	d.Wait, d.Streams, d.Rounds, l.resumed = l.waiting() != "", l.streams(), l.s.led.Next, now
 	return d
 }
 
@@ -237,7 +240,8 @@ func (l *Learner) Due(now time.Duration) Due {
 func (l *Learner) waiting() string {
 	switch led := &l.s.led; {
 	case l.leaving:
-		if l.started && len(l.assigned()) > 0 && (l.up.busy() || l.down.behind()) {
+		stalled := (l.s.now - l.link.moved).Seconds() > max(60, l.pace.Upload)
+		if l.started && !stalled && len(l.assigned()) > 0 && l.owes() {
 			return "waiting for the servers to take the last updates"
 		}
 	case led.Next >= l.s.plan.Steps || led.Stopped && led.Next >= led.StopAt:
@@ -250,6 +254,16 @@ func (l *Learner) waiting() string {
 		return fmt.Sprintf("waiting for a commit, as overlap = %d says", l.Overlap)
 	}
 	return ""
+}
+
+// owes reports whether a learner that leaves has an update under way, or lacks the commit before one.
+func (l *Learner) owes() bool {
+	for t := l.s.led.Next; t < min(l.leavesAt, l.pacer.End()); t++ {
+		if l.readiness(t) == round.Stale {
+			return true
+		}
+	}
+	return l.up.busy()
 }
 
 // Exchange applies commits to the given fragments of x, the application's parameters, and makes the
@@ -326,7 +340,7 @@ func (l *Learner) send(x []float32, t uint64) error {
 	}
 	f.Sent, f.From = true, st.Effort
 	st.note(ledger.Action{Do: ledger.Send, Timeline: f.Timeline, Fragment: q, Version: f.Version, Run: l.run})
-	offer := ledger.Offer{Update: ledger.Update{Steps: steps, Tokens: tokens, Journal: st.Journal}, Streams: l.Streams()}
+	offer := ledger.Offer{Update: ledger.Update{Steps: steps, Tokens: tokens, Journal: st.Journal}, Streams: l.streams()}
 	u.parts = append(u.parts, part{chunk: p.Layout.Chunks(), tail: offer.Encode()})
 	u.left, u.actions = len(u.parts), offer.First+uint64(len(offer.Actions))
 	l.up.uploads = append(l.up.uploads, u)
@@ -346,7 +360,7 @@ func (l *Learner) assigned() (streams ledger.Streams) {
 
 // takeStreams makes the assigned streams those that the application reads. None goes back.
 func (l *Learner) takeStreams() {
-	streams, had := l.assigned(), l.Streams()
+	streams, had := l.assigned(), l.streams()
 	for i, s := range streams {
 		if j := slices.IndexFunc(had, func(h [2]uint64) bool { return h[0] == s[0] }); j >= 0 {
 			streams[i][1] = max(s[1], had[j][1])

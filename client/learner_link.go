@@ -15,6 +15,7 @@ type link struct {
 	s      *Session
 	seq    uint64 // of the last Echo
 	shards []echoes
+	moved  time.Duration // when any last made progress
 }
 
 type echoes struct {
@@ -48,7 +49,7 @@ func (k *link) send(h wire.Header, tail []byte) request {
 }
 
 func (k *link) progressed(shard uint32) {
-	k.shards[shard].at, k.shards[shard].wait = k.s.now, k.s.cfg.Retry
+	k.moved, k.shards[shard].at, k.shards[shard].wait = k.s.now, k.s.now, k.s.cfg.Retry
 }
 
 func (k *link) echoed(m *wire.Message) {

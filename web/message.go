@@ -54,6 +54,9 @@ func trimmed(s watch.Status) status {
 			return w.Awaited
 		})
 	}
+	if len(s.Learners) > shown {
+		b.Learners = costliest(s.Learners, func(l watch.Learner) float64 { return -l.Counted })
+	}
 	if len(s.Nodes) > shown {
 		b.Nodes = costliest(s.Nodes, func(n watch.Node) float64 { return n.Silent })
 	}

@@ -22,6 +22,7 @@ func (t *Task) LearnerGradient() (func(x []float32, learner int, step uint64, g 
 		for i := range indices {
 			indices[i] = k.IntN(uint64(i), t.Train.N)
 		}
-		return b.of(indices, x, g, b.moment(step, uint64(learner), step))
+		b.take(indices, b.moment(1+step*uint64(len(indices))/uint64(t.Train.N), uint64(learner), step))
+		return b.grad(x, g)
 	}, nil
 }

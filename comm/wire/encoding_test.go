@@ -24,6 +24,7 @@ var whole = []struct {
 	{BF16, func(x, _ float64) float64 { return math.Abs(x)*0x1p-8 + 1e-45 }},
 	{F16, func(x, _ float64) float64 { return math.Abs(x)*0x1p-11 + 0x1p-25 }},
 	{Int8, func(_, most float64) float64 { return most/127*(1+1e-4) + 1e-34 }},
+	{Int4, func(_, most float64) float64 { return most/7*(1+0x1p-6) + 1e-34 }},
 	{TopK, func(x, _ float64) float64 { return math.Abs(x) }},
 	{Sign, func(_, most float64) float64 { return most }},
 }

@@ -1,7 +1,9 @@
 """A real broker and parameter servers for the tests, as processes."""
 
 import contextlib
+import json
 import os
+import pathlib
 import signal
 import subprocess
 import tempfile
@@ -11,7 +13,8 @@ PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), ".."
 
 
 class Cluster:
-    def __init__(self, servers=1):
+    def __init__(self, servers=1, *flags):
+        self.flags = flags  # of the servers
         self.dir = tempfile.TemporaryDirectory(prefix="tributary-")
         self.processes = {}
         broker = self.start("broker", "broker", "--port=-1", "--dir", self.path("broker"))
@@ -28,8 +31,18 @@ class Cluster:
         return p
 
     def serve(self, name):
-        p = self.start(name, "serve", "--nats", self.nats, "--name", name, "--dir", self.path(name))
+        p = self.start(name, "serve", "--nats", self.nats, "--name", name, "--dir", self.path(name), *self.flags)
         self._line(p, "is up")
+
+    def ps(self, *args: str) -> str:
+        """What a command prints."""
+        return subprocess.run([PS, *args, "--nats", self.nats], capture_output=True, text=True, timeout=120).stdout
+
+    def decisions(self, job: str) -> list[dict]:
+        """Those of a job so far, from all servers that have coordinated it."""
+        files = pathlib.Path(self.dir.name).glob(f"*/{job}/decisions.jsonl")
+        found = {d["n"]: d for f in files for d in map(json.loads, f.read_text().split("\n")[:-1])}
+        return [found[n] for n in sorted(found)]
 
     @staticmethod
     def _line(process, text):

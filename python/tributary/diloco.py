@@ -5,6 +5,7 @@ import types
 import torch
 
 from .batches import loader
+from .learner import Learner
 from .model import real
 from .torch import Optimizer
 
@@ -20,12 +21,23 @@ class DiLoCo:
     work on the one before. Then the new common parameters come in, of which
     `mix` is the share that this worker's own keep.
 
+    With `fragments` the result is a `Learner`: any number of them train at their own
+    speed, and a round exchanges one part of the model (docs/diloco.md).
+
     Douillard et al., "DiLoCo", 2023, arXiv:2311.08105, Algorithm 1; for the overlap
     Douillard et al., "Streaming DiLoCo with overlapping communication", 2025,
     arXiv:2501.18512, Algorithm 2.
     """
 
-    def __init__(self, model, inner, job, *, every, rule="sgd", lr=0.7, momentum=0.9, overlap=0, mix=0.5, **options):
+    def __new__(cls, *args, fragments=None, **options):
+        if fragments is not None:
+            return Learner(*args, fragments=fragments, **options)
+        for name in ("save", "align", "encoding", "quorum", "aggregate"):
+            if name in options:
+                raise ValueError(f"{name}= needs fragments=: say fragments=1 for the whole model")
+        return super().__new__(cls)
+
+    def __init__(self, model, inner, job, *, every, fragments=None, rule="sgd", lr=0.7, momentum=0.9, overlap=0, mix=0.5, **options):
         if every < 1:
             raise ValueError(f"every={every}: want 1 or more steps between two rounds")
         if not 0 <= overlap < every or not 0 <= mix <= 1:

@@ -21,7 +21,10 @@ class Follower:
 
     def update(self) -> bool:
         """Puts the newest shadow into the model; False if it had that already."""
-        answer = self._worker.ask("follow", name=self.job)
+        return self._read("follow")
+
+    def _read(self, op: str) -> bool:
+        answer = self._worker.ask(op, name=self.job)
         if "tensors" in answer:
             self._install(answer["tensors"], np.frombuffer(self._worker.region(answer["params"]), np.float32))
         self.version, self.ended = answer["version"], answer.get("final", False)
@@ -65,3 +68,13 @@ def follow(model: torch.nn.Module, job: str, *, nats: Optional[str] = None, join
         worker.close()
         raise
     return follower
+
+
+def load(job: str, model: torch.nn.Module, *, nats: Optional[str] = None, join: Optional[str] = None,
+         token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> int:
+    """Puts a job's newest parameters into a model without joining, and returns its step.
+    A job with fragments may be running; any other must have finished or stopped."""
+    with Follower(unwrap(model), job, Worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))) as reader:
+        reader._worker.greet()
+        reader._read("load")
+        return reader.version

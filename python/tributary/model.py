@@ -103,3 +103,10 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
             rates = [j + 1 for j in range(i)] + [0] + [j + 1 for j in range(i, len(others))]
             return groups, others, g["hyper"], rates
     raise ValueError("param_groups has all parameters, and each group has settings that another lacks: give those to the optimizer, too, as in Optimizer(…, weight_decay=0.01)")
+
+
+def shape_differences(there: dict[str, Any], here: Named) -> list[str]:
+    """A line for each tensor in which shapes by name differ from a model's."""
+    mine = {n: list(real(t).shape) for n, t in here.items()}
+    theirs = {n: list(shape) for n, shape in there.items()}
+    return [f"tensor {n} is {theirs.get(n, 'missing')} there and {mine.get(n, 'missing')} here" for n in {**theirs, **mine} if theirs.get(n) != mine.get(n)]

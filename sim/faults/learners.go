@@ -92,7 +92,7 @@ func (x *worker) learn(l *client.Learner) {
 		if w.chance(0.1) {
 			x.node.saved = &saved{slices.Clone(x.app.params), l.State()}
 		}
-		streams := l.Streams()
+		streams := due.Streams
 		w.replay.held[wire.Checksum(wire.Bytes32(x.app.params))] = true
 		innerStep(x.app.params, streams)
 		x.busy = true

@@ -1,0 +1,48 @@
+package protocol
+
+import (
+	"bytes"
+	"math"
+	"testing"
+
+	"tributary/comm/wire"
+	"tributary/layout"
+)
+
+// Quantized differences are unbiased, and each corrects the error of the one before.
+func TestCommitsConverge(t *testing.T) {
+	const n, draws = 131, 2000
+	l, err := layout.New([]layout.Tensor{{Name: "w", Shape: []int{n}}}, 256)
+	if err != nil {
+		t.Fatal(err)
+	}
+	terms := Terms{Layout: l, Pull: wire.Int4}
+	var params, shared, learners, sum, scratch [n]float32
+	for i := range params {
+		params[i] = float32(math.Sin(float64(i)))
+	}
+	for round := range uint64(draws) {
+		terms.AddCommit(0, terms.AppendCommit(nil, 0, round, params[:], make([]float32, n), scratch[:]), sum[:], scratch[:])
+	}
+	for round := range uint64(6) {
+		tail := terms.AppendCommit(nil, 0, round, params[:], shared[:], scratch[:])
+		if terms.AddCommit(0, tail, learners[:], scratch[:]); learners != shared || len(tail) != 3*2+66 {
+			t.Fatalf("round %d: %d bytes, equal copies: %v", round, len(tail), learners == shared)
+		}
+	}
+	for i, want := range params {
+		if math.Abs(float64(shared[i]-want)) > 1e-5 || math.Abs(float64(sum[i]/draws-want)) > 0.008 {
+			t.Errorf("parameter %d is %v after six commits, and %v on average after one: want %v", i, shared[i], sum[i]/draws, want)
+		}
+	}
+}
+
+func FuzzPace(f *testing.F) {
+	f.Add(Pace{Seconds: 2, Upload: 1}.Encode())
+	f.Add(Pace{Step: math.NaN()}.Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if p, ok := DecodePace(b); ok && (!bytes.HasPrefix(b, p.Encode()) || !(p.Step >= 0)) {
+			t.Errorf("%+v from %x", p, b)
+		}
+	})
+}
