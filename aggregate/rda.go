@@ -43,6 +43,6 @@ func radialDirectional(k *Step) {
 		return
 	}
 	for i := range w {
-		w[i] *= radius / math.Sqrt(square)
+		w[i] = float64(w[i]*radius) / math.Sqrt(square)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"tributary/optim"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 // DiLoCo makes the workers learners: each trains at its own speed, and a round merges one fragment
@@ -47,7 +47,7 @@ func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {
 	} else if s.Steps > maxSteps/uint64(d.Fragments) {
 		c.bad("steps", "got %d, want 1 to %d", s.Steps, maxSteps/uint64(d.Fragments))
 	}
-	c.word("diloco.align", d.Align, []string{protocol.Shift, protocol.Replace, protocol.Blend})
+	c.word("diloco.align", d.Align, []string{round.Shift, round.Replace, round.Blend})
 	if !(d.Mix >= 0 && d.Mix <= 1) {
 		c.bad("diloco.mix", "got %v, want 0 to 1", d.Mix)
 	}

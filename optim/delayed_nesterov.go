@@ -31,7 +31,7 @@ type delayedNesterov[T Float] struct {
 
 func newDelayedNesterov[T Float](v Values) (Rule[T], error) {
 	r := &delayedNesterov[T]{elementWise("delayed_nesterov", Slot{Name: "m"}, Slot{Name: "delta"}), v.Float("momentum"), v.Float("activation"), uint64(v.Int("period"))}
-	if r.activation*float64(r.period) > 1 {
+	if r.activation > 1/float64(r.period) {
 		return nil, &HyperError{"delayed_nesterov", "activation", "delayed_nesterov: activation must be at most 1/period"}
 	}
 	return r, nil
@@ -46,7 +46,7 @@ func (r *delayedNesterov[T]) Prepare(_ int, k *Step) {
 	if k.T%r.period == 0 {
 		a += 1 - float64(a*float64(r.period))
 	}
-	k.Coef = append(k.Coef[:0], k.LR, a*r.momentum)
+	k.Coef = append(k.Coef[:0], k.LR, float64(a*r.momentum))
 }
 
 // Apply implements [Rule].

@@ -6,6 +6,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/internal/rng"
 	"tributary/layout"
+	"tributary/round"
 )
 
 // In a job with P fragments, round t updates fragment t mod P: every P-th chunk from that one on.
@@ -19,13 +20,6 @@ type DiLoCo struct {
 	Mix   float64
 	Room  int64 // bytes of updates up to which a shard accepts early ones
 }
-
-// The ways to apply a commit c to a learner's parameters x.
-const (
-	Shift   = "shift"   // x + (1 − mix)·(c − s), with s as the servers decoded it from the update
-	Blend   = "blend"   // x + (1 − mix)·(c − x)
-	Replace = "replace" // c
-)
 
 // KeptCommits is the number of a chunk's last commits that a shard keeps. A learner that lacks more
 // gets the shared copy.
@@ -110,11 +104,11 @@ func (t *Terms) AddCommit(chunk int, tail []byte, shared, scratch []float32) {
 // Merge applies the newest shared copy of a chunk to a learner's parameters x. sent is nil if the
 // learner made no update since the last commit. Buffers take the shared values.
 func (t *Terms) Merge(chunk int, x, shared, sent []float32) {
-	if t.DiLoCo.Align == Replace {
+	if t.DiLoCo.Align == round.Replace {
 		copy(x, shared)
 		return
 	}
-	if sent == nil || t.DiLoCo.Align == Blend {
+	if sent == nil || t.DiLoCo.Align == round.Blend {
 		sent = x
 	}
 	share := float32(1 - t.DiLoCo.Mix)

@@ -91,9 +91,6 @@ func (c *Calls) ClosesAt(updates int, live []Attendee, now time.Duration) (at ti
 	if c.quorumAt == 0 {
 		c.quorumAt = now + 1
 	}
-	if c.called > c.next+1 {
-		return now, true
-	}
 	at = now
 	for _, a := range live {
 		switch {
@@ -103,6 +100,11 @@ func (c *Calls) ClosesAt(updates int, live []Attendee, now time.Duration) (at ti
 		case c.interval == 0 || a.Needs <= c.Cycle(): // a slower one is late in any case
 			at = max(at, c.began+2*a.Needs+leastGrace)
 		}
+	}
+	if c.called > c.next+1 {
+		// The next call ends the grace. A quorum that came after it shows that most learners are slower
+		// than the calls: without any grace, half of their updates would be lost.
+		at = min(at, max(now, c.quorumAt+max(0, c.quorumAt-c.calledAt)/2))
 	}
 	return at, true
 }

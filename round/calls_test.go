@@ -19,7 +19,7 @@ func TestCalls(t *testing.T) {
 		"all have left":        {called: 1, want: 21 * s},
 		"less than half":       {called: 2, live: []Attendee{here, near, near}, want: never},
 		"measured grace":       {called: 2, live: []Attendee{here, near}, want: 24*s + leastGrace},
-		"next call":            {called: 3, live: []Attendee{here, near}, want: 21 * s},
+		"after the next call":  {called: 3, live: []Attendee{here, near}, want: 21*s + s/2 + 1},
 		"too slow to wait for": {called: 2, live: []Attendee{here, far}, want: 21 * s},
 		"not training yet":     {called: 2, live: []Attendee{here, joining, joining}, want: 21 * s},
 		"given grace":          {Patience{Quorum: 1, Grace: s}, 2, []Attendee{here, far, far}, 22*s + 1},
@@ -31,6 +31,11 @@ func TestCalls(t *testing.T) {
 		c.Call(x.called, 20*s)
 		if at, ok := c.ClosesAt(1, x.live, 21*s); ok != (x.want != never) || ok && at != x.want {
 			t.Errorf("%s: closes at %v (%v), want %v", name, at, ok, x.want)
+		}
+		if c.Call(3, 22*s) {
+			if at, _ := c.ClosesAt(1, x.live, 22*s); at > 22*s {
+				t.Errorf("%s: closes at %v, after the next call", name, at)
+			}
 		}
 	}
 }

@@ -12,7 +12,7 @@ type Pacer struct {
 	Rounds           uint64 // of the job
 
 	next, called uint64    // rounds that have closed, and that were called
-	since        uint64    // inner steps since the last call
+	since        int64     // whole inner steps since the last call
 	stepFrom     uint64    // called, when the present inner step began
 	stepCalls    uint64    // during the last one
 	leads        [4]uint64 // calls during the last uploads
@@ -41,7 +41,7 @@ func (p *Pacer) Called() uint64 { return p.called }
 // Heard notes that n rounds are called.
 func (p *Pacer) Heard(n uint64) {
 	if n > p.called {
-		p.called, p.since = n, 0
+		p.called, p.since = n, -1 // the present step began before it
 	}
 }
 
@@ -57,9 +57,9 @@ func (p *Pacer) Stepped() bool {
 	p.since++
 	p.stepCalls = p.called - p.stepFrom
 	q := p.called % p.Fragments
-	calls := p.since >= (q+1)*p.Every/p.Fragments-q*p.Every/p.Fragments && !p.overdue() && p.called <= p.Rounds
+	calls := p.since >= int64((q+1)*p.Every/p.Fragments-q*p.Every/p.Fragments) && !p.overdue() && p.called <= p.Rounds
 	if calls {
-		p.Heard(p.called + 1)
+		p.called, p.since = p.called+1, 0
 	}
 	p.stepFrom = p.called
 	return calls

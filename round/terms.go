@@ -62,3 +62,10 @@ type Patience struct {
 	Late   bool
 	MaxLag uint64
 }
+
+// The ways to apply a commit c to a learner's parameters x.
+const (
+	Shift   = "shift"   // x + (1 − mix)·(c − s), with s as the servers decoded it from the update
+	Blend   = "blend"   // x + (1 − mix)·(c − x)
+	Replace = "replace" // c
+)

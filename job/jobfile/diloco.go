@@ -7,11 +7,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"tributary/job"
-	"tributary/protocol"
+	"tributary/round"
 )
 
 var (
-	defaultDiLoCo   = job.DiLoCo{Every: 100, Fragments: 1, Align: protocol.Shift, Mix: 0.5}
+	defaultDiLoCo   = job.DiLoCo{Every: 100, Fragments: 1, Align: round.Shift, Mix: 0.5}
 	defaultLearners = job.Learners{Count: 4, Repair: job.Duration(10 * time.Minute), LR: 0.003}
 )
 

@@ -53,7 +53,7 @@ func TestEncoding(t *testing.T) {
 // What cannot go together is refused, with the field and the reason.
 func TestEncodingRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		"encoding: int4":                                    `encoding.push`,
+		"encoding: int3":                                    `encoding.push`,
 		"encoding: {pull: int8}":                            "encoding.pull",
 		"encoding: {push: int8, keep: 0.5}":                 "encoding.keep: has no meaning for int8",
 		"encoding: {push: topk, keep: 2}":                   "encoding.keep: got 2",

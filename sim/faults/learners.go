@@ -13,7 +13,6 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/ledger"
-	"tributary/protocol"
 	"tributary/round"
 	"tributary/sim/learners"
 )
@@ -27,7 +26,7 @@ func (p *Plan) drawFragments(d *dice) {
 		return
 	}
 	n := d.pick(1, 4)
-	p.DiLoCo = job.DiLoCo{Every: d.pick(n, 3*n), Fragments: n, Align: []string{protocol.Shift, protocol.Shift, protocol.Blend, protocol.Replace}[d.pick(0, 3)], Mix: 0.5}
+	p.DiLoCo = job.DiLoCo{Every: d.pick(n, 3*n), Fragments: n, Align: []string{round.Shift, round.Shift, round.Blend, round.Replace}[d.pick(0, 3)], Mix: 0.5}
 	p.Phases, p.Steps, p.CutEvery, p.EvalEvery = uint64(n), uint64(n*d.pick(4, 14)), uint64(n*d.pick(0, 3)), 0
 	p.Chunk, p.Closing = d.pick(3, 5), round.Closing{Who: round.Decided, Fragments: n}
 	p.Staleness, p.Pinned, p.Sparse, p.Broadcast, p.RankState, p.Recompute, p.Near, p.Nulls = 0, false, false, false, false, false, false, 0
