@@ -17,7 +17,7 @@ func (s *Shard) newLearners() *learners {
 		return nil
 	}
 	return &learners{
-		updates{core: s.core, in: s.in, pending: make([][]*update, s.cfg.Closing.Fragments)},
+		updates{core: s.core, in: s.in, pending: make([][]*held, s.cfg.Closing.Fragments)},
 		commits{s.core, s.model, make([]committed, s.cfg.Chunks.Len()), make([]float32, s.cfg.Layout.ChunkLen)},
 	}
 }

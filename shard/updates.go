@@ -15,11 +15,12 @@ import (
 type updates struct {
 	*core
 	in      *staging
-	pending [][]*update // by fragment, in the order of arrival
-	bytes   int64       // reserved for them
+	pending [][]*held // by fragment, in the order of arrival
+	bytes   int64     // reserved for them
 }
 
-type update struct {
+// held is one update.
+type held struct {
 	by       ledger.Member   // with the first incarnation of its process
 	chunks   []*wire.Message // of the fragment in this shard
 	offer    []byte          // a [ledger.Offer]; only shard 0 gets it
@@ -58,7 +59,7 @@ func (u *updates) take(m *wire.Message) {
 }
 
 // admit returns the update that m is a part of.
-func (u *updates) admit(m *wire.Message) (*update, wire.Code, string) {
+func (u *updates) admit(m *wire.Message) (*held, wire.Code, string) {
 	if code := u.current(&m.Header); code != wire.OK {
 		return nil, code, ""
 	}
@@ -78,7 +79,7 @@ func (u *updates) admit(m *wire.Message) (*update, wire.Code, string) {
 		return x, code, why
 	}
 	chunks := (u.cfg.Chunks.Hi-1-u.cfg.FirstChunk(m.Step, u.cfg.Chunks.Lo))/len(u.pending) + 1
-	x = &update{by: by, chunks: make([]*wire.Message, chunks), lacks: chunks}
+	x = &held{by: by, chunks: make([]*wire.Message, chunks), lacks: chunks}
 	if u.cfg.ID == 0 {
 		x.lacks++
 	}
@@ -124,11 +125,11 @@ func (u *updates) reject(m *wire.Message, code wire.Code, why string) {
 	}
 }
 
-func (u *updates) size(x *update) int64 {
+func (u *updates) size(x *held) int64 {
 	return int64(len(x.chunks)) * int64(u.cfg.Push.Bytes(u.cfg.Layout.ChunkLen, nil))
 }
 
-func (u *updates) find(t uint64, by ledger.Member) *update {
+func (u *updates) find(t uint64, by ledger.Member) *held {
 	for _, x := range u.pending[u.cfg.FragmentOf(t)] {
 		if x.by == by {
 			return x
