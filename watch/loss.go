@@ -10,6 +10,9 @@ const (
 
 // Loss watches a job's training loss. The zero value is ready.
 type Loss struct {
+	// MayRise says that only a loss that is not finite is bad: that of a policy grows with its returns.
+	MayRise bool
+
 	recent      [lossOver]float64
 	n           int     // of recent that are filled, or more
 	first, best float64 // mean; 0: not known yet
@@ -47,7 +50,7 @@ func (l *Loss) Add(step uint64, x float64) {
 
 func (l *Loss) judge(step uint64, x, mean float64) {
 	limit := max(badTimes*l.best, converged*l.first)
-	if l.best <= 0 { // such a loss has no multiples
+	if l.MayRise || l.best <= 0 { // such a loss has no multiples
 		l.bad = nil
 		return
 	}

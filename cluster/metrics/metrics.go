@@ -76,6 +76,7 @@ const (
 func New(pipe *plan.Pipeline, dir string, log *slog.Logger) *Recorder {
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir, ranks: pipe.Ranks, federated: pipe.Spec.IsFederated(), draws: pipe.Spec.Draws(),
 		known: pipe.Spec.Measures(), newest: map[string]float64{}}
+	m.losing.MayRise = pipe.Spec.HasWorld()
 	push, pull := pipe.StepBytes()
 	m.pushed, m.handed = float64(push)*float64(pipe.Ranks), float64(pull)
 	m.last.Job, m.last.State, m.last.Steps = pipe.Spec.Name, watch.Waiting, pipe.Steps
