@@ -38,6 +38,9 @@ type Game struct {
 	Draw func(s []float64) []Stroke
 }
 
+// Key names a stream of random numbers, whose draws are numbered.
+type Key = rng.Key
+
 // Policy returns the probabilities of the actions in each state. They last until its next call.
 type Policy func(states [][]float64) [][]float64
 

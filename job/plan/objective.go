@@ -14,7 +14,9 @@ func (p *Pipeline) objective() []string {
 		return []string{err.Error()}
 	}
 	lines := []string{l.Name + ": " + l.Doc}
-	if len(l.Columns) > 0 {
+	if p.Spec.HasWorld() {
+		lines = append(lines, p.rollouts())
+	} else if len(l.Columns) > 0 {
 		lines = append(lines, "needs "+strings.Join(l.Columns, " and ")+" of each example")
 	}
 	if l.Draw != nil {
@@ -39,4 +41,18 @@ func (p *Pipeline) objective() []string {
 		lines = append(lines, fmt.Sprintf("%d parameters of its own: objective.*", own))
 	}
 	return lines
+}
+
+// rollouts says what is sampled, and how long it is kept.
+func (p *Pipeline) rollouts() string {
+	s := p.Spec
+	source, err := s.NewSource()
+	if err != nil {
+		return err.Error()
+	}
+	w := source.Spec()
+	if s.IsFederated() {
+		return fmt.Sprintf("each client samples %d %s of %s in each round, and keeps none", w.Units, w.Unit, s.World.Name)
+	}
+	return fmt.Sprintf("each rank samples %d %s of %s every %d updates, and then pushes a state of %s", w.Units, w.Unit, s.World.Name, s.World.Epochs*w.Units/s.Batch, Rounded(int64(bytesF32*source.StateLen())))
 }

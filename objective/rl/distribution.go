@@ -36,7 +36,16 @@ func logp(b *batch) value {
 }
 
 // logRatio compares the policy with the one that sampled. It is bounded, so that ratios are finite.
-func logRatio(b *batch) value { return logp(b).Sub(b.Get("old_logp")).Clip(-20, 20) }
+// A rollout stores float32: where logp rounds to what is stored, the ratio is exactly 1.
+func logRatio(b *batch) value {
+	now, old := logp(b), b.Get("old_logp").Plus(0)
+	for i, x := range now.Data() {
+		if float64(float32(x)) == old.Data()[i] {
+			old.Data()[i] = x
+		}
+	}
+	return now.Sub(old).Clip(-20, 20)
+}
 
 func ratio(b *batch) value { return column(b, "ratio", func() value { return logRatio(b).Exp() }) }
 

@@ -1,0 +1,57 @@
+// Command rewards shows the functions that judge rewards, policies and tasks, on a small Markov
+// decision process: STARC, SharpeRatio@k, Pareto regret and the transfer step of CAMRL.
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"tributary/objective/rl"
+	"tributary/tape"
+	"tributary/world/mdp"
+)
+
+const states, actions, gamma = 6, 3, 0.9
+
+func main() {
+	p := mdp.Random(states, actions, 1)
+	other := mdp.Process{Transition: p.Transition, Reward: mdp.Table(states, actions, func(s, a, next int) float64 { return p.Reward[s][a][next] + 0.3*float64(a-1) })}
+	shaped, uniform := p.Shaped([]float64{5, -3, 0, 8, 1, 2}, gamma), slices.Repeat([][]float64{{1.0 / 3, 1.0 / 3, 1.0 / 3}}, states)
+	distance := func(q mdp.Process) float64 {
+		return mdp.Distance(p.Advantages(uniform, gamma), q.Advantages(uniform, gamma), 2)
+	}
+	fmt.Printf("STARC distance of a shaped reward %.3f, of a biased one %.3f\n", distance(shaped), distance(other))
+
+	// Nine policies, valued under the true reward and under the biased one.
+	var truth, estimates []float64
+	var arms [][]float64
+	for i := range 9 {
+		policy := make([][]float64, states)
+		for s := range policy {
+			policy[s] = make([]float64, actions)
+			policy[s][(i+s*(i/actions))%actions] = 1
+		}
+		truth, estimates = append(truth, p.Values(policy, gamma)[0]), append(estimates, other.Values(policy, gamma)[0])
+		arms = append(arms, []float64{truth[i], estimates[i]})
+	}
+	behaviour := p.Values(uniform, gamma)[0]
+	fmt.Printf("SharpeRatio@3 of exact estimates %.3f, of biased ones %.3f\n", rl.SharpeAtK(truth, truth, behaviour, 3), rl.SharpeAtK(estimates, truth, behaviour, 3))
+	fmt.Printf("Pareto regret of trying each policy once %.3f\n", rl.ParetoRegret(arms, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}))
+
+	losses := []float64{0.5, 3, 1}
+	fmt.Printf("CAMRL trains together with chance %.3f; task 0 gives the others %.3f\n", rl.MultiTaskChance(500, losses), transfer(losses, 0)[1:])
+}
+
+// transfer fits a task's row of the transfer matrix.
+func transfer(losses []float64, task int) []float64 {
+	row := make([]float64, len(losses))
+	for k := range 10 {
+		x := new(tape.Tape).Column(row)
+		reference, ranking := rl.TransferTerms(x, losses, task, 0.2)
+		row = rl.FrankWolfe(row, tape.Grad(nil, reference.Add(ranking), x)[0].Data(), 0.05, k)
+	}
+	for i := range row {
+		row[i] = max(row[i], 0)
+	}
+	return row
+}
