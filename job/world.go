@@ -14,7 +14,6 @@ import (
 
 // Limits of the section world.
 const (
-	maxGames     = 1 << 16
 	maxRankState = 1 << 20 // bytes, as the protocol has it
 	maxRollout   = 1 << 26 // bytes, of a client's, which never travels
 )
@@ -48,9 +47,9 @@ func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
 		c.errors("world.name", err)
 		return
 	}
-	c.between("world.games", w.Games, 1, maxGames)
-	c.between("world.steps", w.Steps, 1, maxGames)
-	c.between("world.replay", w.Replay, 0, maxGames)
+	c.between("world.games", w.Games, 1, world.MaxCount)
+	c.between("world.steps", w.Steps, 1, world.MaxCount)
+	c.between("world.replay", w.Replay, 0, world.MaxCount)
 	if !s.IsFederated() {
 		c.between("world.epochs", w.Epochs, 1, maxBatch)
 	}

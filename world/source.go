@@ -37,6 +37,9 @@ func NewSource(c Config, l *objective.Loss, seed uint64) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	if min(c.Games, c.Steps, 1+c.Replay) < 1 || max(c.Games, c.Steps, c.Replay) > MaxCount {
+		return nil, fmt.Errorf("%d games, %d steps, replay %d: want up to %d each, and at least one move", c.Games, c.Steps, c.Replay, MaxCount)
+	}
 	hyper, err := (&optim.Def{Name: d.Name, Hypers: d.Hypers}).Resolve(c.Hyper)
 	if err != nil {
 		return nil, err

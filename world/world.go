@@ -29,6 +29,9 @@ type Config struct {
 	Hyper  map[string]any `json:"hyper,omitempty" yaml:"hyper,omitempty"`
 }
 
+// MaxCount bounds Games, Steps and Replay.
+const MaxCount = 1 << 16
+
 // IsZero reports whether nothing was chosen.
 func (c Config) IsZero() bool {
 	return c.Name == "" && c.Stored == "" && c.Games == 0 && c.Steps == 0 && c.Epochs == 0 && c.Replay == 0 && len(c.Hyper) == 0

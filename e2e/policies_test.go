@@ -7,12 +7,15 @@ import (
 	"tributary/job"
 )
 
-// GRPO and iterated DPO give the same bits on any cluster, and after kills. A rollout lasts 7
+// PPO, a target that follows, GRPO and iterated DPO give the same bits on any cluster, and after kills.
+// A rollout lasts 7
 // updates, an iteration 9 and a checkpoint 10, so ranks move and resume between two epochs, with
 // a reference that has changed since they sampled.
-func TestPreferenceSameBits(t *testing.T) {
+func TestPolicySameBits(t *testing.T) {
 	t.Parallel()
 	for name, sets := range map[string][]string{
+		"ppo":          {"world={name: cartpole, games: 2, steps: 8, epochs: 7}", "objective={rule: ppo, hyper: {normalize: all, hidden: 64}}"},
+		"target":       {"world={name: pendulum, games: 2, steps: 8, epochs: 7, replay: 3}", "objective={rule: aro_ddpg, hyper: {layers: 1}}"},
 		"grpo":         {"objective={rule: grpo, hyper: {kl: 0.05}}"},
 		"iterated dpo": {"objective=dpo", "optimizer.shadow={rate: 1, every: 9, extrapolate: 0.3}"},
 	} {
