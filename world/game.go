@@ -54,7 +54,7 @@ type Stroke struct {
 // is left out.
 func RegisterGame(d Def, game func(v optim.Values) Game) {
 	d.Hypers = append(d.Hypers,
-		optim.Hyper{Name: "scale", Default: 1.0, Min: 0, Max: math.MaxFloat64, Doc: "factor of the rewards that are learned from; reported returns are not scaled"},
+		optim.Hyper{Name: "scale", Default: 1.0, Min: 0, Max: math.Inf(1), Doc: "factor of the rewards that are learned from; reported returns are not scaled"},
 		optim.Hyper{Name: "group", Default: 1, Min: 1, Max: 1 << 10, Doc: "consecutive games that share their start"})
 	d.New = func(s Setup) (World, error) { return newGames(game(s.Hyper), s) }
 	Register(d)

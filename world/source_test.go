@@ -147,7 +147,7 @@ func TestStoredMoves(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := file.String()
-	for _, form := range []string{text, "\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n;;\r\n").Replace(text)} {
+	for _, form := range []string{text, strings.ReplaceAll(text, "\n", "\r"), "\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n;;\r\n").Replace(text)} {
 		read, err := s.ReadMoves([]byte(form))
 		if !slices.EqualFunc(read, slices.Concat(played...), func(a, b Move) bool {
 			return a.Action == b.Action && a.Reward == b.Reward && a.Terminated == b.Terminated && slices.Equal(a.Observation, b.Observation) && slices.Equal(a.Next, b.Next)

@@ -47,6 +47,9 @@ func WriteMoves(w io.Writer, episodes []Episode) error {
 func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	w := s.World.(*games)
 	file = bytes.TrimLeft(file, "\ufeff\r\n")
+	if !bytes.Contains(file, []byte("\n")) {
+		file = bytes.ReplaceAll(file, []byte("\r"), []byte("\n"))
+	}
 	rows := csv.NewReader(bytes.NewReader(file))
 	if i := bytes.IndexAny(file, ",;\t|"); i >= 0 {
 		rows.Comma = rune(file[i])

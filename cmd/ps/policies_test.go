@@ -106,7 +106,7 @@ func TestPoliciesLearn(t *testing.T) {
 		"world=cartpole steps=400 world.epochs=5 objective.hyper.normalize=all":                                                                                              100,
 		"world=cartpole steps=400 world.epochs=5 objective.hyper.surrogate=penalty objective.hyper.target_kl=0.02":                                                           100,
 		"world=cartpole objective=trpo federated.clients=1 federated.rounds=8 world.steps=128":                                                                               100,
-		"world=cartpole federated.clients=2 federated.rounds=5 federated.local.epochs=10 federated.local.batch=128 federated.local.lr=0.2":                                   100,
+		"world=cartpole federated.clients=2 federated.rounds=5 federated.local.epochs=10 federated.local.lr=0.2":                                                             100,
 		"world=tables objective=robust_bellman steps=1500":                                                                                                                   2,
 		"world=corridor world.hyper.length=16 world.steps=16 world.hyper.group=4 objective=ppo_token objective.hyper.advantage=group objective.hyper.kl_coef=0.01 steps=100": 0.9,
 		"world=tours world.hyper.cities=5 world.steps=4 objective.hyper.baseline=rollout steps=60":                                                                           -2.35,

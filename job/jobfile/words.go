@@ -25,6 +25,9 @@ func expand(s *job.Spec, root *yaml.Node) {
 	name := valueAt(root, "strategy")
 	if !s.IsFederated() && nodeAt(root, "federated") != nil {
 		s.Federated = defaultFederated
+		if l := &s.Federated.Local; s.HasWorld() { // rollouts are used as before
+			l.Epochs, l.Batch = s.World.Epochs, s.Batch
+		}
 		byRounds(s)
 		if name == "" {
 			name = "FedAvg"
