@@ -19,7 +19,7 @@ import (
 //	mark, section as in Encode; …; mark, manifest
 //	seal: its magic, streamed, and the CRC-32C of all before it
 //
-// The first checkpoint of a job arrives at its servers so. What a peer sends is never
+// The first checkpoint of a job arrives at its servers so. What a submitter sends is never
 // read by bbolt, which trusts its pages.
 const streamed = 2
 

@@ -65,6 +65,7 @@ func (l *Learner) restart() {
 		l.pace.Lost += l.share(u.steps)
 	}
 	l.up.uploads = nil
+	l.s.divide()
 	l.link.restart()
 	l.down.restart()
 	l.pacer.Restart(l.s.led.Next)

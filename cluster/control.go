@@ -6,8 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -15,6 +16,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/coord"
+	"tributary/cluster/host"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/shard"
@@ -33,7 +35,7 @@ type endpoint struct {
 func (n *Node) endpoints() []endpoint {
 	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
 		{"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
-		{"purge", n.purge}}
+		{"purge", n.purge}, {"drain", n.drain}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
 }
 
 // Answer answers a control request within this process, like [Ask] over a connection.
@@ -64,14 +66,17 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control service: %w", err)
 	}
-	g := svc.AddGroup(admin.Subject(n.opts.Name))
+	all := map[string]endpoint{admin.WhereSubject: {name: "where", answer: n.whereIs}, admin.WakeSubject: {name: "wake", answer: n.wake}}
 	for _, e := range n.endpoints() {
+		all[admin.Subject(n.opts.Name)+"."+e.name] = e
+	}
+	for subject, e := range all {
 		handle := func(r micro.Request) {
 			if !n.second.Load() {
 				answer(nc, r, e.answer)
 			}
 		}
-		if err := g.AddEndpoint(e.name, micro.HandlerFunc(handle), micro.WithEndpointQueueGroupDisabled()); err != nil {
+		if err := svc.AddEndpoint(e.name, micro.HandlerFunc(handle), micro.WithEndpointSubject(subject), micro.WithEndpointQueueGroupDisabled()); err != nil {
 			return nil, fmt.Errorf("control endpoint %s: %w", e.name, err)
 		}
 	}
@@ -92,15 +97,21 @@ func answer(nc *nats.Conn, r micro.Request, f func([]byte) (any, error)) {
 	}
 }
 
-// coordinated returns this node's coordinator of the job named in a request.
-func (n *Node) coordinated(req []byte) (*coordDriver, error) {
+// run returns the job named in a request, or nil.
+func (n *Node) run(req []byte) *jobRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	run := n.jobs[string(req)]
-	if run == nil || run.coordinator() == nil {
-		return nil, fmt.Errorf("node %s does not (yet) coordinate a job %.64q", n.opts.Name, req)
+	return n.jobs[string(req)]
+}
+
+// coordinated returns this node's coordinator of the job named in a request.
+func (n *Node) coordinated(req []byte) (*coordDriver, error) {
+	if run := n.run(req); run != nil {
+		if cd := run.coordinator(); cd != nil && !cd.candidate.Load() {
+			return cd, nil
+		}
 	}
-	return run.coordinator(), nil
+	return nil, fmt.Errorf("node %s %s a job %.64q", n.opts.Name, admin.NotHere, req)
 }
 
 func (n *Node) status(req []byte) (any, error) {
@@ -146,6 +157,50 @@ func (n *Node) resume(req []byte) (any, error) {
 	return n.request(name, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestResume(string(from), cd.now()) })
 }
 
+// rebalance answers whether the job's shards are spread over the servers that there are.
+func (n *Node) rebalance(req []byte) (any, error) {
+	var done atomic.Bool
+	_, err := n.request(req, func(cd *coordDriver) ([]coord.Out, error) {
+		outs, spread, err := cd.c.RequestRebalance(cd.now())
+		done.Store(spread)
+		return outs, err
+	})
+	return done.Load(), err
+}
+
+// reshard is resume with a number of shards behind the name of the job.
+func (n *Node) reshard(req []byte) (any, error) {
+	name, args, _ := strings.Cut(string(req), " ")
+	number, from, _ := strings.Cut(args, " ")
+	return n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
+		shards, err := strconv.Atoi(number)
+		if err != nil {
+			return nil, fmt.Errorf("%.20q is no number of shards", number)
+		}
+		if err := admin.CheckShards(cd.job.pipe, shards); err != nil {
+			return nil, err
+		}
+		return cd.c.RequestShards(shards, from, cd.now())
+	})
+}
+
+func (n *Node) whereIs(req []byte) (any, error) {
+	if r := n.run(req); r != nil {
+		return r.where(), nil
+	}
+	time.Sleep(50 * time.Millisecond) // the first answer counts: let those that know be first
+	return admin.Where{}, nil
+}
+
+func (n *Node) wake(req []byte) (any, error) {
+	if r := n.run(req); r != nil {
+		if d := r.host.Load(); d != nil {
+			d.call((*host.Host).Wake)
+		}
+	}
+	return nil, nil
+}
+
 // request runs f on the goroutine that owns the coordinator.
 func (n *Node) request(req []byte, f func(*coordDriver) ([]coord.Out, error)) (any, error) {
 	cd, err := n.coordinated(req)
@@ -155,10 +210,7 @@ func (n *Node) request(req []byte, f func(*coordDriver) ([]coord.Out, error)) (a
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	done := make(chan error, 1)
-	select {
-	case cd.wake <- struct{}{}: // in case that the job has finished, and rests
-	default:
-	}
+	signal(cd.wake) // in case that the job has finished, and rests
 	cd.later(ctx, func() []coord.Out {
 		outs, err := f(cd)
 		done <- err
@@ -181,9 +233,7 @@ type ShardStats struct {
 
 // stats answers with the totals of this node's shards of a job.
 func (n *Node) stats(req []byte) (any, error) {
-	n.mu.Lock()
-	run := n.jobs[string(req)]
-	n.mu.Unlock()
+	run := n.run(req)
 	if run == nil {
 		return nil, fmt.Errorf("node %s has no part of a job %.64q", n.opts.Name, req)
 	}
@@ -204,11 +254,11 @@ type Health struct {
 }
 
 func (n *Node) health([]byte) (any, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	h := Health{Node: n.opts.Name, OK: n.opts.Data.Connected() && n.opts.Control.Connected(), Jobs: []string{}}
-	for name := range n.jobs {
-		h.Jobs = append(h.Jobs, name)
+	for _, r := range n.runs() {
+		if r.hasPart() {
+			h.Jobs = append(h.Jobs, r.rec.Name)
+		}
 	}
 	for _, c := range []comm.Conn{n.opts.Data, n.opts.Control} {
 		s := c.Stats()
@@ -217,14 +267,13 @@ func (n *Node) health([]byte) (any, error) {
 		h.Dropped += s.Dropped
 		h.Malformed += s.Malformed
 	}
-	slices.Sort(h.Jobs)
 	return h, nil
 }
 
 // StatsOf asks every node that holds shards of a job for their totals.
 func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
 	var all []ShardStats
-	for _, node := range slices.Compact(slices.Sorted(slices.Values(rec.Owners))) {
+	for _, node := range admin.WhereIs(ctx, nc, rec).Nodes() {
 		var part []ShardStats
 		if err := admin.Ask(ctx, nc, node, "stats", []byte(rec.Name), &part); err != nil {
 			return nil, err

@@ -93,6 +93,7 @@ func TestFlood(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer p.join("polite", p.dial(p.url)).Close() // shards start with the job
 	conn := p.dial(p.url)
 	var full atomic.Int64
 	answers := make(chan wire.Code, flood)

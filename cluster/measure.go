@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -26,13 +25,7 @@ type Part struct {
 
 // Parts says how the jobs of this node stand, by name. Shards are asked side by side.
 func (n *Node) Parts(ctx context.Context) []Part {
-	n.mu.Lock()
-	var runs []*jobRun
-	for _, r := range n.jobs {
-		runs = append(runs, r)
-	}
-	n.mu.Unlock()
-	slices.SortFunc(runs, func(a, b *jobRun) int { return cmp.Compare(a.rec.Name, b.rec.Name) })
+	runs := slices.DeleteFunc(n.runs(), func(r *jobRun) bool { return !r.hasPart() })
 	parts := make([]Part, len(runs))
 	var wg sync.WaitGroup
 	for i, r := range runs {
@@ -45,7 +38,7 @@ func (n *Node) Parts(ctx context.Context) []Part {
 func (r *jobRun) part(ctx context.Context) Part {
 	p := Part{Job: r.rec.Name}
 	p.Shards, _ = r.stats(ctx) // one that is busy is left out, as it would be if it were dead
-	if cd := r.coordinator(); cd != nil {
+	if cd := r.coordinator(); cd != nil && !cd.candidate.Load() {
 		s := cd.status(ctx)
 		p.Status = &s
 		p.Rounds, p.Clients = cd.met.Rounds()
@@ -63,7 +56,7 @@ type measures struct {
 
 // heed takes note of when the job ended, and that it goes on again.
 func (m *measures) heed(led *ledger.State) {
-	over := led.Finished || led.Halted || led.Stopped && led.Newest().Step == led.StopAt
+	over := led.Finished || led.Halted || led.AtStop() && !led.Moving
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !over {

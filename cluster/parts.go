@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"tributary/cluster/admin"
@@ -20,7 +19,7 @@ const (
 
 var errEnded = errors.New("it ended for no reason")
 
-// keepUp runs one part of a job, a shard or the coordinator, until ctx ends. When it
+// keepUp runs one part of a job, its host or its coordinator, until ctx ends. When it
 // fails it starts again after a pause, which grows as long as it fails soon. Others
 // go on meanwhile. failed hears why, and after which pause it starts again.
 func keepUp(ctx context.Context, part func(context.Context) error, failed func(why error, again time.Duration)) {
@@ -43,32 +42,40 @@ func keepUp(ctx context.Context, part func(context.Context) error, failed func(w
 	}
 }
 
-// Run runs this node's parts of the job, each by itself, until ctx ends.
-func (r *jobRun) Run(ctx context.Context) {
-	var parts sync.WaitGroup
-	keep := func(name string, part func(context.Context) error) {
-		parts.Go(func() {
-			keepUp(ctx, part, func(why error, again time.Duration) {
-				r.log.Error("a part of the job failed", "part", name, "again in", again, "err", why)
-			})
-		})
+// Run takes part in the job until ctx ends.
+func (r *jobRun) Run(ctx context.Context) { keepUp(ctx, r.runHost, r.failed("host")) }
+
+// failed logs why a part of the job failed.
+func (r *jobRun) failed(part string) func(why error, again time.Duration) {
+	return func(why error, again time.Duration) {
+		r.log.Error("a part of the job failed", "part", part, "again in", again, "err", why)
 	}
-	past := r.finished(ctx)
-	for _, k := range r.mine {
-		keep(fmt.Sprintf("shard %d", k), func(ctx context.Context) error { return r.serveShard(ctx, k, past) })
-	}
-	if r.coordinator() != nil {
-		keep("coordinator", func(ctx context.Context) error {
-			err := r.coordinate(ctx)
-			if ctx.Err() == nil {
-				met := metrics.New(r.pipe, r.report(), r.log)
-				met.Waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
-				r.coordinateWith(newCoordDriver(r, met))
-			}
-			return err
-		})
-	}
-	parts.Wait()
+}
+
+// errDeposed ends a coordinator because another one leads.
+var errDeposed = errors.New("another server coordinates the job")
+
+// keepCoordinator runs a coordinator until ctx ends or another one leads. The server of the one before has been
+// silent for so long.
+func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
+	ctx, deposed := context.WithCancel(ctx)
+	defer deposed()
+	d := newCoordDriver(r, metrics.New(r.pipe, r.report(), r.log))
+	d.silent, d.former = silent, r.where().Coordinator
+	d.candidate.Store(true)
+	r.coordinateWith(d)
+	defer r.coordinateWith(nil)
+	keepUp(ctx, func(ctx context.Context) error {
+		err := r.coordinate(ctx)
+		if errors.Is(err, errDeposed) {
+			deposed()
+		} else if ctx.Err() == nil {
+			met := metrics.New(r.pipe, r.report(), r.log)
+			met.Waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
+			r.coordinateWith(newCoordDriver(r, met))
+		}
+		return err
+	}, r.failed("coordinator"))
 }
 
 // coordinator is the present one of the job, or nil if it is not on this node.

@@ -3,20 +3,20 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/layout"
+	"tributary/ledger"
 )
 
 // What fails at once starts again after growing pauses; what ran for long before it
@@ -65,14 +65,14 @@ func (f *flaky) Subscribe(subject string, take func(string, *wire.Message)) (com
 	return f.Conn.Subscribe(subject, take)
 }
 
-// A part of a job that fails is started again. The others live on: they keep their
-// epochs, and lose nothing.
+// A part of a job that fails is started again.
 func TestPartsStartAgain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	net, auth := comm.NewMemory(), authority.NewMemory(nil)
 	s := job.Default()
 	s.Name, s.Shards, s.Servers, s.Model = "parts", 3, 1, job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{300}}}}
 	s.Data, s.Chunk, s.Optimizer.Rule = job.Data{Name: "none"}, 100, "sgd"
+	s.Workers = 1
 	data, control := net.Connect("data"), net.Connect("control")
 	n, err := NewNode(Options{Name: "ps-1", Dir: t.TempDir(), Auth: auth,
 		Data:    &flaky{Conn: data, refuses: map[string]int{comm.ShardAll(s.Name, 1): 2}},
@@ -94,27 +94,17 @@ func TestPartsStartAgain(t *testing.T) {
 		}
 		admin.Pause(ctx, time.Millisecond)
 	}
-	present := func() string {
-		answer, err := n.status([]byte(s.Name))
-		if err != nil {
-			return err.Error()
-		}
-		return fmt.Sprintf("%+v", answer)
+	conn := net.Connect("w")
+	defer func() { noError(t, conn.Close()) }()
+	w, err := client.Join(ctx, client.Options{Conn: conn, Control: conn, Job: s.Name, Worker: "w"})
+	if err != nil {
+		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(2 * time.Minute); strings.Count(present(), "Present:true") < 3; admin.Pause(ctx, 5*time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("a part is still missing: %s", present())
-		}
+	defer w.Close()
+	if _, err := w.Pull(ctx); err != nil {
+		t.Fatal(err)
 	}
-	var epochs []uint64
-	for k := range 3 {
-		e, err := auth.Get(ctx, admin.ShardKey(s.Name, k))
-		if err != nil {
-			t.Fatal(err)
-		}
-		epochs = append(epochs, e.Revision)
-	}
-	if epochs[0] > epochs[1] || epochs[2] > epochs[1] {
-		t.Errorf("epochs %v: shards that did not fail started again", epochs)
+	if decided, err := admin.ReadDecided(ctx, auth, s.Name, ledger.State{}); err != nil || decided.Sum().Timeline != 3 {
+		t.Errorf("%+v, %v: want a timeline for each start of the shard", decided.Sum(), err)
 	}
 }

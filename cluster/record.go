@@ -61,3 +61,12 @@ func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
 	r.log.Info("decisions of an earlier version converted", "number", len(ds))
 	return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
 }
+
+// note adds what is new in a record to a journal.
+func (r *jobRun) note(j *metrics.Journal, rec *ledger.Record) {
+	if err := j.Add(rec); err != nil && !r.unnoted.Swap(true) {
+		r.log.Warn("decisions wait for the disk", "err", err)
+	} else if err == nil {
+		r.unnoted.Store(false)
+	}
+}

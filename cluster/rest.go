@@ -16,8 +16,8 @@ import (
 // A finished job is at rest: each of its parts is a subscription, without goroutines of its
 // own, files or the memory of a model. Workers and readers that ask for decisions call the
 // coordinator back. Readers call a shard back, which hands out the model of the last
-// checkpoint under its old epoch, as if it had never been away. Called by the coordinator,
-// because the job goes on, a shard takes a new epoch, as after a restart.
+// checkpoint under its old epoch, as if it had never been away. If the job goes on,
+// all shards start anew.
 
 // restAfter is how long after the last question a part of a finished job goes to rest. Tests
 // have less time.
@@ -26,8 +26,8 @@ var restAfter = 10 * time.Second
 var (
 	// errRest ends a part of a finished job that nobody asks for anything.
 	errRest = errors.New("nobody asks for the finished job")
-	// errGoesOn ends a shard that only hands out a model: the job needs all of it.
-	errGoesOn = errors.New("the finished job goes on")
+	// errUnread ends a shard that cannot hand out the model: a new timeline looks for a copy.
+	errUnread = errors.New("the model of the finished job cannot be read")
 )
 
 // called waits for a message that wants an answer, or for wake, and returns the sender. The
@@ -61,24 +61,6 @@ func asksCoordinator(m *wire.Message) bool {
 	return m.Kind == wire.Join || m.Kind == wire.AskNews || m.Kind == wire.Ready
 }
 
-// asksShard reports whether a message calls shard k back. Where the shard can be reached a
-// worker hears at once: readers wait for that before they ask for the model.
-func (r *jobRun) asksShard(k int, m *wire.Message) bool {
-	if m.Kind == wire.AskAddress {
-		r.tellAddress(k, m)
-	}
-	return m.Kind == wire.Pull || m.Kind == wire.Hold || m.Kind == wire.News
-}
-
-// finished returns what the decisions amount to if the job has finished, else nil.
-func (r *jobRun) finished(ctx context.Context) *ledger.State {
-	s, err := r.decided(ctx)
-	if err != nil {
-		return nil // the coordinator says why
-	}
-	return past(s)
-}
-
 // past is what the decisions of a job amount to that has finished; nil for any other.
 func past(s *admin.Decided) *ledger.State {
 	if led := s.Sum(); led.Finished && !led.Halted {
@@ -87,23 +69,29 @@ func past(s *admin.Decided) *ledger.State {
 	return nil
 }
 
-// serveShard runs shard k whenever it is needed. past is that of a job that has finished.
-func (r *jobRun) serveShard(ctx context.Context, k int, past *ledger.State) error {
-	for {
-		if past != nil {
-			from, err := called(ctx, r.node.opts.Data, comm.ShardAll(r.rec.Name, k), func(m *wire.Message) bool { return r.asksShard(k, m) }, nil)
-			if err != nil {
+// serveShard runs shard k whenever it is needed. With past the job has finished, as from says.
+func (r *jobRun) serveShard(ctx context.Context, h *hostDriver, k int, from *ledger.State, past bool) (err error) {
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.totals, k)
+	}()
+	epoch := from.Epochs[k]
+	asks := func(m *wire.Message) bool {
+		if m.Kind == wire.AskAddress { // readers wait for that before they ask for the model
+			h.tellAddress(k, epoch, m)
+		}
+		return m.Kind == wire.Pull
+	}
+	for ; ; past = true {
+		if past {
+			if _, err := called(ctx, r.node.opts.Data, comm.ShardAll(r.rec.Name, k), asks, nil); err != nil {
 				return err
 			}
-			if from == comm.Coordinator {
-				past = nil
-			}
 		}
-		led, err := r.runShard(ctx, k, past)
-		if !errors.Is(err, errRest) && !errors.Is(err, errGoesOn) {
+		if from, err = r.runShard(ctx, h, k, from, past); !errors.Is(err, errRest) {
 			return err
 		}
-		past = led
 	}
 }
 
@@ -113,10 +101,14 @@ func (r *jobRun) coordinate(ctx context.Context) error {
 		d := r.coordinator()
 		from, err := r.decided(ctx)
 		if errors.Is(err, ledger.ErrDecision) {
+			d.candidate.Store(false) // which one leads is not known
 			if err := d.unreadable(ctx, from, err); err != nil {
 				return err
 			}
 			continue
+		}
+		if err == nil && !d.mayLead(ctx, from) {
+			return errDeposed
 		}
 		if err == nil {
 			err = r.convert(ctx, from)
@@ -124,7 +116,7 @@ func (r *jobRun) coordinate(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !needed && past(from) != nil {
+		if !needed && past(from) != nil && !d.candidate.Load() {
 			if err := d.rest(ctx, from); err != nil {
 				return err
 			}

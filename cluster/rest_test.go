@@ -152,7 +152,7 @@ func (h *hall) resting(n *Node) bool {
 }
 
 func (r *jobRun) resting() bool {
-	if !r.coordinator().rests.Load() {
+	if cd := r.coordinator(); cd == nil || !cd.rests.Load() {
 		return false
 	}
 	r.mu.Lock()

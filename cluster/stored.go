@@ -47,6 +47,18 @@ func (r *jobRun) keepFirst(ctx context.Context, k int, fresh bool) error {
 	return err
 }
 
+// keepArrivals is keepFirst for all that arrived here, so that other servers can copy it before the job begins.
+func (r *jobRun) keepArrivals(led *ledger.State) {
+	if r.rec.Initial == "" {
+		return
+	}
+	for _, k := range r.mine {
+		if _, err := (checkpoint.Arrival{Dir: r.folder(), Shard: k, Digest: r.rec.Initial}).Keep(len(led.Cuts)+len(led.Left) == 0); err != nil {
+			r.log.Warn("first parameters are not kept yet", "shard", k, "err", err)
+		}
+	}
+}
+
 // copyStored copies a part from the broker's store.
 func (r *jobRun) copyStored(ctx context.Context, a checkpoint.Arrival) error {
 	values, ok := r.node.opts.Auth.(authority.Values)
@@ -162,7 +174,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 
 // copyParts copies the parts of this node's shards that are not here.
 func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
-	r, err := shardsOf(n, rec)
+	r, err := newJobRun(n, rec)
 	if err != nil {
 		return err
 	}

@@ -33,14 +33,13 @@ func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why e
 // giveUp makes the record anew from decisions.jsonl. The job has halted then, and can be resumed.
 // The file may lack the newest decision, which may have begun a timeline: the next one is another.
 func (r *jobRun) giveUp(ctx context.Context, from *admin.Decided, why error) error {
-	ds, err := metrics.ReadDecisions(r.report())
-	if err == nil && len(ds) == 0 {
+	rec, err := metrics.ReadRecord(r.dir, r.first())
+	if err == nil && rec == nil {
 		err = errors.New("there are none")
 	}
 	if err != nil {
-		return fmt.Errorf("the job cannot go on: %w, and its decisions in %s cannot be read either: %w; submit it under another name", why, r.report(), err)
+		return fmt.Errorf("the job cannot go on: %w, and its decisions in %s cannot be read either: %w; submit it under another name", why, r.dir, err)
 	}
-	rec := ledger.Sum(r.first(), ds)
 	halt := &ledger.Decision{Kind: ledger.Halt, Reason: why.Error()}
 	if begun := rec.Sum().Timeline; begun > 0 {
 		halt.Timeline = begun + 1

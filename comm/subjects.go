@@ -54,6 +54,12 @@ func AliveSubject(job, from string) string { return "tb." + job + ".alive." + fr
 // AliveAll matches AliveSubject of all senders.
 func AliveAll(job string) string { return AliveSubject(job, "*") }
 
+// ServersSubject carries a server's heartbeats to all others; "*" stands for every sender.
+func ServersSubject(job, from string) string { return "tb." + job + ".servers." + from }
+
+// FilesSubject carries pieces of checkpoint files to a server, and requests for them.
+func FilesSubject(job, node, from string) string { return "tb." + job + ".files." + node + "." + from }
+
 // Sender is the last token of a ShardSubject, CoordSubject or AliveSubject: who sent the
 // message, as far as the broker vouches for it.
 func Sender(subject string) string { return subject[strings.LastIndexByte(subject, '.')+1:] }

@@ -147,7 +147,7 @@ func TestKeys(t *testing.T) {
 	keys := read(t, "../cluster/admin/keys.go")
 	for form, doc := range map[string]string{
 		`NodePrefix = "node."`: "node.NODE", `JobPrefix  = "job."`: "job.JOB", `"ledger." + job`: "ledger.JOB",
-		`"shard.%s.%d"`: "shard.JOB.SHARD", `"worker.%s.%s"`: "worker.JOB.WORKER", `"history." + job`: "history.JOB",
+		`"worker.%s.%s"`: "worker.JOB.WORKER", `"history." + job`: "history.JOB",
 	} {
 		if !strings.Contains(keys, form) {
 			t.Errorf("cluster/admin/keys.go no longer has %s; docs/protocol.md must follow", form)

@@ -196,7 +196,7 @@ func reference(t *testing.T, s *job.Spec) *final {
 	defer references.Unlock()
 	f := references.by[string(key)]
 	if f == nil {
-		f = newLab(t, c.Servers).run(t, &c, 0)
+		f = newLab(t, max(1, c.Servers)).run(t, &c, 0)
 		references.by[string(key)] = f
 	}
 	return f

@@ -46,7 +46,7 @@ func TestFirstCause(t *testing.T) {
 			if v.Level != watch.Stuck {
 				return false
 			}
-			if w := s.WaitingFor; w.Kind != kind || !slices.Equal(w.Names, []string{name}) {
+			if w := s.WaitingFor; w.Kind != kind && w.Kind != watch.ForServer /* another one coordinates by now */ || !slices.Equal(w.Names, []string{name}) {
 				t.Errorf("%s is silent, and it says %+v", name, w)
 			}
 			t.Logf("after %v: %s", time.Since(begin).Round(time.Millisecond), v.Text)

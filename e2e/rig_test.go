@@ -50,7 +50,7 @@ func newRigAt(t *testing.T, s *job.Spec, url string) *rig {
 		r.startBroker()
 	}
 	r.nats = connect(t, r.url)
-	for i := range s.Servers {
+	for i := range max(1, s.Servers) {
 		r.server(fmt.Sprintf("ps-%d", i+1))
 	}
 	start(t, "submit", "ps", "submit", write(t, s), "--nats", r.url).succeeds()
@@ -165,7 +165,9 @@ func (r *rig) result(s watch.Status) *final {
 	}
 	// A server that was restarted after the end takes the job to a new timeline
 	// but writes no new cut.
-	if f.cut, err = readCut(r.rec, func(owner string) string { return filepath.Join(r.dir, owner, r.spec.Name) }, s.Cut); err != nil {
+	placed := *r.rec
+	placed.Owners = admin.WhereIs(r.t.Context(), r.nats, r.rec).Owners
+	if f.cut, err = readCut(&placed, func(owner string) string { return filepath.Join(r.dir, owner, r.spec.Name) }, s.Cut); err != nil {
 		r.t.Fatal(err)
 	}
 	return f

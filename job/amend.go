@@ -18,7 +18,7 @@ var kept = map[string]string{
 	"name":    "its checkpoints and metrics bear it",
 	"model":   "its checkpoints hold the parameters of this one",
 	"servers": "its checkpoints lie with as many",
-	"shards":  "its checkpoints are cut into as many",
+	"shards":  "only ps resume --shards changes it, on a cluster",
 	"chunk":   "its checkpoints are cut by it",
 	"chunks":  "its checkpoints are cut by it",
 }

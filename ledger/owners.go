@@ -102,6 +102,11 @@ func (s *State) Shards(submitted int) int { return cmp.Or(len(s.Owners), submitt
 
 // place enters the owners of a new timeline.
 func (s *State) place(d *Decision) {
+	for k := range min(len(s.Owners), len(d.Owners)) {
+		if s.Owner(k).Node != d.Owner(k).Node {
+			s.ShardMoves++
+		}
+	}
 	s.Epochs, s.Placement = d.Epochs, d.Placement
 	if n := len(d.Owners); n > 0 && n != s.Parts(CutID{Timeline: d.Timeline}, 0) {
 		s.Shardings = append(slices.Clip(s.Shardings), Sharding{d.Timeline, n})
@@ -119,6 +124,9 @@ func (s *State) checkOwners() error {
 
 // AtStop reports whether the job has reached the step that it stops at, with a checkpoint.
 func (s *State) AtStop() bool { return s.Stopped && s.Newest().Step == s.StopAt }
+
+// Rests reports whether a new timeline resumes the job, and is no rollback.
+func (s *State) Rests() bool { return s.Halted || s.Finished || s.Stopped && (!s.Moving || s.AtStop()) }
 
 // Part names one file of a checkpoint.
 type Part struct {

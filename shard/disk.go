@@ -3,6 +3,8 @@ package shard
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,6 +26,19 @@ func (s *Shard) CutLoaded(id ledger.CutID, parts []snapshot.Section, now time.Du
 	s.reportDue = true
 	s.readers.answerEarly()
 	return s.settle()
+}
+
+// Needed returns those sections of a checkpoint's file that the shard restores from. A driver
+// that reads the files of another number of shards keeps no others.
+func (c *Config) Needed(sections []snapshot.Section) []snapshot.Section {
+	lo, hi := c.Layout.Chunk(c.Chunks.Lo).Lo, c.Layout.Chunk(c.Chunks.Hi-1).Hi
+	return slices.DeleteFunc(sections, func(s snapshot.Section) bool {
+		if kind, number, _ := strings.Cut(s.Name, "/"); kind == "rank" || kind == "client" {
+			n, err := strconv.Atoi(number)
+			return err == nil && n%c.Shards != c.ID
+		}
+		return s.Hi > 0 && (s.Hi <= lo || s.Lo >= hi)
+	})
 }
 
 func (s *Shard) restore(id ledger.CutID, parts []snapshot.Section) error {
@@ -95,6 +110,12 @@ func (s *Shard) sendUnread() {
 		h.Code = wire.ErrGone
 	}
 	s.toCoord(h, nil)
+}
+
+// Start hands a new shard the decisions so far, the last timeline of which names it.
+func (s *Shard) Start(led *ledger.State, now time.Duration) []Out {
+	rec := ledger.Record{State: *led}
+	return s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: s.cfg.Job, Seq: led.N}, rec.Encode(), nil), now)
 }
 
 // Reopen makes a new shard the owner of its part of a job that has finished, as led says,

@@ -9,7 +9,7 @@ type EventKind string
 const (
 	Start      EventKind = "start"      // the first step may be made
 	Checkpoint EventKind = "checkpoint" // one was recorded
-	Moved      EventKind = "move"       // ranks went from one worker to another
+	Moved      EventKind = "move"       // ranks, shards or the coordinator went to another process
 	Silent     EventKind = "silent"     // a server is not heard any more
 	Back       EventKind = "back"       // it is again
 	Rollback   EventKind = "rollback"   // all went back to a checkpoint

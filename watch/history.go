@@ -194,3 +194,13 @@ func DecodeHistory(b []byte) (*History, error) {
 	}
 	return h, nil
 }
+
+// Seconds is when its newest value came.
+func (h *History) Seconds() (t float64) {
+	for _, c := range h.curves {
+		if n := len(c.Stretches); n > 0 {
+			t = max(t, c.Stretches[n-1].T)
+		}
+	}
+	return t
+}

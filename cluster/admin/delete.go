@@ -53,7 +53,7 @@ func PlanDeletion(ctx context.Context, a authority.Authority, job string, force 
 	if err != nil {
 		return nil, fmt.Errorf("%w; --force deletes the job without reading this", err)
 	}
-	if led := s.Sum(); !led.Finished && !led.Halted && !(led.Stopped && led.Newest().Step == led.StopAt) {
+	if led := s.Sum(); !led.Finished && !led.Halted && (!led.AtStop() || led.Moving) {
 		return nil, fmt.Errorf("job %q %w: stop it first with ps stop %s; if it cannot stop, add --force", job, ErrRunning, job)
 	}
 	if s.Revision > 0 { // a resume meanwhile is a conflict

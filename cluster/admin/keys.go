@@ -15,7 +15,6 @@ const (
 // Keys that belong to one job.
 func JobKey(job string) string            { return JobPrefix + job }
 func RecordKey(job string) string         { return "ledger." + job }
-func ShardKey(job string, k int) string   { return fmt.Sprintf("shard.%s.%d", job, k) }
 func WorkerKey(job, worker string) string { return fmt.Sprintf("worker.%s.%s", job, worker) }
 func HistoryKey(job string) string        { return "history." + job }
 

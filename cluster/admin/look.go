@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -73,11 +72,15 @@ func (l *Look) judge(ctx context.Context, s *watch.Status, err error, first bool
 	if !first && !old && s.WaitingFor == nil {
 		return nil
 	}
-	if w := l.silent(ctx, s, old); w != nil {
+	if w := s.WaitingFor; !old && w != nil && w.Kind == watch.ForServer && w.Command != "" {
+		return w // it has given up those that are silent, and wants another
+	}
+	at := WhereIs(ctx, l.NATS, l.Job)
+	if w := l.silent(ctx, s, at, old); w != nil {
 		return w
 	}
 	if old && (s.Age > tooOld.Seconds() || s.State == watch.Unknown) {
-		w := &watch.Wait{Kind: watch.ForCoordinator, Names: []string{l.Job.Coordinator}, Seconds: s.Age, Text: "the coordinator on " + l.Job.Coordinator}
+		w := &watch.Wait{Kind: watch.ForCoordinator, Names: []string{at.Coordinator}, Seconds: s.Age, Text: "the coordinator on " + at.Coordinator}
 		if err != nil {
 			w.Hint = fmt.Sprintf("Asked how the job stands, it says: %v", err)
 		}
@@ -88,10 +91,10 @@ func (l *Look) judge(ctx context.Context, s *watch.Status, err error, first bool
 
 // silent asks the job's nodes whether they live. Of one whose process has ended the broker
 // says so at once; one that takes its time counts only if the job waits.
-func (l *Look) silent(ctx context.Context, s *watch.Status, old bool) *watch.Wait {
+func (l *Look) silent(ctx context.Context, s *watch.Status, at Where, old bool) *watch.Wait {
 	limited, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	names := slices.Compact(slices.Sorted(slices.Values(append([]string{l.Job.Coordinator}, l.Job.Owners...))))
+	names := at.Nodes()
 	gone := make([]bool, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
@@ -108,7 +111,7 @@ func (l *Look) silent(ctx context.Context, s *watch.Status, old bool) *watch.Wai
 	for i, name := range names {
 		if gone[i] {
 			w.Names = append(w.Names, name)
-			if name == l.Job.Coordinator {
+			if name == at.Coordinator {
 				w.Kind, w.Seconds = watch.ForCoordinator, max(w.Seconds, s.Age)
 			}
 		}
@@ -128,6 +131,6 @@ func (l *Look) silent(ctx context.Context, s *watch.Status, old bool) *watch.Wai
 			}
 		}
 	}
-	w.Hint = cmp.Or(w.Hint, "It does not answer. ") + watch.ServerHint
+	w.Hint = cmp.Or(w.Hint, "It does not answer. ") + watch.ReplaceHint(time.Duration(l.Job.Spec.Timeouts.Replace))
 	return w
 }

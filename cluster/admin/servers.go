@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -19,15 +20,17 @@ type Server struct {
 	Name     string
 	Versions plan.Versions
 	Memory   int64 // in bytes; 0: it does not say
+	Leaving  bool  // it takes no jobs
 	silent   bool  // it tells nothing, like programs up to commit b13a6a2
 }
 
 // Lease is what a node tells in its lease.
 type Lease struct {
 	plan.Versions
-	Memory int64  `json:"memory,omitempty"`
-	Lock   string `json:"lock,omitempty"`  // ID of the lock on its folder
-	Where  string `json:"where,omitempty"` // process, host and folder, for people
+	Leaving bool   `json:"leaving,omitempty"`
+	Memory  int64  `json:"memory,omitempty"`
+	Lock    string `json:"lock,omitempty"`  // ID of the lock on its folder
+	Where   string `json:"where,omitempty"` // process, host and folder, for people
 }
 
 // Servers returns the nodes whose lease is alive, sorted by name.
@@ -42,7 +45,7 @@ func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
 		if json.Unmarshal(e.Value, &l) != nil {
 			l.Memory = 0 // an older program's text
 		}
-		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), plan.ReadVersions(string(e.Value)), l.Memory, string(e.Value) == "{}"})
+		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), plan.ReadVersions(string(e.Value)), l.Memory, l.Leaving, string(e.Value) == "{}"})
 	}
 	return servers, nil
 }
@@ -75,6 +78,7 @@ func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, byt
 	if err != nil {
 		return nil, err
 	}
+	servers = slices.DeleteFunc(servers, func(x Server) bool { return x.Leaving })
 	var able, others, small []string
 	var why plan.Versions
 	for _, x := range servers {

@@ -6,6 +6,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +39,7 @@ func Submit(ctx context.Context, a authority.Authority, rec *job.Record) (*job.R
 // processes that submit the same job one sends the parameters. The others wait for the
 // record, or for their turn.
 func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, first *First) (*job.Record, error) {
-	pipe, err := plan.Compile(rec)
-	if err != nil {
+	if _, err := plan.CompileAlone(rec); err != nil {
 		return nil, err
 	}
 	if err := withdraw(ctx, a, rec.Name); err != nil {
@@ -54,7 +54,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been broken off
 			return nil, err
 		}
-		placed, err := placeJob(ctx, a, rec, pipe)
+		placed, pipe, err := placeJob(ctx, a, rec)
 		if err != nil || first == nil {
 			return create(ctx, a, rec, placed, err)
 		}
@@ -76,21 +76,49 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 	}
 }
 
-// placeJob says where the parts of a new job go.
-func placeJob(ctx context.Context, a authority.Authority, rec *job.Record, pipe *plan.Pipeline) (*job.Record, error) {
-	each, _ := pipe.Processes()
-	nodes, err := Able(ctx, a, rec.Spec, rec.Spec.Servers, each)
-	if err != nil {
-		return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
-	}
-	nodes = place.Ranked(rec.Name, coordinatorItem, nodes)[:rec.Spec.Servers]
+// placeJob says where the parts of a new job begin, and how it runs there.
+func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
 	placed := *rec
+	placed.Owners = nil
+	nodes, pipe, err := takers(ctx, a, &placed)
+	if err != nil {
+		return nil, nil, err
+	}
+	nodes = place.Ranked(rec.Name, place.Coordinator, nodes)[:pipe.Servers]
 	placed.Owners = place.Shards(rec.Name, pipe.Shards, nodes, nil)
 	placed.Coordinator = nodes[0]
-	if err := fits(a, &placed); err != nil {
-		return nil, err
+	return &placed, pipe, cmp.Or(fits(a, &placed), decides(pipe))
+}
+
+// takers are the servers that can take a job. For one that wants all it notes in rec how many: as many as
+// have the memory for their share.
+func takers(ctx context.Context, a authority.Authority, rec *job.Record) ([]string, *plan.Pipeline, error) {
+	if rec.Spec.Servers == 0 {
+		all, _ := Able(ctx, a, rec.Spec, 1, 0) // why there is none is said below
+		rec.Servers = max(1, len(all))
 	}
-	return &placed, decides(pipe)
+	for first := error(nil); ; rec.Servers-- {
+		pipe, err := plan.Compile(rec)
+		if err != nil {
+			return nil, nil, cmp.Or(first, err)
+		}
+		each, _ := pipe.Processes()
+		nodes, err := Able(ctx, a, rec.Spec, pipe.Servers, each)
+		if err == nil {
+			return nodes, pipe, nil
+		}
+		if first = cmp.Or(first, fmt.Errorf("submit %q: %w", rec.Name, err)); rec.Servers <= 1 {
+			return nil, nil, first
+		}
+	}
+}
+
+// CheckShards returns an error if a job cannot go on with so many shards.
+func CheckShards(p *plan.Pipeline, shards int) error {
+	if err := p.CheckShards(shards); err != nil {
+		return err
+	}
+	return decides(p.On(shards))
 }
 
 // decides returns an error if the record of a job's decisions could outgrow one message of a
@@ -181,19 +209,15 @@ func Anew(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	return nil
 }
 
-// coordinatorItem names the coordinator in the placement hash, where shards
-// are numbered from 0.
-const coordinatorItem = 1 << 32
-
 // sameJob returns old if rec describes the same job, placement apart.
 func sameJob(old, rec *job.Record) (*job.Record, error) {
-	rec = rec.CutAs(old)
+	rec = rec.Like(old)
 	if err := old.SameData(rec.Data); err != nil && reflect.DeepEqual(old.Spec, rec.Spec) {
 		return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
 	}
 	there, here := *old, *rec
 	there.Owners, there.Coordinator, here.Owners, here.Coordinator = nil, "", nil, ""
-	there.Began, here.Began = nil, nil
+	there.Began, here.Began, here.Servers = nil, nil, there.Servers
 	if here.Initial == "" {
 		here.Initial = old.Initial // the values are where they were stored
 	}

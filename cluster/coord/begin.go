@@ -3,13 +3,12 @@ package coord
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"tributary/ledger"
 )
 
-// dueStart waits for all shards and workers, then decides the first view and
+// dueStart waits for all servers and workers, then decides the first view and
 // the first timeline.
 func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 	patient := now-c.started < c.cfg.StartTimeout || c.cfg.StartTimeout == 0
@@ -27,27 +26,14 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		ranks, out := Assign(make([]ledger.Member, c.cfg.Ranks), alive, c.cfg.OnLoss, c.cfg.Needed...)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
-	if slices.ContainsFunc(c.shards, func(s shardInfo) bool { return !s.present }) {
-		return nil
-	}
-	return c.computes(c.begin(ledger.CutID{}))
+	return c.computes(c.begin(ledger.CutID{}, now))
 }
 
-// dueTimeline starts a new timeline when the owner of a shard restarted (R = 1:
-// what it held is lost), when the base cut is damaged, when a stopped job is to go
-// on, or when one that is to stop cannot complete the step it is in.
-func (c *Coordinator) dueTimeline() *ledger.Decision {
-	lost := c.damaged[c.led.Base] != "" || c.resume || c.stop.back
-	for i := range c.shards {
-		// Wait until every shard has an owner that speaks, and has spoken since the
-		// last one was found to have restarted: a server that restarts brings all of
-		// its shards back one by one, and they are one timeline.
-		if s := &c.shards[i]; !s.present || s.roll != c.roll {
-			return nil
-		}
-		lost = lost || c.lost(i)
-	}
-	if !lost {
+// dueTimeline starts a new timeline when the owner of a shard restarted or is lost (R = 1: so is what
+// it held), when the base cut is damaged, when a stopped job is to go on or to move, or when one that is
+// to stop cannot complete the step it is in.
+func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
+	if c.damaged[c.led.Base] == "" && !c.resume && !c.stop.back && !c.broken(now) && !c.moveDue(now) {
 		return nil
 	}
 	from, ok := c.newestWhole()
@@ -65,8 +51,15 @@ func (c *Coordinator) dueTimeline() *ledger.Decision {
 		}
 		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("%s damaged: %s. Put a copy of the file in its place and resume the job%s", what, c.damaged[last], or)}
 	}
-	d := c.begin(from)
+	d := c.begin(from, now)
+	if d == nil {
+		return nil
+	}
 	d.Paused = (c.led.Stopped || c.stop.back) && !c.resume
+	if d.Paused && c.moving() {
+		d.Paused = c.stranded(now)
+		d.Move = d.Paused
+	}
 	if c.stop.back && d.Paused {
 		d.Reason = fmt.Sprintf("%s; no worker was left to complete step %d", cmp.Or(c.stop.why, c.led.Reason), c.reached()/c.cfg.Phases)
 	}
@@ -90,29 +83,19 @@ func (c *Coordinator) newestWhole() (from ledger.CutID, ok bool) {
 	return cuts[len(cuts)-1], true
 }
 
-func (c *Coordinator) begin(from ledger.CutID) *ledger.Decision {
-	d := &ledger.Decision{Kind: ledger.Begin, Timeline: c.led.Timeline + 1, CutTimeline: from.Timeline, Step: from.Step}
-	for i := range c.shards {
-		d.Epochs = append(d.Epochs, c.shards[i].epoch)
-	}
-	return d
-}
-
-// lost reports whether the owner of shard k is another one than the timeline began
-// with.
-func (c *Coordinator) lost(k int) bool {
-	return c.led.Timeline > 0 && (k >= len(c.led.Epochs) || c.shards[k].epoch != c.led.Epochs[k])
-}
-
 // takeBegin enters a new timeline.
 func (c *Coordinator) takeBegin(d *ledger.Decision) {
 	// A stop that was asked for and not yet decided outlives the timeline.
-	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.resume && !d.Paused, d.Step, 0, 0
+	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.stop.move && !c.resume && !d.Paused, d.Step, 0, 0
 	c.stop.alone, c.stop.back = 0, false
 	// So does a wish to go on when this timeline, under way already, does not.
 	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
 		c.from = nil
 	}
+	if c.reshard == len(d.Owners) {
+		c.reshard = 0
+	}
+	c.mixed = mixture{}
 	c.forgetShards()
 }
 
@@ -121,10 +104,17 @@ func (c *Coordinator) forgetShards() {
 	if c.learners != nil {
 		c.learners.restart()
 	}
+	c.placed = c.led.Or(c.cfg.Owners)
+	c.shards = resize(c.shards, c.led.Shards(c.cfg.Shards))
 	for i := range c.shards {
 		s := &c.shards[i]
-		clear(s.saved)
-		clear(s.staged)
+		if i < len(c.led.Epochs) && s.epoch != c.led.Epochs[i] {
+			s.epoch, s.formerly, s.busy = c.led.Epochs[i], s.resets, 0
+		}
+		if owner := c.servers.Get(c.owner(i)); owner != nil {
+			s.seen, s.present = owner.Heard, true
+		}
+		s.saved, s.staged = map[ledger.CutID]bool{}, map[stagedAt]staged{}
 		s.promised, s.held, s.missing, s.since, s.disk, s.full = 0, false, nil, 0, "", ""
 		s.lo, s.hi = c.led.Base.Step, c.led.Base.Step
 	}

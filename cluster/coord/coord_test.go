@@ -1,13 +1,16 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"
@@ -25,9 +28,9 @@ type office struct {
 	now      time.Duration
 	decided  []*ledger.Decision
 	inc      uint64
-	epochs   []uint64
-	outs     []Out // since the last take
-	auto     bool  // compare-and-sets succeed at once
+	epochs   []uint64 // by shard: the process of its server
+	outs     []Out    // since the last take
+	auto     bool     // compare-and-sets succeed at once
 	pending  *ledger.Decision
 	stored   []byte // the record
 	proposed []byte
@@ -40,7 +43,7 @@ const timeout = 2 * time.Second
 func newOffice(t *testing.T, change func(*Config)) *office {
 	t.Helper()
 	cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: 4, Shards: 2, Steps: 100}, Workers: 2, OnLoss: job.Reassign, WorkerTimeout: timeout, StartTimeout: time.Minute,
-		Spec: []byte("spec"), Nonce: 5}
+		Spec: []byte("spec"), Nonce: 5, Owners: []string{"ps-1", "ps-2"}}
 	if change != nil {
 		change(&cfg)
 	}
@@ -185,8 +188,12 @@ func (o *office) beat(names ...string) {
 func (o *office) fromShard(k int, h wire.Header, tail []byte) {
 	o.t.Helper()
 	h.Shard = uint32(k)
-	if h.Epoch == 0 {
-		h.Epoch = o.epochs[k]
+	who := ledger.Server{Node: o.c.owner(k), Process: cmp.Or(h.Epoch, o.epochs[k%len(o.epochs)])}
+	if o.hear((&roster.Beat{Server: who}).Encode("job")); h.Kind == wire.Ready {
+		return
+	}
+	if h.Epoch = math.MaxUint64; o.c.led.Owner(k) == who {
+		h.Epoch = o.c.led.Epochs[k]
 	}
 	if h.Kind == wire.Held && h.Seq == 0 {
 		h.Seq = o.c.stop.hold.n
@@ -276,12 +283,12 @@ func TestStart(t *testing.T) {
 	o := newOffice(t, nil)
 	o.tick(0)
 	o.is("waiting")
-	o.status("the owner of shard 0, 1")
+	o.status("ps-1 and ps-2")
 	if hs := o.said(ToShard, wire.Hold); len(hs) != 2 || hs[0].Step != protocol.Latest {
 		t.Errorf("promises to an earlier coordinator are withdrawn by %+v", hs)
 	}
 	o.fromShard(1, wire.Header{Kind: wire.Ready}, nil)
-	o.status("the owner of shard 0")
+	o.status("ps-1")
 	o.fromShard(0, wire.Header{Kind: wire.Ready}, nil)
 	o.status("workers: 0 of 2 have joined")
 	if w := o.c.Status(o.now).WaitingFor; !strings.HasPrefix(w.Hint, "After 60 s without any the job halts. ") {
@@ -299,7 +306,7 @@ func TestStart(t *testing.T) {
 	if len(o.decided) != 2 || o.decided[0].Kind != ledger.View || names(o.decided[0].Ranks) != "a2 b1 a2 b1" {
 		t.Fatalf("decided %+v", o.decided)
 	}
-	if d := o.last(); d.Kind != ledger.Begin || d.Timeline != 1 || d.Step != 0 || !slices.Equal(d.Epochs, []uint64{10, 11}) {
+	if d := o.last(); d.Kind != ledger.Begin || d.Timeline != 1 || d.Step != 0 || !slices.Equal(d.Epochs, []uint64{2, 2}) || d.Owner(1) != (ledger.Server{Node: "ps-2", Process: 11}) {
 		t.Errorf("the job begins with %+v", d)
 	}
 	o.is("running")
@@ -310,7 +317,7 @@ func TestStart(t *testing.T) {
 	o.tick(3 * time.Second)
 	o.beat("a", "b")
 	o.fromShard(0, wire.Header{Kind: wire.Report}, nil)
-	o.status("the owner of shard 1")
+	o.status("ps-2")
 	if s := o.c.Status(o.now); s.WaitingFor.Seconds != 3 {
 		t.Errorf("shard 1 is silent for 3 s, and waited for for %v s", s.WaitingFor.Seconds)
 	}
@@ -329,6 +336,7 @@ func TestStartTimeout(t *testing.T) {
 		t.Fatalf("decided %+v too early", o.last())
 	}
 	o.tick(2 * time.Second)
+	o.ready()
 	if len(o.decided) != 2 || names(o.decided[0].Ranks) != "a1 a1 a1 a1" {
 		t.Fatalf("decided %+v", o.decided)
 	}
@@ -584,7 +592,7 @@ func TestCuts(t *testing.T) {
 	o.epochs[1] = 30
 	o.ready()
 	o.ready()
-	if d := o.last(); d.Kind != ledger.Begin || d.CutTimeline != 1 || d.Step != 100 || !slices.Equal(d.Epochs, []uint64{10, 30}) {
+	if d := o.last(); d.Kind != ledger.Begin || d.CutTimeline != 1 || d.Step != 100 || !slices.Equal(d.Epochs, []uint64{d.N, d.N}) {
 		t.Errorf("decided %+v", d)
 	}
 	o.is("finished")
@@ -791,11 +799,8 @@ func TestTimelines(t *testing.T) {
 	}
 	o.fromShard(0, wire.Header{Kind: wire.Ready, Epoch: 40}, nil)
 	o.epochs[0] = 40
-	if len(o.decided) != n {
-		t.Fatalf("decided %+v before the other owner has said whether it restarted, too", o.last())
-	}
 	o.fromShard(1, wire.Header{Kind: wire.Ready}, nil)
-	if d := o.last(); d.Kind != ledger.Begin || d.Timeline != 2 || d.CutTimeline != 1 || d.Step != 20 || !slices.Equal(d.Epochs, []uint64{40, 11}) {
+	if d := o.last(); d.Kind != ledger.Begin || d.Timeline != 2 || d.CutTimeline != 1 || d.Step != 20 || !slices.Equal(d.Epochs, []uint64{d.N, 2}) {
 		t.Fatalf("decided %+v", d)
 	}
 	// Reports of the timeline before are void: this one starts at 20.
@@ -890,7 +895,7 @@ func TestAwayCut(t *testing.T) {
 	o.fromShard(1, wire.Header{Kind: wire.Report, Code: wire.ErrBusy}, nil)
 	o.status("shard 1 to read the checkpoint at step 10")
 	o.fromShard(1, wire.Header{Kind: wire.Report, Lo: 10, Hi: 10, Text: "to write the checkpoint before the next one"}, nil)
-	o.status("the disk of shard 1 to write the checkpoint before the next one")
+	o.status("the disk of shard 1 on ps-2 to write the checkpoint before the next one")
 	outs, err := o.c.RequestResume("start", o.now)
 	o.do(outs)
 	if d := o.last(); err != nil || d.Kind != ledger.Begin || d.CutTimeline != 0 {
@@ -1212,8 +1217,9 @@ func TestConfigOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.Patience{MaxLag: 10}}
-	if c := ConfigOf(p); !reflect.DeepEqual(c, want) || c.Job != "big" || c.Ranks != 6 || c.Shards != 1 || c.Steps != 60 || c.Phases != 2 {
+	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.Patience{MaxLag: 10}, Replace: 10 * time.Second, Copies: true}
+	c := ConfigOf(p)
+	if c.Takes = nil; !reflect.DeepEqual(c, want) || c.Job != "big" || c.Ranks != 6 || c.Shards != 1 || c.Steps != 60 || c.Phases != 2 {
 		t.Errorf("%+v, want %+v", c, want)
 	}
 }

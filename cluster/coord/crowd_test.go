@@ -51,38 +51,6 @@ func TestStoodStill(t *testing.T) {
 	}
 }
 
-// A server that restarts brings its shards back one by one: one timeline, not one
-// for each of them.
-func TestOneRestartOneTimeline(t *testing.T) {
-	o := newOffice(t, func(c *Config) { c.Shards = 6 })
-	o.epochs = []uint64{1, 2, 3, 4, 5, 6}
-	o.ready()
-	o.join("a", 1)
-	o.join("b", 2)
-	begins := func() (n int) {
-		for _, d := range o.decided {
-			if d.Kind == ledger.Begin {
-				n++
-			}
-		}
-		return n
-	}
-	if begins() != 1 {
-		t.Fatalf("%d timelines at the start", begins())
-	}
-	for _, k := range []int{1, 3, 4, 5} {
-		o.epochs[k] += 10
-		for _, live := range []int{0, 2, k} { // of another server
-			o.fromShard(live, wire.Header{Kind: wire.Ready}, nil)
-		}
-		o.tick(longestGap)
-	}
-	o.ready()
-	if d := o.last(); begins() != 2 || d.Kind != ledger.Begin || fmt.Sprint(d.Epochs) != "[1 12 3 14 15 16]" {
-		t.Errorf("%d timelines, the last one %+v", begins()-1, d)
-	}
-}
-
 // What a beat says of decisions is looked up, now and again, and not believed: nothing
 // is decided for it.
 func TestLyingBeats(t *testing.T) {

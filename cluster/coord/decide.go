@@ -37,6 +37,9 @@ func (c *Coordinator) decide(now time.Duration) {
 // due is the decision that the present state calls for, or nil. The order
 // matters: a new timeline before everything that would act on the old one.
 func (c *Coordinator) due(now time.Duration) *ledger.Decision {
+	if !c.Leads() {
+		return c.dueLead()
+	}
 	if c.led.Halted && !c.resume {
 		return nil
 	}
@@ -49,15 +52,15 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 		}
 		return c.dueStart(now)
 	}
-	// A finished job, too, gets a new timeline when a server restarted: its
+	// A finished job, too, gets a new timeline when a server is lost: its
 	// model can still be read.
-	if d := c.dueTimeline(); d != nil || c.led.Finished {
+	if d := c.dueTimeline(now); d != nil || c.led.Finished {
 		return d
 	}
 	if d := c.dueView(now); d != nil {
 		return d
 	}
-	if d := c.dueCut(); d != nil {
+	if d := c.dueCut(now); d != nil {
 		return d
 	}
 	if d := c.dueStop(); d != nil {

@@ -16,6 +16,8 @@ func Describe(d *ledger.Decision, phases uint64) string {
 			return fmt.Sprintf("timeline %d starts from the initial parameters", d.Timeline)
 		}
 		return fmt.Sprintf("timeline %d starts from the cut at step %d; what came after it is rolled back", d.Timeline, made)
+	case ledger.Lead:
+		return d.Leader + " coordinates"
 	case ledger.View:
 		load := map[string]int{}
 		var names []string
@@ -52,6 +54,9 @@ func Describe(d *ledger.Decision, phases uint64) string {
 	case ledger.Close:
 		return fmt.Sprintf("step %d closes", made)
 	case ledger.Cut:
+		if d.Single {
+			return fmt.Sprintf("the cut at step %d is saved, without a second copy", made)
+		}
 		return fmt.Sprintf("the cut at step %d is saved", made)
 	case ledger.Stop:
 		return fmt.Sprintf("stop at step %d: %s", made, d.Reason)

@@ -20,6 +20,9 @@ func (c *Coordinator) tell(d *ledger.Decision, was *ledger.State, reached uint64
 	switch d.Kind {
 	case ledger.Begin:
 		c.tellBegin(d, was, reached)
+		c.tellOwners(d, was)
+	case ledger.Lead:
+		c.happened(watch.Moved, max(reached, c.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
 	case ledger.View:
 		c.tellView(was, reached)
 	case ledger.Cut:
@@ -42,16 +45,25 @@ func (c *Coordinator) tellBegin(d *ledger.Decision, was *ledger.State, reached u
 		c.happened(watch.Start, 0, "%d workers serve %d ranks", len(c.serving()), len(c.led.Ranks))
 		return
 	}
-	if !d.Paused && (was.Stopped || was.Halted || was.Finished) {
+	if (d.Paused && was.AtStop() || c.led.Finished) && d.Step == was.Newest().Step && c.led.ShardMoves > was.ShardMoves {
+		return // it only moves
+	}
+	if !d.Paused && was.Rests() {
 		c.happened(watch.Start, d.Step, "resumes from %s%s", from, c.tellNumerics(was))
 		return
 	}
 	why := "back to " + from
 	var anew []int
-	for i, e := range d.Epochs {
-		if i >= len(was.Epochs) || was.Epochs[i] != e {
+	var lost []string
+	for i, node := range was.Or(c.cfg.Owners).Nodes() {
+		if !d.Has(node) && !slices.Contains(lost, node) {
+			lost = append(lost, node)
+		} else if d.Owner(i).Node == node && d.Owner(i) != was.Owner(i) {
 			anew = append(anew, i)
 		}
+	}
+	if len(lost) > 0 {
+		why = fmt.Sprintf("%s replaced: %s", areNamed(lost), why)
 	}
 	if len(anew) > 0 {
 		who := watch.List(c.owners(anew))
@@ -64,22 +76,44 @@ func (c *Coordinator) tellBegin(d *ledger.Decision, was *ledger.State, reached u
 	c.happened(watch.Rollback, d.Step, "%s%s", why, c.tellNumerics(was))
 }
 
-// tellView says which ranks went from whom to whom. That workers leave when all is done
-// is nothing to tell.
-func (c *Coordinator) tellView(was *ledger.State, reached uint64) {
-	type move struct{ from, to string }
-	moved := map[move][]int{}
-	var order []move
-	for r := range min(len(was.Ranks), len(c.led.Ranks)) {
-		m := move{was.Ranks[r].Worker, c.led.Ranks[r].Worker}
+// tellOwners says which shards went from which server to which.
+func (c *Coordinator) tellOwners(d *ledger.Decision, was *ledger.State) {
+	before := was.Or(c.cfg.Owners).Nodes()
+	if len(before) != len(d.Owners) {
+		c.happened(watch.Moved, d.Step, "%d shards in place of %d", len(d.Owners), len(before))
+		return
+	}
+	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
+	for _, m := range order {
+		for _, k := range moved[m] {
+			c.shards[k].gone = false // its server is not back
+		}
+		c.happened(watch.Moved, d.Step, "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
+	}
+}
+
+type move struct{ from, to string }
+
+// movesOf groups those of n ranks or shards that moved by their way.
+func movesOf(n int, way func(int) move) (order []move, moved map[move][]int) {
+	moved = map[move][]int{}
+	for i := range n {
+		m := way(i)
 		if m.from == m.to {
 			continue
 		}
 		if moved[m] == nil {
 			order = append(order, m)
 		}
-		moved[m] = append(moved[m], r)
+		moved[m] = append(moved[m], i)
 	}
+	return order, moved
+}
+
+// tellView says which ranks went from whom to whom. That workers leave when all is done
+// is nothing to tell.
+func (c *Coordinator) tellView(was *ledger.State, reached uint64) {
+	order, moved := movesOf(min(len(was.Ranks), len(c.led.Ranks)), func(r int) move { return move{was.Ranks[r].Worker, c.led.Ranks[r].Worker} })
 	if was.View == 0 || reached >= c.cfg.Steps || c.led.Finished || c.led.Stopped || c.led.Halted {
 		return
 	}
@@ -131,8 +165,9 @@ func (c *Coordinator) hearServers(now time.Duration) {
 }
 
 // are begins a sentence about the owners of shards.
-func (c *Coordinator) are(shards []int) string {
-	names := c.owners(shards)
+func (c *Coordinator) are(shards []int) string { return areNamed(c.owners(shards)) }
+
+func areNamed(names []string) string {
 	if len(names) > 1 {
 		return watch.List(names) + " are"
 	}

@@ -18,7 +18,7 @@ import (
 // waits for a checkpoint that cannot be read.
 func (c *Coordinator) RequestResume(from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
-	if !c.led.Halted && (c.led.Timeline == 0 && from != "" || from == "" && (c.led.Finished || !c.led.Stopped)) {
+	if !c.led.Halted && (c.led.Timeline == 0 && from != "" || from == "" && (c.led.Finished || !c.led.Stopped || c.led.Moving)) {
 		return nil, errors.New("the job is neither stopped nor halted")
 	}
 	if from != "" {

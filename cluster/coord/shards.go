@@ -33,26 +33,19 @@ type shardInfo struct {
 	disk     string        // what the shard waits for that has to do with its disk
 	diskAt   time.Duration // since when
 	full     string        // why its disk takes no checkpoint
-	roll     uint64        // of which roll call it was heard
 }
 
-// fromShard takes a message of the owner of a shard. A newer epoch than known
-// means that the shard restarted and lost what it held.
+// fromShard takes a message of the owner of a shard. Of any other it only learns how many
+// decisions there are.
 func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration) {
-	if m.Epoch < s.epoch {
-		return
-	}
-	if m.Epoch > s.epoch {
-		s.epoch, s.missing, s.since, s.promised, s.held = m.Epoch, nil, 0, 0, false
-		s.formerly = s.resets
-		if c.lost(int(m.Shard)) {
-			c.roll++
-		}
-	}
-	s.seen, s.present, s.roll = now, true, c.roll
 	if m.Kind == wire.Report || m.Kind == wire.Ready {
 		c.led.Hear(m.Known)
 	}
+	if m.Epoch != s.epoch {
+		return
+	}
+	s.seen, s.present = now, true
+	c.servers.Touch(c.placed.Owner(int(m.Shard)), now)
 	if m.Kind == wire.Alive {
 		s.busy = time.Duration(min(m.Nanos, math.MaxInt64))
 		return

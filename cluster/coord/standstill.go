@@ -18,10 +18,10 @@ const aloneFor = 5 * time.Second
 // step. Else somebody's contribution to a step reached some shards and not others, and
 // it can only go back to its newest cut.
 func (c *Coordinator) standStill(now time.Duration) {
-	wanted := c.stop.wanted || c.led.Stopped && c.state() != "stopped"
+	wanted := c.stop.wanted || c.led.Stopped && !c.led.AtStop()
 	if !wanted || c.led.Timeline == 0 || c.led.Halted || c.led.Finished || !c.unserved() || now-c.started < 2*c.cfg.WorkerTimeout {
 		// With a worker the job goes on to where it was to stop.
-		c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.led.Stopped
+		c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.led.Stopped || c.stays()
 		return
 	}
 	if c.stop.alone == 0 {
@@ -39,7 +39,7 @@ func (c *Coordinator) standStill(now time.Duration) {
 		c.stop.back = true
 	case even && (!c.stop.wanted || c.stop.at != at):
 		if c.led.Stopped {
-			c.stop.why = c.led.Reason
+			c.stop.why, c.stop.move = c.led.Reason, c.moving()
 		}
 		c.stop.wanted, c.stop.at, c.stop.lead = true, at, 0
 		c.stop.hold.step = protocol.Latest // whatever was promised for this step before is void

@@ -144,6 +144,7 @@ func TestStopBeforeTheStart(t *testing.T) {
 	outs, err := o.c.RequestResume("", o.now)
 	o.do(outs)
 	o.beat("a", "b")
+	o.ready()
 	if d := o.last(); err != nil || d.Kind != ledger.Begin || d.Paused {
 		t.Errorf("resumed: %v, decided %+v", err, d)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"tributary/cluster/roster"
 	"tributary/ledger"
 	"tributary/watch"
 )
@@ -28,6 +29,9 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 		if c.led.Finished && !x.present && i < len(c.led.Epochs) { // it is at rest
 			one.Epoch, one.Present, one.Lo, one.Hi = c.led.Epochs[i], true, s.Cut.Step, s.Cut.Step
 		}
+		if c.led.Parts(s.Cut, c.cfg.Shards) == len(c.shards) {
+			one.Holders = c.holdersOf(s.Cut, i, now)
+		}
 		s.Shards = append(s.Shards, one)
 		s.UpdateNanos = max(s.UpdateNanos, x.nanos)
 		s.EFResets += x.resets
@@ -41,7 +45,10 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	s.Numerics, s.NumericsFrom = c.led.Numerics, c.led.NumericsFrom/c.cfg.Phases
 	s.Checkpoint = s.Cut.Step / c.cfg.Phases
 	s.Rollbacks, s.RankMoves = c.led.Rollbacks, c.led.Moves
-	s.Nodes = c.nodes(now)
+	s.Nodes, s.OneCopy, s.ShardMoves = c.nodes(now), c.oneCopy(now), c.led.ShardMoves
+	if c.moving() {
+		s.Moving, s.Reason = cmp.Or(c.led.Reason, c.stop.why), ""
+	}
 	c.slow(&s, now)
 	if c.learners != nil {
 		c.learners.describe(&s)
@@ -87,12 +94,7 @@ func (c *Coordinator) Progress() (step uint64, state watch.State) {
 }
 
 // owner is the node that holds a shard; empty if nobody told.
-func (c *Coordinator) owner(shard int) string {
-	if shard < len(c.cfg.Owners) {
-		return c.cfg.Owners[shard]
-	}
-	return ""
-}
+func (c *Coordinator) owner(shard int) string { return c.placed.Owner(shard).Node }
 
 // nodes are the servers of the job, by name.
 func (c *Coordinator) nodes(now time.Duration) []watch.Node {
@@ -116,6 +118,9 @@ func (c *Coordinator) nodes(now time.Duration) []watch.Node {
 	}
 	out := make([]watch.Node, 0, len(of))
 	for _, name := range slices.Sorted(maps.Keys(of)) {
+		if s := c.servers.Get(name); s != nil {
+			of[name].Leaving = s.Is(roster.Leaving)
+		}
 		out = append(out, *of[name])
 	}
 	return out
@@ -146,7 +151,9 @@ func (c *Coordinator) state() watch.State {
 		return watch.Halted
 	case c.led.Finished:
 		return watch.Finished
-	case c.led.Stopped && c.led.Newest().Step == c.led.StopAt:
+	case c.moving():
+		return watch.Running
+	case c.led.AtStop() && !c.led.Moving:
 		return watch.Stopped
 	case c.led.Stopped || c.stop.wanted:
 		return watch.Stopping
@@ -162,10 +169,6 @@ func (c *Coordinator) Needed() bool {
 	if !c.led.Finished || c.led.Halted || c.resume || c.pending != nil || len(c.damaged) > 0 {
 		return true
 	}
-	for i := range c.shards {
-		if s := &c.shards[i]; s.disk != "" || s.present && c.lost(i) {
-			return true
-		}
-	}
-	return false
+	replaces := c.cfg.Replace > 0 && len(c.Unheard(c.awake)) > 0
+	return !c.Leads() || replaces || c.broken(c.awake) || slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
 }

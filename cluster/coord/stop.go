@@ -13,6 +13,7 @@ import (
 type stopping struct {
 	wanted bool
 	why    string
+	move   bool          // the job is to resume by itself
 	at     uint64        // the step before which the job is to stop
 	lead   uint64        // how far ahead the last step was that a shard could not promise
 	raised uint64        // number of the hold after which lead was raised last
@@ -35,13 +36,33 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 	if c.led.Finished || c.led.Halted {
 		return nil, false
 	}
-	if c.stop.wanted || c.led.Stopped {
-		return nil, true
+	switch {
+	case c.moving(): // it stays where it stops
+		if !c.stop.wanted {
+			c.stop.at = c.led.StopAt
+		}
+		c.stop.wanted, c.stop.why, c.stop.move = true, why, false
+		c.decide(now)
+	case !c.stop.wanted && !c.led.Stopped:
+		c.wantStop(why, false, now)
 	}
-	c.stop.wanted, c.stop.why, c.stop.lead = true, why, 0
+	return c.outs, true
+}
+
+// moving reports whether the job stops, or is to stop, only to resume with other owners.
+func (c *Coordinator) moving() bool {
+	if c.stop.wanted {
+		return c.stop.move
+	}
+	return c.led.Moving
+}
+
+// wantStop begins the search for a step to stop at.
+func (c *Coordinator) wantStop(why string, move bool, now time.Duration) {
+	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, why, move, 0
 	if c.led.Timeline == 0 {
 		c.decide(now)
-		return c.outs, true
+		return
 	}
 	for i := range c.shards {
 		c.shards[i].held = false
@@ -51,16 +72,21 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 		c.stop.at = max(c.stop.at, c.led.Next)
 	}
 	c.askHold(now)
-	return c.outs, true
 }
 
 // dueStop stops the job once every shard has promised to stop there.
 func (c *Coordinator) dueStop() *ledger.Decision {
+	if c.stays() {
+		return &ledger.Decision{Kind: ledger.Stop, Step: c.led.StopAt, Reason: c.stop.why}
+	}
 	if !c.stop.wanted || c.led.Timeline > 0 && !c.allHeld() {
 		return nil
 	}
-	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why}
+	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why, Move: c.stop.move}
 }
+
+// stays reports whether a job that has stopped for a move was asked to stop for good.
+func (c *Coordinator) stays() bool { return c.led.Moving && !c.moving() }
 
 // dueFence decides something, if only the same view again, where a stop may yet be
 // decided that is not wanted any more.
@@ -72,7 +98,9 @@ func (c *Coordinator) dueFence() *ledger.Decision {
 }
 
 // takeStop ends the search for a step to stop at.
-func (c *Coordinator) takeStop() { c.stop.wanted = false }
+func (c *Coordinator) takeStop(d *ledger.Decision) {
+	c.stop.wanted = c.stop.wanted && d.Move && !c.stop.move
+}
 
 // hold is a question to all shards: to promise that no step from step on closes;
 // [protocol.Latest] takes earlier promises back. Its number grows, so that a copy of an

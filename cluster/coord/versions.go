@@ -16,7 +16,7 @@ type mixture struct {
 }
 
 // Mixed hears that a server cannot compute one timeline together with this one, and which of
-// them to upgrade. The next decision that stands ends it.
+// them to upgrade. Its first heartbeat ends that, or a timeline without it.
 func (c *Coordinator) Mixed(server string, why error, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	if c.mixed.server == "" {
@@ -35,7 +35,7 @@ func (c *Coordinator) forUpgrade(now time.Duration) *watch.Wait {
 // computes names the arithmetic of a timeline that makes steps. One that only hands out a
 // model may be held by servers of any version.
 func (c *Coordinator) computes(d *ledger.Decision) *ledger.Decision {
-	if !d.Paused && !c.led.Finished {
+	if d != nil && !d.Paused && !c.led.Finished {
 		d.Numerics = c.cfg.Numerics
 	}
 	return d

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/comm/wire"
 	"tributary/ledger"
 )
 
@@ -25,25 +26,22 @@ func TestUpgrade(t *testing.T) {
 	o.join("b", 2)
 	o.epochs[0] += 10 // one server was upgraded
 	o.outs, o.auto = nil, false
-	o.ready()
-	if o.pending == nil || o.pending.Kind != ledger.Begin || o.pending.Numerics != 5 {
-		t.Fatalf("proposed %+v", o.pending)
-	}
 
 	began := o.now
 	for range 3 {
 		o.do(o.c.Mixed("ps-2", errors.New("it is older: upgrade server ps-2"), o.now))
-		o.answer(nil)
-		o.ready()
+		o.fromShard(0, wire.Header{Kind: wire.Ready}, nil)
 		o.beat("a", "b")
 		o.tick(timeout / 2)
 	}
-	o.ready()
 	o.beat("a", "b")
 	if w := o.c.Status(o.now).WaitingFor; w == nil || !slices.Equal(w.Names, []string{"ps-2"}) || w.Seconds != (o.now-began).Seconds() || !strings.Contains(w.Hint, "upgrade server ps-2") {
 		t.Errorf("the job waits for %+v", w)
 	}
 
+	if o.ready(); o.pending == nil || o.pending.Kind != ledger.Begin || o.pending.Numerics != 5 {
+		t.Fatalf("proposed %+v", o.pending)
+	}
 	o.events()
 	o.answer(o.pending)
 	if _, text := o.events(); !strings.Contains(text, "numerics version 5, those before with version 4") {

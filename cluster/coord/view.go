@@ -28,12 +28,14 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 }
 
 // gathers reports whether this coordinator has just started: it lets those it does not know yet
-// join again before it gives their ranks to others.
+// speak before it gives their ranks to others.
 func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	if c.learners != nil {
 		return c.learners.gathers(now)
 	}
-	return len(alive) < c.cfg.Workers && now-c.started < 2*c.cfg.WorkerTimeout
+	unmet := func(m ledger.Member) bool { return m.Worker != "" && c.workers[m.Worker] == nil }
+	since := now - c.started
+	return len(alive) < c.cfg.Workers && since < 2*c.cfg.WorkerTimeout || since < c.cfg.WorkerTimeout && slices.ContainsFunc(c.led.Ranks, unmet)
 }
 
 // orphans reports whether somebody who serves a rank is not alive.

@@ -39,7 +39,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 			absent = append(absent, i)
 		}
 	}
-	alive := len(c.alive())
+	alive, room := len(c.alive()), c.forRoom(now)
 	disk := slices.IndexFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
 	switch {
 	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // also of a job that has ended: its model cannot be read
@@ -50,12 +50,16 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return w
 	case c.led.Finished || c.led.Halted && c.mixed.server == "":
 		return nil
-	case len(absent) > 0:
-		return c.forServers(absent, now)
 	case c.mixed.server != "":
 		return c.forUpgrade(now)
+	case room != nil:
+		return room
+	case len(absent) > 0:
+		return c.forServers(absent, now)
 	case c.state() == watch.Stopped:
 		return nil
+	case c.uncopied != 0 && (c.led.Stopped || c.reached() >= c.cfg.Steps):
+		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server takes one for 10 s, one copy counts."}
 	case c.led.Timeline == 0 && alive < c.cfg.Workers:
 		w := &watch.Wait{Kind: watch.ForStart, Seconds: (now - c.started).Seconds(), Text: fmt.Sprintf("workers: %d of %d have joined", alive, c.cfg.Workers)}
 		c.toStart(w, c.patience(alive), "Start more with:", "")
@@ -127,7 +131,7 @@ func (c *Coordinator) owners(shards []int) []string {
 }
 
 func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
-	w := &watch.Wait{Kind: watch.ForServer, Names: c.owners(shards), Hint: "It does not answer. " + watch.ServerHint}
+	w := &watch.Wait{Kind: watch.ForServer, Names: c.owners(shards), Hint: "It does not answer. " + watch.ReplaceHint(c.cfg.Replace)}
 	if c.led.Timeline == 0 && now-c.started < quietAfter {
 		w.Hint = "The job was submitted just now."
 	}

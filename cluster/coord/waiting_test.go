@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/watch"
@@ -26,7 +27,6 @@ func (o *office) events() (kinds []watch.EventKind, texts string) {
 // none of them is named.
 func TestFirstCause(t *testing.T) {
 	o := running(t, nil)
-	o.c.cfg.Owners = []string{"ps-1", "ps-2"}
 	alive := func(k int) { o.fromShard(k, wire.Header{Kind: wire.Alive}, nil) }
 	alive(0)
 	alive(1)
@@ -154,7 +154,6 @@ func TestSlow(t *testing.T) {
 // leave at the end is not.
 func TestEvents(t *testing.T) {
 	o := running(t, nil)
-	o.c.cfg.Owners = []string{"ps-1", "ps-2"}
 	o.events()
 	o.report(12, 13)
 	o.saved(10)
@@ -178,8 +177,12 @@ func TestEvents(t *testing.T) {
 	cfg.Reached = 30
 	again := New(cfg, o.record(), o.revision, o.now)
 	told := false
-	again.Handle(wire.NewMessage(wire.Header{Kind: wire.Ready, Job: "job", Shard: 1, Epoch: o.epochs[1] + 1}, nil, nil), o.now)
-	for _, x := range again.Handle(wire.NewMessage(wire.Header{Kind: wire.Alive, Job: "job", Epoch: o.epochs[0]}, nil, nil), o.now) {
+	serving := func(node string, process uint64) []Out {
+		h, tail := (&roster.Beat{Server: ledger.Server{Node: node, Process: process}}).Encode("job")
+		return again.Handle(wire.NewMessage(h, tail, nil), o.now)
+	}
+	serving("ps-2", o.epochs[1]+1)
+	for _, x := range serving("ps-1", o.epochs[0]) {
 		if x.Kind == Propose && x.Decision.Kind == ledger.Begin {
 			told = slices.ContainsFunc(again.Decided(99, o.now), func(x Out) bool { return strings.Contains(x.Event.Text, "; 20 steps are made again") })
 		}

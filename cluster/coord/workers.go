@@ -95,6 +95,9 @@ func (c *Coordinator) welcome(w *worker) {
 
 func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 	w := c.workers[m.Worker]
+	if w == nil {
+		w = c.adopt(m, now)
+	}
 	if w != nil && w.nonce == m.Seq && w.left {
 		return
 	}
@@ -113,7 +116,7 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 		c.led.Hear(m.Known)
 		w.ready = w.ready || m.Known >= w.since
 	} else {
-		// Unknown to this coordinator (it restarted) or replaced: let it join.
+		// Without a rank when this coordinator started, or replaced: let it join.
 		h := c.header(wire.Welcome)
 		h.Worker, h.Seq, h.Code = m.Worker, m.Seq, wire.ErrStaleInc
 		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})

@@ -36,7 +36,7 @@ func TestDecisionsFile(t *testing.T) {
 		"its end is missing":          {strings.TrimSuffix(written(5), "\n"), 5, written(5)},
 		"of a job that was withdrawn": {written(4), 0, ""},
 		"rubbish":                     {"\x00\n\n{}", 1, written(1)},
-		"lost":                        {"", 3, string(ds[2].Encode()) + "\n"},
+		"lost":                        {"", 3, string(record(ds[2]).Encode()) + "\n"},
 	} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, DecisionsFile), []byte(c.before), 0o600); err != nil {
@@ -44,18 +44,20 @@ func TestDecisionsFile(t *testing.T) {
 		}
 		var rec *ledger.Record
 		if c.newest > 0 {
-			rec = &ledger.Record{Last: ds[c.newest-1]}
+			rec = record(ds[c.newest-1])
 		}
-		f, err := openDecisions(dir, rec)
-		if err != nil {
+		f := &Journal{Dir: dir}
+		if err := f.Add(rec); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
 		for _, d := range ds[:min(c.newest+1, len(ds))] { // known ones are not written again
-			if err := f.add(d); err != nil {
+			if err := f.Add(record(d)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		noError(t, f.Close())
+		if rec, err := ReadRecord(dir, ledger.State{}); err != nil || rec.Sum().N != uint64(c.newest+1) {
+			t.Errorf("%s: it amounts to %+v, %v", what, rec, err)
+		}
 		got, err := os.ReadFile(filepath.Join(dir, DecisionsFile))
 		if want := c.want + string(ds[c.newest].Encode()) + "\n"; err != nil || string(got) != want {
 			t.Errorf("%s: the file has %d bytes, want %d: %.200s", what, len(got), len(want), got)
@@ -66,26 +68,24 @@ func TestDecisionsFile(t *testing.T) {
 	}
 }
 
+func record(d *ledger.Decision) *ledger.Record {
+	return &ledger.Record{State: ledger.State{N: d.N - 1}, Last: d}
+}
+
 // What the disk does not take is written later.
 func TestDecisionsWait(t *testing.T) {
-	dir := t.TempDir()
-	f, err := openDecisions(dir, nil)
-	if err != nil {
-		t.Fatal(err)
+	j := &Journal{Dir: t.TempDir()}
+	name := filepath.Join(j.Dir, DecisionsFile)
+	if _, err := os.Stat("/dev/full"); err != nil {
+		t.Skip("NOT RUN: no /dev/full")
 	}
-	file := f.f
-	if f.f, err = os.Open(os.DevNull); err != nil { // which cannot be written
-		t.Fatal(err)
-	}
-	a, b := &ledger.Decision{N: 1, Kind: ledger.View}, &ledger.Decision{N: 2, Kind: ledger.Begin}
-	if f.add(a) == nil {
+	noError(t, os.Symlink("/dev/full", name))
+	if j.Add(record(&ledger.Decision{N: 1, Kind: ledger.View})) == nil {
 		t.Fatal("it was written")
 	}
-	noError(t, f.f.Close())
-	f.f = file
-	noError(t, f.add(b))
-	noError(t, f.Close())
-	if ds, err := ReadDecisions(dir); err != nil || len(ds) != 2 {
+	noError(t, os.Remove(name))
+	noError(t, j.Add(record(&ledger.Decision{N: 2, Kind: ledger.Begin})))
+	if ds, err := ReadDecisions(j.Dir); err != nil || len(ds) != 2 {
 		t.Errorf("%d decisions, %v", len(ds), err)
 	}
 }

@@ -21,7 +21,7 @@ import (
 	"tributary/watch"
 )
 
-// Recorder writes a job's losses, named metrics and decisions to files and
+// Recorder writes a job's losses, named metrics and events to files and
 // keeps the newest values for the status. Lines of metrics.jsonl are
 // {"t":…,"timeline":…,"step":…,"<name>":…}, where t is in seconds of the job's
 // coordinators at work, one after the other, step counts updates from 1 and name is
@@ -38,7 +38,6 @@ type Recorder struct {
 	last      watch.Status // as somebody asked for it; guarded by mu, as everything below
 	now       stand
 	file      *os.File
-	decisions *decisionsFile
 	events    *os.File
 	roundFile *os.File // nil if rounds ask everybody, and wait for all
 	clients   Clients  // of rounds, if it is not
@@ -83,8 +82,8 @@ func New(pipe *plan.Pipeline, dir string, log *slog.Logger) *Recorder {
 	return m
 }
 
-// Open opens the files, for a coordinator that goes on from a record.
-func (m *Recorder) Open(from *ledger.Record) {
+// Open opens the files.
+func (m *Recorder) Open() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := os.MkdirAll(m.dir, 0o755); err != nil {
@@ -94,10 +93,6 @@ func (m *Recorder) Open(from *ledger.Record) {
 	before, reached := lastLine(filepath.Join(m.dir, MetricsFile))
 	m.start, m.Reached = time.Now().Add(-before), reached
 	m.file = m.openFile(MetricsFile, os.O_APPEND)
-	var err error
-	if m.decisions, err = openDecisions(m.dir, from); err != nil {
-		m.log.Warn("file is not written", "err", err)
-	}
 	m.events = m.openFile(watch.EventsFile, os.O_APPEND)
 	if m.draws {
 		m.roundFile = m.openFile(watch.RoundsFile, os.O_APPEND)
@@ -151,7 +146,7 @@ func (m *Recorder) Begins(timeline uint64) {
 	m.timeline = timeline
 }
 
-// Decided appends a decision that stands.
+// Decided hears of a decision that stands.
 func (m *Recorder) Decided(d *ledger.Decision) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -159,8 +154,8 @@ func (m *Recorder) Decided(d *ledger.Decision) {
 		m.timeline = d.Timeline
 		m.losing.Back()
 	}
-	if err := m.decisions.add(d); err != nil {
-		m.log.Warn("decisions wait for the disk", "err", err)
+	if d.Kind == ledger.Lead || d.Kind == ledger.Begin && d.Timeline > 1 { // the next coordinator may be close
+		m.unkept, m.kept = true, time.Time{}
 	}
 }
 
@@ -329,6 +324,9 @@ func (m *Recorder) Continue(b []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hist = h
+	if before := time.Duration(h.Seconds() * float64(time.Second)); before > time.Since(m.start) { // on another server
+		m.start = time.Now().Add(-before)
+	}
 	m.loss, _ = h.Last("loss") // without one they stay unknown
 	for _, k := range m.known {
 		if x, ok := h.Last(k.Name); ok {
@@ -365,9 +363,6 @@ func (m *Recorder) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.thin.rest(m.valueLocked)
-	if err := m.decisions.Close(); err != nil {
-		m.log.Warn("decisions are missing in a file", "err", err)
-	}
 	for _, f := range []*os.File{m.file, m.events, m.roundFile} {
 		if f != nil {
 			if err := f.Close(); err != nil {
@@ -375,5 +370,5 @@ func (m *Recorder) Close() {
 			}
 		}
 	}
-	m.file, m.decisions, m.events, m.roundFile = nil, nil, nil, nil
+	m.file, m.events, m.roundFile = nil, nil, nil
 }

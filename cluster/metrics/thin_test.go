@@ -25,7 +25,7 @@ func TestMetricsFileStaysShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := New(pipe, t.TempDir(), slog.New(slog.DiscardHandler))
-	m.Open(nil)
+	m.Open()
 	read := func() (losses, accuracies int, text string) {
 		b, err := os.ReadFile(filepath.Join(m.dir, MetricsFile))
 		if err != nil {

@@ -21,15 +21,16 @@ import (
 
 // resumeCmd lets a job go on.
 type resumeCmd struct {
-	Job  string   `arg:"" help:"Name of the job."`
-	From string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
-	Set  []string `help:"Change a field first; steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
+	Job    string   `arg:"" help:"Name of the job."`
+	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
+	Set    []string `help:"Change a field first; steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
+	Shards *int     `help:"Go on with this many shards; a running job moves onto them and keeps its workers." placeholder:"N"`
 	clusterFlags
 }
 
 // Run asks the coordinator to resume.
 func (c *resumeCmd) Run(ctx context.Context) error {
-	if len(c.Set) > 0 {
+	if len(c.Set) > 0 || c.Shards != nil {
 		c.Timeout = max(c.Timeout, 30*time.Second) // servers begin their parts anew
 	}
 	return c.ask(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
@@ -37,19 +38,33 @@ func (c *resumeCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s, serr := admin.StatusOf(ctx, link.NATS(), rec)
-		unbegun := serr == nil && s.Timeline == 0 && s.Ended()
+		var s watch.Status
+		if err := admin.Command(ctx, link.NATS(), rec, "status", "", &s); err != nil {
+			return err
+		}
+		shards, err := c.shards(rec, &s)
+		if err != nil {
+			return fmt.Errorf("--shards %d: %w", *c.Shards, err)
+		}
+		unbegun, ran := s.Timeline == 0 && s.Ended(), s.State == watch.Running
 		if len(c.Set) > 0 {
-			rec, err = c.amend(ctx, link, a, rec)
+			if rec, err = c.amend(ctx, link, a, rec); err == nil && shards > 0 {
+				s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, "")
+			}
 		} else if unbegun {
 			err = admin.Anew(ctx, a, rec)
-		} else if err = admin.Resume(ctx, link.NATS(), rec, c.From); err != nil {
-			if s, serr := admin.StatusOf(ctx, link.NATS(), rec); serr == nil && s.State == watch.Finished {
-				err = errors.New(finished(&s, rec))
-			}
+		} else if s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, c.From); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
+			err = errors.New(finished(&s, rec))
 		}
-		if err != nil {
+		switch {
+		case errors.Is(err, admin.ErrPending):
+			fmt.Fprintf(cli.Out, "job %q waits for %s first\n", c.Job, orNothing(s.WaitingFor.String()))
+		case err != nil:
 			return err
+		case shards > 0:
+			if fmt.Fprintf(cli.Out, "job %q has %s\n", c.Job, shardsBy(&s)); ran && c.From == "" {
+				return nil
+			}
 		}
 		where := "its latest checkpoint"
 		if c.From != "" {
@@ -61,6 +76,21 @@ func (c *resumeCmd) Run(ctx context.Context) error {
 		fmt.Fprintf(cli.Out, "job %q resumes from %s; %s\n", c.Job, where, c.workers(rec))
 		return nil
 	})
+}
+
+// shards is the number that --shards asks for, 0 without it.
+func (c *resumeCmd) shards(rec *job.Record, s *watch.Status) (int, error) {
+	if c.Shards == nil {
+		return 0, nil
+	}
+	if s.Timeline == 0 {
+		return 0, errors.New("the job has not begun: stop it, and submit it again with --set shards=N")
+	}
+	pipe, err := plan.Compile(rec)
+	if err != nil {
+		return 0, err
+	}
+	return *c.Shards, admin.CheckShards(pipe, *c.Shards)
 }
 
 // amend changes the job as --set says and has it go on.

@@ -36,8 +36,8 @@ var Uses = [NumKinds]Use{
 		"`sq` is the nonce of the process, not 0, `tx` its [versions](../protocol.md#versions)", "Welcome"},
 	Welcome: {"Welcome", "coordinator → worker", "wk sq in kn er tx rt",
 		"`tx` are the coordinator's versions. Tail: the job's record as JSON. With `er` it is a refusal, which `tx` explains; after `busy` ask again", ""},
-	Beat: {"Beat", "worker → coordinator", "sq kn",
-		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce", "none, or Welcome with `stale incarnation`: join again"},
+	Beat: {"Beat", "worker → coordinator", "sq kn tx",
+		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions", "none, or Welcome with `stale incarnation`: join again"},
 	Leave: {"Leave", "worker → coordinator", "sq",
 		"Nobody need wait for this process. `sq` is the nonce", ""},
 	News: {"News", "coordinator → all, → one", "sq er tx",
@@ -94,6 +94,12 @@ var Uses = [NumKinds]Use{
 		"Tail: in float32 the values of version `st`, in another encoding its difference from the version before", ""},
 	Echo: {"Echo", "worker → shard, shard → worker", "sq",
 		"What a learner sent before it, and has no answer to when it returns, is sent again", "Echo"},
+	Serving: {"Serving", "server → servers", "wk in ep sq tx",
+		"Heartbeat number `sq` of node `wk`, process `in`, run `ep`, with its versions: every 250 ms and after every change. Tail: [its state and files](../protocol.md#servers)", ""},
+	AskPiece: {"AskPiece", "server → server", "wk sh st at sq",
+		"Node `wk` wants 512 KiB from `at` on of part `sh` of the checkpoint at `st`", "Piece"},
+	Piece: {"Piece", "server → server", "wk at hi sq er tx",
+		"Tail: the bytes from `at` on of a file that has `hi`; or why they cannot be read", ""},
 }
 
 // Common are the keys of fields that all messages of a sender have: of a worker, a shard,

@@ -79,7 +79,7 @@ func TestParseEmptyIsDefault(t *testing.T) {
 		}
 	}
 	d := job.Default()
-	if d.RankCount() != d.Workers || d.ShardCount() != 8*d.Servers {
+	if d.RankCount() != d.Workers || d.ShardCount() != 8 {
 		t.Errorf("default: %d ranks, %d shards", d.RankCount(), d.ShardCount())
 	}
 	checkRoundTrip(t, d)

@@ -38,7 +38,7 @@ func (p *Pipeline) Explain() string {
 	if s.IsFederated() && s.Model.Kind != "tensors" { // whose workers do as they like
 		row("clients", "%s", p.clients())
 	}
-	row("model", "%d parameters in %d tensors, cut into %d chunks of %d, in %d shards on %d servers", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen, p.Shards, s.Servers)
+	row("model", "%d parameters in %d tensors, cut into %d chunks of %d, in %d shards on %d servers", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen, p.Shards, p.Servers)
 	if !s.Loss.IsZero() {
 		row("objective", "%s", strings.Join(p.objective(), "\n"))
 	}

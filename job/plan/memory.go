@@ -112,7 +112,7 @@ func (p *Pipeline) memoryOf() Memory {
 		m.Held = product(int64(p.Ranks), whole, 2*bytesF32) // staged, and copied
 	}
 	if p.Spec.KeepsClients() { // of all, and what a round makes of those of its own
-		m.States = product(int64(p.Spec.Federated.Clients+p.Ranks), int64(p.Layout.P), bytesF32) / int64(p.Spec.Servers)
+		m.States = product(int64(p.Spec.Federated.Clients+p.Ranks), int64(p.Layout.P), bytesF32) / int64(p.Servers)
 	}
 	return m
 }
@@ -135,7 +135,7 @@ func (p *Pipeline) addEarly() {
 }
 
 // perServer is the largest number of shards that one server gets.
-func (p *Pipeline) perServer() int { return (p.Shards + p.Spec.Servers - 1) / p.Spec.Servers }
+func (p *Pipeline) perServer() int { return (p.Shards + p.Servers - 1) / p.Servers }
 
 // depth is how many steps of a rank may be under way. Each has a window of its
 // own: if they shared one, a step could wait for credit that only it returns.
@@ -188,7 +188,7 @@ func (p *Pipeline) overBudget() string {
 	if p.Memory.Slots > int64(p.Spec.MemoryBudget) {
 		n := p.Agg.Spec().SlotVectors(p.Ranks)
 		return fmt.Sprintf("%s keeps %d vectors × %d parameters × %d bytes = %v, of which one server of %d holds %v: that exceeds the budget of %v: use more servers, fewer ranks, another aggregation or a larger budget",
-			p.Spec.Aggregate.Name(), n, p.Layout.P, bytesF32, job.Bytes(product(int64(n), int64(p.Layout.P), bytesF32)), p.Spec.Servers, job.Bytes(p.Memory.Slots), p.Spec.MemoryBudget)
+			p.Spec.Aggregate.Name(), n, p.Layout.P, bytesF32, job.Bytes(product(int64(n), int64(p.Layout.P), bytesF32)), p.Servers, job.Bytes(p.Memory.Slots), p.Spec.MemoryBudget)
 	}
 	return fmt.Sprintf("%d ranks × %d steps × %d shards per server × %d chunks × %v make %v; that is %v on one server and exceeds the budget of %v: use more servers, fewer ranks, longer chunks or a larger budget",
 		p.Ranks, p.depth(), p.perServer(), p.stagedChunks(), job.Bytes(p.stagedBytes()), &p.Memory, job.Bytes(p.Memory.Sum()), p.Spec.MemoryBudget)

@@ -27,11 +27,20 @@ func (p *Pipeline) Processes() (server, worker int64) {
 	return process(server), process(worker)
 }
 
+// Takes estimates what a server takes that holds some of so many shards, in bytes.
+func (p *Pipeline) Takes(held, shards int) int64 { return process(p.Holds(held, shards)) }
+
+// Holds is what these shards add to a server's memory.
+func (p *Pipeline) Holds(held, shards int) int64 {
+	server, _ := p.live()
+	return server * int64(p.Servers) / int64(shards) * int64(held)
+}
+
 // Together estimates what all servers and workers take on one machine, in one process or
 // each in its own.
 func (p *Pipeline) Together(processes bool) int64 {
 	server, worker := p.live()
-	servers, workers := int64(p.Spec.Servers), int64(p.Spec.Workers)
+	servers, workers := int64(p.Servers), int64(p.Spec.Workers)
 	if processes {
 		return servers*process(server) + workers*(process(worker)-p.Shared())
 	}
@@ -40,7 +49,7 @@ func (p *Pipeline) Together(processes bool) int64 {
 
 // live is what lives in the memory of one server and of one worker.
 func (p *Pipeline) live() (server, worker int64) {
-	s, servers := p.Spec, int64(p.Spec.Servers)
+	s, servers := p.Spec, int64(p.Servers)
 	params := int64(bytesF32 * p.Layout.P)
 	versions := int64(protocol.Versions(p.Closing, s.Staleness, p.Rule.Spec()))
 	state := p.stateBytes()
@@ -75,7 +84,7 @@ func process(live int64) int64 {
 // usualStaged is what a server holds of contributions if none of them names single
 // parameters, for which [Memory.Staged] has to leave room.
 func (p *Pipeline) usualStaged() int64 {
-	whole := int64(p.Ranks) * p.depth() * int64(p.Layout.P) * p.chunkBytes() / int64(p.Layout.ChunkLen) / int64(p.Spec.Servers)
+	whole := int64(p.Ranks) * p.depth() * int64(p.Layout.P) * p.chunkBytes() / int64(p.Layout.ChunkLen) / int64(p.Servers)
 	return min(whole, p.Memory.Staged/p.stagedBytes()*p.chunkBytes())
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // authority is the compare-and-set store: the job's record, and a revision that every change
-// advances, from which epochs and incarnations come.
+// advances, from which processes and incarnations come.
 type authority struct {
 	revision uint64
 	record   []byte        // nil: none yet
@@ -41,6 +41,7 @@ func (w *world) replace(o *coord.Out) uint64 {
 	} else {
 		w.replay.decision(d)
 	}
+	w.countMoves(d)
 	a.revision++
 	a.record, a.written = o.Tail, a.revision
 	a.led.Apply(d)
@@ -117,7 +118,7 @@ func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 		s.after(200*time.Millisecond, func() { answer(0, true) })
 		return
 	}
-	if w.now >= s.mute && w.now >= s.deaf && !w.bad(w.plan.Faults.AuthFail) {
+	if s.reachesStore() {
 		revision := w.replace(o)
 		answer(revision, revision == 0)
 		return
@@ -135,10 +136,14 @@ func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 	}
 }
 
+func (s *server) reachesStore() bool {
+	return s.w.now >= max(s.mute, s.deaf) && !s.w.bad(s.w.plan.Faults.AuthFail)
+}
+
 // recall reads the record for the coordinator c.
 func (s *server) recall(c *coord.Coordinator) {
 	w := s.w
-	if w.now < s.mute || w.now < s.deaf || w.bad(w.plan.Faults.AuthFail) {
+	if !s.reachesStore() {
 		return
 	}
 	rec, stands := w.stands(), w.auth.written

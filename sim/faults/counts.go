@@ -21,6 +21,14 @@ type Counts struct {
 	ServerCrashes  uint64 `json:"server_crashes"`
 	Deposed        uint64 `json:"deposed"` // a server went on beside its successor
 	CoordRestarts  uint64 `json:"coord_restarts"`
+	Leads          uint64 `json:"leads"`      // coordinators that took over on another server
+	Copies         uint64 `json:"copies"`     // files that a server fetched,
+	BadCopies      uint64 `json:"bad_copies"` // and refused
+	Left           uint64 `json:"left"`       // servers that left in good order
+	Wiped          uint64 `json:"wiped"`      // folders that were lost
+	Moved          uint64 `json:"moved"`      // timelines with other owners after a stop,
+	TakenOver      uint64 `json:"taken_over"` // after a rollback,
+	Resharded      uint64 `json:"resharded"`  // and with another number of shards
 	TornCuts       uint64 `json:"torn_cuts"`
 	RottenCuts     uint64 `json:"rotten_cuts"`
 	Awaited        uint64 `json:"awaited"`  // cuts that could not be read because the disk was away
@@ -71,6 +79,14 @@ func (c *Counts) add(o *Counts) {
 	c.ServerCrashes += o.ServerCrashes
 	c.Deposed += o.Deposed
 	c.CoordRestarts += o.CoordRestarts
+	c.Leads += o.Leads
+	c.Copies += o.Copies
+	c.BadCopies += o.BadCopies
+	c.Left += o.Left
+	c.Wiped += o.Wiped
+	c.Moved += o.Moved
+	c.TakenOver += o.TakenOver
+	c.Resharded += o.Resharded
 	c.TornCuts += o.TornCuts
 	c.RottenCuts += o.RottenCuts
 	c.Awaited += o.Awaited

@@ -21,12 +21,12 @@ func given(seed uint64, r layout.Range) []float32 {
 // putFirst puts the first checkpoint on the disks of the shards' owners, where it is before
 // there is a job.
 func (w *world) putFirst() {
-	for k, owner := range w.owner {
+	for k, owner := range w.owners {
 		var parts []snapshot.Section
 		for c := w.ranges[k].Lo; c < w.ranges[k].Hi; c++ {
 			r := w.layout.Chunk(c)
 			parts = append(parts, snapshot.Section{Name: "params", Range: r, F32: given(w.plan.Seed, r)})
 		}
-		w.servers[owner].disk[cutFile{k, ledger.CutID{}}] = checkpoint.Encode(parts)
+		w.node(owner).disk[ledger.Part{Cut: ledger.CutID{}, Shard: k}] = checkpoint.Encode(parts)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"tributary/aggregate"
-	"tributary/checkpoint"
 	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/internal/rng"
@@ -161,8 +160,8 @@ func (r *replay) compare(id ledger.CutID) error {
 		return err
 	}
 	want := map[string][]float32{"params": outer.Params, "shared": outer.Shared}
-	for k, owner := range r.w.owner {
-		parts, err := checkpoint.Decode(r.w.servers[owner].read(cutFile{k, id}))
+	for k := range r.w.auth.led.Parts(id, r.w.plan.Shards) {
+		parts, err := r.w.whole(ledger.Part{Cut: id, Shard: k}, nil)
 		if err != nil {
 			return err
 		}

@@ -13,21 +13,19 @@ import (
 // begin starts all nodes and everything that will go wrong with them.
 func (w *world) begin() {
 	f := &w.plan.Faults
-	for _, n := range w.servers {
-		w.after(w.between(0, 500*time.Millisecond), n.start)
+	for i, n := range w.servers {
+		w.after(w.arrival(i >= w.plan.Servers), n.start)
+		w.every(w.plan.Moves.Leave, func() { n.leave(w.chance(0.5)) })
 		w.every(f.ServerCrash, n.fail)
 		w.every(f.Partition, func() { w.disturb(n.newest(), true) })
 		w.every(f.Pause, func() { w.disturb(n.newest(), false) })
 		w.every(f.Away, n.unmount)
 	}
-	w.every(f.CoordRestart, w.servers[w.coordNode].restartCoord)
+	w.every(f.CoordRestart, func() { w.leader().restartCoord() })
+	w.every(w.plan.Moves.Rebalance, w.rebalance)
 	w.every(f.Full, w.fill)
 	for i, n := range w.workers {
-		d := w.between(0, 500*time.Millisecond)
-		if i >= w.plan.Workers {
-			d = w.between(time.Second, 12*time.Second)
-		}
-		w.after(d, n.start)
+		w.after(w.arrival(i >= w.plan.Workers), n.start)
 		w.every(f.WorkerCrash, n.fail)
 		w.every(f.Leave, n.leave)
 		w.every(f.Replace, n.replace)
@@ -37,6 +35,14 @@ func (w *world) begin() {
 	if w.plan.Stop > 0 {
 		w.after(w.plan.Stop, w.stop)
 	}
+}
+
+// arrival is when a process starts: with the job, or while it runs.
+func (w *world) arrival(late bool) time.Duration {
+	if late {
+		return w.between(time.Second, 12*time.Second)
+	}
+	return w.between(0, 500*time.Millisecond)
 }
 
 // every does something at random times with the given mean gap until the
@@ -118,6 +124,18 @@ func (n *serverNode) fail() {
 	if w.chance(0.4) {
 		down = w.between(0, 100*time.Millisecond) // its supervisor is quick
 	}
+	n.comeBack(down)
+}
+
+// comeBack starts the node's next process after a while, or long after others have taken its place.
+func (n *serverNode) comeBack(down time.Duration) {
+	w := n.w
+	if w.bad(w.plan.Moves.Gone) {
+		down += 20 * time.Second
+	}
+	if w.bad(w.plan.Moves.Wipe) {
+		n.wipe()
+	}
 	w.after(down, func() {
 		if w.bad(w.plan.Faults.Rot) {
 			n.rot()
@@ -133,9 +151,9 @@ func (n *serverNode) fail() {
 func (n *serverNode) rot() {
 	w := n.w
 	id := w.auth.led.Newest()
-	for k, owner := range w.owner {
-		f := cutFile{k, id}
-		if b := n.disk[f]; w.servers[owner] == n && len(b) > 0 {
+	for k := range maxShards {
+		f := ledger.Part{Cut: id, Shard: k}
+		if b := n.disk[f]; len(b) > 0 {
 			w.counts.RottenCuts++
 			w.log(n.name, "finds its newest cut damaged", uint64(k), id.Timeline, id.Step)
 			w.audit.rotten[id] = true
@@ -206,15 +224,16 @@ func (w *world) tryAgain() {
 // restartCoord replaces the coordinator alone; the shards beside it live on.
 func (n *serverNode) restartCoord() {
 	s := n.live()
-	if s == nil {
+	if s == nil || s.coord == nil {
 		return
 	}
+	turn := s.leads
 	n.w.counts.CoordRestarts++
 	n.w.log(n.name, "restarts its coordinator")
 	s.coord = nil
 	n.w.after(n.w.between(0, 3*time.Second), func() {
-		if s.up && s.coord == nil {
-			s.startCoord()
+		if s.up && s.leads == turn {
+			s.startCoord(0)
 		}
 	})
 }
@@ -257,7 +276,7 @@ func (w *world) stop() {
 	switch {
 	case led.Finished || led.Halted:
 		return
-	case led.Stopped && led.Newest().Step == led.StopAt:
+	case led.AtStop() && !led.Moving:
 		w.stopped = true
 		if !w.plan.Resume {
 			return
@@ -266,11 +285,11 @@ func (w *world) stop() {
 			outs, _ := c.RequestResume("", now)
 			return outs
 		})
-	case w.stopped && !led.Stopped:
+	case w.stopped && (!led.Stopped || led.Moving):
 		w.resumed = true
 		w.counts.Resumed++
 		return
-	case !led.Stopped:
+	case !led.Stopped || led.Moving:
 		w.ask(func(c *coord.Coordinator, now time.Duration) []coord.Out {
 			outs, _ := c.RequestStop("asked to", now)
 			return outs
@@ -281,9 +300,9 @@ func (w *world) stop() {
 
 // ask puts a request to the coordinator, if there is one.
 func (w *world) ask(request func(*coord.Coordinator, time.Duration) []coord.Out) {
-	for _, s := range w.servers[w.coordNode].procs {
+	for _, s := range w.leader().procs {
 		s.run(func() {
-			if s.coord != nil {
+			if s.coord != nil && s.coord.Leads() {
 				s.doCoord(request(s.coord, s.clock()))
 			}
 		})

@@ -32,7 +32,7 @@ func TestStoodStill(t *testing.T) {
 		p.Workers, p.Ranks, p.Steps = 4, 4, 200
 		w := scene(t, p, func(w *world) {
 			for _, at := range []time.Duration{time.Second, 12 * time.Second} {
-				w.after(at, func() { w.servers[w.coordNode].newest().pause(10 * time.Second) })
+				w.after(at, func() { w.leader().newest().pause(10 * time.Second) })
 			}
 		})
 		if w.counts.Views != 1 || w.counts.Timelines != 1 || w.counts.Pauses != 2 {

@@ -37,14 +37,14 @@ func (w *world) drawDetours() {
 		return
 	}
 	w.detours = detours{}
-	for i, server := range w.servers {
+	for _, server := range w.servers {
 		for _, worker := range w.workers {
 			if !w.chance(w.plan.Faults.Detour) {
 				continue
 			}
 			w.detours[[2]string{server.name, worker.name}] = true
-			for k, owner := range w.owner {
-				if owner == i {
+			for k, owner := range w.owners {
+				if owner == server.name {
 					w.detours[[2]string{worker.name, shardNames[k]}], w.detours[[2]string{shardNames[k], worker.name}] = true, true
 				}
 			}

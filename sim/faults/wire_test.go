@@ -19,7 +19,7 @@ func quietPlan(closing round.Closing, broadcast bool) Plan {
 	}
 	p.Push, p.Pull, p.Sparse, p.Nulls, p.RankState, p.Recompute, p.Stop, p.Resume = job.F32, job.F32, false, 0, false, true, 0, false
 	p.Servers, p.Shards, p.Workers, p.Late, p.Ranks, p.Steps, p.CutEvery = 2, 3, 2, 0, 2, 6, 0
-	p.Broadcast, p.Window = broadcast, 2
+	p.Broadcast, p.Window, p.Moves = broadcast, 2, Moves{}
 	p.Faults = Faults{MinDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	return p
 }

@@ -6,7 +6,8 @@
 // repeated, delayed and reordered; nodes are cut off, in one direction or both,
 // and stand still; workers crash, leave, come late and are replaced by a second
 // process of their name; servers crash, restart from their last cut, and go on
-// beside their successor for a while; unfinished cuts are torn and recorded
+// beside their successor for a while; they join, leave, stay away and lose their folders, and shards and
+// coordinators move; unfinished cuts are torn and recorded
 // ones rot; disks are away for a while; compare-and-sets fail, succeed unheard or land late; clocks differ.
 //
 // Shards, coordinator and workers are made from a job's record by the code that makes
@@ -39,6 +40,7 @@ import (
 	"tributary/internal/rng"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/ledger"
 )
 
 // event is something that happens at a virtual time. Ties are broken by a
@@ -110,24 +112,24 @@ type world struct {
 	trace io.Writer                         // nil: no readable trace
 	watch func(from string, h *wire.Header) // nil: nobody looks at what is sent
 
-	spec      []byte         // the job's record
-	pipe      *plan.Pipeline // how it runs
-	layout    *layout.Layout
-	ranges    []layout.Range // chunks of each shard
-	servers   []*serverNode
-	workers   []*workerNode
-	owner     []int // node of each shard
-	coordNode int
-	auth      authority
-	audit     audit
-	replay    *replay // audits a job with fragments
-	memory    memory  // that processes share
-	detours   detours
-	stopped   bool // somebody asked for it, and the job did
-	resumed   bool // and went on
-	failed    bool // it halted because round after round failed
-	fault     string
-	counts    Counts
+	spec        []byte         // the job's record
+	pipe        *plan.Pipeline // how it runs
+	layout      *layout.Layout
+	ranges      []layout.Range // chunks of each shard
+	servers     []*serverNode
+	workers     []*workerNode
+	owners      []string // node of each shard, as the job was submitted
+	coordinator string
+	auth        authority
+	audit       audit
+	replay      *replay // audits a job with fragments
+	memory      memory  // that processes share
+	detours     detours
+	stopped     bool // somebody asked for it, and the job did
+	resumed     bool // and went on
+	failed      bool // it halted because round after round failed
+	fault       string
+	counts      Counts
 }
 
 func newWorld(p Plan, g *golden, trace io.Writer) (*world, error) {
@@ -143,25 +145,15 @@ func newWorld(p Plan, g *golden, trace io.Writer) (*world, error) {
 		w.replay = w.newReplay()
 	}
 	var names []string
-	for i := range p.Servers {
-		n := &serverNode{w: w, name: fmt.Sprintf("ps-%d", i+1), disk: map[cutFile][]byte{}, left: map[cutFile][]byte{}}
+	for i := range p.Servers + p.Moves.Joining {
+		n := &serverNode{w: w, name: fmt.Sprintf("ps-%d", i+1), disk: map[ledger.Part][]byte{}, left: map[ledger.Part][]byte{}}
 		w.servers, names = append(w.servers, n), append(names, n.name)
 	}
 	for i := range p.Workers + p.Late {
 		w.workers = append(w.workers, &workerNode{w: w, id: i, name: fmt.Sprintf("worker-%d", i+1)})
 	}
-	index := func(name string) int {
-		for i, n := range names {
-			if n == name {
-				return i
-			}
-		}
-		return -1
-	}
-	for _, n := range place.Shards(jobName, w.plan.Shards, names, nil) {
-		w.owner = append(w.owner, index(n))
-	}
-	w.coordNode = index(place.Ranked(jobName, 1<<32, names)[0])
+	names = names[:p.Servers]
+	w.owners, w.coordinator = place.Shards(jobName, w.plan.Shards, names, nil), place.Ranked(jobName, place.Coordinator, names)[0]
 	if p.First {
 		w.putFirst()
 	}
@@ -240,7 +232,7 @@ func (w *world) finished() bool {
 		w.fail("the job halted: %s", led.Reason)
 		return true
 	case led.Finished:
-	case led.Stopped && led.Newest().Step == led.StopAt && (w.resumed || !w.plan.Resume):
+	case led.AtStop() && !led.Moving && (w.resumed || !w.plan.Resume):
 	default:
 		return false
 	}
@@ -264,6 +256,9 @@ func (w *world) blame() string {
 	}
 	for _, n := range w.servers {
 		for _, p := range n.procs {
+			if p.coord != nil {
+				s += fmt.Sprintf("the coordinator on %s: %v; ", p.name, p.coord.Status(p.clock()).WaitingFor)
+			}
 			for k, sh := range p.shards {
 				if sh != nil {
 					lo, hi := sh.Versions()

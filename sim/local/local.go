@@ -57,7 +57,7 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	for i := range max(1, o.Servers) {
 		name := fmt.Sprintf("ps-%d", i+1)
 		data, control := c.net.Connect(name+" data"), c.net.Connect(name+" control")
-		n, err := cluster.NewNode(cluster.Options{Name: name, Dir: filepath.Join(o.Dir, name), Data: data, Control: control, Auth: c.auth, Logger: o.Logger})
+		n, err := cluster.NewNode(cluster.Options{Name: name, Dir: filepath.Join(o.Dir, name), Data: data, Control: control, Auth: c.auth, Logger: o.Logger, OneMachine: true})
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
@@ -83,6 +83,11 @@ func (c *Cluster) SubmitFrom(ctx context.Context, r *job.Record, params []float3
 }
 
 func (c *Cluster) submit(ctx context.Context, r *job.Record, first *admin.First) (*job.Record, error) {
+	for r.Spec.Servers == 0 { // it wants all
+		if up, _ := admin.Nodes(ctx, c.auth); len(up) == len(c.nodes) || !admin.Pause(ctx, time.Millisecond) {
+			break
+		}
+	}
 	for {
 		placed, err := admin.SubmitFrom(ctx, c.auth, r, first)
 		if !errors.Is(err, admin.ErrTooFewNodes) {

@@ -13,13 +13,13 @@ export function jobPage(main, id) {
   const loss = new Chart('training loss', { height: 'tall', format: figure, wide: true, cursor });
   const judged = new Chart('', { height: 'low', format: figure, cursor });
   const speed = new Chart('steps per second', { height: 'low', format: rate, zero: true, time: true });
-  const top = el('section', { class: 'card top' }), learners = card(), flow = card(), events = card();
+  const top = el('section', { class: 'card top' }), learners = card(), flow = card(), events = card(), places = card();
   const done = el('i', {}), cut = el('u', { title: 'latest checkpoint' }), bar = el('div', { class: 'bar', role: 'progressbar', 'aria-label': 'steps made' }, done, cut);
   const head = el('div', {}), big = el('div', { class: 'big' }), facts = el('p', { class: 'facts' });
   const rounds = new Rounds();
   top.append(head, big, bar, facts);
   const charts = el('div', { class: 'charts' }, loss.box, judged.box, speed.box), below = el('div', { class: 'below' }, flow, events);
-  main.replaceChildren(top, say.box, charts, rounds.box, learners, below);
+  main.replaceChildren(top, say.box, charts, rounds.box, learners, below, places);
 
   function show(m) {
     const s = m.status, unit = m.unit, part = s.steps ? s.step / s.steps : 0, going = m.live && s.state === 'running';
@@ -55,6 +55,17 @@ export function jobPage(main, id) {
       s.learners.map((l) => row('td', [l.why || l.name, rate(l.tokens_per_second), rate(l.sent_bytes_per_second / 1e3), rate(l.received_bytes_per_second / 1e3), whole(l.counted), int(l.missed_rounds)]))))]);
     rounds.show(m.rounds, run);
     what();
+    where(m.live ? s : {});
+  }
+
+  // where lists the servers with the shards that they own, and the parts of the latest checkpoint that they hold.
+  function where(s) {
+    const shards = s.shards || [], names = [...new Set([s.coordinator, ...shards.flatMap((x) => [x.node, ...x.holders || []])])].filter(Boolean).sort();
+    const ids = (has) => text(shards.filter(has).map((x) => x.id).join(', ') || 'none');
+    const rows = names.map((n) => [text(n) + (n === s.coordinator ? ' (coordinator)' : ''), ids((x) => x.node === n), ids((x) => x.holders?.includes(n))]);
+    places.hidden = names.length < 2 || s.state === 'finished';
+    fill(places, rows, () => [el('h2', {}, 'servers'), el('table', {}, el('tr', {}, ['server', 'owns shards', 'holds checkpoint parts'].map((x) => el('th', {}, x))),
+      rows.map((row) => el('tr', {}, row.map((x) => el('td', {}, x)))))]);
   }
 
   function what() {
@@ -67,7 +78,7 @@ export function jobPage(main, id) {
 
   const stream = new Stream('run=' + encodeURIComponent(id), (m) => { run.take(m); show(m); }, (quiet, why) => {
     link('gone', 'not connected');
-    flow.hidden = true;
+    flow.hidden = places.hidden = true;
     below.classList.add('alone');
     if (why) say.say('stuck', text(why));
     else say.say('stuck', `No connection for ${span(quiet)}`, 'The ps that serves this page has ended or cannot be reached; what is shown is as old. The page continues by itself when it is back.');

@@ -20,6 +20,7 @@ function worker(w, s, waited) {
 
 function server(n, waited) {
   if (!n.alive || waited.has(n.name)) return ['dry bad', 'does not answer'];
+  if (n.leaving) return ['', 'leaving'];
   const k = (n.shards || []).length;
   return ['', `${k} shard${k === 1 ? '' : 's'}`];
 }

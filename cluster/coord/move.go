@@ -1,0 +1,104 @@
+package coord
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/cluster/roster"
+	"tributary/watch"
+)
+
+// A move is a stop after which the job resumes by itself, with other owners. Its workers stay, and no
+// step is made twice.
+
+// canMove reports whether the servers that stay have room for the job.
+func (c *Coordinator) canMove(now time.Duration) bool {
+	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	return err == nil
+}
+
+// stranded reports whether an owner is about to end, and no server can take its shards.
+func (c *Coordinator) stranded(now time.Duration) bool {
+	return len(c.ownersThat(roster.Exits)) > 0 && !c.canMove(now)
+}
+
+// moveAway stops a running job of which an owner is leaving.
+func (c *Coordinator) moveAway(now time.Duration) {
+	if c.state() != watch.Running || c.stop.wanted || c.led.Stopped {
+		return
+	}
+	if leaving := c.ownersThat(roster.Leaving); len(leaving) > 0 && (c.canMove(now) || c.stranded(now)) {
+		c.wantStop(areNamed(leaving)+" leaving", true, now)
+	}
+}
+
+// moveDue reports whether a job that stands still is to begin a timeline for other owners' sake.
+func (c *Coordinator) moveDue(now time.Duration) bool {
+	switch {
+	case !c.led.AtStop() && !c.led.Finished:
+		return false
+	case c.led.Moving:
+		return !c.stranded(now)
+	case c.led.Finished && len(c.ownersThat(roster.Exits)) > 0: // it may only restart
+		return false
+	}
+	return len(c.ownersThat(roster.Leaving)) > 0 && c.canMove(now)
+}
+
+// RequestRebalance spreads a running job's shards over the servers that there are now. It reports
+// whether they are spread already; if not, ask again until they are.
+func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool, err error) {
+	c.outs = c.outs[:0]
+	if state := c.state(); state != watch.Running {
+		return nil, false, fmt.Errorf("the job is %s: its shards are placed anew whenever it starts or resumes", state)
+	}
+	if c.stop.wanted || c.led.Stopped || !c.servers.Gathered(now) || len(c.Unheard(now)) > 0 {
+		return nil, false, nil
+	}
+	nodes, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	if err != nil || slices.Equal(nodes, c.placed.Nodes()) {
+		return nil, err == nil, err
+	}
+	c.wantStop("asked to rebalance", true, now)
+	return c.outs, false, nil
+}
+
+// RequestShards is [Coordinator.RequestResume] on so many shards, which the driver has checked. A
+// running job moves onto them.
+func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) ([]Out, error) {
+	c.outs = c.outs[:0]
+	if _, err := c.fitShards(shards, c.led.Newest(), now); err != nil && !errors.Is(err, errNoServer) && c.servers.Gathered(now) {
+		return nil, err
+	}
+	was := c.reshard
+	if c.reshard = shards; from != "" || c.state() != watch.Running {
+		outs, err := c.RequestResume(from, now)
+		if err != nil {
+			c.reshard = was
+		}
+		return outs, err
+	}
+	if shards != len(c.shards) && !c.stop.wanted && !c.led.Stopped {
+		c.wantStop(fmt.Sprintf("asked for %d shards", shards), true, now)
+	}
+	return c.outs, nil
+}
+
+// forRoom is the wait of a job whose shards fit nowhere, or nil.
+func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
+	gone := slices.DeleteFunc(c.Unheard(now), func(node string) bool { return !c.lost(node, now) })
+	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) {
+		return nil
+	}
+	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	if err == nil {
+		return nil
+	}
+	w := &watch.Wait{Kind: watch.ForServer, Names: gone, Text: "another server: " + err.Error(), Hint: "The job continues by itself when there is one:", Command: "ps serve"}
+	for _, node := range gone {
+		w.Seconds = max(w.Seconds, c.servers.Silence(node, now).Seconds())
+	}
+	return w
+}

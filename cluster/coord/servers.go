@@ -1,0 +1,132 @@
+package coord
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"tributary/cluster/place"
+	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+// fromServer takes a server's heartbeat.
+func (c *Coordinator) fromServer(m *wire.Message, now time.Duration) {
+	b, err := roster.Decode(&m.Header, m.Tail)
+	if err != nil || slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool { return o.Node == b.Node && o.After(b.Server) }) {
+		return
+	}
+	c.servers.Hear(b, now)
+	if b.Is(roster.Copying) {
+		c.uncopied = 0
+	}
+	if b.Node == c.mixed.server {
+		c.mixed = mixture{}
+	}
+	for k := range c.shards {
+		if s := &c.shards[k]; c.owner(k) == b.Node && !c.led.Finished {
+			s.seen, s.present = now, true
+		}
+	}
+}
+
+// restarted reports whether an owner's node has another process now, which lacks what the owner
+// had in memory. Of a finished job that is all on disk.
+func (c *Coordinator) restarted(o ledger.Server) bool {
+	s := c.servers.Get(o.Node)
+	return s != nil && s.After(o) && !(c.led.Finished && s.Is(roster.Reopens))
+}
+
+// lost reports whether the job waits for a server no longer.
+func (c *Coordinator) lost(node string, now time.Duration) bool {
+	s, silence := c.servers.Get(node), c.servers.Silence(node, now)
+	if s == nil && node == c.former {
+		silence += c.cfg.Silent
+	}
+	return c.cfg.Replace > 0 && !s.Alive(now) && c.servers.Gathered(now) && (silence > c.cfg.Replace || s != nil && s.Is(roster.Exits))
+}
+
+// broken reports whether the timeline has lost an owner.
+func (c *Coordinator) broken(now time.Duration) bool {
+	return slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool { return c.restarted(o) || c.lost(o.Node, now) })
+}
+
+// Unheard are the owners of shards that are silent.
+func (c *Coordinator) Unheard(now time.Duration) (nodes []string) {
+	for _, o := range c.placed.Servers {
+		if !c.servers.Get(o.Node).Alive(now) {
+			nodes = append(nodes, o.Node)
+		}
+	}
+	return nodes
+}
+
+// ownersThat are the owners whose heartbeats have a flag.
+func (c *Coordinator) ownersThat(f roster.Flag) []string {
+	return c.servers.Names(func(s *roster.Server) bool { return s.Is(f) && c.placed.Has(s.Node) })
+}
+
+var errNoServer = errors.New("no server is left that could take its shards")
+
+// fitShards places so many shards on the servers that stay, if possible where a checkpoint is.
+func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration) ([]string, error) {
+	same := c.led.Parts(from, c.cfg.Shards) == shards
+	var nodes []place.Node
+	for _, name := range c.servers.Staying(now) {
+		s := c.servers.Get(name)
+		n := place.Node{Name: name, Room: shards, Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }}
+		if s.Memory > 0 && c.cfg.Takes != nil {
+			n.Room = sort.Search(shards, func(held int) bool { return c.cfg.Takes(held+1, shards) > s.Memory })
+		}
+		nodes = append(nodes, n)
+	}
+	if len(nodes) == 0 {
+		return nil, errNoServer
+	}
+	prev := c.placed.Nodes()
+	nodes = place.Choose(c.cfg.Job, cmp.Or(c.cfg.Servers, len(nodes)), shards, nodes, prev)
+	if owners := place.Fit(c.cfg.Job, shards, nodes, prev); owners != nil {
+		return owners, nil
+	}
+	var has []string
+	for _, n := range nodes {
+		has = append(has, fmt.Sprintf("%s has %s, room for %d", n.Name, plan.Rounded(c.servers.Get(n.Name).Memory), n.Room))
+	}
+	each := (shards + len(nodes) - 1) / len(nodes)
+	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, plan.Rounded(c.cfg.Takes(each, shards)), strings.Join(has, "; "))
+}
+
+// begin drafts a timeline that starts from a checkpoint. It is nil while an owner is silent and not
+// yet lost, or while the shards of a lost one fit nowhere.
+func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decision {
+	unheard := c.Unheard(now)
+	if slices.ContainsFunc(unheard, func(node string) bool { return !c.lost(node, now) }) {
+		return nil
+	}
+	d := &ledger.Decision{Kind: ledger.Begin, Timeline: c.led.Timeline + 1, CutTimeline: from.Timeline, Step: from.Step}
+	nodes, err := c.fitShards(cmp.Or(c.reshard, len(c.shards)), from, now)
+	if err != nil {
+		if len(unheard) > 0 {
+			return nil
+		}
+		nodes = c.placed.Nodes()
+	}
+	owners := make([]ledger.Server, len(nodes))
+	for k, node := range nodes {
+		owners[k] = c.servers.Get(node).Server
+		epoch := c.led.N + 1
+		// The shards of a finished job may be at rest, and start anew.
+		if len(nodes) == len(c.led.Owners) && owners[k] == c.led.Owner(k) && !c.led.Finished {
+			epoch = c.led.Epochs[k]
+		}
+		d.Epochs = append(d.Epochs, epoch)
+	}
+	d.Placement = ledger.Place(owners)
+	return d
+}

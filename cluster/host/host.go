@@ -1,0 +1,283 @@
+// Package host is a server's part in one job. It follows the job's decisions, starts and stops the
+// shards that they give to the server, runs for coordinator when there is none, and fetches
+// checkpoint files from other servers. A [Host] is a pure state machine, like a shard: the fault
+// simulation runs exactly this code.
+//
+// Its API may change.
+package host
+
+import (
+	"slices"
+	"time"
+
+	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/ledger"
+	"tributary/protocol"
+)
+
+// Config is what a host is made for.
+type Config struct {
+	protocol.Terms
+	Self        ledger.Server
+	Owners      []string // by shard, as the job was submitted
+	Coordinator string   // likewise
+	// OneMachine says that the job's servers share a disk, and end together: nothing is copied
+	// or moved.
+	OneMachine bool
+}
+
+// OutKind says what the driver must do with an [Out].
+type OutKind uint8
+
+// The kinds of output.
+const (
+	ToServers OutKind = iota // send H and Tail to all servers, and to the coordinator
+	Recall                   // read the job's record and call Recalled
+	Journal                  // Record has decisions that are new here
+	Start                    // start Shard, and hand it Record; call Failed if it ends
+	Reopen                   // serve Shard of a finished job, as Record says, from its last checkpoint
+	Stop                     // stop Shard
+	Lead                     // start a coordinator; call Deposed if it ends
+	Resign                   // stop it
+	Rouse                    // wake it if it rests
+	List                     // remove obsolete copies, then list the files and call Listed
+	Fetch                    // copy Part from server From, then call Fetched
+)
+
+// Out is something that the driver must do.
+type Out struct {
+	Kind   OutKind
+	H      wire.Header
+	Tail   []byte
+	Record *ledger.Record
+	Shard  int
+	Part   ledger.Part
+	From   string
+	Silent time.Duration // Lead: how long the server of the coordinator before has been
+}
+
+// Host is the state machine. Its outputs belong to the caller.
+type Host struct {
+	cfg     Config
+	led     ledger.Follower
+	read    bool // the record was, at least once
+	servers *roster.Roster
+	flags   roster.Flag // those that no other field implies
+	memory  int64
+	shards  map[int]uint64 // epochs of those that run here
+	election
+	copies
+
+	now    time.Duration
+	seq    uint64
+	said   roster.Beat // the last heartbeat
+	saidAt time.Duration
+	calls  time.Duration // until when this server needs the others of a finished job
+	called time.Duration // and until when another one does
+	outs   []Out
+}
+
+// New returns a host that will ask for the job's record.
+func New(cfg Config, now time.Duration) *Host {
+	h := &Host{cfg: cfg, servers: roster.New(now), flags: roster.Reopens, shards: map[int]uint64{}, now: now, called: now - lingers}
+	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
+	h.election = election{heard: now, patience: firstPatience}
+	h.copies = copies{fetches: map[ledger.Part]*fetch{}, damaged: map[heldBy]string{}}
+	return h
+}
+
+// Ledger returns the decisions so far, in sum.
+func (h *Host) Ledger() *ledger.State { return &h.led.State }
+
+// Placement names the owners of the shards.
+func (h *Host) Placement() ledger.Placement { return h.led.Or(h.cfg.Owners) }
+
+// longestGap is how far apart two calls may be of a process that does not stand still.
+const longestGap = 250 * time.Millisecond
+
+// enter begins a call. A time in which the process stood still is nobody's silence.
+func (h *Host) enter(now time.Duration) {
+	if still := now - h.now - longestGap; still > 0 {
+		h.delay(still)
+	}
+	h.now, h.outs = now, nil
+}
+
+func (h *Host) delay(d time.Duration) {
+	h.servers.Delay(d)
+	h.heard += d
+}
+
+func (h *Host) out(o Out) { h.outs = append(h.outs, o) }
+
+// Tick does what is due at now. Call it every 50 ms or so, unless the host is [Host.Asleep].
+// Without a connection to the broker the silence of others means nothing.
+func (h *Host) Tick(connected bool, now time.Duration) []Out {
+	if !connected {
+		h.delay(min(now-h.now, longestGap))
+	}
+	h.enter(now)
+	if !h.read {
+		h.led.Doubt()
+	}
+	if h.led.Ask(now, time.Second) > 0 {
+		h.out(Out{Kind: Recall})
+	}
+	if h.read && now >= h.listAt {
+		h.list()
+	}
+	return h.settle()
+}
+
+// settle ends a call with what follows from it.
+func (h *Host) settle() []Out {
+	if !h.read {
+		return h.outs
+	}
+	h.elect()
+	if h.needed() {
+		h.copy()
+	}
+	if !h.Asleep() {
+		h.beat()
+	}
+	return h.outs
+}
+
+// Handle takes news of the coordinator or a server's heartbeat, and releases it.
+func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
+	defer m.Release()
+	h.enter(now)
+	switch {
+	case m.Job != h.cfg.Job:
+	case m.Kind == wire.News:
+		if h.led.Hear(m.Seq); m.Seq >= h.led.LeadAt { // else of a coordinator that was replaced
+			h.heard, h.called = now, now+time.Second
+		}
+		if h.read && len(m.Tail) > 0 {
+			h.follow(m.Tail)
+		}
+	case m.Kind == wire.Serving:
+		if b, err := roster.Decode(&m.Header, m.Tail); err == nil && b.Node != h.cfg.Self.Node {
+			h.hear(b)
+		}
+	}
+	return h.settle()
+}
+
+func (h *Host) hear(b *roster.Beat) {
+	if was := h.servers.Get(b.Node); was == nil || was.Flags != b.Flags || !slices.Equal(was.Files, b.Files) {
+		h.lookAt = 0
+	}
+	if h.servers.Hear(b, h.now) {
+		h.said = roster.Beat{} // it has not heard of this one either
+	}
+	if b.Is(roster.Calls) {
+		h.called = h.now + time.Second
+		h.rouse()
+	}
+	if h.led.Finished && b.Is(roster.Leads) && b.Node == h.Leader() { // its coordinator may rest
+		h.heard = h.now
+	}
+}
+
+// Recalled hands over the job's record as it stands; nil if there is none that can be read.
+func (h *Host) Recalled(rec *ledger.Record, now time.Duration) []Out {
+	h.enter(now)
+	h.read = true
+	if rec != nil {
+		h.follow(rec.Encode())
+	}
+	h.led.Unhear()
+	return h.settle()
+}
+
+// follow applies decisions.
+func (h *Host) follow(tail []byte) {
+	was := h.led.State
+	var last *ledger.Decision
+	for last = range h.led.Read(tail) {
+	}
+	switch {
+	case h.led.N == was.N:
+		return
+	case last.N == was.N+1:
+		h.out(Out{Kind: Journal, Record: &ledger.Record{State: was, Last: last}})
+	default:
+		h.out(Out{Kind: Journal, Record: &ledger.Record{State: h.led.State}})
+	}
+	if h.led.Timeline != was.Timeline {
+		h.began = h.now
+		clear(h.damaged) // they may have been mended
+	}
+	if h.led.Timeline != was.Timeline || h.led.Newest() != was.Newest() {
+		h.list()
+	}
+	if h.led.LeadAt != was.LeadAt {
+		h.heard, h.said = h.now, roster.Beat{}
+	}
+	if h.led.Timeline != was.Timeline || h.led.Finished != was.Finished {
+		h.place()
+	}
+}
+
+// beat sends a heartbeat if it is time, or says something new.
+func (h *Host) beat() {
+	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: h.trouble, Timeline: h.listedIn, Files: h.usable()}
+	if h.leads {
+		b.Flags |= roster.Leads
+	}
+	if h.busy > 0 && h.trouble == "" {
+		b.Flags |= roster.Copying
+	}
+	if h.now < h.calls {
+		b.Flags |= roster.Calls
+	}
+	if was := &h.said; h.now-h.saidAt < roster.BeatEvery && b.Server == was.Server && b.Flags == was.Flags && b.Timeline == was.Timeline && slices.Equal(b.Files, was.Files) {
+		return
+	}
+	h.seq++
+	b.Seq, b.Files = h.seq, slices.Clone(b.Files)
+	h.said, h.saidAt = b, h.now
+	h.servers.Hear(&b, h.now)
+	header, tail := b.Encode(h.cfg.Job)
+	h.out(Out{Kind: ToServers, H: header, Tail: tail})
+}
+
+// Offer says how many bytes of the server's memory other jobs leave to this one.
+func (h *Host) Offer(memory int64) { h.memory = memory }
+
+// A finished job costs its servers nothing until one of them calls the others.
+const (
+	callsFor = 5 * time.Second
+	lingers  = time.Second // heartbeats go on after that: no server that still acts misses any
+)
+
+// Wake hears that a finished job is asked for: if its coordinator is gone, another one is elected.
+func (h *Host) Wake(now time.Duration) []Out {
+	h.enter(now)
+	h.call()
+	return h.settle()
+}
+
+func (h *Host) call() {
+	if h.led.Finished {
+		h.calls = h.now + callsFor
+		h.rouse()
+	}
+}
+
+func (h *Host) rouse() {
+	if h.leads {
+		h.out(Out{Kind: Rouse})
+	}
+}
+
+// needed reports whether the host has to look after the job.
+func (h *Host) needed() bool { return !h.led.Finished || h.now < max(h.calls, h.called) }
+
+// Asleep reports whether the host needs no ticks until the next other call.
+func (h *Host) Asleep() bool {
+	return h.led.Finished && !h.led.Behind() && h.now >= h.called+lingers && (h.calls == 0 || h.now >= h.calls+2*lingers)
+}

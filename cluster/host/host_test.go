@@ -1,0 +1,136 @@
+package host
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"tributary/cluster/place"
+	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/internal/deptest"
+	"tributary/layout"
+	"tributary/ledger"
+	"tributary/protocol"
+)
+
+func TestDeps(t *testing.T) { deptest.Pure(t) }
+
+const tick = 50 * time.Millisecond
+
+var part = ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 10}}
+
+// scene is a host of a job with one shard and one checkpoint. The test plays the other servers.
+type scene struct {
+	*Host
+	others map[string]roster.Files
+	outs   []Out
+}
+
+func newScene(t *testing.T, me string, others map[string]roster.Files) *scene {
+	l, err := layout.New([]layout.Tensor{{Name: "w", Shape: []int{8}}}, 8)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &scene{Host: New(Config{Terms: protocol.Terms{Job: "j", Layout: l, Shards: 1}, Self: ledger.Server{Node: me, Process: 1}, Owners: []string{"b"}, Coordinator: "gone"}, 0), others: others}
+	s.Recalled(&ledger.Record{State: ledger.State{N: 3, Timeline: 1, Epochs: []uint64{2}, Cuts: []ledger.CutID{part.Cut}}}, 0)
+	s.Listed(1, nil, 0)
+	return s
+}
+
+func (s *scene) pass(d time.Duration) {
+	for end := s.now + d; s.now < end; {
+		for node, files := range s.others {
+			h, tail := (&roster.Beat{Server: ledger.Server{Node: node}, Timeline: 1, Files: files}).Encode("j")
+			s.outs = append(s.outs, s.Handle(wire.NewMessage(h, tail, nil), s.now)...)
+		}
+		s.outs = append(s.outs, s.Tick(true, s.now+tick)...)
+	}
+}
+
+// took returns the outputs of a kind, and forgets all.
+func (s *scene) took(kind OutKind) []Out {
+	outs := slices.DeleteFunc(s.outs, func(o Out) bool { return o.Kind != kind })
+	s.outs = nil
+	return outs
+}
+
+func (s *scene) untilLead() time.Duration {
+	from := s.now
+	for len(s.took(Lead)) == 0 && s.now < time.Hour {
+		s.pass(tick)
+	}
+	return s.now - from
+}
+
+// Servers run for coordinator one after the other, and wait twice as long after each defeat.
+func TestTurns(t *testing.T) {
+	for rank, me := range place.Ranked("j", place.Coordinator, []string{"a", "b", "c"}) {
+		s := newScene(t, me, map[string]roster.Files{"a": nil, "b": nil, "c": nil})
+		for _, patience := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
+			if got, want := s.untilLead(), patience+time.Duration(rank)*time.Second/2; got != want {
+				t.Errorf("number %d runs after %v, want %v", rank, got, want)
+			}
+			s.Deposed(s.now)
+		}
+	}
+}
+
+// A server that stood still, or had no broker, has missed nobody.
+func TestOwnOutage(t *testing.T) {
+	s := newScene(t, "a", nil)
+	s.outs = s.Tick(true, time.Minute)
+	for range 100 {
+		s.outs = append(s.outs, s.Tick(false, s.now+tick)...)
+	}
+	if len(s.took(Lead)) > 0 {
+		t.Error("it runs for coordinator")
+	}
+}
+
+func TestNextHolder(t *testing.T) {
+	file := roster.File{Part: part, Seal: 7}
+	s := newScene(t, "a", map[string]roster.Files{"b": {file}, "c": {file}})
+	s.pass(time.Second)
+	for _, want := range []string{"b", "c"} {
+		outs, err := s.Bring(part, s.now)
+		s.outs = append(s.outs, outs...)
+		if asked := s.took(Fetch); !errors.Is(err, ErrComing) || len(asked) != 1 || asked[0].From != want {
+			t.Fatalf("%v, %+v; want a fetch from %s", err, asked, want)
+		}
+		s.outs = s.Fetched(file, want, true, errors.New("a flipped bit"), s.now)
+	}
+	if _, err := s.Bring(part, s.now); !errors.Is(err, ErrDamaged) {
+		t.Error(err)
+	}
+}
+
+// Without one file that can be trusted the job waits, and names the servers.
+func TestWaitsForFiles(t *testing.T) {
+	s := newScene(t, "a", map[string]roster.Files{"b": {{Part: part, Seal: 7}}, "c": {{Part: part, Seal: 8}}})
+	for _, want := range []string{"b and c have different files gen-1-10.shard-0.db", "start b or c again"} {
+		s.pass(3 * time.Second)
+		if _, err := s.Bring(part, s.now); err == nil || !strings.Contains(err.Error(), want) || len(s.took(Fetch)) > 0 {
+			t.Errorf("%v, want %q", err, want)
+		}
+		s.others = nil
+	}
+}
+
+// Copies that fall behind skip checkpoints.
+func TestBacklog(t *testing.T) {
+	for waiting, want := range map[uint64]uint64{backlog: 11, 20: 30} {
+		var files roster.Files
+		for i := range waiting {
+			files = files.With(roster.File{Part: ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 11 + i}}})
+		}
+		s := newScene(t, "a", map[string]roster.Files{"b": files})
+		s.led.Placement = s.Placement()
+		s.pass(tick)
+		if asked := s.took(Fetch); len(asked) == 0 || asked[0].Part.Cut.Step != want {
+			t.Errorf("of %d it asks for %+v, want step %d first", waiting, asked, want)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/watch"
+)
+
+// moveTime is how long commands wait at least for shards to move.
+const moveTime = 5 * time.Minute
+
+// drainCmd empties a server.
+type drainCmd struct {
+	Node string `arg:"" help:"Name of the server."`
+	clusterFlags
+}
+
+// Run waits until no job needs the server.
+func (c *drainCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, moveTime)
+	return c.ask(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		if err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting); err != nil {
+			return fmt.Errorf("drain: %w", err)
+		}
+		fmt.Fprintf(cli.Out, "%s is drained and can be stopped; it takes shards again after a restart\n", c.Node)
+		return nil
+	})
+}
+
+// rebalanceCmd spreads a job anew.
+type rebalanceCmd struct {
+	Job string `arg:"" help:"Name of the job."`
+	clusterFlags
+}
+
+// Run waits until the shards have moved.
+func (c *rebalanceCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, moveTime)
+	return c.ask(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := jobOf(ctx, a, c.Job)
+		if err != nil {
+			return err
+		}
+		var s watch.Status
+		before := admin.WhereIs(ctx, link.NATS(), rec).Owners
+		if err = admin.Rebalance(ctx, link.NATS(), rec); err == nil {
+			err = admin.Command(ctx, link.NATS(), rec, "status", "", &s)
+		}
+		if err != nil {
+			return fmt.Errorf("rebalance: %w", err)
+		}
+		switch {
+		case !slices.EqualFunc(before, s.Shards, func(node string, x watch.Shard) bool { return node == x.Node }):
+			fmt.Fprintf(cli.Out, "job %q has moved: %s\n", c.Job, shardsBy(&s))
+		case rec.Spec.Servers > 0:
+			fmt.Fprintf(cli.Out, "job %q is balanced already for its servers: %d: %s\n", c.Job, rec.Spec.Servers, shardsBy(&s))
+		default:
+			fmt.Fprintf(cli.Out, "job %q is balanced already: %s\n", c.Job, shardsBy(&s))
+		}
+		return nil
+	})
+}
+
+// shardsBy says how many shards each server has.
+func shardsBy(s *watch.Status) string {
+	var each []string
+	for _, n := range s.Nodes {
+		if len(n.Shards) > 0 {
+			each = append(each, fmt.Sprintf("%d on %s", len(n.Shards), n.Name))
+		}
+	}
+	return fmt.Sprintf("%d shards, %s", len(s.Shards), strings.Join(each, ", "))
+}

@@ -1,0 +1,170 @@
+package faults
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/host"
+	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/ledger"
+	"tributary/shard"
+	"tributary/snapshot"
+)
+
+// doHost performs the host's outputs.
+func (s *server) doHost(outs []host.Out) {
+	w := s.w
+	for i := range outs {
+		switch o := &outs[i]; o.Kind {
+		case host.ToServers:
+			s.toServers(&o.H, o.Tail)
+		case host.Recall:
+			if rec := w.stands(); s.reachesStore() {
+				s.after(w.between(0, 20*time.Millisecond), func() { s.doHost(s.host.Recalled(rec, s.clock())) })
+			}
+		case host.Start:
+			s.startShard(o.Shard, &o.Record.State)
+		case host.Stop:
+			s.shards[o.Shard] = nil
+		case host.Lead:
+			s.leads++
+			s.startCoord(o.Silent)
+		case host.Resign:
+			s.leads++
+			s.coord = nil
+		case host.List:
+			s.list()
+		case host.Fetch:
+			s.fetch(o.Part, o.From)
+		}
+	}
+}
+
+// startShard starts a shard a little later: it misses what is decided meanwhile.
+func (s *server) startShard(k int, led *ledger.State) {
+	s.after(s.w.between(0, 50*time.Millisecond), func() {
+		if s.host.Runs(k, led.Epochs[k]) {
+			s.shards[k], s.logs[k] = shard.New(s.w.shardConfig(k, led)), shardLog{}
+			s.do(k, s.shards[k].Start(led, s.clock()))
+		}
+	})
+}
+
+// toServers sends news or a heartbeat to the hosts, and the latter to coordinators.
+func (s *server) toServers(h *wire.Header, tail []byte) {
+	for _, n := range s.w.servers {
+		if len(n.procs) == 0 {
+			continue
+		}
+		s.send(n.name, h, tail, false, func(m *wire.Message) {
+			for _, to := range slices.Clone(n.procs) {
+				to.hear(m, func(m *wire.Message) { to.doHost(to.host.Handle(m, to.clock())) })
+				if m.Kind == wire.Serving {
+					to.coordHears(m)
+				}
+			}
+		})
+	}
+}
+
+// list removes obsolete copies and tells the host what is on the disk.
+func (s *server) list() {
+	s.after(s.w.between(0, 10*time.Millisecond), func() {
+		led, own := s.host.Ledger(), s.host.Shards()
+		kept := led.Kept()
+		s.drop(&kept, func(k int) bool { return !slices.Contains(own, k) })
+		var files roster.Files
+		for _, folder := range []map[ledger.Part][]byte{s.node.disk, s.node.left} {
+			for p := range folder {
+				if s.w.now >= s.node.away && roster.Listed(p.Cut, led) {
+					files = files.With(roster.File{Part: p})
+				}
+			}
+		}
+		s.doHost(s.host.Listed(led.Timeline, files, s.clock()))
+	})
+}
+
+var errNoAnswer = errors.New("it does not answer")
+
+// fetch copies a file from another node's disk.
+func (s *server) fetch(p ledger.Part, from string) {
+	w, source := s.w, s.w.node(from)
+	s.after(w.between(time.Millisecond, time.Millisecond+w.plan.Faults.Disk), func() {
+		giver, b := source.live(), source.read(p)
+		_, err := checkpoint.Decode(b)
+		damaged := false
+		switch {
+		case giver == nil || b == nil || w.now < max(giver.mute, giver.deaf, giver.paused, s.mute, s.deaf) || w.bad(w.plan.Faults.Loss):
+			err = errNoAnswer
+		case w.now < max(source.away, s.node.away):
+			err = errAway
+		case err != nil:
+			damaged = true
+			w.counts.BadCopies++
+		default:
+			s.node.disk[p] = b
+			w.audit.copied[p] = true
+			w.counts.Copies++
+		}
+		s.doHost(s.host.Fetched(roster.File{Part: p}, from, damaged, err, s.clock()))
+	})
+}
+
+// load reads what shard k starts from, after fetching what is missing or damaged here.
+func (s *server) load(k int, sh *shard.Shard, id ledger.CutID) {
+	w, led := s.w, sh.Ledger()
+	if s.shards[k] != sh || led.Base != id || k >= len(led.Epochs) {
+		return
+	}
+	if w.now < s.node.away {
+		w.counts.Awaited++
+		s.do(k, sh.CutUnread(id, false, errAway, s.clock()))
+		return
+	}
+	var all []snapshot.Section
+	cfg := w.shardConfig(k, led)
+	for _, p := range host.Needs(led, id, k, w.plan.Shards) {
+		outs, absent := s.host.Bring(p, s.clock())
+		s.doHost(outs)
+		sections, err := checkpoint.Decode(s.node.read(p))
+		coming := errors.Is(absent, host.ErrComing)
+		if !coming {
+			s.doHost(s.host.Read(p, err, s.clock()))
+		}
+		switch {
+		case coming || absent == nil && err != nil:
+			s.after(serverTick, func() { s.load(k, sh, id) })
+			return
+		case err != nil:
+			damaged := errors.Is(absent, host.ErrDamaged) || errors.Is(absent, host.ErrNowhere) && s.node.read(p) != nil
+			s.do(k, sh.CutUnread(id, damaged, fmt.Errorf("%w; %w", err, absent), s.clock()))
+			return
+		}
+		all = append(all, cfg.Needed(sections)...)
+	}
+	s.do(k, sh.CutLoaded(id, all, s.clock()))
+}
+
+func (w *world) node(name string) *serverNode {
+	return w.servers[slices.IndexFunc(w.servers, func(n *serverNode) bool { return n.name == name })]
+}
+
+// leader is the node that coordinates.
+func (w *world) leader() *serverNode { return w.node(cmp.Or(w.auth.led.Leader, w.coordinator)) }
+
+// whole reads a part from any disk but one that has it whole.
+func (w *world) whole(p ledger.Part, but *serverNode) (sections []snapshot.Section, err error) {
+	err = errors.New("no other disk")
+	for _, n := range w.servers {
+		if n != but && err != nil {
+			sections, err = checkpoint.Decode(n.read(p))
+		}
+	}
+	return sections, err
+}

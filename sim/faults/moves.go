@@ -1,0 +1,138 @@
+package faults
+
+import (
+	"slices"
+	"time"
+
+	"tributary/cluster/coord"
+	"tributary/cluster/roster"
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// Moves says how servers come and go. A mean time is as in [Faults].
+type Moves struct {
+	Joining   int           // servers that come while the job runs
+	All       bool          // the job takes all servers that there are
+	Replace   time.Duration // timeouts.replace
+	Gone      float64       // chance that a server which crashed stays away for long
+	Wipe      float64       // and that it loses its folder
+	Leave     time.Duration // mean time: a server is drained, or gets SIGTERM
+	Rebalance time.Duration // mean time: somebody asks for that, or for another number of shards
+}
+
+func (p *Plan) drawMoves(d *dice) {
+	m := &p.Moves
+	m.Replace = []time.Duration{0, 2 * time.Second, 3 * time.Second, 10 * time.Second}[d.pick(0, 3)]
+	if !d.chance(0.6) {
+		return
+	}
+	m.Joining, m.All, m.Gone, m.Wipe = d.pick(0, 2), d.chance(0.6), 0.3*float64(d.pick(0, 1)), 0.4*float64(d.pick(0, 1))
+	if d.chance(0.5) {
+		m.Leave = d.seconds(3, 12)
+	}
+	if d.chance(0.5) {
+		m.Rebalance = d.seconds(1, 6)
+	}
+}
+
+// leave drains the node's process, or tells it to end. It is ended when no job needs it or its time is
+// up, and another one starts later.
+func (n *serverNode) leave(exits bool) {
+	w, s := n.w, n.live()
+	if s == nil || s.leaving {
+		return
+	}
+	s.leaving = true
+	deadline := w.now + 15*time.Second
+	w.log(n.name, "is leaving")
+	var look func()
+	look = func() {
+		s.doHost(s.host.Leave(exits, s.clock()))
+		switch free := s.host.Holds() == ""; {
+		case s.deposed:
+		case free || w.now > deadline:
+			if free {
+				w.counts.Left++
+			}
+			s.crash()
+			n.comeBack(w.between(0, 4*time.Second))
+		default:
+			s.after(serverTick, look)
+		}
+	}
+	s.run(look)
+}
+
+// dispensable reports whether other disks have all files of this node that the job may need.
+func (n *serverNode) dispensable() bool {
+	led := &n.w.auth.led
+	for _, folder := range []map[ledger.Part][]byte{n.disk, n.left} {
+		for p := range folder {
+			if roster.Listed(p.Cut, led) || slices.Contains(led.Cuts, p.Cut) || slices.Contains(led.Left, p.Cut) {
+				if _, err := n.w.whole(p, n); err != nil {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
+// wipe removes the folder of a node that is down.
+func (n *serverNode) wipe() {
+	if len(n.procs) == 0 && len(n.disk) > 0 && n.dispensable() {
+		n.w.counts.Wiped++
+		n.w.log(n.name, "loses its folder")
+		clear(n.disk)
+		clear(n.left)
+	}
+}
+
+// rebalance asks a running job to spread, at times onto another number of shards.
+func (w *world) rebalance() {
+	shards, same := 1+w.intn(min(maxShards, w.pipe.MostShards())), w.chance(0.4)
+	w.ask(func(c *coord.Coordinator, now time.Duration) (outs []coord.Out) {
+		if _, state := c.Progress(); same || state != watch.Running {
+			outs, _, _ = c.RequestRebalance(now)
+		} else {
+			outs, _ = c.RequestShards(shards, "", now)
+		}
+		return outs
+	})
+}
+
+// countMoves counts what a decision that is about to stand moves.
+func (w *world) countMoves(d *ledger.Decision) {
+	switch led := &w.auth.led; {
+	case d.Kind == ledger.Lead:
+		w.counts.Leads++
+	case d.Kind != ledger.Begin || led.Timeline == 0:
+	case len(d.Owners) != len(led.Owners):
+		w.counts.Resharded++
+	case slices.Equal(d.Nodes(), led.Nodes()):
+	case led.Moving && led.AtStop():
+		w.counts.Moved++
+	default:
+		w.counts.TakenOver++
+	}
+}
+
+// copies checks that a cut which is about to be recorded, so that an older one may be removed, is
+// on two disks. That is owed while two servers were never disturbed.
+func (a *audit) copies(d *ledger.Decision) {
+	steady := 0
+	for _, n := range a.w.servers[:a.w.plan.Servers] {
+		if s := n.live(); s != nil && n.starts == 1 && !s.leaving && max(s.mute, s.deaf, s.paused) == 0 {
+			steady++
+		}
+	}
+	if leader := a.w.leader(); d.Single || steady < roster.Copies || a.w.auth.led.Leader != "" || leader.starts > 1 || a.w.counts.CoordRestarts+a.w.counts.Partitions > 0 || len(a.w.auth.led.Servers) < roster.Copies {
+		return
+	}
+	for k := range a.w.auth.led.Owners {
+		if !a.copied[ledger.Part{Cut: ledger.CutID{Timeline: d.Timeline, Step: d.Step}, Shard: k}] {
+			a.w.fail("the cut at step %d replaces an older one although only one node has its part %d", d.Step, k)
+		}
+	}
+}
