@@ -8,7 +8,7 @@ import (
 )
 
 func TestGolden(t *testing.T) {
-	golden.Replay(t, "", map[string]func(*golden.Case){"config-lcb": belief, "config-baselines": belief, "pso-gbest": flock, "acband-parameters": plan, "acband-run": race})
+	golden.Replay(t, "", map[string]func(*golden.Case){"config-lcb": belief, "config-baselines": belief, "pso-neuron": replayNeurons, "pso-gbest": flock, "acband-parameters": plan, "acband-run": race})
 }
 
 // flock replays a swarm on a test function.

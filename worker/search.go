@@ -80,7 +80,7 @@ func (s *searcher) contribution(ctx context.Context, work *client.Work, rank int
 	if ctx.Err() != nil {
 		return con, ctx.Err()
 	}
-	if row.Fault = faultOf(err); err != nil {
+	if row.Fault = FaultOf(err); err != nil {
 		s.log.Warn("a trial failed", "trial", row.Number, "err", err)
 	}
 	row.Write(c, out, -1)
@@ -88,8 +88,8 @@ func (s *searcher) contribution(ctx context.Context, work *client.Work, rank int
 	return con, nil
 }
 
-// faultOf sorts the errors of [Try].
-func faultOf(err error) search.Fault {
+// FaultOf sorts the errors of [Try].
+func FaultOf(err error) search.Fault {
 	var refused job.Problems
 	switch {
 	case err == nil:

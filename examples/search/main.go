@@ -1,0 +1,84 @@
+// Command search runs small examples of the papers that need little of a parameter server, each
+// beside a baseline, and the experiments on search and games.
+//
+//	go run ./examples/search orders          # or causal, margins, neurons, online, placement, proposers, rates, robust
+//	go run ./examples/search papers DIR      # tables of docs/reference/papers-search.md, plots into DIR
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/worker"
+)
+
+var examples = map[string]func(*run) error{
+	"causal": causal, "margins": margins, "neurons": neurons, "online": online, "orders": orders,
+	"placement": placement, "proposers": proposers, "rates": rates, "robust": robust,
+}
+
+func main() {
+	log.SetFlags(0)
+	r := &run{ctx: context.Background(), out: os.Stdout}
+	err := fmt.Errorf("want one of %s, or papers DIR [NAME…]", strings.Join(slices.Sorted(maps.Keys(examples)), ", "))
+	switch args := os.Args[1:]; {
+	case len(args) >= 2 && args[0] == "papers":
+		err = papers(r, args[1], args[2:])
+	case len(args) == 1 && examples[args[0]] != nil:
+		err = examples[args[0]](r)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// run is one of an example.
+type run struct {
+	ctx   context.Context
+	out   io.Writer
+	brief bool // for tests: all is done, but hardly repeated
+}
+
+func (r *run) say(format string, args ...any) { fmt.Fprintf(r.out, format+"\n", args...) }
+
+// times is how often something is repeated.
+func (r *run) times(n int) int {
+	if r.brief {
+		return min(n, 2)
+	}
+	return n
+}
+
+func seeded(a, b int) *rand.Rand { return rand.New(rand.NewPCG(uint64(a), uint64(b))) }
+
+// uniform are rows of numbers from low to high.
+func uniform(random *rand.Rand, rows, cols int, low, high float64) [][]float64 {
+	x := make([][]float64, rows)
+	for i := range rows * cols {
+		x[i/cols] = append(x[i/cols], low+(high-low)*random.Float64())
+	}
+	return x
+}
+
+// taskOf is the default job with assignments as --set takes them.
+func taskOf(sets ...string) (*worker.Task, error) {
+	s := job.Default()
+	for _, set := range sets {
+		if err := jobfile.Set(s, set); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	return worker.NewTask(s)
+}

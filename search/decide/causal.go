@@ -1,0 +1,110 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"gonum.org/v1/gonum/floats"
+	"gonum.org/v1/gonum/stat"
+
+	"tributary/search"
+)
+
+// Hedge are multiplicative weights over finitely many actions; they add up to 1.
+type Hedge []float64
+
+// NewHedge returns equal ones.
+func NewHedge(actions int) Hedge { return slices.Repeat(Hedge{1 / float64(actions)}, actions) }
+
+// Update favours actions by their rewards, cut to floor and 1.
+func (h Hedge) Update(rewards []float64, rate, floor float64) {
+	for a, r := range rewards {
+		h[a] *= math.Exp(-rate * (1 - min(max(r, floor), 1)))
+	}
+	floats.Scale(1/floats.Sum(h), h)
+}
+
+// Choose is the action of a uniform number in [0, 1).
+func (h Hedge) Choose(u float64) (action int) {
+	for ; action < len(h)-1 && u >= h[action]; action++ {
+		u -= h[action]
+	}
+	return action
+}
+
+// Node is a quantity that depends on some actions and on earlier nodes, as a Gaussian process.
+type Node struct {
+	Actions, Parents []int
+	Lengths          []float64 // of each input, as shares of its range: actions first
+	Variance, Noise  float64   // variances, as shares of that of the outcomes
+}
+
+// Causal is a known graph of unknown functions whose last node is a reward. An adversary has some
+// of the actions; [Hedge] over [Causal.Bounds] chooses the others.
+//
+// Sussex et al., "Adversarial Causal Bayesian Optimization", ICLR 2024, arXiv:2307.16625. The
+// authors search the optimism of inner nodes by small networks; here it is from a grid.
+type Causal struct {
+	Nodes             []Node
+	Actions, Outcomes [][]float64 // of each experiment so far, two or more
+	Beta              float64     // deviations of optimism
+	Grid              []float64   // shares of that which inner nodes try, such as −1, 0, 1
+}
+
+// Bounds returns the greatest plausible reward for each list of all actions.
+func (c *Causal) Bounds(candidates [][]float64) ([]float64, error) {
+	beliefs := make([]belief, len(c.Nodes))
+	for k := range beliefs {
+		if beliefs[k] = c.fit(k); beliefs[k] == nil {
+			return nil, fmt.Errorf("node %d has experiments too close together for its noise: want more Noise", k)
+		}
+	}
+	bounds := slices.Repeat([]float64{math.Inf(-1)}, len(candidates))
+	for _, optimism := range Product(c.Grid, len(c.Nodes)-1) {
+		for i, actions := range candidates {
+			var y []float64
+			for k, share := range append(optimism, 1) {
+				mean, deviation := beliefs[k](actions, y)
+				y = append(y, mean+c.Beta*share*deviation)
+			}
+			bounds[i] = max(bounds[i], y[len(y)-1])
+		}
+	}
+	return bounds, nil
+}
+
+// belief is what is expected of a node, given the actions and the nodes before it.
+type belief func(actions, nodes []float64) (mean, deviation float64)
+
+func (c *Causal) fit(k int) belief {
+	node := &c.Nodes[k]
+	inputs := func(actions, nodes []float64) []float64 {
+		return append(pick(actions, node.Actions), pick(nodes, node.Parents)...)
+	}
+	var x [][]float64
+	var y []float64
+	for i, outcome := range c.Outcomes {
+		x, y = append(x, inputs(c.Actions[i], outcome)), append(y, outcome[k])
+	}
+	units := slices.Clone(node.Lengths)
+	for j := range units {
+		by := func(a, b []float64) int { return cmp.Compare(a[j], b[j]) }
+		units[j] *= cmp.Or(slices.MaxFunc(x, by)[j]-slices.MinFunc(x, by)[j], 1)
+	}
+	for _, row := range x {
+		floats.Div(row, units)
+	}
+	centre, spread := stat.MeanStdDev(y, nil)
+	floats.AddConst(-centre, y)
+	fitted := (&search.Process{Kernel: search.Matern52, Length: 1, Variance: node.Variance, Noise: math.Sqrt(node.Noise)}).Fit(x)
+	if fitted == nil {
+		return nil
+	}
+	return func(actions, nodes []float64) (float64, float64) {
+		at := inputs(actions, nodes)
+		mean, variance := fitted.Posterior([][]float64{y}, [][]float64{floats.DivTo(at, at, units)})
+		return centre + mean[0][0], spread * math.Sqrt(max(0, variance[0]-node.Noise))
+	}
+}

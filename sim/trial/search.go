@@ -1,0 +1,27 @@
+package trial
+
+import (
+	"context"
+
+	"tributary/search"
+	"tributary/worker"
+)
+
+// Search runs the trials of a search one after the other, and returns the table that a cluster
+// computes, as [search.Config.Table] reads it.
+func Search(ctx context.Context, task *worker.Task) ([]float32, error) {
+	s, c, on := task.Spec, &task.Spec.Search, task.ForTrials()
+	table := make([]float32, len(c.Columns())*c.Trials)
+	for first := 0; first < c.Trials && ctx.Err() == nil; first += c.Parallel {
+		asked, err := c.Next(s.Seed, c.Table(table), first, min(c.Parallel, c.Trials-first))
+		if err != nil {
+			return nil, err
+		}
+		for i, settings := range asked {
+			measured, err := worker.Try(ctx, s, on, first+i, settings)
+			row := search.Row{Number: first + i, Settings: settings, Measured: measured, Fault: worker.FaultOf(err)}
+			row.Write(c, table, 1)
+		}
+	}
+	return table, ctx.Err()
+}
