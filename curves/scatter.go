@@ -2,6 +2,7 @@ package curves
 
 import (
 	"image/color"
+	"math"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -43,7 +44,7 @@ func Scatter(path, result string, results []float64, best int, log bool, setting
 		} else {
 			p.X.Tick.Marker = plot.TickerFunc(func(lo, hi float64) []plot.Tick { return round(lo, hi, 0) })
 			if s.Log {
-				p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.TickerFunc(powers)
+				p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.TickerFunc(sparsePowers)
 			}
 		}
 		for k := range s.X {
@@ -66,4 +67,15 @@ func Scatter(path, result string, results []float64, best int, log bool, setting
 // extent2 is the range of the finite values, never empty.
 func extent2(x []float64) (lo, hi float64) {
 	return extent(points(x, x))
+}
+
+// sparsePowers are [powers] with as few labels as a narrow axis has room for.
+func sparsePowers(lo, hi float64) []plot.Tick {
+	ticks, every := powers(lo, hi), math.Ceil(math.Log10(hi/lo)/4)
+	for i := range ticks {
+		if e := math.Log10(ticks[i].Value) / every; len(ticks) > 5 && math.Abs(e-math.Round(e)) > 1e-9 {
+			ticks[i].Label = ""
+		}
+	}
+	return ticks
 }

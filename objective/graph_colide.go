@@ -29,7 +29,7 @@ The updates are cut into equal stages; in each the last two terms count ten time
 		},
 		Hypers: graphHypers(number("lambda1", 0.05, 0, inf, "weight of Σ|W|"), optim.Hyper{Name: "heteroscedastic", Default: false, Doc: "a noise level for each column"},
 			optim.Hyper{Name: "stages", Default: 4, Min: 1, Max: 8, Doc: "with a growing weight of cycles"}, number("mu", 1, 0, inf, "weight of the fit"), number("s", 1, 0.1, inf, "of the first stage")),
-		Problem: graphProblem(func(b *Batch) tape.Value { return b.Get("effects") }), Flat: true, Unweighted: true,
+		Problem: graphProblem(0.01, func(b *Batch) tape.Value { return b.Get("effects") }), Flat: true, Unweighted: true,
 		Own: func(v optim.Values, _ int) []layout.Tensor {
 			return []layout.Tensor{own("effects", 0, Width(v), Width(v))}
 		},

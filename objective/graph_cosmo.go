@@ -18,12 +18,12 @@ func init() {
     mean (X·W − X)² + l1·Σ|A| + l2·‖A‖ + priority_reg·‖p‖
 
 The temperature t falls from init_temperature to temperature along a cosine.`,
-		Notes: []string{"The temperature falls with every update; the authors lower it after each epoch."},
+		Notes: []string{"The temperature falls with every update; the authors lower it after each epoch.", "It can settle in a wrong order: try several seeds, and take the least test loss."},
 		Hypers: graphHypers(number("init_temperature", 0.45, 1e-9, inf, "at the start"), number("temperature", 1e-3, 1e-9, inf, "at the end"),
-			number("shift", 0.01, 0, inf, "by how much an effect's priority exceeds its cause's"),
+			number("shift", 0.005, 0, inf, "by how much an effect's priority exceeds its cause's"),
 			number("l1", 5e-4, 0, inf, "weight of Σ|A|"), number("l2", 2e-3, 0, inf, "weight of ‖A‖"), number("priority_reg", 2e-3, 0, inf, "weight of ‖p‖"),
 			optim.Hyper{Name: "hard", Default: false, Doc: "a step in place of σ, with the gradient of σ"}),
-		Problem: graphProblem((*Batch).oriented), Unweighted: true,
+		Problem: graphProblem(0.05, (*Batch).oriented), Unweighted: true,
 		Own: func(v optim.Values, _ int) []layout.Tensor {
 			priority := own("priority", v.Float("shift")/math.Sqrt2, 1, Width(v))
 			priority.Init.Kind = layout.Normal

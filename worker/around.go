@@ -37,13 +37,12 @@ func (t *Task) Around(examples int) (*Around, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole, err := t.NewModel()
+	whole, loss, err := t.newModel(nil)
 	if err != nil {
 		return nil, err
 	}
-	n := len(m.Tensors())
-	if n == 0 || t.World != nil || !slices.Equal(whole.Tensors()[n-1].Shape, m.Tensors()[n-1].Shape) {
-		return nil, fmt.Errorf("the model of %s has no matrices that score classes: want a classifier, such as an mlp", t.Spec.Loss.Rule)
+	if len(m.Tensors()) == 0 || t.World != nil || loss != nil && (loss.loss.Answer != nil || loss.loss.Judge != nil) {
+		return nil, fmt.Errorf("the model of %s has no matrices whose output are the logits of classes: want a plain classifier, such as an mlp", t.Spec.Loss.Rule)
 	}
 	order := make([]int, t.Train.N)
 	rng.New(t.Spec.Seed, "landscape").Perm(order)

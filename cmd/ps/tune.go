@@ -114,6 +114,9 @@ func (c *tuneCmd) search() (*job.Spec, error) {
 	if err := s.Validate(); err != nil {
 		return nil, named("search", err)
 	}
+	if err := jobfile.Misspelled(s); err != nil {
+		return nil, fmt.Errorf("--over %w", err)
+	}
 	return s, nil
 }
 
@@ -200,7 +203,11 @@ func settingsText(x *search.Config, r *search.Row) string {
 func measuredText(x *search.Config, r *search.Row) string {
 	var all []string
 	for _, name := range x.Measured() {
-		all = append(all, name+" "+strconv.FormatFloat(r.Measured[name], 'g', 4, 64))
+		value := r.Measured[name]
+		if high, ok := strings.CutPrefix(name, "-"); ok {
+			name, value = high, -value
+		}
+		all = append(all, name+" "+strconv.FormatFloat(value, 'g', 4, 64))
 	}
 	return strings.Join(all, ", ")
 }

@@ -25,7 +25,7 @@ var lpgLayers = []struct {
 func newDiscovery() (discovery, error) {
 	l, err := objective.New(objective.Config{Rule: "ta_lpg"})
 	if err == nil {
-		l.In(objective.Shape{Steps: 1})
+		l.Batch().Shape.Steps = 1
 	}
 	return discovery{l}, err
 }

@@ -28,7 +28,7 @@ func proposers(r *run) error {
 		{"b2opt", "best cost of 60 evaluations", 300, b2optLoss, b2optBest, drawnBest},
 		{"symbol", "best cost of 60 evaluations", 300, symbolLoss, symbolBest, drawnBest},
 		{"nap", "regret after 4 evaluations", 400, napLoss, napRegret, drawnRegret},
-		{"lpg", "regret of an agent that it teaches", 100, found.loss, found.regret, func(*rand.Rand) float64 { return 1 - 1.0/arms }},
+		{"lpg", "regret of an agent that it teaches", 300, found.loss, found.regret, func(*rand.Rand) float64 { return 1 - 1.0/arms }},
 	} {
 		before, after, err := r.train(p.name, p.steps, 0.02, p.loss)
 		if err != nil {

@@ -17,16 +17,16 @@ var factors = []float64{1, 0.3, 0.1, 0.03}
 // rates learns a rate for each stage of a short job over many of them, and prints that job's file.
 func rates(r *run) error {
 	type state struct{ stage, before int }
-	q, random := &decide.QTable[state]{Actions: len(factors), Rate: 0.3, Discount: 1, Explore: 1}, seeded(1, 1)
+	q, random := &decide.QTable[state]{Actions: len(factors), Rate: 0.15, Discount: 1, Explore: 1}, seeded(1, 1)
 	choose := func() (actions []int) {
 		for s := (state{}); s.stage < stages; s = (state{s.stage + 1, actions[s.stage]}) {
 			actions = append(actions, q.Act(s, random.Float64(), random.IntN(len(factors))))
 		}
 		return actions
 	}
-	for episode, all := 0, r.times(200); episode < all; episode++ {
+	for episode, all := 0, r.times(400); episode < all; episode++ {
 		actions := choose()
-		loss, err := r.staged(actions, 0)
+		loss, err := r.staged(actions, 100+episode)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package jobfile
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -97,4 +98,22 @@ func Over(s *job.Spec, text string) (search.Over, error) {
 func takes(s *job.Spec, field string, x float64) bool {
 	t := s.Trial()
 	return Set(t, field+"="+strconv.FormatFloat(x, 'f', -1, 64)) == nil && t.Validate() == nil
+}
+
+// Misspelled finds what only a whole trial shows: a hyper-parameter that the job's rule lacks, or a
+// rule that does not exist. Values that are merely refused are not its matter: they fail as trials.
+func Misspelled(s *job.Spec) error {
+	sortsVary := slices.ContainsFunc(s.Search.Over, func(o search.Over) bool { return first(o.Field) == 0 })
+	for _, o := range s.Search.Over {
+		for i, n := 0, max(1, len(o.Values)); i < n; i++ {
+			t, ps := s.Trial(), job.Problems(nil)
+			if Set(t, o.Field+"="+o.Text(o.At((float64(i)+0.5)/float64(n)))) != nil || !errors.As(t.Validate(), &ps) {
+				continue
+			}
+			if text := ps[0].Text; strings.HasPrefix(text, "unknown ") || !sortsVary && strings.Contains(text, ` has no "`) {
+				return ps[:1]
+			}
+		}
+	}
+	return nil
 }

@@ -58,11 +58,39 @@ func TestSearch(t *testing.T) {
 					}
 				}
 			}
+			if got, err := Search(t.Context(), task); !slices.Equal(got, want) {
+				t.Errorf("without a cluster the table is another (%v)", err)
+			}
 			for _, workers := range workerCounts() {
 				if got := onCluster(t, tuned(t, way.Name, workers), workers-1); !slices.Equal(got, want) {
 					t.Errorf("%d workers: the table is not that of a loop:\n%v\n%v", workers, got, want)
 				}
 			}
 		})
+	}
+}
+
+// With a quorum, steps go on without slow trials, and further ones make up for the rows that stay
+// empty. Whoever was late, there are enough answers, each that of its own settings.
+func TestSlowTrials(t *testing.T) {
+	for _, late := range []string{"count", "drop"} {
+		task := taskWith(t, "ranks=1; workers=3; closing={quorum: 1, grace: 1ns, late: "+late+"}; search={trials: 9, parallel: 3, over: [{field: steps, from: 1, to: 300, log: true, whole: true}]}")
+		rows := task.Spec.Rows().Table(onCluster(t, task, 0)).Rows()
+		if len(rows) < 9 || len(rows) > 9+2*3 {
+			t.Errorf("late: %s: %d answers, want 9 and few more", late, len(rows))
+		}
+		for _, r := range rows {
+			if m, err := worker.Try(t.Context(), task.Spec, task.ForTrials(), r.Number, r.Settings); err != nil || float32(m["loss"]) != float32(r.Measured["loss"]) {
+				t.Errorf("late: %s: %v, want %v (%v)", late, r, m, err)
+			}
+		}
+	}
+}
+
+func TestGrid(t *testing.T) {
+	c := search.Config{By: "grid", Trials: 7, Over: []search.Over{{From: 0.01, To: 1, Log: true}, {Values: []search.Value{"a", "b"}}}}
+	got, err := c.Next(1, c.Table(make([]float32, 7*len(c.Columns()))), 0, 6)
+	if want := "[[0.01 0] [0.1 0] [1 0] [0.01 1] [0.1 1] [1 1]]"; fmt.Sprint(got) != want {
+		t.Errorf("%v (%v), want %s", got, err, want)
 	}
 }

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// tuning is a search of four short trials.
+func tuning(t testing.TB, over string, sets ...string) *tuneCmd {
+	up := brief(filepath.Join(t.TempDir(), "run"), sets...)
+	return &tuneCmd{jobFlags: up.jobFlags, runFlags: up.runFlags, Over: []string{over}, Trials: 4, By: "grid"}
+}
+
+func wantLine(t *testing.T, err error, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if got := fmt.Sprint(err); !strings.Contains(got, text) || strings.Contains(got, "\n") {
+			t.Errorf("got %v, want one line with %q", err, text)
+		}
+	}
+}
+
+func TestTuneRefuses(t *testing.T) {
+	for over, want := range map[string]string{
+		"optimiser.rule=sgd,lion":     `did you mean "optimizer"`,
+		"optimizer.hyper.lrr=0.1..1":  `did you mean "lr"`,
+		"seed=1..9":                   "luckiest seed",
+		"workers=1..4":                "does not depend on it",
+		"search.trials=1..4":          "what the search is",
+		"optimizer.hyper.lr=":         "such as 0.001..1",
+		"optimizer.hyper.lr=1..1":     "such as 0.001..1",
+		"optimizer.hyper.lr=1..0.1":   "want 0.1..1",
+		"optimizer.hyper.lr=1..inf":   "such as 0.001..1",
+		"optimizer.hyper.lr=log:0..1": "such as 0.001..1",
+		"optimizer.rule=sgd,lino":     `did you mean "lion"`,
+	} {
+		_, err := tuning(t, over).search()
+		wantLine(t, err, want)
+	}
+}
+
+func TestTuneFailedTrials(t *testing.T) {
+	c := tuning(t, "optimizer.hyper.lr=0.01,-1,1e30,0.02")
+	c.Steps = 4
+	if err := c.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(string(read(t, filepath.Join(c.Dir, trialsFile))), "\n")
+	if !strings.Contains(lines[2], "want 0 or more") || !strings.HasSuffix(lines[3], "the loss is not finite") {
+		t.Errorf("no reasons in %q", lines)
+	}
+	best, err := (&jobFlags{File: filepath.Join(c.Dir, bestFile)}).load()
+	if err != nil || best.IsSearch() || best.Steps != 6 || best.Optimizer.Hyper["lr"] != 0.02 {
+		t.Errorf("the best job is %+v, %v", best, err)
+	}
+	wantLine(t, tuning(t, "optimizer.hyper.lr=1e30..1e31").Run(t.Context()), "all 4 trials failed, the last one: the loss is not finite")
+	c = tuning(t, "model.hidden=[8],[4]")
+	c.Keep = []string{"parameters < 10"}
+	wantLine(t, c.Run(t.Context()), "infeasible", "nearest is trial 1 with model.hidden=[4]")
+}
+
+// modelOf trains briefly and returns the model's file.
+func modelOf(t testing.TB, sets ...string) string {
+	c := brief(filepath.Join(t.TempDir(), "run"), sets...)
+	if err := c.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(c.Dir, modelFile)
+}
+
+func landscapeOf(t testing.TB, models ...string) *landscapeCmd {
+	return &landscapeCmd{finishedFlags: finishedFlags{Models: models, Examples: 50}, Out: filepath.Join(t.TempDir(), "l.png"), Points: 3, Range: 1, Norm: "filter"}
+}
+
+func TestLandscape(t *testing.T) {
+	digits := modelOf(t, "model.hidden=[4]", "checkpoint={every: 2, keep: 3}", "eval={every: 3, curvature: true}")
+	c := landscapeOf(t, digits)
+	c.Path = true
+	if err := c.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	m, _ := c.read(digits)
+	if table, centre := string(read(t, strings.TrimSuffix(c.Out, "png")+"csv")), fmt.Sprintf("\n0,0,%.6g\n", float32(m.around.Loss(m.params))); !strings.Contains(table, centre) {
+		t.Errorf("no %q in %s", centre, table)
+	}
+	other, graph := modelOf(t, "data.name=reviews"), modelOf(t, "objective=colide", "steps=2")
+	wantLine(t, landscapeOf(t, digits, other).Run(t.Context()), digits+" was trained on digits", other+" on reviews")
+	wantLine(t, landscapeOf(t, graph).Run(t.Context()), graph, "colide has no matrices")
+	read(t, filepath.Join(filepath.Dir(digits), "curvature.svg"))
+	read(t, filepath.Join(filepath.Dir(graph), "graph.png"))
+}
+
+func TestGameRunsAway(t *testing.T) {
+	c := brief(filepath.Join(t.TempDir(), "run"), "objective=saddle", "optimizer.rule=sgd", "optimizer.hyper.lr=10", "steps=100", "eval.every=5")
+	wantLine(t, c.Run(t.Context()), "the job halted")
+	read(t, filepath.Join(c.Dir, residualFile))
+}
