@@ -20,13 +20,17 @@ func init() {
 		Formula: `With the input f of the last layer and a linear discriminator d, the model minimises and d maximises
 
     −ln p_y + alpha·D,  D = (mean over the source of ln σ(d(f)) + mean over the target of ln(1 − σ(d(f))))/2`,
-		Notes:   []string{"The discriminator is objective.domain.*. The value of a step is the cross-entropy alone."},
-		Hypers:  []optim.Hyper{number("alpha", 1, 0, inf, "weight of D"), number("reversal", 1, 0, inf, "factor of D's gradient by the features; 0 trains on the source alone")},
+		Notes: []string{"The discriminator is objective.domain.*. The value of a step is the cross-entropy alone."},
+		Hypers: []optim.Hyper{number("alpha", 1, 0, inf, "weight of D"), number("reversal", 1, 0, inf, "factor of D's gradient by the features; 0 trains on the source alone"),
+			{Name: "bounded", Default: true, Doc: "d sees tanh f: else ReLU features beat it by growing without end"}},
 		Columns: []string{targetDomain}, Problem: game, Unweighted: true,
 		Own: func(v optim.Values, _ int) []layout.Tensor { return rivalLayer("domain.1", Width(v), 1) },
 		Loss: func(b *Batch) tape.Value {
-			task := b.crossEntropy().Mean()
-			d := b.rival("domain.1", b.Get(Features).Reverse(-b.Float("reversal")))
+			task, f := b.crossEntropy().Mean(), b.Get(Features)
+			if b.Hyper.Bool("bounded") {
+				f = f.Tanh()
+			}
+			d := b.rival("domain.1", f.Reverse(-b.Float("reversal")))
 			return steered(task, task.Sub(b.domainLoss(d).Mean().Scale(b.Float("alpha"))))
 		},
 	})

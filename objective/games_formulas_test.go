@@ -120,7 +120,7 @@ func replayDANN(c *golden.Case) {
 		return z
 	}
 	in := c.Inputs
-	l := sure(objective.New(objective.Config{Rule: "dann", Hyper: settings{"alpha": in["alpha"], "reversal": in["reversal"]}}))
+	l := sure(objective.New(objective.Config{Rule: "dann", Hyper: settings{"bounded": false, "alpha": in["alpha"], "reversal": in["reversal"]}}))
 	rule, hyper := methodOf(in.Text("method"))
 	m := newMatch(rule, hyper, flat(in.Of("params")), side{size: 31}, side{size: 5})
 	for _, step := range c.Steps {

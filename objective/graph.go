@@ -19,7 +19,7 @@ func graphProblem(rate float64, effects func(b *Batch) tape.Value) Problem {
 	edges := func(b *Batch) tape.Value {
 		return effects(b).Abs().Step(b.Float("threshold"))
 	}
-	return Problem{Features: true, Alone: true, Data: "causes", Rule: "adam", Rate: rate, Steps: 3000,
+	return Problem{Features: true, Alone: true, Data: "causes", Rule: "adam", Schedule: "cosine", Rate: rate, Steps: 3000,
 		Measures: []measure.Measure{measure.TestLoss, {Name: "edges", Title: "graph", Unit: "edges", Better: measure.Lower}},
 		Judge: func(b *Batch) []float64 {
 			return []float64{b.unexplained(effects(b)).Mean().Float(), edges(b).Sum().Float()}

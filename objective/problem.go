@@ -24,10 +24,10 @@ type Problem struct {
 	Rival string
 	// Strategies says that its tensors must stay probability distributions.
 	Strategies bool
-	// Data, Rule, Rate and Steps are what a job gets that names none; zero: as for any job.
-	Data, Rule string
-	Rate       float64
-	Steps      uint64
+	// Data, Rule, Schedule, Rate and Steps are what a job gets that names none; zero: as for any job.
+	Data, Rule, Schedule string
+	Rate                 float64
+	Steps                uint64
 	// Check says what is wrong with hyper-parameters that are each in range.
 	Check func(v optim.Values) error
 	// Measures take the place of accuracy and test loss; Judge returns their values for a batch.

@@ -1,6 +1,8 @@
 package jobfile
 
 import (
+	"cmp"
+
 	"go.yaml.in/yaml/v3"
 
 	"tributary/job"
@@ -25,6 +27,6 @@ func expandProblem(s *job.Spec, root *yaml.Node) {
 	if p.Rule == "" || s.Optimizer.Rule != plain.Optimizer.Rule || valueAt(root, "optimizer", "rule") != "" {
 		return
 	}
-	s.Optimizer.Rule, s.Optimizer.Hyper, s.Optimizer.Schedule = p.Rule, map[string]any{"lr": p.Rate}, optim.ScheduleSpec{Kind: "constant"}
+	s.Optimizer.Rule, s.Optimizer.Hyper, s.Optimizer.Schedule = p.Rule, map[string]any{"lr": p.Rate}, optim.ScheduleSpec{Kind: cmp.Or(p.Schedule, "constant")}
 	s.Steps = max(s.Steps, p.Steps)
 }
