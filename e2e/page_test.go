@@ -105,13 +105,14 @@ func slow(p *proc) (stop func()) {
 // killed and started again.
 func TestBrowserCluster(t *testing.T) {
 	b := newTab(t)
-	r := newRig(t, smallJob(t, "name=watched", "steps=1000000", "optimizer.schedule={kind: constant}", "servers=2", "workers=3", "ranks=3", "checkpoint.every=50", "eval.every=50", "timeouts.worker=4s"))
+	r := newRig(t, smallJob(t, "name=watched", "steps=1000000", "optimizer.schedule={kind: constant}", "servers=2", "workers=3", "ranks=3", "checkpoint.every=50", "eval.every=50", "timeouts.worker=4s", "timeouts.replace=0s"))
 	r.workers()
 	web := start(t, "web", "ps", "web", "--nats", r.url)
 	b.open(web.address())
 	fine := func() { t.Helper(); b.reads(sentence, "^Nobody is waited for", patience) }
 	fine()
 	r.atStep(100)
+	b.reads("document.body.innerText", `\(coordinator\)\s+[0-9], [0-9]\s+0, 1, 2, 3`, patience)
 	b.shot("cluster-job")
 
 	stop := slow(r.procs["w3"])

@@ -60,7 +60,7 @@ func (c *rebalanceCmd) Run(ctx context.Context) error {
 		case !slices.EqualFunc(before, s.Shards, func(node string, x watch.Shard) bool { return node == x.Node }):
 			fmt.Fprintf(cli.Out, "job %q has moved: %s\n", c.Job, shardsBy(&s))
 		case rec.Spec.Servers > 0:
-			fmt.Fprintf(cli.Out, "job %q is balanced already for its servers: %d: %s\n", c.Job, rec.Spec.Servers, shardsBy(&s))
+			fmt.Fprintf(cli.Out, "job %q is balanced already: %s; its job file says servers: %d\n", c.Job, shardsBy(&s), rec.Spec.Servers)
 		default:
 			fmt.Fprintf(cli.Out, "job %q is balanced already: %s\n", c.Job, shardsBy(&s))
 		}

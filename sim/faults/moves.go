@@ -119,20 +119,43 @@ func (w *world) countMoves(d *ledger.Decision) {
 }
 
 // copies checks that a cut which is about to be recorded, so that an older one may be removed, is
-// on two disks. That is owed while two servers were never disturbed.
+// on two disks. That is owed at least while the job has two owners and no server was disturbed.
 func (a *audit) copies(d *ledger.Decision) {
-	steady := 0
-	for _, n := range a.w.servers[:a.w.plan.Servers] {
-		if s := n.live(); s != nil && n.starts == 1 && !s.leaving && max(s.mute, s.deaf, s.paused) == 0 {
-			steady++
-		}
+	w := a.w
+	disturbed := func(n *serverNode) bool {
+		s := n.live()
+		return s == nil || n.starts > 1 || s.leaving || max(s.mute, s.deaf, s.paused) > 0
 	}
-	if leader := a.w.leader(); d.Single || steady < roster.Copies || a.w.auth.led.Leader != "" || leader.starts > 1 || a.w.counts.CoordRestarts+a.w.counts.Partitions > 0 || len(a.w.auth.led.Servers) < roster.Copies {
+	if d.Single || len(w.auth.led.Servers) < roster.Copies || w.counts.Leads+w.counts.CoordRestarts > 0 || slices.ContainsFunc(w.servers, disturbed) {
 		return
 	}
-	for k := range a.w.auth.led.Owners {
+	for k := range w.auth.led.Owners {
 		if !a.copied[ledger.Part{Cut: ledger.CutID{Timeline: d.Timeline, Step: d.Step}, Shard: k}] {
-			a.w.fail("the cut at step %d replaces an older one although only one node has its part %d", d.Step, k)
+			w.fail("the cut at step %d replaces an older one although only one node has its part %d", d.Step, k)
+		}
+	}
+}
+
+// promise is the word of a shard's owner in a timeline not to close a step.
+type promise struct {
+	shard int
+	stepOf
+}
+
+// inherited checks a decision against what earlier coordinators and owners have said.
+func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
+	for r := range led.Counted {
+		c, counted := led.Counts(r)
+		if m := d.Member(r); counted && (d.Kind == ledger.Close && m != c.By || d.Kind == ledger.Count && m.Worker != "") {
+			a.w.fail("step %d forgets that rank %d was counted", d.Step, r)
+		}
+	}
+	if d.Kind != ledger.Stop || led.Stopped && led.StopAt == d.Step {
+		return
+	}
+	for k := range led.Owners {
+		if !a.promises[promise{k, stepOf{led.Timeline, d.Step}}] {
+			a.w.fail("the job stops at step %d without a promise of the owner of shard %d", d.Step, k)
 		}
 	}
 }
