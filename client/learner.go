@@ -140,6 +140,7 @@ func (l *Learner) advance() {
 func (l *Learner) call() {
 	s := l.s
 	l.pace.Sent, l.pace.Received, l.told = float64(s.stats.BytesOut), float64(s.stats.BytesIn), s.now
+	l.pace.Seconds = (s.now - l.began).Seconds()
 	h := s.header(wire.Call)
 	h.Step, h.Run = l.pacer.Called(), l.run
 	s.toCoord(h, l.pace.Encode())
@@ -151,7 +152,7 @@ func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out 
 	l.previous = l.state.Effort
 	l.state.add(tokens, loss)
 	p, took := &l.pace, (now - l.resumed).Seconds()
-	p.Steps, p.Tokens, p.Busy, p.Seconds, p.Step = p.Steps+1, p.Tokens+float64(tokens), p.Busy+took, (now - l.began).Seconds(), recent(p.Step, took)
+	p.Steps, p.Tokens, p.Busy, p.Step = p.Steps+1, p.Tokens+float64(tokens), p.Busy+took, recent(p.Step, took)
 	if l.resumed = now; l.pacer.Stepped() || p.Steps == 1 {
 		l.call()
 	}

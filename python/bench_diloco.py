@@ -25,7 +25,7 @@ PROCESSES.set_forkserver_preload(["torch"])
 
 # Inner steps last at least `seconds`, so that learners on few cores have the speeds that are meant.
 Size = collections.namedtuple("Size", "width learners steps every seconds seeds pairs")
-SIZES = {"full": Size(64, 8, 640, 32, 0.09, 3, 5), "reduced": Size(32, 4, 384, 32, 0.08, 2, 3)}
+SIZES = {"full": Size(64, 8, 640, 32, 0.12, 3, 5), "reduced": Size(32, 4, 384, 32, 0.12, 2, 3)}
 CONTEXT, BATCH = 24, 6  # per learner
 TEXT = torch.tensor(list(" ".join("".join(pydoc_data.topics.topics.values()).split()).encode("ascii", "ignore"))) - 32  # Python's manual
 WINDOWS = TEXT.unfold(0, CONTEXT + 1, CONTEXT + 1)
@@ -84,7 +84,7 @@ def run(cluster: Cluster, count: int, target: Callable, *args: Any, kills: Optio
     began = time.monotonic()
     while learners[victim].join(kills) or learners[victim].is_alive():
         learners[victim].kill()
-        learners[victim], victim = start(victim), (victim + 1) % count
+        learners[victim], victim = start(victim), (victim + 1) % (count - 1)
     took = time.monotonic() - began
     for p in learners:
         p.join()
@@ -191,9 +191,11 @@ def drift_learner(_: int, nats: str) -> None:
 
 
 def counted_rate(kills: Optional[float]) -> float:
+    """Steps that counted. The clock is a learner that is never killed, so other load on the machine cancels."""
     with contextlib.closing(Cluster()) as cluster:
-        took = run(cluster, 4, drift_learner, kills=kills)
-        return sum(u["steps"] for d in cluster.decisions("bench") for u in d.get("updates", ())) / took
+        run(cluster, 4, drift_learner, kills=kills)
+        updates = [u for d in cluster.decisions("bench") for u in d.get("updates", ())]
+    return sum(u["steps"] for u in updates) / max(u["actions"][-1]["at"] for u in updates)
 
 
 def ddp_bytes(me: int, folder: str) -> int:

@@ -44,7 +44,7 @@ class Learner:
             options.setdefault("nesterov", momentum > 0)
         if rule in ("sgd", "delayed_nesterov"):
             options["momentum"] = momentum
-        fields = {"rank_state": False, **(settings or {}), "diloco": {"every": every, "fragments": fragments, "align": align, "mix": mix}}
+        fields: dict[str, Any] = {"rank_state": False, **(settings or {}), "diloco": {"every": every, "fragments": fragments, "align": align, "mix": mix}}
         if encoding is not None:
             fields["encoding"] = {"push": encoding, "pull": encoding} if encoding in ("int4", "int8") else encoding
         if quorum is not None:
