@@ -21,6 +21,8 @@ type Panel struct {
 	Label string // of the Y axis
 	Log   bool   // the Y axis goes by powers of ten; what is not above 0 is left out
 	Lines []Line
+	// Falling lines begin at the top left, so the legend stands at the lower right.
+	Falling bool
 }
 
 // Chart draws panels under each other into an SVG file. They share the X axis, which is
@@ -34,6 +36,9 @@ func Chart(path, label string, log bool, panels ...Panel) error {
 	for i, p := range panels {
 		out := panel(p.Label)
 		out.Legend.Top, out.Legend.Left = true, true
+		if p.Falling {
+			out.Legend.Top, out.Legend.Left, out.Legend.YOffs = false, false, 4*vg.Millimeter
+		}
 		for k, l := range p.Lines {
 			if len(l.X) != len(l.Y) {
 				return fmt.Errorf("curves: %q: %d values of x and %d of y", p.Label, len(l.X), len(l.Y))

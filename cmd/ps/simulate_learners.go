@@ -106,5 +106,5 @@ func plotGoodput(ctx context.Context, pipe *plan.Pipeline, path string) error {
 		return nil
 	}
 	fmt.Printf("plot           %s\n", path)
-	return curves.Chart(path, "failures per learner and day", false, curves.Panel{Label: "goodput, %", Lines: lines})
+	return curves.Chart(path, "failures per learner and day", false, curves.Panel{Label: "goodput, %", Lines: lines, Falling: true})
 }
