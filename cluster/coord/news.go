@@ -25,9 +25,7 @@ func (c *Coordinator) answerNews(m *wire.Message) {
 func (c *Coordinator) newsOf(d *ledger.Decision) Out {
 	h := c.header(wire.News)
 	h.Seq = d.N
-	told := *d
-	told.Updates = nil // only a replay needs them
-	return Out{Kind: ToAll, H: h, Tail: told.Encode()}
+	return Out{Kind: ToAll, H: h, Tail: d.Encode()}
 }
 
 // learn takes and tells a decision that stands, unless it is known.

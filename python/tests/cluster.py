@@ -39,9 +39,14 @@ class Cluster:
         return subprocess.run([PS, *args, "--nats", self.nats], capture_output=True, text=True, timeout=120).stdout
 
     def decisions(self, job: str) -> list[dict]:
-        """Those of a job so far, from all servers that have coordinated it."""
+        """Those of a job so far, from the files of all servers."""
         files = pathlib.Path(self.dir.name).glob(f"*/{job}/decisions.jsonl")
-        found = {d["n"]: d for f in files for d in map(json.loads, f.read_text().split("\n")[:-1])}
+        found = {}
+        for d in (json.loads(line) for f in files for line in f.read_text().split("\n")[:-1]):
+            if "last" in d:  # the record, in place of what a server missed
+                d = {**d["last"], "ranks": [{"worker": d["workers"][i], "inc": d["incs"][i]} for i in d.get("of", ())]}
+            if "n" in d:
+                found[d["n"]] = d
         return [found[n] for n in sorted(found)]
 
     @staticmethod
