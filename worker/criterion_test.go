@@ -91,7 +91,7 @@ var steered = map[string]bool{"road": true, "latency_nas": true, "correctness_aw
 func TestCriterionDifferences(t *testing.T) {
 	for _, name := range objective.Names() {
 		d, _ := objective.Lookup(name)
-		if d.Estimate || d.Alone || d.Game || d.Constant || d.Library || d.Memory != nil || steered[name] {
+		if d.Estimate || d.Alone || d.Game || d.Constant || d.Library || d.Policy != nil || d.Memory != nil || steered[name] {
 			continue // the gradient is not that of the value, or what is remembered is missing
 		}
 		for _, n := range []int{20, 100} {

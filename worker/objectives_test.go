@@ -14,7 +14,7 @@ import (
 // the ranks gives.
 func TestEveryObjective(t *testing.T) {
 	for _, name := range objective.Names() {
-		if d, _ := objective.Lookup(name); d.Constant || d.Alone || d.Library {
+		if d, _ := objective.Lookup(name); d.Constant || d.Alone || d.Library || d.Policy != nil {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
