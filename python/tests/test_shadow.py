@@ -17,7 +17,7 @@ torch.set_num_threads(1)
 GRPO = pathlib.Path(__file__).parents[2] / "examples" / "pytorch" / "grpo.py"
 
 
-def network(seed: int = 1) -> torch.nn.Module:
+def network(seed: int = 1) -> torch.nn.Sequential:
     torch.manual_seed(seed)
     return torch.nn.Sequential(torch.nn.Linear(4, 8), torch.nn.BatchNorm1d(8), torch.nn.Linear(8, 2))
 
