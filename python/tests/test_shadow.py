@@ -92,6 +92,7 @@ class Shadow(unittest.TestCase):
             self.optimizer(network(2))
         self.assertIn("starts from its own parameters", "".join(logs.output))
 
+    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1", "a minute of CPU time: set TRIBUTARY_LONG=1")
     def test_grpo(self) -> None:
         """The example learns, and a killed process changes no bit."""
         def start(cluster: Cluster) -> Any:
