@@ -37,6 +37,7 @@ type status struct {
 	Alive      int       `json:"alive"`       // workers
 	AllWorkers int       `json:"all_workers"` // also those that are gone
 	AllNodes   int       `json:"all_nodes"`
+	Places     []*place  `json:"places,omitempty"`
 	Cut        *struct{} `json:"cut,omitempty"`    // not for people
 	Shards     *struct{} `json:"shards,omitempty"` // the nodes have them
 }
@@ -45,7 +46,7 @@ type status struct {
 const shown = 12
 
 func trimmed(s watch.Status) status {
-	b := status{Status: s, Alive: s.Live(), AllWorkers: len(s.Workers), AllNodes: len(s.Nodes)}
+	b := status{Status: s, Places: placesOf(&s), Alive: s.Live(), AllWorkers: len(s.Workers), AllNodes: len(s.Nodes)}
 	if len(s.Workers) > shown {
 		b.Workers = costliest(s.Workers, func(w watch.Worker) float64 {
 			if !w.Alive && len(w.Ranks) > 0 || s.WaitingFor != nil && slices.Contains(s.WaitingFor.Names, w.Name) {

@@ -60,10 +60,8 @@ export function jobPage(main, id) {
 
   // where lists the servers with the shards that they own, and the parts of the latest checkpoint that they hold.
   function where(s) {
-    const shards = s.shards || [], names = [...new Set([s.coordinator, ...shards.flatMap((x) => [x.node, ...x.holders || []])])].filter(Boolean).sort();
-    const ids = (has) => text(shards.filter(has).map((x) => x.id).join(', ') || 'none');
-    const rows = names.map((n) => [text(n) + (n === s.coordinator ? ' (coordinator)' : ''), ids((x) => x.node === n), ids((x) => x.holders?.includes(n))]);
-    places.hidden = names.length < 2 || s.state === 'finished';
+    const rows = (s.places || []).map((p) => [p.name + (p.name === s.coordinator ? ' (coordinator)' : ''), p.owns?.join(', ') ?? 'none', p.holds?.join(', ') ?? 'none']);
+    places.hidden = !rows.length;
     fill(places, rows, () => [el('h2', {}, 'servers'), el('table', {}, el('tr', {}, ['server', 'owns shards', 'holds checkpoint parts'].map((x) => el('th', {}, x))),
       rows.map((row) => el('tr', {}, row.map((x) => el('td', {}, x)))))]);
   }

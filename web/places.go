@@ -1,0 +1,40 @@
+package web
+
+import (
+	"maps"
+	"slices"
+
+	"tributary/watch"
+)
+
+// place is a server with the shards that it owns, and the parts of the latest checkpoint that it holds.
+type place struct {
+	Name  string `json:"name"`
+	Owns  []int  `json:"owns,omitempty"`
+	Holds []int  `json:"holds,omitempty"`
+}
+
+// placesOf lists the first servers of a job by name; none if there is only one.
+func placesOf(s *watch.Status) (places []*place) {
+	by := map[string]*place{}
+	at := func(name string) *place {
+		if by[name] == nil {
+			by[name] = &place{Name: name}
+		}
+		return by[name]
+	}
+	at(s.Coordinator)
+	for _, x := range s.Shards {
+		at(x.Node).Owns = append(at(x.Node).Owns, x.ID)
+		for _, name := range x.Holders {
+			at(name).Holds = append(at(name).Holds, x.ID)
+		}
+	}
+	if delete(by, ""); len(by) < 2 || s.State == watch.Finished { // whose servers rest, and tell nothing
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(by))[:min(len(by), shown)] {
+		places = append(places, by[name])
+	}
+	return places
+}
