@@ -54,6 +54,9 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been broken off
 			return nil, err
 		}
+		if err := CheckLost(ctx, a, rec.Name); err != nil {
+			return nil, err
+		}
 		placed, pipe, err := placeJob(ctx, a, rec)
 		if err != nil || first == nil {
 			return create(ctx, a, rec, placed, err)

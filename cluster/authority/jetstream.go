@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -45,9 +46,6 @@ func (o JetStreamOptions) withDefaults() JetStreamOptions {
 	if o.Bucket == "" {
 		o.Bucket = "tributary"
 	}
-	if o.Limit == 0 {
-		o.Limit = 5 * time.Second
-	}
 	if o.markerTTL == 0 {
 		o.markerTTL = time.Hour
 	}
@@ -88,6 +86,8 @@ type JetStream struct {
 	stream jetstream.Stream
 	root   string // subject of a key without the key, ends with a dot
 
+	clustered bool // the server is one of several
+
 	seen    atomic.Uint64 // highest revision that the store has shown
 	checked atomic.Uint64 // number of reconnections after which the store was verified
 
@@ -107,9 +107,6 @@ type JetStream struct {
 // limit. One without a reconnect buffer (nats.ReconnectBufSize(-1)) is
 // preferable: what nats.go buffers, it sends when nobody expects it any more.
 func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*JetStream, error) {
-	if o.Limit == 0 && nc.ConnectedClusterName() != "" {
-		o.Limit = electionLimit
-	}
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("authority: %w", err)
@@ -118,7 +115,7 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 	if err != nil {
 		return nil, fmt.Errorf("authority: %w", err)
 	}
-	j := &JetStream{o: o, nc: nc, js: js}
+	j := &JetStream{o: o, nc: nc, js: js, clustered: nc.ConnectedClusterName() != ""}
 	j.life, j.end = context.WithCancel(context.Background())
 	err = j.retry(ctx, func(ctx context.Context) error {
 		ctx, cancel := j.attempt(ctx)
@@ -226,7 +223,11 @@ func (j *JetStream) bound(ctx context.Context) (context.Context, context.CancelF
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, j.o.Limit)
+	limit := 5 * time.Second
+	if j.clustered {
+		limit = electionLimit
+	}
+	return context.WithTimeout(ctx, cmp.Or(j.o.Limit, limit))
 }
 
 // retry repeats f, which must change nothing, until it succeeds or fails for
@@ -347,6 +348,9 @@ func (j *JetStream) verify(ctx context.Context) error {
 	}
 	return nil
 }
+
+// Seen is the highest revision that the store has shown.
+func (j *JetStream) Seen() uint64 { return j.seen.Load() }
 
 // saw remembers a revision, by which an older copy of the store is recognized.
 func (j *JetStream) saw(rev uint64) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 )
 
@@ -74,4 +75,10 @@ func lastLine(name string) (at time.Duration, step uint64) {
 		}
 	}
 	return 0, 0
+}
+
+// LastStep is the step of the last metric that was written in dir; 0 if there is none.
+func LastStep(dir string) uint64 {
+	_, step := lastLine(filepath.Join(dir, MetricsFile))
+	return step
 }

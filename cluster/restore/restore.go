@@ -1,0 +1,157 @@
+// Package restore works out where a job continues after the coordination store was lost, from what
+// servers have on their disks. It is pure: `ps restore` and the fault simulation run the same code.
+//
+// Its API may change.
+package restore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"tributary/cluster/place"
+	"tributary/ledger"
+	"tributary/protocol"
+)
+
+// Holding is what one live server has of a job.
+type Holding struct {
+	Node  string        `json:"node"`
+	Files []ledger.Part `json:"files,omitempty"`
+	// Decided is what the decisions in its folder amount to. It may lack the latest, or all.
+	Decided ledger.State `json:"decided"`
+	// Shardings are what its files tell of timelines after those.
+	Shardings []ledger.Sharding `json:"shardings,omitempty"`
+	// Revision is the highest one of the lost store that it knows of.
+	Revision uint64 `json:"revision,omitempty"`
+}
+
+// Errors of [Record].
+var (
+	// ErrClock: the new store would repeat fencing tokens of the lost one.
+	ErrClock = errors.New("a clock was set back")
+	// ErrIncomplete: every checkpoint lacks a part.
+	ErrIncomplete = errors.New("no checkpoint is whole")
+)
+
+// skipped is how many timelines are left out after the latest that was found: absent servers, and
+// workers, may know of later ones.
+const skipped = 100
+
+// Record returns the record of decisions with which a job continues from its latest whole
+// checkpoint, in a new store that has reached a revision. There is at least one holding.
+//
+// Decisions and views are numbered from that revision. Each one before took a revision of the lost
+// store, so no process knows a higher number, even if no disk does. The owners that it names are no
+// processes: the coordinator begins a timeline for those that it hears.
+func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, error) {
+	f := survey(t, all)
+	if f.revision >= revision {
+		behind := time.Duration(f.revision-revision+1) * time.Millisecond
+		return nil, fmt.Errorf("%w: revisions begin at the time in milliseconds, and this store's are %v behind those of the lost one; set the clocks right, then start the brokers with empty folders again", ErrClock, behind)
+	}
+	s := ledger.State{N: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
+		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
+		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves}
+	s.Cuts, s.Left = f.cuts()
+	if len(s.Cuts) == 0 && (len(f.led.Cuts) > 0 || f.led.N == 0 && len(s.Left) > 0) {
+		id := slices.MaxFunc(append(s.Left, f.led.Newest()), byAge)
+		return nil, fmt.Errorf("%w: that of step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, id.Step/t.Phases, f.lacks(id))
+	}
+	s.Base, s.Next = s.Newest(), s.Newest().Step
+	s.Finished = s.Base.Step == t.Steps
+	if !s.Finished && (f.led.Halted || f.led.Stopped && !f.led.Moving) {
+		s.Stopped, s.StopAt, s.Reason = true, s.Base.Step, f.led.Reason
+	}
+	owners := f.owners(s.Base)
+	s.Placement, s.Epochs = ledger.Placement{}.Or(owners), slices.Repeat([]uint64{revision}, len(owners))
+	s.Shardings = append(s.Shardings, ledger.Sharding{Timeline: s.Timeline, Shards: len(owners)})
+	return &ledger.Record{State: s, Last: &ledger.Decision{N: s.N + 1, Kind: ledger.Lead, Timeline: s.Timeline, Leader: owners[0]}}, nil
+}
+
+// found is what all holdings amount to.
+type found struct {
+	*protocol.Terms
+	led                ledger.State // with the most decisions, and all shardings
+	nodes              []string
+	holders            map[ledger.Part][]string
+	timeline, revision uint64 // the highest
+}
+
+func survey(t *protocol.Terms, all []Holding) *found {
+	f := &found{Terms: t, holders: map[ledger.Part][]string{}}
+	shards := map[uint64]int{}
+	for _, h := range all {
+		if h.Decided.N > f.led.N {
+			f.led = h.Decided
+		}
+		f.nodes = append(f.nodes, h.Node)
+		f.timeline, f.revision = max(f.timeline, h.Decided.Timeline), max(f.revision, h.Revision, h.Decided.N)
+		for _, p := range h.Files {
+			f.holders[p], f.timeline = append(f.holders[p], h.Node), max(f.timeline, p.Cut.Timeline)
+		}
+		for _, x := range slices.Concat(h.Shardings, h.Decided.Shardings) {
+			if x.Shards > 0 && x.Shards <= ledger.MaxShards {
+				shards[x.Timeline] = x.Shards
+			}
+		}
+	}
+	f.led.Shardings = nil
+	for _, timeline := range slices.Sorted(maps.Keys(shards)) {
+		f.led.Shardings = append(f.led.Shardings, ledger.Sharding{Timeline: timeline, Shards: shards[timeline]})
+	}
+	return f
+}
+
+func byAge(a, b ledger.CutID) int {
+	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Step, b.Step))
+}
+
+// lacks returns the parts of a checkpoint that no live server has.
+func (f *found) lacks(id ledger.CutID) (shards []int) {
+	for k := range f.led.Parts(id, f.Shards) {
+		if f.holders[ledger.Part{Cut: id, Shard: k}] == nil {
+			shards = append(shards, k)
+		}
+	}
+	return shards
+}
+
+// cuts returns the whole checkpoints that lead up to the latest, and those that are left behind
+// instead of being removed: an absent server may complete them.
+func (f *found) cuts() (whole, left []ledger.CutID) {
+	ids := slices.Clone(f.led.Cuts)
+	for p := range f.holders {
+		if id := p.Cut; id.Timeline > f.led.Timeline || id.Timeline == f.led.Timeline && id.Step > f.led.Newest().Step {
+			ids = append(ids, id) // it may have been recorded since
+		}
+	}
+	slices.SortFunc(ids, byAge)
+	left = slices.Clone(f.led.Left)
+	for _, id := range slices.Backward(slices.Compact(ids)) {
+		if f.lacks(id) == nil && id.Step <= f.Steps && (whole == nil || id.Step < whole[0].Step) {
+			whole = slices.Insert(whole, 0, id)
+		} else {
+			left = append(left, id)
+		}
+	}
+	return whole, left
+}
+
+// owners gives each part of a checkpoint to a server that has it, or else to any.
+func (f *found) owners(id ledger.CutID) []string {
+	owners := make([]string, f.led.Parts(id, f.Shards))
+	for k := range owners {
+		nodes := f.holders[ledger.Part{Cut: id, Shard: k}]
+		if nodes == nil {
+			nodes = f.nodes
+		}
+		if owners[k] = f.led.Owner(k).Node; !slices.Contains(nodes, owners[k]) {
+			owners[k] = place.Ranked(f.Job, uint64(k), nodes)[0]
+		}
+	}
+	return owners
+}

@@ -1,0 +1,62 @@
+package restore
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"tributary/ledger"
+	"tributary/protocol"
+)
+
+func cut(timeline, step uint64) ledger.CutID { return ledger.CutID{Timeline: timeline, Step: step} }
+
+func files(shard int, ids ...ledger.CutID) (parts []ledger.Part) {
+	for _, id := range ids {
+		parts = append(parts, ledger.Part{Cut: id, Shard: shard})
+	}
+	return parts
+}
+
+func TestRecord(t *testing.T) {
+	type cuts = []ledger.CutID
+	const now = 1_800_000_000_000
+	terms := &protocol.Terms{Job: "j", Shards: 2, Ranks: 2, Steps: 100, Phases: 1}
+	a, b, c, last := cut(1, 10), cut(1, 20), cut(2, 15), cut(1, 100)
+	for name, x := range map[string]struct {
+		one               Holding
+		other             cuts // of shard 1
+		whole, left       cuts
+		stopped, finished bool
+		err               error
+		says              string
+	}{
+		"files alone":            {one: Holding{Files: files(0, a, b)}, other: cuts{a, b}, whole: cuts{a, b}},
+		"the latest lacks one":   {one: Holding{Files: files(0, a, b)}, other: cuts{a}, whole: cuts{a}, left: cuts{b}},
+		"a later timeline":       {one: Holding{Files: files(0, a, b, c)}, other: cuts{a, b, c}, whole: cuts{a, c}, left: cuts{b}},
+		"fewer shards since":     {one: Holding{Files: files(0, a, c), Shardings: []ledger.Sharding{{Timeline: 2, Shards: 1}}}, other: cuts{a}, whole: cuts{a, c}},
+		"taken back by the user": {one: Holding{Files: files(0, a, b), Decided: ledger.State{N: 9, Timeline: 2, Cuts: cuts{a}, Left: cuts{b}}}, other: cuts{a, b}, whole: cuts{a}, left: cuts{b}},
+		"stopped":                {one: Holding{Files: files(0, a), Decided: ledger.State{N: 9, Timeline: 1, Stopped: true}}, other: cuts{a}, whole: cuts{a}, stopped: true},
+		"moving":                 {one: Holding{Files: files(0, a), Decided: ledger.State{N: 9, Timeline: 1, Stopped: true, Moving: true}}, other: cuts{a}, whole: cuts{a}},
+		"finished":               {one: Holding{Files: files(0, last)}, other: cuts{last}, whole: cuts{last}, finished: true},
+		"before the first":       {one: Holding{Decided: ledger.State{N: 2, Timeline: 1}}},
+		"none is whole":          {other: cuts{a, b}, err: ErrIncomplete, says: "step 20 lacks shards [0]"},
+		"the clock an hour back": {one: Holding{Revision: now + 3_599_999}, err: ErrClock, says: "1h0m0s behind"},
+	} {
+		x.one.Node = "one"
+		rec, err := Record(terms, []Holding{x.one, {Node: "other", Files: files(1, x.other...)}}, now)
+		if err == nil {
+			rec, err = ledger.DecodeRecord(rec.Encode())
+		}
+		if err != nil || x.err != nil {
+			if !errors.Is(err, x.err) || !strings.Contains(err.Error(), x.says) {
+				t.Errorf("%s: %v, want %v with %q", name, err, x.err, x.says)
+			}
+			continue
+		}
+		if s := rec.Sum(); !slices.Equal(s.Cuts, x.whole) || !slices.Equal(s.Left, x.left) || s.Stopped != x.stopped || s.Finished != x.finished || s.N < now || s.Timeline <= 2 {
+			t.Errorf("%s: %+v", name, s)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/watch"
+)
+
+// restoreCmd brings jobs back that were lost with the brokers' store.
+type restoreCmd struct {
+	Jobs []string `arg:"" optional:"" name:"job" help:"Names of the jobs (default: all that servers have and the store lacks)."`
+	confirmFlags
+}
+
+// Run lists what the servers have, asks, and restores the jobs that can be.
+func (c *restoreCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, time.Minute) // servers read their disks
+	var all []admin.Restoration
+	err := c.ask(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
+		all, err = c.find(ctx, link, a)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(all, func(r admin.Restoration) bool { return r.Err == nil }) {
+		if err = listRestorations(all); err == nil {
+			err = c.confirm(ctx, "Restore from these checkpoints?")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.ask(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) (failed error) {
+		for _, r := range all {
+			if r.Err == nil {
+				r.Err = r.Do(ctx, a)
+			}
+			if r.Err != nil {
+				failed = errors.Join(failed, fmt.Errorf("job %q is not restored: %w", r.Job.Name, r.Err))
+				continue
+			}
+			fmt.Fprintf(cli.Out, "job %q is restored at %s %d\n", r.Job.Name, unit(r.Job.Spec), r.Step)
+		}
+		return failed
+	})
+}
+
+// find returns the jobs that were asked for.
+func (c *restoreCmd) find(ctx context.Context, link *cli.Link, a authority.Authority) ([]admin.Restoration, error) {
+	all, servers, err := admin.PlanRestore(ctx, link.NATS(), a)
+	if err != nil {
+		return nil, err
+	}
+	if len(servers) == 0 {
+		return nil, fmt.Errorf("no parameter server is alive: start them with their folders, ps serve --dir DIR %s", c.At())
+	}
+	for _, name := range c.Jobs {
+		if slices.ContainsFunc(all, func(r admin.Restoration) bool { return r.Job.Name == name }) {
+			continue
+		}
+		if _, err := admin.Job(ctx, a, name); err == nil {
+			return nil, fmt.Errorf("job %q is not lost: see ps status %[1]s", name)
+		}
+		return nil, fmt.Errorf("no job %q on %s: ps restore without a name lists what is there", name, watch.List(servers))
+	}
+	fmt.Fprintln(cli.Out, "servers asked:", strings.Join(servers, ", "))
+	if len(all) == 0 {
+		fmt.Fprintln(cli.Out, "nothing to restore: the store has all their jobs")
+	}
+	return slices.DeleteFunc(all, func(r admin.Restoration) bool { return len(c.Jobs) > 0 && !slices.Contains(c.Jobs, r.Job.Name) }), nil
+}
+
+func listRestorations(all []admin.Restoration) error {
+	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "JOB\tCHECKPOINT\tLOST SINCE\tTHEN")
+	for _, r := range all {
+		if r.Err != nil {
+			fmt.Fprintf(w, "%s\t-\t-\t%v\n", r.Job.Name, r.Err)
+			continue
+		}
+		unit, lost, then := unit(r.Job.Spec), "nothing known", "continues"
+		if r.Reached > r.Step {
+			lost = fmt.Sprintf("up to %s %d", unit, r.Reached)
+		}
+		switch {
+		case r.Decided.Finished:
+			lost, then = "nothing", "is finished"
+		case r.Decided.Stopped:
+			then = "stays stopped"
+		}
+		fmt.Fprintf(w, "%s\t%s %d of %d\t%s\t%s\n", r.Job.Name, unit, r.Step, r.Job.Spec.StepCount(), lost, then)
+	}
+	return w.Flush()
+}
