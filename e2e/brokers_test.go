@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"tributary/checkpoint"
 	"tributary/cluster/authority"
 	"tributary/cluster/authority/authoritytest"
 	"tributary/internal/ports"
@@ -119,6 +121,7 @@ func (r *rig) asUndisturbed() {
 
 // TestEachBrokerKilled: while any one of three brokers is dead the job makes decisions, and it
 // repeats no step. All processes were told of the first broker only, which also loses its disk.
+// While all are dead, steps continue.
 func TestEachBrokerKilled(t *testing.T) {
 	long(t, "SIGKILL of each of three brokers")
 	c := newTrio(t, "", true)
@@ -138,6 +141,22 @@ func TestEachBrokerKilled(t *testing.T) {
 		}
 		c.start(i)
 	}
+	leader(t, r.nats, "tributary")
+	c.kill(0, 1, 2)
+	saved := func() (step uint64) {
+		files, _ := checkpoint.Find(r.dir)
+		for _, f := range files {
+			step = max(step, f.Cut.Step)
+		}
+		return step
+	}
+	from := saved()
+	await(t, patience, say("steps continue without brokers"), func() bool { return saved() > from+r.spec.Checkpoint.Every })
+	c.start(0, 1, 2)
+	if s := r.checkpoints(); s.Timeline != first.Timeline {
+		t.Errorf("timeline %d after all leases have expired, want %d", s.Timeline, first.Timeline)
+	}
+	r.ps(0, r.spec.Name, "jobs")
 	r.asUndisturbed()
 }
 
@@ -162,4 +181,44 @@ func TestConformanceUnderKills(t *testing.T) {
 		})
 		return a
 	}, nil)
+}
+
+// TestBrokerFigures logs how long the write of a decision takes, for docs/benchmarks.md. It judges
+// no time.
+func TestBrokerFigures(t *testing.T) {
+	long(t, "the time of a decision on one and three brokers")
+	took := map[string][]time.Duration{}
+	decider := func(nc *nats.Conn) func(as string) {
+		a, err := authority.OpenJetStream(t.Context(), nc, authority.JetStreamOptions{Limit: patience})
+		if err != nil {
+			t.Fatal(err)
+		}
+		op := authority.Op{Key: "k", Value: make([]byte, 1<<10)}
+		return func(as string) {
+			began := time.Now()
+			op.Expect, err = a.CAS(t.Context(), op)
+			took[as] = append(took[as], time.Since(began))
+			closed(t, err)
+		}
+	}
+	r, c := &rig{t: t, dir: t.TempDir(), port: "0"}, newTrio(t, "", false)
+	r.startBroker()
+	nc := connect(t, c.urls[0])
+	one, three := decider(connect(t, r.url)), decider(nc)
+	for range 200 {
+		one("one broker")
+		three("three brokers")
+	}
+	for range 7 {
+		for i, who := range []string{"leader", "follower"} {
+			victim := (leader(t, nc, "tributary") + i) % 3
+			c.kill(victim)
+			three("after the kill of a " + who)
+			c.start(victim)
+		}
+	}
+	for as, all := range took {
+		slices.Sort(all)
+		t.Logf("%s: %v (%v to %v)", as, all[len(all)/2], all[0], all[len(all)-1])
+	}
 }
