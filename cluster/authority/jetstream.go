@@ -130,6 +130,9 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 		j.checked.Store(reconnects)
 		return nil
 	})
+	if j.clustered && errors.Is(err, ErrUnavailable) {
+		err = fmt.Errorf("%w; the store needs most brokers of the cluster, and three when it is new: start them, or try again after their election", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("authority: open bucket %q: %w", o.Bucket, err)
 	}

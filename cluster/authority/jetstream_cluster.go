@@ -3,7 +3,6 @@ package authority
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -35,11 +34,7 @@ func (j *JetStream) create(ctx context.Context, cfg jetstream.StreamConfig) (jet
 	}
 	if n := comm.Brokers(j.nc); n > 0 {
 		cfg.Replicas = min(n, mostReplicas)
-		s, err := j.js.CreateStream(ctx, cfg)
-		if tooFew(err) {
-			err = fmt.Errorf("a new store needs %d brokers: start all of cluster %s: %w", cfg.Replicas, j.nc.ConnectedClusterName(), err)
-		}
-		return s, err
+		return j.js.CreateStream(ctx, cfg)
 	}
 	for cfg.Replicas = mostReplicas; ; cfg.Replicas-- {
 		if s, err := j.js.CreateStream(ctx, cfg); !tooFew(err) || cfg.Replicas == 1 {

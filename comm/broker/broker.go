@@ -209,13 +209,16 @@ func (b *Broker) waitReady(log *natsLogger) error {
 			b.opts.Logger.Warn("the broker reads its store before it serves", "store", b.opts.StoreDir, "for", time.Since(began).Round(time.Second))
 		}
 	}
-	select {
-	case msg := <-log.fatal:
-		return b.explain(msg)
-	default:
-	}
-	if !b.srv.ReadyForConnections(readyTimeout) {
-		return fmt.Errorf("not ready after %v", readyTimeout)
+	for end, ready := time.Now().Add(readyTimeout), false; !ready; { // routes listen in their own time
+		ready = b.srv.ReadyForConnections(50 * time.Millisecond)
+		select {
+		case msg := <-log.fatal:
+			return b.explain(msg)
+		default:
+		}
+		if !ready && time.Now().After(end) {
+			return fmt.Errorf("not ready after %v", readyTimeout)
+		}
 	}
 	if !b.srv.JetStreamEnabled() {
 		return fmt.Errorf("JetStream did not start on %s", b.opts.StoreDir)

@@ -87,3 +87,16 @@ func TestStoreOfAnother(t *testing.T) {
 		}
 	}
 }
+
+func TestRoutePortInUse(t *testing.T) {
+	free, _ := ports.Free(t, 1)
+	o := Options{Name: "a", Cluster: Cluster{Name: "c", Size: 3, Port: free[0]}}
+	b, err := Start(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	if _, err := Start(o); !errors.Is(err, ErrPortInUse) || !strings.Contains(err.Error(), "--route-port") {
+		t.Errorf("Start = %v", err)
+	}
+}
