@@ -65,6 +65,7 @@ func PlanRestore(ctx context.Context, nc *nats.Conn, a authority.Authority) (all
 			return nil, nil, fmt.Errorf("%w; try again, or upgrade that server", err)
 		}
 		for name, o := range has {
+			o.Node = node
 			orphans[name] = append(orphans[name], o)
 		}
 		servers, revision = append(servers, node), max(revision, e.Revision)
@@ -96,6 +97,10 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 	}
 	if r.Decided, err = restore.Record(&pipe.Terms, holdings, revision); err != nil {
 		return err
+	}
+	knows := slices.ContainsFunc(holdings, func(h restore.Holding) bool { return h.Decided.N > 0 || h.Node == rec.Coordinator })
+	if !knows && len(r.Decided.Cuts) == 0 { // it would begin anew, and remove the checkpoints of servers that return
+		return fmt.Errorf("%w: no live server has more of the job than its name; start %s again", restore.ErrIncomplete, rec.Coordinator)
 	}
 	r.Decided.Numerics = cmp.Or(r.Decided.Numerics, rec.Numerics)
 	r.Job, r.Step = rec, r.Decided.Base.Step/pipe.Phases

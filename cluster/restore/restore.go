@@ -149,9 +149,7 @@ func (f *found) owners(id ledger.CutID) []string {
 		if nodes == nil {
 			nodes = f.nodes
 		}
-		if owners[k] = f.led.Owner(k).Node; !slices.Contains(nodes, owners[k]) {
-			owners[k] = place.Ranked(f.Job, uint64(k), nodes)[0]
-		}
+		owners[k] = place.Ranked(f.Job, uint64(k), nodes)[0]
 	}
 	return owners
 }
