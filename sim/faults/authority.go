@@ -15,6 +15,7 @@ type authority struct {
 	written  uint64        // its revision
 	led      ledger.State  // what the decisions amount to, for the audit
 	full     time.Duration // until then it refuses writes
+	lost     bool          // it is a new one, and the job was not restored yet
 }
 
 func (w *world) bump() uint64 {
@@ -104,7 +105,7 @@ func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 	answer := func(revision uint64, read bool) {
 		rec, stands := w.stands(), w.auth.written
 		s.run(func() {
-			if s.coord == c && read {
+			if s.coord == c && read && !s.storeless {
 				s.doCoord(c.Recalled(rec, stands, s.clock()))
 			}
 			if s.coord == c {
@@ -137,7 +138,7 @@ func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 }
 
 func (s *server) reachesStore() bool {
-	return s.w.now >= max(s.mute, s.deaf) && !s.w.bad(s.w.plan.Faults.AuthFail)
+	return !s.storeless && !s.w.auth.lost && s.w.now >= max(s.mute, s.deaf) && !s.w.bad(s.w.plan.Faults.AuthFail)
 }
 
 // recall reads the record for the coordinator c.
@@ -158,7 +159,7 @@ func (s *server) recall(c *coord.Coordinator) {
 func (s *server) enlist(c *coord.Coordinator, worker string, nonce uint64) {
 	w := s.w
 	inc := w.bump()
-	if w.now < s.mute || w.now < w.auth.full || w.bad(w.plan.Faults.AuthFail) {
+	if s.storeless || w.now < s.mute || w.now < w.auth.full || w.bad(w.plan.Faults.AuthFail) {
 		inc = 0
 	}
 	s.run(func() {

@@ -36,6 +36,7 @@ type Counts struct {
 	GivenUp        uint64 `json:"given_up"` // jobs that halted because all kept cuts were damaged, and were resumed
 	AmbiguousCAS   uint64 `json:"ambiguous_cas"`
 	Unstored       uint64 `json:"unstored"` // writes that the store refused
+	Restored       uint64 `json:"restored"` // jobs, after the store was lost
 	Unheard        uint64 `json:"unheard"`  // messages with decisions that were lost
 	Detours        uint64 `json:"detours"`  // tensors that went through the broker although others did not
 	OldJobs        uint64 `json:"old_jobs"` // that had made 100,000 decisions before
@@ -94,6 +95,7 @@ func (c *Counts) add(o *Counts) {
 	c.GivenUp += o.GivenUp
 	c.AmbiguousCAS += o.AmbiguousCAS
 	c.Unstored += o.Unstored
+	c.Restored += o.Restored
 	c.Unheard += o.Unheard
 	c.Detours += o.Detours
 	c.OldJobs += o.OldJobs

@@ -27,6 +27,10 @@ func (s *server) doHost(outs []host.Out) {
 			if rec := w.stands(); s.reachesStore() {
 				s.after(w.between(0, 20*time.Millisecond), func() { s.doHost(s.host.Recalled(rec, s.clock())) })
 			}
+		case host.Journal:
+			if led := o.Record.Sum(); led.N > s.node.journal.N {
+				s.node.journal = *led
+			}
 		case host.Start:
 			s.startShard(o.Shard, &o.Record.State)
 		case host.Stop:

@@ -86,6 +86,7 @@ func (n *serverNode) wipe() {
 		n.w.log(n.name, "loses its folder")
 		clear(n.disk)
 		clear(n.left)
+		n.journal = ledger.State{}
 	}
 }
 

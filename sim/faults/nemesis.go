@@ -24,6 +24,9 @@ func (w *world) begin() {
 	w.every(f.CoordRestart, func() { w.leader().restartCoord() })
 	w.every(w.plan.Moves.Rebalance, w.rebalance)
 	w.every(f.Full, w.fill)
+	if f.StoreLost > 0 {
+		w.after(f.StoreLost, w.loseStore)
+	}
 	for i, n := range w.workers {
 		w.after(w.arrival(i >= w.plan.Workers), n.start)
 		w.every(f.WorkerCrash, n.fail)

@@ -226,7 +226,7 @@ const storm = 10_000_000
 func (w *world) finished() bool {
 	led := &w.auth.led
 	switch {
-	case led.Halted && w.mayHalt():
+	case w.auth.lost, led.Halted && w.mayHalt():
 		return false // somebody will look after it
 	case led.Halted:
 		w.fail("the job halted: %s", led.Reason)

@@ -1,0 +1,111 @@
+package faults
+
+import (
+	"slices"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/restore"
+	"tributary/ledger"
+)
+
+// loseStore replaces the store by an empty one. Servers go on until they notice, some for longer
+// than it takes to restore the job, and then start anew. Workers stay.
+func (w *world) loseStore() {
+	a := &w.auth
+	if w.quiet() || a.led.Timeline == 0 || a.led.Halted || a.led.Finished {
+		return
+	}
+	w.log("authority", "is lost")
+	a.revision += 1e12 // the time
+	a.lost, a.record, a.written = true, nil, a.revision
+	for _, n := range w.servers {
+		if w.plan.Exact() && !a.led.Stopped && len(a.led.Cuts) > 0 && w.chance(0.3) {
+			n.journal = ledger.State{} // it is never synced
+		}
+		for _, s := range n.procs {
+			s.storeless = true
+			s.after(w.between(0, 4*time.Second), func() {
+				if s.crash(); !s.deposed {
+					n.start()
+				}
+			})
+		}
+	}
+	w.after(w.between(0, 5*time.Second), w.restore)
+}
+
+// restore is `ps restore` with the servers that are there, again and again until it succeeds.
+func (w *world) restore() {
+	a := &w.auth
+	var all []restore.Holding
+	for _, n := range w.servers {
+		if s := n.live(); s != nil && !s.storeless && w.now >= max(n.away, s.mute, s.deaf, s.paused) {
+			all = append(all, n.holding())
+		}
+	}
+	var rec *ledger.Record
+	if len(all) > 0 {
+		var err error
+		if rec, err = restore.Record(&w.pipe.Terms, all, w.bump()); err != nil {
+			w.printf("restore: %v", err)
+		}
+	}
+	if rec == nil {
+		w.after(time.Second, w.restore)
+		return
+	}
+	w.counts.Restored++
+	w.log("authority", "is restored", rec.Base.Timeline, rec.Base.Step)
+	w.audit.restored(rec.Sum(), len(all) == len(w.servers))
+	a.lost, a.record, a.written, a.led = false, rec.Encode(), w.bump(), *rec.Sum()
+}
+
+// holding is what the node's disk says of the job.
+func (n *serverNode) holding() restore.Holding {
+	h, led := restore.Holding{Node: n.name, Decided: n.journal}, &n.w.auth.led
+	for _, folder := range []map[ledger.Part][]byte{n.disk, n.left} {
+		for p, b := range folder {
+			_, torn := checkpoint.Decode(b) // on a real disk such a file has no name yet
+			if torn != nil && !n.w.audit.rotten[p.Cut] || n.disk[p] == nil && !slices.Contains(n.journal.Cuts, p.Cut) {
+				continue
+			}
+			h.Files = append(h.Files, p)
+			if parts := led.Parts(p.Cut, n.w.plan.Shards); p.Shard == parts-1 {
+				h.Shardings = append(h.Shardings, ledger.Sharding{Timeline: p.Cut.Timeline, Shards: parts})
+			}
+		}
+	}
+	return h
+}
+
+// restored checks that no number is used twice and, if all servers were asked, that no recorded
+// step is lost.
+func (a *audit) restored(to *ledger.State, all bool) {
+	was := &a.w.auth.led
+	if to.N <= was.N || to.View <= was.View || to.Timeline <= was.Timeline {
+		a.w.fail("restored at decision %d, view %d, timeline %d, after %d, %d, %d", to.N, to.View, to.Timeline, was.N, was.View, was.Timeline)
+	}
+	if all && len(a.rotten) == 0 && to.Base.Step < was.Newest().Step {
+		a.w.fail("restored at step %d although the cut at step %d was recorded", to.Base.Step, was.Newest().Step)
+	}
+	a.partial = to.Left
+	if e, ok := a.endings[to.Base.Timeline]; ok {
+		a.path, a.clients.kept = e.path, e.kept
+	}
+}
+
+// ending is what was in the model when a timeline ended. Servers that have not heard of the next one
+// may restore a whole checkpoint of it that was never recorded.
+type ending struct {
+	path []step
+	kept map[int][]keptState
+}
+
+func (a *audit) ends(timeline uint64) {
+	e := ending{slices.Clone(a.path), map[int][]keptState{}}
+	for client, kept := range a.clients.kept {
+		e.kept[client] = slices.Clone(kept)
+	}
+	a.endings[timeline] = e
+}
