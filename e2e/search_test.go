@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -60,4 +61,27 @@ func killChild(t *testing.T, name string) {
 		}
 	}
 	t.Logf("NOT KILLED: %s had ended", name)
+}
+
+// On a cluster a search gives its best job, and a landscape the table that one process computes.
+func TestSearchOnACluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("NOT RUN with -short")
+	}
+	r := newRig(t, upJob(t, "name=tune-small", "steps=20", "servers=1", "workers=1", "search={trials: 4, over: [{field: optimizer.hyper.lr, from: 0.01, to: 0.1}]}"))
+	file := func(name string) string { return filepath.Join(r.dir, name) }
+	r.worker("w1").succeeds()
+	start(t, "model", "ps", "model", r.spec.Name, "--nats", r.url, "-o", file("t.safetensors")).succeeds()
+	start(t, "best", "ps", "up", file("t-best.yaml"), "--dir", file("run")).succeeds()
+	landscape := []string{"landscape", file("run/model.safetensors"), "--points", "4", "-o"}
+	start(t, "here", "ps", append(landscape, file("here.png"))...).succeeds()
+	p := start(t, "there", "ps", append(landscape, file("there.png"), "--cluster", "--nats", r.url)...)
+	p.says("start workers with", patience)
+	r.spec.Name = regexp.MustCompile(`landscape-[0-9a-f]{8}`).FindString(p.output())
+	r.worker("w2").succeeds()
+	p.succeeds()
+	want, _ := os.ReadFile(file("here.csv"))
+	if got, err := os.ReadFile(file("there.csv")); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%s(%v), want\n%s", got, err, want)
+	}
 }
