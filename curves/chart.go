@@ -3,6 +3,7 @@ package curves
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/vg"
@@ -21,6 +22,7 @@ type Panel struct {
 	Label string // of the Y axis
 	Log   bool   // the Y axis goes by powers of ten; what is not above 0 is left out
 	Lines []Line
+	Aside bool // the legend stands right of the curves, which it would hide
 	// Falling lines begin at the top left, so the legend stands at the lower right.
 	Falling bool
 }
@@ -29,13 +31,19 @@ type Panel struct {
 // what label says and, with log set, goes by powers of ten. The file appears whole or not
 // at all.
 func Chart(path, label string, log bool, panels ...Panel) error {
-	img := vgsvg.New(14*vg.Centimeter, vg.Length(1+5*len(panels))*vg.Centimeter)
-	tiles := draw.Tiles{Rows: len(panels), Cols: 1, PadY: 4 * vg.Millimeter, PadTop: 3 * vg.Millimeter, PadBottom: 3 * vg.Millimeter, PadLeft: 3 * vg.Millimeter, PadRight: 6 * vg.Millimeter}
+	var aside vg.Length
+	if slices.ContainsFunc(panels, func(p Panel) bool { return p.Aside }) {
+		aside = 7 * vg.Centimeter
+	}
+	img := vgsvg.New(14*vg.Centimeter+aside, vg.Length(1+5*len(panels))*vg.Centimeter+aside/3)
+	tiles := draw.Tiles{Rows: len(panels), Cols: 1, PadY: 4 * vg.Millimeter, PadTop: 3 * vg.Millimeter, PadBottom: 3 * vg.Millimeter, PadLeft: 3 * vg.Millimeter, PadRight: 6*vg.Millimeter + aside}
 	lo, hi := math.Inf(1), math.Inf(-1)
 	var grid [][]*plot.Plot
 	for i, p := range panels {
 		out := panel(p.Label)
-		out.Legend.Top, out.Legend.Left = true, true
+		if out.Legend.Top, out.Legend.Left = true, true; p.Aside {
+			out.Legend.XOffs = 12 * vg.Centimeter
+		}
 		if p.Falling {
 			out.Legend.Top, out.Legend.Left, out.Legend.YOffs = false, false, 4*vg.Millimeter
 		}
@@ -53,7 +61,7 @@ func Chart(path, label string, log bool, panels ...Panel) error {
 			}
 		}
 		if p.Log && out.Y.Max > out.Y.Min && out.Y.Min > 0 {
-			out.Y.Scale, out.Y.Tick.Marker = plot.LogScale{}, plot.TickerFunc(powers)
+			out.Y.Scale, out.Y.Tick.Marker = plot.LogScale{}, plot.TickerFunc(sparsePowers)
 		} else if !p.Log {
 			out.Y.Min = min(0, out.Y.Min)
 		}

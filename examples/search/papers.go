@@ -47,7 +47,7 @@ func papers(r *run, dir string, only []string) error {
 			continue
 		}
 		r.say("\n| %s | seed 1 | 2 | 3 | 4 | 5 |\n| --- |%s", e.measure, strings.Repeat(" ---: |", 5))
-		panel, axis := curves.Panel{Label: e.measure, Log: e.measure != "accuracy"}, "updates"
+		panel, axis := curves.Panel{Aside: true, Label: e.measure, Log: e.measure != "accuracy"}, "updates"
 		for _, v := range e.variants {
 			runs, row := make([]curves.Line, r.times(5)), "| "+v[0]
 			for seed := range runs {
