@@ -43,13 +43,14 @@ class ZerothOrder(Optimizer):
         if examples == 0:
             return None
         draws = [(g, g.get_state()) for g in self._generators if hasattr(g, "get_state")]
+        forward = closure
         losses: list[float] = []
 
         def loss_at(params: dict) -> float:
             self._install(lambda: params)
             for generator, state in draws:  # the same dropout at every point
                 generator.set_state(state)
-            value = closure()
+            value = forward()
             if value is None:
                 raise TributaryError("the function given to step() returned nothing: return the loss")
             losses.append(float(value))
