@@ -72,7 +72,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		made, err := create(turn.ctx, a, rec, placed, err)
 		first.made = err == nil && made == placed
 		turn.end()
-		if errors.Is(err, authority.ErrLeaseLost) {
+		if err != nil && errors.Is(context.Cause(turn.ctx), authority.ErrLeaseLost) {
 			continue // another process goes on in its place
 		}
 		return made, err
