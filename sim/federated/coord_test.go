@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"tributary/cluster/coord"
+	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"
@@ -66,7 +67,16 @@ func (o *office) opened(r *ledger.Round) {
 func (o *office) send(h wire.Header) {
 	led := o.c.Ledger()
 	h.Job, h.Epoch, h.Timeline, h.View, h.Worker, h.Incarnation = "fed", 1, led.Timeline, led.View, server, 1
+	if len(led.Epochs) > 0 {
+		h.Epoch = led.Epochs[0]
+	}
 	o.do(o.c.Handle(wire.NewMessage(h, nil, nil), o.now))
+}
+
+// beat is the heartbeat of the shard's server.
+func (o *office) beat() {
+	h, tail := (&roster.Beat{Server: ledger.Server{Node: "ps-1", Process: 1}}).Encode("fed")
+	o.do(o.c.Handle(wire.NewMessage(h, tail, nil), o.now))
 }
 
 // next goes on to the next arrival, or to when something is due.
@@ -83,6 +93,7 @@ func (o *office) next() {
 	}
 	if o.now = at; place < 0 {
 		o.send(wire.Header{Kind: wire.Beat, Seq: 1, Known: o.c.Ledger().N}) // no round fails for want of clients while others are silent
+		o.beat()
 		o.send(wire.Header{Kind: wire.Alive})
 		o.do(o.c.Tick(o.now))
 		return
@@ -110,9 +121,10 @@ func TestDecidesAsTheCluster(t *testing.T) {
 			}
 			cfg := coord.ConfigOf(pipe)
 			cfg.Shards, cfg.WorkerTimeout, cfg.OnLoss = 1, 1000*time.Hour, job.Reassign
+			cfg.Owners = []string{"ps-1"}
 			o := &office{who: latency{task.Spec.Federated.Latency, task.Spec.Seed}, now: time.Hour, grace: time.Duration(task.Spec.Closing.Grace), told: map[int]uint64{}}
 			o.c = coord.New(cfg, nil, 0, o.now)
-			o.send(wire.Header{Kind: wire.Ready})
+			o.beat()
 			o.send(wire.Header{Kind: wire.Join, Seq: 1, Text: plan.Own().String()})
 			var want []*ledger.Decision
 			c := newClock(task.Spec, o.who)
