@@ -130,7 +130,7 @@ def pauses(cluster, rounds):
                 t = tributary.join(name, {"w": np.zeros(1000)}, nats=cluster.nats)
                 while True:
                     t.push(t.pull().ranks[0], {"w": np.zeros(1000)})
-            killed = longest = None
+            killed = longest = work = None
             shared = 0
             while killed is None or len(work.ranks) < 2:
                 begin = time.perf_counter()
