@@ -155,7 +155,8 @@ func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 		return
 	}
 	for k := range led.Owners {
-		if !a.promises[promise{k, stepOf{led.Timeline, d.Step}}] {
+		earlier := a.binding[k].timeline == led.Timeline && a.binding[k].step <= d.Step // that holds back later steps, too
+		if !earlier && !a.promises[promise{k, stepOf{led.Timeline, d.Step}}] {
 			a.w.fail("the job stops at step %d without a promise of the owner of shard %d", d.Step, k)
 		}
 	}
