@@ -213,7 +213,7 @@ func TestBrowserRuns(t *testing.T) {
 		b.do(chromedp.KeyEvent(kb.ArrowLeft))
 		return b.eval("document.querySelector('output').value") != ""
 	})
-	b.reads("document.querySelector('output').value", `^at 19[0-9]: 0\.0[0-9]+ · 0\.0`, within)
+	b.reads("document.querySelector('output').value", `^at 1[0-9]{2}: 0\.0[0-9]+ · 0\.0`, within) // each press before the first drawing moved it
 	b.shot("runs")
 	b.tabTo("a[href$=two]")
 	b.do(chromedp.KeyEvent(kb.Enter))
