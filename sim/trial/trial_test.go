@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -35,7 +36,14 @@ func (l *leaving) Publish(subject string, h *wire.Header, tail []byte) error {
 }
 
 // onCluster trains a job on servers and workers, of whom one leaves halfway, unless it is 0.
-func onCluster(t *testing.T, task *worker.Task, leaver int) []float32 {
+// Time is virtual, so waiting for heartbeats costs nothing.
+func onCluster(t *testing.T, task *worker.Task, leaver int) (params []float32) {
+	synctest.Test(t, func(t *testing.T) { params = trained(t, task, leaver) })
+	return params
+}
+
+// trained is [onCluster] on the caller's clock.
+func trained(t *testing.T, task *worker.Task, leaver int) []float32 {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, err := local.Start(ctx, local.Options{Servers: task.Spec.Servers})
