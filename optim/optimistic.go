@@ -10,7 +10,7 @@ func init() {
 	Register(Def{
 		Name:  "optimistic",
 		Doc:   "optimistic mirror descent for games and drifting data: steps as if the last gradient came again",
-		Paper: "Chen et al., ICML 2023, arXiv:2302.04552; Popov, Mathematical Notes 28, 1980",
+		Paper: "Chen et al., JMLR 2024, arXiv:2302.04552; Popov, Mathematical Notes 28, 1980",
 		Formula: `With the projection P of project, and a second sequence z that starts at w,
 
     z ← P(z − η_t·g)

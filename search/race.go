@@ -8,8 +8,8 @@ import (
 // Race eliminates configurations in races of k at a time, each on an instance of its own, in
 // which only the winner counts.
 //
-// Brandt et al., "AC-Band: A Combinatorial Bandit-Based Approach to Algorithm Configuration",
-// AAAI 2023, arXiv:2212.00333.
+// "AC-Band: A Combinatorial Bandit-Based Approach to Algorithm Configuration",
+// DOTBielefeld/ACBand.
 type Race struct {
 	K      int
 	Epochs []Epoch
@@ -108,7 +108,7 @@ func (r *Race) Eliminate(e *Epoch, configurations []int, instances int, run func
 
 func init() {
 	Register(Way{Name: "race", Doc: "runs the trials of a step as a race, all with the same seed, and eliminates those that win least.",
-		Paper: "Brandt et al., \"AC-Band\", AAAI 2023, arXiv:2212.00333", Seeds: true,
+		Paper: "AC-Band; DOTBielefeld/ACBand", Seeds: true,
 		Next: func(q *Question) []float64 {
 			group, _ := q.race(q.Number / q.Parallel)
 			at := *q

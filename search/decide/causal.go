@@ -44,7 +44,7 @@ type Node struct {
 // Causal is a known graph of unknown functions whose last node is a reward. An adversary has some
 // of the actions; [Hedge] over [Causal.Bounds] chooses the others.
 //
-// Sussex et al., "Adversarial Causal Bayesian Optimization", ICLR 2024, arXiv:2307.16625. The
+// "Adversarial Causal Bayesian Optimization", arXiv:2307.16625. The
 // authors search the optimism of inner nodes by small networks; here it is from a grid.
 type Causal struct {
 	Nodes             []Node

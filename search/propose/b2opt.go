@@ -33,7 +33,7 @@ func (f Function) Shifted(shift []float64, low, high float64) Function {
 
 // B2Opt evolves a population by modules of learned crossover, mutation and selection.
 //
-// Li et al., "B2Opt", AAAI 2025, arXiv:2304.11787.
+// Li et al., "B2Opt", arXiv:2304.11787.
 type B2Opt struct {
 	Modules, Hidden int
 	Shared          bool // all modules have the same weights
