@@ -3,14 +3,11 @@ package worker
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"tributary/internal/rng"
 	"tributary/layout"
-	"tributary/measure"
 	"tributary/objective"
-	"tributary/search/landscape"
 	"tributary/train"
 )
 
@@ -74,62 +71,8 @@ func (a *Around) Loss(params []float32) float64 {
 	return loss
 }
 
-// Curvature is how the loss bends at a point.
-type Curvature struct {
-	Largest  float64 // eigenvalue of the Hessian
-	Gradient float64 // its length
-	Along    float64 // curvature in the direction of the gradient
-}
-
-// lanczosSteps finds the largest eigenvalue to some three digits.
-const lanczosSteps = 16
-
-// Curvature measures the loss of the sample at params.
-func (a *Around) Curvature(params []float32) Curvature {
-	n := a.size()
-	params = params[:n]
-	grad, v32, out32 := make([]float32, n), make([]float32, n), make([]float32, n)
-	times := func(v, out []float64) {
-		for i, x := range v {
-			v32[i] = float32(x)
-		}
-		a.model.HVP(params, v32, a.x, a.y, len(a.y), out32)
-		for i, x := range out32 {
-			out[i] = float64(x)
-		}
-	}
-	a.model.Grad(params, a.x, a.y, len(a.y), grad)
-	g, sum := make([]float64, n), 0.0
-	for i, x := range grad {
-		g[i] = float64(x)
-		sum += g[i] * g[i]
-	}
-	c := Curvature{Gradient: math.Sqrt(sum)}
-	ritz, _, _ := landscape.Lanczos(times, landscape.Draw(a.seed, 0, n), lanczosSteps)
-	if c.Largest = ritz[len(ritz)-1]; sum > 0 {
-		c.Along = landscape.Rayleigh(times, g)
-	}
-	return c
-}
-
 // size is the number of the layers' parameters.
 func (a *Around) size() int {
 	last := a.Tensors()[len(a.Tensors())-1]
 	return last.Offset + last.Len
-}
-
-// curvatureExamples bound the sample that the curvature is measured on while a job trains.
-const curvatureExamples = 1000
-
-// curvature are the measures of eval.curvature; none without it.
-func (t *Task) curvature(params []float32) []measure.Value {
-	if !t.Spec.Eval.Curvature {
-		return nil
-	}
-	a, err := t.Around(curvatureExamples)
-	if err != nil { // such a job is refused
-		return nil
-	}
-	c := a.Curvature(params)
-	return []measure.Value{measure.Sharpness.Of(c.Largest), measure.GradientNorm.Of(c.Gradient)}
 }

@@ -3,9 +3,6 @@ package main
 import (
 	"fmt"
 	"path/filepath"
-	"runtime"
-
-	"golang.org/x/sync/errgroup"
 
 	"tributary/cluster/metrics"
 	"tributary/curves"
@@ -17,21 +14,20 @@ import (
 // curvatureCmd measures how the loss bends at finished models.
 type curvatureCmd struct{ finishedFlags }
 
-// Run measures a model on each core.
+// Run measures one model after the other, each on all cores.
 func (c *curvatureCmd) Run() error {
 	all, err := c.open()
 	if err != nil {
 		return err
 	}
-	found := make([]worker.Curvature, len(all))
-	var g errgroup.Group
-	g.SetLimit(runtime.GOMAXPROCS(0))
-	for i, m := range all {
-		g.Go(func() error { found[i] = m.around.Curvature(m.params); return nil })
-	}
-	err = g.Wait()
-	for i, m := range all {
-		x, s := found[i], m.task.Spec
+	for _, m := range all {
+		forks := make([]*worker.Around, c.cores(m.around.Batches())-1)
+		for i := range forks {
+			if forks[i], err = m.around.Fork(m.task); err != nil {
+				return err
+			}
+		}
+		x, s := m.around.Curvature(m.params, forks...), m.task.Spec
 		fmt.Printf(`%s
 largest eigenvalue  %.4g  of the Hessian of the training loss (%d examples)
 stable rate         %.4g  = 2/eigenvalue: gradient descent diverges above it; adaptive rules have their own scale
@@ -41,7 +37,7 @@ gradient            %.4g  its norm; the loss bends by %.4g along it
 			fmt.Printf("2/rate              %.4g  at the job's base rate, %v (%s)\n", 2/rate, rate, s.Optimizer.Rule)
 		}
 	}
-	return err
+	return nil
 }
 
 // curvatures draws the largest eigenvalue of a run with eval.curvature beside 2/rate.

@@ -29,6 +29,12 @@ type finishedFlags struct {
 	Models   []string `arg:"" help:"Model files of runs (model.safetensors)." type:"existingfile" name:"model"`
 	Job      string   `help:"Job file with the models' data (default: the one beside each model)." type:"existingfile" placeholder:"JOB.yaml"`
 	Examples int      `help:"Training examples that the loss is measured on." default:"2000"`
+	Cores    int      `help:"Cores to use (default: all). The result is the same."`
+}
+
+// cores is how many goroutines share so many pieces of work.
+func (f *finishedFlags) cores(pieces int) int {
+	return min(cmp.Or(max(0, f.Cores), runtime.GOMAXPROCS(0)), pieces)
 }
 
 // viewed is a model that is looked at.
@@ -94,7 +100,6 @@ type landscapeCmd struct {
 	Norm      string  `help:"What gives directions their length: filter, layer or weight." default:"filter"`
 	Path      bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
 	Seed      uint64  `help:"Seed of the directions." default:"1"`
-	Cores     int     `help:"Points evaluated in parallel (default: all cores)."`
 	OnCluster bool    `name:"cluster" help:"Submit the points as a job to a running cluster, for slow evaluations. Its workers need the model file at the same path."`
 	cli.Broker
 }
@@ -178,7 +183,7 @@ func (c *landscapeCmd) trajectory(dir string, p *worker.Plane) (places [][2]floa
 
 // onCores measures the losses z in this process, with the precision of a search's table.
 func (c *landscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Plane, z []float64) error {
-	cores := min(cmp.Or(max(0, c.Cores), runtime.GOMAXPROCS(0)), len(z))
+	cores := c.cores(len(z))
 	var g errgroup.Group
 	for k := range cores {
 		g.Go(func() error {
