@@ -45,14 +45,22 @@ type viewed struct {
 	params []float32
 }
 
-// open reads the models. All must have been trained on the same data.
+// errTable: a file is the model of a search.
+var errTable = errors.New("the table of a search")
+
+// open reads the models. All must have been trained on the same data. Tables of searches, which
+// runs/*/model.safetensors matches too, are skipped unless there is nothing else.
 func (f *finishedFlags) open() ([]*viewed, error) {
 	if f.Examples < 1 {
 		return nil, fmt.Errorf("--examples %d: want 1 or more", f.Examples)
 	}
 	var all []*viewed
-	for _, path := range f.Models {
+	for i, path := range f.Models {
 		m, err := f.read(path)
+		if errors.Is(err, errTable) && (len(all) > 0 || i < len(f.Models)-1) {
+			fmt.Fprintf(os.Stderr, "skipping %s, %v\n", path, errTable)
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +82,7 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 		return nil, err
 	}
 	if spec.IsSearch() {
-		return nil, fmt.Errorf("%s is the table of a search: train its best job, and name that model", path)
+		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errTable)
 	}
 	spec.Model.Adapters = job.Adapters{} // a saved model has them merged
 	task, err := worker.NewTask(spec)
@@ -115,6 +123,8 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 		return fmt.Errorf("--range %v: want above 0, up to 100", c.Range)
 	case !strings.HasSuffix(c.Out, ".png"):
 		return fmt.Errorf("-o %s: want a name that ends with .png", c.Out)
+	case !exists(filepath.Dir(c.Out)):
+		return fmt.Errorf("-o %s: there is no folder %s", c.Out, filepath.Dir(c.Out))
 	}
 	all, err := c.open()
 	if err != nil {

@@ -76,7 +76,9 @@ func landscapeOf(t testing.TB, models ...string) *landscapeCmd {
 
 func TestLandscape(t *testing.T) {
 	digits := modelOf(t, "model.hidden=[4]", "checkpoint={every: 2, keep: 3}", "eval={every: 3, curvature: true}")
-	c := landscapeOf(t, digits)
+	table := modelOf(t, "search={trials: 1, over: [{field: batch, values: [4, 8]}]}")
+	wantLine(t, landscapeOf(t, table).Run(t.Context()), "train its best job")
+	c := landscapeOf(t, table, digits, table)
 	c.Path = true
 	if err := c.Run(t.Context()); err != nil {
 		t.Fatal(err)
