@@ -98,7 +98,12 @@ func (s *Spec) checkSearch(c *checker) {
 	c.word("search.minimise", x.Minimise, measures)
 	c.steps("search.steps", x.Steps, 0)
 	for i := range x.Keep {
-		c.word(fmt.Sprintf("search.keep[%d]", i), x.Keep[i].Measure, measures)
+		l, path := x.Keep[i], fmt.Sprintf("search.keep[%d]", i)
+		if turned := (search.Limit{Measure: strings.TrimPrefix("-"+l.Measure, "--"), Most: -l.Most}); slices.Contains(measures, turned.Measure) {
+			c.bad(path, "%s rules out the better trials: want %s", l, turned)
+			continue
+		}
+		c.word(path, l.Measure, measures)
 	}
 	if !(x.Holdout > 0 && x.Holdout <= 0.9) {
 		c.bad("search.holdout", "got %v, want a share of the training examples, above 0 and up to 0.9", x.Holdout)

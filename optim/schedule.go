@@ -72,6 +72,13 @@ type ScheduleSpec struct {
 	Length     uint64         `json:"length,omitempty" yaml:"length,omitempty"` // of a stage, in updates; default for the last one: the rest
 }
 
+// ShortenWarmup keeps the share of a warm-up in a job of fewer steps than it was written for.
+func (s *ScheduleSpec) ShortenWarmup(was, now uint64) {
+	if now < was {
+		s.Warmup = s.Warmup * now / was
+	}
+}
+
 // ScheduleKinds are the names a [ScheduleSpec] knows.
 var ScheduleKinds = []string{"constant", "step", "exponential", "cosine", "cosine_restarts", "linear", "polynomial", "inverse_sqrt", "one_cycle", "wsd", "table", "stages", "product"}
 

@@ -41,7 +41,7 @@ func ParseOver(text string) (Over, error) {
 	if word, rest, ok := strings.Cut(of, ":"); ok && (word == "log" || word == "linear") {
 		scale, of = word, rest
 	}
-	if from, to, ok := strings.Cut(of, ".."); ok && !strings.ContainsAny(of, ",[") {
+	if from, to, ok := strings.Cut(of, ".."); ok && !strings.ContainsAny(of, "[/") {
 		var errs [2]error
 		o.From, errs[0] = strconv.ParseFloat(strings.TrimSpace(from), 64)
 		o.To, errs[1] = strconv.ParseFloat(strings.TrimSpace(to), 64)

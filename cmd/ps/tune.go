@@ -203,11 +203,8 @@ func settingsText(x *search.Config, r *search.Row) string {
 func measuredText(x *search.Config, r *search.Row) string {
 	var all []string
 	for _, name := range x.Measured() {
-		value := r.Measured[name]
-		if high, ok := strings.CutPrefix(name, "-"); ok {
-			name, value = high, -value
-		}
-		all = append(all, name+" "+strconv.FormatFloat(value, 'g', 4, 64))
+		shown, sign := search.Shown(name)
+		all = append(all, shown+" "+strconv.FormatFloat(sign*r.Measured[name], 'g', 4, 64))
 	}
 	return strings.Join(all, ", ")
 }
@@ -219,7 +216,11 @@ func saveTrials(path string, task *worker.Task, rows []search.Row) error {
 	for i := range x.Over {
 		head = append(head, x.Over[i].Field)
 	}
-	lines := [][]string{append(append(head, x.Measured()...), "failed")}
+	for _, name := range x.Measured() {
+		shown, _ := search.Shown(name)
+		head = append(head, shown)
+	}
+	lines := [][]string{append(head, "failed")}
 	for i := range rows {
 		r := &rows[i]
 		line := []string{strconv.Itoa(r.Number)}
@@ -228,8 +229,8 @@ func saveTrials(path string, task *worker.Task, rows []search.Row) error {
 		}
 		for _, name := range x.Measured() {
 			cell := ""
-			if r.Fault == search.Fine {
-				cell = strconv.FormatFloat(r.Measured[name], 'g', -1, 32)
+			if _, sign := search.Shown(name); r.Fault == search.Fine {
+				cell = strconv.FormatFloat(sign*r.Measured[name], 'g', -1, 32)
 			}
 			line = append(line, cell)
 		}

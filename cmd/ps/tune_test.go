@@ -34,6 +34,7 @@ func TestTuneRefuses(t *testing.T) {
 		"optimizer.hyper.lr=1..0.1":   "want 0.1..1",
 		"optimizer.hyper.lr=1..inf":   "such as 0.001..1",
 		"optimizer.hyper.lr=log:0..1": "such as 0.001..1",
+		"optimizer.hyper.lr=0,1..0,5": "such as 0.001..1",
 		"optimizer.rule=sgd,lino":     `did you mean "lion"`,
 	} {
 		_, err := tuning(t, over).search()
@@ -59,6 +60,18 @@ func TestTuneFailedTrials(t *testing.T) {
 	c = tuning(t, "model.hidden=[8],[4]")
 	c.Keep = []string{"parameters < 10"}
 	wantLine(t, c.Run(t.Context()), "infeasible", "nearest is trial 1 with model.hidden=[4]")
+}
+
+// Trials shorter than the warm-up run, and a measure that is better the higher keeps its sign.
+func TestTuneShortTrialsAboveALimit(t *testing.T) {
+	c := tuning(t, "optimizer.hyper.lr=1e-9,0.02", "steps=600")
+	c.Steps, c.Keep = 10, []string{"accuracy < 0.999"}
+	wantLine(t, c.Run(t.Context()), "want accuracy > 0.999")
+	c.Keep = []string{"accuracy >= 0.999"}
+	wantLine(t, c.Run(t.Context()), "no trial keeps accuracy > 0.999", "lr=0.02 ")
+	if table := string(read(t, filepath.Join(c.Dir, trialsFile))); strings.Contains(table, ",-") {
+		t.Errorf("negated measures in %s", table)
+	}
 }
 
 // modelOf trains briefly and returns the model's file.

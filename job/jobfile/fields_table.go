@@ -145,7 +145,7 @@ var about = []Field{
 	{Path: "search.over[].log", Range: "true, false", Meaning: "Searches the range by powers, for rates and penalties."},
 	{Path: "search.over[].whole", Range: "true, false", Meaning: "Only whole numbers."},
 	{Path: "search.over[].values", Range: "list of 2 to 1000", Meaning: "Values in place of a range; a list among them is in quotes: \"[64, 64]\"."},
-	{Path: "search.steps", Range: "updates; 0: steps", Meaning: "Length of a trial. The best job keeps its own."},
+	{Path: "search.steps", Range: "updates; 0: steps", Meaning: "Length of a trial; a warm-up keeps its share. The best job keeps its own."},
 	{Path: "search.minimise", Range: "loss, error, seconds, parameters, or a measure of the job", Meaning: "What the best trial has least of. Loss and error rate are measured on the held-out examples."},
 	{Path: "search.keep", Range: "list such as [seconds < 20]", Meaning: "Limits that the best trial keeps, for the same measures."},
 	{Path: "search.landscape.model", Range: "safetensors file on the workers' machines", Meaning: "Set by ps landscape --cluster: each trial is the loss at a point around this model."},

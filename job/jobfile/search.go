@@ -17,6 +17,7 @@ import (
 func Trial(s *job.Spec, settings []float32) (*job.Spec, error) {
 	t := s.Trial()
 	if s.Search.Steps > 0 {
+		t.Optimizer.Schedule.ShortenWarmup(t.Steps, s.Search.Steps)
 		t.Steps = s.Search.Steps
 	}
 	over := s.Search.Over
