@@ -119,6 +119,9 @@ func (c *resumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		return nil, named("--set", err)
 	}
 	if s.State == watch.Finished && c.From == "" && now.Spec.StepCount() <= s.Step {
+		if rec.Spec.IsSearch() {
+			return nil, errors.New(finished(&s, rec))
+		}
 		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, unit(rec.Spec), rec.Spec.StepsField(), 2*s.Step)
 	}
 	if s.Timeline == 0 { // it never began
@@ -159,6 +162,9 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 // finished says of a job that it has finished, and what can be done with it.
 func finished(s *watch.Status, rec *job.Record) string {
 	name := shell.Quote(rec.Name)
+	if rec.Spec.IsSearch() {
+		return fmt.Sprintf("job %q has finished. Save its trials and the best job: ps model %s. %s", rec.Name, name, moreTrials)
+	}
 	return fmt.Sprintf("job %q has finished after %d %ss. Save its model: ps model %s; make it longer: ps resume %s --set %s=%d; run it again: ps resume %s --from start",
 		rec.Name, s.Step, unit(rec.Spec), name, name, rec.Spec.StepsField(), 2*s.Step, name)
 }

@@ -45,6 +45,10 @@ func (c *upCmd) resume(ctx context.Context) error {
 		return named("--resume", err)
 	}
 	if s := readSummary(c.Resume); c.From == "" && s.State == "finished" && s.Step == spec.StepCount() {
+		if spec.IsSearch() {
+			fmt.Printf("%s has finished: its trials are in %s. %s\n", c.Resume, trialsFile, moreTrials)
+			return nil
+		}
 		fmt.Printf("%s has finished after %d steps%s\n", c.Resume, s.Step, with(s.measured()))
 		fmt.Fprintf(cli.Out, "make it longer  ps up --resume %s --set %s=%d\n", shell.Quote(c.Resume), spec.StepsField(), 2*s.Step)
 		return nil

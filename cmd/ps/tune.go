@@ -27,6 +27,9 @@ const (
 	bestFile     = "best.yaml"
 )
 
+// moreTrials is said where other jobs can be made longer: the size of a table is fixed.
+const moreTrials = "More trials take a new search"
+
 // tuneCmd searches the settings of a job.
 type tuneCmd struct {
 	jobFlags
