@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -278,7 +279,7 @@ func Guess(path string) (string, error) {
 		text, _, _ := strings.Cut(lines.Text(), "#")
 		if fields := strings.Fields(text); len(fields) > 1 {
 			index, _, pair := strings.Cut(fields[1], ":")
-			if _, err := strconv.Atoi(index); pair && (err == nil || index == "qid") {
+			if _, err := strconv.Atoi(index); pair && (err == nil || index == "qid") && !endsWithDate.MatchString(fields[0]) {
 				return "libsvm", nil
 			}
 			break
@@ -286,3 +287,6 @@ func Guess(path string) (string, error) {
 	}
 	return "csv", nil
 }
+
+// endsWithDate matches what stands before a time of day, which looks like an index and its value.
+var endsWithDate = regexp.MustCompile(`\d[-/.](\d+|\pL{3})[-/.]\d+,?$`)
