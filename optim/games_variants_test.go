@@ -9,6 +9,7 @@ func init() {
 		ruleVariant{name: "optimistic"},
 		ruleVariant{name: "optimistic", hyper: map[string]any{"mode": "convex", "warm_start": true}},
 		ruleVariant{name: "optimistic", hyper: map[string]any{"mode": "strongly_convex", "entropic": true}, drifts: true},
+		ruleVariant{name: "optimistic", hyper: map[string]any{"mode": "exp_concave"}},
 		ruleVariant{name: "exp_gradient", drifts: true},
 		ruleVariant{name: "extragradient"},
 		ruleVariant{name: "extragradient", hyper: map[string]any{"anchored": true}},

@@ -20,21 +20,26 @@ func init() {
     convex            η_t = lr·diameter/√(delta + 4·bound² + S),  S = Σ_{s<t} ‖g_s − g_{s−1}‖²
     strongly_convex   η_t = lr·2/(lambda·t)
 
-With entropic, z holds logarithms and P is the softmax of each row.`,
+With entropic, z holds logarithms and P is the softmax of each row.
+
+exp_concave steps by lr·H⁻¹·g and projects onto a ball in the norm of H: z with H_t, w with H_{t+1}.
+
+    H_t = (1 + b·bound²/2)·I + (b/2)·Σ_{s<t} g_s·g_sᵀ,  b = min(1/(4·bound·diameter), alpha)/2`,
 		Differs: []string{
-			"The paper's step sizes are those of lr 1. That of strongly_convex is recalled: the paper's body could not be read again.",
+			"The paper's step sizes are those of lr 1. Those of strongly_convex and exp_concave are recalled: the paper's body could not be read again.",
 			"With warm_start this is Popov's method and, without a set, w ← w − 2·lr·g + lr·(the g before).",
-			"The paper's form for exp-concave losses keeps a matrix over all parameters. It is no rule of shards: see decide.Newton.",
+			"exp_concave has an H for each vector and each row of a matrix. Where those of a tensor would have over 65,536 entries (a vector of 256), they stay at H_1.",
 		},
 		Hypers: []Hyper{
 			rate(0.1),
-			word("mode", "constant", []string{"constant", "convex", "strongly_convex"}, "how the step size is chosen"),
+			word("mode", "constant", []string{"constant", "convex", "strongly_convex", "exp_concave"}, "how the step size is chosen"),
 			flag("entropic", false, "multiplicative steps that keep each row a probability distribution"),
 			flag("warm_start", false, "the first gradient is only a prediction and does not move z"),
-			number("diameter", 1, 0, inf, "of the set, for convex"),
-			number("bound", 1, 0, inf, "of the gradient's norm, for convex"),
+			number("diameter", 1, 0, inf, "of the set, for convex and exp_concave"),
+			number("bound", 1, 0, inf, "of the gradient's norm, for convex and exp_concave"),
 			number("delta", 1, 1e-12, inf, "added under the root, for convex"),
 			number("lambda", 1, 1e-12, inf, "strength of convexity, for strongly_convex"),
+			number("alpha", 1, 1e-12, inf, "exp(−alpha·loss) is concave, for exp_concave"),
 		},
 		New32: newOptimistic[float32],
 		New64: newOptimistic[float64],
@@ -86,6 +91,8 @@ func newOptimistic[T Float](v Values) (Rule[T], error) {
 		diameter, floor := v.Float("diameter"), v.Float("delta")+float64(4*v.Float("bound")*v.Float("bound"))
 		r.factor = func(_, variation float64) float64 { return diameter / math.Sqrt(floor+variation) }
 		r.adaptive, r.spec.Slots = true, append(r.spec.Slots, Slot{Name: "g"}, Slot{Name: "variation", Class: Model})
+	case "exp_concave":
+		return newNewton[T](v)
 	case "strongly_convex":
 		lambda := v.Float("lambda")
 		r.factor = func(t, _ float64) float64 { return 2 / (lambda * t) }

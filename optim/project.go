@@ -11,6 +11,9 @@ import (
 // if there is none. A box costs nothing. A simplex or ball adds a pass, in which every shard
 // gathers the tensors that it has a part of.
 func Project[T Float](rule Rule[T], c Set) (Rule[T], error) {
+	if r, ok := rule.(*newton[T]); ok && !c.IsZero() { // which projects in its own norm
+		return r.within(c)
+	}
 	in := rule.Spec()
 	switch r, optimist := rule.(*optimistic[T]); {
 	case c.IsZero() || in.Within.Kind == c.Kind:

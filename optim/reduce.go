@@ -40,6 +40,8 @@ func (c Class) Values(t *layout.Tensor) int {
 	case LastColumn:
 		rows, _ := lastDims(t)
 		return t.Len / rows
+	case RowPair:
+		return t.Len * t.RowLen()
 	case Tensor:
 		return 1
 	}

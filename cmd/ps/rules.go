@@ -161,7 +161,7 @@ var ops = map[optim.Op]string{optim.Sum: "sum", optim.Max: "maximum", optim.Gath
 
 var classes = map[optim.Class]string{
 	optim.Element: "parameter", optim.Row: "row", optim.Column: "column", optim.Tensor: "tensor", optim.Model: "model",
-	optim.LastRow: "row of the last two dimensions", optim.LastColumn: "column of the last two dimensions",
+	optim.LastRow: "row of the last two dimensions", optim.LastColumn: "column of the last two dimensions", optim.RowPair: "pair in a row",
 }
 
 func describeRule(name string) (ruleInfo, error) {

@@ -1,7 +1,7 @@
 // Command search runs small examples of the papers that need little of a parameter server, each
 // beside a baseline, and the experiments on search and games.
 //
-//	go run ./examples/search orders          # or causal, margins, neurons, online, placement, proposers, rates, robust
+//	go run ./examples/search orders          # or causal, margins, neurons, placement, proposers, rates, robust
 //	go run ./examples/search papers DIR      # tables of docs/reference/papers-search.md, plots into DIR
 package main
 
@@ -22,7 +22,7 @@ import (
 )
 
 var examples = map[string]func(*run) error{
-	"causal": causal, "margins": margins, "neurons": neurons, "online": online, "orders": orders,
+	"causal": causal, "margins": margins, "neurons": neurons, "orders": orders,
 	"placement": placement, "proposers": proposers, "rates": rates, "robust": robust,
 }
 

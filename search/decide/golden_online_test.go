@@ -26,16 +26,10 @@ func inBall(name string, hyper map[string]any, radius float64, x []float64) (*op
 
 func optimistic(c *golden.Case) {
 	in := c.Inputs
-	if in.Text("mode") == "exp_concave" {
-		n := NewNewton(in.Flat("x0"), in.Float("R"), in.Float("D"), in.Float("G"), in.Float("alpha"))
-		for _, s := range c.Steps {
-			n.Step(s.Inputs.Flat("grad"))
-			c.Near(s.Expect, "x", n.X)
-			c.Near(s.Expect, "x_hat", n.Z)
-		}
-		return
-	}
 	hyper := map[string]any{"mode": in["mode"], "diameter": in.Float("D"), "bound": in.Float("G"), "delta": in["delta"], "lambda": max(in.Float("lambda"), 1e-9)}
+	if in.Text("mode") == "exp_concave" {
+		hyper["alpha"] = in.Float("alpha")
+	}
 	r, step := inBall("optimistic", hyper, in.Float("R"), in.Flat("x0"))
 	for _, s := range c.Steps {
 		step(1, s.Inputs.Flat("grad"))
