@@ -26,6 +26,7 @@ func TestTuneRefuses(t *testing.T) {
 	for over, want := range map[string]string{
 		"optimiser.rule=sgd,lion":     `did you mean "optimizer"`,
 		"optimizer.hyper.lrr=0.1..1":  `did you mean "lr"`,
+		"lr=0.1..1":                   "did you mean optimizer.hyper.lr",
 		"seed=1..9":                   "luckiest seed",
 		"workers=1..4":                "does not depend on it",
 		"search.trials=1..4":          "what the search is",

@@ -69,7 +69,7 @@ func meant(name, path string, section reflect.Type, here []string) string {
 	now := cmp.Or(olderNames[name], name)
 	for i := range section.NumField() {
 		inner := section.Field(i)
-		if inner.Type.Kind() != reflect.Struct {
+		if inner.Type.Kind() != reflect.Struct || path == "" && elsewhere[name] != "" { // lr is not learners.lr
 			continue
 		}
 		for j := range inner.Type.NumField() {
