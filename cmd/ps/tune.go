@@ -246,6 +246,7 @@ func saveTrials(path string, task *worker.Task, rows []search.Row) error {
 func drawTrials(path string, x *search.Config, rows []search.Row, number int) error {
 	var results []float64
 	best := -1
+	shown, sign := search.Shown(x.Minimise)
 	tried := make([]curves.Tried, len(x.Over))
 	for k := range x.Over {
 		o := &x.Over[k]
@@ -262,10 +263,10 @@ func drawTrials(path string, x *search.Config, rows []search.Row, number int) er
 		if r.Number == number {
 			best = len(results)
 		}
-		results = append(results, r.Measured[x.Minimise])
+		results = append(results, sign*r.Measured[x.Minimise])
 		for k := range tried {
 			tried[k].X = append(tried[k].X, float64(r.Settings[k]))
 		}
 	}
-	return curves.Scatter(path, x.Minimise, results, best, true, tried)
+	return curves.Scatter(path, shown, results, best, sign > 0, tried)
 }
