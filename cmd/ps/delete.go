@@ -55,10 +55,12 @@ type deleteCmd struct {
 // Run deletes the job and waits until the live servers have removed its files.
 func (c *deleteCmd) Run(ctx context.Context) error {
 	var d *admin.Deletion
+	var unknown bool
 	err := c.ask(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) (err error) {
-		if _, err := jobOf(ctx, a, c.Job); err != nil && !c.Force {
+		if _, err = jobOf(ctx, a, c.Job); err != nil && !c.Force {
 			return err
 		}
+		unknown = errors.Is(err, admin.ErrNoJob)
 		d, err = admin.PlanDeletion(ctx, a, c.Job, c.Force)
 		return err
 	})
@@ -81,7 +83,9 @@ func (c *deleteCmd) Run(ctx context.Context) error {
 				fmt.Fprintln(os.Stderr, err)
 			}
 		})
-		if err == nil {
+		if err == nil && unknown {
+			fmt.Fprintf(cli.Out, "the store has no job %q; any folder of that name is deleted, on absent servers when they return\n", c.Job)
+		} else if err == nil {
 			fmt.Fprintf(cli.Out, "job %q is deleted; absent servers remove its files when they return\n", c.Job)
 		}
 		return err

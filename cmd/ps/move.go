@@ -76,5 +76,12 @@ func shardsBy(s *watch.Status) string {
 			each = append(each, fmt.Sprintf("%d on %s", len(n.Shards), n.Name))
 		}
 	}
-	return fmt.Sprintf("%d shards, %s", len(s.Shards), strings.Join(each, ", "))
+	return fmt.Sprintf("%s, %s", shardCount(len(s.Shards)), strings.Join(each, ", "))
+}
+
+func shardCount(n int) string {
+	if n == 1 {
+		return "1 shard"
+	}
+	return fmt.Sprintf("%d shards", n)
 }
