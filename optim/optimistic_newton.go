@@ -74,7 +74,7 @@ func (r *newton[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	size := len(ts.Slots[1]) / (n / d) // of a row's matrix; 0 without
 	m, ok := ts.Work.(*metric)
 	if !ok {
-		m = &metric{floor: r.floor, radius: r.radius, factor: make([]float64, size), right: make([]float64, d), q: make([]float64, d)}
+		m = &metric{floor: r.floor, radius: r.radius, factor: make([]float64, size), from: make([]float64, d), q: make([]float64, d)}
 		ts.Work = m
 	}
 	ts.Coef = append(append(ts.Coef[:0], ts.Reduced[0][0]...), ts.Reduced[0][0]...)
@@ -109,11 +109,11 @@ func (r *newton[T]) Apply(pass int, _ *Step, s *Span[T]) {
 // metric steps within a ball in the norm of H = floor·I + outer. Its algebra is written out, without
 // fused products, so that shards on all processors agree.
 type metric struct {
-	floor, radius    float64
-	factor, right, q []float64 // scratch
+	floor, radius   float64
+	factor, from, q []float64 // scratch
 }
 
-// step replaces x by the u of (H + λ·I)·u = H·x − lr·g, with the least λ ≥ 0 that leaves u in the ball.
+// step replaces x by u = x − (H + λ·I)⁻¹·(lr·g + λ·x), with the least λ ≥ 0 that leaves u in the ball.
 func (m *metric) step(x, outer []float64, lr float64, g []float64) {
 	defer toBall(x, m.radius) // with a matrix only rounding is left for it
 	if len(outer) == 0 {
@@ -122,14 +122,18 @@ func (m *metric) step(x, outer []float64, lr float64, g []float64) {
 		}
 		return
 	}
-	for i := range x {
-		m.right[i] = float64(m.floor*x[i]) + dotUnfused(x, outer[i*len(x):]) - float64(lr*g[i])
-	}
+	copy(m.from, x)
 	// 1/‖u‖ is concave and nearly linear in λ: Newton's method reaches the root from below in a few turns.
 	for lambda, turn := 0.0, 0; turn < 50; turn++ {
 		m.cholesky(outer, m.floor+lambda)
-		m.forward(x, m.right)
+		for i, at := range m.from {
+			x[i] = float64(lr*g[i]) + float64(lambda*at)
+		}
+		m.forward(x, x)
 		m.backward(x)
+		for i, at := range m.from {
+			x[i] = at - x[i]
+		}
 		squares := dotUnfused(x, x)
 		beyond := math.Sqrt(squares)/m.radius - 1
 		if !(beyond > 1e-14) {
@@ -140,17 +144,18 @@ func (m *metric) step(x, outer []float64, lr float64, g []float64) {
 	}
 }
 
-// cholesky makes the factor the lower triangle L with L·Lᵀ = a + shift·I.
+// cholesky makes the factor the lower triangle L with L·Lᵀ = a + shift·I. The diagonal grows by
+// more than its rounding: beside huge gradients the shift is lost, and a alone may be singular.
 func (m *metric) cholesky(a []float64, shift float64) {
 	d := len(m.q)
 	for i := range d {
 		row := m.factor[i*d:][:i]
 		m.forward(row, a[i*d:])
-		m.factor[i*d+i] = math.Sqrt(shift + max(0, a[i*d+i]-dotUnfused(row, row)))
+		m.factor[i*d+i] = math.Sqrt(shift + max(0, float64(a[i*d+i]*(1+1e-12))-dotUnfused(row, row)))
 	}
 }
 
-// forward solves the first len(x) rows of L·x = b.
+// forward solves the first len(x) rows of L·x = b. x may be b.
 func (m *metric) forward(x, b []float64) {
 	for i := range x {
 		row := m.factor[i*len(m.q):]
