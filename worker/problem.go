@@ -149,3 +149,16 @@ func (t *Task) Graph(params []float32) (edges []dataset.Effect, err error) {
 	}
 	return edges, nil
 }
+
+// checkGraph refuses columns of words: their features exclude each other, which would show as effects.
+func (t *Task) checkGraph() error {
+	if t.Spec.Problem().Graph == nil || t.Schema == nil {
+		return nil
+	}
+	for _, c := range t.Schema.Columns {
+		if len(c.Levels) > 0 {
+			return fmt.Errorf("data: column %s has words (%.20q), and %s finds effects between numbers: write it as numbers, or leave it out with data.ignore", c.Name, c.Levels[:min(3, len(c.Levels))], t.Spec.Loss.Rule)
+		}
+	}
+	return nil
+}

@@ -150,6 +150,16 @@ func TestGraphsAreFound(t *testing.T) {
 	}
 }
 
+func TestGraphOfWords(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "metrics.csv")
+	if err := os.WriteFile(path, []byte("host,load,cpu\n"+strings.Repeat("a,1,2\nb,3,5\n", 10)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := compiled("data.name=csv; data.path=" + path + "; objective=cosmo"); !strings.Contains(fmt.Sprint(err), "column host has words") {
+		t.Errorf("got %v, want the column refused", err)
+	}
+}
+
 func TestMarginsDecide(t *testing.T) {
 	if _, m := ending(t, taskWith(t, "objective=optimality_margin; optimizer.hyper.lr=0.3; eval.every=0")); m[0].Value < 0.8 {
 		t.Error(measure.List(m))
