@@ -5,6 +5,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/internal/rng"
+	"tributary/internal/vec"
 	"tributary/layout"
 	"tributary/round"
 )
@@ -68,7 +69,7 @@ func UpdateWeight(tokens, steps uint64) float64 {
 // shared − x, and the values of buffers. It writes into sent what the servers will take x for. bad
 // is the first number that is not finite, or −1.
 func (t *Terms) EncodeUpdate(chunk int, round, run uint64, x, shared, sent []float32) (tail []byte, bad int) {
-	subtract(sent, shared, x)
+	vec.Sub(sent, shared, x)
 	for _, r := range t.Layout.Buffers(chunk) {
 		copy(sent[r.Lo:r.Hi], x[r.Lo:r.Hi])
 	}
@@ -78,7 +79,7 @@ func (t *Terms) EncodeUpdate(chunk int, round, run uint64, x, shared, sent []flo
 	how := wire.How{Key: rng.New(t.Seed, "update").With(run).With(round), First: t.Layout.Chunk(chunk).Lo}
 	tail = AppendPush(nil, t.Layout, chunk, t.Push, sent, &how)
 	DecodePush(sent, t.Layout, chunk, t.Push, tail, 0)
-	subtract(sent, shared, sent)
+	vec.Sub(sent, shared, sent)
 	return tail, -1
 }
 
@@ -86,7 +87,7 @@ func (t *Terms) EncodeUpdate(chunk int, round, run uint64, x, shared, sent []flo
 // shared: the next commit corrects its error. scratch is as long as a chunk.
 func (t *Terms) AppendCommit(dst []byte, chunk int, round uint64, params, shared, scratch []float32) []byte {
 	at, d := len(dst), scratch[:len(shared)]
-	subtract(d, params, shared)
+	vec.Sub(d, params, shared)
 	dst = AppendPush(dst, t.Layout, chunk, t.Pull, d, &wire.How{Key: rng.New(t.Seed, "commit").With(round), First: t.Layout.Chunk(chunk).Lo})
 	t.AddCommit(chunk, dst[at:], shared, scratch)
 	return dst
@@ -96,9 +97,7 @@ func (t *Terms) AppendCommit(dst []byte, chunk int, round uint64, params, shared
 func (t *Terms) AddCommit(chunk int, tail []byte, shared, scratch []float32) {
 	d := scratch[:len(shared)]
 	DecodePush(d, t.Layout, chunk, t.Pull, tail, 0)
-	for i := range shared {
-		shared[i] += d[i]
-	}
+	vec.Add(shared, shared, d)
 }
 
 // Merge applies the newest shared copy of a chunk to a learner's parameters x. sent is nil if the
@@ -111,18 +110,13 @@ func (t *Terms) Merge(chunk int, x, shared, sent []float32) {
 	if sent == nil || t.DiLoCo.Align == round.Blend {
 		sent = x
 	}
-	share := float32(1 - t.DiLoCo.Mix)
-	for i := range x {
-		x[i] += float32(share * (shared[i] - sent[i]))
+	var d [1024]float32
+	for lo := 0; lo < len(x); lo += len(d) {
+		hi := min(lo+len(d), len(x))
+		vec.Sub(d[:hi-lo], shared[lo:hi], sent[lo:hi])
+		vec.AddScaled(x[lo:hi], x[lo:hi], float32(1-t.DiLoCo.Mix), d[:hi-lo])
 	}
 	for _, r := range t.Layout.Buffers(chunk) {
 		copy(x[r.Lo:r.Hi], shared[r.Lo:r.Hi])
-	}
-}
-
-func subtract(dst, a, b []float32) {
-	a, b = a[:len(dst)], b[:len(dst)]
-	for i := range dst {
-		dst[i] = a[i] - b[i]
 	}
 }

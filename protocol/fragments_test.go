@@ -37,6 +37,23 @@ func TestCommitsConverge(t *testing.T) {
 	}
 }
 
+func TestMergeOfALongChunk(t *testing.T) {
+	const n = 2500
+	l, err := layout.New([]layout.Tensor{{Name: "w", Shape: []int{n}}}, 4096)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var x, shared, sent, want [n]float32
+	for i := range x {
+		v := float32(i)
+		x[i], shared[i], sent[i], want[i] = v, 7*v, 3*v, 4*v
+	}
+	terms := Terms{Layout: l, DiLoCo: DiLoCo{Mix: 0.25}}
+	if terms.Merge(0, x[:], shared[:], sent[:]); x != want {
+		t.Error("want x + 0.75·(shared − sent)")
+	}
+}
+
 func FuzzPace(f *testing.F) {
 	f.Add(Pace{Seconds: 2, Upload: 1}.Encode())
 	f.Add(Pace{Step: math.NaN()}.Encode())
@@ -45,4 +62,23 @@ func FuzzPace(f *testing.F) {
 			t.Errorf("%+v from %x", p, b)
 		}
 	})
+}
+
+// BenchmarkExchange is the arithmetic for which a learner's inner steps wait, on one chunk.
+func BenchmarkExchange(b *testing.B) {
+	const n = 1 << 17
+	l, err := layout.New([]layout.Tensor{{Name: "w", Shape: []int{n}}}, n)
+	if err != nil {
+		b.Fatal(err)
+	}
+	terms := Terms{Layout: l, Push: wire.Int4, DiLoCo: DiLoCo{Mix: 1}}
+	x, shared, sent := make([]float32, n), make([]float32, n), make([]float32, n)
+	for i := range x {
+		x[i] = float32(math.Sin(float64(i)))
+	}
+	b.SetBytes(4 * n)
+	for b.Loop() {
+		terms.EncodeUpdate(0, 0, 0, x, shared, sent)
+		terms.Merge(0, x, shared, sent)
+	}
 }
