@@ -78,6 +78,13 @@ func (c *simulateCmd) simulateLearners(ctx context.Context, r *simulated) error 
 	}
 	fmt.Printf("updates        %d counted, %d late; %d were sent early; %d failures in %s\n", res.Counted, res.Late, res.Early, res.Failures, watch.Span(res.Took.Seconds()))
 	fmt.Printf("goodput        %.1f %%; data-parallel on the same machines %.1f %%\n", 100*res.Goodput, 100*res.DataParallel)
+	if l := s.Learners; l.MTBF > 0 {
+		if long, err := learners.LongRun(ctx, pipe, l); err == nil { // else interrupted, or rounds hardly complete
+			a := learners.Availability(l)
+			fmt.Printf("long run       %.1f %% and %.1f %% over %d failures; availability A = %.1f %%, A^%d = %.1f %%\n",
+				100*long.Goodput, 100*long.DataParallel, long.Failures, 100*a, l.Count, 100*math.Pow(a, float64(l.Count)))
+		}
+	}
 	return plotGoodput(ctx, pipe, filepath.Join(r.dir, "goodput.svg"))
 }
 

@@ -116,6 +116,21 @@ func Run(ctx context.Context, p *plan.Pipeline, spec job.Learners, train *Traini
 	return c.Result, errors.Join(c.err, ctx.Err())
 }
 
+// LongRun is [Run] without a model, and with more passes where the job has too few failures to
+// estimate goodput: after 250 of them that of a data-parallel job is uncertain by about 0.03.
+func LongRun(ctx context.Context, p *plan.Pipeline, spec job.Learners) (Result, error) {
+	const failures, mostTimes, mostSteps = 5000, 20, 5e6
+	res, err := Run(ctx, p, spec, nil)
+	steps := float64(p.Spec.Steps) * float64(p.DiLoCo.Every) * float64(spec.Count)
+	times := uint64(min(math.Ceil(failures/float64(res.Failures)), mostTimes, mostSteps/steps, float64(longest/4)/float64(res.Took)))
+	if err != nil || spec.MTBF == 0 || times < 2 {
+		return res, err
+	}
+	longer := *p
+	longer.Steps *= times
+	return Run(ctx, &longer, spec, nil)
+}
+
 // Availability is the share of the time for which a machine is up.
 func Availability(l job.Learners) float64 {
 	if l.MTBF == 0 {

@@ -49,10 +49,14 @@ func TestClosedForms(t *testing.T) {
 		fields string
 		a, n   float64
 	}{
-		{"steps: 30000, learners: {count: 12, mtbf: 9m, repair: 1m}", 0.9, 12},
-		{"steps: 500, learners: {count: 200, mtbf: 4m, repair: 1m}", 0.8, 200},
+		{"steps: 1500, learners: {count: 12, mtbf: 9m, repair: 1m}", 0.9, 12},
+		{"steps: 50, learners: {count: 200, mtbf: 4m, repair: 1m}", 0.8, 200},
 	} {
-		res := simulate(t, "diloco: {every: 4, fragments: 2}, "+x.fields)
+		p := compile(t, plan.CompileAlone, "diloco: {every: 4, fragments: 2}, "+x.fields)
+		res, err := LongRun(t.Context(), p, p.Spec.Learners)
+		if err != nil || res.Failures < 2000 {
+			t.Fatalf("%s: %+v, %v: want thousands of failures", x.fields, res, err)
+		}
 		if math.Abs(res.Goodput-x.a) > 0.02 || math.Abs(res.DataParallel-math.Pow(x.a, x.n)) > 0.02 {
 			t.Errorf("%s: want goodputs %v and %.3f", x.fields, x.a, math.Pow(x.a, x.n))
 		}
