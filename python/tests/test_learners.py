@@ -49,15 +49,23 @@ def join(model: Any, inner: Any, job: str, settings: Optional[dict] = None, **op
     return tributary.DiLoCo(model, inner, job, settings={"chunk": CHUNK, **(settings or {})}, **{"every": 6, "fragments": 3, "steps": 6, "ranks": RANKS, **options})
 
 
-def learn(job: str, seconds: float, dies: Optional[str] = None, width: int = 12, **options: Any) -> None:
-    """A learner whose inner steps take some time. It may be killed with its worker: in a
-    step, when an upload has just begun, or when it has just applied a commit."""
+def learn(job: str, seconds: float, dies: Optional[str] = None, width: int = 12, together: Any = None, **options: Any) -> None:
+    """A learner whose inner steps take some time. Once it has saved that an update counted,
+    it may be killed with its worker: in a step, when an upload has just begun, or when it
+    has just applied a commit."""
     model, inner = make(width)
     sync = join(model, inner, job, **options)
-    read = sync._parts.read
+    if together:  # else a short job can end before all have its parameters
+        together.wait(180)
+
+    def recorded_by() -> int:
+        file = tributary.saved.read(options["save"], sync._tensors, inner) if dies else None
+        return json.loads(file.state)["state"]["recorded_by"] if file else 0
+
+    read, parent = sync._parts.read, recorded_by()
 
     def at(moment: str) -> None:
-        if moment == dies and sync._steps > 15:
+        if moment == dies and recorded_by() != parent:
             sync._session._worker.process.kill()
             os.kill(os.getpid(), signal.SIGKILL)
 
@@ -114,7 +122,8 @@ class Learners(unittest.TestCase):
     def distance(self, job: str, fragments: int = 3, **how: Any) -> float:
         """Between the job's model and its replay."""
         model, _ = make()
-        tributary.load(job, model, nats=self.cluster.nats)
+        passes = tributary.load(job, model, nats=self.cluster.nats)
+        until(lambda: any(d.get("step", 0) + 1 >= passes * fragments for d in self.closes(job)))  # files follow the decisions
         self.assertGreater(float((plain.vector(model) - plain.vector(make()[0])).abs().max()), 1e-3)
         return float((plain.replay(self.cluster.decisions(job), make, step, CHUNK, fragments, **how) - plain.vector(model)).abs().max())
 
@@ -122,13 +131,15 @@ class Learners(unittest.TestCase):
         kinds: dict[str, dict] = {
             "whole": dict(fragments=1, align="replace", overlap=0, quorum=3),
             "streaming": dict(align="blend", overlap=1, quorum=3),
-            "decoupled": {},
             "delayed": dict(rule="delayed_nesterov", period=3, quorum=1),
         }
+        if LONG:  # test_kills replays such rounds, too
+            kinds["decoupled"] = dict(quorum=2)
         for job, options in kinds.items():
             with self.subTest(job):
-                self.end([self.start(job, seconds, settings={"workers": 3}, **options) for seconds in (0.02, 0.03, 0.07)])
-                self.assertGreater(max(len(d["ranks"]) for d in self.closes(job)), 1)
+                together = PROCESSES.Barrier(3)
+                self.end([self.start(job, seconds, together=together, settings={"workers": 3}, **options) for seconds in (0.02, 0.03, 0.07)])
+                self.assertGreaterEqual(max(len(d["ranks"]) for d in self.closes(job)), options["quorum"])
                 how = {k: options[k] for k in ("fragments", "align") if k in options}
                 self.assertEqual(self.distance(job, outer=functools.partial(plain.Nesterov, period=options.get("period", 1)), **how), 0)
                 if job != "delayed":
@@ -158,6 +169,9 @@ class Learners(unittest.TestCase):
 
     def test_leaving_and_resuming(self) -> None:
         file = self.cluster.path("leaves.pt")
+        for name in ("1", "2", "mine"):
+            with open(f"{file}.{name}.tmp", "w") as f:
+                os.utime(f.name, None if name == "2" else (0, 0))
         for life in (1, 2):
             model, inner = make()
             sync = join(model, inner, "leaves", nats=self.cluster.nats, save=file, every=300)
@@ -169,6 +183,8 @@ class Learners(unittest.TestCase):
             until(lambda: json.loads(self.cluster.ps("status", "leaves", "--json"))["step"] == life)
             self.assertEqual(int(inner.state_dict()["state"][0]["step"]), 5 * life)
             until(lambda: "none is alive" in self.cluster.ps("status", "leaves"))
+        self.assertEqual([os.path.exists(f"{file}.{name}.tmp") for name in ("1", "2", "mine")], [False, True, True])
+        until(lambda: len(self.closes("leaves")) >= 6)
         self.assertEqual([d["updates"][0]["steps"] for d in self.closes("leaves")], [5] * 6)
         self.assertEqual(self.distance("leaves"), 0)
 
@@ -178,6 +194,7 @@ class Learners(unittest.TestCase):
         self.assertLess(self.distance("site"), 1e-5)
 
     def test_quantized_with_buffers_and_a_scheduler(self) -> None:
+        torch.manual_seed(0)
         model: Any = torch.nn.Sequential(torch.nn.Unflatten(1, (2, 3, 1)), torch.nn.Conv2d(2, 8, (3, 1)), torch.nn.BatchNorm2d(8), torch.nn.Flatten(), torch.nn.Linear(8, 2))
         inner = torch.optim.AdamW(model.to(memory_format=torch.channels_last).parameters(), lr=0.01)
         sync = join(model, inner, "int4", nats=self.cluster.nats, encoding="int4", aggregate="rda", steps=15, overlap=1, momentum=0.3)
@@ -205,6 +222,9 @@ class Learners(unittest.TestCase):
             ("new", 12, dict(fragments=0), "want 1 to every = 6"),
             ("new", 12, dict(every=50, fragments=15), "want 1 to 14"),
             ("new", 12, dict(fragments=None, save=file), "needs fragments="),
+            ("new", 12, dict(grace="soon"), "closing.grace"),
+            ("new", 12, dict(rule="adamw", momentum=0.5), 'adamw has no "momentum"'),
+            ("new", 12, dict(fragments=None, rule="delayed_nesterov", momentum=2), "hyper.momentum"),
             ("bad", 13, dict(every=7, fragments=2), r"(?s)0.weight has shape.*every is 6 there and 7 here\ndiloco.fragments is 3"),
             ("bad", 12, dict(fragments=None), "diloco.fragments is 3"),
             ("bad", 12, dict(save=file + "short"), "bad.ptshort: it is truncated"),

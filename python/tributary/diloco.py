@@ -32,7 +32,7 @@ class DiLoCo:
     def __new__(cls, *args, fragments=None, **options):
         if fragments is not None:
             return Learner(*args, fragments=fragments, **options)
-        for name in ("save", "align", "encoding", "quorum", "aggregate"):
+        for name in ("save", "align", "encoding", "quorum", "grace", "aggregate"):
             if name in options:
                 raise ValueError(f"{name}= needs fragments=: say fragments=1 for the whole model")
         return super().__new__(cls)
@@ -44,6 +44,8 @@ class DiLoCo:
             raise ValueError(f"overlap={overlap}, mix={mix}: want 0 to every-1 = {every - 1} steps, and a share from 0 to 1")
         if rule == "sgd":
             options = {"momentum": momentum, "nesterov": momentum > 0, **options}
+        elif rule == "delayed_nesterov":
+            options["momentum"] = momentum
         settings = {"on_loss": "shrink", **options.pop("settings", {})}
         self.outer = Optimizer(model, job, rule=rule, lr=lr, recompute=False, settings=settings, **options)
         self.every, self.overlap, self.mix = every, overlap, mix

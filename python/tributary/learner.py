@@ -35,20 +35,22 @@ class Learner:
     """
 
     def __init__(self, model: Any, inner: Any, job: str, *, every: int, fragments: int, rule: str = "sgd", lr: float = 0.7,
-                 momentum: float = 0.9, overlap: Optional[int] = None, mix: float = 0.5, align: str = "shift",
-                 encoding: Any = None, quorum: Optional[int] = None, aggregate: Optional[str] = None,
+                 momentum: Optional[float] = None, overlap: Optional[int] = None, mix: float = 0.5, align: str = "shift",
+                 encoding: Any = None, quorum: Optional[int] = None, grace: Optional[str] = None, aggregate: Optional[str] = None,
                  save: Any = None, group: Any = None, settings: Optional[dict] = None, **options: Any) -> None:
         if overlap is not None and not 0 <= overlap < every:
             raise ValueError(f"overlap={overlap}: want 0 to every-1 = {every - 1} steps, or None never to wait")
         if rule == "sgd":
+            momentum = 0.9 if momentum is None else momentum
             options.setdefault("nesterov", momentum > 0)
-        if rule in ("sgd", "delayed_nesterov"):
+        if momentum is not None:
             options["momentum"] = momentum
         fields: dict[str, Any] = {"rank_state": False, **(settings or {}), "diloco": {"every": every, "fragments": fragments, "align": align, "mix": mix}}
         if encoding is not None:
             fields["encoding"] = {"push": encoding, "pull": encoding} if encoding in ("int4", "int8") else encoding
-        if quorum is not None:
-            fields["closing"] = {**fields.get("closing", {}), "quorum": quorum}
+        for name, value in (("quorum", quorum), ("grace", grace)):
+            if value is not None:
+                fields["closing"] = {**fields.get("closing", {}), name: value}
         if aggregate is not None:
             fields["aggregate"] = {"rule": aggregate}
         if hasattr(inner.step, "tributary_learner"):  # a notebook's cell is run again

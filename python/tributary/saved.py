@@ -6,8 +6,10 @@ Reading it runs no code.
 
 import contextlib
 import dataclasses
+import glob
 import json
 import os
+import time
 import zlib
 from typing import Any, Optional
 
@@ -17,6 +19,7 @@ from .errors import Invalid
 from .model import Named, real, shape_differences
 
 FORMAT = 1
+ABANDONED = 600  # seconds without a write, after which a temporary file is that of a killed learner
 
 
 @dataclasses.dataclass
@@ -67,8 +70,16 @@ def _kind(inner: Any) -> str:
     return f"{type(inner).__name__} with groups of {[len(g['params']) for g in inner.param_groups]} tensors"
 
 
+def _remove_abandoned(path: str) -> None:
+    for name in glob.glob(f"{glob.escape(path)}.*.tmp"):
+        with contextlib.suppress(OSError):
+            if name.removeprefix(f"{path}.").removesuffix(".tmp").isdigit() and os.path.getmtime(name) < time.time() - ABANDONED:
+                os.unlink(name)
+
+
 def write(path: str, named: Named, inner: Any, state: str) -> None:
     """Replaces the file atomically."""
+    _remove_abandoned(path)
     tensors: list = []
     text = json.dumps(_pack({"format": FORMAT, "tensors": named, "kind": _kind(inner), "inner": inner.state_dict(), "state": state}, tensors), default=float)
     temporary = f"{path}.{os.getpid()}.tmp"
