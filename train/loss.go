@@ -60,8 +60,8 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 		m.run(p, x, n, out, func(_, _ int, scores, by dual) { take(scores, by, Features{}) })
 		return value
 	}
-	// The loss needs all scores at once, where layers take a chunk at a time: one more
-	// pass forwards.
+	// The loss needs all scores at once, where layers take a chunk at a time: those after
+	// the first chunk go forwards twice.
 	room := func(d *dual) dual {
 		all := dual{v: m.gathered(&d.v, n*m.classes)}
 		if p.r != nil {
@@ -71,9 +71,15 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 	}
 	scores, by := room(&m.all), room(&m.byAll)
 	rows := func(lo, hi int) layout.Range { return layout.Range{Lo: lo * m.classes, Hi: hi * m.classes} }
-	m.run(p, x, n, nil, func(lo, hi int, s, _ dual) { scores.cut(rows(lo, hi)).copy(s) })
-	take(scores, by, Features{})
-	m.run(p, x, n, out, func(lo, hi int, _, b dual) { b.copy(by.cut(rows(lo, hi))) })
+	want("inputs", len(x), n*m.dim)
+	m.run(p, x[chunk*m.dim:], n-chunk, nil, func(lo, hi int, s, _ dual) { scores.cut(rows(chunk+lo, chunk+hi)).copy(s) })
+	m.run(p, x, n, out, func(lo, hi int, s, b dual) {
+		if lo == 0 {
+			scores.copy(s)
+			take(scores, by, Features{})
+		}
+		b.copy(by.cut(rows(lo, hi)))
+	})
 	return value
 }
 
