@@ -117,7 +117,14 @@ func (a answers) givenOr(name string, derive func() tape.Value) tape.Value {
 
 // logp is the log-probability of each token.
 func (a answers) logp() tape.Value {
-	return a.givenOr("logp", func() tape.Value { return a.written(a.Get("logits").LogSoftmax()) })
+	return a.givenOr("logp", func() tape.Value { return a.written(logSoftmax(a.Get("logits"))) })
+}
+
+// logSoftmax is [tape.Value.LogSoftmax] with its exponentials on the tape, so that the derivative
+// need not take them again. Its last bits differ.
+func logSoftmax(z tape.Value) tape.Value {
+	z = z.Sub(z.Top())
+	return z.Sub(z.Exp().Across().Log())
 }
 
 // gain is the log-ratio of each token to the reference.

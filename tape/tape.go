@@ -7,7 +7,10 @@
 // takes the gradient by its scores from here. Its API may change.
 package tape
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // Value is a matrix on a tape, row by row. Operations on it append to the tape.
 // Operands must be of one tape; where one of them has a side of length 1, that side is
@@ -103,6 +106,10 @@ func (t *Tape) Number(x float64) Value {
 // Full is a matrix of equal elements.
 func (t *Tape) Full(rows, cols int, x float64) Value {
 	v, d := t.push(leaf, rows, cols, none, none)
+	if math.Float64bits(x) == 0 {
+		clear(d)
+		return v
+	}
 	for i := range d {
 		d[i] = x
 	}

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"sync"
 
 	"tributary/client"
+	"tributary/comm/wire"
 	"tributary/dataset"
 	"tributary/job"
 	"tributary/layout"
@@ -104,13 +106,30 @@ func (p *policy) Scores(x []float32) []float32 {
 // Own implements [world.Model].
 func (p *policy) Own() []float32 { return p.parameters()[p.own:] }
 
+// steady is a policy that seldom moves. It does not score the same rows twice in succession.
+type steady struct {
+	policy
+	x, at []float32 // rows and parameters that scores are of
+}
+
+// Scores implements [world.Model].
+func (s *steady) Scores(x []float32) []float32 {
+	same := func(a, b []float32) bool { return bytes.Equal(wire.Bytes32(a), wire.Bytes32(b)) }
+	if w := s.parameters()[:s.own]; !same(s.x, x) || !same(s.at, w) {
+		s.x, s.at = append(s.x[:0], x...), append(s.at[:0], w...)
+		s.policy.Scores(x)
+	}
+	return s.scores
+}
+
 // rollouts are the source of batches in a job with a world.
 type rollouts struct {
 	*world.Source
-	now, start, reference policy
-	models                world.Models
-	stays                 bool  // the shadow is the start
-	err                   error // why a rollout could not be sampled
+	now, start policy
+	reference  steady
+	models     world.Models
+	stays      bool  // the shadow is the start
+	err        error // why a rollout could not be sampled
 }
 
 func (t *Task) newRollouts() (*rollouts, error) {
@@ -135,7 +154,7 @@ func (t *Task) newRollouts() (*rollouts, error) {
 		r.err = cmp.Or(r.err, err)
 		return w
 	}
-	r.now, r.start, r.reference = p, p, p
+	r.now, r.start, r.reference.policy = p, p, p
 	r.models = world.Models{Now: &r.now, Start: &r.start, Reference: &r.reference}
 	return r, nil
 }

@@ -108,7 +108,7 @@ type Moment struct {
 
 // Model is the job's model at some parameters.
 type Model interface {
-	// Scores returns the outputs for the rows x. They last until its next call.
+	// Scores returns the outputs for the rows x. They are only read, and last until its next call.
 	Scores(x []float32) []float32
 	// Own returns the objective's own tensors, one after the other.
 	Own() []float32
