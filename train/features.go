@@ -1,9 +1,12 @@
 package train
 
-// Featured is a [Loss] that may see the input of the last layer, too: [Scored.Features].
+// Featured is a [Loss] that may want features of the layers, in place of scores or beside them.
 type Featured interface {
-	// Sees reports whether it does, at so many features of each example. It is called before
-	// Tensors.
+	// Outputs is how many features the last layer puts out in place of scores; 0: it puts out
+	// scores. Answer then makes the scores, at the beginning of its slice.
+	Outputs() int
+	// Sees reports whether it takes the input of the last layer, too ([Scored.Features]), which
+	// has that width. It is called before Tensors.
 	Sees(width int) bool
 }
 

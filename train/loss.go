@@ -16,13 +16,6 @@ type Loss interface {
 	Answer(scores, own []float32)
 }
 
-// Head is a [Loss] that makes the scores of classes itself, from features that the layers put
-// out in their place. Its Answer leaves them at the beginning of the slice.
-type Head interface {
-	// Features is how many an example has; 0 if the layers put out scores after all.
-	Features() int
-}
-
 // Scored is where a loss is taken, and its derivatives there.
 type Scored struct {
 	Scores, Own     []float32 // n×Classes, and the parameters of the loss's own

@@ -100,7 +100,7 @@ func newCriterion(l *objective.Loss, d *dataset.Examples) *criterion {
 		}
 	}
 	if l.Encoder != nil {
-		c.classes = c.Features()
+		c.classes = c.Outputs()
 	}
 	if l.Views() {
 		c.scored(objective.View, 1)

@@ -9,8 +9,10 @@ import (
 	"tributary/train"
 )
 
-// Features implements [train.Head].
-func (c *criterion) Features() int {
+var _ train.Featured = (*criterion)(nil)
+
+// Outputs implements [train.Featured].
+func (c *criterion) Outputs() int {
 	if c.loss.Encoder == nil {
 		return 0
 	}
@@ -37,7 +39,7 @@ type viewers struct {
 // addViewers gives them to the loss below t's model.
 func (t *Task) addViewers(c *criterion) error {
 	shape := train.Shape(t.Train.Shape())
-	shape.Classes = c.Features()
+	shape.Classes = c.Outputs()
 	m, err := train.NewModel(t.model, shape)
 	if err != nil {
 		return err
