@@ -41,6 +41,8 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 		return
 	case l.Encoder != nil && (s.Model.Adapters != (Adapters{}) || s.Distill.Teacher != "" || s.Eval.Curvature):
 		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
+	case l.Memory != nil && l.Encoder != nil && s.IsFederated():
+		c.bad("objective.hyper", "%s keeps a queue for every rank, and clients have no room for that: want its form without one (ps rules --objective %[1]s)", l.Name)
 	case l.Memory != nil && (s.IsFederated() || s.IsDecentralized()):
 		c.bad("objective.rule", "%s remembers something of the examples of every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
 	case s.IsDecentralized() && (l.Carries() || l.Shadow != nil):
@@ -79,11 +81,19 @@ func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 
 // KeepsStates says whether each contribution carries a state of its rank or client.
 func (s *Spec) KeepsStates() bool {
-	d, ok := objective.Lookup(s.Loss.Rule)
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
 	}
-	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || ok && d.Memory != nil
+	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || s.remembers()
+}
+
+// remembers says whether the objective, with its hyper-parameters, has a memory.
+func (s *Spec) remembers() bool {
+	if d, _ := objective.Lookup(s.Loss.Rule); d.Memory == nil {
+		return false
+	}
+	l, err := s.loss()
+	return err == nil && l.Memory != nil
 }
 
 // wantsFull says whether workers take gradients over all of their examples.

@@ -16,6 +16,7 @@ type Encoder struct {
 	// give the columns [OfShadow] and [OfPast], first views first.
 	Views bool
 	// Queue is the length of the column [Memory], which is then not of examples; nil: it is.
+	// With the length 0 nothing is remembered.
 	Queue func(v optim.Values) int
 }
 

@@ -149,6 +149,9 @@ func New(c Config) (*Loss, error) {
 	if err != nil {
 		return nil, err
 	}
+	if e := d.Encoder; e != nil && e.Queue != nil && e.Queue(v) == 0 {
+		d.Memory = nil
+	}
 	return &Loss{Def: d, batch: Batch{Hyper: v}}, nil
 }
 

@@ -17,7 +17,7 @@ func init() {
 		Notes: []string{
 			"The model puts out the representation. A linear probe learns the labels from it without changing it, and is what is evaluated.",
 			"objective.past names the model of the task before; without it there is no second term.",
-			"In the form moco, k comes from the shadow (optimizer.shadow, by default at the rate 0.01), and N from a queue that each rank keeps. In the form simclr, N are the other examples of the batch.",
+			"In the form moco, k comes from the shadow (optimizer.shadow, by default at the rate 0.01), and N from a queue that each rank keeps. In the form simclr, N are the other examples of the batch: federated jobs need that form.",
 			"Views are made by noise and masks, and p by one linear layer: the paper has augmentations of images and an mlp.",
 			"Workers in Go may give the vectors as columns: q, k, p, z_old, queue_key and queue_old; or z1, z2, p1, p2, f1 and f2.",
 		},
@@ -29,7 +29,12 @@ func init() {
 		}, distortion...),
 		Unweighted: true,
 		Encoder: &Encoder{Views: true, Features: func(v optim.Values) int { return v.Int("features") },
-			Queue: func(v optim.Values) int { return 2 * v.Int("features") * v.Int("queue") }},
+			Queue: func(v optim.Values) int {
+				if v.String("form") == "simclr" {
+					return 0
+				}
+				return 2 * v.Int("features") * v.Int("queue")
+			}},
 		Memory: func(optim.Values) float64 { return 0 },
 		Shadow: func(v optim.Values) optim.ShadowSpec {
 			if v.String("form") == "simclr" {

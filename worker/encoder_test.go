@@ -71,6 +71,7 @@ func TestMistakesAroundObjectives(t *testing.T) {
 		"optimizer.rule=schedule_free_sgd; optimizer.shadow.rate=0.1":                            "leave out the shadow, or choose another rule",
 		"optimizer.shadow={reference: true, every: 5}":                                           "rate: got 0",
 		"optimizer.shadow={rate: 1, extrapolate: 1}":                                             "extrapolate: got 1, want 0 to below 1",
+		"objective=sy_con; federated.clients=4":                                                  "want its form without one",
 		"objective=sy_con; staleness=-1":                                                         "a reference that moves",
 		"optimizer.shadow.reference=true; staleness=-1":                                          "as their reference, once",
 		"objective=sy_con; objective.past=missing":                                               "objective.past: ",
