@@ -109,6 +109,9 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 	}
 	for i := range columns {
 		d.Beside = append(d.Beside, columns[i].beside)
+		if len(columns[i].words) > 0 {
+			sum.Numbered = append(sum.Numbered, columns[i].beside.Name)
+		}
 	}
 	return d, schema, nil
 }

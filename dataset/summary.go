@@ -23,6 +23,8 @@ type Summary struct {
 	// Open has the columns that can be read in two ways. Stored jobs go on with the
 	// one that they began with; a new one wants data.decimal.
 	Open []string `json:"open,omitempty"`
+	// Numbered are the keys of [Source.Columns] whose cells are words, which get numbers from 0.
+	Numbered []string `json:"-"`
 
 	converted []string // notes on the text
 }

@@ -22,7 +22,7 @@ func init() {
 			"The noise must cover the data, or the parameters run away.",
 		},
 		Hypers:   []optim.Hyper{number("gamma", 0.1, 1e-9, 1, "share of the newest batch in u")},
-		Classes:  2,
+		Optional: []string{"log_density"}, Classes: 2,
 		Estimate: true, Unweighted: true,
 		Own: func(optim.Values, int) []layout.Tensor {
 			return []layout.Tensor{{Name: "log_u", Shape: []int{1, 1}, Len: 1, Buffer: true}}
@@ -60,9 +60,9 @@ func init() {
 		Formula: `With f the score of class 1, the data, less that of class 0, the noise, the noise's density q and a constant c,
 
     mean_data σ(−d) + nu·mean_noise σ(d), d = f + c − ln q − ln nu, σ = softplus`,
-		Notes:   []string{"The column log_density is ln q; without it f + c becomes the logarithm of p/q.", "The baseline of meco, which needs fewer steps where data and noise are far apart."},
-		Hypers:  []optim.Hyper{number("nu", 1, 1e-9, inf, "rows of noise for each of data")},
-		Classes: 2, Unweighted: true,
+		Notes:    []string{"The column log_density is ln q; without it f + c becomes the logarithm of p/q.", "The baseline of meco, which needs fewer steps where data and noise are far apart."},
+		Hypers:   []optim.Hyper{number("nu", 1, 1e-9, inf, "rows of noise for each of data")},
+		Optional: []string{"log_density"}, Classes: 2, Unweighted: true,
 		Own: func(optim.Values, int) []layout.Tensor {
 			return []layout.Tensor{{Name: "constant", Shape: []int{1, 1}, Len: 1, NoDecay: true}}
 		},

@@ -45,6 +45,8 @@ type Def struct {
 	// Columns are those that a batch must have beside `logits` and `labels`: numbers that the
 	// data have of each example, or the scores of copies of it.
 	Columns []string
+	// Optional are numbers of each example that it reads if the data have them.
+	Optional []string
 	// Classes is how many the data must have; 0: any number.
 	Classes int
 	// Loss is the formula: a column with the loss of each example, whose mean by weight is

@@ -17,8 +17,8 @@ func init() {
 			"The loss is a sum, as in the authors' code, and not a mean: rates of sgd are smaller by the size of a batch.",
 			"It needs data with such copies. A column explained, 1 or 0, says which texts have reasons.",
 		},
-		Columns: []string{"rationale"},
-		Hypers:  []optim.Hyper{number("w1", 0.5, 0, inf, "weight of the labels"), number("w2", 0.5, 0, inf, "weight of the reasons")},
+		Columns: []string{"rationale"}, Optional: []string{"explained"},
+		Hypers: []optim.Hyper{number("w1", 0.5, 0, inf, "weight of the labels"), number("w2", 0.5, 0, inf, "weight of the reasons")},
 		Loss: func(b *Batch) tape.Value {
 			n := len(b.Labels)
 			loss := b.crossEntropy().Scale(b.Float("w1"))

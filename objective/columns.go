@@ -1,0 +1,28 @@
+package objective
+
+import (
+	"fmt"
+	"slices"
+
+	"tributary/optim"
+)
+
+// identifiers are the columns that only tell examples apart, which words do as well as numbers.
+var identifiers = []string{"auction", "list", "group", "counterpart"}
+
+// Doubt says what is likely a mistake in a column of a user's data, or nothing. words says that
+// its values number words in the order of their first rows. The zero Def is cross-entropy.
+func (d *Def) Doubt(column string, values []float64, words bool) string {
+	read := slices.Concat(d.Columns, d.Optional, []string{"weights"})
+	switch {
+	case !slices.Contains(read, column):
+		return "the objective does not read it: " + optim.Suggest(column, read)
+	case words && !slices.Contains(identifiers, column):
+		return "has words, which count as 0, 1, 2, … in the order of the rows: want numbers"
+	case column == "weights" && slices.ContainsFunc(values, func(x float64) bool { return x < 0 }):
+		return fmt.Sprintf("has %v, which rewards errors: want 0 or more", slices.Min(values))
+	case column == "group" && slices.ContainsFunc(values, func(x float64) bool { return x < 0 || x > 1 }):
+		return d.Name + " is for two groups, and its loss has no minimum for other values: want two words, or 0 and 1"
+	}
+	return ""
+}
