@@ -77,7 +77,7 @@ The copy maximises the second term.`,
 	Register(Def{
 		Name:  "comp_sum_adversarial",
 		Doc:   "comp_sum that resists adversarial changes of the features",
-		Paper: "Mao, Mohri and Zhong, ICML 2023, arXiv:2304.07288, recalled",
+		Paper: "Mao, Mohri and Zhong, arXiv:2304.07288, recalled",
 		Formula: `With the scores z of an example and z' of its adversarial copy, and D_k = (z'_y − z'_k) − (z_y − z_k),
 
     comp_sum(z/rho) + nu·|D|

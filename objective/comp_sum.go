@@ -9,7 +9,7 @@ func init() {
 	Register(Def{
 		Name:  "comp_sum",
 		Doc:   "a family from the exponential loss through cross-entropy to the absolute error; above 1 it resists wrong labels",
-		Paper: "Mao, Mohri and Zhong, ICML 2023, arXiv:2304.07288",
+		Paper: "Mao, Mohri and Zhong, arXiv:2304.07288",
 		Formula: `With p the softmax of the scores and y the label,
 
     (p_y^(τ−1) − 1)/(1−τ), and −ln p_y for τ = 1`,

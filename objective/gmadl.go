@@ -10,7 +10,7 @@ func init() {
 	Register(Def{
 		Name:  "gmadl",
 		Doc:   "forecasts of returns that have the right sign where much is to be won",
-		Paper: "Michankow, Sakowski and Slepaczuk, arXiv:2412.18405",
+		Paper: "arXiv:2412.18405",
 		Formula: `With the return r and the forecast f, by which the score of the second of two classes leads,
 
     −(σ(a·r·f) − 1/2)·|r|^b`,
@@ -26,7 +26,7 @@ func init() {
 	Register(Def{
 		Name:  "madl",
 		Doc:   "what forecasts of returns lose: a measure, which gmadl smooths for training",
-		Paper: "Michankow, Sakowski and Slepaczuk, arXiv:2309.10546",
+		Paper: "Michankow et al., arXiv:2309.10546",
 		Formula: `With the return r and the forecast f,
 
     −sign(r·f)·|r|`,

@@ -10,7 +10,7 @@ func init() {
 	Register(Def{
 		Name:  "oko",
 		Doc:   "sets of examples: which class is there twice? Rare classes are seen as often as frequent ones, and probabilities are honest",
-		Paper: "Muttenthaler et al., ICLR 2024, arXiv:2307.02661; LukasMut/OKO models/oko_head.py",
+		Paper: "Muttenthaler et al., ICLR 2024, arXiv:2307.02245; LukasMut/OKO models/oko_head.py",
 		Formula: `A set has two examples of a class y and one of each of k other classes, all drawn evenly. With z the sum of the scores of its members,
 
     −ln softmax(z)_y`,

@@ -9,7 +9,7 @@ func init() {
 	Register(Def{
 		Name:  "rationale_contrastive",
 		Doc:   "decides by the words that people gave as reasons",
-		Paper: "Resck et al., NAACL 2024, arXiv:2404.03098; visual-ds/plausible-nlp-explanations",
+		Paper: "Resck et al., Findings of NAACL 2024, arXiv:2404.03098; visual-ds/plausible-nlp-explanations",
 		Formula: `With the cross-entropy l of each text, and the scores r_0 of it reduced to its reasons and r_1 … of it reduced to other words,
 
     Σ w1·l + w2·(ln Σ_j exp(r_j,y) − r_0,y)`,

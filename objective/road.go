@@ -14,7 +14,7 @@ func init() {
 	Register(Def{
 		Name:  "road",
 		Doc:   "keeps an adversary from guessing the group of people from their score, most where it finds that easy",
-		Paper: "Grari et al., ICLR 2024, arXiv:2310.18413; axa-rev-research/ROAD-fairness models/Road.py, Broad.py",
+		Paper: "Grari et al., arXiv:2310.18413; axa-rev-research/ROAD-fairness models/Road.py, Broad.py",
 		Formula: `With f the score of class 1 less that of class 0, an adversary g and its loss l in guessing the group (0 or 1) from f,
 
     −ln p_y − lambda·r·l, where r has the mean 1 in each group

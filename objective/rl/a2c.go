@@ -6,7 +6,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:    "a2c",
 		Doc:     "advantage actor-critic: one gradient for each short rollout; with staleness −1 it is A3C",
-		Paper:   "Mnih et al., ICML 2016, arXiv:1602.01783; vwxyzjn/a2c_is_a_special_case_of_ppo",
+		Paper:   "Mnih et al., arXiv:1602.01783; vwxyzjn/a2c_is_a_special_case_of_ppo",
 		Formula: `    −ln π·A + vf_coef·(V − R)² − ent_coef·H`,
 		Notes:   []string{"It equals ppo with one epoch, the whole rollout as the batch, lambda 1 and normalize none."},
 		Hypers:  withDefaults(actorCriticHypers(), map[string]any{"lambda": 1.0, "normalize": "none"}),

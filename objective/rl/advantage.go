@@ -18,7 +18,7 @@ const (
 
 // GAE returns the generalised advantage estimates and the value targets.
 //
-// Schulman et al., ICLR 2016, arXiv:1506.02438.
+// Schulman et al., arXiv:1506.02438.
 func (t Trace) GAE(gamma, lambda float64, timeLimit string) (advantages, returns []float64) {
 	n := len(t.Rewards)
 	advantages, returns = make([]float64, n), make([]float64, n)

@@ -16,7 +16,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "ailboost",
 		Doc:   "imitates stored moves: a discriminator against a weighted replay buffer gives the reward",
-		Paper: "Chang et al., ICLR 2024; Cornell-RL/ailboost agent/boosting.py",
+		Paper: "arXiv:2404.08513; Cornell-RL/ailboost agent/boosting.py",
 		Formula: `Each rollout is a weak learner that enters the buffer with the weight eta. The discriminator D descends along
 
     rkl    exp(−D(expert)) + D(buffer)

@@ -19,7 +19,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "dae",
 		Doc:   "direct advantage estimation: PPO with advantages that a network learns from whole segments",
-		Paper: "Pan et al., NeurIPS 2022; hrpan/dae algo/custom_ppo/ppo.py",
+		Paper: "hrpan/dae algo/custom_ppo/ppo.py",
 		Formula: `With A = f − Σ π_old·f, and for each start t of a segment of n steps,
 
     e = Σ_(k≥t) gamma^(k−t)·(r − A) + gamma^(n−t)·V(s_n) − V(s_t)
@@ -40,7 +40,7 @@ the loss is vf_coef·e² plus the clipped surrogate of A/√(mean Σ π_old·A²
 	objective.Register(objective.Def{
 		Name:  "dae_offpolicy",
 		Doc:   "direct advantage estimation from old moves, with a term for the luck of transitions",
-		Paper: "Pan and Schölkopf, ICLR 2024, arXiv:2402.12874",
+		Paper: "ICLR 2024, arXiv:2402.12874",
 		Formula: `As dae, with A centred under the present policy, V(s_n) of the target, and r − A − gamma·B in the sum, where
 
     B = b(s, a, s′) − Σ p(s′|s, a)·b

@@ -21,7 +21,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "ippo",
 		Doc:   "independent PPO: the agents of a team share a policy, and each sees its own observation",
-		Paper: "de Witt et al. 2020, arXiv:2011.09533 (recalled); marlbenchmark/on-policy r_mappo.py",
+		Paper: "arXiv:2011.09533 (recalled); marlbenchmark/on-policy r_mappo.py",
 		Formula: `The clipped surrogate of ppo. With R standardised by running moments, the critic descends along
 
     max(Huber(R − V), Huber(R − V_clipped))`,

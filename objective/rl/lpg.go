@@ -9,7 +9,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "ta_lpg",
 		Doc:   "learned policy gradient: a recurrent network with given weights says what policy and critic should become",
-		Paper: "Oh et al., NeurIPS 2020; Jackson et al., ICLR 2024; EmptyJackson/groove models/lpg.py",
+		Paper: "arXiv:2402.05828; EmptyJackson/groove models/lpg.py",
 		Formula: `A GRU reads (r, done, π, e(y), e(y′)) backwards in time, with the column time also the agent's age and lifetime, and gives π̂ and ŷ:
 
     ln π·π̂ + target_coeff·KL(y‖ŷ)`,

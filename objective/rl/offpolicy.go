@@ -91,7 +91,7 @@ func softPolicy(more tensors) *objective.Policy {
 // soft is the loss of soft actor-critic with a state value, for moves with these rewards and
 // next observations.
 //
-// Haarnoja et al., ICML 2018, arXiv:1801.01290.
+// Haarnoja et al., arXiv:1801.01290.
 func soft(b *batch, rewards value, next func() value) value {
 	target := rewards.Add(future(b, column(b, "next_values", func() value { return critic.target(b, next()) }))).Stop()
 	cost := column(b, "logp_pi", func() value { return LogProbability(b, b.Get("logits"), drawn(b, "")) }).Scale(b.Float("temperature"))

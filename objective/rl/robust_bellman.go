@@ -12,7 +12,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "robust_bellman",
 		Doc:   "Q-learning without a target, on the Huber or absolute Bellman error",
-		Paper: "Patterson, Liao and White, arXiv:2205.08464; rlai-lab/Regularized-GradientTD TDRC.py",
+		Paper: "arXiv:2205.08464; rlai-lab/Regularized-GradientTD TDRC.py",
 		Formula: `The model's scores are action values. A second network h regresses d = r + gamma·max Q′ − Q. With ψ the identity, the clip to ±tau or the sign, the parameters move along
 
     correction    ψ(d)·∇Q − gamma·ψ(h)·∇Q′

@@ -10,7 +10,7 @@ import (
 // of the truly best of them over the behaviour policy, divided by the standard deviation of
 // their true values. It is NaN for k below 2. Of equal estimates the later ranks first.
 //
-// Kiyohara et al., ICLR 2024; hakuhodo-technologies/scope-rl.
+// As in hakuhodo-technologies/scope-rl.
 func SharpeAtK(estimates, truth []float64, behaviour float64, k int) float64 {
 	if k < 2 {
 		return math.NaN()

@@ -18,7 +18,7 @@ func init() {
 	objective.Register(objective.Def{
 		Name:  "trpo",
 		Doc:   "trust region policy optimisation: a natural-gradient step of bounded divergence in each round",
-		Paper: "Schulman et al., ICML 2015, arXiv:1502.05477; openai/baselines trpo_mpi.py",
+		Paper: "Schulman et al., arXiv:1502.05477; openai/baselines trpo_mpi.py",
 		Formula: `With the gradient g of mean(ρ·A) and the Hessian F of KL(π_old‖π) plus damping, conjugate gradients solve F·v = g. The step
 
     v·√(2·max_kl/(v·F·v))

@@ -51,7 +51,7 @@ func (p Process) Minimal(gamma float64) []float64 {
 	return without(p.shaped(potential, gamma))
 }
 
-// EPIC is the canonical form of Gleave et al. (ICLR 2021) under uniform distributions. Its mean is
+// EPIC is the canonical form of that name under uniform distributions. Its mean is
 // 0, so the EPIC distance is half the [Distance] in the 2-norm.
 func (p Process) EPIC(gamma float64) []float64 {
 	means := each(p.States(), func(s int) float64 { return solve.Sum(slices.Concat(p.Reward[s]...)) / float64(p.States()*p.Actions()) })
@@ -62,7 +62,7 @@ func (p Process) EPIC(gamma float64) []float64 {
 // Distance is the STARC distance of two canonical forms in a p-norm, which may be infinite: 0 for
 // rewards that order all policies alike, 2 for opposite ones.
 //
-// Skalse et al., arXiv:2309.15257 (recalled).
+// STARC, arXiv:2309.15257 (recalled).
 func Distance(a, b []float64, p float64) float64 {
 	na, nb := cmp.Or(length(a, p), 1), cmp.Or(length(b, p), 1)
 	return length(each(len(a), func(i int) float64 { return a[i]/na - b[i]/nb }), p)
