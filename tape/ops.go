@@ -468,8 +468,12 @@ func (a Value) Scatter(idx []int, rows int) Value {
 	clear(d)
 	n := a.node()
 	if n.cols == 1 {
-		for i, to := range idx {
-			d[to] += n.data[i]
+		for i, x := 0, n.data; i < len(idx); { // the sum of a run stays in a register
+			to, sum := idx[i], d[idx[i]]
+			for ; i < len(idx) && idx[i] == to; i++ {
+				sum += x[i]
+			}
+			d[to] = sum
 		}
 		return v
 	}
