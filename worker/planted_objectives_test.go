@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Each of these faults fails a test of its package. Without TRIBUTARY_LONG=1 it is only
-// checked that they can be planted.
+// Each of these faults fails a test, of its own package unless another stands before the name.
+// Without TRIBUTARY_LONG=1 it is only checked that they can be planted.
 func TestPlantedInObjectives(t *testing.T) {
 	for _, f := range []struct{ name, file, right, wrong, test string }{
 		{"a stopped factor that is not", "objective/active_passive.go", `Pow(b.Float("gamma")).Stop()`, `Pow(b.Float("gamma"))`, "TestGolden"},
@@ -20,6 +20,13 @@ func TestPlantedInObjectives(t *testing.T) {
 		{"the batch for the group", "objective/road.go", "a.Scatter(of, 2).Gather(of).Div(n.Gather(of))", "a.Sum().Div(n.Sum())", "TestGolden"},
 		{"a shadow one update late", "optim/shadow.go", "r.rate, s.Out)", "r.rate, s.W)", "TestShadow"},
 		{"the part of another rank", "worker/streams.go", "= s.parts[rank][at]", "= s.parts[0][at%len(s.parts[0])]", "TestDraws"},
+
+		// Policies. A stale "as before" is sim/faults/planted/before.txt.
+		{"the present model for the one that sampled", "objective/rl/distribution.go", `b.Get("old_logp").Plus(0)`, "logp(b).Stop()", "TestGolden"},
+		{"truncated for terminated", "world/games.go", "oneIf(m.Terminated)", "oneIf(m.Terminated || m.Truncated)", "TestOnlyTerminationEndsTheFuture"},
+		{"a target one update late", "worker/alone.go", "Moves(work.Step)", "Moves(max(1, work.Step)-1)", "cmd/ps TestTargetIsOnTime"},
+		{"the scores of an earlier reference", "worker/rollouts.go", " || !same(s.at, w)", "", "TestReferenceScoresFollow"},
+		{"a rollout drawn anew after a move", "worker/gradient.go", "c.states.load(ctx, w, work, c.keeps())", "nil", "e2e TestPolicySameBits/ppo_with_kills"},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			file, err := filepath.Abs(filepath.Join("..", f.file))
@@ -35,9 +42,15 @@ func TestPlantedInObjectives(t *testing.T) {
 				os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, file, faulty), 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^"+f.test+"$", filepath.Dir(file)).CombinedOutput()
-			if !strings.Contains(string(out), "--- FAIL: "+f.test) {
-				t.Errorf("not found: %v\n%s", err, out)
+			pkg, test, elsewhere := strings.Cut(f.test, " ")
+			if !elsewhere {
+				pkg, test = filepath.Dir(f.file), f.test
+			}
+			cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-run", "^"+test+"$", "../"+pkg)
+			cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay) // also for programs that the test builds
+			out, err := cmd.CombinedOutput()
+			if t.Logf("%s", out); !strings.Contains(string(out), "--- FAIL: "+test) {
+				t.Errorf("not found: %v", err)
 			}
 		})
 	}
