@@ -26,6 +26,7 @@ type Evaluated struct {
 	// Measures are all that the job reports, in the order of [job.Spec.Measures]: by the
 	// first models are judged.
 	Measures []measure.Value
+	Params   []float32 // that were evaluated
 }
 
 // Alone trains the task's synchronous job in this goroutine, without a cluster, whose bits
@@ -134,7 +135,8 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 		if each == nil || s.Eval.Every == 0 && u < s.Steps || s.Eval.Every > 0 && u%s.Eval.Every != 0 && u < s.Steps {
 			continue
 		}
-		measures, err := t.task.Measure(t.rule.Point(optim.Eval))
+		params := t.rule.Point(optim.Eval)
+		measures, err := t.task.Measure(params)
 		if err != nil {
 			return nil, err
 		}
@@ -143,7 +145,7 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 				return nil, fmt.Errorf("%w after %d updates", ErrNotFinite, u)
 			}
 		}
-		m := Evaluated{Step: u, Measures: measures}
+		m := Evaluated{Step: u, Measures: measures, Params: params}
 		m.Loss, _ = measure.Find(measures, measure.TestLoss.Name)
 		m.Accuracy, _ = measure.Find(measures, measure.Accuracy.Name)
 		if err := each(m); err != nil {

@@ -1,6 +1,7 @@
-# The claims that `go run ./examples/papers` tries, as changes to digits.yaml with 300 steps. With `first`, a
+# The claims that `go run ./examples/papers` tries, as changes to digits.yaml with 300 steps, or to `job`. With `first`, a
 # job of these settings runs before; in `then`, MODEL is its model's file and RATE the learning rate.
 - name: calibration
+  curves: true
   measure: calibration error
   set: [data.keep=300, data.label_noise=0.2, steps=600]
   variants:
@@ -70,6 +71,7 @@
   set: ["model={kind: softmax, hidden: []}", ranks=2, objective=latency_nas]
   variants: [{name: lambda 0, set: [objective.hyper.lambda=0]}, {name: lambda 0.03}]
 - name: worst-rank
+  curves: true
   measure: loss of the worst class
   set: ["model={kind: softmax, hidden: []}", ranks=10, data.partition.kind=classes, data.partition.classes=1]
   variants:
@@ -78,6 +80,7 @@
     - {name: spectral_risk, set: [aggregate.rule=spectral_risk]}
     - {name: group_dro, set: [aggregate.rule=group_dro]}
 - name: memory
+  curves: true
   measure: accuracy
   set: [ranks=2, data.partition.kind=classes, data.partition.classes=5]
   first: ["aggregate={rule: constant, hyper: {weights: [1, 0]}}"]
@@ -93,6 +96,7 @@
   variants:
     - {name: fine-tuning}
     - {name: aqc, set: [objective=aqc], then: &keeps [objective.past=MODEL, objective.hyper.lambda=10]}
+    - {name: neural_consolidation, set: [objective=neural_consolidation], then: [objective.past=MODEL]}
     - {name: diagonal (EWC), set: [objective=aqc, objective.hyper.curvature=diagonal], then: *keeps}
 - name: representations
   measure: accuracy of nearest neighbours
@@ -109,3 +113,27 @@
   measure: accuracy
   first: [steps=30]
   variants: [{name: all alike}, {name: USEFUL, then: [data.upsample=MODEL]}]
+- name: adaptation
+  measure: loss after a step on the client
+  job: |
+    model: {kind: mlp, hidden: [32]}
+    federated: {clients: 20, rounds: 30, fraction_train: 0.5, holdout: 0.3, partition: {kind: classes, classes: 2}, local: {epochs: 1, batch: 10}}
+  rates: [0.03, 0.1, 0.3, 1]
+  set: [federated.local.lr=RATE]
+  variants:
+    - {name: FedAvg}
+    - {name: FOMAML, set: [strategy=FOMAML, federated.local.adapt=0.3]}
+    - {name: MAML, set: [strategy=MAML, federated.local.adapt=0.3]}
+- name: surrogates
+  measure: test loss
+  job: |
+    model: {kind: softmax, hidden: []}
+    federated: {clients: 2, rounds: 5, local: {epochs: 1, batch: 128}}
+  rates: &wide [0.3, 1, 3, 10, 30]
+  set: [federated.local.lr=RATE]
+  variants: [{name: sgd}, {name: SSO, set: [federated.local.surrogate=10]}]
+- name: predicted-gradients
+  measure: test loss
+  job: "{model: {kind: softmax, hidden: []}, steps: 40, ranks: 4, optimizer: {rule: sgd, schedule: {kind: constant}}}"
+  rates: *wide
+  variants: [{name: sgd, set: [optimizer.hyper.lr=RATE]}, {name: optex, set: [optimizer.rule=optex, optimizer.hyper.lr=RATE]}]

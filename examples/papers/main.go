@@ -1,13 +1,15 @@
 // Command papers tries the claims of claims.yaml, which need a measure that jobs do not report
 // or one job after another.
 //
-//	go run ./examples/papers [NAME…]
+//	go run ./examples/papers [-out DIR] [NAME…]
 package main
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"math"
@@ -17,17 +19,21 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 
 	"tributary/checkpoint"
+	"tributary/curves"
 	"tributary/job/jobfile"
 	"tributary/layout"
+	"tributary/sim/federated"
+	"tributary/watch"
 	"tributary/worker"
 )
 
 var (
 	//go:embed digits.yaml
-	baseJob []byte
+	baseJob string
 	//go:embed claims.yaml
 	claimsFile []byte
 )
@@ -35,12 +41,15 @@ var (
 // Each variant takes the rate that is best with tuneSeed, and is measured with seeds from 1.
 const tuneSeed, seeds = 100, 5
 
-var rates = []float64{0.003, 0.01, 0.03}
+var usualRates = []float64{0.003, 0.01, 0.03}
 
 // claim compares variants of a job by one of the measures.
 type claim struct {
 	Name, Measure string
-	Set           []string // for all jobs
+	Job           string    // YAML in the place of digits.yaml with 300 steps and the rate
+	Rates         []float64 // in the place of usualRates; RATE in a setting stands for one
+	Curves        bool      // the measure is drawn by step
+	Set           []string  // for all jobs
 	// First, if given, is set in a job that runs before. MODEL in Then stands for its model's file.
 	First, Then []string
 	Variants    []variant
@@ -52,85 +61,117 @@ type variant struct {
 }
 
 func main() {
+	out := flag.String("out", "", "folder for the pictures of claims with curves")
+	flag.Parse()
 	var claims []claim
 	if err := yaml.Unmarshal(claimsFile, &claims); err != nil {
 		log.Fatal(err)
 	}
-	for _, name := range os.Args[1:] {
+	for _, name := range flag.Args() {
 		if !slices.ContainsFunc(claims, func(c claim) bool { return c.Name == name }) {
 			log.Fatalf("examples/papers/claims.yaml has no claim %q", name)
 		}
 	}
 	for _, c := range claims {
-		if len(os.Args) > 1 && !slices.Contains(os.Args, c.Name) {
+		if flag.NArg() > 0 && !slices.Contains(flag.Args(), c.Name) {
 			continue
 		}
-		fmt.Printf("%s: %s\n", c.Name, c.Measure)
-		for _, v := range c.Variants {
-			if err := c.report(v); err != nil {
-				log.Fatalf("%s, %s: %v", c.Name, v.Name, err)
-			}
+		if err := c.compare(*out); err != nil {
+			log.Fatalf("%s: %v", c.Name, err)
 		}
 	}
 }
 
-// report tunes a variant and prints how it does.
-func (c *claim) report(v variant) error {
+// compare reports all variants and, with a folder, draws their curves.
+func (c *claim) compare(dir string) error {
+	fmt.Printf("%s: %s\n", c.Name, c.Measure)
+	panel := curves.Panel{Label: c.Measure, Aside: true}
+	for _, v := range c.Variants {
+		line, err := c.report(v)
+		if err != nil {
+			return fmt.Errorf("%s: %w", v.Name, err)
+		}
+		panel.Lines = append(panel.Lines, line)
+	}
+	if dir == "" || !c.Curves {
+		return nil
+	}
+	return curves.Chart(filepath.Join(dir, "paper-"+c.Name+".svg"), "updates", false, panel)
+}
+
+// tune returns the best rate of a variant.
+func (c *claim) tune(v variant) (float64, error) {
+	rates, by := c.Rates, measures[c.Measure]
+	if rates == nil {
+		rates = usualRates
+	}
 	rate, best := rates[0], math.Inf(-1)
 	for _, r := range rates {
-		x, _, err := c.run(v, r, tuneSeed)
+		m, err := c.run(v, r, tuneSeed)
 		if err != nil {
-			return err
+			return 0, err
 		}
-		if x *= measures[c.Measure].sign; x > best {
+		if x := by.sign * by.of(m); x > best {
 			rate, best = r, x
 		}
 	}
+	return rate, nil
+}
+
+// report tunes a variant, prints how it does and returns its mean curve.
+func (c *claim) report(v variant) (curves.Line, error) {
+	line := curves.Line{Name: v.Name}
+	rate, err := c.tune(v)
+	if err != nil {
+		return line, err
+	}
 	var values, accuracies [seeds]float64
 	for i := range seeds {
-		var err error
-		if values[i], accuracies[i], err = c.run(v, rate, i+1); err != nil {
-			return err
+		m, err := c.run(v, rate, i+1)
+		if err != nil {
+			return line, err
 		}
+		values[i], accuracies[i] = measures[c.Measure].of(m), m.accuracy()
+		if i == 0 {
+			line.X, line.Y = m.curve.X, make([]float64, len(m.curve.Y))
+		}
+		floats.AddScaled(line.Y, 1.0/seeds, m.curve.Y)
 	}
 	mean, deviation := stat.MeanStdDev(values[:], nil)
 	fmt.Printf("  %-24s %.3f ± %.3f  (rate %v, accuracy %.3f)\n", v.Name, mean, deviation, rate, stat.Mean(accuracies[:], nil))
-	return nil
+	return line, nil
 }
 
-// run trains a variant and measures the model.
-func (c *claim) run(v variant, rate float64, seed int) (value, accuracy float64, err error) {
+// run trains a variant.
+func (c *claim) run(v variant, rate float64, seed int) (_ *trained, err error) {
 	dir, err := os.MkdirTemp("", "papers-")
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	file := filepath.Join(dir, "model.safetensors")
-	sets := slices.Concat([]string{"steps=300", fmt.Sprint("seed=", seed), fmt.Sprint("optimizer.hyper.lr=", rate)}, c.Set, v.Set)
-	if c.First != nil {
-		m, err := trainWith(slices.Concat(sets, c.First))
+	words := strings.NewReplacer("MODEL", file, "RATE", fmt.Sprint(rate))
+	sets := []string{fmt.Sprint("seed=", seed)}
+	if c.Job == "" {
+		sets = append(sets, "steps=300", "eval.every=20", "optimizer.hyper.lr=RATE")
+	}
+	if sets = slices.Concat(sets, c.Set, v.Set); c.First != nil {
+		m, err := c.train(slices.Concat(sets, c.First), words)
 		if err == nil {
 			err = m.save(file)
 		}
 		if err != nil {
-			return 0, 0, err
+			return nil, err
 		}
 	}
-	for _, set := range slices.Concat(c.Then, v.Then) {
-		sets = append(sets, strings.NewReplacer("MODEL", file, "RATE", fmt.Sprint(rate)).Replace(set))
-	}
-	m, err := trainWith(sets)
-	if err != nil {
-		return 0, 0, err
-	}
-	return measures[c.Measure].of(m), m.accuracy(), nil
+	return c.train(slices.Concat(sets, c.Then, v.Then), words)
 }
 
-// trainWith runs the base job with assignments as ps up --set takes them.
-func trainWith(sets []string) (*trained, error) {
-	s, err := jobfile.Parse(baseJob)
+// train runs the claim's job with assignments as ps up --set takes them.
+func (c *claim) train(sets []string, words *strings.Replacer) (*trained, error) {
+	s, err := jobfile.Parse([]byte(cmp.Or(c.Job, baseJob)))
 	for i := 0; err == nil && i < len(sets); i++ {
-		err = jobfile.Set(s, sets[i])
+		err = jobfile.Set(s, words.Replace(sets[i]))
 	}
 	if err != nil {
 		return nil, err
@@ -139,13 +180,21 @@ func trainWith(sets []string) (*trained, error) {
 	if m.Task, err = worker.NewTask(s); err != nil {
 		return nil, err
 	}
-	if m.params, err = m.Alone(context.Background(), nil); err != nil {
+	if m.model, err = m.NewModel(); err != nil {
 		return nil, err
 	}
-	if m.calibration, err = m.Calibration(m.params); err != nil {
-		return nil, err
+	switch ctx := context.Background(); {
+	case s.IsFederated():
+		_, m.params, err = federated.Run(ctx, m.Task, federated.Options{}, func(*watch.Round) error { return nil })
+	case c.Curves:
+		m.params, err = m.Alone(ctx, func(e worker.Evaluated) error {
+			m.params = e.Params
+			m.curve.X, m.curve.Y = append(m.curve.X, float64(e.Step)), append(m.curve.Y, measures[c.Measure].of(m))
+			return nil
+		})
+	default:
+		m.params, err = m.Alone(ctx, nil)
 	}
-	m.model, err = m.NewModel()
 	return m, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 
+	"tributary/curves"
 	"tributary/dataset"
 	"tributary/internal/rng"
 	"tributary/train"
@@ -16,9 +17,9 @@ import (
 // trained is a finished model with its data.
 type trained struct {
 	*worker.Task
-	model       train.Model
-	params      []float32
-	calibration float64
+	model  train.Model
+	params []float32
+	curve  curves.Line // of the claim's measure
 }
 
 const higher, lower = 1, -1
@@ -29,7 +30,9 @@ var measures = map[string]struct {
 	of   func(*trained) float64
 }{
 	"accuracy":                                  {higher, (*trained).accuracy},
-	"calibration error":                         {lower, func(m *trained) float64 { return m.calibration }},
+	"calibration error":                         {lower, (*trained).calibration},
+	"test loss":                                 {lower, (*trained).loss},
+	"loss after a step on the client":           {lower, (*trained).adapted},
 	"loss of the worst class":                   {lower, (*trained).worstClass},
 	"accuracy under attack":                     {higher, (*trained).attacked},
 	"accuracy of nearest neighbours":            {higher, (*trained).neighbours},
@@ -62,6 +65,41 @@ func (m *trained) accuracy() float64 { return m.accuracyOn(m.Test.X) }
 func (m *trained) accuracyOn(x []float32) float64 {
 	_, right := m.model.Eval(m.params, x, m.Test.Y, m.Test.N)
 	return float64(right) / float64(m.Test.N)
+}
+
+func (m *trained) loss() float64 {
+	loss, _ := m.model.Eval(m.params, m.Test.X, m.Test.Y, m.Test.N)
+	return loss
+}
+
+func (m *trained) calibration() float64 {
+	x, err := m.Calibration(m.params)
+	if err != nil {
+		return math.NaN()
+	}
+	return x
+}
+
+// adapted is the clients' mean loss on their held-out examples, after a gradient step on the others.
+func (m *trained) adapted() (mean float64) {
+	const rate = 0.3 // federated.local.adapt of the claim
+	gather := func(examples []int) ([]float32, []int32) {
+		x, y := make([]float32, len(examples)*m.Train.Dim), make([]int32, len(examples))
+		m.Train.Gather(examples, x, y)
+		return x, y
+	}
+	w := make([]float32, len(m.params))
+	for client, part := range m.Parts {
+		x, y := gather(part)
+		m.model.Grad(m.params, x, y, len(y), w)
+		for i, g := range w {
+			w[i] = m.params[i] - rate*g
+		}
+		x, y = gather(m.Held[client])
+		loss, _ := m.model.Eval(w, x, y, len(y))
+		mean += loss / float64(len(m.Parts))
+	}
+	return mean
 }
 
 func (m *trained) worstClass() float64 {
