@@ -299,6 +299,19 @@ func TestFirstOutlivesServer(t *testing.T) {
 	s.begins("long", x)
 }
 
+// beforeJob calls do before a job is written.
+type beforeJob struct {
+	authority.Authority
+	do func()
+}
+
+func (b beforeJob) CAS(ctx context.Context, op authority.Op) (uint64, error) {
+	if strings.HasPrefix(op.Key, admin.JobPrefix) {
+		b.do()
+	}
+	return b.Authority.CAS(ctx, op)
+}
+
 // TestForgottenFirst: parts of a first checkpoint that never became a job's go after an
 // hour. Those of a job that has not begun stay.
 func TestForgottenFirst(t *testing.T) {
@@ -306,10 +319,10 @@ func TestForgottenFirst(t *testing.T) {
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(1000)
-	if _, err := admin.SubmitFrom(t.Context(), s.auth, record("waits", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))}); err != nil {
+	// A server that sees the job renames its parts.
+	if _, err := admin.SubmitFrom(t.Context(), beforeJob{s.auth, stop}, record("waits", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))}); err != nil {
 		t.Fatal(err)
 	}
-	stop()
 	left := checkpoint.Arrival{Dir: checkpoint.Dir{Path: filepath.Join(s.dir, "ps-1", "gone")}, Digest: "abc"}
 	noError(t, left.Put(0, []byte("half")))
 	files, err := filepath.Glob(filepath.Join(s.dir, "ps-1", "*", ".first-*"))
