@@ -59,6 +59,9 @@ func (r *replay) read(s *job.Spec) error {
 			}
 			err = c.take(l.Decision, uint64(len(r.ends)))
 		}
+		if err != nil && isRecord(in.Bytes()) {
+			return fmt.Errorf("line %d: this server missed decision %d: merge the files of all servers with ps decisions FILE… > all.jsonl", n, c.led.N+1)
+		}
 		if err != nil && n == 1 {
 			return errors.New("it does not begin like a decisions.jsonl: want that file of a run")
 		}
@@ -79,6 +82,13 @@ func (r *replay) read(s *job.Spec) error {
 		return fmt.Errorf("it has decisions for %d rounds, and the job has %d: want the whole file of the same job, or federated.rounds: %d if that run was stopped", n, s.Federated.Rounds, n)
 	}
 	return nil
+}
+
+// isRecord reports whether a line stands for decisions that its server missed.
+func isRecord(b []byte) bool {
+	_, noDecision := ledger.Decode(b)
+	_, err := ledger.DecodeRecord(b)
+	return noDecision != nil && err == nil
 }
 
 func readLine(b []byte) (l line, err error) {
