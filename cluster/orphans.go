@@ -44,22 +44,35 @@ func (l label) names(name string) bool {
 	return err == nil && rec.Name == name
 }
 
-// reportOrphans says what to do about jobs that the store lacks. If this process saw them being
-// lost, it reserves their names.
+// reportOrphans says what to do about jobs that the store lacks.
 func (n *Node) reportOrphans(ctx context.Context) {
-	all, _ := n.orphaned(ctx) // others say that the store or the disk is away
-	if len(all) == 0 {
-		return
+	if names := n.reserveOrphans(ctx); len(names) > 0 {
+		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: ps restore", "jobs", strings.Join(names, ","))
 	}
-	names := slices.Sorted(maps.Keys(all))
-	if n.opts.LostAt > 0 {
-		for _, name := range names {
-			if _, err := n.opts.Auth.CAS(ctx, authority.Op{Key: admin.LostKey(name)}); err != nil && !errors.Is(err, authority.ErrConflict) {
-				n.opts.Logger.Warn("the name of a lost job is not reserved", "job", name, "err", err)
-			}
+}
+
+// reserveOrphans returns the names of jobs that the store lacks. It reserves those that this process saw
+// being lost, and those that were interrupted. Others stay free, for scripts that start a new broker for each run.
+func (n *Node) reserveOrphans(ctx context.Context) []string {
+	all, _ := n.orphaned(ctx) // others say that the store or the disk is away
+	for name, l := range all {
+		if deleted, _ := n.deleted(ctx, name, l); deleted || n.opts.LostAt == 0 && !n.interrupted(l) {
+			continue
+		}
+		if _, err := n.opts.Auth.CAS(ctx, authority.Op{Key: admin.LostKey(name)}); err != nil && !errors.Is(err, authority.ErrConflict) {
+			n.opts.Logger.Warn("the name of a lost job is not reserved", "job", name, "err", err)
 		}
 	}
-	n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: ps restore", "jobs", strings.Join(names, ","))
+	return slices.Sorted(maps.Keys(all))
+}
+
+// interrupted reports whether a job of a cluster had checkpoints and had not finished, as far as this node knows.
+func (n *Node) interrupted(l label) bool {
+	if n.opts.OneMachine {
+		return false
+	}
+	o, _ := n.orphan(l) // its decisions are read before anything can fail
+	return len(o.Decided.Cuts) > 0 && !o.Decided.Finished
 }
 
 // orphans answers with what this node has of jobs that the store lacks, by name.

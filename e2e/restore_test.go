@@ -67,6 +67,32 @@ func TestLostStore(t *testing.T) {
 	r.ps(0, "submitted", "submit", write(t, r.spec))
 }
 
+// TestLostStoreAndRestart: when all processes end with the store, the same job is still not submitted over its checkpoints.
+func TestLostStoreAndRestart(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, endless(t))
+	r.workers()
+	r.checkpoints()
+	var servers []string
+	for name, p := range r.procs {
+		p.kill()
+		p.exits(patience)
+		if strings.HasPrefix(name, "ps-") {
+			servers = append(servers, name)
+		}
+	}
+	r.loseStore()
+	for _, name := range servers {
+		r.server(name)
+	}
+	r.orphaned(1)
+	r.ps(1, "ps restore "+r.spec.Name, "submit", write(t, r.spec))
+	r.ps(0, "continues", "restore", "--yes")
+	r.workers()
+	r.checkpoints()
+	r.asUndisturbed()
+}
+
 // TestOneBrokerBecomesThree, and then all three stores are removed, together with one server and
 // all but the checkpoints and their marks on the others.
 func TestOneBrokerBecomesThree(t *testing.T) {

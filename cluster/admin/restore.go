@@ -19,7 +19,7 @@ import (
 	"tributary/ledger"
 )
 
-// LostKey is written by servers that saw the store of a job disappear. It reserves the name: a
+// LostKey is written by servers that have a job which the store has lost. It reserves the name: a
 // job that was submitted again, say by a restarted script, would overwrite the checkpoints.
 func LostKey(job string) string { return "lost." + job }
 

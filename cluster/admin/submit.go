@@ -54,10 +54,10 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been broken off
 			return nil, err
 		}
-		if err := CheckLost(ctx, a, rec.Name); err != nil {
+		placed, pipe, err := placeJob(ctx, a, rec)
+		if err := CheckLost(ctx, a, rec.Name); err != nil { // the servers found have reserved their names by now
 			return nil, err
 		}
-		placed, pipe, err := placeJob(ctx, a, rec)
 		if err != nil || first == nil {
 			return create(ctx, a, rec, placed, err)
 		}
