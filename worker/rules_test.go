@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -201,8 +202,14 @@ func travels(p *plan.Pipeline, g []float32) []float32 {
 	return out
 }
 
-// inCluster trains the job with real servers and workers.
-func inCluster(t *testing.T, s *job.Spec) []float32 {
+// inCluster trains the job with real servers and workers. Time is virtual, so waiting for heartbeats costs nothing.
+func inCluster(t *testing.T, s *job.Spec) (params []float32) {
+	synctest.Test(t, func(t *testing.T) { params = inClusterNow(t, s) })
+	return params
+}
+
+// inClusterNow is [inCluster] on the caller's clock.
+func inClusterNow(t *testing.T, s *job.Spec) []float32 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
