@@ -44,6 +44,7 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	}
 	s.Numerics, s.NumericsFrom = c.led.Numerics, c.led.NumericsFrom/c.cfg.Phases
 	s.Checkpoint = s.Cut.Step / c.cfg.Phases
+	s.Step = max(s.Step, s.Checkpoint) // a new coordinator has not heard the shards of a dead server
 	s.Rollbacks, s.RankMoves = c.led.Rollbacks, c.led.Moves
 	s.Nodes, s.OneCopy, s.ShardMoves = c.nodes(now), c.oneCopy(now), c.led.ShardMoves
 	if c.moving() {
