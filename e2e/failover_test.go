@@ -88,6 +88,10 @@ func TestLostServers(t *testing.T) {
 	r := newRigAt(t, moving(t), newTrio(t, "", false).urls[0])
 	r.workers()
 	first := r.safe()
+	await(t, patience, say("the events are not stored after the checkpoint"), func() bool {
+		_, err := r.auth.Get(t.Context(), admin.HistoryKey(r.spec.Name))
+		return err == nil
+	})
 	s := first
 	for i := 0; ; i++ {
 		victim := s.Coordinator
@@ -160,6 +164,7 @@ func TestMoves(t *testing.T) {
 	})
 	r.safe()
 	r.command("drain", "ps-1").succeeds()
+	await(t, patience, say("ps nodes does not show it"), func() bool { return strings.Contains(r.command("nodes").succeeds(), "alive, leaving") })
 	r.destroy("ps-1")
 	r.safe("ps-1")
 	if out := r.command("resume", "moves", "--shards", "5").succeeds(); !strings.Contains(out, "has 5 shards") {

@@ -30,9 +30,13 @@ func TestMain(m *testing.M) {
 		}
 	}
 	// Most of the time is spent waiting, so more tests run at a time than there
-	// are processors.
+	// are processors; fewer with the race detector, under which they compute.
+	parallel := "6"
+	if raceBuilt {
+		parallel = "3"
+	}
 	if f := flag.Lookup("test.parallel"); f.Value.String() == fmt.Sprint(runtime.GOMAXPROCS(0)) {
-		if err := f.Value.Set("8"); err != nil {
+		if err := f.Value.Set(parallel); err != nil {
 			panic(err)
 		}
 	}

@@ -16,7 +16,7 @@ const (
 	pollEvery = 10 * time.Millisecond
 	// patience is the longest wait for anything that must happen: generous,
 	// because the machine may be busy with other things.
-	patience = 90 * time.Second
+	patience = 3 * time.Minute
 )
 
 // await polls until cond holds; what describes the state at the end.
