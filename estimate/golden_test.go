@@ -1,15 +1,14 @@
 package estimate
 
 import (
-	"compress/gzip"
 	"encoding/json"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"tributary/internal/golden"
 	"tributary/layout"
 	"tributary/optim"
 )
@@ -54,12 +53,7 @@ type recorded struct {
 
 func readGolden(t *testing.T, path string) (cases []*recorded) {
 	t.Helper()
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	z, err := gzip.NewReader(f)
+	b, err := golden.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +66,7 @@ func readGolden(t *testing.T, path string) (cases []*recorded) {
 		Hyper map[string]any
 		Cases []map[string]any
 	}
-	if err := json.NewDecoder(z).Decode(&all); err != nil {
+	if err := json.Unmarshal(b, &all); err != nil {
 		t.Fatal(path, err)
 	}
 	for _, c := range all.Cases {

@@ -3,7 +3,6 @@
 package golden
 
 import (
-	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"fmt"
@@ -16,8 +15,8 @@ import (
 	"testing"
 )
 
-// Dir has a package's files. TRIBUTARY_GOLDEN names another folder.
-var Dir = cmp.Or(os.Getenv("TRIBUTARY_GOLDEN"), filepath.Join("testdata", "golden"))
+// Dir has a package's files.
+var Dir = filepath.Join("testdata", "golden")
 
 // Values are inputs or expectations by name.
 type Values map[string]any
@@ -79,7 +78,7 @@ func Objective(t *testing.T, root, name string, replay func(c *Case)) {
 }
 
 func replayFile(t *testing.T, path string, replay func(c *Case)) {
-	b, err := open(path)
+	b, err := Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,9 +106,19 @@ func replayFile(t *testing.T, path string, replay func(c *Case)) {
 	}
 }
 
-func open(path string) ([]byte, error) {
-	if filepath.Ext(path) != ".gz" {
+// Open reads a golden file. In place of a packed one it reads that of the same name below the
+// folder in TRIBUTARY_GOLDEN, if that is set.
+func Open(path string) ([]byte, error) {
+	name, packed := strings.CutSuffix(filepath.Base(path), ".gz")
+	if !packed {
 		return os.ReadFile(path)
+	}
+	if other := os.Getenv("TRIBUTARY_GOLDEN"); other != "" {
+		found, _ := filepath.Glob(filepath.Join(other, "*", name))
+		if len(found) != 1 {
+			return nil, fmt.Errorf("TRIBUTARY_GOLDEN: %d files %s in the folders of %s, want one", len(found), name, other)
+		}
+		return os.ReadFile(found[0])
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -219,7 +228,7 @@ func flat(v reflect.Value, to *[]float64) string {
 // Read returns the cases of a file that has a form of its own.
 func Read[C any](t *testing.T, name string) []C {
 	t.Helper()
-	b, err := open(filepath.Join(Dir, name+".json.gz"))
+	b, err := Open(filepath.Join(Dir, name+".json.gz"))
 	var f struct{ Cases []C }
 	if err == nil {
 		err = json.Unmarshal(b, &f)

@@ -37,7 +37,7 @@ func RecordsOf(t *testing.T, path string, replay func(r Record)) {
 		Tolerance struct{ Rel, Abs float64 }
 		Cases     []Values
 	}
-	b, err := open(path)
+	b, err := Open(path)
 	if err = cmp.Or(err, json.Unmarshal(b, &f)); err != nil {
 		t.Fatal(err)
 	}
