@@ -8,6 +8,8 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/job"
 	"tributary/job/plan"
 )
 
@@ -42,6 +44,9 @@ func (s *server) follow(ctx context.Context, name string) (r reply, err error) {
 			return r, err
 		}
 	}
+	if err := s.lookAgain(ctx, name); err != nil {
+		return r, err
+	}
 	had := s.followed
 	if r.Final, err = s.newest(ctx); err != nil {
 		return r, err
@@ -52,6 +57,33 @@ func (s *server) follow(ctx context.Context, name string) (r reply, err error) {
 		r.Params, err = s.lay(s.followed.Params)
 	}
 	return r, err
+}
+
+// lookAgain notices that the job that is followed was deleted or changed, or that another has
+// taken its name.
+func (s *server) lookAgain(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.Patience)
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	e, err := auth.Get(ctx, admin.JobKey(name))
+	if errors.Is(err, authority.ErrNotFound) {
+		return fmt.Errorf("job %q was deleted: there is nothing to follow until it is made again", name)
+	}
+	if err != nil || e.Revision == s.revision { // the broker may be coming back, which reading waits for
+		return nil
+	}
+	rec, err := job.DecodeRecord(e.Value)
+	if err != nil {
+		return err
+	}
+	pipe, err := plan.Compile(rec)
+	if err == nil {
+		s.pipe, s.revision, s.followed = pipe, e.Revision, nil
+	}
+	return err
 }
 
 // newest brings s.followed up to date and reports whether the job has ended.

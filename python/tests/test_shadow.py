@@ -72,6 +72,19 @@ class Shadow(unittest.TestCase):
         with self.assertRaisesRegex(tributary.TributaryError, "no shadow: make the job with optimizer.shadow"):
             tributary.follow(network(), "job", nats=self.cluster.nats)
 
+    def test_another_job_takes_the_name(self) -> None:
+        """A follower hears at once that its job was deleted, and goes on with the next of that name."""
+        first, second, other = network(1), network(2), network(3)
+        settings = {"optimizer": {"shadow": {"reference": True}}}
+        self.optimizer(first, settings=settings).close()
+        with tributary.follow(other, "job", nats=self.cluster.nats) as follower:
+            self.assertEqual(values(other), values(first))
+            self.assertIn("is deleted", self.cluster.ps("delete", "job", "--force", "--yes"))
+            with self.assertRaisesRegex(tributary.TributaryError, "was deleted"):
+                follower.update()
+            self.optimizer(second, settings=settings)
+            self.assertEqual((follower.update(), values(other)), (True, values(second)))
+
     def test_state_of_torch(self) -> None:
         """It has no shadow, which begins as the parameters; moves count its updates, too."""
         model = network()
