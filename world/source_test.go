@@ -147,7 +147,8 @@ func TestStoredMoves(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := file.String()
-	for _, form := range []string{text, strings.ReplaceAll(text, "\n", "\r"), "\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n;;\r\n").Replace(text)} {
+	for _, form := range []string{text, "sep=,\nMoves; by hand\n\n" + text, strings.ReplaceAll(text, ",-", ",−"), strings.ReplaceAll(text, "\n", "\r"),
+		"\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n;;\r\n").Replace(text)} {
 		read, err := s.ReadMoves([]byte(form))
 		if !slices.EqualFunc(read, slices.Concat(played...), func(a, b Move) bool {
 			return a.Action == b.Action && a.Reward == b.Reward && a.Terminated == b.Terminated && slices.Equal(a.Observation, b.Observation) && slices.Equal(a.Next, b.Next)
@@ -158,7 +159,7 @@ func TestStoredMoves(t *testing.T) {
 	head, _, _ := strings.Cut(text, "\n")
 	const rest = ",0,0,0,0,0,0,0,0,0"
 	for file, want := range map[string]string{
-		"": "no column action", head: "no moves", head + ",observation_4": "observation_4 is one too many", head + "\n1,2": "line 2: 2 cells",
+		"": "no column action", head: "no moves", head + ",observation_4": "observation_4 is one too many", head + "\n1,2": "line 2: 2 cells", "\ntitle\n" + head + "\n1,2": "line 4: 2 cells",
 		head + "\n0,2,1,0" + rest: "from 0 to 1", head + "\n0,1,NaN,0" + rest: `line 2: reward is "NaN"`, head + "\n0,1,1,2" + rest: "want 0 or 1",
 	} {
 		if _, err := s.ReadMoves([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,10 +47,7 @@ func WriteMoves(w io.Writer, episodes []Episode) error {
 // names, and others are ignored. Beside semicolons or tabs a comma is a decimal point.
 func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	w := s.World.(*games)
-	file = bytes.TrimLeft(file, "\ufeff\r\n")
-	if !bytes.Contains(file, []byte("\n")) {
-		file = bytes.ReplaceAll(file, []byte("\r"), []byte("\n"))
-	}
+	file = fromHeader(file)
 	rows := csv.NewReader(bytes.NewReader(file))
 	if i := bytes.IndexAny(file, ",;\t|"); i >= 0 {
 		rows.Comma = rune(file[i])
@@ -90,6 +88,22 @@ func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	}
 }
 
+// headerLine matches a line with the names of columns.
+var headerLine = regexp.MustCompile(`(?im)^.*next[_ ]observation`)
+
+// fromHeader returns a file with empty lines in place of what stands above the names of its
+// columns, such as a title or a spreadsheet's sep=.
+func fromHeader(file []byte) []byte {
+	newline := []byte("\n")
+	if file = bytes.TrimPrefix(file, []byte("\ufeff")); !bytes.Contains(file, newline) {
+		file = bytes.ReplaceAll(file, []byte("\r"), newline)
+	}
+	if at := headerLine.FindIndex(file); at != nil {
+		return append(bytes.Repeat(newline, bytes.Count(file[:at[0]], newline)), file[at[0]:]...)
+	}
+	return file
+}
+
 // locate returns the place of each name in a header.
 func locate(head, names []string) ([]int, error) {
 	at := slices.Repeat([]int{-1}, len(names))
@@ -103,14 +117,14 @@ func locate(head, names []string) ([]int, error) {
 		}
 	}
 	if i := slices.Index(at, -1); i >= 0 {
-		return nil, fmt.Errorf("the first line names no column %s", names[i])
+		return nil, fmt.Errorf("the header names no column %s", names[i])
 	}
 	return at, nil
 }
 
 // cell reads a number of the named column.
 func (w *games) cell(name, text string, decimalComma bool) (float32, error) {
-	if text = strings.TrimSpace(text); decimalComma {
+	if text = strings.ReplaceAll(strings.TrimSpace(text), "−", "-"); decimalComma {
 		text = strings.Replace(text, ",", ".", 1)
 	}
 	flag := name == "terminated" || name == "truncated"
