@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"image/gif"
 	"io"
@@ -60,8 +59,11 @@ func (c *playCmd) play(out io.Writer) error {
 	} else if teller, ok := p.World.(world.Teller); ok {
 		lines = append(lines, teller.Tell(p.Models, c.Episodes, k)...)
 	}
-	if err := errors.Join(err, p.Err()); err != nil {
+	if err != nil {
 		return err
+	}
+	if err := p.Err(); err != nil {
+		return fmt.Errorf("%w: %s compares a policy with the one that its job began with; say where that is now with --set model.init=FILE", err, p.Name)
 	}
 	_, err = fmt.Fprintln(out, strings.Join(lines, "\n"))
 	return err
@@ -69,8 +71,8 @@ func (c *playCmd) play(out io.Writer) error {
 
 func (c *playCmd) change(s *job.Spec) error {
 	for _, set := range c.Set {
-		if key, _, _ := strings.Cut(set, "="); key != "world" && key != "world.name" && !strings.HasPrefix(key, "world.hyper") {
-			return fmt.Errorf("--set %s: a trained policy takes world.hyper only", set)
+		if key, _, _ := strings.Cut(set, "="); key != "world" && key != "world.name" && key != "model.init" && !strings.HasPrefix(key, "world.hyper") {
+			return fmt.Errorf("--set %s: a trained policy takes model.init and world.hyper only", set)
 		}
 		if err := jobfile.Set(s, set); err != nil {
 			return fmt.Errorf("--set %s: %w", set, err)
@@ -81,20 +83,24 @@ func (c *playCmd) change(s *job.Spec) error {
 
 // newestModel lets runs/*/model.safetensors stand for the latest run.
 func newestModel(paths []string) (newest string, _ error) {
-	var when time.Time
+	when, folder := time.Time{}, false
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		if err != nil {
 			return "", err
 		}
-		if info.IsDir() {
-			path = filepath.Join(path, modelFile)
-		}
 		if !info.ModTime().Before(when) {
-			newest, when = path, info.ModTime()
+			newest, when, folder = path, info.ModTime(), info.IsDir()
 		}
 	}
-	return newest, nil
+	if !folder {
+		return newest, nil
+	}
+	path := filepath.Join(newest, modelFile)
+	if _, err := os.Stat(path); err != nil {
+		return "", fmt.Errorf("%s has no %s: want a model file, or the folder of a run that has finished", newest, modelFile)
+	}
+	return path, nil
 }
 
 func listEpisodes(all []world.Episode) (lines []string) {

@@ -214,10 +214,15 @@ func TestPlay(t *testing.T) {
 	for name, sets := range map[string]string{"pole": "world=cartpole", "chain": "world=chain", "letters": "world=letters", "digits": ""} {
 		savePolicy(t, name, sets+" steps=1")
 	}
+	savePolicy(t, "continued", "world=letters steps=1 model.init=letters")
+	if err := os.Rename("letters", "moved"); err != nil {
+		t.Fatal(err)
+	}
 	for _, x := range []struct{ model, out, set, want string }{
-		{"pole", "pole.gif", "", "mean of 3"}, {"letters", "", "", "in letters\n"}, {"pole", "", "world.hyper.agents=2", "terminated"},
+		{"continued", "", "", "--set model.init=FILE"}, {"continued", "", "model.init=moved", "reward began at"}, {".", "", "", "folder of a run"},
+		{"pole", "pole.gif", "", "mean of 3"}, {"moved", "", "", "in letters\n"}, {"pole", "", "world.hyper.agents=2", "terminated"},
 		{"pole", "", "world.name=pendulum", "trained in cartpole and cannot play pendulum"}, {"pole", "", "steps=3", "world.hyper only"}, {"pole", "x.png", "", "want a .gif"},
-		{"chain", "x.gif", "", "no picture"}, {"letters", "x.csv", "", "no moves"}, {"digits", "", "", "is no policy"},
+		{"chain", "x.gif", "", "no picture"}, {"moved", "x.csv", "", "no moves"}, {"digits", "", "", "is no policy"},
 	} {
 		var out strings.Builder
 		err := (&playCmd{Models: []string{x.model}, Episodes: 3, Out: x.out, Set: strings.Fields(x.set)}).play(&out)
