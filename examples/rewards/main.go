@@ -36,19 +36,24 @@ func main() {
 	}
 	behaviour := p.Values(uniform, gamma)[0]
 	fmt.Printf("SharpeRatio@3 of exact estimates %.3f, of biased ones %.3f\n", rl.SharpeAtK(truth, truth, behaviour, 3), rl.SharpeAtK(estimates, truth, behaviour, 3))
-	fmt.Printf("Pareto regret of trying each policy once %.3f\n", rl.ParetoRegret(arms, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}))
+	const rounds = 9000
+	low, high := slices.Min(truth), slices.Max(truth)
+	pulled := rl.Exp3P(len(arms), rounds, 1, func(_, arm int) float64 { return (truth[arm] - low) / (high - low) })
+	fmt.Printf("Pareto regret per round of trying each policy in turn %.3f, of EXP3.P %.3f\n",
+		rl.ParetoRegret(arms, []int{0, 1, 2, 3, 4, 5, 6, 7, 8})/9, rl.ParetoRegret(arms, pulled)/rounds)
 
-	losses := []float64{0.5, 3, 1}
-	fmt.Printf("CAMRL trains together with chance %.3f; task 0 gives the others %.3f\n", rl.MultiTaskChance(500, losses), transfer(losses, 0)[1:])
+	losses, weights := []float64{0.5, 3, 1}, [][]float64{{1, 2}, {1, 1.5}, {-1, 0.5}}
+	fmt.Printf("CAMRL trains together with chance %.3f; task 0 gives the others %.3f\n", rl.MultiTaskChance(500, losses), transfer(losses, weights, 0)[1:])
 }
 
-// transfer fits a task's row of the transfer matrix.
-func transfer(losses []float64, task int) []float64 {
+// transfer fits the row of the transfer matrix of the task that is trained first.
+func transfer(losses []float64, weights [][]float64, task int) []float64 {
 	row := make([]float64, len(losses))
 	for k := range 10 {
 		x := new(tape.Tape).Column(row)
 		reference, ranking := rl.TransferTerms(x, losses, task, 0.2)
-		row = rl.FrankWolfe(row, tape.Grad(nil, reference.Add(ranking), x)[0].Data(), 0.05, k)
+		loss := reference.Add(ranking).Add(rl.TransferError(x, nil, weights, nil, task))
+		row = rl.FrankWolfe(row, tape.Grad(nil, loss, x)[0].Data(), 0.05, k)
 	}
 	for i := range row {
 		row[i] = max(row[i], 0)

@@ -36,6 +36,25 @@ func TransferTerms(row tape.Value, losses []float64, task int, mu float64) (refe
 	return reference, square(rank.Sub(soft)).Sum()
 }
 
+// TransferError is the third term of that row: how far the weights of each task that is yet to be
+// trained lie from what this task and those before it give them. given[j][s] is what task j gives
+// task s; trained lists the tasks before.
+func TransferError(row tape.Value, given, weights [][]float64, trained []int, task int) tape.Value {
+	t := row.Tape()
+	sum, own := t.Number(0), t.Column(weights[task])
+	for s, w := range weights {
+		if s == task || slices.Contains(trained, s) {
+			continue
+		}
+		rest := slices.Clone(w)
+		for _, j := range trained {
+			addScaled(rest, -given[j][s], weights[j])
+		}
+		sum = sum.Add(square(t.Column(rest).Sub(own.Mul(Rows(row, s, 1, 1)))).Sum())
+	}
+	return sum
+}
+
 // AutoWeighted adds terms, each divided by the variance of its history, and the logarithms of
 // the deviations.
 func AutoWeighted(terms []float64, history [][]float64) (sum float64) {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"tributary/internal/rng"
 )
 
 // SharpeAtK judges estimates of policies' values by the k policies that they rank first: the gain
@@ -44,4 +46,32 @@ func ParetoRegret(means [][]float64, pulled []int) (regret float64) {
 		regret += ParetoGap(means, means[arm])
 	}
 	return regret
+}
+
+// Exp3P pulls one of so many arms in each round, for rewards from 0 to 1, and returns which. An arm
+// that is best in one objective is undominated, so on any one it keeps the Pareto regret small.
+// That the paper's algorithm is this one is unconfirmed.
+//
+// Auer et al., 2002, with the constants for a known number of rounds.
+func Exp3P(arms, rounds int, seed uint64, pull func(round, arm int) float64) (pulled []int) {
+	n := float64(arms)
+	bonus := math.Sqrt(math.Log(n) / (n * float64(rounds)))
+	rate, explore := 0.95*bonus, min(1, 1.05*n*bonus)
+	gains, logp, k := make([]float64, arms), make([]float64, arms), rng.New(seed, "exp3p")
+	for round := range rounds {
+		top, sum := slices.Max(gains), 0.0
+		for _, g := range gains {
+			sum += math.Exp(rate * (g - top))
+		}
+		for i, g := range gains {
+			logp[i] = math.Log((1-explore)*math.Exp(rate*(g-top))/sum + explore/n)
+		}
+		arm := Sample(logp, k.With(uint64(round)))
+		for i := range gains {
+			gains[i] += bonus * math.Exp(-logp[i])
+		}
+		gains[arm] += pull(round, arm) * math.Exp(-logp[arm])
+		pulled = append(pulled, arm)
+	}
+	return pulled
 }
