@@ -89,7 +89,7 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 // forRoom is the wait of a job whose shards fit nowhere, or nil.
 func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
 	gone := slices.DeleteFunc(c.Unheard(now), func(node string) bool { return !c.lost(node, now) })
-	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) {
+	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.overfull() {
 		return nil
 	}
 	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)

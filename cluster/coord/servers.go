@@ -80,11 +80,7 @@ func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration
 	var nodes []place.Node
 	for _, name := range c.servers.Staying(now) {
 		s := c.servers.Get(name)
-		n := place.Node{Name: name, Room: shards, Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }}
-		if s.Memory > 0 && c.cfg.Takes != nil {
-			n.Room = sort.Search(shards, func(held int) bool { return c.cfg.Takes(held+1, shards) > s.Memory })
-		}
-		nodes = append(nodes, n)
+		nodes = append(nodes, place.Node{Name: name, Room: c.room(s, shards), Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }})
 	}
 	if len(nodes) == 0 {
 		return nil, errNoServer
@@ -102,8 +98,28 @@ func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration
 	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, plan.Rounded(c.cfg.Takes(each, shards)), strings.Join(has, "; "))
 }
 
+// overfull reports whether an owner that has yet to load its shards lacks the memory for them.
+func (c *Coordinator) overfull() bool {
+	held := map[string]int{}
+	for _, node := range c.placed.Nodes() {
+		held[node]++
+	}
+	return slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool {
+		s := c.servers.Get(o.Node)
+		return s != nil && (c.led.Timeline == 0 || c.restarted(o)) && c.room(s, len(c.shards)) < held[o.Node]
+	})
+}
+
+// room is how many of so many shards a server has the memory for.
+func (c *Coordinator) room(s *roster.Server, shards int) int {
+	if s.Memory == 0 || c.cfg.Takes == nil {
+		return shards
+	}
+	return sort.Search(shards, func(held int) bool { return c.cfg.Takes(held+1, shards) > s.Memory })
+}
+
 // begin drafts a timeline that starts from a checkpoint. It is nil while an owner is silent and not
-// yet lost, or while the shards of a lost one fit nowhere.
+// yet lost, or while shards that are in no server's memory fit nowhere.
 func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decision {
 	unheard := c.Unheard(now)
 	if slices.ContainsFunc(unheard, func(node string) bool { return !c.lost(node, now) }) {
@@ -112,7 +128,7 @@ func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decisi
 	d := &ledger.Decision{Kind: ledger.Begin, Timeline: c.led.Timeline + 1, CutTimeline: from.Timeline, Step: from.Step}
 	nodes, err := c.fitShards(cmp.Or(c.reshard, len(c.shards)), from, now)
 	if err != nil {
-		if len(unheard) > 0 {
+		if len(unheard) > 0 || c.overfull() {
 			return nil
 		}
 		nodes = c.placed.Nodes()

@@ -119,3 +119,21 @@ func TestAdopt(t *testing.T) {
 		t.Errorf("after the lead of another: %+v", outs)
 	}
 }
+
+// Other jobs have left too little memory: shards are not loaded, at the start or after a restart.
+func TestOverfull(t *testing.T) {
+	takes := func(c *Config) { c.Takes = func(held, _ int) int64 { return int64(held) * 2e9 } }
+	fresh := newOffice(t, takes)
+	fresh.join("a", 1)
+	fresh.join("b", 2)
+	again := ledger.Server{Node: "ps-2", Process: 20}
+	for _, o := range []*office{fresh, running(t, takes)} {
+		timeline := o.c.led.Timeline
+		o.serve(time.Second, roster.Beat{Server: ps1, Memory: 3e9}, roster.Beat{Server: again, Memory: 1e9})
+		o.status("another server: 1 of its 2 shards take about 2.0 GB on a server, and ps-1 has 3.0 GB, room for 1; ps-2 has 1.0 GB, room for 0")
+		o.serve(time.Second, roster.Beat{Server: ps1, Memory: 3e9}, roster.Beat{Server: again, Memory: 3e9})
+		if o.c.led.Timeline != timeline+1 {
+			t.Errorf("timeline %d after %d", o.c.led.Timeline, timeline)
+		}
+	}
+}
