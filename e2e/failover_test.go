@@ -196,6 +196,30 @@ func TestMoves(t *testing.T) {
 	r.endsUndisturbed()
 }
 
+// TestFinishedKeepsCopies: all servers of a finished job are lost and replaced in turn, while nobody asks for it.
+func TestFinishedKeepsCopies(t *testing.T) {
+	long(t, "copies of a finished job")
+	r := newRig(t, moving(t, "steps=20", "servers=2", "shards=2"))
+	r.workers()
+	want := r.final()
+	for _, name := range []string{"ps-1", "ps-2"} {
+		r.procs[name].kill()
+		r.procs[name].exits(patience)
+	}
+	r.server("ps-2") // the job is at rest there
+	r.procs["ps-2"].says("is up", patience)
+	for i, lost := range []string{"ps-1", "ps-2"} {
+		r.destroy(lost)
+		name := fmt.Sprint("ps-new-", i)
+		r.server(name)
+		await(t, patience, say(name+" takes no copies"), func() bool {
+			files, _ := checkpoint.Find(filepath.Join(r.dir, name))
+			return len(files) == 2
+		})
+	}
+	same(t, r.final(), want)
+}
+
 // TestFinishedOutlives: the model of a finished job can be read after one of its servers was drained, and
 // its coordinator's was lost.
 func TestFinishedOutlives(t *testing.T) {

@@ -98,6 +98,11 @@ func (h *Host) parts(id ledger.CutID) []ledger.Part {
 	return parts
 }
 
+// copying reports whether the server fetches files, with success so far, or is about to.
+func (h *Host) copying() bool {
+	return h.busy > 0 && h.trouble == "" || h.led.Finished && h.now < h.audits
+}
+
 // copy fetches the files that this server is to have a copy of, the most urgent first.
 func (h *Host) copy() {
 	if h.now < h.lookAt || !h.listed || h.cfg.OneMachine || h.flags&roster.Leaving != 0 {

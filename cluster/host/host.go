@@ -74,7 +74,8 @@ type Host struct {
 	said   roster.Beat // the last heartbeat
 	saidAt time.Duration
 	calls  time.Duration // until when this server needs the others of a finished job
-	called time.Duration // and until when another one does
+	called time.Duration // and until when another one does, or files are copied
+	audits time.Duration // until when it looks for files of a finished job that lack a copy
 	outs   []Out
 }
 
@@ -139,6 +140,9 @@ func (h *Host) settle() []Out {
 	if h.needed() {
 		h.copy()
 	}
+	if h.copying() {
+		h.called = max(h.called, h.now+time.Second)
+	}
 	if !h.Asleep() {
 		h.beat()
 	}
@@ -173,8 +177,10 @@ func (h *Host) hear(b *roster.Beat) {
 	if h.servers.Hear(b, h.now) {
 		h.said = roster.Beat{} // it has not heard of this one either
 	}
-	if b.Is(roster.Calls) {
+	if b.Is(roster.Calls | roster.Copying) {
 		h.called = h.now + time.Second
+	}
+	if b.Is(roster.Calls) {
 		h.rouse()
 	}
 	if h.led.Finished && b.Is(roster.Leads) && b.Node == h.Leader() { // its coordinator may rest
@@ -228,7 +234,7 @@ func (h *Host) beat() {
 	if h.leads {
 		b.Flags |= roster.Leads
 	}
-	if h.busy > 0 && h.trouble == "" {
+	if h.copying() {
 		b.Flags |= roster.Copying
 	}
 	if h.now < h.calls {
@@ -260,6 +266,19 @@ func (h *Host) Wake(now time.Duration) []Out {
 	h.call()
 	return h.settle()
 }
+
+// Audit has the servers of a finished job tell each other their files, and replace lost copies. Its coordinator
+// and its shards stay at rest.
+func (h *Host) Audit(now time.Duration) []Out {
+	h.enter(now)
+	if (h.led.Finished || !h.read) && !h.cfg.OneMachine {
+		h.audits = now + callsFor
+	}
+	return h.settle()
+}
+
+// Auditing reports whether [Host.Audit] is still at work.
+func (h *Host) Auditing() bool { return !h.read && h.now < h.audits || h.led.Finished && h.copying() }
 
 func (h *Host) call() {
 	if h.led.Finished {

@@ -134,3 +134,24 @@ func TestBacklog(t *testing.T) {
 		}
 	}
 }
+
+// A finished job gets a lost copy back without a coordinator, however long that takes, and sleeps again.
+func TestAudit(t *testing.T) {
+	file := roster.File{Part: part, Seal: 7}
+	s := newScene(t, "a", nil)
+	s.led.Finished = true
+	s.pass(time.Minute)
+	s.others = map[string]roster.Files{"b": {file}}
+	if s.pass(time.Second); !s.Asleep() || len(s.took(Fetch)) > 0 {
+		t.Fatal("it does not rest")
+	}
+	s.outs = s.Audit(s.now)
+	s.pass(time.Minute)
+	if slices.ContainsFunc(s.outs, func(o Out) bool { return o.Kind == Lead || o.Kind == Rouse }) || len(s.took(Fetch)) != 1 || s.Asleep() || !s.Auditing() {
+		t.Fatalf("it does not wait for its copy alone: %+v", s.copies)
+	}
+	s.Fetched(file, "b", false, nil, s.now)
+	if s.pass(3 * time.Second); !s.Asleep() || s.Auditing() {
+		t.Error("it stays awake")
+	}
+}

@@ -29,7 +29,7 @@ const (
 	Leads   Flag = 1 << iota // it runs the coordinator
 	Leaving                  // it gives up what it has, and takes nothing
 	Exits                    // and then its process ends, even if there is no other
-	Copying                  // it fetches files, with success so far
+	Copying                  // it fetches files, with success so far, or looks for those of a finished job
 	Calls                    // it needs the others, although the job has finished
 	Reopens                  // it serves the model of a finished job in place of an earlier process
 )
