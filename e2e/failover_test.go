@@ -196,6 +196,29 @@ func TestMoves(t *testing.T) {
 	r.endsUndisturbed()
 }
 
+// TestGiveUpServer: a job that waits for ever for a lost server cannot stop, and is told to replace it. So is
+// a finished one.
+func TestGiveUpServer(t *testing.T) {
+	long(t, "timeouts.replace of a job that waits")
+	r := newRig(t, moving(t, "timeouts.replace=0s"))
+	r.workers()
+	first := r.safe()
+	r.refuses("changes only while it stands still", "resume", "moves", "--set", "timeouts.replace=2s")
+	r.destroy(first.Coordinator)
+	r.until("it waits", func(s *watch.Status) bool { return s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForServer })
+	r.ps(0, "gone for good: ps resume moves --set timeouts.replace=", "status", "moves")
+	r.ps(0, "has timeouts.replace 2s", "resume", "moves", "--set", "timeouts.replace=2s")
+	sameWorkers(t, first, r.safe(first.Coordinator))
+	r.endsUndisturbed()
+
+	r = newRig(t, moving(t, "timeouts.replace=0s", "steps=20"))
+	r.workers()
+	want := r.final()
+	r.destroy(r.status().Coordinator)
+	r.ps(0, "has timeouts.replace 2s", "resume", "moves", "--set", "timeouts.replace=2s")
+	same(t, r.final(), want)
+}
+
 // TestFinishedKeepsCopies: all servers of a finished job are lost and replaced in turn, while nobody asks for it.
 func TestFinishedKeepsCopies(t *testing.T) {
 	long(t, "copies of a finished job")

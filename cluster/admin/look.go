@@ -131,6 +131,6 @@ func (l *Look) silent(ctx context.Context, s *watch.Status, at Where, old bool) 
 			}
 		}
 	}
-	w.Hint = cmp.Or(w.Hint, "It does not answer. ") + watch.ReplaceHint(time.Duration(l.Job.Spec.Timeouts.Replace))
+	w.Hint = cmp.Or(w.Hint, "It does not answer. ") + watch.ReplaceHint(l.Job.Name, time.Duration(l.Job.Spec.Timeouts.Replace))
 	return w
 }

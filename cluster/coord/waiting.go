@@ -131,7 +131,10 @@ func (c *Coordinator) owners(shards []int) []string {
 }
 
 func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
-	w := &watch.Wait{Kind: watch.ForServer, Names: c.owners(shards), Hint: "It does not answer. " + watch.ReplaceHint(c.cfg.Replace)}
+	w := &watch.Wait{Kind: watch.ForServer, Names: c.owners(shards), Hint: "It does not answer. " + watch.ReplaceHint(c.cfg.Job, c.cfg.Replace)}
+	if !c.cfg.Copies {
+		w.Hint = "It does not answer. " + watch.ServerHint
+	}
 	if c.led.Timeline == 0 && now-c.started < quietAfter {
 		w.Hint = "The job was submitted just now."
 	}

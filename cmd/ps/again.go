@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"tributary/cluster/admin"
@@ -45,6 +46,9 @@ func (c *resumeCmd) Run(ctx context.Context) error {
 		shards, err := c.shards(rec, &s)
 		if err != nil {
 			return fmt.Errorf("--shards %d: %w", *c.Shards, err)
+		}
+		if c.givesUp(&s) {
+			return c.giveUp(ctx, a, rec)
 		}
 		unbegun, ran := s.Timeline == 0 && s.Ended(), s.State == watch.Running
 		if len(c.Set) > 0 {
@@ -93,15 +97,28 @@ func (c *resumeCmd) shards(rec *job.Record, s *watch.Status) (int, error) {
 	return *c.Shards, admin.CheckShards(pipe, *c.Shards)
 }
 
-// amend changes the job as --set says and has it go on.
-func (c *resumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) (*job.Record, error) {
-	s, err := admin.StatusOf(ctx, link.NATS(), rec)
+// givesUp reports whether the command only sets timeouts.replace, of a job that can neither stop nor resume: it
+// waits for a server, or has finished.
+func (c *resumeCmd) givesUp(s *watch.Status) bool {
+	waits := !s.Ended() && s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForServer
+	return (waits || s.State == watch.Finished) && len(c.Set) == 1 && strings.HasPrefix(c.Set[0], "timeouts.replace=") && c.From == "" && c.Shards == nil
+}
+
+// giveUp changes such a job. Its servers begin their parts anew, from its latest checkpoint.
+func (c *resumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.Record) error {
+	now, err := c.changed(ctx, a, rec)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if !s.Ended() {
-		return nil, fmt.Errorf("job %q is %s, and changes only while it stands still: ps stop %s", rec.Name, s.State, rec.Name)
+	if _, _, err := admin.Amend(ctx, a, now); err != nil {
+		return named("--set", err)
 	}
+	fmt.Fprintf(cli.Out, "job %q has timeouts.replace %v; see ps status %[1]s\n", rec.Name, time.Duration(now.Spec.Timeouts.Replace))
+	return nil
+}
+
+// changed returns the job as --set wants it.
+func (c *resumeCmd) changed(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, error) {
 	now, err := admin.Job(ctx, a, rec.Name) // a copy of its own
 	if err != nil {
 		return nil, err
@@ -117,6 +134,22 @@ func (c *resumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	}
 	if err := cmp.Or(now.Spec.Validate(), rec.Spec.GoOnAs(now.Spec)); err != nil {
 		return nil, named("--set", err)
+	}
+	return now, nil
+}
+
+// amend changes the job as --set says and has it go on.
+func (c *resumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) (*job.Record, error) {
+	s, err := admin.StatusOf(ctx, link.NATS(), rec)
+	if err != nil {
+		return nil, err
+	}
+	if !s.Ended() {
+		return nil, fmt.Errorf("job %q is %s, and changes only while it stands still: ps stop %s", rec.Name, s.State, rec.Name)
+	}
+	now, err := c.changed(ctx, a, rec)
+	if err != nil {
+		return nil, err
 	}
 	if s.State == watch.Finished && c.From == "" && now.Spec.StepCount() <= s.Step {
 		if rec.Spec.IsSearch() {
