@@ -12,11 +12,13 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/coord"
 	"tributary/cmd/internal/cli"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
+	"tributary/ledger"
 	"tributary/watch"
 )
 
@@ -106,6 +108,23 @@ func longer(was *job.Spec, now *plan.Pipeline, made uint64) string {
 	}
 	return fmt.Sprintf("%d %ss in place of %d, which the schedule of the rate spans, too: after %d it goes on with %.3g, where it was %.3g",
 		now.Spec.StepCount(), unit(now.Spec), was.StepCount(), made, now.LR(made+1), before(max(made, 1)))
+}
+
+// awaitsStart reports whether the run ended before its job began, which then needs nothing but
+// its workers. The store knows: a coordinator says the same until it has read the decisions.
+func (u *up) awaitsStart(ctx context.Context, auth authority.Authority) (bool, error) {
+	decided, err := admin.ReadDecided(ctx, auth, u.rec.Name, ledger.State{Keep: u.pipe.Checkpoints})
+	if err != nil {
+		return false, err
+	}
+	led := decided.Sum()
+	if led.Timeline > 0 || led.Stopped || led.Halted {
+		return false, nil
+	}
+	if from := u.cmd.From; from != "" && from != coord.FromStart {
+		return false, fmt.Errorf("--from %s: the run has not begun, and has no checkpoint: leave it out", from)
+	}
+	return true, nil
 }
 
 // goOn resumes a job that was stopped, or any from where --from says. One that was

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -136,6 +137,34 @@ func TestUpStopped(t *testing.T) {
 	cancel()
 	if err := brief(filepath.Join(t.TempDir(), "run")).Run(ctx); !errors.Is(err, cli.ErrStopped) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// A run that was stopped after its job was submitted, and before its workers came, resumes.
+func TestResumeUnbegun(t *testing.T) {
+	c := brief(filepath.Join(t.TempDir(), "run"))
+	spec, err := c.load()
+	if err != nil {
+		t.Fatal(err)
+	}
+	u, err := c.prepare(spec)
+	if err == nil {
+		u.dir, err = newRun(c.Dir, spec, "ps up")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	u.log = slog.New(slog.DiscardHandler)
+	life, kill := context.WithCancel(t.Context())
+	crew := newCrew(life, u.log, 2)
+	crew.dismiss()
+	err = u.start(life, crew)
+	kill()
+	if err := errors.Join(err, crew.wait(), u.link.Close(), u.broker.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := (&upCmd{Resume: c.Dir}).Run(t.Context()); err != nil || readSummary(c.Dir).Step != spec.Steps {
+		t.Errorf("%v after %d steps", err, readSummary(c.Dir).Step)
 	}
 }
 
