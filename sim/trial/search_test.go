@@ -1,13 +1,20 @@
 package trial
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"tributary/client"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/search"
+	"tributary/sim/local"
 	"tributary/worker"
 )
 
@@ -93,4 +100,37 @@ func TestGrid(t *testing.T) {
 	if want := "[[0.01 0] [0.1 0] [1 0] [0.01 1] [0.1 1] [1 1]]"; fmt.Sprint(got) != want {
 		t.Errorf("%v (%v), want %s", got, err, want)
 	}
+}
+
+// A worker outwaits the trial of another that takes longer than any step of training would.
+func TestWorkersWaitForSlowTrials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		task := taskWith(t, "steps=2; workers=2; servers=1; search={trials: 4, parallel: 2, over: [{field: batch, values: [4, 8]}]}")
+		c, err := local.Start(t.Context(), local.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		rec, err := task.Record()
+		if err == nil {
+			rec, err = c.Submit(t.Context(), rec)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var slow errgroup.Group
+		slow.Go(func() error {
+			w, err := client.Join(t.Context(), client.Options{Conn: c.Connect("slow"), Job: rec.Name, Worker: "slow"})
+			if err != nil {
+				return err
+			}
+			_, err = w.Pull(t.Context())
+			<-time.After(11 * time.Minute) // of virtual time
+			return errors.Join(err, w.Close())
+		})
+		_, err = worker.Run(t.Context(), worker.Options{Data: c.Connect("fast"), Job: rec.Name, Name: "fast", Loaded: task.Set})
+		if err := errors.Join(err, slow.Wait()); err != nil {
+			t.Error(err)
+		}
+	})
 }

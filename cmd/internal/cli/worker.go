@@ -15,7 +15,7 @@ type WorkerRun struct {
 	Job      string        `help:"Name of the job to work for." required:"" placeholder:"NAME"`
 	Name     string        `help:"Name of this worker, unique in the job (default: the host's name and a number)." placeholder:"NAME"`
 	Replace  bool          `help:"Replace a live worker of the same name."`
-	Patience time.Duration `help:"Exit after this long without any message." default:"10m"`
+	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h)." placeholder:"DURATION"`
 	EOF      bool          `name:"until-eof" help:"Leave when standard input ends." hidden:""`
 	Direct
 	Broker
