@@ -58,7 +58,11 @@ class Zeroth(unittest.TestCase):
         before, opt = flat(model), self.join(model, "mistakes", steps=2, recompute=False)
         self.assertRaisesRegex(tributary.TributaryError, "needs a function", opt.step)
         self.assertRaisesRegex(tributary.TributaryError, "return the loss", opt.step, lambda: None)
+        self.assertRaisesRegex(tributary.TributaryError, "needs a function", opt.step, torch.tensor(1.0))
+        self.assertRaisesRegex(tributary.TributaryError, "leave backward", opt.step, lambda: model(torch.ones(1, 8)).sum().backward())
         self.assertTrue(torch.equal(flat(model), before))
-        opt.step(lambda: 1.0)
+        with self.assertLogs("tributary") as logs:
+            opt.step(lambda: 1.0)
+        self.assertIn("run the model inside", logs.output[0])
         with self.assertRaisesRegex(tributary.JobDiffers, "estimate.hyper.directions"):
             self.join(model, "mistakes", steps=2, recompute=False, directions=2)

@@ -29,6 +29,7 @@ class ZerothOrder(Optimizer):
         if options.get("group") is not None:
             raise ValueError("ZerothOrder has no gradients for a process group to average: let each process join the job by itself")
         estimate = {"rule": "directions", "hyper": {"directions": directions, "mu": mu, "draw": draw}}
+        self._varied = False  # whether any step saw different losses
         super().__init__(model, job, rule=rule, settings={"estimate": estimate, "encoding": "seeds", **(settings or {})}, **options)
 
     @staticmethod
@@ -38,8 +39,8 @@ class ZerothOrder(Optimizer):
 
     def _compute(self, closure: Optional[Callable[[], Any]], loss: Any, examples: float) -> Any:
         """Takes the losses of the rank that is due, and returns their mean."""
-        if closure is None:
-            raise TributaryError("step() needs a function that returns the loss: opt.step(lambda: loss_fn(model(x), y))")
+        if not callable(closure):
+            raise TributaryError("step() needs a function that returns the loss, and no backward(): opt.step(lambda: loss_fn(model(x), y))")
         if examples == 0:
             return None
         draws = [(g, g.get_state()) for g in self._generators if hasattr(g, "get_state")]
@@ -50,7 +51,12 @@ class ZerothOrder(Optimizer):
             self._install(lambda: params)
             for generator, state in draws:  # the same dropout at every point
                 generator.set_state(state)
-            value = forward()
+            try:
+                value = forward()
+            except RuntimeError as e:
+                if "does not require grad" not in str(e):
+                    raise
+                raise TributaryError("ZerothOrder takes losses alone: leave backward() out of the function given to step()") from e
             if value is None:
                 raise TributaryError("the function given to step() returned nothing: return the loss")
             losses.append(float(value))
@@ -60,6 +66,9 @@ class ZerothOrder(Optimizer):
             self.session.estimate(self._left[0], loss_at)
         finally:
             self.train()
+        self._varied = self._varied or len(set(losses)) > 1
+        if not self._varied:
+            self._once("job %r: the loss is the same at all points of a step, so nothing is learnt: run the model inside the function given to step(), or raise mu", self.job)
         return torch.tensor(sum(losses) / len(losses))
 
     def _hand_over(self, rank: int) -> None:
