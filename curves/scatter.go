@@ -47,6 +47,7 @@ func Scatter(path, result string, results []float64, best int, log bool, setting
 				p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.TickerFunc(sparsePowers)
 			}
 		}
+		var top []plot.Plotter
 		for k := range s.X {
 			dots, err := plotter.NewScatter(points(s.X[k:k+1], results[k:k+1]))
 			if err != nil || len(dots.XYs) == 0 {
@@ -56,9 +57,12 @@ func Scatter(path, result string, results []float64, best int, log bool, setting
 			dots.Color, dots.Radius, dots.Shape = color.RGBA{grey, grey, 255, 255}, vg.Points(2.5), draw.CircleGlyph{}
 			if k == best {
 				dots.Color, dots.Radius = colors[1], vg.Points(4)
+				top = append(top, dots)
+			} else {
+				p.Add(dots)
 			}
-			p.Add(dots)
 		}
+		p.Add(top...) // later trials crowd around the best one
 		p.Draw(tiles.At(canvas, i%columns, i/columns))
 	}
 	return save(path, vgimg.PngCanvas{Canvas: img})
