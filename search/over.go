@@ -45,13 +45,16 @@ func ParseOver(text string) (Over, error) {
 		var errs [2]error
 		o.From, errs[0] = strconv.ParseFloat(strings.TrimSpace(from), 64)
 		o.To, errs[1] = strconv.ParseFloat(strings.TrimSpace(to), 64)
-		if errors.Join(errs[:]...) != nil {
+		if errors.Join(errs[:]...) != nil || strings.Contains(of, "...") { // 0.01...1 could end at 1 or at .1
 			return o, fmt.Errorf("%q: %s", of, forms)
 		}
 		o.Log = scale == "log" || scale == "" && o.From > 0 && o.To >= 10*o.From
 		return o, o.Check()
 	}
 	for _, v := range split(of) {
+		if v == "" {
+			return o, fmt.Errorf("%q has an empty value: %s", of, forms)
+		}
 		o.Values = append(o.Values, Value(v))
 	}
 	return o, o.Check()
@@ -90,8 +93,11 @@ func (o *Over) Check() error {
 				}
 			}
 		}
-		if len(o.Values) < 2 || len(o.Values) > maxValues || o.Values[0] == "" {
-			return fmt.Errorf("has %d values, %s", len(o.Values), forms)
+		switch n := len(o.Values); {
+		case n == 1:
+			return fmt.Errorf("%q is one value: %s", o.Values[0], forms)
+		case n > maxValues:
+			return fmt.Errorf("has %d values, want up to %d", n, maxValues)
 		}
 		return nil
 	}

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"math"
 	"sync"
 
@@ -20,8 +21,8 @@ type Curvature struct {
 const lanczosSteps = 16
 
 // Curvature measures the loss of the sample at params. Forks of a work beside it, each in a
-// goroutine; the result does not depend on their number.
-func (a *Around) Curvature(params []float32, forks ...*Around) Curvature {
+// goroutine; the result does not depend on their number. It is void if ctx ends.
+func (a *Around) Curvature(ctx context.Context, params []float32, forks ...*Around) Curvature {
 	n := a.size()
 	params = params[:n]
 	team := sampleTeam{members: append([]*Around{a}, forks...)}
@@ -29,12 +30,12 @@ func (a *Around) Curvature(params []float32, forks ...*Around) Curvature {
 		team.results = append(team.results, make([]float32, n))
 	}
 	g, v32 := make([]float64, n), make([]float32, n)
-	team.mean(g, func(m train.Model, x []float32, y []int32, out []float32) { m.Grad(params, x, y, len(y), out) })
+	team.mean(ctx, g, func(m train.Model, x []float32, y []int32, out []float32) { m.Grad(params, x, y, len(y), out) })
 	times := func(v, product []float64) {
 		for i, x := range v {
 			v32[i] = float32(x)
 		}
-		team.mean(product, func(m train.Model, x []float32, y []int32, out []float32) { m.HVP(params, v32, x, y, len(y), out) })
+		team.mean(ctx, product, func(m train.Model, x []float32, y []int32, out []float32) { m.HVP(params, v32, x, y, len(y), out) })
 	}
 	ritz, _, _ := landscape.Lanczos(times, landscape.Draw(a.seed, 0, n), lanczosSteps)
 	c := Curvature{Largest: ritz[len(ritz)-1], Gradient: math.Sqrt(landscape.Squares(g))}
@@ -58,10 +59,10 @@ type sampleTeam struct {
 
 // mean overwrites sum with the mean over the sample, given f for the mean over a batch. Batches
 // are added in their order, whoever computed them.
-func (t *sampleTeam) mean(sum []float64, f func(m train.Model, x []float32, y []int32, out []float32)) {
+func (t *sampleTeam) mean(ctx context.Context, sum []float64, f func(m train.Model, x []float32, y []int32, out []float32)) {
 	clear(sum)
 	x, y := t.members[0].x, t.members[0].y
-	for lo, dim := 0, len(x)/len(y); lo < len(y); {
+	for lo, dim := 0, len(x)/len(y); lo < len(y) && ctx.Err() == nil; {
 		var wg sync.WaitGroup
 		var shares []float64
 		for k := 0; k < len(t.members) && lo < len(y); k, lo = k+1, lo+sampleBatch {
@@ -90,6 +91,6 @@ func (t *Task) curvature(params []float32) []measure.Value {
 	if err != nil { // such a job is refused
 		return nil
 	}
-	c := a.Curvature(params)
+	c := a.Curvature(context.Background(), params)
 	return []measure.Value{measure.Sharpness.Of(c.Largest), measure.GradientNorm.Of(c.Gradient)}
 }

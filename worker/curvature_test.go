@@ -24,7 +24,7 @@ func TestCurvatureOnCores(t *testing.T) {
 	for i, x := range g {
 		squares, bend = squares+float64(x*x), bend+float64(x*hg[i])
 	}
-	want := a.Curvature(params)
+	want := a.Curvature(t.Context(), params)
 	if !(math.Abs(want.Gradient/math.Sqrt(squares)-1) < 1e-4 && math.Abs(want.Along*squares/bend-1) < 1e-4) {
 		t.Errorf("got %+v, want a gradient of %v and %v along it", want, math.Sqrt(squares), bend/squares)
 	}
@@ -35,7 +35,7 @@ func TestCurvatureOnCores(t *testing.T) {
 			t.Fatal(err)
 		}
 		forks = append(forks, fork)
-		if got := a.Curvature(params, forks...); got != want {
+		if got := a.Curvature(t.Context(), params, forks...); got != want {
 			t.Errorf("%d forks: got %+v, want %+v", len(forks), got, want)
 		}
 	}

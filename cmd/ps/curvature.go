@@ -1,10 +1,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 
-	"tributary/cluster/metrics"
 	"tributary/curves"
 	"tributary/measure"
 	"tributary/search/landscape"
@@ -15,7 +15,7 @@ import (
 type curvatureCmd struct{ finishedFlags }
 
 // Run measures one model after the other, each on all cores.
-func (c *curvatureCmd) Run() error {
+func (c *curvatureCmd) Run(ctx context.Context) error {
 	all, err := c.open()
 	if err != nil {
 		return err
@@ -27,7 +27,10 @@ func (c *curvatureCmd) Run() error {
 				return err
 			}
 		}
-		x, s := m.around.Curvature(m.params, forks...), m.task.Spec
+		x, s := m.around.Curvature(ctx, m.params, forks...), m.task.Spec
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 		fmt.Printf(`%s
 largest eigenvalue  %.4g  of the Hessian of the training loss (%d examples)
 stable rate         %.4g  = 2/eigenvalue: gradient descent diverges above it; adaptive rules have their own scale
@@ -47,7 +50,7 @@ func (u *up) curvatures(o *outcome) error {
 	}
 	var panels []curves.Panel
 	for _, m := range []measure.Measure{measure.Sharpness, measure.GradientNorm} {
-		_, byStep, err := readMetrics(filepath.Join(u.dir, metrics.MetricsFile), m.Name)
+		byStep, err := u.reported(m)
 		if err != nil {
 			return err
 		}

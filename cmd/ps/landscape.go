@@ -26,7 +26,7 @@ import (
 
 // finishedFlags name finished models and what they were trained on.
 type finishedFlags struct {
-	Models   []string `arg:"" help:"Model files of runs (model.safetensors)." type:"existingfile" name:"model"`
+	Models   []string `arg:"" help:"Model files (model.safetensors), or the folders of their runs." type:"path" name:"model"`
 	Job      string   `help:"Job file with the models' data (default: the one beside each model)." type:"existingfile" placeholder:"JOB.yaml"`
 	Examples int      `help:"Training examples that the loss is measured on." default:"2000"`
 	Cores    int      `help:"Cores to use (default: all). The result is the same."`
@@ -56,6 +56,9 @@ func (f *finishedFlags) open() ([]*viewed, error) {
 	}
 	var all []*viewed
 	for i, path := range f.Models {
+		if inside := filepath.Join(path, modelFile); exists(inside) {
+			path = inside
+		}
 		m, err := f.read(path)
 		if errors.Is(err, errTable) && (len(all) > 0 || i < len(f.Models)-1) {
 			fmt.Fprintf(os.Stderr, "skipping %s, %v\n", path, errTable)
@@ -73,6 +76,11 @@ func (f *finishedFlags) open() ([]*viewed, error) {
 }
 
 func (f *finishedFlags) read(path string) (*viewed, error) {
+	if info, err := os.Stat(path); err != nil {
+		return nil, err
+	} else if info.IsDir() {
+		return nil, fmt.Errorf("%s has no %s: want the folder of a run that has ended, or a model's file", path, modelFile)
+	}
 	file := cmp.Or(f.Job, filepath.Join(filepath.Dir(path), jobFile))
 	if !exists(file) {
 		return nil, fmt.Errorf("%s has no %s beside it, which says what it was trained on: name one with --job", path, jobFile)
@@ -133,9 +141,10 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 	surfaces := make([]curves.Surface, len(all))
 	for i, m := range all {
 		if surfaces[i], err = c.surface(ctx, m); err != nil {
-			return fmt.Errorf("%s: %w", m.name, err)
+			return cmp.Or(ctx.Err(), fmt.Errorf("%s: %w", m.name, err))
 		}
 		s := &surfaces[i]
+		s.Name = shortName(m, all)
 		fmt.Printf("%s  loss %.4f; mean at distance %v: %.4f, at %v: %.4f\n", m.name, m.around.Loss(m.params), c.Range/2, ring(s, c.Range/2), c.Range, ring(s, c.Range))
 	}
 	table := strings.TrimSuffix(c.Out, ".png") + ".csv"
@@ -146,9 +155,23 @@ func (c *landscapeCmd) Run(ctx context.Context) error {
 	return nil
 }
 
+// shortName is the least of the end of a model's path that tells it from the others. That of a
+// run goes by its folder.
+func shortName(m *viewed, all []*viewed) string {
+	end := func(m *viewed, n int) string {
+		parts := strings.Split(strings.TrimSuffix(filepath.ToSlash(m.name), "/"+modelFile), "/")
+		return strings.TrimSuffix(strings.Join(parts[max(0, len(parts)-n):], "/"), ".safetensors")
+	}
+	n := 1
+	for slices.ContainsFunc(all, func(o *viewed) bool { return end(o, n) == end(m, n) && end(o, math.MaxInt) != end(m, math.MaxInt) }) {
+		n++
+	}
+	return end(m, n)
+}
+
 // surface measures the loss of a model over two directions.
 func (c *landscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, error) {
-	s, z := curves.Surface{Name: filepath.Base(filepath.Dir(m.name))}, make([]float64, c.Points*c.Points)
+	s, z := curves.Surface{}, make([]float64, c.Points*c.Points)
 	plane, err := m.around.Plane(search.Plane{Points: c.Points, Range: c.Range, Norm: c.Norm, Seed: c.Seed, Examples: c.Examples}, m.params)
 	if err != nil {
 		return s, err
@@ -156,7 +179,7 @@ func (c *landscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, 
 	for i := range c.Points {
 		s.Axis, s.Z = append(s.Axis, plane.At(i)), append(s.Z, z[i*c.Points:][:c.Points])
 	}
-	if s.Path, err = c.trajectory(filepath.Dir(m.name), plane); err != nil {
+	if s.Path, err = c.trajectory(m.name, plane); err != nil {
 		return s, err
 	}
 	if c.OnCluster {
@@ -166,8 +189,8 @@ func (c *landscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, 
 }
 
 // trajectory places the checkpoints of a run in a plane, which --path turns to them first.
-func (c *landscapeCmd) trajectory(dir string, p *worker.Plane) (places [][2]float64, err error) {
-	path, err := passed(dir, len(p.Centre))
+func (c *landscapeCmd) trajectory(model string, p *worker.Plane) (places [][2]float64, err error) {
+	path, err := passed(model, len(p.Centre))
 	if err != nil {
 		return nil, err
 	}
@@ -209,8 +232,13 @@ func (c *landscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Pla
 	return g.Wait()
 }
 
-// passed are the parameters in the checkpoints of a run, the oldest first.
-func passed(dir string, n int) (path [][]float64, err error) {
+// passed are the parameters in the checkpoints of a model's run, the oldest first. A file that
+// lies elsewhere has none: those in the folders beside it are of other models.
+func passed(model string, n int) (path [][]float64, err error) {
+	dir := filepath.Dir(model)
+	if filepath.Base(model) != modelFile || !exists(filepath.Join(dir, logFile)) {
+		return nil, nil
+	}
 	files, err := checkpoint.Find(dir)
 	if err != nil {
 		return nil, err

@@ -2,15 +2,18 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/csv"
 	"errors"
 	"math"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"tributary/checkpoint"
 	"tributary/cluster/metrics"
 	"tributary/curves"
+	"tributary/measure"
 	"tributary/objective"
 	"tributary/worker"
 )
@@ -37,28 +40,77 @@ func (u *up) solved(o *outcome) error {
 			u.show.say("%-14s %.3f", filepath.Ext(t.Name)[1:], o.params[t.Offset:][:t.Len])
 		}
 	}
-	return u.residuals(false)
-}
-
-// residuals draws those of a game, and says so if it has run away.
-func (u *up) residuals(halted bool) error {
-	if !u.spec.Problem().Game || u.spec.IsSearch() {
+	if !p.Game {
 		return nil
 	}
-	_, byStep, err := readMetrics(filepath.Join(u.dir, metrics.MetricsFile), objective.Residual.Name)
+	byStep, err := u.reported(objective.Residual)
 	if err != nil {
 		return err
 	}
-	const calmer = "lower optimizer.hyper.lr, or take the rule extragradient, optimistic or aog"
-	x, y := (&outcome{pipe: u.pipe, Step: math.MaxUint64}).series(byStep)
-	switch {
-	case len(y) > 1 && y[len(y)-1] > 100*y[0]:
-		u.show.say("the game ran away, from a residual of %.3g to %.3g: %s", y[0], y[len(y)-1], calmer)
-	case len(y) < 2 && halted:
+	byStep[o.Step], _ = measure.Find(o.Measures, objective.Residual.Name)
+	return u.residuals(o.series(byStep))
+}
+
+// reported are the values of a measure in the run's metrics, by step.
+func (u *up) reported(m measure.Measure) (map[uint64]float64, error) {
+	_, byStep, err := readMetrics(filepath.Join(u.dir, metrics.MetricsFile), m.Name)
+	return byStep, err
+}
+
+// ranAway draws the residuals of a game that has halted. If that was before its second evaluation,
+// the few updates until then are made again in this process, and measured after each.
+func (u *up) ranAway() error {
+	if !u.spec.Problem().Game || u.spec.IsSearch() {
+		return nil
+	}
+	byStep, err := u.reported(objective.Residual)
+	if err != nil {
+		return err
+	}
+	if len(byStep) < 2 && u.spec.Eval.Every > 0 {
+		if again := u.firstResiduals(2 * u.spec.Eval.Every); again != nil {
+			byStep = again
+		}
+	}
+	if len(byStep) < 2 {
 		u.show.say("too few evaluations for a curve of the residual (eval.every); if the game ran away, %s", calmer)
 	}
+	return u.residuals((&outcome{pipe: u.pipe, Step: math.MaxUint64}).series(byStep))
+}
+
+// firstResiduals are those of a game that leaves the finite numbers within so many updates, else nil.
+func (u *up) firstResiduals(updates uint64) map[uint64]float64 {
+	spec := *u.spec
+	spec.Eval.Every = 1
+	task, err := worker.TaskOn(&spec, u.task.Set)
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	byStep := map[uint64]float64{}
+	_, err = task.Alone(ctx, func(e worker.Evaluated) error {
+		if byStep[e.Step], _ = measure.Find(e.Measures, objective.Residual.Name); e.Step >= updates {
+			cancel()
+		}
+		return nil
+	})
+	if !errors.Is(err, worker.ErrNotFinite) {
+		return nil
+	}
+	return byStep
+}
+
+// calmer is what helps a game that runs away.
+const calmer = "lower optimizer.hyper.lr, or take the rule extragradient, optimistic or aog"
+
+// residuals draws those of a game by step, and says so if it has run away.
+func (u *up) residuals(x, y []float64) error {
 	if len(y) < 2 {
 		return nil
+	}
+	if last := y[len(y)-1]; last > 100*y[0] {
+		u.show.say("the game ran away, from a residual of %.3g to %.3g: %s", y[0], last, calmer)
 	}
 	path := filepath.Join(u.dir, residualFile)
 	u.show.say("residuals      %s", path)

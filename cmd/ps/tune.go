@@ -67,16 +67,20 @@ const tunePrefix = "tune-"
 
 // search makes the search of the job.
 func (c *tuneCmd) search() (*job.Spec, error) {
-	s, err := c.load()
+	s, err := c.loadChecked(func(s *job.Spec) error { return s.Trial().Validate() }) // the search is not whole yet
 	if err != nil {
 		return nil, err
 	}
-	if !s.IsSearch() {
-		s.Name = tunePrefix + s.Name[:min(len(s.Name), 63-len(tunePrefix))]
-		s.Search = jobfile.DefaultSearch
-		s.Search.Minimise = s.Searched()[0]
-	}
 	x := &s.Search
+	if !s.IsSearch() {
+		*x = jobfile.DefaultSearch
+	}
+	if len(x.Over) == 0 { // else the file is a search already
+		s.Name = tunePrefix + s.Name[:min(len(s.Name), 63-len(tunePrefix))]
+		if x.Minimise == jobfile.DefaultSearch.Minimise {
+			x.Minimise = s.Searched()[0]
+		}
+	}
 	var errs []error
 	for _, text := range c.Over {
 		o, err := jobfile.Over(s, text)

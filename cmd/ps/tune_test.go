@@ -1,10 +1,18 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"tributary/cmd/internal/cli"
+	"tributary/job"
+	"tributary/watch"
 )
 
 // tuning is a search of four short trials.
@@ -36,10 +44,26 @@ func TestTuneRefuses(t *testing.T) {
 		"optimizer.hyper.lr=1..inf":   "such as 0.001..1",
 		"optimizer.hyper.lr=log:0..1": "such as 0.001..1",
 		"optimizer.hyper.lr=0,1..0,5": "such as 0.001..1",
+		"optimizer.hyper.lr=0.01...1": "such as 0.001..1",
+		"optimizer.hyper.lr=0.1,":     "an empty value",
+		"optimizer.hyper.lr=0.1":      "is one value",
 		"optimizer.rule=sgd,lino":     `did you mean "lion"`,
 	} {
 		_, err := tuning(t, over).search()
 		wantLine(t, err, want)
+	}
+}
+
+// Fields of the search that have no flag are set as any other. A quorum is one of trials, not of their ranks.
+func TestTuneTakesSets(t *testing.T) {
+	s, err := tuning(t, "optimizer.hyper.lr=0.01..1", "objective=saddle", "search.parallel=8", "search.holdout=0.1").search()
+	if err != nil || s.Name != "tune-digits" || s.Search.Parallel != 8 || s.Search.Holdout != 0.1 || s.Search.Minimise != "residual" {
+		t.Errorf("%+v, %v", s, err)
+	}
+	c := tuning(t, "optimizer.hyper.lr=0.01..1", "closing={quorum: 3, grace: 1s, late: count}")
+	c.By = "config"
+	if _, err := c.search(); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -108,8 +132,86 @@ func TestLandscape(t *testing.T) {
 	read(t, filepath.Join(filepath.Dir(graph), "graph.png"))
 }
 
+// A run is named by its folder. Copies of its model have their own names, and none of its checkpoints.
+func TestLandscapeOfFoldersAndCopies(t *testing.T) {
+	model := modelOf(t, "model.hidden=[4]", "checkpoint={every: 2, keep: 3}")
+	run := filepath.Dir(model)
+	a, b := filepath.Join(filepath.Dir(run), "a.safetensors"), filepath.Join(filepath.Dir(run), "b", "run", modelFile)
+	if err := errors.Join(os.Link(model, a), os.MkdirAll(filepath.Dir(b), 0o755), os.Link(model, b)); err != nil {
+		t.Fatal(err)
+	}
+	c := landscapeOf(t, a, filepath.Dir(b), run, run)
+	c.Job = filepath.Join(run, jobFile)
+	if err := c.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	want := fmt.Sprintf("first,second,a,b/run,%s/run,%[1]s/run\n", filepath.Base(filepath.Dir(run)))
+	if table := string(read(t, strings.TrimSuffix(c.Out, "png")+"csv")); !strings.HasPrefix(table, want) {
+		t.Errorf("%s does not begin with %s", table, want)
+	}
+	c.Path = true
+	wantLine(t, c.Run(t.Context()), a, "0 earlier checkpoints")
+	wantLine(t, landscapeOf(t, t.TempDir()).Run(t.Context()), "has no "+modelFile)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	c = landscapeOf(t, run)
+	for _, err := range []error{c.Run(ctx), (&curvatureCmd{c.finishedFlags}).Run(ctx)} {
+		if fmt.Sprint(err) != context.Canceled.Error() { // which ends the command without a word
+			t.Errorf("after Ctrl-C: %v", err)
+		}
+	}
+}
+
+// There is a curve also if the game halts before its first evaluation.
 func TestGameRunsAway(t *testing.T) {
-	c := brief(filepath.Join(t.TempDir(), "run"), "objective=saddle", "optimizer.rule=sgd", "optimizer.hyper.lr=10", "steps=100", "eval.every=5")
-	wantLine(t, c.Run(t.Context()), "the job halted")
-	read(t, filepath.Join(c.Dir, residualFile))
+	for _, every := range []string{"5", "50"} {
+		c := brief(filepath.Join(t.TempDir(), "run"), "objective=saddle", "optimizer.rule=sgd", "optimizer.hyper.lr=10", "steps=100", "eval.every="+every)
+		wantLine(t, c.Run(t.Context()), "the job halted")
+		read(t, filepath.Join(c.Dir, residualFile))
+	}
+}
+
+// hearing calls do whenever a command prints a text.
+type hearing struct {
+	text string
+	do   func()
+}
+
+func (h hearing) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), h.text) {
+		h.do()
+	}
+	return len(b), nil
+}
+
+// Ctrl-C does not wait for slow trials, and keeps the results of the steps before.
+func TestTuneStopsWithinATrial(t *testing.T) {
+	if os.Getenv("TRIBUTARY_LONG") != "1" {
+		t.Skip("NOT RUN: TRIBUTARY_LONG=1 runs it")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	defer func(out io.Writer) { cli.Out = out }(cli.Out)
+	cli.Out = hearing{"trial 2/4", cancel}
+	c := tuning(t, "steps=2,3,4,1000000000", "search.parallel=2")
+	if err := c.Run(ctx); !errors.Is(err, cli.ErrStopped) {
+		t.Fatal(err)
+	}
+	if lines := strings.Count(string(read(t, filepath.Join(c.Dir, trialsFile))), "\n"); lines != 1+2 {
+		t.Errorf("%d lines, want those of two trials", lines)
+	}
+	read(t, filepath.Join(c.Dir, bestFile))
+}
+
+// That trials take time is no news; that their worker is lost is.
+func TestTuneWaitsSilently(t *testing.T) {
+	for _, alive := range []bool{true, false} {
+		var out strings.Builder
+		(&progress{out: &out, search: job.Default()}).verdict(&watch.Status{Timeline: 1, Workers: []watch.Worker{{Name: "w", Alive: alive}},
+			WaitingFor: &watch.Wait{Kind: watch.ForWorker, Names: []string{"w"}, Seconds: 60}})
+		if (out.Len() == 0) != alive {
+			t.Errorf("alive %v: %q", alive, &out)
+		}
+	}
 }
