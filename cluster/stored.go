@@ -105,7 +105,7 @@ const forgotten = time.Hour
 // what is in the broker's store, and removes what nobody needs.
 func (n *Node) keepFirsts(ctx context.Context) error {
 	for {
-		if err := n.emptyStore(ctx); err != nil && ctx.Err() == nil {
+		if err := n.emptyStore(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, authority.ErrUnavailable) {
 			n.opts.Logger.Warn("first parameters stay in the broker's store", "err", err)
 		}
 		if err := n.removeForgotten(ctx); err != nil && ctx.Err() == nil {

@@ -46,6 +46,7 @@ func TestLostStore(t *testing.T) {
 	r.loseStore()
 	r.orphaned(1)
 	r.ps(1, "ps restore "+name, "status", name)
+	r.ps(0, name+"; continue with: ps restore", "jobs")
 	r.ps(1, "ps restore "+name, "submit", write(t, r.spec))
 	r.ps(1, `no job "other"`, "restore", "other")
 	r.ps(1, "nothing was changed", "restore")

@@ -23,6 +23,15 @@ import (
 // job that was submitted again, say by a restarted script, would overwrite the checkpoints.
 func LostKey(job string) string { return "lost." + job }
 
+// Lost returns the names of the jobs that wait to be restored.
+func Lost(ctx context.Context, a authority.Authority) (names []string, err error) {
+	entries, err := a.List(ctx, LostKey(""))
+	for _, e := range entries {
+		names = append(names, strings.TrimPrefix(e.Key, LostKey("")))
+	}
+	return names, err
+}
+
 // CheckLost returns an error if a job waits to be restored.
 func CheckLost(ctx context.Context, a authority.Authority, job string) error {
 	_, err := a.Get(ctx, LostKey(job))
