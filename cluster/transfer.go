@@ -31,10 +31,11 @@ type transfers struct {
 
 	mu    sync.Mutex
 	waits map[uint64]chan *wire.Message // by the number of a request; guarded by mu
+	ways  map[string]*way               // by server; guarded by mu
 }
 
 func newTransfers(r *jobRun) *transfers {
-	return &transfers{job: r, waits: map[uint64]chan *wire.Message{}}
+	return &transfers{job: r, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
 }
 
 // handle takes a request for a piece, or an answer.
@@ -62,61 +63,67 @@ func (t *transfers) give(q *wire.Header) {
 	defer pieces.Put(buf)
 	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CutID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
 	h := wire.Header{Kind: wire.Piece, Seq: q.Seq, At: q.At, Hi: uint64(size)}
+	o := &t.job.node.opts
 	if err != nil {
 		h.Code, h.Text, piece = wire.ErrGone, err.Error(), nil
+	} else if q.At == 0 {
+		h.Text = o.Direct
 	}
-	t.send(q.Worker, h, piece)
+	t.send(o.Data, q.Worker, h, piece)
 }
 
-func (t *transfers) send(to string, h wire.Header, tail []byte) {
+func (t *transfers) send(conn comm.Conn, to string, h wire.Header, tail []byte) {
 	o := &t.job.node.opts
 	h.Job, h.Worker = t.job.rec.Name, o.Name
-	if err := o.Data.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, tail); err != nil {
+	if err := conn.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, tail); err != nil {
 		t.job.log.Debug("not sent", "kind", h.Kind, "err", err)
 	}
 }
 
 // copy writes the file that another server has of a part.
 func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from string) error {
-	size, err := t.piece(ctx, w, p, from, 0)
-	if err != nil {
+	way := t.enter(from)
+	defer way.leave(ctx)
+	first, err := t.piece(ctx, way, w, p, from, 0)
+	if err != nil || first.Hi <= checkpoint.PieceLen {
 		return err
 	}
+	t.connect(ctx, way, from, first.Text)
 	g, going := errgroup.WithContext(ctx)
 	g.SetLimit(piecesAtOnce)
-	for at := uint64(checkpoint.PieceLen); at < size && going.Err() == nil; at += checkpoint.PieceLen {
+	for at := uint64(checkpoint.PieceLen); at < first.Hi && going.Err() == nil; at += checkpoint.PieceLen {
 		g.Go(func() error {
-			_, err := t.piece(going, w, p, from, at)
+			_, err := t.piece(going, way, w, p, from, at)
 			return err
 		})
 	}
 	return cmp.Or(g.Wait(), ctx.Err())
 }
 
-// piece writes one piece and returns the length of the file.
-func (t *transfers) piece(ctx context.Context, w io.WriterAt, p ledger.Part, from string, at uint64) (size uint64, err error) {
+// piece writes one piece and returns its header.
+func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger.Part, from string, at uint64) (h wire.Header, err error) {
 	q := wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard), At: at, Seq: rand.Uint64()}
 	answer, done := t.expect(q.Seq)
 	defer done()
 	for try := range pieceTries {
-		t.send(from, q, nil)
+		t.send(cmp.Or(way.direct(), t.job.node.opts.Control), from, q, nil)
 		select {
 		case m := <-answer:
 			defer m.Release()
 			if m.Code != wire.OK {
-				return 0, errors.New(m.Text)
+				return h, errors.New(m.Text)
 			}
 			if m.Hi < at || uint64(len(m.Tail)) != min(m.Hi-at, checkpoint.PieceLen) {
-				return 0, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, m.Hi)
+				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, m.Hi)
 			}
 			_, err := w.WriteAt(m.Tail, int64(at))
-			return m.Hi, err
+			return m.Header, err
 		case <-time.After(piecePatience << try):
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return h, ctx.Err()
 		}
 	}
-	return 0, errors.New("it does not answer")
+	return h, errors.New("it does not answer")
 }
 
 // expect returns where the answer to a request comes until done is called.

@@ -99,7 +99,7 @@ var Uses = [NumKinds]Use{
 	AskPiece: {"AskPiece", "server → server", "wk sh st at sq",
 		"Node `wk` wants 512 KiB from `at` on of part `sh` of the checkpoint at `st`", "Piece"},
 	Piece: {"Piece", "server → server", "wk at hi sq er tx",
-		"Tail: the bytes from `at` on of a file that has `hi`; or why they cannot be read", ""},
+		"Tail: the bytes from `at` on of a file that has `hi`, the first with the sender's endpoint in `tx`; or why they cannot be read", ""},
 }
 
 // Common are the keys of fields that all messages of a sender have: of a worker, a shard,

@@ -49,12 +49,41 @@ func (d Direct) Connect(ctx context.Context, b Broker, name string, log *slog.Lo
 	if err != nil || d.Direct == "off" {
 		return l, err
 	}
-	who, err := b.credentials()
+	who, err := d.client(l, b, name)
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	l.Data = direct.NewRouter(l.Data, direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: l.secure()}, log)
+	l.Data = direct.NewRouter(l.Data, who, log)
 	return l, nil
+}
+
+func (d Direct) client(l *Link, b Broker, name string) (direct.Client, error) {
+	who, err := b.credentials()
+	return direct.Client{Credentials: who, Name: name, TCP: d.Direct == "tcp", TLS: l.secure()}, err
+}
+
+// Dialer is how a server connects to the endpoint of another, which has the same credentials.
+func (d Direct) Dialer(l *Link, b Broker, name string) func(context.Context, string) (comm.Conn, error) {
+	who, err := d.client(l, b, name) // now: without the broker it is not known whether that has TLS
+	return func(ctx context.Context, address string) (comm.Conn, error) {
+		if err != nil {
+			return nil, err
+		}
+		conn, err := direct.Dial(ctx, address, who)
+		if err != nil {
+			return nil, err
+		}
+		return conn, nil
+	}
+}
+
+// allowed is what an endpoint lets pass. Access tokens are for a worker's subjects, so only those get at
+// checkpoint files who have the server's own credentials.
+func allowed(publish bool, subject string) error {
+	if comm.MatchesAny([]string{comm.FilesSubject("*", "*", "*")}, subject) && !strings.ContainsAny(subject, "*>") {
+		return nil
+	}
+	return comm.WorkerMay(publish, subject)
 }
 
 // secure says whether the broker is reached by TLS: then endpoints are, too.
@@ -70,7 +99,7 @@ func (l *Link) Listen(addr string, b Broker, log *slog.Logger) (e *direct.Endpoi
 	if ip, err := l.NATS().GetClientIP(); err == nil { // as the broker sees us, others may, too
 		host = ip.String()
 	}
-	o := direct.EndpointOptions{Allow: comm.WorkerMay, Connected: l.Data.Connected, Logger: log}
+	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log}
 	if o.Credentials, err = b.credentials(); err != nil {
 		return nil, "", err
 	}
