@@ -44,7 +44,7 @@ func (s *Spec) Served() *Spec {
 	t := *s
 	t.Steps, t.Ranks = s.StepCount(), s.RankCount()
 	t.Search, t.Distill = search.Config{}, Default().Distill
-	t.Loss, t.Estimate = Default().Loss, Default().Estimate
+	t.Loss, t.Estimate, t.Encoding = Default().Loss, Default().Estimate, Default().Encoding
 	t.Optimizer = Optimizer{Rule: "sgd", Hyper: map[string]any{"lr": 1.0}, Schedule: optim.ScheduleSpec{Kind: "constant"}}
 	t.Aggregate = aggregate.Config{Rule: "sum"}
 	t.Checkpoint.Every, t.Eval.Every = min(1, s.Checkpoint.Every), min(1, s.Eval.Every) // counted in steps of the search
@@ -132,8 +132,8 @@ func (s *Spec) checkSearch(c *checker) {
 		c.bad("search", "trials train built-in models, and this one is a list of tensors: want another model.kind")
 	case s.Staleness != 0:
 		c.bad("staleness", "got %d: trials wait for all ranks in every step, want 0", s.Staleness)
-	case s.Encoding.Push != F32 || s.Encoding.Pull != F32:
-		c.bad("encoding", "trials have no network to save: want f32")
+	case !s.Encoding.Exact():
+		c.bad("encoding", "trials have no network to save: want f32 or seeds")
 	case s.Data.Name == "shakespeare":
 		c.bad("data.name", "examples of a text overlap, so none can be held out for trials: want other data")
 	case s.Data.Upsample != "":

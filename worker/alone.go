@@ -41,8 +41,8 @@ func (t *Task) Alone(ctx context.Context, each func(Evaluated) error) ([]float32
 		return nil, fmt.Errorf("job %q is a search: want one of its trials", s.Name)
 	case s.Staleness != 0 || s.Closing.Impatient():
 		return nil, fmt.Errorf("job %q: a trial waits for all ranks in every step: want staleness 0 and no quorum", s.Name)
-	case s.Encoding.Push != "f32" || s.Encoding.Pull != "f32":
-		return nil, fmt.Errorf("job %q: a trial has no network: want encoding f32", s.Name)
+	case !s.Encoding.Exact():
+		return nil, fmt.Errorf("job %q: a trial has no network: want encoding f32 or seeds", s.Name)
 	}
 	rec, err := t.Record()
 	if err != nil {

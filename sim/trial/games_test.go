@@ -81,7 +81,7 @@ func TestSameModel(t *testing.T) {
 		smallNet + "objective=dann; optimizer.rule=extragradient; optimizer.project=box -0.1 0.1",
 		smallNet + "objective=cdan; optimizer.rule=sam; optimizer.hyper.only=['fc*']; optimizer.groups=[{match: ['fc1*'], hyper: {base: adam}}]",
 		"objective=cosmo", "objective=colide",
-		"objective=cosmo; estimate=coordinates", smallNet + "estimate=directions", smallNet + "estimate=ranking", smallNet + "estimate=consensus",
+		"objective=cosmo; estimate=coordinates", smallNet + "estimate=directions", smallNet + "estimate=directions; encoding=seeds", smallNet + "estimate=ranking", smallNet + "estimate=consensus",
 	} {
 		t.Run(sets, func(t *testing.T) {
 			t.Parallel()

@@ -134,3 +134,11 @@ func TestWorkersWaitForSlowTrials(t *testing.T) {
 		}
 	})
 }
+
+// A job that pushes seeds can be tuned: its trials have the results of dense pushes.
+func TestSearchOfSeeds(t *testing.T) {
+	const sets = smallNet + "steps=2; ranks=2; estimate=directions; search={trials: 4, over: [{field: optimizer.hyper.lr, from: 0.01, to: 1}]}"
+	if want, err := Search(t.Context(), taskWith(t, sets)); err != nil || !slices.Equal(onCluster(t, taskWith(t, sets+"; encoding=seeds"), 0), want) {
+		t.Errorf("the table is another than with f32 (%v)", err)
+	}
+}
