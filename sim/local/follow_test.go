@@ -1,14 +1,18 @@
 package local_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"tributary/client"
+	"tributary/comm"
+	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -80,6 +84,32 @@ func TestFollow(t *testing.T) {
 	}
 	if again, _, err := client.Follow(t.Context(), conn, conn, p, have); again != have || have.Step != 198 {
 		t.Errorf("the last shadow is of %d updates; again: %v, %v", have.Step, again, err)
+	}
+}
+
+// deaf is a connection that loses what coordinators broadcast.
+type deaf struct{ comm.Conn }
+
+func (c deaf) Subscribe(subject string, _ func(string, *wire.Message)) (comm.Subscription, error) {
+	return c.Conn.Subscribe(subject, func(_ string, m *wire.Message) { m.Release() })
+}
+
+// The answer to its question is enough for a follower: it waits for no beacon.
+func TestFollowWithoutBeacon(t *testing.T) {
+	c, p := counting(t, 400, optim.ShadowSpec{Reference: true})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	conn := c.Connect("both")
+	w, err := client.Join(ctx, client.Options{Conn: conn, Job: "count", Worker: "w"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	if _, err := w.Pull(ctx); err != nil { // the job has begun
+		t.Fatal(err)
+	}
+	if _, _, err := client.Follow(ctx, conn, deaf{conn}, p, nil); err != nil {
+		t.Error(err)
 	}
 }
 
