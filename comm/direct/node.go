@@ -2,6 +2,7 @@ package direct
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -187,7 +188,9 @@ func (r *Router) forgetLocked(inbox string) {
 		delete(r.routes, at)
 		if n := x.node; n != nil {
 			if delete(n.access, at.member); len(n.access) == 0 && n.busy {
-				n.stop()
+				if n.stop(); n.conn != nil { // it can be reached: the next member connects at once
+					maps.DeleteFunc(r.nodes, func(_ string, other *node) bool { return other == n })
+				}
 			}
 		}
 	}

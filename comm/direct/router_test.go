@@ -121,6 +121,30 @@ func TestRouter(t *testing.T) {
 	<-params
 }
 
+// A follower reads again and again, each time under a new name, and each time directly.
+func TestOneReaderAfterAnother(t *testing.T) {
+	broker := comm.NewMemory()
+	n := newNode(t, broker)
+	defer n.serve(t)()
+	r := direct.NewRouter(broker.Connect("follower"), direct.Client{Name: "f"}, slog.New(slog.DiscardHandler))
+	defer r.Close()
+	for _, name := range []string{"first", "second", "third"} {
+		sub, err := r.Subscribe(comm.WorkerSubject("j", name), func(_ string, m *wire.Message) { m.Release() })
+		if err == nil {
+			err = r.Publish(comm.ShardSubject("j", 0, name), &wire.Header{Kind: wire.Pull, Job: "j", Worker: name}, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !<-n.pushes {
+			t.Errorf("the %s reader asks through the broker", name)
+		}
+		if err := sub.Unsubscribe(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // A subscription made while a direct connection begins is known at the endpoint as well.
 func TestSubscribeWhileConnecting(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
