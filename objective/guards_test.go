@@ -1,6 +1,7 @@
 package objective
 
 import (
+	"fmt"
 	"math"
 	"testing"
 
@@ -113,5 +114,36 @@ func (l *Loss) prepared(s *shape) (take func() (value float64, grads []tape.Valu
 			l.Column(c.name, c.rows, c.cols, c.data)
 		}
 		return l.Take(by...)
+	}
+}
+
+// A worker of one's own that gives labels beyond its scores, or ten classes to a loss of two,
+// hears both numbers.
+func TestOtherClasses(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		classes, label int
+		want           string
+	}{
+		{"ldr", 10, 12, "tape: row 0 has the label or index 12, and there are 10 columns"},
+		{"acls", 10, -1, "tape: row 0 has the label or index -1, and there are 10 columns"},
+		{"score", 10, 10, "tape: row 0 has the label or index 10, and there are 10 columns"},
+		{"ensloss", 10, 1, "objective: the loss is for 2 classes, and the scores are of 10"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			l, err := New(Config{Rule: c.name})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() {
+				if got := fmt.Sprint(recover()); got != c.want {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
+			}()
+			l.Begin([]int{c.label, 0})
+			l.Column("logits", 2, c.classes, make([]float64, 2*c.classes))
+			l.Column(Adversarial, 2, c.classes, make([]float64, 2*c.classes))
+			l.Take("logits")
+		})
 	}
 }

@@ -1,6 +1,8 @@
 package objective
 
 import (
+	"fmt"
+
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"
@@ -81,6 +83,9 @@ func init() {
 // lead is the score of class 1 less that of class 0.
 func (b *Batch) lead() tape.Value {
 	z := b.Get("logits")
+	if z.Cols() != 2 {
+		panic(fmt.Sprintf("objective: the loss is for 2 classes, and the scores are of %d", z.Cols()))
+	}
 	return z.Columns(1, 2).Sub(z.Columns(0, 1))
 }
 

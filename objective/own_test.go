@@ -345,7 +345,7 @@ func TestOwnGuards(t *testing.T) {
 			"scores of 1e4": func(i int) float64 { return []float64{1e4, -1e4, 0, 1e4, 3}[i%5] },
 			"equal scores":  func(int) float64 { return 2.5 }, "zeros": func(int) float64 { return 0 },
 		} {
-			for _, n := range []int{12, 1} {
+			for _, n := range []int{12, 1, 0} {
 				l, err := New(Config{Rule: name})
 				if err != nil {
 					t.Fatal(err)

@@ -431,9 +431,24 @@ func (a Value) Pick(idx []int) Value {
 	v, d := a.indexed(pick, a.node().rows, 1, idx)
 	n := a.node()
 	for i := range d {
-		d[i] = n.row(i)[idx[i]]
+		d[i] = n.row(i)[within(idx, i, n.cols)]
 	}
 	return v
+}
+
+// within is idx[i], which must name one of so many columns.
+func within(idx []int, i, cols int) int {
+	if uint(idx[i]) >= uint(cols) {
+		panic(outside{i, idx[i], cols})
+	}
+	return idx[i]
+}
+
+// outside is what a label beyond the classes, or another such index, panics with.
+type outside struct{ row, index, cols int }
+
+func (e outside) Error() string {
+	return fmt.Sprintf("tape: row %d has the label or index %d, and there are %d columns", e.row, e.index, e.cols)
 }
 
 // Place is a matrix of zeros with the column a: its element i in row i, column idx[i].
@@ -441,7 +456,7 @@ func (a Value) Place(idx []int, cols int) Value {
 	v, d := a.indexed(place, a.node().rows, cols, idx)
 	clear(d)
 	for i, x := range a.node().data {
-		d[i*cols+idx[i]] = x
+		d[i*cols+within(idx, i, cols)] = x
 	}
 	return v
 }

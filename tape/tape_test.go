@@ -42,13 +42,13 @@ var formulas = []struct {
 	{"log-sum-exp", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.LogSumExp().Mul(b) }},
 	{"softmax", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Softmax().Mul(b) }},
 	{"transpose", [4]int{3, 4, 4, 3}, func(a, b Value) Value { return a.T().Mul(b).Mul(b) }},
-	{"reshape", [4]int{3, 4, 6, 2}, func(a, b Value) Value { return a.Reshape(6, 2).Mul(b).Exp() }},
-	{"gather of a column", [4]int{3, 1, 5, 1}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}).Mul(b).Exp() }},
+	{"reshape", [4]int{3, 4, 4, 3}, func(a, b Value) Value { return a.Reshape(4, a.Rows()).Mul(b).Exp() }},
+	{"gather of a column", [4]int{3, 1, 5, 1}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}[:b.Rows()]).Mul(b).Exp() }},
 	{"dot", [4]int{3, 4, 4, 2}, func(a, b Value) Value { return a.Dot(b).Mul(a.Dot(b)) }},
-	{"pick", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.Pick([]int{2, 0, 2}).Mul(b).Exp() }},
-	{"place", [4]int{3, 1, 3, 4}, func(a, b Value) Value { return a.Place([]int{2, 0, 2}, 4).Mul(b).Exp() }},
-	{"gather", [4]int{3, 4, 5, 4}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}).Mul(b).Exp() }},
-	{"scatter", [4]int{3, 4, 2, 4}, func(a, b Value) Value { return a.Scatter([]int{1, 0, 1}, 2).Mul(b).Exp() }},
+	{"pick", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.Pick([]int{2, 0, 2}[:a.Rows()]).Mul(b).Exp() }},
+	{"place", [4]int{3, 1, 3, 4}, func(a, b Value) Value { return a.Place([]int{2, 0, 2}[:a.Rows()], 4).Mul(b).Exp() }},
+	{"gather", [4]int{3, 4, 5, 4}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}[:b.Rows()]).Mul(b).Exp() }},
+	{"scatter", [4]int{3, 4, 2, 4}, func(a, b Value) Value { return a.Scatter([]int{1, 0, 1}[:a.Rows()], 2).Mul(b).Exp() }},
 	{"beside", [4]int{3, 4, 3, 2}, func(a, b Value) Value { return a.Beside(b).Exp() }},
 	{"columns", [4]int{3, 4, 3, 2}, func(a, b Value) Value { return a.Columns(1, 3).Mul(b).Exp() }},
 	{"reverse twice", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Reverse(2).Reverse(0.5).Mul(b) }},
@@ -144,6 +144,32 @@ func TestEmpty(t *testing.T) {
 	g := Grad(nil, y, x, k)
 	if y.Float() != 2 || len(g[0].Data()) != 0 || g[1].Float() != 1 {
 		t.Errorf("value %v, gradients %v and %v", y.Float(), g[0].Data(), g[1].Data())
+	}
+}
+
+// Every operation takes matrices without rows where it takes three, and has finite derivatives there.
+func TestNoRows(t *testing.T) {
+	for _, f := range formulas {
+		if f.shapes[0] != 3 {
+			continue
+		}
+		t.Run(f.name, func(t *testing.T) {
+			var tp Tape
+			s := f.shapes
+			for i := range s {
+				if s[i] == 3 || s[i] == 5 { // rows, and those that are gathered
+					s[i] = 0
+				}
+			}
+			x, y := tp.Full(s[0], s[1], 1), tp.Full(s[2], s[3], 1)
+			v := f.of(x, y).Sum()
+			first := Grad(nil, v, x, y)
+			for _, g := range append(first, Grad(nil, first[0].Sum().Add(first[1].Sum()), x, y)...) {
+				if sum := g.Sum().Add(v).Float(); sum-sum != 0 {
+					t.Errorf("value %v, derivative %v", v.Float(), g.Data())
+				}
+			}
+		})
 	}
 }
 
