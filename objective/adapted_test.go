@@ -188,7 +188,7 @@ func testAttack(t *testing.T, name string, c *goldenCase) {
 		}
 		return layer(x, "")
 	}
-	climb(x, moved, c.Inputs["eps"].(float64), c.Inputs["step"].(float64), int(c.Inputs["iterations"].(float64)), func(g []float32) {
+	climb(x, moved, make([]float32, len(x)), c.Inputs["eps"].(float64), c.Inputs["step"].(float64), int(c.Inputs["iterations"].(float64)), func(g []float32) {
 		var tp tape.Tape
 		wide := make([]float64, len(moved))
 		for i, v := range moved {

@@ -1,6 +1,8 @@
 package objective
 
 import (
+	"slices"
+
 	"tributary/optim"
 	"tributary/tape"
 )
@@ -24,12 +26,13 @@ func (l *Loss) Attack(x, moved []float32, by func(g []float32)) {
 	for i := range x {
 		moved[i] = float32(eps * (2*k.Float64(uint64(i)) - 1))
 	}
-	climb(x, moved, eps, step, l.batch.Hyper.Int("iterations"), by)
+	l.slope = slices.Grow(l.slope[:0], len(x))[:len(x)]
+	climb(x, moved, l.slope, eps, step, l.batch.Hyper.Int("iterations"), by)
 }
 
-// climb is Attack with moved holding by how much the copies are away at first.
-func climb(x, moved []float32, eps, step float64, iterations int, by func(g []float32)) {
-	g := make([]float32, len(x))
+// climb is Attack with moved holding by how much the copies are away at first, and room
+// for their gradient in g.
+func climb(x, moved, g []float32, eps, step float64, iterations int, by func(g []float32)) {
 	for i := range x {
 		moved[i] = min(max(x[i]+moved[i], 0), 1)
 	}

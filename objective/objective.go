@@ -139,6 +139,7 @@ type Loss struct {
 	by     []tape.Value
 	grads  []tape.Value
 	double []tape.Value
+	slope  []float32 // scratch of Attack
 }
 
 // New makes the objective of a job. All problems are joined.

@@ -38,12 +38,13 @@ type Scored struct {
 func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) (value float64) {
 	own := layout.Range{Lo: m.params, Hi: len(p.v)}
 	take := func(scores, by dual, f Features) {
-		s := Scored{Features: f, Scores: scores.v, Own: p.v[own.Lo:], ByScores: by.v, ByOwn: out[own.Lo:], Along: scores.r, ByAlong: by.r}
+		s := &m.scored
+		*s = Scored{Features: f, Scores: scores.v, Own: p.v[own.Lo:], ByScores: by.v, ByOwn: out[own.Lo:], Along: scores.r, ByAlong: by.r}
 		if s.Params, s.ByParams = p.v[:own.Lo], out[:own.Lo]; p.r != nil {
 			s.OwnAlong, s.ByOwn, s.ByOwnAlong = p.r[own.Lo:], m.gathered(&m.ownGrad, own.Len()), out[own.Lo:]
 			s.ParamsAlong, s.ByParams, s.ByParamsAlong = p.r[:own.Lo], nil, out[:own.Lo]
 		}
-		value = m.loss.Take(y, &s)
+		value = m.loss.Take(y, s)
 	}
 	if m.featured {
 		m.withFeatures(p, x, n, out, take)

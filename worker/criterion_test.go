@@ -12,6 +12,7 @@ import (
 	"tributary/job/jobfile"
 	"tributary/layout"
 	"tributary/objective"
+	"tributary/optim"
 	"tributary/tape"
 )
 
@@ -55,6 +56,13 @@ func newUnderTest(t *testing.T, name string, n int, sets ...string) *underTest {
 		t.Fatal(err)
 	}
 	u := &underTest{batch: b, w: draw(1, l.P)}
+	if u.shadow = draw(2, l.P); u.remembers() {
+		m := &u.criterion.memory
+		m.before, m.after = draw(4, u.keeps()), make([]float32, u.keeps())
+		for i := range m.before {
+			m.before[i] += float32(u.criterion.loss.Memory(u.criterion.loss.Hyper()))
+		}
+	}
 	examples := make([]int, n)
 	for i := range examples {
 		examples[i] = 7 * i
@@ -82,42 +90,88 @@ func (u *underTest) at(v []float32, s float32) (float64, []float32) {
 	return loss, g
 }
 
-// steered objectives have a gradient that is not that of their value: an adversary climbs
-// what the model descends, widths and weights learn from different examples, and a calibrated model stays as it is.
-var steered = map[string]bool{"road": true, "latency_nas": true, "correctness_aware": true}
+// smooth is a part of a model, with hyper-parameters, along which nothing changes that the
+// formula holds constant.
+type smooth struct {
+	hyper, tensors string
+	value          bool // the gradient is that of the reported value
+}
+
+// partly are the objectives that hold something constant, or have a loss for each part: an
+// adversary climbs what the model descends, widths and weights learn from different examples,
+// and a calibrated model stays as it is.
+var partly = map[string][]smooth{
+	"aldr":              {{"{alpha: 1e9, softplus: true}", "*", true}},
+	"correctness_aware": {{"{}", "objective.*", true}},
+	"latency_nas":       {{"{}", "objective.alpha", true}, {"{}", "objective.head.*", false}},
+	"meco":              {{"{gamma: 1e-9}", "fc*", false}},
+	"road":              {{"{tau: 1e9}", "fc*", true}, {"{}", "objective.adversary.*", false}, {"{variant: road}", "objective.ratio.*", false}},
+	"sy_con":            {{"{}", "objective.*", true}, {"{}", "fc*", false}, {"{form: simclr}", "fc*", false}},
+}
 
 // Gradients and Hessian-vector products of every objective are those that differences give,
 // with one chunk of examples and with several.
 func TestCriterionDifferences(t *testing.T) {
 	for _, name := range objective.Names() {
 		d, _ := objective.Lookup(name)
-		if d.Estimate || d.Alone || d.Game || d.Constant || d.Library || d.Policy != nil || d.Memory != nil || steered[name] {
-			continue // the gradient is not that of the value, or what is remembered is missing
+		parts := partly[name]
+		switch {
+		case parts != nil:
+		case d.Estimate || d.Alone || d.Game || d.Constant || d.Library || d.Policy != nil:
+			continue // the gradient is not that of the value, or it is not of examples
+		default:
+			parts = []smooth{{"{}", "*", true}}
 		}
-		for _, n := range []int{20, 100} {
-			t.Run(fmt.Sprint(name, " ", n), func(t *testing.T) {
-				t.Parallel()
-				u := newUnderTest(t, name, n)
-				v := draw(3, len(u.w))
-				const h = 1e-3
-				up, gUp := u.at(v, h)
-				down, gDown := u.at(v, -h)
-				_, g := u.at(v, 0)
-				hv := make([]float32, len(u.w))
-				u.model.HVP(u.w, v, u.x, u.y, len(u.y), hv)
-				slope, worst, size := 0.0, 0.0, 0.0
-				for i := range g {
-					slope += float64(g[i]) * float64(v[i])
-					worst = max(worst, math.Abs(float64(gUp[i]-gDown[i])/(2*h)-float64(hv[i])))
-					size = max(size, math.Abs(float64(hv[i])))
-				}
-				if d := (up - down) / (2 * h); math.Abs(d-slope) > 2e-3*(0.1+math.Abs(slope)) {
-					t.Errorf("slope %v, by differences %v", slope, d)
-				}
-				if !d.Flat && worst > 2e-2*(0.1+size) {
-					t.Errorf("a Hessian-vector product is off by %v of %v", worst, size)
-				}
-			})
+		for _, part := range parts {
+			for _, n := range []int{20, 100} {
+				t.Run(fmt.Sprint(name, " ", part.tensors, " ", n), func(t *testing.T) {
+					t.Parallel()
+					newUnderTest(t, name, n, "objective.hyper="+part.hyper).differences(t, part, !d.Flat)
+				})
+			}
+		}
+	}
+}
+
+func (u *underTest) differences(t *testing.T, part smooth, second bool) {
+	v, at := draw(3, len(u.w)), 0
+	for _, x := range u.model.Tensors() {
+		if at += x.Len; !optim.Match(part.tensors, x.Name) {
+			clear(v[at-x.Len : at])
+		}
+	}
+	const h = 1e-3
+	up, gUp := u.at(v, h)
+	down, gDown := u.at(v, -h)
+	_, g := u.at(v, 0)
+	hv := make([]float32, len(u.w))
+	u.model.HVP(u.w, v, u.x, u.y, len(u.y), hv)
+	slope, worst, size := 0.0, 0.0, 0.0
+	for i := range g {
+		if v[i] != 0 {
+			slope += float64(g[i]) * float64(v[i])
+			worst = max(worst, math.Abs(float64(gUp[i]-gDown[i])/(2*h)-float64(hv[i])))
+			size = max(size, math.Abs(float64(hv[i])))
+		}
+	}
+	if d := (up - down) / (2 * h); slope == 0 || part.value && math.Abs(d-slope) > 2e-3*(0.1+math.Abs(slope)) {
+		t.Errorf("slope %v, by differences %v", slope, d)
+	}
+	if second && worst > 2e-2*(0.1+size) {
+		t.Errorf("a Hessian-vector product is off by %v of %v", worst, size)
+	}
+}
+
+// After the first, a gradient takes no memory, whatever the objective learns or remembers.
+func TestCriterionAllocations(t *testing.T) {
+	for _, name := range objective.Names() {
+		if d, _ := objective.Lookup(name); d.Alone || d.Constant || d.Library || d.Policy != nil || d.Game || name == "voice_grpo" {
+			continue // not of labelled examples, or one that samples answers
+		}
+		u := newUnderTest(t, name, 20)
+		g := make([]float32, len(u.w))
+		if n := testing.AllocsPerRun(2, func() { u.grad(u.w, g) }); n > 0 {
+			t.Errorf("%s: %v allocations", name, n)
 		}
 	}
 }
