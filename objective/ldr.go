@@ -13,8 +13,9 @@ func init() {
 		Formula: `With u = softplus(z)/mean(softplus(z)) of the K scores z and d_k = threshold·[k≠y] + u_k − u_y,
 
     λ·ln(1/K · Σ_k exp(d_k/λ))`,
-		Notes:  []string{"The defaults are those of the paper's experiments; the class in its code has threshold 2 and lambda 1."},
+		Notes:  []string{"The defaults are those of the paper's experiments; the class in its code has threshold 2 and lambda 1.", "The loss falls below 0 as the model learns."},
 		Hypers: []optim.Hyper{number("threshold", 0.1, 0, inf, "margin that the label must lead by"), number("lambda", 10, 1e-9, inf, "strength of the regulariser: small values see the worst class only")},
+		Signed: true,
 		Loss: func(b *Batch) tape.Value {
 			return b.robust(evened(b.Get("logits").Softplus()), b.tape.Number(b.Float("lambda")))
 		},
@@ -35,6 +36,7 @@ func init() {
 			number("threshold", 0.1, 0, inf, "margin that the label must lead by"), number("lambda0", 10, 1e-9, inf, "strength of the regulariser at first"),
 			number("alpha", 2, 1e-9, inf, "how far λ stays near lambda0; above 1 it stays positive"), {Name: "softplus", Default: false, Doc: "softplus of the scores in place of them"},
 		},
+		Signed: true,
 		Memory: func(v optim.Values) float64 { return v.Float("lambda0") },
 		Loss: func(b *Batch) tape.Value {
 			u, log, first := b.Get("logits"), logf(float64(b.Get("logits").Cols())), b.Float("lambda0")

@@ -95,6 +95,8 @@ type Def struct {
 	Unweighted bool
 	// Estimate says that the value is no loss: rules that use the loss refuse it.
 	Estimate bool
+	// Signed says that the loss falls below 0, where rules that use it take it to be at its least.
+	Signed bool
 	// Flat says that there is no second derivative: rules that need one refuse it.
 	Flat bool
 	// Constant says that there is no gradient either: it judges models and trains none.

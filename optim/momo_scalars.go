@@ -31,7 +31,7 @@ const (
 // spec is the spec of a rule with the given element slots.
 func (h *momoHyper) spec(name string, slots ...Slot) Spec {
 	spec := elementWise(name, append(slots, h.slots()...)...)
-	spec.NeedsLoss = true
+	spec.NeedsLoss, spec.LeastLoss = true, h.lb
 	spec.Phases[0].Passes = []Pass{{Reduce: []Reduction{{Name: "model", Op: Sum, Over: Model, Width: momoSums}}}, {}}
 	return spec
 }

@@ -6,12 +6,21 @@ import (
 	"slices"
 
 	"tributary/objective"
+	"tributary/optim"
 )
 
-// Warnings are the likely mistakes in data.columns. They are no errors, since such jobs have
-// always run.
+// Warnings are the likely mistakes around the objective and the columns of the data. They are
+// no errors, since such jobs have always run.
 func (t *Task) Warnings() (all []string) {
 	d, _ := objective.Lookup(t.Spec.Loss.Rule)
+	if o := &t.Spec.Optimizer; d.Signed {
+		if r, err := optim.New[float32](o.Rule, o.Hyper); err == nil && r.Spec().NeedsLoss && r.Spec().LeastLoss >= 0 {
+			all = append(all, fmt.Sprintf("objective: %s falls below 0, where %s stops descending: want another update rule, or a lower bound if it has one (ps rules %[2]s)", d.Name, o.Rule))
+		}
+	}
+	if client := t.Spec.Data.Client; client != "" && t.Parts == nil {
+		all = append(all, fmt.Sprintf("data.client (%s): every rank draws from all rows: data.partition.kind=natural gives each its own", client))
+	}
 	for _, name := range slices.Sorted(maps.Keys(t.Spec.Data.Columns)) {
 		b := t.Train.Column(name)
 		if b == nil {

@@ -35,4 +35,20 @@ func TestWarnings(t *testing.T) {
 			t.Errorf("%v: got %q", x, got)
 		}
 	}
+	for sets, want := range map[string]string{
+		"data.client=region": "data.client (region): every rank draws from all rows",
+		"data.client=region data.partition.kind=natural ranks=3":   "",
+		"objective=ldr optimizer.rule=momo":                        "ldr falls below 0, where momo stops descending",
+		"objective=aldr optimizer.rule=sania_adam_sqr":             "aldr falls below 0",
+		"objective=ldr optimizer.rule=momo optimizer.hyper.lb=-10": "",
+		"objective=acls optimizer.rule=momo":                       "",
+	} {
+		task, err := NewTask(objectiveJob(t, "plain", append(strings.Fields(sets), "data.name=csv", "data.path="+path)...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(task.Warnings(), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q", sets, got)
+		}
+	}
 }
