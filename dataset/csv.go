@@ -2,7 +2,10 @@ package dataset
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -106,6 +109,9 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 	d.X, d.Y = d.X[:d.N*d.Dim], d.Y[:d.N]
 	if owner >= 0 {
 		d.Owner = d.Owner[:d.N]
+		if a, b := alike(slices.Collect(maps.Keys(owners))); a != b {
+			sum.Notes = append(sum.Notes, fmt.Sprintf("%s has %+q and %+q: they look alike, and are different owners", v.title(owner), a, b))
+		}
 	}
 	for i := range columns {
 		d.Beside = append(d.Beside, columns[i].beside)
