@@ -19,6 +19,12 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	case s.Model.Kind == "tensors":
 		c.bad("objective", "has no meaning for a model of tensors: its workers bring their own loss")
 		return
+	case s.Loss.Rule == "":
+		c.bad("objective.rule", "is missing beside the objective's other fields: name one (ps rules --objective), or leave these out for cross-entropy")
+		return
+	case errors.Is(err, objective.ErrUnknown) && strings.Contains(strings.ToLower(s.Loss.Rule), "cross"):
+		c.bad("objective.rule", "cross-entropy is the loss of a job without an objective: leave it out")
+		return
 	case errors.Is(err, objective.ErrUnknown):
 		c.errors("objective.rule", err)
 		return

@@ -195,6 +195,8 @@ func TestParseErrors(t *testing.T) {
 		{"name: 12", `line 1: name: want a word, got "12"`},
 		{"name:", "line 1: name: want a word, got nothing"},
 		{"model: softmax", `line 1: model: want a list of key: value, got "softmax"`},
+		{"optimizer: {shadow: 0.02}", "write {rate: 0.02}"},
+		{"model: {adapters: 4}", "write {rank: 4}"},
 		{"optimizer: {hyper: [1]}", "optimizer.hyper: want a list of key: value, got a list"},
 		{"optimizer: {hyper: {lr: {a: 1}}}", "optimizer.hyper.lr: adamw: lr: want 0 or more, got map[a:1]"},
 		{"optimizer: {hyper: {lr: {a: {b: {c: {d: {e: {f: {g: {h: 1}}}}}}}}}}", "nested too deep"},

@@ -31,6 +31,15 @@ func (p *Pipeline) objective() []string {
 	if l.Views() {
 		lines = append(lines, "a gradient takes two views of each example")
 	}
+	if l.Memory != nil {
+		lines = append(lines, "each rank keeps a state for it, which it pushes with every gradient")
+	}
+	if l.Past != nil {
+		lines = append(lines, "the model's file gets what the next task needs: past.*")
+	}
+	if ranks := p.Spec.Loss.Ranks; len(ranks) > 0 {
+		lines = append(lines, fmt.Sprintf("ranks %v take it, the others cross-entropy", ranks))
+	}
 	own := 0
 	for i := range p.Layout.Tensors {
 		if t := &p.Layout.Tensors[i]; strings.HasPrefix(t.Name, "objective.") {
