@@ -82,6 +82,8 @@ func splitSafetensors(r *io.SectionReader) (head map[string]json.RawMessage, dat
 	return head, io.NewSectionReader(r, 8+int64(n), r.Size()-8-int64(n)), nil
 }
 
+var errCutShort = errors.New("cut short")
+
 // decodeSafetensors reads all tensors of l, or says of each that does not fit
 // why.
 func decodeSafetensors(r *io.SectionReader, l *layout.Layout) ([]float32, error) {
@@ -93,7 +95,9 @@ func decodeSafetensors(r *io.SectionReader, l *layout.Layout) ([]float32, error)
 	var errs []error
 	for i := range l.Tensors {
 		t := &l.Tensors[i]
-		if err := decodeTensor(head, data, t, params[t.Offset:t.Offset+t.Len]); err != nil {
+		if err := decodeTensor(head, data, t, params[t.Offset:t.Offset+t.Len]); errors.Is(err, errCutShort) {
+			return nil, err
+		} else if err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -117,7 +121,10 @@ func decodeTensor(head map[string]json.RawMessage, data *io.SectionReader, t *la
 		return fmt.Errorf("tensor %q is %s of shape %v, want F32 of %v", t.Name, e.Type, e.Shape, t.Shape)
 	}
 	lo, hi := e.Offsets[0], e.Offsets[1]
-	if hi > uint64(data.Size()) || lo > hi || hi-lo != uint64(4*t.Len) {
+	if hi > uint64(data.Size()) {
+		return fmt.Errorf("%w: tensor %q has bytes %d to %d of %d: copy the file again", errCutShort, t.Name, lo, hi, data.Size())
+	}
+	if lo > hi || hi-lo != uint64(4*t.Len) {
 		return fmt.Errorf("tensor %q: bytes %d to %d of %d, want %d", t.Name, lo, hi, data.Size(), 4*t.Len)
 	}
 	b, at := make([]byte, min(4*t.Len, 1<<20)), 0 // of them, the next number

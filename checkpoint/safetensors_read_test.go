@@ -37,7 +37,7 @@ func TestReadSafetensors(t *testing.T) {
 	}{
 		"whole":     {func(b []byte) []byte { return b }, ""},
 		"empty":     {func(b []byte) []byte { return nil }, "too short"},
-		"truncated": {func(b []byte) []byte { return b[:len(b)-1] }, `tensor "b"`},
+		"truncated": {func(b []byte) []byte { return b[:len(b)-1] }, `cut short: tensor "b"`},
 		"header":    {func(b []byte) []byte { b[3] = 1; return b }, "a header of"},
 		"json":      {func(b []byte) []byte { b[8] = 'x'; return b }, "header"},
 		"name":      {func(b []byte) []byte { return []byte(strings.Replace(string(b), `"w"`, `"v"`, 1)) }, `no tensor "w"`},
