@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -56,6 +57,9 @@ func (c *upCmd) resume(ctx context.Context) error {
 		return nil
 	}
 	u, err := c.prepare(spec)
+	if missing := new(fs.PathError); errors.As(err, &missing) && errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(missing.Path) {
+		return fmt.Errorf("%w; paths count from the working directory: resume where the run began", err)
+	}
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"tributary/aggregate"
 	"tributary/cmd/internal/cli"
 	"tributary/layout"
+	"tributary/objective"
 	"tributary/optim"
 )
 
@@ -42,8 +43,12 @@ func (c *rulesCmd) print(w io.Writer) error {
 		return c.printEstimates(w)
 	}
 	_, combines := aggregate.Lookup(c.Rule)
-	if _, updates := optim.Lookup(c.Rule); c.Aggregate || combines && !updates {
+	_, updates := optim.Lookup(c.Rule)
+	if c.Aggregate || combines && !updates {
 		return c.printAggregations(w)
+	}
+	if _, loss := objective.Lookup(c.Rule); loss && !updates {
+		return c.printObjectives(w)
 	}
 	describe := func(name string) (described, error) {
 		r, err := describeRule(name)

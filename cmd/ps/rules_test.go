@@ -125,3 +125,10 @@ func TestWhere(t *testing.T) {
 		}
 	}
 }
+
+// The name of a loss needs no flag.
+func TestRuleOfAnObjective(t *testing.T) {
+	if got := rulesText(t, rulesCmd{Rule: "ldr"}); got != rulesText(t, rulesCmd{Rule: "ldr", Objective: true}) {
+		t.Error(got)
+	}
+}

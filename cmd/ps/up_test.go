@@ -184,3 +184,20 @@ func TestSeeds(t *testing.T) {
 	}
 	read(t, filepath.Join(dir, curvesFile))
 }
+
+// A run that names a file is resumed from another directory.
+func TestResumeElsewhere(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	for _, c := range []*upCmd{brief("base"), brief("tuned", "model.adapters={rank: 2, from: base/model.safetensors}")} {
+		if err := c.Run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Chdir("base")
+	c := &upCmd{Resume: filepath.Join(dir, "tuned")}
+	c.Set = []string{"steps=8"}
+	if err := c.Run(t.Context()); err == nil || !strings.HasSuffix(err.Error(), "resume where the run began") {
+		t.Error(err)
+	}
+}
