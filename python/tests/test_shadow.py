@@ -65,6 +65,41 @@ class Shadow(unittest.TestCase):
         with self.assertRaisesRegex(tributary.JobDiffers, r"0.weight of shape \(8, 4\), and this model has none"):
             tributary.follow(torch.nn.Linear(1, 1), "job", nats=self.cluster.nats)
 
+    def test_averaged_weights(self) -> None:
+        """eval() has the moving mean of the parameters, train() takes it back, and the job ends with it."""
+        model = torch.nn.Linear(4, 2)
+        opt = self.optimizer(model, settings={"optimizer": {"shadow": {"rate": 0.25}}})
+        mean = torch.tensor(values(model))
+        while not opt.ended:
+            opt.seed_unit()
+            trained = values(model)
+            mean = mean.lerp(torch.tensor(trained), 0.25)
+            opt.eval()
+            torch.testing.assert_close(torch.tensor(values(model)), mean)
+            opt.train()
+            self.assertEqual(values(model), trained)
+            opt.zero_grad()
+            model(torch.randn(5, 4)).square().mean().backward()
+            opt.step()
+        end = torch.tensor(values(model))
+        self.assertLess((end - mean).norm(), (end - torch.tensor(trained)).norm())
+
+    def test_step_after_eval(self) -> None:
+        """Who forgets opt.train() hears it once the two sets of weights differ."""
+        model = torch.nn.Linear(4, 2)
+        opt = self.optimizer(model, recompute=False, settings={"optimizer": {"shadow": {"rate": 0.25}}})
+        model(torch.ones(1, 4)).sum().backward()
+        with self.assertNoLogs("tributary", logging.WARNING):
+            opt.eval()
+            opt.step()
+            opt.eval()
+            opt.train()
+            opt.step()
+        opt.eval()
+        with self.assertLogs("tributary", logging.WARNING) as logs:
+            opt.step()
+        self.assertIn("call opt.train() before the forward pass", "".join(logs.output))
+
     def test_without_shadow(self) -> None:
         opt = self.optimizer(network())
         with self.assertRaisesRegex(tributary.TributaryError, "no shadow: make the job with optimizer.shadow"), opt.shadow():
