@@ -1,17 +1,20 @@
-// Command learned trains the network of the update rule "learned" by evolution strategies,
-// on short trainings of a linear classifier of digits, and writes its weights for jobs:
+// Command learned trains the network of a learned update rule by evolution strategies, on
+// short trainings of a small classifier of digits. It writes the weights, and prints the
+// settings of a job that takes them.
 //
-//	go run ./examples/learned weights.json
-//	ps up --set optimizer.rule=learned --set optimizer.hyper.features=momenta --set optimizer.hyper.weights=@weights.json
+//	go run ./examples/learned [-rule learned|mu_lo|l2o_pa] weights.json
 package main
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"log"
 	"math"
 	"math/rand/v2"
 	"os"
+
+	"go.yaml.in/yaml/v3"
 
 	"tributary/dataset"
 	"tributary/layout"
@@ -20,42 +23,44 @@ import (
 )
 
 const (
-	inputs, hidden = 19, 4 // of the features momenta
-	steps, batch   = 40, 32
-	sigma          = 0.05 // deviation of the trials
-	rate           = 0.02 // of the weights' own steps
-	factor         = 0.01 // hyper-parameter step of the rule
+	steps, batch = 40, 32
+	sigma        = 0.05 // deviation of the trials
+	rate         = 0.02 // of the weights' own steps
 )
 
 func main() {
-	if len(os.Args) != 2 {
-		log.Fatal("want the name of a file for the weights")
+	name := flag.String("rule", "learned", "learned, mu_lo or l2o_pa")
+	flag.Parse()
+	r, ok := rules[*name]
+	if !ok || flag.NArg() != 1 {
+		log.Fatal("want [-rule learned|mu_lo|l2o_pa] and the name of a file for the weights")
 	}
-	before, after, weights, err := learn(100, 8, func(generation int, loss float64) {
+	before, after, weights, err := learn(r, 100, 8, func(generation int, loss float64) {
 		fmt.Printf("generation %3d  loss %.3f\n", generation, loss)
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	b, err := json.Marshal(named(weights))
+	b, err := json.Marshal(r.named(weights))
 	if err == nil {
-		err = os.WriteFile(os.Args[1], b, 0o644)
+		err = os.WriteFile(flag.Arg(0), b, 0o644)
 	}
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Printf("loss after %d steps on new seeds: %.3f, before %.3f\n", steps, after, before)
+	fmt.Printf("for a job: --set optimizer.rule=%s --set 'optimizer.hyper=%s' --set optimizer.hyper.weights=@%s\n", r.name, r.hyper, flag.Arg(0))
 }
 
 // learn improves weights over some generations of pairs of trials. It returns the loss on
 // seeds that it has not learned on, before and after.
-func learn(generations, pairs int, show func(generation int, loss float64)) (before, after float64, weights []float64, err error) {
+func learn(r *rule, generations, pairs int, show func(generation int, loss float64)) (before, after float64, weights []float64, err error) {
 	set, err := dataset.Source{Name: "digits"}.Load(1)
 	if err != nil {
 		return 0, 0, nil, err
 	}
-	t := &trial{data: set.Train}
-	w := start()
+	t := &trial{r, set.Train}
+	w := r.start()
 	if before, err = t.mean(w); err != nil {
 		return 0, 0, nil, err
 	}
@@ -91,15 +96,6 @@ func learn(generations, pairs int, show func(generation int, loss float64)) (bef
 	return before, after, w, err
 }
 
-// start is a network that puts out the mean of the gradient.
-func start() []float64 {
-	w := make([]float64, inputs*hidden+hidden+hidden*2+2)
-	w[4*hidden], w[4*hidden+1] = 1, -1
-	last := w[inputs*hidden+hidden:]
-	last[0], last[2] = 1, -1
-	return w
-}
-
 func moved(w, noise []float64, by float64) []float64 {
 	out := make([]float64, len(w))
 	for i := range w {
@@ -108,28 +104,11 @@ func moved(w, noise []float64, by float64) []float64 {
 	return out
 }
 
-// named are the weights as the rule takes them.
-func named(w []float64) map[string]any {
-	row := func(n int) []any {
-		out := make([]any, n)
-		for i := range out {
-			out[i] = w[i]
-		}
-		w = w[n:]
-		return out
-	}
-	matrix := func(n, m int) []any {
-		out := make([]any, n)
-		for i := range out {
-			out[i] = row(m)
-		}
-		return out
-	}
-	return map[string]any{"w0": matrix(inputs, hidden), "b0": row(hidden), "w1": matrix(hidden, 2), "b1": row(2)}
-}
-
 // trial trains a classifier with given weights of the rule.
-type trial struct{ data *dataset.Examples }
+type trial struct {
+	*rule
+	data *dataset.Examples
+}
 
 // mean is the loss over a few seeds.
 func (t *trial) mean(w []float64) (sum float64, err error) {
@@ -146,11 +125,15 @@ func (t *trial) mean(w []float64) (sum float64, err error) {
 
 // run returns the mean loss of a training.
 func (t *trial) run(w []float64, seed uint64) (float64, error) {
-	rule, err := optim.New[float32]("learned", map[string]any{"features": "momenta", "step": factor, "weights": named(w)})
+	hyper := map[string]any{"weights": t.named(w)}
+	if err := yaml.Unmarshal([]byte(t.hyper), &hyper); err != nil {
+		return 0, err
+	}
+	rule, err := optim.New[float32](t.name, hyper)
 	if err != nil {
 		return 0, err
 	}
-	m, err := train.NewModel(train.ModelSpec{Kind: "softmax"}, train.Shape(t.data.Shape()))
+	m, err := train.NewModel(t.model, train.Shape(t.data.Shape()))
 	if err != nil {
 		return 0, err
 	}

@@ -1,14 +1,26 @@
 package main
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
-// A few generations already find better weights than those that they begin with.
+// A few generations already find better weights than those that they begin with. Without
+// TRIBUTARY_LONG=1 the other rules than learned only take theirs.
 func TestLearn(t *testing.T) {
-	before, after, weights, err := learn(12, 4, func(int, float64) {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !(after < 0.9*before) || len(weights) != len(start()) {
-		t.Errorf("loss %v, before %v", after, before)
+	for name, r := range rules {
+		t.Run(name, func(t *testing.T) {
+			generations := 12
+			if name != "learned" && os.Getenv("TRIBUTARY_LONG") != "1" {
+				generations = 0
+			}
+			before, after, _, err := learn(r, generations, 4, func(int, float64) {})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !(after > 0) || generations > 0 && !(after < 0.9*before) {
+				t.Errorf("loss %v, before %v", after, before)
+			}
+		})
 	}
 }
