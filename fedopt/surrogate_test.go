@@ -1,22 +1,17 @@
 package fedopt
 
 import (
-	"compress/gzip"
 	"encoding/json"
 	"math"
-	"os"
 	"path/filepath"
 	"testing"
+
+	files "tributary/internal/golden"
 )
 
 // TestGoldenSurrogate replays sso.json: a linear model, a batch a step, one step a round.
 func TestGoldenSurrogate(t *testing.T) {
-	f, err := os.Open(filepath.Join(ownGolden, "rl", "sso.json.gz"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	z, err := gzip.NewReader(f)
+	b, err := files.Open(filepath.Join(ownGolden, "rl", "sso.json.gz"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +35,7 @@ func TestGoldenSurrogate(t *testing.T) {
 			}
 		}
 	}
-	if err := json.NewDecoder(z).Decode(&file); err != nil || len(file.Cases) == 0 {
+	if err := json.Unmarshal(b, &file); err != nil || len(file.Cases) == 0 {
 		t.Fatalf("%d cases: %v", len(file.Cases), err)
 	}
 	for _, c := range file.Cases {
