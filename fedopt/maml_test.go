@@ -59,7 +59,11 @@ func (m *mamlTask) loss(outer bool, classes int, w, v, g, hv []float64) float64 
 
 func mamlGolden(t *testing.T, name string, into any) {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join("testdata", "maml", name))
+	dir := filepath.Join("testdata", "maml")
+	if other := os.Getenv("TRIBUTARY_GOLDEN"); other != "" {
+		dir = filepath.Join(other, "objectives")
+	}
+	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err == nil {
 		err = json.Unmarshal(b, into)
 	}
