@@ -16,6 +16,7 @@ package aggregate
 import (
 	"tributary/internal/rng"
 	"tributary/internal/vec"
+	"tributary/layout"
 	"tributary/optim"
 )
 
@@ -62,6 +63,9 @@ const (
 type Pass struct {
 	Sums  Sums
 	Width int // of Own
+	// ByTensor adds up each tensor by itself: the totals are those of one tensor after the
+	// other, and Step.Coef ends with a scalar for each tensor and row. Not with Greatest.
+	ByTensor bool
 }
 
 // Len is the number of values that the pass sums for so many rows.
@@ -162,6 +166,9 @@ func (s *Spec) SummedVectors(ranks int) (n int) {
 // Step is what a rule knows of a step and what it solves. [Step.Begin] fills the
 // first part.
 type Step struct {
+	// Layout is the model's. Whoever runs a rule with [Pass.ByTensor] sets it before Begin.
+	Layout *layout.Layout
+
 	T     uint64    // number of this step, from 1; an update with several pushes has as many
 	Key   rng.Key   // of this step's draws
 	Rows  []Meta    // the contributions in rank order, then the named ranks in the order of Spec.Named
@@ -228,6 +235,7 @@ type Span[T optim.Float] struct {
 	Draws  []float64 // uniform in [0, 1), if declared: the same however the model is cut
 
 	clipped, rows [][]T // room for what contributions are after clipping
+	parts         [][]T // and for a tensor's part of them
 }
 
 // weighted is a rule whose combination is the weighted sum of the rows.

@@ -11,7 +11,11 @@ func (s *Spec) Describe(ranks int) []string {
 	facts := []string{s.describeSolving()}
 	for _, p := range s.Passes {
 		what := [...]string{Own: "sums of its own", Norms: "the norm of each contribution", Dots: "the product of each two contributions", Distances: "the distance of each two contributions", Greatest: "the greatest element of each contribution"}[p.Sums]
-		facts = append(facts, fmt.Sprintf("needs %s over the model: %d numbers per block", what, p.Len(ranks+s.SummedVectors(ranks))))
+		over := "the model"
+		if p.ByTensor {
+			over = "each tensor"
+		}
+		facts = append(facts, fmt.Sprintf("needs %s over %s: %d numbers per block", what, over, p.Len(ranks+s.SummedVectors(ranks))))
 	}
 	if s.Combines {
 		facts = append(facts, "combines by coordinate; each tensor of a contribution by itself")

@@ -1,6 +1,12 @@
 package aggregate
 
-import "math"
+import (
+	"math"
+	"sort"
+
+	"tributary/internal/vec"
+	"tributary/optim"
+)
 
 func init() {
 	Register(Def{
@@ -12,20 +18,65 @@ func init() {
 			"Assumes that updates are nearly orthogonal, so that their mean shrinks with their number.",
 			"By examples the default, for both means.",
 			"Not against a single wrong rank.",
-			"Differs: Norms cover all that a step updates, the model or a fragment, not each tensor. Where the directions cancel, the result is 0.",
+			"Differs: Where the directions cancel, the result is 0.",
 		},
 		By: ByExamples,
-		New: func(v Values) (Solver, error) {
-			return &solver{Spec{Name: "rda", By: v.By, Passes: []Pass{{Sums: Dots}}}, radialDirectional}, nil
+		Hypers: []optim.Hyper{
+			{Name: "by_tensor", Default: false, Doc: "norms of each tensor, or of a fragment's part of it, in place of one over all that a step updates; new jobs with fragments set it"},
 		},
+		New32: newRDA[float32],
+		New64: newRDA[float64],
 	})
 }
 
-func radialDirectional(k *Step) {
+func newRDA[T optim.Float](v Values) (Rule[T], error) {
+	each := v.Bool("by_tensor")
+	spec := Spec{Name: "rda", By: v.By, Passes: []Pass{{Sums: Dots, ByTensor: each}}, Combines: each}
+	if each {
+		return &tensorRDA[T]{solver{spec, solveTensorRDA}}, nil
+	}
+	return weighted[T]{&solver{spec, func(k *Step) {
+		if k.average(); !k.Idle {
+			radialDirectional(k.Weights[:k.M], k.Sums[0])
+		}
+	}}}, nil
+}
+
+// tensorRDA has the weights of each tensor in Step.Coef. Step.Weights are the mean's, for losses and buffers.
+type tensorRDA[T optim.Float] struct{ solver }
+
+func solveTensorRDA(k *Step) {
 	if k.average(); k.Idle {
 		return
 	}
-	dots, w, radius := Triangle(k.Sums[0]), k.Weights[:k.M], 0.0
+	for t := range k.Layout.Tensors {
+		w := k.Coef[t*k.M:][:k.M]
+		copy(w, k.Weights)
+		radialDirectional(w, k.Sums[0][t*k.M*(k.M+1)/2:])
+		for i := range w { // as in [Solve]
+			w[i] = min(w[i], math.MaxFloat32)
+		}
+	}
+}
+
+// Combine implements [Rule]. A span may reach over several tensors.
+func (*tensorRDA[T]) Combine(k *Step, s *Span[T]) {
+	tensors := k.Layout.Tensors
+	t := sort.Search(len(tensors), func(t int) bool { return tensors[t].Offset+tensors[t].Len > s.At })
+	for lo := 0; lo < len(s.Out); t++ {
+		hi := min(len(s.Out), tensors[t].Offset+tensors[t].Len-s.At)
+		s.parts = s.parts[:0]
+		for _, x := range s.Rows {
+			s.parts = append(s.parts, x[lo:hi])
+		}
+		vec.Combine(s.Out[lo:hi], s.parts, k.Coef[t*k.M:][:k.M])
+		lo = hi
+	}
+}
+
+// radialDirectional turns the weights of a mean into those of the formula.
+func radialDirectional(w []float64, dots Triangle) {
+	radius := 0.0
 	for i := range w {
 		if norm := math.Sqrt(dots.At(i, i)); norm > 0 {
 			radius += float64(w[i] * norm)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"tributary/internal/rng"
+	"tributary/layout"
 )
 
 // Begin readies k for step t of a job: present are the ranks that pushed
@@ -61,7 +62,7 @@ func (k *Step) clear(spec *Spec) {
 		k.Own = append(k.Own, spec.mass(&k.Rows[i]))
 	}
 	k.Weights = zeros(k.Weights, len(k.Rows))
-	k.Coef = zeros(k.Coef, spec.coefs(len(k.Rows)))
+	k.Coef = zeros(k.Coef, spec.coefs(len(k.Rows))+spec.TensorCoefs(len(k.Rows), k.Layout))
 	k.Next, k.Idle = append(k.Next[:0], k.State...), false
 }
 
@@ -79,6 +80,14 @@ func (s *Spec) coefs(rows int) int {
 		return 0
 	}
 	return s.Coef(rows)
+}
+
+// TensorCoefs is the number of scalars that [Pass.ByTensor] adds to Step.Coef and to a solution.
+func (s *Spec) TensorCoefs(rows int, l *layout.Layout) int {
+	if slices.ContainsFunc(s.Passes, func(p Pass) bool { return p.ByTensor }) {
+		return rows * len(l.Tensors)
+	}
+	return 0
 }
 
 // Solve solves r after the passes whose totals are in k.Sums. Without any
@@ -166,7 +175,7 @@ func (k *Step) Average() []float64 {
 	return average
 }
 
-// SolutionLen is the length of [Step.Solution] for so many rows.
+// SolutionLen is the length of [Step.Solution] for so many rows, without [Spec.TensorCoefs].
 func (s *Spec) SolutionLen(rows int) int { return 1 + rows + s.coefs(rows) + s.State }
 
 // Solution is what the one who solved a step tells all others: weights, scalars and
@@ -182,7 +191,7 @@ func (k *Step) Solution() []float64 {
 // Take makes x, a [Step.Solution] for the same rows, the solution of k. The error
 // says why it cannot be one; k is unchanged then.
 func (k *Step) Take(spec *Spec, x []float64) error {
-	if want := spec.SolutionLen(len(k.Rows)); len(x) != want {
+	if want := spec.SolutionLen(len(k.Rows)) + spec.TensorCoefs(len(k.Rows), k.Layout); len(x) != want {
 		return fmt.Errorf("a solution of %d values for %d rows, want %d", len(x), len(k.Rows), want)
 	}
 	for i, v := range x {

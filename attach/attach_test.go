@@ -93,6 +93,20 @@ func TestSameJob(t *testing.T) {
 	}
 }
 
+// With fragments rda is by tensor in a new job; the same script joins a stored job in which it is not.
+func TestSameJobWithRDA(t *testing.T) {
+	named := json.RawMessage(`{"diloco":{},"aggregate":{"rule":"rda"},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`)
+	here, err := jobfile.Parse(named)
+	if err != nil || here.Aggregate.Hyper["by_tensor"] != true {
+		t.Fatalf("%+v, %v: want by_tensor", here, err)
+	}
+	stored := *here
+	stored.Aggregate.Hyper = nil
+	if err := errors.Join(sameJob(here, here, named), sameJob(&stored, here, named)); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestCompiled: a job whose tensors have the names of torch.compile is that of a parent
 // who has the model's own.
 func TestCompiled(t *testing.T) {

@@ -25,6 +25,11 @@ func expandDiLoCo(s *job.Spec, root *yaml.Node) {
 			s.Optimizer.Rule, s.Optimizer.Hyper = "sgd", map[string]any{"lr": 0.7, "momentum": 0.9, "nesterov": true}
 		}
 	}
+	if rule := valueAt(root, "aggregate", "rule"); s.HasFragments() && rule != "" && rule != s.Aggregate.Rule {
+		if delete(s.Aggregate.Hyper, "by_tensor"); rule == "rda" {
+			s.Aggregate.Hyper = map[string]any{"by_tensor": true}
+		}
+	}
 	if !simulated {
 		return
 	}

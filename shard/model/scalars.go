@@ -37,6 +37,7 @@ func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error
 	k.Next = append(k.Next[:0], model...)
 	sc.lead = m.Lead(t)
 	push := (n-1)*uint64(len(m.spec.Phases)) + uint64(phase) + 1 // every push is a step to the aggregation
+	sc.Agg.Layout = m.lay
 	sc.Agg.Begin(m.agg.spec, m.cfg.Seed, push, contributions, m.agg.state)
 	if m.agg.spec.Streams() {
 		err := m.Solve(sc)

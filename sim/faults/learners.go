@@ -34,6 +34,9 @@ func (p *Plan) drawFragments(d *dice) {
 	p.Push, p.Pull = []job.EncodingName{job.F32, job.Int8, job.Int4}[d.pick(0, 2)], []job.EncodingName{job.F32, job.Int8, job.Int4}[d.pick(0, 2)]
 	p.Rule, p.LR, p.Hyper = []string{"sgd", "delayed_nesterov", "adamw", "lamb"}[d.pick(0, 3)], 0.1, nil
 	p.Aggregate = aggregate.Config{Rule: []string{"mean", "mean", "rda", "median"}[d.pick(0, 3)]}
+	if p.Aggregate.Rule == "rda" && p.Seed%3 != 0 {
+		p.Aggregate.Hyper = map[string]any{"by_tensor": true}
+	}
 	p.Closing.Sums = p.Rule == "lamb" || p.Aggregate.Rule == "rda"
 }
 
