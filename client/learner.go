@@ -251,11 +251,23 @@ func (l *Learner) waiting() string {
 	case !l.started && l.down.behind():
 		return fmt.Sprintf("waiting for the model: %.1f of %.1f MB received", float64(l.s.stats.BytesIn)/1e6, float64(4*l.s.plan.Layout.P)/1e6)
 	case !l.started || len(l.state.Streams) == 0:
-		return fmt.Sprintf("waiting for a data stream: all %d are with other learners", l.s.plan.Ranks)
+		return whyNoStream(led.Ranks)
 	case l.awaitsCommit():
 		return fmt.Sprintf("waiting for a commit, as overlap = %d says", l.Overlap)
 	}
 	return ""
+}
+
+// whyNoStream explains a view that gives this learner nothing.
+func whyNoStream(view []ledger.Member) string {
+	holders := map[string]bool{}
+	for _, m := range view {
+		holders[m.Worker] = true
+	}
+	if delete(holders, ""); len(view) == 0 || len(holders) < len(view) {
+		return "waiting for the coordinator to divide the data streams"
+	}
+	return fmt.Sprintf("waiting for a data stream: all %d are with other learners, and a job with more ranks takes more", len(view))
 }
 
 // owes reports whether a learner that leaves has an update under way, or lacks the commit before one.

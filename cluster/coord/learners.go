@@ -60,7 +60,11 @@ func (l *learners) called(m *wire.Message, now time.Duration) {
 	if w := l.c.workers[m.Worker]; !ok || w == nil || w.inc != m.Incarnation {
 		return
 	}
-	l.learner(m.Worker, m.Run).pace = pace
+	x := l.learner(m.Worker, m.Run)
+	if pace.Steps != x.pace.Steps {
+		x.stepped = now
+	}
+	x.pace = pace
 	o := Out{Kind: ToWorker, Worker: m.Worker, H: l.c.header(wire.Call)}
 	if l.calls.Call(m.Step, now) {
 		o.Kind = ToAll

@@ -16,10 +16,11 @@ import (
 type learner struct {
 	run            uint64 // its first incarnation
 	pace           protocol.Pace
-	counted        float64 // inner steps, as this coordinator saw them count
-	missed, streak uint64  // rounds: in all, and since its last one
-	dropped        uint64  // updates that shards refused
-	droppedIn      uint64  // round of the last one, + 1
+	stepped        time.Duration // when it last told of a new inner step
+	counted        float64       // inner steps, as this coordinator saw them count
+	missed, streak uint64        // rounds: in all, and since its last one
+	dropped        uint64        // updates that shards refused
+	droppedIn      uint64        // round of the last one, + 1
 	whyDropped     string
 }
 
@@ -141,7 +142,10 @@ func (l *learners) waiting(now time.Duration) *watch.Wait {
 	}
 	live, names := l.attendees()
 	have, quorum, waited := len(l.arrived()), l.calls.Quorum(live), l.calls.Waited(now)
-	if have >= quorum || waited == 0 || l.calls.Called() == l.c.led.Next+1 && waited < max(longStep, l.calls.Cycle()) {
+	if waited == 0 {
+		return l.forSteps(names, now)
+	}
+	if have >= quorum || l.calls.Called() == l.c.led.Next+1 && waited < max(longStep, l.calls.Cycle()) {
 		return nil
 	}
 	var missing []string
@@ -152,4 +156,21 @@ func (l *learners) waiting(now time.Duration) *watch.Wait {
 	}
 	return &watch.Wait{Kind: watch.ForWorker, Names: missing, Seconds: waited.Seconds(), Text: watch.List(missing),
 		Hint: fmt.Sprintf("Round %d has %d updates and needs %d.", l.c.led.Next+1, have, quorum)}
+}
+
+// forSteps names the learners if all of them have stopped making inner steps, so that nobody calls a round.
+func (l *learners) forSteps(names []string, now time.Duration) *watch.Wait {
+	var last time.Duration
+	for _, name := range names {
+		x := l.known[name]
+		if x == nil || (now-x.stepped).Seconds() < max(longStep.Seconds(), longStepTimes*x.pace.Step) {
+			return nil
+		}
+		last = max(last, x.stepped)
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: (now - last).Seconds(), Text: "inner steps of " + watch.List(names),
+		Hint: "Their processes live; check that their loops still call the inner optimizer."}
 }

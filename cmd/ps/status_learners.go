@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"tributary/watch"
 )
@@ -19,4 +20,22 @@ func sayLearners(w io.Writer, learners []watch.Learner, goodput float64) {
 			fmt.Fprintf(w, "\t%s\n", l.Why)
 		}
 	}
+}
+
+// rankRuns lists ranks, and long runs of them by their ends: a learner may have dozens.
+func rankRuns(ranks []int) string {
+	var words []string
+	for len(ranks) > 0 {
+		n := 1
+		for n < len(ranks) && ranks[n] == ranks[0]+n {
+			n++
+		}
+		if n > 4 {
+			words = append(words, fmt.Sprintf("%d-%d", ranks[0], ranks[n-1]))
+		} else {
+			words = append(words, strings.Trim(fmt.Sprint(ranks[:n]), "[]"))
+		}
+		ranks = ranks[n:]
+	}
+	return strings.Join(words, " ")
 }

@@ -113,11 +113,15 @@ func (p *Pipeline) Path() string {
 	if s.OnBad == "null" {
 		bad = "count as nothing if not"
 	}
+	by := s.Aggregate.Weighs()
+	if s.HasFragments() {
+		bad, by = "drop the update if not", strings.Replace(by, "examples", "tokens²/steps", 1)
+	}
 	weigh := ""
 	if s.Aggregate.Clip > 0 {
 		weigh = fmt.Sprintf("clip each to norm %v → ", s.Aggregate.Clip)
 	}
-	if by := s.Aggregate.Weighs(); by != "" {
+	if by != "" {
 		weigh += "weigh by " + by + " → "
 	}
 	order := " in rank order"
