@@ -68,7 +68,11 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 		all, who = s.Federated.Trained(), "clients that a round counts"
 	}
 	if x.Quorum < 0 || x.Quorum > all {
-		c.bad("closing.quorum", "got %d, and there are %d %s: want 0 (all) to %d", x.Quorum, all, who, all)
+		zero := "all"
+		if s.HasFragments() {
+			zero = "half of the learners"
+		}
+		c.bad("closing.quorum", "got %d, and there are %d %s: want 0 (%s) to %d", x.Quorum, all, who, zero, all)
 	}
 	if x.Grace < 0 || x.Deadline < 0 {
 		c.bad("closing.grace", "got %v, and a deadline of %v: want 0s or more", time.Duration(x.Grace), time.Duration(x.Deadline))

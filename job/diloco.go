@@ -2,6 +2,7 @@ package job
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"tributary/optim"
@@ -73,6 +74,8 @@ func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {
 	}
 	if rule != nil {
 		checkOuterRule(c, rule.Spec())
+	} else if plain, err := optim.New[float32](s.Optimizer.Rule, nil); err == nil && !checkOuterRule(c, plain.Spec()) {
+		c.problems = slices.DeleteFunc(c.problems, func(p Problem) bool { return strings.HasPrefix(p.Path, "optimizer.hyper") }) // they no longer matter
 	}
 	if agg, err := s.NewAggregate(); err == nil {
 		if a := agg.Spec(); a.State > 0 || len(a.Slots) > 0 || len(a.Named) > 0 {
@@ -82,7 +85,7 @@ func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {
 	s.checkLearners(c)
 }
 
-func checkOuterRule(c *checker, r *optim.Spec) {
+func checkOuterRule(c *checker, r *optim.Spec) (ok bool) {
 	gathers := func(p optim.Pass) bool {
 		return slices.ContainsFunc(p.Reduce, func(x optim.Reduction) bool { return x.Op == optim.Gather })
 	}
@@ -95,9 +98,10 @@ func checkOuterRule(c *checker, r *optim.Spec) {
 	case slices.ContainsFunc(r.Slots, func(s optim.Slot) bool { return s.Class != optim.Element }) || slices.ContainsFunc(r.Phases[0].Passes, gathers):
 		why = "works on whole tensors or the whole model, and a round has a fragment"
 	default:
-		return
+		return true
 	}
 	c.bad("optimizer.rule", "%s %s: want sgd, delayed_nesterov or adamw", r.Name, why)
+	return false
 }
 
 func (s *Spec) checkLearners(c *checker) {

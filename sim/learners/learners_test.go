@@ -102,16 +102,25 @@ func TestTraining(t *testing.T) {
 
 func TestRefusedJobs(t *testing.T) {
 	for fields, want := range map[string]string{
-		"diloco: {every: 4, fragments: 5}":         "want 1 to every = 4",
-		"diloco: {}, closing: {late: count}":       "send early instead",
-		"diloco: {}, optimizer: {rule: sam}":       "more than one push",
-		"diloco: {}, optimizer: {rule: muon}":      "whole tensors",
-		"diloco: {}, optimizer: {rule: adafactor}": "whole tensors",
-		"encoding: {pull: int4}":                   "diloco.fragments",
-		"learners: {speed: 0}":                     "learners.speed",
+		"diloco: {every: 4, fragments: 5}":                   "want 1 to every = 4",
+		"diloco: {}, closing: {late: count}":                 "send early instead",
+		"diloco: {}, optimizer: {rule: sam}":                 "more than one push",
+		"diloco: {}, optimizer: {rule: muon}":                "whole tensors",
+		"diloco: {}, optimizer: {rule: adafactor}":           "whole tensors",
+		"diloco: {}, closing: {quorum: 65}":                  "0 (half of the learners) to 64",
+		"diloco: {}, optimizer: {rule: sam, hyper: {lr: 1}}": "more than one push",
+		"encoding: {pull: int4}":                             "diloco.fragments",
+		"learners: {speed: 0}":                               "learners.speed",
 	} {
-		if _, err := record(fields); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := record(fields); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: %v, want %q", fields, err, want)
 		}
+	}
+}
+
+func TestPath(t *testing.T) {
+	path := compile(t, plan.CompileAlone, "diloco: {}").Path()
+	if !strings.Contains(path, "drop the update if not) → weigh by tokens²/steps") {
+		t.Error(path)
 	}
 }
