@@ -91,6 +91,10 @@ def site(me: int, folder: str, nats: str) -> None:
         descend(ddp, inner, x, y)
         seen.append(plain.vector(model))
     torch.save(torch.stack(seen), f"{folder}/site-{me}")
+    sync = join(ddp, inner, "site-leaves", nats=nats, group=torch.distributed.group.WORLD)
+    if me == 1:  # not the process that talks to the job
+        signal.raise_signal(signal.SIGTERM)
+    descend(ddp, inner, *next(sync.loader(DATA, global_batch=BATCH)))
 
 
 class Learners(unittest.TestCase):
@@ -161,6 +165,9 @@ class Learners(unittest.TestCase):
         self.more_rounds(job)
         self.cluster.ps("stop", job)
         self.end(steady[1:])
+        passes = tributary.load(job, make()[0], nats=self.cluster.nats)
+        with self.assertRaisesRegex(tributary.Stopped, f"at step {passes}:.*ps resume kills"):
+            join(*make(), job, nats=self.cluster.nats, steps=10**6)
         for d in self.cluster.decisions(job):
             if d["kind"] == "view":
                 self.assertEqual([bool(m.get("worker")) for m in d["ranks"]], [True] * RANKS)
@@ -189,7 +196,7 @@ class Learners(unittest.TestCase):
         self.assertEqual(self.distance("leaves"), 0)
 
     def test_group(self) -> None:
-        self.end([self.start(me, self.cluster.path(""), target=site) for me in range(2)])
+        self.end([self.start(me, self.cluster.path(""), target=site) for me in range(2)], 128 + signal.SIGTERM)
         self.assertTrue(torch.equal(*(torch.load(self.cluster.path(f"site-{me}")) for me in range(2))))
         self.assertLess(self.distance("site"), 1e-5)
 
@@ -210,6 +217,14 @@ class Learners(unittest.TestCase):
         sync = join(model, inner, "bad", nats=nats, save=file)
         with self.assertRaisesRegex(ValueError, "ranks=5 at most"):
             sync.loader(DATA, global_batch=5)
+        with self.assertRaisesRegex(TypeError, "wants global_batch="):
+            sync.loader(DATA, batch_size=BATCH)
+        with self.assertRaisesRegex(TypeError, "global_batch= needs"):
+            tributary.DiLoCo.loader(sync, DATA, global_batch=BATCH)
+        with self.assertRaisesRegex(TypeError, "name first"):
+            tributary.load(model, "bad", nats=nats)
+        with self.assertRaisesRegex(ValueError, "none of the model's parameters"):
+            join(model, make()[1], "new", nats=nats)
         model[0].bias.data += 1
         sync.close()
         with open(file, "rb") as f:
@@ -222,6 +237,9 @@ class Learners(unittest.TestCase):
             ("new", 12, dict(fragments=0), "want 1 to every = 6"),
             ("new", 12, dict(every=50, fragments=15), "want 1 to 14"),
             ("new", 12, dict(fragments=None, save=file), "needs fragments="),
+            ("new", 12, dict(rule="sam"), "sam needs more than one push"),
+            ("new", 12, dict(aggregate={"rule": "rda", "clip": -1}), "aggregate.clip"),
+            ("new", 12, dict(save=self.cluster.path("")), "is a folder"),
             ("new", 12, dict(grace="soon"), "closing.grace"),
             ("new", 12, dict(rule="adamw", momentum=0.5), 'adamw has no "momentum"'),
             ("new", 12, dict(fragments=None, rule="delayed_nesterov", momentum=2), "hyper.momentum"),

@@ -109,6 +109,8 @@ class DiLoCo:
 
     def loader(self, dataset, batch_size=32, *, seed=0, **options):
         """Batches for this worker, until the job has ended; see `Optimizer.loader`."""
+        if "global_batch" in options:
+            raise TypeError("global_batch= needs DiLoCo(…, fragments=): without them say batch_size=, the examples of one rank")
         self.outer._loads = True
         return loader(self.outer, dataset, batch_size, seed, options, every=self.every)
 

@@ -31,7 +31,8 @@ class JobDiffers(TributaryError, ValueError):
 
 def too_late(job, end):
     """The error for who comes to a job that has ended."""
-    return type(end)(f"job {job!r} ended before this process came ({end}); its parameters: ps model {job}; to make it longer give more steps, to train again another name")
+    more = f"to continue it ps resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
+    return type(end)(f"job {job!r} ended before this process came ({end}); its parameters: ps model {job}; {more}, to train again another name")
 
 
 KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "not finite": Invalid}

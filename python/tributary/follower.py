@@ -74,6 +74,8 @@ def load(job: str, model: torch.nn.Module, *, nats: Optional[str] = None, join: 
          token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> int:
     """Puts a job's newest parameters into a model without joining, and returns its step.
     A job with fragments may be running; any other must have finished or stopped."""
+    if not isinstance(job, str):
+        raise TypeError("load wants the job's name first: tributary.load(job, model)")
     with Follower(unwrap(model), job, Worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))) as reader:
         reader._worker.greet()
         reader._read("load")

@@ -6,6 +6,7 @@ copies the fragments that it names to the shared memory, and back.
 
 import atexit
 import logging
+import numbers
 import os
 import signal
 import threading
@@ -36,7 +37,7 @@ class Learner:
 
     def __init__(self, model: Any, inner: Any, job: str, *, every: int, fragments: int, rule: str = "sgd", lr: float = 0.7,
                  momentum: Optional[float] = None, overlap: Optional[int] = None, mix: float = 0.5, align: str = "shift",
-                 encoding: Any = None, quorum: Optional[int] = None, grace: Optional[str] = None, aggregate: Optional[str] = None,
+                 encoding: Any = None, quorum: Optional[int] = None, grace: Optional[str] = None, aggregate: Any = None,
                  save: Any = None, group: Any = None, settings: Optional[dict] = None, **options: Any) -> None:
         if overlap is not None and not 0 <= overlap < every:
             raise ValueError(f"overlap={overlap}: want 0 to every-1 = {every - 1} steps, or None never to wait")
@@ -52,10 +53,12 @@ class Learner:
             if value is not None:
                 fields["closing"] = {**fields.get("closing", {}), name: value}
         if aggregate is not None:
-            fields["aggregate"] = {"rule": aggregate}
+            fields["aggregate"] = {"rule": aggregate} if isinstance(aggregate, str) else aggregate
+        named, buffers, _, _ = tensors_of(unwrap(model))
+        if {id(p) for p in named.values()}.isdisjoint(id(p) for g in inner.param_groups for p in g["params"]):
+            raise ValueError("the inner optimizer has none of the model's parameters, so its steps would not reach the job: make it from model.parameters()")
         if hasattr(inner.step, "tributary_learner"):  # a notebook's cell is run again
             inner.step.tributary_learner.close()
-        named, buffers, _, _ = tensors_of(unwrap(model))
         self.inner, self.job, self.every, self.fragments = inner, job, every, fragments
         self.ended, self.progress = False, 0.0
         self.streams: list[list[int]] = []
@@ -119,9 +122,9 @@ class Learner:
             signal.raise_signal(signal.SIGTERM)
 
     def _ask(self, op: str, **fields: Any) -> dict:
-        return self._site.first(lambda: {**self._session._worker.ask(op, **fields), "signalled": self._signalled})
+        return self._site.first(lambda: self._session._worker.ask(op, **fields))
 
-    def _exchange(self, op: str, **fields: Any) -> dict:
+    def _exchange(self, op: str, **fields: Any) -> None:
         """Makes a request, and exchanges fragments until the next inner step may begin."""
         self._whole = False
         answer = self._ask(op, **fields)
@@ -131,12 +134,11 @@ class Learner:
             self._parts.read(answer.get("changed", ()))
         self.streams, self.progress = answer.get("streams", []), answer.get("rounds", 0) / (self.steps * self.fragments)
         self._whole = True
-        return answer
 
     def _stepped(self) -> None:
         tokens, self._tokens, self._steps = self._tokens or len(self.streams), 0, self._steps + 1
         try:
-            answer = self._exchange("stepped", tokens=tokens, loss=repr(self._loss))
+            self._exchange("stepped", tokens=tokens, loss=repr(self._loss))
         except Done as end:
             self._ask("model")
             self._parts.read(range(self.fragments))
@@ -144,7 +146,7 @@ class Learner:
             self._save()
             self.close()
             return
-        if answer["signalled"]:
+        if self._site.any(self._signalled):
             self.close()
             raise SystemExit(128 + signal.SIGTERM)
         if time.monotonic() - self._saved_at >= SAVE_EVERY:
@@ -166,10 +168,12 @@ class Learner:
         if tokens is not None:
             self._tokens = int(tokens)
 
-    def loader(self, dataset: Any, *, global_batch: int, seed: int = 0, **options: Any) -> Iterator:
+    def loader(self, dataset: Any, batch_size: None = None, *, global_batch: Optional[int] = None, seed: int = 0, **options: Any) -> Iterator:
         """This learner's share of batches of `global_batch` examples, until the job has
         ended. Other options are those of a DataLoader."""
-        return iter(Shares(self, dataset, global_batch, seed, options))
+        if batch_size is not None or not isinstance(global_batch, numbers.Integral):
+            raise TypeError("with fragments, loader() wants global_batch=, a whole number: the examples of an inner step over all learners")
+        return iter(Shares(self, dataset, int(global_batch), seed, options))
 
     def close(self) -> None:
         """Sends the outstanding fragments, saves, and leaves the job."""

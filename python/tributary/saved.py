@@ -100,12 +100,14 @@ def read(path: str, named: Named, inner: Any) -> Optional[File]:
     """The file, if there is one. Model and optimizer are only compared with it."""
     if not os.access(os.path.dirname(path) or ".", os.W_OK):
         raise Invalid(f"save={path!r}: its folder does not exist, or cannot be written")
+    if os.path.isdir(path):
+        raise Invalid(f"save={path!r} is a folder: want the name of a file")
     if not os.path.exists(path):
         return None
     try:
         raw = torch.load(path, map_location="cpu", weights_only=True)
         whole = raw["checksum"] == _checksum(raw["learner"], raw["tensors"])
-    except (PermissionError, IsADirectoryError) as e:
+    except PermissionError as e:
         raise refusal(path, str(e.strerror)) from None
     except Exception:  # torch has no error of its own for a damaged file
         whole = False

@@ -45,6 +45,12 @@ class Site:
         for t in tensors:
             dist.broadcast(t, self.source, self.group)
 
+    def any(self, flag: bool) -> bool:
+        """Whether it is true in one of the processes."""
+        count = torch.tensor([int(flag)], device=self.device)
+        dist.all_reduce(count, group=self.group)
+        return bool(count)
+
 
 class Alone:
     """A site of one process."""
@@ -56,3 +62,6 @@ class Alone:
 
     def share(self, tensors):
         pass
+
+    def any(self, flag: bool) -> bool:
+        return flag
