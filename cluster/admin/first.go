@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -69,8 +70,9 @@ func Over(nc *nats.Conn) Asker {
 var errOlder = errors.New("the server's program is older than this one and takes no optimizer state to begin with: update it")
 
 const (
-	sendShards = 4 // at a time
-	sendPieces = 8 // in all: heartbeats may queue behind them on a slow link
+	sendShards = 4           // at a time
+	sendPieces = 8           // in all, at most: it begins with one, and each that is answered within quickPiece adds one
+	quickPiece = time.Second // behind a long queue the broker's pings are late, and the connection counts as lost
 	tellEvery  = 5 * time.Second
 )
 
@@ -108,9 +110,10 @@ func (f *First) read(x []float32, b []byte, at int) error {
 // sending is a first checkpoint on its way.
 type sending struct {
 	*First
-	rec *job.Record // placed
-	lay *layout.Layout
-	way chan struct{} // has an element for each piece that is under way
+	rec  *job.Record // placed
+	lay  *layout.Layout
+	way  chan struct{} // has an element for each piece that is under way, and for each that may not be yet
+	held atomic.Int64  // the latter
 
 	mu    sync.Mutex
 	heard time.Time // when a server last answered; guarded by mu, as all below
@@ -121,6 +124,9 @@ type sending struct {
 // send brings every shard's part to its owner.
 func (f *First) send(ctx context.Context, rec *job.Record, p *plan.Pipeline) error {
 	s := &sending{First: f, rec: rec, lay: p.Layout, way: make(chan struct{}, sendPieces), heard: time.Now(), told: time.Now()}
+	for s.held.Store(sendPieces - 1); len(s.way) < sendPieces-1; {
+		s.way <- struct{}{}
+	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(sendShards)
 	for k, chunks := range p.Layout.Shards(p.Shards) {
@@ -244,11 +250,15 @@ func (u *upload) flush() error {
 	}
 	u.g.Go(func() error {
 		defer func() { <-u.s.way }()
-		err := u.s.ask(u.ctx, u.shard, "part-put", PartRequest{Piece: i}, b, nil)
-		if err == nil {
-			u.s.progress(len(b))
+		began := time.Now()
+		if err := u.s.ask(u.ctx, u.shard, "part-put", PartRequest{Piece: i}, b, nil); err != nil {
+			return err
 		}
-		return err
+		if time.Since(began) < quickPiece && u.s.held.Add(-1) >= 0 {
+			<-u.s.way
+		}
+		u.s.progress(len(b))
+		return nil
 	})
 	return u.ctx.Err()
 }
