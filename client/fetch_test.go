@@ -153,6 +153,31 @@ func TestFetch(t *testing.T) {
 	}
 }
 
+// The answers to many probes about a lost chunk cause one more pull.
+func TestFetchPullsOnceMore(t *testing.T) {
+	a := newArchive(t, false).finish()
+	var probes []wire.Header
+	pulls := 0
+	a.lose = func(h *wire.Header) bool {
+		if h.Kind != wire.Pull || h.Chunk != 3 || len(probes) > 5 {
+			return false
+		}
+		if h.Probe == 0 {
+			pulls++
+		} else if probes = append(probes, *h); len(probes) == 5 {
+			for _, sent := range probes {
+				sent.Kind = wire.Sent
+				a.say(comm.WorkerSubject(h.Job, h.Worker), sent, nil)
+			}
+		}
+		return true
+	}
+	s, err := fetch(t, a)
+	if whole(t, s, err); pulls != 2 {
+		t.Errorf("%d pulls, want 2", pulls)
+	}
+}
+
 // What is lost or damaged, on whatever way, is asked for again.
 func TestFetchOverBadNetwork(t *testing.T) {
 	n := uint64(0)

@@ -167,6 +167,9 @@ type downlink struct {
 	fragments       []uint64 // versions in shared
 	chunks          []incoming
 	turn            int // the fragment that is fetched first
+
+	began time.Duration // the timeline
+	taken int           // chunks since then
 }
 
 // incoming is what has come for a chunk, and is not yet in the shared copy.
@@ -179,6 +182,7 @@ type incoming struct {
 
 func (k *downlink) restart() {
 	k.fragments, k.chunks = make([]uint64, k.s.plan.Phases), make([]incoming, k.s.plan.Layout.Chunks())
+	k.began, k.taken = k.s.now, 0
 }
 
 func (k *downlink) version(q int) (v uint64, ok bool) { return k.fragments[q] - 1, k.fragments[q] > 0 }
@@ -203,9 +207,18 @@ func (k *downlink) span(q int) (lo, hi uint64) {
 	return lo, hi
 }
 
+// modelWindow is how many chunks of a whole model to ask for at a time, if so many have come so far: those
+// of about a second. Behind a long queue the broker's pings are late, and the connection counts as lost.
+func modelWindow(got int, in time.Duration, most int) int {
+	return int(min(float64(most), 1+float64(got)/max(in.Seconds(), 1e-3)))
+}
+
 // advance asks for the chunks that are behind the decisions, or behind others of their fragment.
 func (k *downlink) advance() {
 	room := maxChunks
+	if slices.Contains(k.fragments, 0) {
+		room = modelWindow(k.taken, k.s.now-k.began, room)
+	}
 	for i := range k.fragments {
 		q := (k.turn + i) % len(k.fragments)
 		if !k.lacks(q) {
@@ -244,7 +257,7 @@ func (k *downlink) take(m *wire.Message) {
 	default:
 		return
 	}
-	x.version, x.asked = m.Step+1, 0
+	x.version, x.asked, k.taken = m.Step+1, 0, k.taken+1
 	k.progressed(m.Shard)
 	if lo, hi := k.span(c % len(k.fragments)); lo == hi {
 		k.complete(c%len(k.fragments), hi)

@@ -3,10 +3,14 @@ package client
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"tributary/comm/wire"
 	"tributary/job/plan"
+	"tributary/layout"
 	"tributary/ledger"
 	"tributary/optim"
+	"tributary/protocol"
 )
 
 // A job is full only if every stream has a learner of its own.
@@ -24,5 +28,28 @@ func TestStepsOfLearners(t *testing.T) {
 	s := &Session{plan: &plan.Worker{Rule: &optim.Spec{Phases: make([]optim.Phase, 1)}}}
 	if s.plan.Closing.Fragments = 8; s.made(24) != 3 {
 		t.Errorf("24 rounds are %d steps, want 3", s.made(24))
+	}
+}
+
+// A learner that joins asks for about a second of its downlink at a time.
+func TestJoinFollowsTheLink(t *testing.T) {
+	l, err := layout.New([]layout.Tensor{{Name: "w", Shape: []int{400}}}, 4)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for takes, want := range map[time.Duration]int{8 * time.Second: 1, time.Millisecond: maxChunks} {
+		s := &Session{plan: &plan.Worker{Terms: protocol.Terms{Layout: l, Shards: 1, Phases: 1}}}
+		s.plan.Closing.Fragments, s.led.Epochs = 1, []uint64{1}
+		k, most := &newLearner(s).down, 0
+		for c := range l.Chunks() {
+			k.advance()
+			most = max(most, len(s.outs)-c)
+			s.now += takes
+			tail := make([]byte, 16)
+			k.take(wire.NewMessage(wire.Header{Kind: wire.Commit, Chunk: uint32(c), Encoding: wire.F32, CRC: wire.Checksum(tail)}, tail, nil))
+		}
+		if k.behind() || most != want {
+			t.Errorf("a chunk takes %v: %d at a time, want %d; behind: %v", takes, most, want, k.behind())
+		}
 	}
 }
