@@ -15,6 +15,8 @@ type learnerRequest struct {
 	Overlap int    `json:"overlap"` // learn; negative: it never waits
 	Saved   string `json:"saved"`   // learn: the state to resume from, if any
 	Tokens  uint64 `json:"tokens"`  // stepped, with Loss
+	// Leave, with model, ends the session first. Else the broker sends each chunk to it, too.
+	Leave bool `json:"leave"`
 }
 
 // learnerReply are the fields of their answers.

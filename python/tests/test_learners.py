@@ -257,6 +257,18 @@ class Learners(unittest.TestCase):
                     join(model, inner, job, nats=nats, **options)
                 self.assertTrue(torch.equal(plain.vector(model), plain.vector(make(width)[0])))
 
+    @unittest.skipUnless(LONG, "set TRIBUTARY_LONG=1")
+    def test_downloads_through_the_broker(self) -> None:
+        cluster = Cluster(1, "--direct=off")
+        proxy = Proxy(cluster.nats)
+        self.addCleanup(cluster.close)
+        self.addCleanup(proxy.close)
+        model, inner = make(72_000)
+        sync = join(model, inner, "far", nats=proxy.nats, steps=1, overlap=0, encoding="int4", settings={"chunk": 65536})
+        for x, y in sync.loader(DATA, global_batch=BATCH):
+            descend(model, inner, x, y)
+        self.assertLess(sum(n for _, n in proxy.down), 2.5 * 4 * len(plain.vector(model)), "want the first and the last model once")
+
     @unittest.skipUnless(LONG, "ten minutes: set TRIBUTARY_LONG=1")
     def test_slow_uplink(self) -> None:
         self.cluster = Cluster(1, "--direct=off")

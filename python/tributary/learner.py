@@ -140,10 +140,10 @@ class Learner:
         try:
             self._exchange("stepped", tokens=tokens, loss=repr(self._loss))
         except Done as end:
-            self._ask("model")
+            self._save()
+            self._ask("model", leave=True)
             self._parts.read(range(self.fragments))
             self.progress = 1.0 if type(end) is Done else self.progress
-            self._save()
             self.close()
             return
         if self._site.any(self._signalled):
