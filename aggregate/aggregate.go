@@ -127,15 +127,15 @@ type Spec struct {
 	Values bool
 }
 
-// Streams says whether every shard can solve the rule by itself and chunk by
+// Streams reports whether every shard can solve the rule by itself and chunk by
 // chunk: the weights follow exactly from what every chunk of a contribution says.
 func (s *Spec) Streams() bool { return len(s.Passes) == 0 && s.State == 0 && !s.Once }
 
-// Early says whether contributions can be added as they come, with [Factor]: what each
+// Early reports whether contributions can be added as they come, with [Factor]: what each
 // weighs follows from itself.
 func (s *Spec) Early() bool { return s.Fixed && s.Fold == FoldByMeta && s.Streams() }
 
-// Sparse says whether contributions may leave out parameters: those add nothing.
+// Sparse reports whether contributions may leave out parameters: those add nothing.
 func (s *Spec) Sparse() bool { return s.Fold == FoldByMeta && !s.Combines && s.Streams() }
 
 // SlotVectors is how many vectors as long as the model the slots take.

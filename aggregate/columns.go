@@ -75,7 +75,7 @@ func (c *columns[T]) get() *room[T] {
 	return &room[T]{}
 }
 
-// even says whether all contributions have the same mass.
+// even reports whether all contributions have the same mass.
 func (k *Step) even() bool {
 	return !slices.ContainsFunc(k.Mass, func(m float64) bool { return m != k.Mass[0] })
 }

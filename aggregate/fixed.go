@@ -70,7 +70,7 @@ func (r *fixed[T]) Solve(k *Step) {
 	in.Coef = nil
 	r.Solver.Solve(&in)
 	k.Idle = in.Idle
-	factors, top := k.Coef[:k.M], 0 // who weighs most
+	factors, top := k.Coef[:k.M], 0 // the row that weighs most
 	for i, own := range k.Own {
 		if math.Abs(own) > math.Abs(k.Own[top]) {
 			top = i

@@ -40,7 +40,7 @@ func init() {
 }
 
 // groupDRO gives group g the weight q_g and shares it among its contributions by
-// mass. The state has q, or for greedy the running mean losses and who has one.
+// mass. The state has q, or for greedy the running mean losses and which ranks have one.
 type groupDRO struct {
 	spec   Spec
 	v      Values

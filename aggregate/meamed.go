@@ -89,7 +89,7 @@ func (c *columns[T]) nearMedian(k *Step, s *Span[T], many int) {
 	})
 }
 
-// comesFirst says whether a contribution with value x at parameter j comes before
+// comesFirst reports whether a contribution with value x at parameter j comes before
 // the first with value y: of equally near values the one of the lowest rank is in.
 func comesFirst[T optim.Float](k *Step, s *Span[T], j int, x, y T) bool {
 	for i := range k.M {

@@ -27,7 +27,7 @@ func Merge[T optim.Float](how layout.Merge, spec *Spec, k *Step, rows [][]T, out
 	if how == layout.Greatest {
 		first := true
 		for i, x := range rows {
-			if x == nil || k.Weights[i] == 0 { // who was left out
+			if x == nil || k.Weights[i] == 0 { // a row that was left out
 				continue
 			}
 			for j := range out {

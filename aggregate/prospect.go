@@ -30,7 +30,7 @@ func init() {
 //	r + n/s · Σ (λᵢ·gᵢ − ρᵢ·Gᵢ)
 //
 // A rank's first loss counts at once, so that a first step with all ranks is the
-// whole gradient. The state has l, ρ and who was seen, by rank.
+// whole gradient. The state has l, ρ and whether it was seen, by rank.
 type prospect[T optim.Float] struct {
 	spec Spec
 	v    Values

@@ -40,7 +40,7 @@ func (s *Spec) names(rank int) bool {
 	return slices.ContainsFunc(s.Named, func(n Named) bool { return n.Rank == rank })
 }
 
-// Complete says whether there is something to solve: a contribution, and all
+// Complete reports whether there is something to solve: a contribution, and all
 // named ranks.
 func (k *Step) Complete(spec *Spec) bool { return k.M > 0 && len(k.Rows) == k.M+len(spec.Named) }
 
@@ -178,7 +178,7 @@ func (k *Step) Average() []float64 {
 // SolutionLen is the length of [Step.Solution] for so many rows, without [Spec.TensorCoefs].
 func (s *Spec) SolutionLen(rows int) int { return 1 + rows + s.coefs(rows) + s.State }
 
-// Solution is what the one who solved a step tells all others: weights, scalars and
+// Solution is what the shard that solved a step tells all others: weights, scalars and
 // next state.
 func (k *Step) Solution() []float64 {
 	x := make([]float64, 1, 1+len(k.Weights)+len(k.Coef)+len(k.Next))

@@ -8,7 +8,7 @@ import (
 	"tributary/comm/wire"
 )
 
-// pulse is what the worker's signs of life say. The goroutine that owns the session
+// pulse is what the worker's heartbeats say. The goroutine that owns the session
 // sets it, another one sends it: a gradient that waits for a slow link must not make
 // the coordinator believe that the worker is gone.
 type pulse struct {
@@ -31,7 +31,7 @@ func (p *pulse) get() (h wire.Header, ok bool, every time.Duration) {
 	return p.h, p.ok, p.every
 }
 
-// beat sends signs of life until the worker leaves.
+// beat sends heartbeats until the worker leaves.
 func (w *Worker) beat() {
 	subject := comm.AliveSubject(w.opts.Job, w.opts.Worker)
 	for {

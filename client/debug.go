@@ -23,7 +23,7 @@ func (s *Session) Debug() string {
 }
 
 // Encoded are the bytes that carry the first role of a chunk of what was made for a step
-// and is under way, for whoever checks what arrives; nil if they are the numbers themselves.
+// and is under way, for a check of what arrives; nil if they are the numbers themselves.
 func (s *Session) Encoded(rank int, step uint64, chunk int) []byte {
 	for _, c := range s.flight {
 		if c.Rank == rank && c.first == step && !c.Null && s.plan.Push != wire.F32 && c.state[chunk] != done {

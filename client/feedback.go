@@ -17,7 +17,7 @@ import (
 //
 // (Karimireddy et al., "Error Feedback Fixes SignSGD", ICML 2019, arXiv:1901.09847,
 // Algorithm 1, with the learning rate on the servers.) It belongs to the worker that serves the rank, and
-// goes to the servers at cuts alone (C12). Who takes the rank over between two cuts
+// goes to the servers at cuts alone (C12). A worker that takes the rank over between two cuts
 // begins at 0.
 type feedback struct {
 	next     uint64    // the step whose contribution it belongs to
@@ -26,7 +26,7 @@ type feedback struct {
 	download           // of e, from the base cut
 }
 
-// fed says whether what rank r held back before its next step is known. It begins with 0
+// fed reports whether what rank r held back before its next step is known. It begins with 0
 // where nobody can know.
 func (s *Session) fed(r *rankState) bool {
 	if !s.plan.Push.Feedback() {

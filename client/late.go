@@ -6,12 +6,12 @@ import (
 	"tributary/comm/wire"
 )
 
-// On one host a worker reads parameters where their server has them, who writes another
+// On one host a worker reads parameters where their server has them, which writes another
 // version there once every rank has pushed on the next one (C3). A worker that stood
 // still meanwhile, whose ranks are with others, may have taken a message about a version
 // that is gone, or compute on one. The tag beside that memory tells.
 
-// remains says whether the parameters that m announced were there while they were copied,
+// remains reports whether the parameters that m announced were there while they were copied,
 // or, when they are shown in place, has that looked at whenever it matters.
 func (s *Session) remains(v *version, m *wire.Message, shown bool) bool {
 	switch {

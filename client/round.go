@@ -5,7 +5,7 @@ import (
 	"tributary/round"
 )
 
-// client is who takes a rank in the newest round; without rounds it is the rank.
+// client is the one that takes a rank in the newest round; without rounds it is the rank.
 func (s *Session) client(rank int) int {
 	if s.plan.Clients == 0 {
 		return rank
@@ -42,7 +42,7 @@ func (s *Session) asked(r *rankState) bool {
 	return s.plan.Lag == 0 || r.next <= s.closing+uint64(s.plan.Staleness)
 }
 
-// first is the lowest rank whom the newest step is asked of: in a round some may still
+// first is the lowest rank that the newest step is asked of: in a round some may still
 // be at work for an earlier one.
 func (s *Session) first() int {
 	for rank := 0; s.plan.Clients > 0 && rank < len(s.led.Round.Clients); rank++ {
@@ -68,7 +68,7 @@ func (s *Session) counts(d *ledger.Decision) {
 	}
 }
 
-// closed learns with whom a step closes. Who is not among them counts in the next one, or
+// closed learns with which members a step closes. A rank that is not among them counts in the next one, or
 // not at all.
 func (s *Session) closed(d *ledger.Decision) {
 	was := s.closing
@@ -112,7 +112,7 @@ func (s *Session) stillCounts(version uint64) bool {
 	return round.InTime(version, s.closing, s.plan.Lag) && s.closing < s.plan.Steps && !(s.led.Stopped && s.closing >= s.led.StopAt)
 }
 
-// Wants reports whether what rank contributes to w can still count, as far as is known: who
+// Wants reports whether what rank contributes to w can still count, as far as is known: a worker that
 // computes for long asks before.
 func (s *Session) Wants(w *Work, rank int) bool {
 	r := s.ranks[rank]

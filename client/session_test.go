@@ -345,7 +345,7 @@ func TestRolesOfAChunk(t *testing.T) {
 	}
 }
 
-// flushed says whether all that was pushed made it.
+// flushed reports whether all that was pushed made it.
 func (x *script) flushed() bool {
 	x.t.Helper()
 	ok, err := x.s.Flushed()

@@ -41,7 +41,7 @@ type loadedState struct {
 }
 
 // LoadState asks for the opaque state that rank had before step: in a job with rounds,
-// that of the client who takes it, while the work is at hand. Loaded hands
+// that of the client that takes it, while the work is at hand. Loaded hands
 // it out when it has come; the caller repeats the question until then.
 func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
@@ -85,7 +85,7 @@ func (s *Session) Loaded(rank int, step uint64) (state []byte, ok bool, err erro
 func (s *Session) gotState(m *wire.Message) {
 	k := stateKey{int(m.Rank), m.Step}
 	if r := s.ranks[k.rank]; s.plan.Clients > 0 && (r == nil || m.View < r.since) {
-		return // of the client who had the rank before
+		return // of the client that had the rank before
 	}
 	if x, asked := s.loaded[k]; !asked || x.come || !m.Sound() || m.Code.Retry() {
 		return

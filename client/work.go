@@ -31,15 +31,15 @@ type Work struct {
 	// before: it took them over, or the job was rewound. A worker with state
 	// of its own loads it for them.
 	Gained []int
-	// Clients are those of a federated job who take Ranks in this round; where all
+	// Clients are those of a federated job that take Ranks in this round; where all
 	// clients take part in every round they are the ranks themselves.
 	Clients []int
-	// First says that the first rank whom the step is asked of is among Ranks: one worker
+	// First says that the first rank that the step is asked of is among Ranks: one worker
 	// does what is to be done once, as to evaluate the model.
 	First bool
 }
 
-// Client is who takes one of the ranks of w.
+// Client is the client that takes one of the ranks of w.
 func (w *Work) Client(rank int) int { return w.Clients[slices.Index(w.Ranks, rank)] }
 
 // Take returns the next work that is ready. Ranks handed out before and not

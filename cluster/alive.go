@@ -49,7 +49,7 @@ func (d *shardDriver) sayAlive(ctx context.Context) error {
 	}
 }
 
-// signs keeps the newest sign of life of every sender until the coordinator looks:
+// signs keeps the newest heartbeat of every sender until the coordinator looks:
 // none waits behind other messages, and none makes others wait.
 type signs struct {
 	mu     sync.Mutex

@@ -21,7 +21,7 @@ type inflow struct {
 	refused atomic.Uint64
 }
 
-// admit says whether a message may wait for the shard. If not it has been answered and
+// admit reports whether a message may wait for the shard. If not it has been answered and
 // released.
 func (d *shardDriver) admit(m *wire.Message) bool {
 	if m.Kind != wire.Push {

@@ -60,7 +60,7 @@ func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 }
 
 // run drives m until ctx ends: do performs what each call returns. early, if there is
-// one, comes before every tick. What is left in the inbox then is dropped; whoever sent
+// one, comes before every tick. What is left in the inbox then is dropped; the process that sent
 // it asks again.
 func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), early func()) error {
 	tick := time.NewTicker(50 * time.Millisecond)

@@ -50,7 +50,7 @@ func (n *Node) partPut(req []byte) (any, error) {
 	return map[string]bool{"ok": err == nil}, err
 }
 
-// partWhole says whether a job has its first checkpoint here.
+// partWhole reports whether a job has its first checkpoint here.
 func (n *Node) partWhole(req []byte) (any, error) {
 	a, q, _, err := n.arrival(req)
 	if err != nil {

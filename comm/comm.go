@@ -73,7 +73,7 @@ func screen(m *wire.Message) {
 	}
 }
 
-// Never says whether an error of Publish will come again however often the message
+// Never reports whether an error of Publish will come again however often the message
 // is sent: somebody has to hear of it.
 func Never(err error) bool {
 	return errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrBadMessage) || errors.Is(err, wire.ErrNotFinite)

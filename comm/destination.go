@@ -45,7 +45,7 @@ func (f *Frame) ReadInto(from *bufio.Reader, n int, into Destination) error {
 	}
 	m, err := wire.Decode(f.Bytes, nil)
 	if err != nil {
-		return nil // whoever handles the frame finds out
+		return nil // the frame's handler finds out
 	}
 	dst, done := into(&m.Header, n-head)
 	if dst == nil {

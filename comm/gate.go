@@ -25,7 +25,7 @@ type gate struct {
 // tap stops the handlers of one subscription.
 type tap struct{ off bool } // guarded by the mu of the connection's gate
 
-// enter says whether a handler may start; if so, leave must follow.
+// enter reports whether a handler may start; if so, leave must follow.
 func (g *gate) enter(t *tap) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -50,7 +50,7 @@ func (g *gate) turnOff(t *tap) {
 	t.off = true
 }
 
-// shut keeps handlers from starting and waits until none runs. It says whether
+// shut keeps handlers from starting and waits until none runs. It reports whether
 // that was before ctx ended.
 func (g *gate) shut(ctx context.Context) bool {
 	g.mu.Lock()
@@ -65,7 +65,7 @@ func (g *gate) shut(ctx context.Context) bool {
 	return await(ctx, idle)
 }
 
-// await says whether done closes before ctx ends. When both have, done counts.
+// await reports whether done closes before ctx ends. When both have, done counts.
 func await(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:

@@ -15,7 +15,7 @@ import (
 // magic(2) version(1) 0 sender(u64) number(u32) at(u32) total(u32), little-endian: the
 // sender's message of a number has total bytes, of which these begin at at. Parts travel on
 // the message's own subject, in order and without others of the sender between them.
-// Whoever lacks one drops the rest: the message is lost, as any may be.
+// A receiver that lacks one drops the rest: the message is lost, as any may be.
 const (
 	partMagic   = "Tp\x01\x00"
 	partHeader  = len(partMagic) + 8 + 4 + 4 + 4

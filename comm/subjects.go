@@ -47,7 +47,7 @@ func CoordSubject(job, from string) string { return "tb." + job + ".coord." + fr
 // CoordAll matches CoordSubject of all senders.
 func CoordAll(job string) string { return CoordSubject(job, "*") }
 
-// AliveSubject carries signs of life to the job's coordinator, and nothing that they
+// AliveSubject carries heartbeats to the job's coordinator, and nothing that they
 // could queue behind.
 func AliveSubject(job, from string) string { return "tb." + job + ".alive." + from }
 
@@ -70,7 +70,7 @@ const Coordinator = "coordinator"
 // ShardSender is the sender of a shard's owner.
 func ShardSender(shard int) string { return "shard-" + strconv.Itoa(shard) }
 
-// ReservedWorker says whether a name is that of another sender.
+// ReservedWorker reports whether a name is that of another sender.
 func ReservedWorker(name string) bool {
 	return name == Coordinator || strings.HasPrefix(name, "shard-")
 }
@@ -92,12 +92,12 @@ func checkSubject(subject string, pattern bool) error {
 	return nil
 }
 
-// MatchesAny says whether a subject matches one of some patterns.
+// MatchesAny reports whether a subject matches one of some patterns.
 func MatchesAny(patterns []string, subject string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return matches(p, subject) })
 }
 
-// matches says whether a subject matches a pattern with * and >.
+// matches reports whether a subject matches a pattern with * and >.
 func matches(pattern, subject string) bool {
 	for {
 		p, patternRest, morePattern := strings.Cut(pattern, ".")

@@ -165,13 +165,13 @@ func (v *survey) find(title string) int {
 	return slices.IndexFunc(v.titles(), func(t string) bool { return title != "" && t == title })
 }
 
-// isIndex says whether a column counts the rows.
+// isIndex reports whether a column counts the rows.
 func (c *column) isIndex() bool { return c.counts && c.numbers >= 10 }
 
 // strangers is how many words stand among numbers.
 func (c *column) strangers() int { return c.words - c.odd - c.nothing }
 
-// slips says whether a column is of numbers, but for so many words.
+// slips reports whether a column is of numbers, but for so many words.
 func (c *column) slips(words int) bool {
 	const fewLevels = 20 // as of a count with "3+" for the rest
 	return c.strangers() > 0 && c.words+c.numbers >= 10*words && (c.levels == nil || len(c.levels) > fewLevels)

@@ -126,7 +126,7 @@ func (u *unpacked) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// plain says what "unexpected EOF" means to whoever has the file.
+// plain says what "unexpected EOF" means to the file's owner.
 func plain(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("the compressed file is truncated")

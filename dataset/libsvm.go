@@ -254,7 +254,7 @@ func wholeLabel(l *sparseLine) (string, error) {
 	return (&numerals{}).label(l.label), nil
 }
 
-// Guess says whether a file looks like libsvm or csv. It does not look into what
+// Guess reports whether a file looks like libsvm or csv. It does not look into what
 // can be read only once, like a pipe, which is csv.
 func Guess(path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {

@@ -94,7 +94,7 @@ func (n *numerals) label(cell string) string {
 	return cell
 }
 
-// isMissing says whether a cell is what people and programs write for nothing,
+// isMissing reports whether a cell is what people and programs write for nothing,
 // whatever else the column holds.
 func isMissing(cell string) bool {
 	switch len(cell) {
@@ -112,7 +112,7 @@ func isMissing(cell string) bool {
 	return false
 }
 
-// isNothing says whether a cell stands for nothing among numbers. Among words it
+// isNothing reports whether a cell stands for nothing among numbers. Among words it
 // is one of them: a class may be "-", and a drug "none".
 func isNothing(cell string) bool {
 	if len(cell) > 8 {
@@ -208,7 +208,7 @@ func ungroup(cell, group string) (plain string, ok bool) {
 	return sign + strings.Join(parts, "") + mark + fraction, true
 }
 
-// commaNumber says whether a cell is digits with one comma among them: a number, or
+// commaNumber reports whether a cell is digits with one comma among them: a number, or
 // two choices of a list.
 func commaNumber(cell string) bool {
 	if strings.Count(cell, ",") != 1 {

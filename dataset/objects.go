@@ -18,7 +18,7 @@ type objectReader struct {
 	n     int // of the last row, counted from 1
 }
 
-// isObjects says whether a text begins with a JSON object, or a list of them.
+// isObjects reports whether a text begins with a JSON object, or a list of them.
 func isObjects(head []byte) bool {
 	head = bytes.TrimSpace(head)
 	if rest, ok := bytes.CutPrefix(head, []byte("[")); ok {

@@ -104,7 +104,7 @@ func (r *Reader) Next(x []float32) (Row, error) {
 	return row, err
 }
 
-// AtHand says whether more of the input has come already, so that Next need not
+// AtHand reports whether more of the input has come already, so that Next need not
 // wait.
 func (r *Reader) AtHand() bool { return r.buffer.Buffered() > 0 }
 

@@ -273,7 +273,7 @@ func (e *encoder) class(cell string) (c int32, ok bool) {
 	return int32(i), ok
 }
 
-// lacks says whether a cell says nothing of the class.
+// lacks reports whether a cell says nothing of the class.
 func (e *encoder) lacks(cell string) bool {
 	return isMissing(cell) || e.numbered && isNothing(cell)
 }

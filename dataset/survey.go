@@ -255,7 +255,7 @@ func (c *column) spread(x float64) {
 	c.coarse = c.coarse || float64(float32(x)) != x
 }
 
-// isHeader says whether the first line has names: a word above numbers is one,
+// isHeader reports whether the first line has names: a word above numbers is one,
 // and words are that stand nowhere below.
 func (v *survey) isHeader(label string) bool {
 	fresh, again := false, false

@@ -24,7 +24,7 @@ type top struct {
 	notes []string // what was skipped
 }
 
-// skips says whether the next row is none of the table.
+// skips reports whether the next row is none of the table.
 func (t *top) skips() bool {
 	t.row++
 	return t.row <= t.above || t.row == t.units
@@ -70,7 +70,7 @@ type headRow struct {
 	at    int
 }
 
-// isAbove says whether a row stands above the table that begins with the next one:
+// isAbove reports whether a row stands above the table that begins with the next one:
 // a title, a comment, a fact of its own or names of groups.
 func (r headRow) isAbove(below []headRow, plain *numerals) bool {
 	width := 0
@@ -98,7 +98,7 @@ func extent(cells []string) int {
 	return 0
 }
 
-// areNames says whether the first row has names over words: nothing in it comes
+// areNames reports whether the first row has names over words: nothing in it comes
 // again, and in every column something else does.
 func areNames(rows []headRow) bool {
 	for i, name := range rows[0].cells {
@@ -117,7 +117,7 @@ func areNames(rows []headRow) bool {
 	return true
 }
 
-// overNumbers says whether the first row has a word over numbers, and no number.
+// overNumbers reports whether the first row has a word over numbers, and no number.
 func overNumbers(rows []headRow, plain *numerals) bool {
 	over := false
 	for i, cell := range rows[0].cells {
@@ -142,7 +142,7 @@ func holds(cell string, plain *numerals) cellKind {
 	return kind
 }
 
-// isNumbers says whether column i of the rows has numbers and nothing else.
+// isNumbers reports whether column i of the rows has numbers and nothing else.
 func isNumbers(rows []headRow, i int, plain *numerals) bool {
 	some := false
 	for _, r := range rows {
@@ -159,7 +159,7 @@ func isNumbers(rows []headRow, i int, plain *numerals) bool {
 	return some
 }
 
-// isUnits says whether a row has the units of the columns: no number, something
+// isUnits reports whether a row has the units of the columns: no number, something
 // over numbers, and nothing that comes again below.
 func (r headRow) isUnits(names headRow, below []headRow, plain *numerals) bool {
 	over := false

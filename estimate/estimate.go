@@ -2,7 +2,7 @@
 // differentiate, or whose gradients take too much memory. The package knows no network,
 // data set or clock. Its API may change.
 //
-// An estimate is a function of the parameters, the losses and the keys of its [Step]: whoever
+// An estimate is a function of the parameters, the losses and the keys of its [Step]: a worker that
 // computes it again gets the same bits.
 package estimate
 
@@ -78,7 +78,7 @@ type Around interface {
 type Step struct {
 	Update      uint64 // from 1
 	Epoch       uint64 // of the batch
-	Rank, Ranks int    // who asks, of so many that see the same batch
+	Rank, Ranks int    // the rank that asks, of so many that see the same batch
 	Rate        float64
 }
 

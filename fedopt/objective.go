@@ -84,11 +84,11 @@ func (o *LocalWork) Extra() (role optim.Role, ok bool) {
 	return 0, false
 }
 
-// Keeps says whether clients have a state of their own, as long as the model. It
+// Keeps reports whether clients have a state of their own, as long as the model. It
 // must be the one before the round again if the round does not count.
 func (o *LocalWork) Keeps() bool { return o.Method == Scaffold || o.Method == FedDyn }
 
-// WantsFull says whether clients need all their examples at once.
+// WantsFull reports whether clients need all their examples at once.
 func (o *LocalWork) WantsFull() bool {
 	return o.LossAtStart || o.Method == MimeLite || o.Method == Scaffold && o.option == 1
 }

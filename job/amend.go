@@ -23,7 +23,7 @@ var kept = map[string]string{
 	"chunks":  "its checkpoints are cut by it",
 }
 
-// GoOnAs says whether a run of s can go on as to, which may have other steps or
+// GoOnAs reports whether a run of s can go on as to, which may have other steps or
 // rounds, a schedule's table for them, and other [free] fields. The error is a [Problems].
 func (s *Spec) GoOnAs(to *Spec) error {
 	now := *to

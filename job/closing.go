@@ -25,10 +25,10 @@ const (
 	LateCounts  = "count" // in the next step
 )
 
-// Impatient says whether a step may close without somebody who is alive.
+// Impatient reports whether a step may close without a living worker.
 func (c *Closing) Impatient() bool { return c.Quorum > 0 || c.Deadline > 0 || c.Late == LateCounts }
 
-// Chooses says whether who is in a step may depend on who is quick: not where all that
+// Chooses reports whether who is in a step may depend on who is quick: not where all that
 // were asked are waited for.
 func (s *Spec) Chooses() bool {
 	return s.Closing.Impatient() || s.IsFederated() && s.Places() > s.Federated.Trained()
@@ -41,7 +41,7 @@ func (s *Spec) Places() int {
 	return min(f.Clients, int(math.Ceil(float64(f.Trained())*f.Invite)))
 }
 
-// Draws says whether rounds are opened by decisions that say who takes part: not if all
+// Draws reports whether rounds are opened by decisions that say who takes part: not if all
 // clients do, and all are waited for.
 func (s *Spec) Draws() bool {
 	return s.IsFederated() && (s.Places() < s.Federated.Clients || s.Chooses())

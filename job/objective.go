@@ -85,7 +85,7 @@ func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 	}
 }
 
-// KeepsStates says whether each contribution carries a state of its rank or client.
+// KeepsStates reports whether each contribution carries a state of its rank or client.
 func (s *Spec) KeepsStates() bool {
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
@@ -93,7 +93,7 @@ func (s *Spec) KeepsStates() bool {
 	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || s.remembers()
 }
 
-// remembers says whether the objective, with its hyper-parameters, has a memory.
+// remembers reports whether the objective, with its hyper-parameters, has a memory.
 func (s *Spec) remembers() bool {
 	if d, _ := objective.Lookup(s.Loss.Rule); d.Memory == nil {
 		return false
@@ -102,7 +102,7 @@ func (s *Spec) remembers() bool {
 	return err == nil && l.Memory != nil
 }
 
-// wantsFull says whether workers take gradients over all of their examples.
+// wantsFull reports whether workers take gradients over all of their examples.
 func (s *Spec) wantsFull(rule *optim.Spec) bool {
 	if s.IsFederated() {
 		o, err := s.LocalWork()

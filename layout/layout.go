@@ -58,7 +58,7 @@ const (
 	Local      Merge = "local"
 )
 
-// Fixed says whether the server's values stay, whatever ranks push.
+// Fixed reports whether the server's values stay, whatever ranks push.
 func (m Merge) Fixed() bool { return m == Keep || m == Local }
 
 // UnmarshalText implements encoding.TextUnmarshaler.

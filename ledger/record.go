@@ -71,7 +71,7 @@ func (r *Record) Encode() []byte {
 	return b
 }
 
-// members numbers those whom a record names.
+// members numbers the workers that a record names.
 type members struct {
 	workers []string
 	incs    []uint64
@@ -314,7 +314,7 @@ func news(tail []byte) (missed *Record, next *Decision, err error) {
 }
 
 // Sum returns the record of decisions that stand one by one, before which s stood; nil if there
-// are none. Which late contributions are expected it does not know: whoever reads such
+// are none. Which late contributions are expected it does not know: a coordinator that reads such
 // decisions starts a timeline, which expects none.
 func Sum(s State, ds []*Decision) *Record {
 	if len(ds) == 0 {

@@ -49,7 +49,7 @@ func (r *Round) Late() (n int) {
 	return n
 }
 
-// Client is who takes a place; −1: nobody.
+// Client is the client that takes a place; −1: nobody.
 func (r *Round) Client(rank int) int {
 	if r == nil || rank < 0 || rank >= len(r.Clients) {
 		return -1

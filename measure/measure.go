@@ -1,5 +1,5 @@
 // Package measure says what the figures mean that a job reports of its model. Each has a
-// name, a unit and a direction, so that whoever shows, compares or searches runs need not
+// name, a unit and a direction, so that code that shows, compares or searches runs need not
 // know what was trained.
 //
 // Its API may change.

@@ -10,7 +10,7 @@ import (
 )
 
 // Moment says which batch a loss is taken of. What formulas draw at random is a function of
-// it alone, so that whoever computes a batch again draws the same.
+// it alone, so that a worker that computes a batch again draws the same.
 type Moment struct {
 	Job   rng.Key // the same for all
 	Own   rng.Key // of this batch

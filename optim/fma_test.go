@@ -110,7 +110,7 @@ func bareProducts(t *testing.T, dir string, src *string) (found []string) {
 	return found
 }
 
-// rounded says whether a product below the nodes of stack is rounded
+// rounded reports whether a product below the nodes of stack is rounded
 // before anything can be added to it.
 func rounded(stack []ast.Node, info types.Info) bool {
 	for i := len(stack) - 1; i >= 0; i-- {

@@ -118,7 +118,7 @@ func mapHyper(rule string, ref map[string]any) (map[string]any, error) {
 	return h, nil
 }
 
-// unpenalized says whether the reference exempts a tensor from its penalty,
+// unpenalized reports whether the reference exempts a tensor from its penalty,
 // which is what NoDecay says here.
 func (g *golden) unpenalized(tensor string) bool {
 	list, _ := g.Hyper["unpenalized"].([]any)

@@ -120,7 +120,7 @@ func newGroupPart[T Float](g GroupRule[T]) groupPart[T] {
 	return p
 }
 
-// agree says whether the rules can update one model together.
+// agree reports whether the rules can update one model together.
 func (r *groups[T]) agree() error {
 	first := r.parts[0].spec
 	var hessian *Spec

@@ -73,7 +73,7 @@ func newLAMBClip[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// adapts says whether tensor t has a trust ratio.
+// adapts reports whether tensor t has a trust ratio.
 func (r *lambClip[T]) adapts(t *layout.Tensor) bool {
 	return r.alwaysAdapt || r.wd != 0 && !t.NoDecay
 }

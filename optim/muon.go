@@ -90,7 +90,7 @@ func newMuon[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// isMatrix says whether Muon's own step is for t.
+// isMatrix reports whether Muon's own step is for t.
 func isMatrix(t *layout.Tensor) bool { return len(t.Shape) == 2 || len(t.Shape) == 4 }
 
 // Spec implements [Rule].

@@ -95,10 +95,10 @@ func newO2NC[T Float](v Values) (Rule[T], error) {
 // Spec implements [Rule].
 func (r *o2nc[T]) Spec() *Spec { return &r.spec }
 
-// ends says whether an epoch ends with step t.
+// ends reports whether an epoch ends with step t.
 func (r *o2nc[T]) ends(t uint64) bool { return t%r.epoch == 0 }
 
-// chosen says whether the mean, as it is after step t, becomes the answer.
+// chosen reports whether the mean, as it is after step t, becomes the answer.
 func (r *o2nc[T]) chosen(t uint64) bool {
 	e := t / r.epoch
 	return t <= r.epoch || r.ends(t) && rng.New(r.seed, "o2nc epoch").IntN(e, int(e)) == 0

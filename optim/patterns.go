@@ -30,7 +30,7 @@ func patternsOf(x any) (ps Patterns, ok bool) {
 	return nil, false
 }
 
-// Match says whether a pattern matches the whole of a tensor's name. In a
+// Match reports whether a pattern matches the whole of a tensor's name. In a
 // pattern * stands for any run of characters, also none and also dots and
 // slashes, and ? for one character; all others stand for themselves.
 //

@@ -52,7 +52,7 @@ func (p projection) passes() []Pass {
 	return []Pass{{Reduce: []Reduction{{Name: "rows", Op: Sum, Over: Row, Width: rowSums, Only: hasRows}}}, {}}
 }
 
-// hasRows says whether projection looks at tensor t at all.
+// hasRows reports whether projection looks at tensor t at all.
 func hasRows(t *layout.Tensor) bool { return len(t.Shape) >= 2 }
 
 // Tensor scalars that decide fills: the factor of the decay, the elements per

@@ -179,7 +179,7 @@ func NewTotals(p *Pass, l *layout.Layout, holds func(tensor int) bool) *Totals {
 	return tt
 }
 
-// Counts says whether reduction number ri of block b is part of what is kept.
+// Counts reports whether reduction number ri of block b is part of what is kept.
 func (tt *Totals) Counts(b layout.Block, ri int) bool {
 	return tt.reduce[ri].Over == Model || tt.tensors[b.Tensor] != nil
 }
@@ -208,7 +208,7 @@ func (tt *Totals) Add(b layout.Block, part [][]float64) {
 	}
 }
 
-// Check says whether part has the shape of block b's partial values.
+// Check reports whether part has the shape of block b's partial values.
 func (tt *Totals) Check(b layout.Block, part [][]float64) error {
 	if len(part) != len(tt.reduce) {
 		return fmt.Errorf("partials of %d reductions, want %d", len(part), len(tt.reduce))

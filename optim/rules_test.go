@@ -91,7 +91,7 @@ func newRule[T Float](t fataler, v ruleVariant) Rule[T] {
 	return r
 }
 
-// decays says whether the variant has a weight decay, given or by default.
+// decays reports whether the variant has a weight decay, given or by default.
 func (v ruleVariant) decays(t fataler) bool {
 	d, _ := Lookup(v.name)
 	x, err := d.Resolve(v.hyper)

@@ -77,7 +77,7 @@ func newSPIDER[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// refresh says whether step t takes a full gradient.
+// refresh reports whether step t takes a full gradient.
 func (r *spider[T]) refresh(t uint64) bool { return (t-1)%r.period == 0 }
 
 // Spec implements [Rule].

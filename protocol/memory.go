@@ -17,7 +17,7 @@ func Versions(c round.Closing, staleness int, rule *optim.Spec) int {
 	return 2*staleness + 2 + len(rule.Phases) - 1 + rule.History()
 }
 
-// EvalCopies is how many copies of the point of evaluation a shard keeps. Whoever
+// EvalCopies is how many copies of the point of evaluation a shard keeps. A worker that
 // evaluates version v owes a contribution to step v + staleness at most, but it may
 // be one that is computed again: see [Versions] for how far others can be.
 func EvalCopies(staleness int, every uint64) int {

@@ -90,7 +90,7 @@ func DecodePush(dst []float32, l *layout.Layout, ci int, e wire.Encoding, tail [
 	}
 }
 
-// SendsResidual says whether contributions to step t carry the residual behind them, in
+// SendsResidual reports whether contributions to step t carry the residual behind them, in
 // a job of so many steps with a cut every so many.
 func SendsResidual(t, steps, cutEvery uint64) bool {
 	return t+1 == steps || cutEvery > 0 && (t+1)%cutEvery == 0

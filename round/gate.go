@@ -53,7 +53,7 @@ const (
 func NewGate(p Patience, ranks int) *Gate { return &Gate{p: p, places: make([]place, ranks)} }
 
 // Open begins a step. asked says of each rank for which step it was asked, the present
-// one if that is now, and whether it was asked at all. Who was asked before and is asked
+// one if that is now, and whether it was asked at all. A rank that was asked before and is asked
 // still keeps what it has. The step takes no longer than limit, if that is above 0.
 func (g *Gate) Open(step uint64, asked func(rank int) (since uint64, ok bool), limit, now time.Duration) {
 	g.step, g.began, g.enough, g.limit, g.asked, g.here, g.left = step, now, -1, limit, 0, 0, 0
@@ -195,7 +195,7 @@ func (g *Gate) Counts(rank int) bool {
 	return x.state == arrived && x.arrival < g.closesWith()
 }
 
-// Settle ends the step with those who were counted, whoever that decided. What others have
+// Settle ends the step with the ranks that were counted, whichever coordinator decided that. What others have
 // must arrive again if it is to count in the next step.
 func (g *Gate) Settle(counted func(rank int) bool) {
 	for rank := range g.places {
@@ -209,7 +209,7 @@ func (g *Gate) Settle(counted func(rank int) bool) {
 	g.asked, g.here, g.left = 0, 0, 0
 }
 
-// Void ends the step with nobody: who came late for an earlier one still counts when it is
+// Void ends the step with nobody: a rank that came late for an earlier one still counts when it is
 // opened again.
 func (g *Gate) Void() { g.Settle(func(int) bool { return false }) }
 
@@ -234,7 +234,7 @@ func (g *Gate) Stays(rank int, next uint64) bool {
 // Asked is the step for which a rank was asked.
 func (g *Gate) Asked(rank int) uint64 { return g.places[rank].asked }
 
-// Forget begins anew to learn how long contributions take: whoever learns of them from a
+// Forget begins anew to learn how long contributions take: a coordinator that learns of them from a
 // record knows who came, and not when.
 func (g *Gate) Forget() { g.took = g.took[:0] }
 

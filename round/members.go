@@ -83,7 +83,7 @@ func (m *Members) askAll(now time.Duration) {
 	}, m.Limit(), now)
 }
 
-// keepCounted takes those who are counted as arrived: another coordinator may have heard of them.
+// keepCounted takes the ranks that are counted as arrived: another coordinator may have heard of them.
 func (m *Members) keepCounted(now time.Duration) {
 	for rank := range m.led.Counted {
 		if _, counted := m.led.Counts(rank); counted {

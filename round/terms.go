@@ -48,7 +48,7 @@ func (c Closing) String() string {
 }
 
 // Patience says for whom a step or a round waits, and how long. The zero value waits
-// for everybody who was asked.
+// for every rank that was asked.
 type Patience struct {
 	Enough   int           // with so many contributions it closes at once; 0: with all that were asked for
 	Quorum   int           // without so many it does not close; 0: Enough

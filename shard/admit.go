@@ -30,7 +30,7 @@ func (s *Shard) admit(m *wire.Message) (wire.Code, string) {
 		return wire.ErrReadOnly, fmt.Sprintf("step %d: the job has %d steps", m.Step, s.cfg.Steps)
 	}
 	if s.isApplied(ci-s.cfg.Chunks.Lo, int(m.Rank), m.Step) {
-		return wire.OK, "" // whoever sends it
+		return wire.OK, "" // whichever worker sends it
 	}
 	if code := s.holds(m); code != wire.OK {
 		return code, fmt.Sprintf("rank %d", m.Rank)

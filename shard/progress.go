@@ -63,7 +63,7 @@ func (s *Shard) where(m *wire.Message) {
 }
 
 // needs is the first step for which some chunk lacks rank's contribution, or
-// this shard the state that the rank has after it: whoever has died with the
+// this shard the state that the rank has after it: a worker that has died with the
 // only copy of a state cannot be asked for it, so the step is computed again.
 func (s *Shard) needs(rank int) uint64 {
 	if !s.traits.Lockstep {

@@ -33,7 +33,7 @@ func (s *Shard) hold(m *wire.Message) {
 		// The answer must be no promise to either: a higher number makes it ask again.
 		s.promise.n, s.promise.asked = m.Seq+1, protocol.Latest
 	}
-	if m.Seq < s.promise.n { // asked late, or by one who does not know what was promised
+	if m.Seq < s.promise.n { // asked late, or by a coordinator that does not know what was promised
 		s.sendHeld(s.promise.step)
 		return
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // publish hands out chunk ci at its newest version: to everyone when the job
-// broadcasts, else to those who asked.
+// broadcasts, else to the workers that asked.
 func (s *readers) publish(ci int) {
 	c, newest := &s.chunks[ci], s.closer.Version(ci)
 	if s.cfg.Broadcast {
@@ -39,7 +39,7 @@ func (s *readers) handOut(ci int, p parked) {
 	s.outs[len(s.outs)-1].Stays = stays
 }
 
-// params is the message that carries version v of chunk ci: as the job says to those who
+// params is the message that carries version v of chunk ci: as the job says to workers that
 // compute on it, else to the last bit. Where it stays as it is its checksum can be left to
 // the connection.
 func (s *readers) params(ci int, v uint64, works, stays bool) (wire.Header, []byte) {

@@ -37,7 +37,7 @@ func (s *states) keep(m *wire.Message) {
 	case code != wire.OK:
 	case m.Rank >= uint32(s.cfg.Ranks):
 		code = wire.ErrBadShape
-	case s.cfg.Clients > 0 && m.View > s.led.View: // who takes the rank is not known here yet
+	case s.cfg.Clients > 0 && m.View > s.led.View: // the client that takes the rank is not known here yet
 		code = wire.ErrAhead
 	case s.moved(m):
 		code = wire.ErrStaleView
@@ -87,7 +87,7 @@ func (s *states) meant(m *wire.Message) (state []byte, ok bool) {
 }
 
 // stateSteps are the first and the last step before which rank's state may still be
-// needed: a cut takes those of the version that all chunks have reached, and whoever
+// needed: a cut takes those of the version that all chunks have reached, and a worker that
 // takes the rank over computes a step that some chunk lacks, here or on a shard that
 // is as far behind as workers allow. So a shard keeps few states of a rank, however
 // many steps the job has.

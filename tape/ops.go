@@ -265,7 +265,7 @@ func (a Value) Clip(lo, hi float64) Value {
 	return a.Sub(a.Above(hi)).Add(a.Neg().Above(-lo))
 }
 
-// Reverse is a, with the gradient times −k: whoever owns a maximises what the others
+// Reverse is a, with the gradient times −k: the player that owns a maximises what the others
 // minimise.
 func (a Value) Reverse(k float64) Value {
 	return unary(reverse, a, k, func(x float64) float64 { return x })

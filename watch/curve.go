@@ -139,7 +139,7 @@ func (c *curve) since(change uint64) (p Patch, any bool) {
 	return p, true
 }
 
-// valid says whether a curve that was read can be one.
+// valid reports whether a curve that was read can be one.
 func (c *curve) valid() bool {
 	if c == nil || c.Width == 0 || c.Width&(c.Width-1) != 0 || len(c.Stretches) > MaxStretches {
 		return false

@@ -74,7 +74,7 @@ func (f *folder) small(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, maxSmall))
 }
 
-// locked says whether a `ps up` is at work in the folder; known is false if none ever was.
+// locked reports whether a `ps up` is at work in the folder; known is false if none ever was.
 func (f *folder) locked() (locked, known bool) {
 	file, err := f.open(lockFile)
 	if err != nil {
@@ -150,7 +150,7 @@ func within(root *os.Root, dir string, deep int, f func(dir string, t time.Time)
 	return true
 }
 
-// isRun says whether a folder holds a run, and when that last wrote something.
+// isRun reports whether a folder holds a run, and when that last wrote something.
 func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
 	for _, name := range []string{jobFile, metricsFile, roundsFile, summaryFile} {
 		if st, err := root.Stat(path.Join(dir, name)); err == nil && st.Mode().IsRegular() {

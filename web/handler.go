@@ -73,5 +73,5 @@ func (a asset) serve(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 		b = a.packed
 	}
-	w.Write(b) // who is gone needs no answer
+	w.Write(b) // a client that is gone needs no answer
 }

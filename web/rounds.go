@@ -11,9 +11,9 @@ import (
 const (
 	// maxSquares is how many clients of rounds a page draws; older rounds go first.
 	maxSquares = 12 << 10
-	// maxPopulation bounds the clients of whom it is known whether they were ever drawn.
+	// maxPopulation bounds the clients of which it is known whether they were ever drawn.
 	maxPopulation = 1 << 20
-	// someNever is how many of those who never were are named.
+	// someNever is how many of those that never were are named.
 	someNever = 20
 )
 

@@ -53,7 +53,7 @@ func newRun(s *Server, f *folder, name string) *run {
 	return r
 }
 
-// fresh is how old what was read may be: one look serves all who look.
+// fresh is how old what was read may be: one look serves all viewers.
 const fresh = 300 * time.Millisecond
 
 // look reads and asks, unless somebody else just has. With brief it leaves the curves.

@@ -177,7 +177,7 @@ func (s *Server) isHome(f *folder) bool {
 }
 
 // use returns a run by its name, which must be in the list: no name reaches a file by
-// itself. Whoever uses it says when that is over; the last one closes it. It returns nil if
+// itself. Each user says when that is over; the last one closes it. It returns nil if
 // there is no such run.
 func (s *Server) use(ctx context.Context, id string) (r *run, done func()) {
 	found, name := s.folders(), s.jobOf(ctx, id)
@@ -252,7 +252,7 @@ func answer(w http.ResponseWriter, v any) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.Write(b) // who is gone needs no answer
+	w.Write(b) // a client that is gone needs no answer
 }
 
 // serveBrief answers a hidden tab, which needs a title and an icon alone.

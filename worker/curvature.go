@@ -58,7 +58,7 @@ type sampleTeam struct {
 }
 
 // mean overwrites sum with the mean over the sample, given f for the mean over a batch. Batches
-// are added in their order, whoever computed them.
+// are added in their order, whichever goroutine computed them.
 func (t *sampleTeam) mean(ctx context.Context, sum []float64, f func(m train.Model, x []float32, y []int32, out []float32)) {
 	clear(sum)
 	x, y := t.members[0].x, t.members[0].y

@@ -45,7 +45,7 @@ func (m *memory) note(x []float64) {
 	}
 }
 
-// remembers says whether ranks have a memory of examples.
+// remembers reports whether ranks have a memory of examples.
 func (b *batch) remembers() bool { return b.criterion != nil && b.criterion.loss.Memory != nil }
 
 // keeps is how many numbers a rank keeps from step to step.

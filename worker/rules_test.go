@@ -184,7 +184,7 @@ func combine(t *testing.T, p *plan.Pipeline, calc *calculator, work *client.Work
 	return in
 }
 
-// names says whether c pushes parameter i.
+// names reports whether c pushes parameter i.
 func names(c *client.Contribution, i int) bool {
 	return c.Runs == nil || slices.ContainsFunc(c.Runs, func(r layout.Range) bool { return r.Lo <= i && i < r.Hi })
 }

@@ -71,7 +71,7 @@ func tridiagonal(a Matrix) (diagonal, beside []float64) {
 	return diagonal, beside
 }
 
-// anyAbove says whether a tridiagonal matrix has an eigenvalue above x: whether a
+// anyAbove reports whether a tridiagonal matrix has an eigenvalue above x: whether a
 // pivot of it minus x is above 0 (Sylvester's law of inertia).
 func anyAbove(diagonal, beside []float64, x float64) bool {
 	pivot := 1.0

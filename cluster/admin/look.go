@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// answerTime is how long a node has to answer who looks.
+	// answerTime is how long a node has to answer a request for the status.
 	answerTime = time.Second
 	// tooOld is the age from which an answer says less than the silence after it.
 	tooOld = 2500 * time.Millisecond
 )
 
 // Look is the eye of `ps status`, `ps up` and the live page on one job: it asks the
-// coordinator how the job stands, and says who is silent if nobody answers. It is used by
+// coordinator how the job stands, and says which process is silent if nobody answers. It is used by
 // one goroutine at a time.
 type Look struct {
 	NATS *nats.Conn
@@ -40,7 +40,7 @@ type Fate struct {
 	Ago time.Duration
 }
 
-// Status asks how the job stands. It answers within three seconds, whoever is silent, with what
+// Status asks how the job stands. It answers within three seconds, whichever process is silent, with what
 // was known last; the age says how old that is.
 func (l *Look) Status(ctx context.Context) watch.Status {
 	first := l.heard.IsZero()

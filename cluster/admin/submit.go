@@ -197,7 +197,7 @@ func withdraw(ctx context.Context, a authority.Authority, name string) error {
 }
 
 // Anew has a job that was stopped or halted before it began wait for its workers as if it
-// had been submitted just now, on the same servers: who comes must not hear of its end.
+// had been submitted just now, on the same servers: a worker that joins must not hear of its end.
 func Anew(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	b, err := rec.Encode()
 	if err != nil {

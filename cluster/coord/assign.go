@@ -56,12 +56,12 @@ func Assign(prev []ledger.Member, alive []ledger.Member, policy job.OnLoss, need
 		if last-len(serves[to]) < 1 {
 			return ranks, out
 		}
-		r := serves[from][last] // the highest: who takes some never gives any
+		r := serves[from][last] // the highest: a worker that takes some never gives any
 		ranks[r], serves[to], serves[from] = alive[to], append(serves[to], r), serves[from][:last]
 	}
 }
 
-// AssignRound maps the places of a new round to live workers, of whom there is one at
+// AssignRound maps the places of a new round to live workers, of which there is one at
 // least: those that stay where they are while their worker lives, the others so that
 // loads differ little. Each round begins behind the workers that the one before ended
 // with, so that all get work where there are more of them than places.

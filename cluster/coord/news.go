@@ -5,7 +5,7 @@ import (
 	"tributary/ledger"
 )
 
-// answerNews tells whoever lacks decisions from m.Seq on what all of them amount to.
+// answerNews tells a process that lacks decisions from m.Seq on what all of them amount to.
 func (c *Coordinator) answerNews(m *wire.Message) {
 	if c.led.N == 0 || m.Seq > c.led.N {
 		return

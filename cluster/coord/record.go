@@ -57,7 +57,7 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 	c.outs = c.outs[:0]
 	switch last := c.led.N; {
 	case rec == nil || rec.Last == nil || rec.Last.N < last:
-		c.led.Unhear() // whoever told of more was wrong
+		c.led.Unhear() // the process that told of more was wrong
 	case rec.Last.N == last:
 		c.revision = max(c.revision, revision)
 		c.led.Unhear()

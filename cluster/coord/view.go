@@ -15,7 +15,7 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 	if c.gathers(alive, now) {
 		return nil
 	}
-	if c.members.Draws() && !c.orphans(alive) { // who came takes part in the next round
+	if c.members.Draws() && !c.orphans(alive) { // a new worker takes part in the next round
 		c.viewed = c.moves
 		return nil
 	}
@@ -38,12 +38,12 @@ func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	return len(alive) < c.cfg.Workers && since < 2*c.cfg.WorkerTimeout || since < c.cfg.WorkerTimeout && slices.ContainsFunc(c.led.Ranks, unmet)
 }
 
-// orphans reports whether somebody who serves a rank is not alive.
+// orphans reports whether a worker that serves a rank is not alive.
 func (c *Coordinator) orphans(alive []ledger.Member) bool {
 	return c.led.View == 0 || slices.ContainsFunc(c.led.Ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) })
 }
 
-// takeView forgets what was staged by those who served a rank before.
+// takeView forgets what was staged by workers that served a rank before.
 func (c *Coordinator) takeView(d *ledger.Decision) {
 	c.moves++
 	c.dropStaged(func(x stagedAt) bool {

@@ -15,7 +15,7 @@ import (
 const (
 	// tellBusy is how long a shard may work at one thing before people hear of it.
 	tellBusy = 2 * time.Second
-	// quietAfter is how long the owner of a shard, who says twice a second that it
+	// quietAfter is how long the owner of a shard, which says twice a second that it
 	// lives, may be silent before it and not a worker is what the job waits for.
 	quietAfter = 1200 * time.Millisecond
 	// A step that nobody has pushed yet is not waited for, unless it takes so long, or

@@ -93,7 +93,7 @@ func (d *diary) write(log *slog.Logger, nodes []Node) {
 		}
 	}
 	d.states = states
-	// Who has just come back is on the list twice, until its old process is
+	// A member that has just come back is on the list twice, until its old process is
 	// declared dead.
 	t := trouble(nodes)
 	if t == d.trouble && t != d.told {

@@ -56,7 +56,7 @@ func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr 
 }
 
 // lost picks one of the dead. If the network was cut, each side takes the other
-// for dead and soon forgets it; and who everybody was told to join may be gone
+// for dead and soon forgets it; and the member that all were told to join may be gone
 // for good. Without a key there is only this machine, whose ports soon belong to
 // others.
 func (m *Member) lost(nodes []Node) (netip.AddrPort, bool) {

@@ -32,7 +32,7 @@ type Recorder struct {
 	log     *slog.Logger
 	start   time.Time
 	Reached uint64 // the last step of the coordinator before
-	Source  uint64 // names this history to those who ask
+	Source  uint64 // names this history to its readers
 
 	mu        sync.Mutex
 	last      watch.Status // as somebody asked for it; guarded by mu, as everything below

@@ -120,7 +120,7 @@ func (s *sink) part(p *cluster.Part) {
 
 func (s *sink) status(j *watch.Status) {
 	for _, x := range watch.States {
-		if x != watch.Unknown { // to those who ask from afar
+		if x != watch.Unknown { // to remote clients
 			s.put(state, one(j.State == x), x)
 		}
 	}

@@ -72,7 +72,7 @@ func (r *curve) rounds(target float64) float64 {
 	return math.Inf(1)
 }
 
-// before says whether r is better than o.
+// before reports whether r is better than o.
 func (r *curve) before(o *curve, target float64) bool {
 	if a, b := r.rounds(target), o.rounds(target); target > 0 && a != b {
 		return a < b

@@ -19,13 +19,13 @@ import (
 	"tributary/internal/guard"
 )
 
-// metricsFlags let Prometheus, and whoever looks after the process, ask it over HTTP.
+// metricsFlags let Prometheus, and supervisors, ask it over HTTP.
 type metricsFlags struct {
 	Metrics string `name:"http" help:"Serve /metrics for Prometheus, /livez and /readyz here." placeholder:"HOST:PORT"`
 	cli.HTTP
 }
 
-// tokenFile has the token of who looks, where nobody set one.
+// tokenFile has the token for read-only access, where none was set.
 const tokenFile = "http-token"
 
 // serve answers until ctx ends, if there is an address. dir is the process's folder, others

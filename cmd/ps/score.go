@@ -56,7 +56,7 @@ func (t *tally) add(right bool) {
 
 func (t *tally) percent() float64 { return 100 * float64(t.right) / float64(t.rows) }
 
-// rare says whether a class has less than half of its even share of the rows, so
+// rare reports whether a class has less than half of its even share of the rows, so
 // that the accuracy says little about it.
 func (s *score) rare() bool {
 	for _, t := range s.classes {

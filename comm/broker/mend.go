@@ -94,7 +94,7 @@ func (b *Broker) reopen() error {
 		MaxMemory: maxStoreMemory, MaxStore: maxStoreDisk})
 }
 
-// answer tells whoever asks on [comm.BrokerReady] what Ready says, and answers [comm.BrokerCount].
+// answer tells clients that ask on [comm.BrokerReady] what Ready says, and answers [comm.BrokerCount].
 func (b *Broker) answer() error {
 	nc, err := b.Connect(nats.Name("broker"))
 	if err != nil {
@@ -106,7 +106,7 @@ func (b *Broker) answer() error {
 		if err := b.Ready(); err != nil {
 			text = err.Error()
 		}
-		m.Respond([]byte(text)) // who asked may be gone
+		m.Respond([]byte(text)) // the client may be gone
 	})
 	_, cerr := nc.Subscribe(comm.BrokerCount, func(m *nats.Msg) { m.Respond(fmt.Append(nil, max(1, b.opts.Cluster.Size))) })
 	return errors.Join(err, cerr, nc.Flush())

@@ -10,7 +10,7 @@ import (
 )
 
 // Whether a worker may connect is for the broker to judge: it alone knows all permissions and
-// who lost them. Who asks for an endpoint's address through the broker, and can read the
+// who lost them. A worker that asks for an endpoint's address through the broker, and can read the
 // answer there, gets an access token with it, and keeps its connection as long as it goes on
 // asking.
 

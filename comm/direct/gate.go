@@ -8,7 +8,7 @@ import (
 	"tributary/comm/wire"
 )
 
-// ServerConn is a node's connection for tensors: to all who are at its endpoint
+// ServerConn is a node's connection for tensors: to all workers at its endpoint
 // directly, to others through the broker.
 type ServerConn struct {
 	comm.Conn // the broker's

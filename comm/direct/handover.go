@@ -34,7 +34,7 @@ func newHandover(nc *net.UnixConn) *handover {
 	return &handover{nc: nc, in: descriptors{nc: nc}, ours: map[*shm.File]uint64{}, theirs: map[uint64]*shm.File{}}
 }
 
-// takes says whether the tail of f can stay where it is.
+// takes reports whether the tail of f can stay where it is.
 func (h *handover) takes(f *comm.Frame) bool {
 	if h == nil || len(f.Lent) <= smallTail {
 		return false

@@ -19,7 +19,7 @@ type Credentials struct {
 	Key      *Key   `json:"-"`
 }
 
-// Key is an NKey: whoever has it signs what an endpoint asks. An endpoint takes those who have
+// Key is an NKey: its holder signs what an endpoint asks. An endpoint takes clients that have
 // the same one, but judges no JWT: [Endpoint.Admit] is for their owners.
 type Key struct {
 	pair   nkeys.KeyPair

@@ -12,8 +12,8 @@ import (
 
 // On one host an endpoint is also reached through a socket without a file, by its
 // name. Over it both sides hand out descriptors of the memory in which their tensors
-// lie, so that the other reads them there. That takes trust: who shares a tensor could
-// change it after it was checked. So it is for processes of one user, who could do
+// lie, so that the other reads them there. That takes trust: a process that shares a tensor could
+// change it after it was checked. So it is for processes of one user, which could do
 // anything to each other; all others connect over TCP, where tensors are copied first.
 
 // nearAddr is the socket of an endpoint.

@@ -87,7 +87,7 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 	}
 }
 
-// as is who connects to an endpoint first.
+// as is a client that connects to an endpoint first.
 func (r *Router) as(n *node) Client {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 
 // Where the broker is reached by TLS, endpoints are, too. A certificate that names a node's
 // addresses is seldom at hand, so an endpoint makes one of its own, and says through the
-// broker, which is trusted, which one that is: whoever has its fingerprint needs no authority.
+// broker, which is trusted, which one that is: a client with its fingerprint needs no authority.
 
 // NewCertificate makes a certificate for an endpoint that clients reach at a host, this
 // machine's name or the loopback addresses.

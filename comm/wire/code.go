@@ -51,7 +51,7 @@ func (c Code) Error() string {
 	return fmt.Sprintf("error code %d", uint8(c))
 }
 
-// Retry says whether sending the same message again may succeed by itself.
+// Retry reports whether sending the same message again may succeed by itself.
 func (c Code) Retry() bool {
 	return c == ErrBusy || c == ErrBadCRC || c == ErrAhead
 }

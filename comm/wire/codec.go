@@ -67,7 +67,7 @@ func HeadLen(prefix []byte) int {
 
 func padding(headerLen int) int { return -headerLen & 7 }
 
-// Of these there is nothing more to say to a stranger who sends rubbish.
+// Of these there is nothing more to say to a peer that sends rubbish.
 var (
 	errNoFrame = fmt.Errorf("%w: not a frame of this protocol", ErrBadMessage)
 	errPadding = fmt.Errorf("%w: padding is not zero", ErrBadMessage)

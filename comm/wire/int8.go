@@ -16,7 +16,7 @@ import (
 type int8s struct{}
 
 const (
-	// mostScale keeps −128 times a scale finite, whoever made the bytes.
+	// mostScale keeps −128 times a scale finite, whatever made the bytes.
 	mostScale = math.MaxFloat32 / 128
 	// leastScale: a block whose numbers are all below 127 times this is one of zeros.
 	leastScale = 0x1p-120

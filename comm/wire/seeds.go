@@ -10,7 +10,7 @@ import (
 )
 
 // seeds is [Seeds]: the numbers are a sum of random vectors, of which only the weights travel.
-// Whoever reads them draws the vectors (Malladi et al., "Fine-Tuning Language Models with Just
+// Their reader draws the vectors (Malladi et al., "Fine-Tuning Language Models with Just
 // Forward Passes", NeurIPS 2023, section 2.1, arXiv:2305.17333, has the idea for one seed and
 // weight a step). A tail is the vectors' key, the place of the chunk's first number in the
 // model, their kind, all in 8 bytes each, then the weights.

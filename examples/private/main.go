@@ -53,7 +53,7 @@ func main() {
 	fmt.Printf("a test of that sensitivity might delete %.0f users, of at most %.0f\n", deleted, 2*radius)
 }
 
-// regrets are those among 16 experts of whom one is perfect: of switching rarely, and of
+// regrets are those among 16 experts of which one is perfect: of switching rarely, and of
 // following the leader by noisy sums. Both spread the same budget over what they release.
 func regrets(rounds int, k rng.Key) (switching, leader float64) {
 	const n, budget, switches = 16, 2.0, 4

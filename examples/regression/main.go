@@ -127,7 +127,7 @@ func takeOver(ctx context.Context, w *client.Worker, work *client.Work, seen map
 }
 
 // gradient overwrites grad with that of half the mean squared error over the rank's next batch.
-// Its numbers are a function of the rank and of how many it saw, so whoever
+// Its numbers are a function of the rank and of how many it saw, so a worker that
 // serves the rank computes the same bits.
 func gradient(grad, p []float32, rank int, from uint64) (loss float64) {
 	clear(grad)

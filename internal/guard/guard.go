@@ -20,7 +20,7 @@ import (
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Guard stands before a handler. Whoever brings the token as a bearer header passes;
+// Guard stands before a handler. A request that brings the token as a bearer header passes;
 // browsers bring it once in the address and then in a cookie.
 type Guard struct {
 	Token string   // never empty
@@ -55,7 +55,7 @@ func (g *Guard) Wrap(h http.Handler) http.Handler {
 	})
 }
 
-// check returns OK for who may pass; after See Other the answer is complete.
+// check returns OK for a request that may pass; after See Other the answer is complete.
 func (g *Guard) check(w http.ResponseWriter, r *http.Request) (int, string) {
 	if given, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		if !same(given, g.Token) {
@@ -95,7 +95,7 @@ func (g *Guard) pass() string {
 	return hex.EncodeToString(m.Sum(nil))
 }
 
-// known says whether a browser may call this server by a name. Who owns a name can have
+// known reports whether a browser may call this server by a name. Who owns a name can have
 // it resolve to this machine, but nobody owns an address.
 func (g *Guard) known(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || strings.EqualFold(host, "localhost") {
@@ -104,7 +104,7 @@ func (g *Guard) known(host string) bool {
 	return slices.ContainsFunc(g.Hosts, func(name string) bool { return strings.EqualFold(name, host) })
 }
 
-// foreign says whether another site's page has caused a request. Following a link from
+// foreign reports whether another site's page has caused a request. Following a link from
 // one is allowed: the page that opens is ours.
 func foreign(r *http.Request) bool {
 	if o := r.Header.Get("Origin"); o != "" {

@@ -80,7 +80,7 @@ func (g *Guard) Serve(ctx context.Context, l net.Listener, h http.Handler, log *
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWords)
 		defer cancel()
 		if s.Shutdown(last) != nil {
-			s.Close() // what is left are those who do not listen
+			s.Close() // what is left are clients that do not listen
 		}
 	})()
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {

@@ -1,4 +1,4 @@
-// Package seeded holds long random vectors that follow from a key: whoever has the key adds
+// Package seeded holds long random vectors that follow from a key: a process with the key adds
 // any part of one of them to numbers of its own, with the same bits everywhere.
 package seeded
 

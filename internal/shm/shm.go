@@ -12,7 +12,7 @@ import (
 )
 
 // File is memory that other processes can map, or that another one has made. It is
-// given back when all who retained it have released it: who reads it later dies.
+// given back when all that retained it have released it: a later read ends the process.
 type File struct {
 	Bytes  []byte
 	fd     int
@@ -47,7 +47,7 @@ func Open(fd int) (*File, error) {
 }
 
 // Tag is a number beside the memory, 0 at first, that says what lies in it. Its owner
-// changes it before he writes there again; who has read something looks whether it is
+// changes it before it writes there again; a process that has read something looks whether it is
 // still the same.
 func (f *File) Tag() *atomic.Uint64 {
 	return (*atomic.Uint64)(unsafe.Pointer(&f.Bytes[len(f.Bytes)-tagBytes]))
@@ -58,7 +58,7 @@ const tagBytes = 8
 // FD is the file's descriptor in this process.
 func (f *File) FD() int { return f.fd }
 
-// Ours says whether this process made the file.
+// Ours reports whether this process made the file.
 func (f *File) Ours() bool { return f.ours }
 
 // Float32s are the first n numbers of the file.
@@ -69,7 +69,7 @@ func (f *File) Float32s(n int) []float32 {
 // Retain adds a reference to those that keep the memory.
 func (f *File) Retain() { f.refs.Add(1) }
 
-// Release takes a reference away; the first one is that of whoever made or opened f.
+// Release takes a reference away; the first one is that of the caller of [Make] or [Open].
 func (f *File) Release() {
 	if f.refs.Add(-1) == 0 {
 		f.leave()
@@ -77,13 +77,13 @@ func (f *File) Release() {
 	}
 }
 
-// Close is the Release of whoever made the file. Those it was handed to are told.
+// Close is the Release of the file's maker. Those it was handed to are told.
 func (f *File) Close() {
 	f.closed.Store(true)
 	f.Release()
 }
 
-// Closed says whether whoever made the file needs it no more.
+// Closed reports whether the file's maker needs it no more.
 func (f *File) Closed() bool { return f.closed.Load() }
 
 // files are all of this process, by address: [Of] looks at every tensor that is sent.

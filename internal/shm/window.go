@@ -8,7 +8,7 @@ import (
 
 // Window is room for numbers that need not be copied when they come in files of other
 // processes: these are mapped over the window's own memory, piece by piece, wherever
-// both begin at the start of a page. Its methods are safe for concurrent use; who reads
+// both begin at the start of a page. Its methods are safe for concurrent use; a caller that reads
 // the numbers sees to it that nobody changes them.
 type Window struct {
 	Data []float32
@@ -35,7 +35,7 @@ func NewWindow(n int) *Window {
 	return &Window{Data: f.Float32s(n), own: f, parts: map[int]Part{}}
 }
 
-// Holds says whether dst is part of the window.
+// Holds reports whether dst is part of the window.
 func (w *Window) Holds(dst []float32) bool {
 	at := address32(dst) - address32(w.Data)
 	return len(dst) > 0 && at <= uintptr(4*len(w.Data)-4*len(dst)) // a negative one is very large
@@ -99,7 +99,7 @@ func (w *Window) Close() {
 
 // Parts say how another process can see what the window shows: it maps the window's own
 // file, and over it each part of others, by position. change differs whenever they do,
-// and is not 0; who knows it gets no parts.
+// and is not 0; a caller that knows it gets no parts.
 func (w *Window) Parts(known uint64) (own *File, parts map[int]Part, change uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -70,7 +70,7 @@ func whole(n int) int {
 	return 0
 }
 
-// short says whether T has the size of a float32.
+// short reports whether T has the size of a float32.
 func short[T Float]() bool {
 	var x T
 	return unsafe.Sizeof(x) == 4

@@ -92,7 +92,7 @@ func unsaid(out []Origin, path, rule string, hypers []optim.Hyper, known map[str
 	return out
 }
 
-// ofStrategy says whether a strategy sets the field.
+// ofStrategy reports whether a strategy sets the field.
 func ofStrategy(name, path string) bool {
 	if path == "federated.invite" || path == "closing.late" {
 		st, err := fedopt.Find(name)

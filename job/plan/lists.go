@@ -27,7 +27,7 @@ func listBytes(l *layout.Layout, shards int, rule *optim.Spec, agg *aggregate.Sp
 		}
 		for k := range ranges {
 			// Its own lists of two steps, since others may ask for them; all lists of
-			// a stage and, of who is ahead, of the next.
+			// a stage and, of a shard that is ahead, of the next.
 			most = max(most, 8*(2*own[k]+2*need[k]+totals[k]))
 		}
 	}

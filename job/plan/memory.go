@@ -117,7 +117,7 @@ func (p *Pipeline) memoryOf() Memory {
 	return m
 }
 
-// Early says whether contributions can be added as they come: what each weighs is known, and
+// Early reports whether contributions can be added as they come: what each weighs is known, and
 // none carries values that are not trained, which are merged in other ways.
 func (p *Pipeline) Early() bool {
 	return p.Agg.Spec().Early() && !slices.ContainsFunc(p.Layout.Tensors, func(t layout.Tensor) bool { return t.Buffer && !t.Merge.Fixed() })

@@ -3,8 +3,8 @@ package model
 import "tributary/comm/wire"
 
 // rounded are copies of the parameters as workers get them, in jobs that hand them out
-// in less than float32. Each version of a chunk is encoded once, for all who ask. A copy
-// lives as long as the version's own memory, because whoever sends it may only borrow it.
+// in less than float32. Each version of a chunk is encoded once, for all its readers. A copy
+// lives as long as the version's own memory, because its sender may only borrow it.
 type rounded struct {
 	tails [][][]byte // [version mod their number][chunk]
 	of    [][]uint64 // the version of each, and 1; 0: none

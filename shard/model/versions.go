@@ -36,7 +36,7 @@ func (x *versions) of(v uint64) []float32 { return x.ring[v%uint64(len(x.ring))]
 // part is version v of global parameters r.
 func (x *versions) part(v uint64, r layout.Range) []float32 { return x.of(v)[r.Lo-x.lo : r.Hi-x.lo] }
 
-// has says whether version v can be read while the newest is another.
+// has reports whether version v can be read while the newest is another.
 func (x *versions) has(v, newest uint64) bool {
 	return v <= newest && v+uint64(len(x.ring)) > newest && v >= x.floor
 }
@@ -47,8 +47,8 @@ func (x *versions) rename(v uint64) {
 	x.ring[0], x.ring[i] = x.ring[i], x.ring[0]
 }
 
-// write is [versions.of] for who is going to write version v of a timeline there. Those
-// who read an older one in that memory see by its tag that it is gone.
+// write is [versions.of] for a caller that is going to write version v of a timeline there. Workers
+// that read an older one in that memory see by its tag that it is gone.
 func (x *versions) write(timeline, v uint64) []float32 {
 	x.claim(timeline, v)
 	return x.of(v)

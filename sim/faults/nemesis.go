@@ -201,14 +201,14 @@ func (w *world) rescue() {
 	w.after(3*time.Second, w.rescue)
 }
 
-// tooFew says whether the job halted because round after round too few clients were done
+// tooFew reports whether the job halted because round after round too few clients were done
 // in time.
 func (w *world) tooFew() bool {
 	led := &w.auth.led
 	return led.Halted && w.plan.Waits.Deadline > 0 && strings.Contains(led.Reason, "too few clients")
 }
 
-// mayHalt says whether this schedule gave the job a reason to halt: somebody will look
+// mayHalt reports whether this schedule gave the job a reason to halt: somebody will look
 // after it.
 func (w *world) mayHalt() bool { return w.failed || len(w.audit.rotten) > 0 }
 

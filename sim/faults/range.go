@@ -16,7 +16,7 @@ type Summary struct {
 
 // Range runs n seeds from one on, each on one thread, workers of them at a time
 // (0: as many as there are cores). Results are handed to each one at a time in
-// the order of their seeds, whoever is done first. When ctx ends, Range returns
+// the order of their seeds, whichever is done first. When ctx ends, Range returns
 // once the seeds under way have ended.
 func Range(ctx context.Context, from, n uint64, workers int, each func(Result)) Summary {
 	if workers <= 0 {

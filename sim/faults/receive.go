@@ -9,7 +9,7 @@ import (
 // receive reads parameters that came over the network right into the session's memory where it
 // has a place for them, as connections do, and hands them over then. That takes a while, in which
 // others come, the job goes back or the rank moves. The place holds rubbish meanwhile, and for
-// good if the connection is lost: whoever looks there too early, or lets others write too late,
+// good if the connection is lost: code that looks there too early, or lets others write too late,
 // ends up with numbers that differ from the undisturbed run's.
 func (x *worker) receive(m *wire.Message, handle func(*wire.Message)) {
 	w := x.w

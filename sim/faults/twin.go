@@ -31,7 +31,7 @@ func (a *audit) follow(led *ledger.State, d *ledger.Decision) {
 	}
 }
 
-// Twin says whether decisions alone must lead to the parameters: computing again makes
+// Twin reports whether decisions alone must lead to the parameters: computing again makes
 // the same bits, and what a rank pushes depends on nothing that only its worker knows.
 func (p *Plan) Twin() bool {
 	return p.Closing.Who == round.Decided && p.Staleness == 0 && p.Phases == 1 && p.Recompute && p.Push == job.F32 && !p.Sparse && (p.Clients > 0 || !p.RankState)

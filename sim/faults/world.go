@@ -174,7 +174,7 @@ func (w *world) intn(n int) int { return int(w.draw() * float64(n)) }
 
 func (w *world) chance(p float64) bool { return w.draw() < p }
 
-// bad says whether something that goes wrong with probability p does so now:
+// bad reports whether something that goes wrong with probability p does so now:
 // never once the faults have ended.
 func (w *world) bad(p float64) bool { return p > 0 && !w.quiet() && w.draw() < p }
 
@@ -221,7 +221,7 @@ const patience = 5 * time.Minute
 // storm is how many events no schedule has unless somebody answers answers.
 const storm = 10_000_000
 
-// finished says whether the job has ended and all workers that live know it:
+// finished reports whether the job has ended and all workers that live know it:
 // every wait has ended.
 func (w *world) finished() bool {
 	led := &w.auth.led

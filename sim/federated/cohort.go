@@ -20,10 +20,10 @@ import (
 type cohort struct {
 	o fedopt.LocalWork
 	n int // parameters
-	// given are the parameters that clients got who may still count, by the step for
+	// given are the parameters that clients got that may still count, by the step for
 	// which they were asked.
 	given  map[uint64][]float32
-	places []int                   // of those who count in this round
+	places []int                   // of the clients that count in this round
 	made   []fedopt.Round[float32] // by them; there may be room for more
 	states *states                 // nil if clients have none
 }
@@ -55,7 +55,7 @@ func (c *cohort) room() fedopt.Round[float32] {
 	return r
 }
 
-// hand gives x to those who are asked now. Older parameters stay while somebody works on
+// hand gives x to the clients that are asked now. Older parameters stay while somebody works on
 // them, or on older ones.
 func (c *cohort) hand(r *ledger.Round, x []float32) {
 	oldest := r.Step
@@ -78,7 +78,7 @@ func (c *cohort) keep(r *watch.Round) error {
 	return nil
 }
 
-// train trains those who count, each on the parameters that he was asked with.
+// train trains the clients that count, each on the parameters that it was asked with.
 func (f *federation) train(ctx context.Context, d *decided) error {
 	var beside []float32
 	if f.pipe.Rule.Spec().Beside != "" {

@@ -22,7 +22,7 @@ type decided struct {
 	want, digest string
 }
 
-// counted are the places of those who count.
+// counted are the places of the clients that count.
 func (d *decided) counted() (places []int) {
 	for i := range d.Clients {
 		if d.Clients[i].Outcome == watch.Counted {
@@ -62,7 +62,7 @@ type clock struct {
 type coming struct {
 	asked, at time.Duration
 	fails     bool
-	lot       uint64 // the lowest is first among those who come at once
+	lot       uint64 // the lowest is first among clients that come at once
 }
 
 func newClock(s *job.Spec, who latency) *clock {
@@ -129,7 +129,7 @@ func (c *clock) wait() round.Verdict {
 			c.now = at
 			continue
 		}
-		// Somebody comes, or the gate would have given up. Who came too late for the round
+		// Somebody comes, or the gate would have given up. A client that came too late for the round
 		// before, and counts in this one, comes at once.
 		place := order[0]
 		order = order[1:]

@@ -145,7 +145,7 @@ func (j *journal) write(d *decided) error {
 	return j.round(d.Round)
 }
 
-// due says whether it is time to save the run: that takes a twentieth of the time at most.
+// due reports whether it is time to save the run: that takes a twentieth of the time at most.
 func (j *journal) due() bool { return time.Since(j.saved) > max(time.Second, 20*j.took) }
 
 // save replaces the state of the run by sections, after so many rounds.

@@ -14,7 +14,7 @@ import (
 // job nor its rounds make it more.
 type Memory struct {
 	Data   int64 // examples
-	Round  int64 // what the clients make who count in a round
+	Round  int64 // what the clients that count in a round make
 	Server int64 // parameters, what the rule keeps, and what late clients still work on
 	Disk   int64 // not memory: the states of clients, if each has one
 }

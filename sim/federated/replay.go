@@ -17,7 +17,7 @@ import (
 	"tributary/worker"
 )
 
-// newDecider returns who says how rounds end: the clock or, if it is not nil, a file.
+// newDecider returns what says how rounds end: the clock or, if it is not nil, a file.
 func newDecider(task *worker.Task, file *os.File) (decider, error) {
 	if file == nil {
 		return newClock(task.Spec, latency{task.Spec.Federated.Latency, task.Spec.Seed}), nil
@@ -142,7 +142,7 @@ func (c *checker) take(d *ledger.Decision, closed uint64) error {
 	return nil
 }
 
-// drawn says whether r asks those that follow from the seed, beside those who were asked
+// drawn reports whether r asks those that follow from the seed, beside those that were asked
 // before and are still in their places.
 func (c *checker) drawn(r *ledger.Round) bool {
 	busy := map[int]bool{}

@@ -22,7 +22,7 @@ func (f *federation) carried(vector func(name string, x []float32), numbers func
 	}
 }
 
-// givenSection are the parameters that those got who were asked for a step.
+// givenSection are the parameters given to the clients that were asked for a step.
 func givenSection(step uint64) string { return fmt.Sprintf("given/%d", step) }
 
 // save saves the run as it is between two rounds.

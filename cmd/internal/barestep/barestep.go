@@ -1,6 +1,6 @@
 // Package barestep is a synchronous AdamW step with nothing around it: chunks
 // of numbers over TCP, each behind four bytes that number it; no header, no check, no
-// repetition, nobody who may die. It is what a step of the product is held
+// repetition, no process that may die. It is what a step of the product is held
 // against.
 package barestep
 

@@ -86,7 +86,7 @@ func allowed(publish bool, subject string) error {
 	return comm.WorkerMay(publish, subject)
 }
 
-// secure says whether the broker is reached by TLS: then endpoints are, too.
+// secure reports whether the broker is reached by TLS: then endpoints are, too.
 func (l *Link) secure() bool {
 	_, err := l.NATS().TLSConnectionState()
 	return err == nil

@@ -103,7 +103,7 @@ func exitCode(ctx context.Context, err error) (code int, tell bool) {
 	switch {
 	case err == nil:
 		return exitOK, false
-	case errors.Is(err, ErrStopped) && !cut: // whoever started this process wanted it so
+	case errors.Is(err, ErrStopped) && !cut: // the starter of this process wanted it so
 		return exitOK, false
 	case errors.Is(err, ErrStopped):
 		return by.code(), false

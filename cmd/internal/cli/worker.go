@@ -50,7 +50,7 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	if _, err := fmt.Printf("%s: %s; %d contributions pushed\n", name, end, res.Pushed); err != nil {
 		log.Debug("not printed", "err", err)
 	}
-	if res.Ended == worker.Cancelled { // others take over; whoever watches must not take it for done
+	if res.Ended == worker.Cancelled { // others take over; a supervisor must not take it for done
 		return ErrStopped
 	}
 	return nil
