@@ -8,24 +8,24 @@ import (
 	"tributary/comm/wire"
 )
 
-// pulse is what the worker's heartbeats say. The goroutine that owns the session
+// heartbeat is what the worker's heartbeats say. The goroutine that owns the session
 // sets it, another one sends it: a gradient that waits for a slow link must not make
 // the coordinator believe that the worker is gone.
-type pulse struct {
+type heartbeat struct {
 	mu    sync.Mutex
 	h     wire.Header // guarded by mu
 	ok    bool        // it is a member; guarded by mu
 	every time.Duration
 }
 
-func (p *pulse) set(s *Session) {
+func (p *heartbeat) set(s *Session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.h, p.ok = s.Beat()
 	p.every = s.BeatEvery()
 }
 
-func (p *pulse) get() (h wire.Header, ok bool, every time.Duration) {
+func (p *heartbeat) get() (h wire.Header, ok bool, every time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.h, p.ok, p.every
@@ -35,7 +35,7 @@ func (p *pulse) get() (h wire.Header, ok bool, every time.Duration) {
 func (w *Worker) beat() {
 	subject := comm.AliveSubject(w.opts.Job, w.opts.Worker)
 	for {
-		h, ok, every := w.pulse.get()
+		h, ok, every := w.heartbeat.get()
 		if ok {
 			if err := w.opts.Control.Publish(subject, &h, nil); err != nil {
 				w.opts.Logger.Debug("not sent", "subject", subject, "err", err)

@@ -49,24 +49,24 @@ func (d *shardDriver) sayAlive(ctx context.Context) error {
 	}
 }
 
-// signs keeps the newest heartbeat of every sender until the coordinator looks:
+// heartbeats keeps the newest heartbeat of every sender until the coordinator looks:
 // none waits behind other messages, and none makes others wait.
-type signs struct {
+type heartbeats struct {
 	mu     sync.Mutex
 	newest map[string]*wire.Message // by sender; guarded by mu
 }
 
-// maxSigns bounds the senders that are remembered between two looks.
-const maxSigns = 1 << 15
+// maxHeartbeats bounds the senders that are remembered between two looks.
+const maxHeartbeats = 1 << 15
 
-func (s *signs) take(from string, m *wire.Message) {
+func (s *heartbeats) take(from string, m *wire.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.newest == nil {
 		s.newest = map[string]*wire.Message{}
 	}
 	old := s.newest[from]
-	if old == nil && len(s.newest) >= maxSigns {
+	if old == nil && len(s.newest) >= maxHeartbeats {
 		m.Release()
 		return
 	}
@@ -77,7 +77,7 @@ func (s *signs) take(from string, m *wire.Message) {
 }
 
 // drain hands out what came since the last call.
-func (s *signs) drain() map[string]*wire.Message {
+func (s *heartbeats) drain() map[string]*wire.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.newest

@@ -110,7 +110,7 @@ func (d *hostDriver) tick() error {
 			if how := n.leaving.Load(); how != stays {
 				outs = append(outs, h.Leave(how == exits, now)...)
 			}
-			d.job.measures.heed(h.Ledger())
+			d.job.measures.noteEnd(h.Ledger())
 			asleep = h.Asleep()
 			return outs
 		})

@@ -210,7 +210,7 @@ func TestBlockedLink(t *testing.T) {
 		select {
 		case <-beats:
 		case <-time.After(patience):
-			t.Fatal("no sign of life while a gradient waits")
+			t.Fatal("no heartbeat while a gradient waits")
 		}
 	}
 	select {

@@ -54,8 +54,8 @@ type measures struct {
 	writes metrics.Times
 }
 
-// heed takes note of when the job ended, and that it goes on again.
-func (m *measures) heed(led *ledger.State) {
+// noteEnd takes note of when the job ended, and that it goes on again.
+func (m *measures) noteEnd(led *ledger.State) {
 	over := led.Finished || led.Halted || led.AtStop() && !led.Moving
 	m.mu.Lock()
 	defer m.mu.Unlock()

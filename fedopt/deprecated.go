@@ -6,12 +6,12 @@ import "tributary/round"
 type (
 	Patience = round.Patience
 	Cohorts  = round.Cohorts
-	Gate     = round.Gate
+	Gate     = round.Quorum
 	Verdict  = round.Verdict
 )
 
 // Deprecated: these are in package round.
 const Waits, Closes, Fails = round.Waits, round.Closes, round.Fails
 
-// Deprecated: use [round.NewGate], [round.Cohort] and [round.Evaluators].
-var NewGate, Cohort, Judges = round.NewGate, round.Cohort, round.Evaluators
+// Deprecated: use [round.NewQuorum], [round.Cohort] and [round.Evaluators].
+var NewGate, Cohort, Judges = round.NewQuorum, round.Cohort, round.Evaluators

@@ -18,14 +18,14 @@ type Follower struct {
 	at     time.Duration // when it was asked
 }
 
-// Hear takes note that decision n exists.
-func (f *Follower) Hear(n uint64) { f.newest = max(f.newest, n) }
+// NoteExists takes note that decision n exists.
+func (f *Follower) NoteExists(n uint64) { f.newest = max(f.newest, n) }
 
-// Doubt takes note that something happened which no applied decision explains.
-func (f *Follower) Doubt() { f.doubt = true }
+// NoteMissing takes note that something happened which no applied decision explains.
+func (f *Follower) NoteMissing() { f.doubt = true }
 
-// Unhear takes back what was heard of: there are no decisions but those applied.
-func (f *Follower) Unhear() { f.newest = f.N }
+// NoteCurrent takes back what was heard of: there are no decisions but those applied.
+func (f *Follower) NoteCurrent() { f.newest = f.N }
 
 // Behind reports whether decisions are known to exist that were not applied.
 func (f *Follower) Behind() bool { return f.newest > f.N }
@@ -40,17 +40,17 @@ func (f *Follower) Read(tail []byte) iter.Seq[*Decision] {
 			return
 		}
 		if f.contradicts(missed, next) {
-			f.Doubt()
+			f.NoteMissing()
 			return
 		}
 		goes := true
 		if missed != nil {
-			if f.Hear(missed.N); missed.N > f.N {
+			if f.NoteExists(missed.N); missed.N > f.N {
 				f.catchUp(&missed.State, func(d *Decision) { goes = goes && yield(d) })
 			}
 		}
 		if next != nil {
-			if f.Hear(next.N); f.Apply(next) && goes {
+			if f.NoteExists(next.N); f.Apply(next) && goes {
 				yield(next)
 			}
 		}

@@ -39,7 +39,7 @@ func TestFollow(t *testing.T) {
 				}
 			}
 		}
-		f.Hear(uint64(n))
+		f.NoteExists(uint64(n))
 		if next := f.Ask(0, time.Second); f.Behind() && next != f.N+1 || !f.Behind() && next != 0 {
 			t.Fatalf("at %d of %d it asks for %d", f.N, n, next)
 		}
@@ -115,10 +115,10 @@ func TestAsk(t *testing.T) {
 		}
 	}
 	ask(0, 0, "nothing is missing")
-	f.Doubt()
+	f.NoteMissing()
 	ask(0, 1, "in doubt")
 	ask(time.Hour, 0, "in doubt no more")
-	f.Hear(3)
+	f.NoteExists(3)
 	ask(time.Hour, 1, "behind")
 	ask(time.Hour, 0, "asked already")
 	ask(time.Hour+time.Second, 1, "no answer")
@@ -128,6 +128,6 @@ func TestAsk(t *testing.T) {
 	for range f.Read([]byte("{\n")) {
 	}
 	ask(2*time.Hour, 3, "damaged")
-	f.Unhear()
+	f.NoteCurrent()
 	ask(3*time.Hour, 0, "there was none")
 }

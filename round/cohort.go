@@ -21,7 +21,7 @@ type Cohorts struct {
 // first one. A client that came too late for last and still counts keeps its place. The other
 // places go, in ascending order, to clients that are drawn from the rest: who that is
 // follows from seed, step, try and who stays.
-func (c Cohorts) Opening(g *Gate, last *ledger.Round, step, try uint64) *ledger.Round {
+func (c Cohorts) Opening(g *Quorum, last *ledger.Round, step, try uint64) *ledger.Round {
 	r := &ledger.Round{Step: step, Try: try, Clients: make([]int, c.Places), Limit: g.LimitOf(try).Milliseconds()}
 	stays, busy := make([]bool, c.Places), map[int]bool{}
 	for rank := range r.Clients {
@@ -47,7 +47,7 @@ func (c Cohorts) Opening(g *Gate, last *ledger.Round, step, try uint64) *ledger.
 }
 
 // Begin opens the round r.
-func (g *Gate) Begin(r *ledger.Round, now time.Duration) {
+func (g *Quorum) Begin(r *ledger.Round, now time.Duration) {
 	g.Open(r.Step, func(rank int) (uint64, bool) {
 		if rank >= len(r.Clients) {
 			return 0, false

@@ -12,14 +12,14 @@ import (
 // Members are those of the step that closes next by decision. They follow the job's decisions and
 // draft the next ones; the coordinator, or a simulation, says who has arrived.
 type Members struct {
-	*Gate
+	*Quorum
 	cohorts Cohorts // no Places: every step asks all ranks, and opens without a decision
 	led     *ledger.State
 }
 
 // NewMembers continues from what led holds now, with the late contributions that its record expects.
 func NewMembers(p Patience, cohorts Cohorts, ranks int, led *ledger.State, expected []int64, now time.Duration) *Members {
-	m := &Members{NewGate(p, ranks), cohorts, led}
+	m := &Members{NewQuorum(p, ranks), cohorts, led}
 	m.Expect(expected, now)
 	if led.Open {
 		m.Begin(led.Round, now)
@@ -52,7 +52,7 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 	case ledger.Void:
 		for rank := range was.Counted {
 			if _, counted := was.Counts(rank); counted { // shards have added it, and forgotten it
-				m.Excuse(rank)
+				m.Drop(rank)
 			}
 		}
 		m.Void()
@@ -61,7 +61,7 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 			switch _, counted := m.led.Counts(rank); {
 			case counted:
 			case !m.led.In(rank):
-				m.Excuse(rank)
+				m.Drop(rank)
 			case m.led.Since[rank] == d.View && m.IsOpen():
 				m.Ask(rank, now)
 			}
@@ -98,7 +98,7 @@ func (m *Members) Opening() *ledger.Decision {
 	if r := m.led.Round; r != nil && r.Step == t {
 		try = r.Try + 1
 	}
-	return &ledger.Decision{Kind: ledger.Open, Step: t, View: m.led.View + 1, Round: m.cohorts.Opening(m.Gate, m.led.Round, t, try)}
+	return &ledger.Decision{Kind: ledger.Open, Step: t, View: m.led.View + 1, Round: m.cohorts.Opening(m.Quorum, m.led.Round, t, try)}
 }
 
 // Close drafts the decision that closes the open step. Where late contributions count it names the

@@ -129,7 +129,7 @@ func (c *core) refuse(m *wire.Message, code wire.Code, text string) {
 		h.RetryMillis = 50
 	}
 	if code == wire.ErrAhead {
-		c.led.Doubt()
+		c.led.NoteMissing()
 		c.askNews()
 	}
 	h.Known = c.led.N

@@ -24,7 +24,7 @@ func (s *Shard) hold(m *wire.Message) {
 	}
 	if m.Known > s.led.N && m.Step > s.promise.step {
 		// The stop for which the promise was made may be decided, and not known here.
-		s.led.Hear(m.Known)
+		s.led.NoteExists(m.Known)
 		s.askNews()
 		return
 	}

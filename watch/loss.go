@@ -44,11 +44,11 @@ func (l *Loss) Add(step uint64, x float64) {
 	if l.first == 0 {
 		l.first, l.best = mean, mean
 	}
-	l.judge(step, x, mean)
+	l.diagnose(step, x, mean)
 	l.best = min(l.best, mean)
 }
 
-func (l *Loss) judge(step uint64, x, mean float64) {
+func (l *Loss) diagnose(step uint64, x, mean float64) {
 	limit := max(badTimes*l.best, converged*l.first)
 	if l.MayRise || l.best <= 0 { // such a loss has no multiples
 		l.bad = nil

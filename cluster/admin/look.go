@@ -57,14 +57,14 @@ func (l *Look) Status(ctx context.Context) watch.Status {
 	s = l.last
 	s.Age = time.Since(l.heard).Seconds()
 	if !s.Ended() {
-		s.WaitingFor = l.judge(ctx, &s, err, first)
+		s.WaitingFor = l.diagnose(ctx, &s, err, first)
 	}
 	return s
 }
 
-// judge finds the first cause: without the broker nobody hears of anybody, and a node that
+// diagnose finds the first cause: without the broker nobody hears of anybody, and a node that
 // is gone leaves workers waiting that the coordinator, if it lives, takes for late.
-func (l *Look) judge(ctx context.Context, s *watch.Status, err error, first bool) *watch.Wait {
+func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first bool) *watch.Wait {
 	if !l.NATS.IsConnected() {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: s.Age, Text: "the broker", Hint: watch.BrokerHint}
 	}

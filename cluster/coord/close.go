@@ -34,7 +34,7 @@ func (c *Coordinator) pulled(rank int) uint64 {
 	return c.shards[0].staged[stagedAt{rank, c.led.Next}].pulled
 }
 
-// arrived tells the gate of rank's contribution to the open step if every shard holds all
+// arrived tells the quorum of rank's contribution to the open step if every shard holds all
 // of it, and of its present holder.
 func (c *Coordinator) arrived(rank int, now time.Duration) {
 	if !c.members.IsOpen() {
@@ -50,7 +50,7 @@ func (c *Coordinator) arrived(rank int, now time.Duration) {
 	c.members.Arrive(rank, now)
 }
 
-// dueClose ends the open step or round as soon as the gate says how.
+// dueClose ends the open step or round as soon as the quorum says how.
 func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 	if c.learners != nil {
 		return c.learners.dueClose(now)

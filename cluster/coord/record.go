@@ -57,10 +57,10 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 	c.outs = c.outs[:0]
 	switch last := c.led.N; {
 	case rec == nil || rec.Last == nil || rec.Last.N < last:
-		c.led.Unhear() // the process that told of more was wrong
+		c.led.NoteCurrent() // the process that told of more was wrong
 	case rec.Last.N == last:
 		c.revision = max(c.revision, revision)
-		c.led.Unhear()
+		c.led.NoteCurrent()
 	case rec.Last.N == last+1:
 		c.learn(rec.Last)
 		c.revision = revision

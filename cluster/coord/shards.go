@@ -39,7 +39,7 @@ type shardInfo struct {
 // decisions there are.
 func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration) {
 	if m.Kind == wire.Report || m.Kind == wire.Ready {
-		c.led.Hear(m.Known)
+		c.led.NoteExists(m.Known)
 	}
 	if m.Epoch != s.epoch {
 		return

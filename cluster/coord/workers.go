@@ -113,7 +113,7 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 		if m.Incarnation < w.inc {
 			c.welcome(w)
 		}
-		c.led.Hear(m.Known)
+		c.led.NoteExists(m.Known)
 		w.ready = w.ready || m.Known >= w.since
 	} else {
 		// Without a rank when this coordinator started, or replaced: let it join.

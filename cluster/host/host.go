@@ -120,7 +120,7 @@ func (h *Host) Tick(connected bool, now time.Duration) []Out {
 	}
 	h.enter(now)
 	if !h.read {
-		h.led.Doubt()
+		h.led.NoteMissing()
 	}
 	if h.led.Ask(now, time.Second) > 0 {
 		h.out(Out{Kind: Recall})
@@ -156,7 +156,7 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	switch {
 	case m.Job != h.cfg.Job:
 	case m.Kind == wire.News:
-		if h.led.Hear(m.Seq); m.Seq >= h.led.LeadAt { // else of a coordinator that was replaced
+		if h.led.NoteExists(m.Seq); m.Seq >= h.led.LeadAt { // else of a coordinator that was replaced
 			h.heard, h.called = now, now+time.Second
 		}
 		if h.read && len(m.Tail) > 0 {
@@ -195,7 +195,7 @@ func (h *Host) Recalled(rec *ledger.Record, now time.Duration) []Out {
 	if rec != nil {
 		h.follow(rec.Encode())
 	}
-	h.led.Unhear()
+	h.led.NoteCurrent()
 	return h.settle()
 }
 

@@ -86,7 +86,7 @@ func (h *Host) vacant() bool {
 func (h *Host) Deposed(now time.Duration) []Out {
 	h.enter(now)
 	h.backOff()
-	h.led.Doubt()
+	h.led.NoteMissing()
 	return h.settle()
 }
 

@@ -156,11 +156,11 @@ func TestResumeUnbegun(t *testing.T) {
 	}
 	u.log = slog.New(slog.DiscardHandler)
 	life, kill := context.WithCancel(t.Context())
-	crew := newCrew(life, u.log, 2)
-	crew.dismiss()
-	err = u.start(life, crew)
+	supervisor := newSupervisor(life, u.log, 2)
+	supervisor.dismiss()
+	err = u.start(life, supervisor)
 	kill()
-	if err := errors.Join(err, crew.wait(), u.link.Close(), u.broker.Close()); err != nil {
+	if err := errors.Join(err, supervisor.wait(), u.link.Close(), u.broker.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if err := (&upCmd{Resume: c.Dir}).Run(t.Context()); err != nil || readSummary(c.Dir).Step != spec.Steps {

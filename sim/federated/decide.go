@@ -129,7 +129,7 @@ func (c *clock) wait() round.Verdict {
 			c.now = at
 			continue
 		}
-		// Somebody comes, or the gate would have given up. A client that came too late for the round
+		// Somebody comes, or the quorum would have given up. A client that came too late for the round
 		// before, and counts in this one, comes at once.
 		place := order[0]
 		order = order[1:]

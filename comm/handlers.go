@@ -12,21 +12,21 @@ const closeTimeout = 10 * time.Second
 
 var errHandlers = errors.New("handlers did not end within 10 s of closing")
 
-// gate knows which handlers of a connection run, and lets new ones start until
+// handlers tracks the running handlers of a connection, and lets new ones start until
 // it is shut. Transports alone promise less: a NATS subscription may start one
 // more handler after Unsubscribe, and a NATS connection that is cut is closed
 // while handlers still run.
-type gate struct {
+type handlers struct {
 	mu      sync.Mutex
 	running int           // guarded by mu
 	idle    chan struct{} // made by shut, closed when nothing runs; guarded by mu
 }
 
 // tap stops the handlers of one subscription.
-type tap struct{ off bool } // guarded by the mu of the connection's gate
+type tap struct{ off bool } // guarded by the mu of the connection's handlers
 
 // enter reports whether a handler may start; if so, leave must follow.
-func (g *gate) enter(t *tap) bool {
+func (g *handlers) enter(t *tap) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.idle != nil || t.off {
@@ -36,7 +36,7 @@ func (g *gate) enter(t *tap) bool {
 	return true
 }
 
-func (g *gate) leave() {
+func (g *handlers) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.running--; g.running == 0 && g.idle != nil {
@@ -44,7 +44,7 @@ func (g *gate) leave() {
 	}
 }
 
-func (g *gate) turnOff(t *tap) {
+func (g *handlers) turnOff(t *tap) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	t.off = true
@@ -52,7 +52,7 @@ func (g *gate) turnOff(t *tap) {
 
 // shut keeps handlers from starting and waits until none runs. It reports whether
 // that was before ctx ended.
-func (g *gate) shut(ctx context.Context) bool {
+func (g *handlers) shut(ctx context.Context) bool {
 	g.mu.Lock()
 	if g.idle == nil {
 		g.idle = make(chan struct{})

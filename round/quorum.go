@@ -10,15 +10,15 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Waits  Verdict = iota // for somebody, or for a time: see [Gate.At]
-	Closes                // with those that [Gate.Counts] names
+	Waits  Verdict = iota // for somebody, or for a time: see [Quorum.At]
+	Closes                // with those that [Quorum.Counts] names
 	Fails                 // too few came, or can come
 )
 
-// Gate decides when a step closes and who is in it. It is a pure state machine: the
+// Quorum decides when a step closes and who is in it. It is a pure state machine: the
 // coordinator tells it who has arrived, and so does a simulation in virtual time.
 // Contributions are known by their ranks; the clock is the caller's.
-type Gate struct {
+type Quorum struct {
 	p      Patience
 	step   uint64
 	places []place
@@ -49,13 +49,13 @@ const (
 	lost                      // nothing will come
 )
 
-// NewGate returns a gate for so many ranks, with no step open.
-func NewGate(p Patience, ranks int) *Gate { return &Gate{p: p, places: make([]place, ranks)} }
+// NewQuorum returns a gate for so many ranks, with no step open.
+func NewQuorum(p Patience, ranks int) *Quorum { return &Quorum{p: p, places: make([]place, ranks)} }
 
 // Open begins a step. asked says of each rank for which step it was asked, the present
 // one if that is now, and whether it was asked at all. A rank that was asked before and is asked
 // still keeps what it has. The step takes no longer than limit, if that is above 0.
-func (g *Gate) Open(step uint64, asked func(rank int) (since uint64, ok bool), limit, now time.Duration) {
+func (g *Quorum) Open(step uint64, asked func(rank int) (since uint64, ok bool), limit, now time.Duration) {
 	g.step, g.began, g.enough, g.limit, g.asked, g.here, g.left = step, now, -1, limit, 0, 0, 0
 	var before []int // those that are here already, in the order in which they came
 	for r := range g.places {
@@ -85,7 +85,7 @@ func (g *Gate) Open(step uint64, asked func(rank int) (since uint64, ok bool), l
 }
 
 // Arrive says that a rank's contribution is whole.
-func (g *Gate) Arrive(rank int, now time.Duration) {
+func (g *Quorum) Arrive(rank int, now time.Duration) {
 	if x := &g.places[rank]; x.state == coming {
 		x.took = now - x.at
 		if g.took = append(g.took, x.took); len(g.took) > 2*recent {
@@ -95,7 +95,7 @@ func (g *Gate) Arrive(rank int, now time.Duration) {
 	}
 }
 
-func (g *Gate) arrive(rank int, now time.Duration) {
+func (g *Quorum) arrive(rank int, now time.Duration) {
 	x := &g.places[rank]
 	x.state, x.arrival = arrived, g.here
 	g.left--
@@ -104,8 +104,8 @@ func (g *Gate) arrive(rank int, now time.Duration) {
 	}
 }
 
-// Excuse says that the open step is not asked of a rank any more.
-func (g *Gate) Excuse(rank int) {
+// Drop says that the open step is not asked of a rank any more.
+func (g *Quorum) Drop(rank int) {
 	x := &g.places[rank]
 	switch x.state {
 	case absent:
@@ -130,33 +130,33 @@ func (g *Gate) Excuse(rank int) {
 }
 
 // Ask says that somebody computes a rank's contribution from now on, be it again.
-func (g *Gate) Ask(rank int, now time.Duration) {
+func (g *Quorum) Ask(rank int, now time.Duration) {
 	since := g.step
 	if x := &g.places[rank]; x.state != absent {
 		since = x.asked
 	}
-	g.Excuse(rank)
+	g.Drop(rank)
 	g.places[rank] = place{asked: since, at: now, state: coming}
 	g.asked++
 	g.left++
 }
 
 // Lose says that nothing will come from a rank.
-func (g *Gate) Lose(rank int) {
+func (g *Quorum) Lose(rank int) {
 	if x := &g.places[rank]; x.state == coming {
 		x.state = lost
 		g.left--
 	}
 }
 
-func (g *Gate) closesWith() int {
+func (g *Quorum) closesWith() int {
 	if g.p.Enough == 0 || g.p.Enough > g.asked {
 		return g.asked
 	}
 	return g.p.Enough
 }
 
-func (g *Gate) quorum() int {
+func (g *Quorum) quorum() int {
 	if n := g.closesWith(); g.p.Quorum == 0 || g.p.Quorum > n {
 		return n
 	}
@@ -164,7 +164,7 @@ func (g *Gate) quorum() int {
 }
 
 // Due is what becomes of the open step at now.
-func (g *Gate) Due(now time.Duration) Verdict {
+func (g *Quorum) Due(now time.Duration) Verdict {
 	quorum := g.quorum()
 	over := g.limit > 0 && now-g.began >= g.limit
 	switch {
@@ -179,7 +179,7 @@ func (g *Gate) Due(now time.Duration) Verdict {
 }
 
 // At is when the verdict changes if nobody arrives; ok is false if it does not.
-func (g *Gate) At() (at time.Duration, ok bool) {
+func (g *Quorum) At() (at time.Duration, ok bool) {
 	if g.limit > 0 {
 		at, ok = g.began+g.limit, true
 	}
@@ -190,14 +190,14 @@ func (g *Gate) At() (at time.Duration, ok bool) {
 }
 
 // Counts reports whether the step closes with a rank: one of the first that arrived.
-func (g *Gate) Counts(rank int) bool {
+func (g *Quorum) Counts(rank int) bool {
 	x := &g.places[rank]
 	return x.state == arrived && x.arrival < g.closesWith()
 }
 
 // Settle ends the step with the ranks that were counted, whichever coordinator decided that. What others have
 // must arrive again if it is to count in the next step.
-func (g *Gate) Settle(counted func(rank int) bool) {
+func (g *Quorum) Settle(counted func(rank int) bool) {
 	for rank := range g.places {
 		switch x := &g.places[rank]; {
 		case counted(rank):
@@ -211,10 +211,10 @@ func (g *Gate) Settle(counted func(rank int) bool) {
 
 // Void ends the step with nobody: a rank that came late for an earlier one still counts when it is
 // opened again.
-func (g *Gate) Void() { g.Settle(func(int) bool { return false }) }
+func (g *Quorum) Void() { g.Settle(func(int) bool { return false }) }
 
 // Delay moves the times by a while in which nobody could be heard.
-func (g *Gate) Delay(by time.Duration) {
+func (g *Quorum) Delay(by time.Duration) {
 	g.began += by
 	if g.enough >= 0 {
 		g.enough += by
@@ -226,20 +226,20 @@ func (g *Gate) Delay(by time.Duration) {
 
 // Stays reports whether a rank that the step closes without counts in the next one if it
 // is done by then: it is asked no other thing until that is known.
-func (g *Gate) Stays(rank int, next uint64) bool {
+func (g *Quorum) Stays(rank int, next uint64) bool {
 	x := &g.places[rank]
 	return g.p.Late && !g.Counts(rank) && (x.state == coming || x.state == arrived) && InTime(x.asked, next, g.p.MaxLag)
 }
 
 // Asked is the step for which a rank was asked.
-func (g *Gate) Asked(rank int) uint64 { return g.places[rank].asked }
+func (g *Quorum) Asked(rank int) uint64 { return g.places[rank].asked }
 
 // Forget begins anew to learn how long contributions take: a coordinator that learns of them from a
 // record knows who came, and not when.
-func (g *Gate) Forget() { g.took = g.took[:0] }
+func (g *Quorum) Forget() { g.took = g.took[:0] }
 
 // Took is how long the contribution of a rank took, which has arrived; 0 if it has not.
-func (g *Gate) Took(rank int) time.Duration { return g.places[rank].took }
+func (g *Quorum) Took(rank int) time.Duration { return g.places[rank].took }
 
 // recent is of how many contributions the deadline knows how long they took, least how
 // many it must know.
@@ -247,7 +247,7 @@ const recent, least = 100, 5
 
 // Limit is the longest time that the next step may take; 0: any. As soon as it knows what
 // contributions take it follows that, and is then at most the fixed deadline.
-func (g *Gate) Limit() time.Duration {
+func (g *Quorum) Limit() time.Duration {
 	if g.p.Spread <= 0 || len(g.took) < least {
 		return g.p.Deadline
 	}
@@ -265,7 +265,7 @@ func (g *Gate) Limit() time.Duration {
 
 // LimitOf is the limit of a step that failed so many times: a deadline that follows how
 // long contributions take doubles, for they may take longer than they did.
-func (g *Gate) LimitOf(try uint64) time.Duration {
+func (g *Quorum) LimitOf(try uint64) time.Duration {
 	limit := g.Limit()
 	if limit == g.p.Deadline {
 		return limit
@@ -282,7 +282,7 @@ func median(x []time.Duration) time.Duration {
 }
 
 // Expected is, by rank, the step for which a contribution is still expected; −1: none is.
-func (g *Gate) Expected() []int64 {
+func (g *Quorum) Expected() []int64 {
 	out := make([]int64, len(g.places))
 	for rank, x := range g.places {
 		if out[rank] = -1; x.state != absent {
@@ -292,11 +292,16 @@ func (g *Gate) Expected() []int64 {
 	return out
 }
 
-// Expect goes on from what [Gate.Expected] said of the gate of another process.
-func (g *Gate) Expect(expected []int64, now time.Duration) {
+// Expect goes on from what [Quorum.Expected] said of the quorum of another process.
+func (g *Quorum) Expect(expected []int64, now time.Duration) {
 	for rank, step := range expected[:min(len(expected), len(g.places))] {
 		if step >= 0 {
 			g.places[rank] = place{asked: uint64(step), at: now, state: coming}
 		}
 	}
 }
+
+// Excuse is the former name of [Quorum.Drop].
+//
+// Deprecated: use [Quorum.Drop].
+func (g *Quorum) Excuse(rank int) { g.Drop(rank) }

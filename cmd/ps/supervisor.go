@@ -15,9 +15,9 @@ import (
 	"tributary/worker"
 )
 
-// crew is the servers and workers of a run: goroutines or processes. They end
+// supervisor runs the servers and workers of a run: goroutines or processes. They end
 // when life does; failed is told of those that end with an error before.
-type crew struct {
+type supervisor struct {
 	life context.Context
 	// work is the workers' part of life, which dismiss ends early.
 	work    context.Context
@@ -33,13 +33,13 @@ type failure struct {
 	err    error
 }
 
-func newCrew(life context.Context, log *slog.Logger, size int) *crew {
+func newSupervisor(life context.Context, log *slog.Logger, size int) *supervisor {
 	work, dismiss := context.WithCancel(life)
-	return &crew{life: life, work: work, dismiss: dismiss, log: log, failed: make(chan failure, size)}
+	return &supervisor{life: life, work: work, dismiss: dismiss, log: log, failed: make(chan failure, size)}
 }
 
 // run runs f until it returns.
-func (c *crew) run(name string, worker bool, f func(context.Context) error) {
+func (c *supervisor) run(name string, worker bool, f func(context.Context) error) {
 	ctx := c.life
 	if worker {
 		ctx = c.work
@@ -55,7 +55,7 @@ func (c *crew) run(name string, worker bool, f func(context.Context) error) {
 }
 
 // wait waits until all have ended.
-func (c *crew) wait() error {
+func (c *supervisor) wait() error {
 	ended := make(chan struct{})
 	go func() { c.wg.Wait(); close(ended) }()
 	select {
@@ -66,7 +66,7 @@ func (c *crew) wait() error {
 	}
 }
 
-func (c *crew) server(u *up, h host, name string) {
+func (c *supervisor) server(u *up, h host, name string) {
 	dir := filepath.Join(u.dir, name)
 	if u.cmd.Processes {
 		c.run(name, false, func(ctx context.Context) error {
@@ -84,7 +84,7 @@ func (c *crew) server(u *up, h host, name string) {
 	})
 }
 
-func (c *crew) worker(u *up, h host, name string) {
+func (c *supervisor) worker(u *up, h host, name string) {
 	if u.cmd.Processes {
 		c.run(name, true, func(ctx context.Context) error {
 			return child(ctx, h, u.dir, name, "worker", "run", "--name", name, "--job", u.spec.Name, "--replace", "--until-eof", "--log-format", "json")

@@ -18,7 +18,7 @@ type ServerConn struct {
 	msgsOut, bytesOut atomic.Uint64 // of those at the endpoint
 }
 
-// NewServerConn returns a gate over a connection to the broker and the broker inside
+// NewServerConn returns one over a connection to the broker and the broker inside
 // the process that an [Endpoint] serves. Both connections close with the ServerConn.
 func NewServerConn(broker comm.Conn, inside *comm.Memory) *ServerConn {
 	return &ServerConn{Conn: broker, local: inside.Connect("direct endpoint"), port: inside.Port()}

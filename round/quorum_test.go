@@ -11,7 +11,7 @@ import (
 )
 
 // Stories of one round with four clients: who arrives when, and what becomes of it.
-func TestGate(t *testing.T) {
+func TestQuorum(t *testing.T) {
 	const s = time.Second
 	type event struct {
 		at    time.Duration
@@ -37,7 +37,7 @@ func TestGate(t *testing.T) {
 		{"time is up, too few are here", Patience{Quorum: 2, Deadline: 10 * s}, []event{come(2, 1*s), come(0, 11*s)}, Fails, 10 * s, nil},
 		{"too few can come", Patience{Quorum: 3, Deadline: 10 * s}, []event{{1 * s, 0, true}, {2 * s, 1, true}}, Fails, 2 * s, nil},
 	} {
-		g := NewGate(c.p, 5)
+		g := NewQuorum(c.p, 5)
 		g.Begin(&ledger.Round{Clients: []int{10, 11, 12, 13}, Limit: c.p.Deadline.Milliseconds()}, 0)
 		got, at := Waits, time.Duration(0)
 		until := func(end time.Duration) {
@@ -77,8 +77,8 @@ func TestGate(t *testing.T) {
 
 // What is computed again by somebody else does not count meanwhile, and leaves the order
 // of the others as it was.
-func TestGateForgets(t *testing.T) {
-	g := NewGate(Patience{Enough: 2, Quorum: 2}, 3)
+func TestQuorumForgets(t *testing.T) {
+	g := NewQuorum(Patience{Enough: 2, Quorum: 2}, 3)
 	g.Begin(&ledger.Round{Clients: []int{0, 1, 2}}, 0)
 	g.Arrive(1, 1)
 	g.Ask(1, 1)
@@ -97,7 +97,7 @@ func TestGateForgets(t *testing.T) {
 // when too many have passed.
 func TestLate(t *testing.T) {
 	c := Cohorts{Seed: 1, Clients: 9, Places: 3}
-	g := NewGate(Patience{Enough: 1, Late: true, MaxLag: 2}, 3)
+	g := NewQuorum(Patience{Enough: 1, Late: true, MaxLag: 2}, 3)
 	first := c.Opening(g, nil, 0, 0)
 	g.Begin(first, 0)
 	g.Arrive(1, 5)
@@ -130,7 +130,7 @@ func TestOpenings(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := Cohorts{Seed: rapid.Uint64().Draw(t, "seed"), Places: rapid.IntRange(1, 6).Draw(t, "places")}
 		c.Clients = c.Places + rapid.IntRange(0, 5).Draw(t, "more clients")
-		g := NewGate(Patience{Enough: rapid.IntRange(0, c.Places).Draw(t, "enough"), Late: rapid.Bool().Draw(t, "late"), MaxLag: 3}, c.Places)
+		g := NewQuorum(Patience{Enough: rapid.IntRange(0, c.Places).Draw(t, "enough"), Late: rapid.Bool().Draw(t, "late"), MaxLag: 3}, c.Places)
 		var last *ledger.Round
 		step, try := uint64(0), uint64(0)
 		for now := time.Duration(0); now < 20; now++ {
@@ -162,7 +162,7 @@ func TestOpenings(t *testing.T) {
 
 // The deadline follows what contributions take.
 func TestLimit(t *testing.T) {
-	g := NewGate(Patience{Quorum: 1, Deadline: time.Minute, Spread: 3}, 5)
+	g := NewQuorum(Patience{Quorum: 1, Deadline: time.Minute, Spread: 3}, 5)
 	r := &ledger.Round{Clients: []int{0, 1, 2, 3, 4}}
 	g.Begin(r, 0)
 	if g.Limit() != time.Minute {
