@@ -17,7 +17,7 @@ var free = map[string]bool{"steps": true, "workers": true, "checkpoint": true, "
 var kept = map[string]string{
 	"name":    "its checkpoints and metrics bear it",
 	"model":   "its checkpoints hold the parameters of this one",
-	"servers": "its checkpoints lie with as many",
+	"servers": "it is fixed at submit; with servers: 0 a job takes all that join",
 	"shards":  "only ps resume --shards changes it, on a cluster",
 	"chunk":   "its checkpoints are cut by it",
 	"chunks":  "its checkpoints are cut by it",

@@ -19,7 +19,7 @@ func TestGoOnAs(t *testing.T) {
 		"a default that is said": {func(s *Spec) { s.Aggregate.By = "examples" }, ""},
 		"another aggregation":    {func(s *Spec) { s.Aggregate.Rule = "median" }, "aggregate: cannot change in a run"},
 		"another rule":           {func(s *Spec) { s.Optimizer.Rule = "lamb" }, "optimizer: cannot change in a run"},
-		"two things":             {func(s *Spec) { s.Seed, s.Servers = 7, 9 }, "servers: cannot change in a run: its checkpoints lie with as many"},
+		"two things":             {func(s *Spec) { s.Seed, s.Servers = 7, 9 }, "servers: cannot change in a run: it is fixed at submit; with servers: 0 a job takes all that join"},
 	} {
 		to := *Default()
 		c.change(&to)
