@@ -165,9 +165,10 @@ class Learners(unittest.TestCase):
         self.more_rounds(job)
         self.cluster.ps("stop", job)
         self.end(steady[1:])
-        passes = tributary.load(job, make()[0], nats=self.cluster.nats)
+        model, inner = make()
+        passes = tributary.load(job, model, nats=self.cluster.nats)
         with self.assertRaisesRegex(tributary.Stopped, f"at step {passes}:.*ps resume kills"):
-            join(*make(), job, nats=self.cluster.nats, steps=10**6)
+            join(model, inner, job, nats=self.cluster.nats, steps=10**6)
         for d in self.cluster.decisions(job):
             if d["kind"] == "view":
                 self.assertEqual([bool(m.get("worker")) for m in d["ranks"]], [True] * RANKS)
