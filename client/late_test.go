@@ -53,6 +53,23 @@ func TestReadLate(t *testing.T) {
 	}
 }
 
+// Where late contributions count, work survives the version in the servers' memory.
+func TestLateWorkHasACopy(t *testing.T) {
+	x := newScript(t, nil)
+	x.s.cfg.Place = func([]float32, []byte) bool { return true }
+	x.member(0)
+	x.here(0)
+	x.s.plan.Lag = 8
+	var tag atomic.Uint64
+	tag.Store(wire.VersionTag(1, 0))
+	x.near(0, &tag)
+	x.take()
+	tag.Store(wire.VersionTag(1, 2))
+	if _, err := x.s.Push(Contribution{Rank: 0, Grad: make([]float32, x.plan.Layout.P)}, x.now); err != nil {
+		t.Error(err)
+	}
+}
+
 // A buffer is written again when its step has closed everywhere, and never if that cannot
 // be known.
 func TestBuffersOfDoubt(t *testing.T) {
