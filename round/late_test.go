@@ -2,6 +2,7 @@ package round
 
 import (
 	"testing"
+	"time"
 
 	"tributary/ledger"
 )
@@ -59,5 +60,29 @@ func TestLateClientOutlivesCoordinator(t *testing.T) {
 	next := NewMembers(p, cohorts, 2, led, m.Expected(), 0).Opening().Round
 	if next.Lags(0) || !next.Lags(1) || next.Client(1) != first.Round.Client(1) {
 		t.Errorf("%+v follows %+v", next, first.Round)
+	}
+}
+
+// Shards drop what they have staged when a timeline begins, so no contribution counts from before,
+// not even a late one that had arrived for the very step at which it begins.
+func TestTimelineForgetsLateArrivals(t *testing.T) {
+	led := &ledger.State{}
+	m := NewMembers(Patience{Quorum: 1, Grace: time.Second, Late: true, MaxLag: 2}, Cohorts{}, 2, led, nil, 0)
+	decide := func(d *ledger.Decision) {
+		was := *led
+		d.N = led.N + 1
+		led.Apply(d)
+		m.Decided(d, &was, 0)
+	}
+	decide(&ledger.Decision{Kind: ledger.View, View: 1, Ranks: []ledger.Member{{Worker: "a"}, {Worker: "b"}}})
+	decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 1})
+	m.Arrive(1, 0)
+	decide(m.Close(m.Asked))
+	if m.Arrive(0, 0); m.Asked(0) != 0 || m.Due(time.Minute) != Closes {
+		t.Fatal("rank 0 does not count late in step 1")
+	}
+	decide(&ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 1})
+	if m.Counts(0) || m.Asked(0) != 1 || m.Due(time.Minute) != Waits {
+		t.Errorf("rank 0 counts: %v, asked for step %d; verdict %d", m.Counts(0), m.Asked(0), m.Due(time.Minute))
 	}
 }

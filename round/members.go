@@ -41,6 +41,7 @@ func (m *Members) IsOpen() bool { return m.led.Open || !m.Draws() }
 func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Duration) {
 	switch d.Kind {
 	case ledger.Begin:
+		m.Settle(func(int) bool { return true }) // shards have dropped all, late contributions too
 		m.askAll(now)
 	case ledger.Open:
 		m.Begin(d.Round, now)

@@ -49,7 +49,7 @@ const (
 	lost                      // nothing will come
 )
 
-// NewQuorum returns a gate for so many ranks, with no step open.
+// NewQuorum returns one for so many ranks, with no step open.
 func NewQuorum(p Patience, ranks int) *Quorum { return &Quorum{p: p, places: make([]place, ranks)} }
 
 // Open begins a step. asked says of each rank for which step it was asked, the present
