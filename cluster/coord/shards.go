@@ -18,7 +18,8 @@ type shardInfo struct {
 	lo, hi   uint64
 	saved    map[ledger.CutID]bool
 	promised uint64 // number of the newest hold it answered
-	held     bool   // it promised to close no step from stopAt on
+	held     bool   // it promised to close no step from heldAt on
+	heldAt   uint64
 	missing  []int
 	since    time.Duration // waiting since
 	advanced time.Duration // when lo last grew

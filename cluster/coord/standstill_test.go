@@ -196,3 +196,30 @@ func TestFence(t *testing.T) {
 		t.Errorf("asked to hold %+v", hs)
 	}
 }
+
+// While a fence keeps the coordinator from asking, answers to an older question may come. A promise
+// for a later step, or for none, does not hold a shard at the step of this stop.
+func TestStopNeedsPromisesForItsStep(t *testing.T) {
+	o := running(t, nil)
+	o.report(12, 12)
+	o.said(ToShard, wire.Hold)
+	o.auto = false
+	o.fromShard(0, wire.Header{Kind: wire.Held, Seq: 9, Step: 20}, nil)
+	o.requestStop(true)
+	o.fromShard(1, wire.Header{Kind: wire.Held, Seq: 10, Step: protocol.Latest, Free: 12}, nil)
+	o.tick(longestGap)
+	o.auto = true
+	o.answer(o.pending)
+	o.tick(longestGap)
+	for _, h := range o.said(ToShard, wire.Hold) {
+		if h.Shard != 1 {
+			o.fromShard(int(h.Shard), wire.Header{Kind: wire.Held, Seq: h.Seq, Step: h.Step, Free: 12}, nil)
+		}
+	}
+	if o.tick(longestGap); o.c.Ledger().Stopped {
+		t.Fatalf("stops at step %d, which shard 1 has not promised", o.c.Ledger().StopAt)
+	}
+	if o.wait(time.Second, 12, 12); !o.c.Ledger().Stopped {
+		t.Error("does not stop when all have promised")
+	}
+}

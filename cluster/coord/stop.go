@@ -154,7 +154,7 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 	if m.Seq != c.stop.hold.n || m.Step != c.stop.hold.step {
 		return
 	}
-	s.promised = m.Seq
+	s.promised, s.heldAt = m.Seq, m.Step
 	if s.held = m.Free <= m.Step; !s.held {
 		// The shard goes on until it is asked again: aim further ahead each time, or
 		// a fast job is never caught. Once for all shards that could not: with many of
@@ -166,13 +166,13 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 	}
 }
 
-// allHeld reports whether every shard promised to stop where it is wanted.
+// allHeld reports whether every shard promised to stop where it is wanted, or before.
 func (c *Coordinator) allHeld() bool {
 	if c.stop.hold.step != c.stop.at {
 		return false
 	}
 	for i := range c.shards {
-		if !c.shards[i].held {
+		if s := &c.shards[i]; !s.held || s.heldAt > c.stop.at {
 			return false
 		}
 	}
