@@ -19,14 +19,9 @@ mkdir store final
 
 has() { ps --help | grep -q "^  $1 "; }
 
-# lines FILE… counts the steps or rounds that a job has reported.
-lines() { cat "$@" 2>/dev/null | wc -l; }
-
-# until_made N FILE… waits for as many.
+# until_made N PATTERN waits until a job has reported as many steps or rounds, in files that may not exist yet.
 until_made() {
-	n=$1
-	shift
-	while [ "$(lines "$@")" -lt "$n" ]; do sleep 0.02; done
+	while [ "$(cat $2 2>/dev/null | wc -l)" -lt "$1" ]; do sleep 0.02; done
 }
 
 # A run of ps up and one of ps simulate: to the end for its model, and stopped in the middle.
@@ -65,7 +60,7 @@ cluster() { # FOLDER: in final, all jobs go to their end
 			workers="$workers $!"
 		done
 		if [ "$1" = store ] && [ "$job" != finished ]; then
-			until_made "$(if [ "$job" = rounds ]; then echo 3; else echo 150; fi)" "$1"/ps-*/"$job"/metrics.jsonl
+			until_made "$(if [ "$job" = rounds ]; then echo 3; else echo 150; fi)" "$1/ps-*/$job/metrics.jsonl"
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
 				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi
