@@ -179,7 +179,7 @@ func TestConformanceUnderKills(t *testing.T) {
 			c.kill(victim)
 			c.start(victim)
 		})
-		return a
+		return authoritytest.Lossy{Authority: a}
 	}, nil)
 }
 

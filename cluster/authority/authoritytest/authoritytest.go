@@ -21,6 +21,10 @@ const patience = 20 * time.Second
 // parallel with the others.
 type Env func(t *testing.T, test func(t *testing.T))
 
+// Lossy marks a store whose answers may be lost, as when a broker is killed. The loser of a race
+// may then get [authority.ErrAmbiguous]; there must still be exactly one winner.
+type Lossy struct{ authority.Authority }
+
 // Run tests an implementation. open returns a new and empty store that nobody
 // else uses; env may be nil.
 func Run(t *testing.T, open func(t *testing.T) authority.Authority, env Env) {

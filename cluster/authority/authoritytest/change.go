@@ -210,7 +210,7 @@ func testOwnership(s *store) {
 }
 
 // race runs f n times at once and returns the number of nil errors. All others
-// must be conflicts.
+// must be conflicts, unless the store is [Lossy].
 func (s *store) race(n int, f func(i int) error) int {
 	s.Helper()
 	errs := make([]error, n)
@@ -225,10 +225,12 @@ func (s *store) race(n int, f func(i int) error) int {
 	close(start)
 	wg.Wait()
 	won := 0
+	_, lossy := s.a.(Lossy)
 	for _, err := range errs {
 		switch {
 		case err == nil:
 			won++
+		case lossy && errors.Is(err, authority.ErrAmbiguous):
 		case !errors.Is(err, authority.ErrConflict):
 			s.Errorf("a loser failed with %v, want %v", err, authority.ErrConflict)
 		}
