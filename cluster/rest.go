@@ -13,8 +13,8 @@ import (
 	"tributary/watch"
 )
 
-// A finished job is at rest: each of its parts is a subscription, without goroutines of its
-// own, files or the memory of a model. Workers and readers that ask for decisions call the
+// A finished job is at rest: each of its parts is a subscription and a goroutine that waits
+// for it, without files or the memory of a model. Workers and readers that ask for decisions call the
 // coordinator back. Readers call a shard back, which hands out the model of the last
 // checkpoint under its old epoch, as if it had never been away. If the job goes on,
 // all shards start anew.
