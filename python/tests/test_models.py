@@ -73,7 +73,7 @@ class Models(unittest.TestCase):
                              settings={"optimizer": {"schedule": {"kind": "linear", "from": 1, "to": 0.5}}})
         _, plain = problem()
         same = torch.optim.SGD([{"params": plain[0].parameters()}, {"params": plain[2].parameters(), "lr": 0.01, "momentum": 0.9}], lr=0.1)
-        rates, batches = [], Batches(len(data), 16, 0)
+        rates = []
         for x, y in opt.loader(data, batch_size=16):
             rates.append([round(g["lr"], 5) for g in opt.param_groups])
             for g, h in zip(same.param_groups, opt.param_groups):

@@ -28,7 +28,8 @@ class Shares:
             raise TypeError(f"loader() wants a data set with a length and an index, not a {type(dataset).__name__}: else loop by yourself, and read what sync.streams names")
         processes = learner._site.size
         if size < learner.ranks * processes:
-            raise ValueError(f"global_batch={size} is too small for the job's {learner.ranks} ranks: want {learner.ranks * processes} or more, or a new job with ranks={max(1, size // processes)} at most")
+            raise ValueError(f"global_batch={size} is too small for the job's {learner.ranks} ranks: want {learner.ranks * processes} or more, "
+                             f"or a new job with ranks={max(1, size // processes)} at most")
         self.learner, self.dataset, self.size, self.seed, self.options = learner, dataset, size, int(seed), options
         # Streams may be in different epochs.
         self.order = functools.lru_cache(maxsize=max(16, 2**24 // max(1, len(dataset))))(lambda lap, epoch: Batches(len(dataset), size, self.seed + lap * 1_000_003))
