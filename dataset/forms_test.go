@@ -49,6 +49,7 @@ func TestForms(t *testing.T) {
 		{"apostrophes between thousands", rows("pay,age,c", ",", "700;35.9;x", "1'400;42.5;y", "3’200;51;x", "12'600;28.2;y"), numbers, Source{}, `pay: "1'400" is read as 1400`},
 		{"zeros tell thousands", rows("pay;n;c", ";", "700;1;x", "1.400;2;y"), rows("pay,n,c", ",", "700;1;x", "1400;2;y"), Source{}, `"700" has no decimals`},
 		{"decimal commas in quotes", rows("pay,age,c", ",", `700;"35,9";x`, `1400;"42,5";y`, "3200;51;x", `12600;"28,2";y`), numbers, Source{Decimal: DecimalComma}, ""},
+		{"points between thousands, and commas between cells", rows("pay,age,c", ",", `700;"35,9";x`, `1.400;"42,5";y`, "3.200;51;x", `12.600;"28,2";y`), numbers, Source{Decimal: DecimalComma}, `pay: "1.400" is read as 1400: data.decimal is comma`},
 		{"currency", rows("pay,age,c", ",", "$700;35.9;x", `"$1,400";42.5;y`, "$3200;51;x", "$ 12600;28.2;y"), numbers, Source{}, "all cells of the column have the unit $"},
 		{"units", rows("pay,age,c", ",", "700 €;35.9 kg;x", "1400 €;42.5 kg;y", "3200€;51 kg;x", "12600 €;28.2kg;y"), numbers, Source{}, "all cells of the column have the unit kg"},
 		{"per cent", rows("pay,age,c", ",", "700;35.9 %;x", "1400;42.5 %;y", "3200;51 %;x", "12600;28.2 %;y"), numbers, Source{}, "the unit %"},

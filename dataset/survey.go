@@ -193,7 +193,7 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 	if ok = ok && math.Abs(x) <= math.MaxFloat32; ok {
 		c.numbers++
 		c.spread(x)
-		if v.separator != ',' {
+		if v.separator != ',' || v.decimal == DecimalComma { // else a point is the decimal mark
 			c.see(cell)
 		}
 		kind = number
