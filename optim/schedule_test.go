@@ -488,7 +488,6 @@ func TestScheduleOfAnything(t *testing.T) {
 		}
 		return s
 	}
-	accepted := 0
 	rapid.Check(t, func(t *rapid.T) {
 		s, lr, n := draw(t, 2), math.Abs(number.Draw(t, "lr")), count.Draw(t, "updates")
 		at, err := s.New(lr, n)
@@ -502,18 +501,14 @@ func TestScheduleOfAnything(t *testing.T) {
 			at, err = s.New(min(lr, 10), n)
 		}
 		if err != nil {
-			return
+			t.Skip(err) // another is drawn; rapid fails if nine in ten are refused
 		}
-		accepted++
 		for _, u := range []uint64{0, 1, 2, s.Warmup, s.Warmup + 1, n - 1, n, n + 1, count.Draw(t, "update"), math.MaxUint64} {
 			if r := at(u); !(r >= 0 && r <= lr*(1+1e-9)) {
 				t.Fatalf("%+v: rate of update %d of %d is %v, base %v", s, u, n, r, lr)
 			}
 		}
 	})
-	if accepted < 10 {
-		t.Errorf("only %d specs were accepted", accepted)
-	}
 }
 
 // clearField empties the field of an error such as stages[1].min.

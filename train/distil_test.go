@@ -48,7 +48,8 @@ func TestGradSoftIsTheDerivative(t *testing.T) {
 		grad := slices.Repeat([]float32{float32(math.NaN())}, len(params))
 		loss := m.GradSoft(params, x, targets, temperature, n, grad)
 		tw, p := twin{spec, s}, widen(params)
-		if want := tw.soft(p, x, targets, temperature); !(math.Abs(loss-want) <= 1e-5*(1+want)) {
+		want := tw.soft(p, x, targets, temperature)
+		if !(math.Abs(loss-want) <= 1e-5*(1+want)) {
 			t.Fatalf("%s: loss %v, want %v", m.Name(), loss, want)
 		}
 		const h = 1e-6
@@ -59,8 +60,10 @@ func TestGradSoftIsTheDerivative(t *testing.T) {
 			p[i] = at - h
 			down := tw.soft(p, x, targets, temperature)
 			p[i] = at
-			if want := (up - down) / (2 * h); !(math.Abs(float64(grad[i])-want) <= 1e-5+1e-4*math.Abs(want)) {
-				t.Fatalf("%s: grad[%d] = %v, difference quotient %v", m.Name(), i, grad[i], want)
+			left, right := (want-down)/h, (up-want)/h // they differ at a kink
+			lo, hi := min(left, right), max(left, right)
+			if g, far := float64(grad[i]), 1e-5+1e-4*max(-lo, hi); !(g >= lo-far && g <= hi+far) {
+				t.Fatalf("%s: grad[%d] = %v, difference quotients %v and %v", m.Name(), i, g, left, right)
 			}
 		}
 	})
