@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"fmt"
+
 	"tributary/ledger"
 	"tributary/round"
 )
@@ -25,11 +27,15 @@ func (s site) Select(t uint64, members []ledger.Member) {
 		}
 	})
 	for rank, m := range members {
-		if m.Worker == "" {
+		switch {
+		case m.Worker == "":
 			s.absent[rank].Add(t)
 			s.states.leave(rank, t)
-		} else {
+		case s.in.summed(rank, t) || s.in.whole(t, rank):
 			s.states.count(rank, t)
+		default:
+			s.stop(fmt.Sprintf("step %d closed with rank %d of %s, which shard %d does not have", t, rank, m.Worker, s.cfg.ID))
+			return
 		}
 	}
 	s.offers.drop(func(m offer) bool { return m.step <= t })
