@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -46,7 +47,10 @@ type First struct {
 	Waiting func(string)
 
 	made bool
+	ttl  time.Duration // of its next turn; 0: turnTTL
 }
+
+func (f *First) wait() time.Duration { return cmp.Or(f.Wait, 30*time.Second) }
 
 // Made reports whether a job was made with these parameters, and not by another process
 // with its own.
@@ -285,10 +289,7 @@ func (s *sending) seal(ctx context.Context, k int, size int64) error {
 // owner has answered anything for too long.
 func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, data []byte, out any) error {
 	q.Job, q.First, q.Shard = s.rec.Name, s.rec.Initial, k
-	node, wait := s.rec.Owners[k], s.Wait
-	if wait == 0 {
-		wait = 30 * time.Second
-	}
+	node := s.rec.Owners[k]
 	for patience := 10 * time.Second; ; patience *= 2 { // what is on its way over a slow link must not come again and again
 		attempt, cancel := context.WithTimeout(ctx, patience)
 		err := AskPart(attempt, s.Ask, node, what, q, data, out)
@@ -306,7 +307,7 @@ func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, da
 		if errors.Is(err, nats.ErrNoResponders) && s.isUp(ctx, node) {
 			return fmt.Errorf("%s: %w", node, errOlder)
 		}
-		if silent := s.silence(); silent > wait {
+		if silent := s.silence(); silent > s.wait() {
 			return fmt.Errorf("sending the first parameters: no server has answered for %v; submitting again resumes from there: %w", silent.Round(time.Second), err)
 		}
 		s.tell(fmt.Sprintf("waiting for server %s, which is to take the first parameters of job %q: %v", node, s.rec.Name, err))

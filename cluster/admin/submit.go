@@ -73,7 +73,8 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		first.made = err == nil && made == placed
 		turn.end()
 		if err != nil && errors.Is(context.Cause(turn.ctx), authority.ErrLeaseLost) {
-			continue // another process goes on in its place
+			first.lostTurn(ctx, a, rec.Name)
+			continue // another process may go on in its place
 		}
 		return made, err
 	}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,8 +17,12 @@ import (
 )
 
 // turnTTL is how long a process that sends first parameters may be silent before another
-// goes on in its place.
-const turnTTL = 3 * time.Second
+// goes on in its place. Over a slow link renewals wait behind the parameters, so each turn
+// that a process loses doubles it, up to longestTurnTTL.
+const (
+	turnTTL        = 3 * time.Second
+	longestTurnTTL = time.Minute
+)
 
 // turn is a process's right to send the first parameters of a job.
 type turn struct {
@@ -29,7 +34,7 @@ type turn struct {
 // one is done or gone and returns nil: then the job may exist.
 func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*turn, error) {
 	key := "first." + name
-	lease, err := a.Lease(ctx, key, nil, turnTTL)
+	lease, err := a.Lease(ctx, key, nil, cmp.Or(f.ttl, turnTTL))
 	if err == nil {
 		return hold(ctx, lease), nil
 	}
@@ -53,6 +58,15 @@ func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// lostTurn prepares the next turn. It returns when the link has carried what was under way:
+// ordinary requests would give up before.
+func (f *First) lostTurn(ctx context.Context, a authority.Authority, name string) {
+	f.ttl = min(2*cmp.Or(f.ttl, turnTTL), longestTurnTTL)
+	ctx, cancel := context.WithTimeout(ctx, f.wait())
+	defer cancel()
+	a.Get(ctx, JobKey(name)) // if it fails, the next request says why
 }
 
 // hold renews a lease until end is called, which releases it.

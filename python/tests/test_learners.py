@@ -1,5 +1,6 @@
 """DiLoCo with fragments on real servers, against a plain torch loop that replays the run."""
 
+import contextlib
 import functools
 import itertools
 import json
@@ -9,6 +10,7 @@ import signal
 import socket
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Optional
 
 import torch
@@ -269,6 +271,20 @@ class Learners(unittest.TestCase):
         for x, y in sync.loader(DATA, global_batch=BATCH):
             descend(model, inner, x, y)
         self.assertLess(sum(n for _, n in proxy.down), 2.5 * 4 * len(plain.vector(model)), "want the first and the last model once")
+
+    @unittest.skipUnless(LONG, "a minute: set TRIBUTARY_LONG=1")
+    def test_first_over_thin_link(self) -> None:
+        """At half a megabit a piece of the model holds up other requests for longer than the sender's lease lasts."""
+        cluster = Cluster(1, "--direct=off")
+        self.addCleanup(cluster.close)
+
+        def create(i: int) -> int:
+            with contextlib.closing(Proxy(cluster.nats, 0.5e6 / 8)) as proxy:
+                tributary.Session(f"thin-{i}", {"w": torch.ones(650_000).numpy()}, nats=proxy.nats, steps=5, ranks=1)._worker.close()
+                return sum(n for _, n in proxy.up)
+
+        with ThreadPoolExecutor(8) as pool:
+            self.assertLess(max(pool.map(create, range(8))), 1.3 * 4 * 650_000)
 
     @unittest.skipUnless(LONG, "ten minutes: set TRIBUTARY_LONG=1")
     def test_slow_uplink(self) -> None:
