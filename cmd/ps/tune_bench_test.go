@@ -36,7 +36,7 @@ func against(b *testing.B, command, baseline func() error) {
 func BenchmarkSearch(b *testing.B) {
 	tune := func(workers int) *tuneCmd {
 		c := tuning(b, "optimizer.hyper.lr=1e-4..1")
-		c.Set, c.Trials, c.By = []string{fmt.Sprint("workers=", workers)}, 40, ""
+		c.Set, c.Trials, c.By = []string{fmt.Sprint("workers=", workers)}, new(40), ""
 		return c
 	}
 	with := func(workers int) func() error { return func() error { return tune(workers).Run(b.Context()) } }

@@ -18,7 +18,7 @@ import (
 // tuning is a search of four short trials.
 func tuning(t testing.TB, over string, sets ...string) *tuneCmd {
 	up := brief(filepath.Join(t.TempDir(), "run"), sets...)
-	return &tuneCmd{jobFlags: up.jobFlags, runFlags: up.runFlags, Over: []string{over}, Trials: 4, By: "grid"}
+	return &tuneCmd{jobFlags: up.jobFlags, runFlags: up.runFlags, Over: []string{over}, Trials: new(4), By: "grid"}
 }
 
 func wantLine(t *testing.T, err error, texts ...string) {
@@ -52,6 +52,10 @@ func TestTuneRefuses(t *testing.T) {
 		_, err := tuning(t, over).search()
 		wantLine(t, err, want)
 	}
+	none := tuning(t, "optimizer.hyper.lr=0.1..1")
+	none.Trials, none.By = new(0), ""
+	_, err := none.search()
+	wantLine(t, err, "search.trials", "got 0")
 }
 
 // Fields of the search that have no flag are set as any other. A quorum is one of trials, not of their ranks.
