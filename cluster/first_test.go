@@ -217,7 +217,7 @@ func TestStoredFirst(t *testing.T) {
 	s.begins("old", x)
 }
 
-// TestDamagedFirst: a job whose first parameters are damaged halts and names the file.
+// TestDamagedFirst: a job whose first parameters are damaged on all servers halts and names the file.
 func TestDamagedFirst(t *testing.T) {
 	s := newSite(t)
 	s.serve("ps-1")
@@ -228,14 +228,20 @@ func TestDamagedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.begins("torn", x)
-	file := filepath.Join(s.dir, placed.Owners[1], "torn", "gen-0-0.shard-1.db")
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
+	file := filepath.Join("torn", "gen-0-0.shard-1.db")
+	var copies []string
+	for start := time.Now(); len(copies) < 2; time.Sleep(20 * time.Millisecond) {
+		if copies, _ = filepath.Glob(filepath.Join(s.dir, "*", file)); time.Since(start) > patience {
+			t.Fatalf("want two copies: %v", copies)
+		}
 	}
-	b[len(b)/2] ^= 1
-	if err := os.WriteFile(file, b, 0o600); err != nil {
-		t.Fatal(err)
+	for _, path := range copies {
+		b, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b[len(b)/2] ^= 1
+		noError(t, os.WriteFile(path, b, 0o600))
 	}
 	if err := admin.Resume(t.Context(), comm.Raw(s.link), placed, "start"); err != nil {
 		t.Fatal(err)
