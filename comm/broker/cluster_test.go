@@ -60,8 +60,12 @@ func TestStrangers(t *testing.T) {
 			}
 			for b, log := range logs {
 				log.await(t, want)
-				if err := b.Ready(); err == nil || !strings.Contains(err.Error(), "only 1 of the 3 brokers") {
-					t.Errorf("Ready = %v", err)
+				// Each attempt counts as a route for a moment, until it is refused.
+				tick, end := time.Tick(10*time.Millisecond), time.Now().Add(time.Minute)
+				for err := b.Ready(); err == nil || !strings.Contains(err.Error(), "only 1 of the 3 brokers"); err = b.Ready() {
+					if now := <-tick; err == nil || now.After(end) {
+						t.Fatalf("Ready = %v", err)
+					}
 				}
 			}
 		})
