@@ -36,7 +36,9 @@ func TestFirstCause(t *testing.T) {
 			return s.Verdict().Level != watch.Stuck && s.Age < 1
 		})
 	}
-	for name, kind := range map[string]watch.Kind{other: watch.ForServer, r.rec.Coordinator: watch.ForCoordinator} {
+	kinds := map[string]watch.Kind{other: watch.ForServer, r.rec.Coordinator: watch.ForCoordinator}
+	for _, name := range []string{other, r.rec.Coordinator} { // the other one takes over from a silent coordinator
+		kind := kinds[name]
 		fine()
 		r.procs[name].signal(syscall.SIGSTOP)
 		begin := time.Now()
