@@ -51,9 +51,9 @@ func (x *comparison) print() {
 			best = v
 		}
 	}
-	command := "ps up"
+	command := "tributary up"
 	if x.rounds && x.Job != "" {
-		command = "ps simulate"
+		command = "tributary simulate"
 	}
 	if x.Job != "" {
 		command += " " + shell.Quote(x.Job)

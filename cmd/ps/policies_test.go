@@ -151,7 +151,7 @@ func TestPolicyPapers(t *testing.T) {
 	if err := (&playCmd{Models: []string{"swing"}, Episodes: 2, Out: "rollouts.csv"}).play(io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	for _, row := range regexp.MustCompile("`ps up (--set [^`]+)`").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("`tributary up (--set [^`]+)`").FindAllStringSubmatch(string(page), -1) {
 		sets := strings.ReplaceAll(row[1], "--set", "")
 		if task, err := policyTask(sets); err != nil {
 			t.Errorf("%s: %v", sets, err)

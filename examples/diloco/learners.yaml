@@ -1,4 +1,4 @@
-# ps simulate examples/diloco/learners.yaml
+# tributary simulate examples/diloco/learners.yaml
 # Twelve machines that are up for nine tenths of the time.
 name: learners
 model: {kind: mlp, hidden: [32]}

@@ -1,6 +1,6 @@
 """A worker without torch: softmax regression on handwritten digits, in numpy.
 
-    ps broker & ps serve &
+    tributary broker & tributary serve &
     python3 examples/numpy/digits.py & python3 examples/numpy/digits.py
 
 However many of these run, the job has four ranks, and its result has the same bits.

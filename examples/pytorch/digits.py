@@ -1,6 +1,6 @@
 """Handwritten digits in PyTorch. Start any number of these, on any machine, at any time:
 
-    ps broker & ps serve &
+    tributary broker & tributary serve &
     python3 examples/pytorch/digits.py & python3 examples/pytorch/digits.py
 
 The job has four ranks, streams of training data, which the processes share. Its result is the same, bit for bit.

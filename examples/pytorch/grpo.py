@@ -1,6 +1,6 @@
 """A small character model learns sums from a verifier alone, by GRPO (arXiv:2402.03300).
 
-    ps broker & ps serve &
+    tributary broker & tributary serve &
     python3 examples/pytorch/grpo.py & python3 examples/pytorch/grpo.py
 
 Samples follow from seed, rank, step and parameters, and the reference model lies on the

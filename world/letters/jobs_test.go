@@ -75,7 +75,7 @@ func TestPapers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| `ps up ([^`]+)` \\|").FindAllStringSubmatch(string(page), -1)
+	rows := regexp.MustCompile("(?m)^\\| ([^|]+) \\| `tributary up ([^`]+)` \\|").FindAllStringSubmatch(string(page), -1)
 	if len(rows) < 48 {
 		t.Errorf("%d commands, want at least 48", len(rows))
 	}
