@@ -4,6 +4,7 @@ import types
 
 import torch
 
+from .arguments import plain
 from .batches import loader
 from .learner import Learner
 from .model import real
@@ -37,7 +38,8 @@ class DiLoCo:
                 raise ValueError(f"{name}= needs fragments=: say fragments=1 for the whole model")
         return super().__new__(cls)
 
-    def __init__(self, model, inner, job, *, every, fragments=None, rule="sgd", lr=0.7, momentum=0.9, overlap=0, mix=0.5, **options):
+    def __init__(self, model, inner, job=None, *, every, fragments=None, rule="sgd", lr=0.7, momentum=0.9, overlap=0, mix=0.5, **options):
+        every, momentum, overlap, mix = plain((every, momentum, overlap, mix))
         if every < 1:
             raise ValueError(f"every={every}: want 1 or more steps between two rounds")
         if not 0 <= overlap < every or not 0 <= mix <= 1:
@@ -113,6 +115,18 @@ class DiLoCo:
             raise TypeError("global_batch= needs DiLoCo(…, fragments=): without them say batch_size=, the examples of one rank")
         self.outer._loads = True
         return loader(self.outer, dataset, batch_size, seed, options, every=self.every)
+
+    def record(self, loss=None, tokens=None):
+        """Reports the loss for the job's curve; call it before inner.step(). Rounds weigh all
+        ranks equally, so `tokens` changes nothing in this form."""
+        self.outer.record(loss)
+
+    @property
+    def progress(self):
+        """The share of the job's inner steps that are done, from 0 to 1."""
+        if self.ended:
+            return self.outer.version / self.outer.steps
+        return (self.outer._due.step + self._done / self.every) / self.outer.steps
 
     @property
     def ended(self):

@@ -15,10 +15,11 @@ import types
 from typing import Any, Iterator, Optional
 
 from . import saved
+from .arguments import job_name, launcher_ranks, plain
 from .errors import Done, Invalid, TributaryError, too_late
 from .fragments import Fragments
 from .model import first_value, own_name, tensors_of, unwrap
-from .session import Session
+from .session import DILOCO_RANKS, Session
 from .shares import Shares
 from .site import Alone, Site
 
@@ -35,10 +36,13 @@ class Learner:
     has ended or this learner has left it.
     """
 
-    def __init__(self, model: Any, inner: Any, job: str, *, every: int, fragments: int, rule: str = "sgd", lr: float = 0.7,
+    def __init__(self, model: Any, inner: Any, job: Optional[str] = None, *, every: int, fragments: int, rule: str = "sgd", lr: float = 0.7,
                  momentum: Optional[float] = None, overlap: Optional[int] = None, mix: float = 0.5, align: str = "shift",
                  encoding: Any = None, quorum: Optional[int] = None, grace: Optional[str] = None, aggregate: Any = None,
                  save: Any = None, group: Any = None, settings: Optional[dict] = None, **options: Any) -> None:
+        job = job_name(job)
+        every, fragments, momentum, overlap = plain((every, fragments, momentum, overlap))
+        options.setdefault("default_ranks", launcher_ranks(least=DILOCO_RANKS))
         if overlap is not None and not 0 <= overlap < every:
             raise ValueError(f"overlap={overlap}: want 0 to every-1 = {every - 1} steps, or None never to wait")
         if rule == "sgd":

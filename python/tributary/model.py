@@ -6,6 +6,8 @@ from typing import Any, Sequence
 import numpy as np
 import torch
 
+from .arguments import clip_section, plain, without_ignored
+
 Named = dict[str, torch.Tensor]
 COMPILED = "_orig_mod."  # what torch.compile puts into names
 
@@ -86,10 +88,15 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
     theirs: list[dict] = []
     for i, g in enumerate(param_groups):
         params = [g["params"]] if isinstance(g["params"], torch.Tensor) else list(g["params"])
+        params = [p[1] if isinstance(p, tuple) else p for p in params]  # named_parameters()
+        params = [p for p in params if p.requires_grad and p.numel()]  # torch takes frozen ones, and leaves them alone
         if not all(id(p) in names for p in params):
             raise ValueError(f"param_groups[{i}] has parameters that are not among the model's trained ones")
-        hyper = {k: v for k, v in g.items() if k not in ("params", "rule", "clip")}
-        theirs.append({"match": [names.pop(id(p)) for p in params], **{k: g[k] for k in ("rule", "clip") if k in g}, "hyper": hyper})
+        hyper = without_ignored({k: plain(v) for k, v in g.items() if k not in ("params", "rule", "clip")}, g.get("rule", rule))
+        own = {"rule": g["rule"]} if "rule" in g else {}
+        if g.get("clip") is not None:
+            own["clip"] = clip_section(plain(g["clip"]))
+        theirs.append({"match": [names.pop(id(p)) for p in params], **own, "hyper": hyper})
         groups.append({**g, "params": params})
     rest = [p for p in named.values() if id(p) in names]
     if rest or not theirs:

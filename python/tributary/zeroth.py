@@ -24,7 +24,7 @@ class ZerothOrder(Optimizer):
     Other options are those of `Optimizer`, without `group`.
     """
 
-    def __init__(self, model: torch.nn.Module, job: str, *, directions: int = 1, mu: float = 1e-3, draw: str = "signs",
+    def __init__(self, model: torch.nn.Module, job: Optional[str] = None, *, directions: int = 1, mu: float = 1e-3, draw: str = "signs",
                  rule: str = "sgd", settings: Optional[dict] = None, **options: Any) -> None:
         if options.get("group") is not None:
             raise ValueError("ZerothOrder has no gradients for a process group to average: let each process join the job by itself")
