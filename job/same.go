@@ -16,7 +16,7 @@ func SameRecord(a, b []byte) bool {
 	return errX == nil && errY == nil && x.Same(y)
 }
 
-// Same reports whether two records say the same, numerics apart.
+// Same reports whether two records say the same, apart from numerics and the submission ID.
 func (r *Record) Same(o *Record) bool {
 	a, errA := r.said()
 	b, errB := o.said()
@@ -26,7 +26,7 @@ func (r *Record) Same(o *Record) bool {
 // said is the record as JSON, alike for all ways to say the same.
 func (r *Record) said() ([]byte, error) {
 	s := *r
-	s.Numerics, s.Spec = 0, s.Spec.spelled()
+	s.Numerics, s.Submission, s.Spec = 0, 0, s.Spec.spelled()
 	if s.Began != nil {
 		s.Began = s.Began.spelled()
 	}

@@ -10,7 +10,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"reflect"
+	"time"
 
 	"tributary/cluster/authority"
 	"tributary/cluster/place"
@@ -80,10 +82,10 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 	}
 }
 
-// placeJob says where the parts of a new job begin, and how it runs there.
+// placeJob gives a new job its submission ID and its servers, and compiles it for those.
 func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
 	placed := *rec
-	placed.Owners = nil
+	placed.Owners, placed.Submission = nil, job.NewSubmissionID(time.Now(), rand.Uint64())
 	nodes, pipe, err := takers(ctx, a, &placed)
 	if err != nil {
 		return nil, nil, err
