@@ -39,6 +39,13 @@ func TestBrowserUp(t *testing.T) {
 	if at := b.eval("location.href"); regexp.MustCompile("token").MatchString(at) {
 		t.Errorf("the token stays in the address: %s", at)
 	}
+	// A worker may give a metric any name.
+	b.eval(`import('./stream.js').then(({Run}) => {
+		const run = new Run('j'), news = {events: [], patches: ['constructor', '__proto__'].map((curve) => ({curve, from: 0, stretches: []}))};
+		run.take({news}); run.take({news});
+		window.curveNames = Object.keys(run.curves).join(' ');
+	}), ''`)
+	b.reads("String(window.curveNames)", "^constructor __proto__$", within)
 	for _, scheme := range []string{"light", "dark"} {
 		b.look(1280, 900, scheme)
 		b.shot("job-" + scheme)

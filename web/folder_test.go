@@ -155,6 +155,7 @@ func TestParseMetric(t *testing.T) {
 		`{"step": 7, "accuracy": 1e-1}`:              {0, 0, 7, "accuracy", 0.1},
 		`{"x":1,"y":2,"step":3,"loss":4}`:            {0, 0, 3, "loss", 4},
 		`{"grad_norm":1,"step":3}`:                   {},
+		`{"a\":1,\"loss":5,"step":3}`:                {},
 		`{"loss":0.5,"step":`:                        {},
 		`{"loss":"<img>","step":1}`:                  {},
 		`{"loss":0.5,"step":-1}`:                     {},

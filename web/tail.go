@@ -108,6 +108,9 @@ var names = []string{"loss", "steps_per_second"}
 // objects of numbers, which are all that the coordinator writes: the common decoder takes
 // ten times as long, and a run may have millions of lines.
 func parseMetric(line []byte, judged string) (m metric, ok bool) {
+	if bytes.IndexByte(line, '\\') >= 0 { // a user's name with quotes in it, whose pieces would read as other fields
+		return m, false
+	}
 	for {
 		i := bytes.IndexByte(line, '"')
 		if i < 0 {

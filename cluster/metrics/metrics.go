@@ -12,8 +12,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -170,8 +172,23 @@ func (m *Recorder) Losses(step uint64, x []float64) {
 	}
 }
 
-// Named takes a value that a worker reported.
+// storedName is the name under which a worker's metric is recorded. The fields that every line of metrics.jsonl
+// has get the prefix "metric_", and control characters are replaced.
+func storedName(name string) string {
+	if name == "t" || name == "timeline" || name == "step" {
+		return "metric_" + name
+	}
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, name)
+}
+
+// Named records a value that a worker reported.
 func (m *Recorder) Named(step uint64, name string, x float64) {
+	name = storedName(name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if slices.ContainsFunc(m.known, func(k measure.Measure) bool { return k.Name == name }) {

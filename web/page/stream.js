@@ -2,13 +2,13 @@
 // from step S on", so that to begin, to come back and to be rolled back are the same.
 import { el } from './dom.js';
 
-// Run is one run as far as it was heard.
+// Run holds what the server has sent about one run. Users name curves, so their map has no prototype.
 export class Run {
-  constructor(id) { this.id = id; this.curves = {}; this.events = []; this.rounds = []; }
+  constructor(id) { this.id = id; this.curves = Object.create(null); this.events = []; this.rounds = []; }
 
   take(m) {
     const n = m.news;
-    if (n.whole) { this.curves = {}; this.events = []; this.rounds = []; }
+    if (n.whole) { this.curves = Object.create(null); this.events = []; this.rounds = []; }
     for (const p of n.patches) {
       const old = this.curves[p.curve];
       this.curves[p.curve] = { width: p.width, stretches: (old ? old.stretches.filter((s) => s[0] < p.from) : []).concat(p.stretches) };
