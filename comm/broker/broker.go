@@ -282,7 +282,8 @@ func (b *Broker) closeStore() error {
 // taken and without credentials.
 func (b *Broker) URL() string { return b.srv.ClientURL() }
 
-// Ready returns nil while the broker serves and can store, else why not.
+// Ready returns nil while the broker serves, can store and, in a cluster, holds a current replica of the store.
+// Otherwise it returns the reason.
 func (b *Broker) Ready() error {
 	if err := cmp.Or(b.cannotStore(), b.outvoted()); err != nil {
 		return err
@@ -290,7 +291,7 @@ func (b *Broker) Ready() error {
 	if h := b.srv.Healthz(nil); h.Status != "ok" {
 		return fmt.Errorf("the broker at %s is not ready: %s", b.URL(), h.Error)
 	}
-	return nil
+	return b.lacksReplica()
 }
 
 // Traffic are the bytes that the broker has got from all others and sent to them.

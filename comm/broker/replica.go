@@ -1,0 +1,77 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// replicaTimeout bounds the questions to the store's leaders. A health check must be answered within two seconds.
+const replicaTimeout = 1500 * time.Millisecond
+
+// lacksReplica returns an error unless this broker of a cluster holds a current replica of every stream that it
+// should hold. The NATS server's own health check passes on a broker that holds nothing.
+func (b *Broker) lacksReplica() error {
+	if b.opts.Cluster.Name == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), replicaTimeout)
+	defer cancel()
+	js, err := jetstream.New(b.own)
+	if err != nil {
+		return err
+	}
+	names := js.StreamNames(ctx)
+	var streams []string
+	for name := range names.Name() {
+		streams = append(streams, name)
+	}
+	err = names.Err()
+	for _, name := range streams {
+		var s jetstream.Stream
+		if s, err = js.Stream(ctx, name); err != nil {
+			break
+		}
+		if err := b.opts.checkReplica(s.CachedInfo().Cluster); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("broker %s cannot tell whether its replica of the store is current; the brokers may be electing a leader: %w", b.opts.Name, err)
+	}
+	return nil
+}
+
+// checkReplica returns an error if the replicas of a stream should include this broker, and do not include it as a current one.
+func (o Options) checkReplica(c *jetstream.ClusterInfo) error {
+	if c == nil || c.Leader == o.Name {
+		return nil
+	}
+	if c.Leader == "" {
+		return fmt.Errorf("broker %s cannot tell whether its replica of the store is current: the store has no leader", o.Name)
+	}
+	if i := slices.IndexFunc(c.Replicas, func(p *jetstream.PeerInfo) bool { return p.Name == o.Name }); i >= 0 {
+		if !c.Replicas[i].Current {
+			return fmt.Errorf("the replica of the store on broker %s is not current yet: wait before you stop another broker", o.Name)
+		}
+		return nil
+	}
+	if len(c.Replicas)+1 < o.Cluster.Size {
+		return nil // the cluster has more brokers than replicas, and this one only carries messages
+	}
+	var all, absent []string
+	for _, p := range c.Replicas {
+		if all = append(all, p.Name); p.Offline || !p.Current {
+			absent = append(absent, p.Name)
+		}
+	}
+	if len(absent) == 0 {
+		return fmt.Errorf("broker %s holds no replica of the store, which is on %s and %s; to replace one of them, start this broker with its --name and an empty --dir",
+			o.Name, c.Leader, strings.Join(all, " and "))
+	}
+	return fmt.Errorf("broker %s holds no replica of the store; to replace the absent broker, start this one with --name %s and an empty --dir", o.Name, strings.Join(absent, " or "))
+}
