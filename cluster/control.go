@@ -35,7 +35,7 @@ type endpoint struct {
 func (n *Node) endpoints() []endpoint {
 	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
 		{"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
-		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
+		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
 }
 
 // Answer answers a control request within this process, like [Ask] over a connection.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -18,7 +19,7 @@ const (
 )
 
 // leave has all jobs leave this node, and returns what they still need it for.
-func (n *Node) leave(how int32) (needs []string) {
+func (n *Node) leave(how int32) (left admin.Drained) {
 	if n.leaving.CompareAndSwap(stays, how) {
 		signal(n.retell)
 	} else if how == exits {
@@ -29,13 +30,14 @@ func (n *Node) leave(how int32) (needs []string) {
 			d.call(func(h *host.Host, now time.Duration) []host.Out {
 				outs := h.Leave(how == exits, now)
 				if what := h.Holds(); what != "" {
-					needs = append(needs, fmt.Sprintf("job %q needs it for %s", r.rec.Name, what))
+					left.Needs, left.Jobs = append(left.Needs, fmt.Sprintf("job %q needs it for %s", r.rec.Name, what)), append(left.Jobs, r.rec.Name)
+					left.Trouble = cmp.Or(left.Trouble, h.CopyTrouble())
 				}
 				return outs
 			})
 		}
 	}
-	return needs
+	return left
 }
 
 // Leave moves the node's jobs to other servers, before [Node.Run] is ended. Where there are none, jobs stop
@@ -43,7 +45,7 @@ func (n *Node) leave(how int32) (needs []string) {
 // error says what is left: to these jobs the end of the node is a failure.
 func (n *Node) Leave(ctx context.Context) error {
 	for {
-		needs := n.leave(exits)
+		needs := n.leave(exits).Needs
 		if len(needs) == 0 {
 			return nil
 		}
@@ -52,6 +54,3 @@ func (n *Node) Leave(ctx context.Context) error {
 		}
 	}
 }
-
-// drain answers with what jobs still need this node for.
-func (n *Node) drain([]byte) (any, error) { return admin.Drained{Needs: n.leave(drains)}, nil }

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"tributary/watch"
 )
 
@@ -86,5 +88,23 @@ func fill(t *testing.T, dir string) (says string, release func()) {
 		if err := os.Remove(fat); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestDrainWithFullDisk: the drain of a server that cannot save a checkpoint fails with the cause and loses no step.
+func TestDrainWithFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, moving(t, "servers=2", "shards=2", "workers=1", "checkpoint.every=20"))
+	r.workers()
+	r.safe()
+	if err := unix.Prlimit(r.procs["ps-1"].pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 16 << 10, Max: unix.RLIM_INFINITY}, nil); err != nil {
+		t.Fatal(err)
+	}
+	r.until("it waits for the disk", func(s *watch.Status) bool { return s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForCheckpoint })
+	r.ps(1, "on ps-1 cannot save the checkpoint", "drain", "ps-1")
+	closed(t, unix.Prlimit(r.procs["ps-1"].pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY}, nil))
+	r.ps(0, "can be stopped", "drain", "ps-1")
+	if s := r.until("it runs on ps-2", func(s *watch.Status) bool { return s.State == watch.Running && s.Coordinator == "ps-2" }); s.Rollbacks > 0 {
+		t.Errorf("%d rollbacks", s.Rollbacks)
 	}
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/job"
 )
@@ -85,43 +83,6 @@ func Rebalance(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
 		}
 		if !Pause(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("job %q has not moved yet; see what it waits for: ps status %s", rec.Name, rec.Name)
-		}
-	}
-}
-
-// Drained is the answer of a node that is drained.
-type Drained struct {
-	Needs []string `json:"needs"` // what jobs still need it for
-}
-
-// Drain moves all jobs off a node and waits for that. waiting hears what is left every few seconds.
-func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node string, waiting func(string)) error {
-	servers, err := Servers(ctx, a)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for _, s := range servers {
-		names = append(names, s.Name)
-	}
-	if !slices.Contains(names, node) {
-		return fmt.Errorf("no server %q is alive: there is %s", node, cmp.Or(strings.Join(names, ", "), "none"))
-	}
-	if !slices.ContainsFunc(servers, func(s Server) bool { return s.Name != node && !s.Leaving }) {
-		return fmt.Errorf("no other server could take the jobs of %s: start one with ps serve", node)
-	}
-	for told := time.Now(); ; {
-		var d Drained
-		if err := Ask(ctx, nc, node, "drain", nil, &d); err != nil || len(d.Needs) == 0 {
-			return err
-		}
-		left := strings.Join(d.Needs, ", and ")
-		if time.Since(told) >= tellEvery {
-			told = time.Now()
-			waiting(fmt.Sprintf("waiting for %s: %s", node, left))
-		}
-		if !Pause(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("%s is still being drained: %s; ps status JOB says why", node, left)
 		}
 	}
 }

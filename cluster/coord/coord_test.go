@@ -1049,11 +1049,11 @@ func TestDescribe(t *testing.T) {
 		want string
 	}{
 		{ledger.Decision{Kind: ledger.Begin, Timeline: 1}, "timeline 1 starts from the initial parameters"},
-		{ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 5}, "timeline 2 starts from the cut at step 5; what came after it is rolled back"},
+		{ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 5}, "timeline 2 starts from the checkpoint at step 5"},
 		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{Worker: "b"}, {Worker: "a"}, {Worker: "b"}, {}}}, "view 3: b serves 2 of 4 ranks; a serves 1 of 4 ranks"},
 		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{}}}, "view 3"},
 		{ledger.Decision{Kind: ledger.Close, Step: 4}, "step 4 closes"},
-		{ledger.Decision{Kind: ledger.Cut, Step: 4}, "the cut at step 4 is saved"},
+		{ledger.Decision{Kind: ledger.Cut, Step: 4}, "the checkpoint at step 4 is saved"},
 		{ledger.Decision{Kind: ledger.Stop, Step: 4, Reason: "asked to"}, "stop at step 4: asked to"},
 		{ledger.Decision{Kind: ledger.Finish, Step: 4}, "finished after 4 steps"},
 		{ledger.Decision{Kind: ledger.Halt, Reason: "NaN"}, "halt: NaN"},

@@ -15,7 +15,7 @@ func Describe(d *ledger.Decision, phases uint64) string {
 		if d.CutTimeline == 0 {
 			return fmt.Sprintf("timeline %d starts from the initial parameters", d.Timeline)
 		}
-		return fmt.Sprintf("timeline %d starts from the cut at step %d; what came after it is rolled back", d.Timeline, made)
+		return fmt.Sprintf("timeline %d starts from the checkpoint at step %d", d.Timeline, made)
 	case ledger.Lead:
 		return d.Leader + " coordinates"
 	case ledger.View:
@@ -55,9 +55,9 @@ func Describe(d *ledger.Decision, phases uint64) string {
 		return fmt.Sprintf("step %d closes", made)
 	case ledger.Cut:
 		if d.Single {
-			return fmt.Sprintf("the cut at step %d is saved, without a second copy", made)
+			return fmt.Sprintf("the checkpoint at step %d is saved, without a second copy", made)
 		}
-		return fmt.Sprintf("the cut at step %d is saved", made)
+		return fmt.Sprintf("the checkpoint at step %d is saved", made)
 	case ledger.Stop:
 		return fmt.Sprintf("stop at step %d: %s", made, d.Reason)
 	case ledger.Finish:

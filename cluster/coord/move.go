@@ -19,6 +19,17 @@ func (c *Coordinator) canMove(now time.Duration) bool {
 	return err == nil
 }
 
+// cannotMove says why the job's shards cannot leave an owner that is being drained. It is empty if they can, or need not.
+func (c *Coordinator) cannotMove(now time.Duration) string {
+	if len(c.ownersThat(roster.Leaving)) == 0 || c.led.Halted || !c.servers.Gathered(now) {
+		return ""
+	}
+	if _, err := c.fitShards(len(c.shards), c.led.Newest(), now); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // stranded reports whether an owner is about to end, and no server can take its shards.
 func (c *Coordinator) stranded(now time.Duration) bool {
 	return len(c.ownersThat(roster.Exits)) > 0 && !c.canMove(now)

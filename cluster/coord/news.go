@@ -1,6 +1,8 @@
 package coord
 
 import (
+	"fmt"
+
 	"tributary/comm/wire"
 	"tributary/ledger"
 )
@@ -30,12 +32,16 @@ func (c *Coordinator) newsOf(d *ledger.Decision) Out {
 
 // learn takes and tells a decision that stands, unless it is known.
 func (c *Coordinator) learn(d *ledger.Decision) bool {
+	lost := ""
+	if reached := max(c.reached(), c.before, c.led.Newest().Step); d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
+		lost = fmt.Sprintf("; the steps up to %d are rolled back", reached/c.cfg.Phases)
+	}
 	if !c.take(d) {
 		return false
 	}
 	c.outs = append(c.outs, c.newsOf(d))
 	if d.Kind != ledger.Open && d.Kind != ledger.Count && d.Kind != ledger.Close { // one in each step: files have them
-		c.note("decision %d: %s", d.N, Describe(d, c.cfg.Phases))
+		c.note("decision %d: %s%s", d.N, Describe(d, c.cfg.Phases), lost)
 	}
 	return true
 }

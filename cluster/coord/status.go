@@ -54,7 +54,10 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	if c.learners != nil {
 		c.learners.describe(&s)
 	}
-	s.WaitingFor = c.waiting(now)
+	s.WaitingFor, s.CannotMove = c.storeBlocks(c.waiting(now), now), c.cannotMove(now)
+	if s.Trouble == "" && c.storeIsLate() {
+		s.Trouble = "the brokers' store does not answer"
+	}
 	return s
 }
 

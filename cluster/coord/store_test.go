@@ -1,8 +1,12 @@
 package coord
 
 import (
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
+	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/ledger"
 )
@@ -30,4 +34,51 @@ func TestUnstored(t *testing.T) {
 	said("disk full")
 	o.answer(o.pending)
 	said("")
+}
+
+// A worker that cannot be replaced while the store is silent is a symptom, and the status names the store.
+func TestStatusNamesStore(t *testing.T) {
+	o := running(t, nil)
+	o.auto = false
+	o.saved(10)
+	both := []roster.Beat{{Server: ps1}, {Server: ps2}}
+	o.serve(3*time.Second, both...)
+	if s := o.c.Status(o.now); s.WaitingFor != nil || !strings.Contains(s.Trouble, "store does not answer") {
+		t.Errorf("a job that trains on waits for %q, with trouble %q", s.WaitingFor, s.Trouble)
+	}
+	for range 20 { // both workers fall silent
+		o.tick(longestGap)
+		for _, b := range both {
+			o.hear(b.Encode("job"))
+		}
+	}
+	o.status("the brokers' store, which does not answer")
+	o.auto = true
+	o.answer(o.pending)
+	o.tick(longestGap)
+	o.status("a worker: none is alive")
+}
+
+// The log speaks of a rollback only if the new timeline starts before a step that was made.
+func TestLogOfRollback(t *testing.T) {
+	for reached, want := range map[uint64]bool{10: false, 14: true} {
+		o := running(t, nil)
+		o.saved(10)
+		o.report(reached, reached)
+		o.serve(time.Second, roster.Beat{Server: ps1}, roster.Beat{Server: ledger.Server{Node: "ps-2", Process: 99}})
+		logged := slices.ContainsFunc(o.outs, func(x Out) bool { return x.Kind == Note && strings.Contains(x.Text, "rolled back") })
+		if o.c.led.Timeline != 2 || logged != want {
+			t.Errorf("restart at step %d: timeline %d, rollback logged: %v", reached, o.c.led.Timeline, logged)
+		}
+	}
+}
+
+// The status says why shards cannot leave a server that is being drained.
+func TestCannotMove(t *testing.T) {
+	o := running(t, nil)
+	o.c.cfg.Takes = func(held, _ int) int64 { return int64(held) * 2e9 }
+	o.serve(time.Second, roster.Beat{Server: ps1, Memory: 3e9}, roster.Beat{Server: ps2, Flags: roster.Leaving})
+	if why := o.c.Status(o.now).CannotMove; !strings.Contains(why, "ps-1 has 3.0 GB, room for 1") {
+		t.Errorf("cannot move: %q", why)
+	}
 }

@@ -115,6 +115,9 @@ func (h *Host) copy() {
 			cuts = append(cuts, id)
 		}
 		cuts = append(cuts, ledger.CutID{})
+		if h.beingDrained() { // otherwise checkpoints that were left behind and then cleared would come back
+			cuts = append(cuts, h.led.Left...)
+		}
 	}
 	for _, id := range cuts {
 		for _, p := range h.parts(id) {

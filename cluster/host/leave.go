@@ -48,11 +48,35 @@ func (h *Host) Holds() string {
 		return "its checkpoints"
 	}
 	for _, f := range h.usable() {
+		if exits && slices.Contains(h.led.Left, f.Cut) {
+			continue // a restart does not wait for checkpoints that were left behind
+		}
 		if roster.Listed(f.Cut, &h.led.State) && !roster.Pending(f.Cut, &h.led.State) && h.kept(f.Part) < max(1, min(roster.Copies, len(others))) {
 			return fmt.Sprintf("its checkpoint at step %d", f.Cut.Step/max(1, h.cfg.Phases))
 		}
 	}
 	return ""
+}
+
+// CopyTrouble says why a server that stays fails to copy checkpoints, unless enough other servers can take them.
+func (h *Host) CopyTrouble() (why string) {
+	others, able := h.others(), 0
+	for _, node := range others {
+		if s := h.servers.Get(node); s.Trouble == "" {
+			able++
+		} else {
+			why = fmt.Sprintf("%s takes no copy: %s", node, s.Trouble)
+		}
+	}
+	if able >= min(roster.Copies, len(others)) {
+		return ""
+	}
+	return why
+}
+
+// beingDrained reports whether a live server is being removed for good.
+func (h *Host) beingDrained() bool {
+	return slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && s.Is(roster.Leaving) && !s.Is(roster.Exits) })
 }
 
 // lastSteps is [Host.Holds] where all servers leave: they stay for a checkpoint, if one can come.

@@ -141,14 +141,11 @@ func Pending(id ledger.CutID, led *ledger.State) bool {
 
 // Listed reports whether heartbeats list the files of a checkpoint: those that the job may go on from.
 func Listed(id ledger.CutID, led *ledger.State) bool {
-	return Pending(id, led) || id == ledger.CutID{} || slices.Contains(Guarded(led), id)
+	return Pending(id, led) || id == ledger.CutID{} || slices.Contains(led.Cuts, id) || slices.Contains(led.Left, id)
 }
 
 // Guarded are the recorded checkpoints that get a new copy when one is lost, the newest last.
-func Guarded(led *ledger.State) []ledger.CutID {
-	const most = 8
-	return led.Cuts[max(0, len(led.Cuts)-most):]
-}
+func Guarded(led *ledger.State) []ledger.CutID { return led.Cuts }
 
 // Copies is how many servers are to have each file.
 const Copies = 2

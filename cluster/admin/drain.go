@@ -1,0 +1,96 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"tributary/cluster/authority"
+	"tributary/watch"
+)
+
+// Drained is the answer of a node that is being drained.
+type Drained struct {
+	Needs   []string `json:"needs"`             // what jobs still need the node for, as sentences
+	Jobs    []string `json:"jobs,omitempty"`    // the names of these jobs
+	Trouble string   `json:"trouble,omitempty"` // why no other server takes a copy of the node's checkpoints
+}
+
+// drainPatience is how long an obstacle that only an operator can remove may last before [Drain] fails.
+const drainPatience = 10 * time.Second
+
+// Drain moves all jobs and checkpoints off a node and waits for that. It calls waiting every few seconds with
+// what is left. It fails, with the cause, if a job cannot move without losing steps or a checkpoint cannot be copied.
+func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node string, waiting func(string)) error {
+	servers, err := Servers(ctx, a)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, s := range servers {
+		names = append(names, s.Name)
+	}
+	if !slices.Contains(names, node) {
+		return fmt.Errorf("no server %q is alive: there is %s", node, cmp.Or(strings.Join(names, ", "), "none"))
+	}
+	if !slices.ContainsFunc(servers, func(s Server) bool { return s.Name != node && !s.Leaving }) {
+		return fmt.Errorf("no other server could take the jobs of %s: start one with ps serve", node)
+	}
+	told, checked, unblocked := time.Now(), time.Now(), time.Now()
+	for {
+		var d Drained
+		if err := Ask(ctx, nc, node, "drain", nil, &d); err != nil || len(d.Needs) == 0 {
+			return err
+		}
+		left := strings.Join(d.Needs, ", and ")
+		if time.Since(checked) >= time.Second {
+			checked = time.Now()
+			switch why := d.obstacle(ctx, nc, a, node); {
+			case why == "":
+				unblocked = checked
+			case checked.Sub(unblocked) >= drainPatience:
+				return fmt.Errorf("%s is not drained: %s", node, why)
+			}
+		}
+		if time.Since(told) >= tellEvery {
+			told = time.Now()
+			waiting(fmt.Sprintf("waiting for %s: %s", node, left))
+		}
+		if !Pause(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("%s is still being drained: %s; ps status JOB says why", node, left)
+		}
+	}
+}
+
+// obstacle says what keeps the drain from finishing by itself, and what to do. It is empty if nothing does.
+func (d *Drained) obstacle(ctx context.Context, nc *nats.Conn, a authority.Authority, node string) string {
+	const again = "and drain it again"
+	if d.Trouble != "" {
+		return fmt.Sprintf("%s; free space there or add a server, %s", d.Trouble, again)
+	}
+	for _, name := range d.Jobs {
+		rec, err := Job(ctx, a, name)
+		if err != nil {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, answerTime)
+		s, err := StatusOf(limited, nc, rec)
+		cancel()
+		switch w := s.WaitingFor; {
+		case err != nil: // its coordinator may be moving
+		case s.CannotMove != "":
+			return fmt.Sprintf("job %q cannot move: %s; start another server, %s", name, s.CannotMove, again)
+		case w != nil && w.Kind == watch.ForCheckpoint && slices.Contains(w.Names, node):
+			return fmt.Sprintf("job %q cannot move: %s; repair the disk, %s. If you stop %s instead, the job goes back to its checkpoint at step %d",
+				name, w.Text, again, node, s.Checkpoint)
+		case w != nil && (w.Kind == watch.ForCheckpoint && len(w.Names) > 0 || w.Kind == watch.ForBroker):
+			return fmt.Sprintf("job %q cannot move, because it waits for %s; repair that, %s", name, w.Text, again)
+		}
+	}
+	return ""
+}
