@@ -10,7 +10,7 @@ import (
 
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/internal/rng"
+	"tributary/dataset"
 	"tributary/objective"
 )
 
@@ -50,7 +50,7 @@ func settle(l *objective.Loss, rate float64, seed uint64) (last int) {
 	x, logits, logQ := make([]float64, 2*each), make([]float64, 4*each), make([]float64, 2*each)
 	var theta, constant float64
 	for step := 1; step <= steps; step++ {
-		k := rng.New(seed, "density").With(uint64(step))
+		k := dataset.NewRandom(seed, "density").With(uint64(step))
 		for i, label := range labels {
 			z := k.Normal(uint64(i))
 			x[i] = [2]float64{spread * z, mean + z}[label]

@@ -15,7 +15,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 	"gonum.org/v1/gonum/stat"
 
-	"tributary/internal/rng"
+	"tributary/dataset"
 )
 
 const (
@@ -37,7 +37,7 @@ func main() {
 	for _, how := range []string{random, voted, oracle} {
 		var all []float64
 		for seed := range uint64(seeds) {
-			accuracy, err := learn(how, rng.New(seed, "labels"))
+			accuracy, err := learn(how, dataset.NewRandom(seed, "labels"))
 			if err != nil {
 				log.Fatal(err)
 			}
@@ -49,7 +49,7 @@ func main() {
 }
 
 // learn buys one label after the other and returns the test accuracy.
-func learn(how string, k rng.Key) (float64, error) {
+func learn(how string, k dataset.Random) (float64, error) {
 	m := &softmax{classes: classes, dim: dim, damping: 0.05}
 	labelled, pool, test := m.clouds(classes, k.With(0)), m.clouds(poolSize, k.With(1)), m.clouds(1000, k.With(2))
 	for len(labelled.x) < labels {
@@ -78,7 +78,7 @@ func learn(how string, k rng.Key) (float64, error) {
 }
 
 // clouds are normal, one for each class, around points on a circle.
-func (m *softmax) clouds(n int, k rng.Key) (all examples) {
+func (m *softmax) clouds(n int, k dataset.Random) (all examples) {
 	for i := range n {
 		x := make([]float64, dim)
 		x[0], x[1] = math.Sincos(2 * math.Pi * float64(i) / classes)
@@ -103,7 +103,7 @@ func (m *softmax) fit(labelled examples) []float64 {
 }
 
 // draw samples the pool in proportion to the expected losses.
-func (m *softmax) draw(theta []float64, pool examples, k rng.Key) examples {
+func (m *softmax) draw(theta []float64, pool examples, k dataset.Random) examples {
 	losses, sums := make([]float64, len(pool.x)), make([]float64, len(pool.x))
 	for i := range losses {
 		losses[i] = m.risk(theta, examples{pool.x[i : i+1], pool.targets[i : i+1]})

@@ -9,7 +9,6 @@ import (
 
 	"tributary/curves"
 	"tributary/dataset"
-	"tributary/internal/rng"
 	"tributary/train"
 	"tributary/worker"
 )
@@ -231,7 +230,7 @@ func (m *trained) disparity() float64 {
 // counts those within three deviations of their kind's centre.
 func (m *trained) guided() float64 {
 	const guidance, steps, kinds = 3, 20, 8
-	k := rng.New(m.Spec.Seed, "samples")
+	k := dataset.NewRandom(m.Spec.Seed, "samples")
 	return share(400, func(i int) bool {
 		p := []float64{k.Normal(uint64(2 * i)), k.Normal(uint64(2*i + 1))}
 		for s := steps - 1.0; s > 0; s-- {

@@ -14,7 +14,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
-	"tributary/internal/rng"
+	"tributary/dataset"
 )
 
 // truth are the weights that the regressions look for.
@@ -22,7 +22,7 @@ var truth = []float64{1, -2, 0.5}
 
 func main() {
 	fmt.Println("mechanisms only: nothing here is a guarantee of privacy")
-	k := rng.New(1, "private")
+	k := dataset.NewRandom(1, "private")
 	for _, rounds := range []int{2000, 10000} {
 		const seeds = 10
 		var switching, leader float64
@@ -55,9 +55,9 @@ func main() {
 
 // regrets are those among 16 experts of which one is perfect: of switching rarely, and of
 // following the leader by noisy sums. Both spread the same budget over what they release.
-func regrets(rounds int, k rng.Key) (switching, leader float64) {
+func regrets(rounds int, k dataset.Random) (switching, leader float64) {
 	const n, budget, switches = 16, 2.0, 4
-	noise := func(n int, k rng.Key) []float64 {
+	noise := func(n int, k dataset.Random) []float64 {
 		return numbers(n, func(i uint64) float64 { return laplace(k.Float64(i)) })
 	}
 	sums := tree{scale: n * math.Ceil(math.Log2(float64(rounds))) / budget, noise: func(level, node int) []float64 {
@@ -75,7 +75,7 @@ func regrets(rounds int, k rng.Key) (switching, leader float64) {
 	return regret(losses, e.play(losses)), regret(losses, leaders)
 }
 
-func population(n, each int, k rng.Key) *users {
+func population(n, each int, k dataset.Random) *users {
 	u := &users{x: make([][][]float64, n), targets: make([][]float64, n), lambda: 0.001, center: make([]float64, len(truth))}
 	for i := range n * each {
 		x, y := example(k.WithString("users").With(uint64(i)))
@@ -84,7 +84,7 @@ func population(n, each int, k rng.Key) *users {
 	return u
 }
 
-func example(k rng.Key) (x []float64, y float64) {
+func example(k dataset.Random) (x []float64, y float64) {
 	x = numbers(len(truth), k.Normal)
 	return x, floats.Dot(x, truth) + k.WithString("error").Normal(0)
 }
