@@ -38,13 +38,87 @@ func took(f func()) float64 {
 	return time.Since(start).Seconds()
 }
 
-// cost is what a rule takes, in seconds: the sums and the combination for each million
-// parameters, and solving, which does not depend on the size of the model.
-type cost struct{ sums, solve, combine Range }
+// GramResult holds the products of all pairs of m contributions against a baseline of
+// the same turns. Ratio is the baseline's time over that of the products.
+type GramResult struct {
+	Ranks   int   `json:"ranks"`
+	Params  int   `json:"parameters"`
+	Gram    Range `json:"gram_seconds"`
+	Against Range `json:"baseline_seconds"`
+	Ratio   Range `json:"baseline_over_gram"`
+}
 
-// aggregation measures a rule on one thread.
-func aggregation(rule aggregate.Rule[float32], m, n, rounds int) (res cost, err error) {
+func gram(m, n, rounds int, baseline func(rows [][]float32)) GramResult {
+	rows, sums := rowsOf(m, n), make([]float64, vec.Pairs(m))
+	var own, base, ratio []float64
+	for round := range rounds + 1 {
+		a := took(func() { spans(rows, func(_ int, span [][]float32) { vec.Gram(sums, span) }) })
+		b := took(func() { baseline(rows) })
+		if round > 0 { // the first is for warming up
+			own, base, ratio = append(own, a), append(base, b), append(ratio, b/a)
+		}
+	}
+	return GramResult{m, n, RangeOf(own), RangeOf(base), RangeOf(ratio)}
+}
+
+// GramKernel holds the products of all pairs of contributions against a plain loop
+// of the same sums, on one thread.
+func GramKernel(m, n, rounds int) GramResult {
+	sums := make([]float64, vec.Pairs(m))
+	return gram(m, n, rounds, func(rows [][]float32) {
+		spans(rows, func(_ int, span [][]float32) {
+			at := 0
+			for i, x := range span {
+				for _, y := range span[:i+1] {
+					sum := 0.0
+					for k, v := range x {
+						sum += float64(v) * float64(y[k])
+					}
+					sums[at] += sum
+					at++
+				}
+			}
+		})
+	})
+}
+
+// GramPass holds the same products against reading all contributions once.
+func GramPass(m, n, rounds int) GramResult {
+	seen := 0.0
+	return gram(m, n, rounds, func(rows [][]float32) {
+		for _, x := range rows {
+			seen += vec.MaxAbs(x)
+		}
+	})
+}
+
+// AggregationResult is what a rule costs for each million parameters.
+type AggregationResult struct {
+	Rule  string `json:"rule"`
+	Ranks int    `json:"ranks"`
+	// Sums, Solve and Combine are the parts of a step, in seconds. Solving does not
+	// depend on the size of the model.
+	Sums    Range `json:"sums_seconds_per_million"`
+	Solve   Range `json:"solve_seconds"`
+	Combine Range `json:"combine_seconds_per_million"`
+	// Bytes is what the rule keeps from step to step for each parameter.
+	Bytes int `json:"bytes_per_parameter"`
+}
+
+// Aggregation measures a rule with its default hyper-parameters on one thread. The
+// error says why there is none for so many ranks.
+func Aggregation(name string, m, n, rounds int) (AggregationResult, error) {
+	rule, err := aggregate.New[float32](aggregate.Config{Rule: name}, m)
+	if err != nil {
+		return AggregationResult{Rule: name, Ranks: m}, err
+	}
+	return aggregation(name, rule, m, n, rounds)
+}
+
+func aggregation(name string, rule aggregate.Rule[float32], m, n, rounds int) (res AggregationResult, err error) {
 	spec := rule.Spec()
+	res = AggregationResult{Rule: name, Ranks: m}
+	res.Bytes = 4 * spec.SlotVectors(m)
 	rows, out := rowsOf(m, n), make([]float32, optim.SpanLen)
 	var metas []aggregate.Meta
 	for i := range rows {
@@ -92,7 +166,8 @@ func aggregation(rule aggregate.Rule[float32], m, n, rounds int) (res cost, err 
 			sums, solve, combine = append(sums, adding/million), append(solve, solving), append(combine, all/million)
 		}
 	}
-	return cost{RangeOf(sums), RangeOf(solve), RangeOf(combine)}, nil
+	res.Sums, res.Solve, res.Combine = RangeOf(sums), RangeOf(solve), RangeOf(combine)
+	return res, nil
 }
 
 // Fold holds the mean of m contributions with n parameters, as rounds of clients take it,
@@ -106,7 +181,7 @@ func Fold(m, n, rounds int) (Range, error) {
 	rows, sum := rowsOf(m, n), make([]float32, 2*n)
 	seen, ratio := 0.0, []float64(nil)
 	for range rounds {
-		r, err := aggregation(rule, m, n, 1)
+		r, err := aggregation("mean", rule, m, n, 1)
 		if err != nil {
 			return Range{}, err
 		}
@@ -115,7 +190,7 @@ func Fold(m, n, rounds int) (Range, error) {
 				seen += vec.MaxAbs(x) + vec.MaxAbs(sum)
 			}
 		})
-		ratio = append(ratio, read/(r.combine.Median*float64(n)/1e6))
+		ratio = append(ratio, read/(r.Combine.Median*float64(n)/1e6))
 	}
 	return RangeOf(ratio), nil
 }

@@ -9,9 +9,13 @@
 package kernelbench
 
 import (
-	"math/rand/v2"
 	"slices"
+	"sync"
+	"time"
 )
+
+// updateBytes is what a[i] += s·b[i] moves per element.
+const updateBytes = 12
 
 // Range is the median of several figures, the least and the greatest.
 type Range struct {
@@ -30,20 +34,17 @@ func RangeOf(xs []float64) Range {
 	return Range{Median: (s[(n-1)/2] + s[n/2]) / 2, Min: s[0], Max: s[n-1]}
 }
 
-func random(r *rand.Rand, n int, deviation float64) []float32 {
-	x := make([]float32, n)
-	refill(r, x, deviation)
-	return x
-}
-
-// refill repeats a few thousand draws, since drawing takes longer than a step.
-func refill(r *rand.Rand, x []float32, deviation float64) {
-	const draws = 4093
-	for i := range x {
-		if i < draws {
-			x[i] = float32(r.NormFloat64() * deviation)
-		} else {
-			x[i] = x[i-draws]
-		}
+// parallel runs f for every thread and returns how long it took.
+func parallel(threads int, f func(thread int)) time.Duration {
+	start := time.Now()
+	if threads == 1 {
+		f(0)
+		return time.Since(start)
 	}
+	var wg sync.WaitGroup
+	for i := range threads {
+		wg.Go(func() { f(i) })
+	}
+	wg.Wait()
+	return time.Since(start)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"tributary/layout"
 	"tributary/optim"
@@ -294,4 +295,115 @@ func cut(dst, src [][]float32, lo, hi int) {
 			dst[i] = x[lo:hi]
 		}
 	}
+}
+
+func random(r *rand.Rand, n int, deviation float64) []float32 {
+	x := make([]float32, n)
+	refill(r, x, deviation)
+	return x
+}
+
+// refill repeats a few thousand draws, since drawing takes longer than a step.
+func refill(r *rand.Rand, x []float32, deviation float64) {
+	const draws = 4093
+	for i := range x {
+		if i < draws {
+			x[i] = float32(r.NormFloat64() * deviation)
+		} else {
+			x[i] = x[i-draws]
+		}
+	}
+}
+
+// RuleResult is how fast a rule updates.
+type RuleResult struct {
+	Rule    string  `json:"rule"`
+	Threads int     `json:"threads"`
+	Bytes   float64 `json:"bytes_per_element"`
+	Rate    Range   `json:"elements_per_second"`
+	// Traffic is Rate·Bytes, and Fraction that over the bandwidth measured
+	// just before and after.
+	Traffic  Range `json:"bytes_per_second"`
+	Fraction Range `json:"fraction_of_bandwidth"`
+}
+
+const (
+	leastRounds = 3
+	enough      = 5 * time.Second
+)
+
+// Rule measures a rule on so many matrices, at least one for each thread, which
+// the threads share; of each figure there are as many as rounds, or fewer, but
+// three at least, where they would take longer than some seconds.
+func Rule(name string, matrices, threads, rounds int, mem *Bandwidth) (RuleResult, error) {
+	res := RuleResult{Rule: name, Threads: threads}
+	models := make([]*model, threads)
+	for i := range models {
+		lo, hi := matrices*i/threads, matrices*(i+1)/threads
+		var err error
+		if models[i], err = newModel(name, hi-lo); err != nil {
+			return res, err
+		}
+	}
+	n := float64(matrices) * Side * Side
+	var bytes, rate, traffic, fraction []float64
+	before, err := mem.passes(2)
+	if err != nil {
+		return res, err
+	}
+	start := time.Now()
+	for round := range rounds {
+		if round >= leastRounds && time.Since(start) > enough {
+			break
+		}
+		var moved float64
+		var steps int
+		var took time.Duration
+		// As long as a few passes of the loop it is compared with.
+		for took < 20*time.Millisecond {
+			took += parallel(threads, func(i int) {
+				if b := models[i].step(); i == 0 {
+					moved += b
+				}
+			})
+			steps++
+		}
+		after, err := mem.passes(2)
+		if err != nil {
+			return res, err
+		}
+		around := RangeOf(append(before, after...)).Median
+		before = after
+		seconds := took.Seconds()
+		bytes = append(bytes, moved/float64(steps))
+		rate = append(rate, n*float64(steps)/seconds)
+		traffic = append(traffic, n*moved/seconds)
+		fraction = append(fraction, n*moved/seconds/around)
+	}
+	res.Bytes = RangeOf(bytes).Median
+	res.Rate, res.Traffic, res.Fraction = RangeOf(rate), RangeOf(traffic), RangeOf(fraction)
+	return res, nil
+}
+
+// Alone is the median bandwidth in bytes per second that a rule reaches in so
+// many steps, with nothing else measured in between.
+func Alone(name string, matrices, threads, steps int) (float64, error) {
+	models := make([]*model, threads)
+	for i := range models {
+		var err error
+		if models[i], err = newModel(name, matrices*(i+1)/threads-matrices*i/threads); err != nil {
+			return 0, err
+		}
+	}
+	var traffic []float64
+	for range steps {
+		bytes := 0.0
+		took := parallel(threads, func(i int) {
+			if b := models[i].step(); i == 0 {
+				bytes = b
+			}
+		})
+		traffic = append(traffic, bytes*float64(matrices)*Side*Side/took.Seconds())
+	}
+	return RangeOf(traffic).Median, nil
 }

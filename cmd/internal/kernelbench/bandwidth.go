@@ -11,8 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 
 	"tributary/internal/vec"
 )
@@ -143,20 +141,18 @@ func filled(n int, x float32) []float32 {
 	return v
 }
 
-// updateBytes is what a[i] += s·b[i] moves per element.
-const updateBytes = 12
-
-// parallel runs f for every thread and returns how long it took.
-func parallel(threads int, f func(thread int)) time.Duration {
-	start := time.Now()
-	if threads == 1 {
-		f(0)
-		return time.Since(start)
+// AloneC is the median bandwidth in bytes per second of so many passes of the
+// compiled loop in a fresh process.
+func AloneC(ctx context.Context, program string, n, threads, passes int) (float64, error) {
+	w, err := NewBandwidth(ctx, program, n, threads)
+	if err != nil {
+		return 0, err
 	}
-	var wg sync.WaitGroup
-	for i := range threads {
-		wg.Go(func() { f(i) })
+	defer w.Close()
+	const warmup = 2
+	all, err := w.passes(warmup + passes)
+	if err != nil {
+		return 0, err
 	}
-	wg.Wait()
-	return time.Since(start)
+	return RangeOf(all[warmup:]).Median, nil
 }

@@ -3,35 +3,49 @@ package kernelbench
 import (
 	"fmt"
 	"math/rand/v2"
-	"testing"
 
 	"tributary/internal/vec"
 	"tributary/optim"
 )
 
-// BenchmarkFused compares two ways to combine contributions and update: span by span, while
-// a span is in the cache, as shards do, and everything in one pass, then the update.
-func BenchmarkFused(b *testing.B) {
-	for _, k := range []int{2, 4, 8} {
-		for _, half := range []bool{false, true} {
-			for _, way := range []string{"fused", "separate"} {
-				b.Run(fmt.Sprintf("contributions=%d/bf16=%t/%s", k, half, way), func(b *testing.B) {
-					m, err := newModel("adamw", matrices)
-					if err != nil {
-						b.Fatal(err)
-					}
-					s := newSum(m, k, half)
-					for b.Loop() {
-						if way == "fused" {
-							s.fused()
-						} else {
-							s.separate()
-						}
-					}
-				})
-			}
+// FusedResult compares two ways to combine k contributions and update.
+type FusedResult struct {
+	Rule          string `json:"rule"`
+	Contributions int    `json:"contributions"`
+	Half          bool   `json:"bf16"`
+	Threads       int    `json:"threads"`
+	// Fused combines a span and updates it while it is in the cache; Separate
+	// combines all in one pass, then updates. Both in seconds.
+	Fused    Range `json:"fused_seconds"`
+	Separate Range `json:"separate_seconds"`
+	Ratio    Range `json:"fused_over_separate"` // pair by pair
+}
+
+// Fused measures k contributions, in bfloat16 if half is set, combined and
+// applied by a rule of one phase and one pass that needs gradients alone.
+func Fused(name string, matrices, k int, half bool, threads, rounds int) (FusedResult, error) {
+	res := FusedResult{Rule: name, Contributions: k, Half: half, Threads: threads}
+	sums := make([]*sum, threads)
+	for i := range sums {
+		m, err := newModel(name, matrices*(i+1)/threads-matrices*i/threads)
+		if err != nil {
+			return res, err
+		}
+		if len(m.spec.Phases) != 1 || len(m.spec.Phases[0].Passes) != 1 || len(m.spec.AllRoles()) != 1 {
+			return res, fmt.Errorf("%s is not a rule of one pass over gradients", name)
+		}
+		sums[i] = newSum(m, k, half)
+	}
+	var fused, separate, ratio []float64
+	for round := range rounds + 1 {
+		f := parallel(threads, func(i int) { sums[i].fused() }).Seconds()
+		s := parallel(threads, func(i int) { sums[i].separate() }).Seconds()
+		if round > 0 { // the first is for warming up
+			fused, separate, ratio = append(fused, f), append(separate, s), append(ratio, f/s)
 		}
 	}
+	res.Fused, res.Separate, res.Ratio = RangeOf(fused), RangeOf(separate), RangeOf(ratio)
+	return res, nil
 }
 
 // sum is a model with contributions to its gradient.

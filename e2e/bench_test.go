@@ -1,0 +1,21 @@
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestReleasedBenchmarks runs the benchmarks of release b13a6a2 at their smallest sizes. It checks that they
+// report a result, not how fast they are.
+func TestReleasedBenchmarks(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"kernels --params 0.25 --threads 1 --rounds 1 --rules adamw --json":  `"rule":"adamw","threads":1,"bytes_per_element":28`,
+		"aggregate --parts rules --rules median --ranks 4 --rounds 1 --json": `"rule":"median","ranks":4`,
+		"gossip --members 2 --kills 1":                                       "2 members, 1 kills: seen after",
+	} {
+		if out := start(t, "bench", "ps", strings.Fields("bench "+args)...).succeeds(); !strings.Contains(out, want) {
+			t.Errorf("ps bench %s lacks %q:\n%s", args, want, out)
+		}
+	}
+}
