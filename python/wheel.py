@@ -1,16 +1,18 @@
 """Builds the wheel: `python3 python/wheel.py bin/worker dist linux_amd64`.
 
-The standard library is enough. The wheel holds the worker's program, so there is
-one for each system.
+The standard library is enough. The wheel holds the programs of the worker and of the
+server, which is TRIBUTARY_PS or `ps` beside the worker, so there is one for each system.
 """
 
 import base64
 import hashlib
+import os
 import pathlib
+import re
 import sys
 import zipfile
 
-VERSION = "0.1.0"
+VERSION = re.findall(r'__version__ = "(.*)"', (pathlib.Path(__file__).parent / "tributary" / "__init__.py").read_text())[0]
 TAGS = {
     "linux_amd64": ["manylinux_2_17_x86_64", "manylinux2014_x86_64", "musllinux_1_1_x86_64"],
     "linux_arm64": ["manylinux_2_17_aarch64", "manylinux2014_aarch64", "musllinux_1_1_aarch64"],
@@ -21,7 +23,7 @@ TAGS = {
 
 ABOUT = """# Tributary
 
-A parameter server for training on many machines. Every process runs the same script:
+A parameter server for training on many machines. `tributary run -n 4 train.py` runs a server and four copies of a script:
 
 ```python
 import tributary
@@ -36,10 +38,10 @@ for x, y in opt.loader(dataset, batch_size=32):      # ends with the job
 
 def metadata(system, version):
     """The text files that describe the wheel."""
-    info = f"tributary-{version}.dist-info"
+    info = f"tributary_ps-{version}.dist-info"
     return {
         f"{info}/METADATA": f"""Metadata-Version: 2.1
-Name: tributary
+Name: tributary-ps
 Version: {version}
 Summary: A parameter server for training on many machines
 Requires-Python: >=3.9
@@ -49,28 +51,43 @@ Requires-Dist: torch>=1.13; extra == "torch"
 Description-Content-Type: text/markdown
 
 {ABOUT}""",
+        f"{info}/entry_points.txt": "[console_scripts]\ntributary = tributary.__main__:main\n",
         f"{info}/WHEEL": "Wheel-Version: 1.0\nGenerator: tributary\nRoot-Is-Purelib: false\n" + "".join(f"Tag: py3-none-{t}\n" for t in TAGS[system]),
     }
 
 
+def server_of(worker):
+    """Returns the server's program that goes with a worker, or None."""
+    if os.environ.get("TRIBUTARY_PS"):
+        return pathlib.Path(os.environ["TRIBUTARY_PS"])
+    beside = pathlib.Path(worker).with_name("ps")
+    return beside if beside.exists() and b"tributary/cmd/ps" in beside.read_bytes() else None  # not the system's ps
+
+
 def build(worker, out, system, version):
     here = pathlib.Path(__file__).parent
-    info = f"tributary-{version}.dist-info"
+    info = f"tributary_ps-{version}.dist-info"
     files = {f"tributary/{p.name}": (p.read_bytes(), 0o644) for p in sorted((here / "tributary").glob("*.py"))}
     files["tributary/bin/worker"] = (pathlib.Path(worker).read_bytes(), 0o755)
-    notices = pathlib.Path(worker).with_name("NOTICES")  # of the modules in the worker's program
+    server = server_of(worker)
+    if server:
+        files["tributary/bin/tributary"] = (pathlib.Path(server).read_bytes(), 0o755)
+    else:
+        print(f"warning: the wheel has no server, because there is no program ps beside {worker} and TRIBUTARY_PS names none", file=sys.stderr)
+    files["tributary/__init__.py"] = (files["tributary/__init__.py"][0].replace(f'"{VERSION}"'.encode(), f'"{version}"'.encode(), 1), 0o644)
+    notices = pathlib.Path(worker).with_name("NOTICES")  # of the modules in the programs
     if notices.exists():
         files[f"{info}/NOTICES"] = (notices.read_bytes(), 0o644)
     files.update({name: (text.encode(), 0o644) for name, text in metadata(system, version).items()})
     record = "".join(f"{name},sha256={base64.urlsafe_b64encode(hashlib.sha256(data).digest()).rstrip(b'=').decode()},{len(data)}\n" for name, (data, _) in files.items())
     files[f"{info}/RECORD"] = (record + f"{info}/RECORD,,\n").encode(), 0o644
-    path = pathlib.Path(out) / f"tributary-{version}-py3-none-{'.'.join(TAGS[system])}.whl"
+    path = pathlib.Path(out) / f"tributary_ps-{version}-py3-none-{'.'.join(TAGS[system])}.whl"
     path.parent.mkdir(parents=True, exist_ok=True)
-    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as z:
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as z:
         for name, (data, mode) in files.items():
             entry = zipfile.ZipInfo(name, (1980, 1, 1, 0, 0, 0))  # equal files make equal wheels
             entry.external_attr, entry.compress_type = (0o100000 | mode) << 16, zipfile.ZIP_DEFLATED
-            z.writestr(entry, data, compresslevel=9)
+            z.writestr(entry, data)
     print(f"{path} ({path.stat().st_size / 1e6:.1f} MB)")
     return path
 

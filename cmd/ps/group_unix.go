@@ -3,6 +3,9 @@
 package main
 
 import (
+	"fmt"
+	"io"
+	"os/exec"
 	"syscall"
 	"time"
 )
@@ -17,4 +20,44 @@ func processorTime() time.Duration {
 		return 0
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// processGroup is a process group that does not outlive this process. Its leader is a shell that kills the whole group
+// when its standard input ends, which also happens when this process gets SIGKILL.
+type processGroup struct {
+	leader   *exec.Cmd
+	lifeline io.Closer
+}
+
+func newProcessGroup() (*processGroup, error) {
+	leader := exec.Command("/bin/sh", "-c", `trap "" HUP INT TERM; echo; read -r _; kill -s KILL 0`)
+	leader.SysProcAttr = ownGroup()
+	lifeline, err := leader.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	ready, err := leader.StdoutPipe()
+	if err == nil {
+		err = leader.Start()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("start a process group: %w", err)
+	}
+	_, _ = ready.Read(make([]byte, 1)) // from now on the leader survives terminate
+	return &processGroup{leader, lifeline}, nil
+}
+
+// member puts a child into the group.
+func (g *processGroup) member() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pgid: g.leader.Process.Pid}
+}
+
+// terminate asks all members to end.
+func (g *processGroup) terminate() error { return syscall.Kill(-g.leader.Process.Pid, syscall.SIGTERM) }
+
+// kill kills all members and the leader.
+func (g *processGroup) kill() {
+	_ = syscall.Kill(-g.leader.Process.Pid, syscall.SIGKILL) // the leader has not been waited for, so the number is still this group's
+	g.lifeline.Close()
+	_ = g.leader.Wait() // reports the signal
 }

@@ -58,13 +58,13 @@ func keptToken(file, made string) (string, error) {
 		return was, nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("token for HTTP: %w", err)
+		return "", fmt.Errorf("token: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		return "", fmt.Errorf("token for HTTP: %w", err)
+		return "", fmt.Errorf("token: %w", err)
 	}
 	if err := os.WriteFile(file, []byte(made+"\n"), 0o600); err != nil {
-		return "", fmt.Errorf("token for HTTP: %w", err)
+		return "", fmt.Errorf("token: %w", err)
 	}
 	return made, nil
 }

@@ -294,6 +294,9 @@ func (b *Broker) Ready() error {
 	return b.lacksReplica()
 }
 
+// Clients returns the number of open client connections, including those within this process.
+func (b *Broker) Clients() int { return b.srv.NumClients() }
+
 // Traffic are the bytes that the broker has got from all others and sent to them.
 func (b *Broker) Traffic() (in, out uint64) {
 	v, err := b.srv.Varz(nil)

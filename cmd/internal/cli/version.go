@@ -14,6 +14,9 @@ type versionFlag struct {
 	Version kong.VersionFlag `help:"Print version, commit and Go version, and exit." env:"-"`
 }
 
+// The Makefile and python/backend.py set these with -ldflags -X. Go itself notes no commit in a linked work tree, or with -buildvcs=false.
+var release, builtFrom string
+
 // version says what this program was built from, as the build itself noted it.
 func version() string {
 	b, ok := debug.ReadBuildInfo()
@@ -28,12 +31,12 @@ func versionOf(b *debug.BuildInfo) string {
 	for _, s := range b.Settings {
 		set[s.Key] = s.Value
 	}
-	commit := "unknown"
-	if r := set["vcs.revision"]; r != "" {
+	commit := cmp.Or(builtFrom, "unknown")
+	if r := set["vcs.revision"]; r != "" && builtFrom == "" {
 		commit = fmt.Sprintf("%.12s of %s", r, set["vcs.time"])
 	}
-	if set["vcs.modified"] == "true" {
+	if set["vcs.modified"] == "true" && builtFrom == "" {
 		commit += " with changes"
 	}
-	return fmt.Sprintf("%s, commit %s, %s %s/%s", cmp.Or(b.Main.Version, "(devel)"), commit, b.GoVersion, set["GOOS"], set["GOARCH"])
+	return fmt.Sprintf("%s, commit %s, %s %s/%s", cmp.Or(release, b.Main.Version, "(devel)"), commit, b.GoVersion, set["GOOS"], set["GOARCH"])
 }
