@@ -39,7 +39,7 @@ func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
 		if err != nil {
 			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
 		}
-		jobs = append(jobs, storedJob{rec, decided.Sum()})
+		jobs = append(jobs, storedJob{rec, *decided.Sum()})
 	}
 	return jobs, nil
 }

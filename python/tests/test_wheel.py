@@ -29,7 +29,7 @@ class Wheel(unittest.TestCase):
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
         subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir, system, "0.0.1"], check=True, stdout=subprocess.DEVNULL)
         (wheel,) = self.dir.glob("*.whl")
-        self.assertLess(wheel.stat().st_size, 10e6)
+        self.assertLess(wheel.stat().st_size, 30e6)  # the worker takes 9 MB, the server 18
         site = self.dir / "site"
         if importlib.util.find_spec("pip"):
             subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--no-index", "--no-deps", "--root-user-action=ignore", "--target", site, wheel], check=True)

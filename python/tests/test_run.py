@@ -1,0 +1,268 @@
+"""`tributary run` and `tributary.local`, with real processes."""
+
+import fcntl
+import os
+import pathlib
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+import unittest
+import urllib.request
+from unittest import mock
+
+import numpy as np
+
+import tributary
+from cluster import PS, until
+from tributary.worker import program
+
+ROOT = pathlib.Path(__file__).parents[2]
+PROGRAMS = {"TRIBUTARY_PS": os.path.abspath(PS), "TRIBUTARY_WORKER": os.path.abspath(program())}
+
+# A job in numpy, which starts much faster than torch. A test appends its own at(step), and the call of train.
+FIT = """
+import hashlib, os, signal, sys
+import numpy as np
+import tributary
+
+ME = int(os.environ["TRIBUTARY_LOCAL_RANK"])
+
+def train(at=lambda step: None, steps=40):
+    s = tributary.join(os.environ["TRIBUTARY_JOB"], {"w": np.ones(8)}, rule="adamw", lr=0.01, steps=steps, ranks=int(os.environ["TRIBUTARY_RANKS"]))
+    try:
+        while True:
+            work = s.pull()
+            at(work.step)
+            for rank in work.ranks:
+                s.push(rank, {"w": work.params["w"] - np.random.default_rng([rank, work.step]).random(8)})
+    except tributary.Done:
+        print("result", hashlib.sha256(s.final()["w"].tobytes()).hexdigest())
+"""
+
+
+class Launch(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory(prefix="tributary-")
+        self.addCleanup(folder.cleanup)
+        self.dir = pathlib.Path(folder.name)
+        inherited = {k: v for k, v in os.environ.items() if not k.startswith("TRIBUTARY_")}
+        self.env = {**inherited, **PROGRAMS, "PYTHONPATH": str(ROOT / "python"), "OMP_NUM_THREADS": "1"}
+
+    def script(self, text, start=FIT):
+        (self.dir / "fit.py").write_text(start + textwrap.dedent(text))
+
+    def start(self, *args):
+        p = subprocess.Popen([sys.executable, "-m", "tributary", "run", *args], env=self.env, cwd=self.dir, text=True,
+                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.addCleanup(p.__exit__, None, None, None)
+        self.addCleanup(p.kill)
+        return p
+
+    def read_until(self, p, pattern):
+        seen = ""
+        for line in p.stdout:
+            seen += line
+            if found := re.search(pattern, line):
+                return found
+        self.fail(f"no {pattern!r} in:\n{seen}")
+
+    def finish(self, p, code=0):
+        out = p.stdout.read()
+        self.assertEqual(p.wait(), code, out)
+        return out
+
+    def run_to_end(self, *args, code=0):
+        return self.finish(self.start(*args), code)
+
+    def result(self, out):
+        """The digest of the final parameters, which all processes agree on."""
+        found = set(re.findall(r"^\[\d+\] result (\w+)$", out, re.M))
+        self.assertEqual(len(found), 1, out)
+        return found.pop()
+
+
+class Run(Launch):
+    def test_arguments_and_variables(self):
+        self.script("""
+            import os, sys
+            print(sys.argv[1:], *(os.environ["TRIBUTARY_" + k] for k in ("JOB", "RANKS", "LOCAL_RANK")), os.environ["OMP_NUM_THREADS"])
+            print("distributed:", [k for k in ("RANK", "LOCAL_RANK", "WORLD_SIZE", "MASTER_ADDR") if k in os.environ], end="")
+        """, start="")
+        del self.env["OMP_NUM_THREADS"]
+        self.env["GOMAXPROCS"] = "6"
+        out = self.run_to_end("-n", "2", "fit.py", "--fresh", "-n", "a b")
+        for i in range(2):
+            self.assertIn(f"[{i}] ['--fresh', '-n', 'a b'] fit 2 {i} 3\n", out)
+            self.assertIn(f"[{i}] distributed: []\n", out)
+
+    def test_finished_job_and_fresh(self):
+        self.script("train()")
+        first = self.run_to_end("fit.py")
+        self.assertIn('job "fit" finished after 40 steps', first)
+        again = self.run_to_end("-n", "2", "--ranks", "1", "fit.py").splitlines()
+        self.assertEqual(len(again), 2, again)  # after the line that every run begins with
+        self.assertRegex(again[1], "job 'fit' .*--fresh starts over")
+        self.assertEqual(self.result(self.run_to_end("--fresh", "fit.py")), self.result(first))
+
+    def test_killed_process_is_restarted_with_the_same_result(self):
+        self.script("""
+            import hashlib, os, signal, sys
+            import torch, tributary
+
+            torch.manual_seed(0)
+            data = torch.utils.data.TensorDataset(torch.randn(256, 4), torch.randn(256, 1))
+            model = torch.nn.Sequential(torch.nn.Linear(4, 8), torch.nn.Dropout(0.2), torch.nn.Linear(8, 1))
+            opt = tributary.Optimizer(model, "fit", rule="adamw", lr=0.01, steps=30, ranks=2)
+            for x, y in opt.loader(data, batch_size=8):
+                if opt.unit == (1, 12) and "kill" in sys.argv and not os.path.exists("killed"):
+                    open("killed", "w").close()
+                    os.kill(os.getpid(), signal.SIGKILL)
+                opt.zero_grad(); ((model(x) - y) ** 2).mean().backward(); opt.step()
+            print("result", hashlib.sha256(b"".join(p.detach().numpy().tobytes() for p in model.parameters())).hexdigest())
+        """, start="")
+        killed = self.run_to_end("fit.py", "kill")  # with one process, only its restart can finish the job
+        self.assertIn("process 0 failed, restart 1 of 3: signal: killed", killed)
+        self.assertEqual(self.result(killed), self.result(self.run_to_end("-n", "2", "--fresh", "fit.py")))
+
+    def test_fails_if_all_processes_fail(self):
+        self.script("raise ValueError('no data')", start="")
+        out = self.run_to_end("-n", "2", "--max-restarts", "1", "fit.py", code=1)
+        self.assertEqual(len(re.findall(r"^\[[01]\] Traceback", out, re.M)), 4, out)
+        self.assertRegex(out.splitlines()[-1], "failed in every process.*ValueError: no data")
+
+    def test_others_take_over_from_a_process_that_fails(self):
+        self.script("""
+            import time
+            if ME == 1:
+                sys.exit(3)
+            while not os.path.exists("go"):
+                time.sleep(0.01)
+            train()
+        """)
+        p = self.start("-n", "2", "--max-restarts", "0", "fit.py")
+        self.read_until(p, "process 1 failed and is not restarted")
+        (self.dir / "go").touch()
+        self.assertIn("finished after 40 steps", self.finish(p))
+
+    def test_failure_after_training_is_not_hidden_by_a_restart(self):
+        self.script("train()\nopen('no/such/folder', 'w')")
+        out = self.run_to_end("fit.py", code=1)
+        self.assertNotIn("restart", out)
+        self.assertIn("FileNotFoundError", out.splitlines()[-1])
+
+    def test_ctrl_c_stops_and_the_same_command_resumes(self):
+        self.script("""
+            def at(step):
+                if step >= 5 and os.path.exists("hold"):
+                    print("at work")
+                    __import__("time").sleep(0.05)  # the job lasts until the test stops it
+            train(at, steps=600)
+        """)
+        (self.dir / "hold").touch()
+        p = self.start("-n", "2", "fit.py")
+        self.read_until(p, "at work")
+        p.send_signal(signal.SIGINT)
+        out = self.finish(p, 130)
+        self.assertNotIn("Traceback", out)
+        step = int(re.search(r'job "fit" stopped at step (\d+) of 600', out)[1])
+        self.assertGreater(step, 4)
+        (self.dir / "hold").unlink()
+        resumed = self.run_to_end("-n", "2", "fit.py")
+        self.assertIn(f'resuming job "fit" from its checkpoint at step {step} of 600', resumed)
+        self.assertEqual(self.result(resumed), self.result(self.run_to_end("--ranks", "2", "--fresh", "fit.py")))
+
+    def test_killed_launcher_leaves_no_process(self):
+        """The script and a child of it hold a lock, which is free when both are gone. The next run resumes the job."""
+        self.script("""
+            import fcntl, subprocess
+            def at(step):
+                if step == 5 and "hang" in sys.argv:
+                    lock = open("held", "w")
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+                    subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"], pass_fds=[lock.fileno()])
+                    print("holding")
+                    signal.pause()
+            train(at)
+        """)
+        p = self.start("fit.py", "hang")
+        self.read_until(p, "holding")
+        self.assertIn("another process is at work", self.run_to_end("--fresh", "fit.py", code=1))
+        p.kill()
+        p.wait()
+
+        def released():
+            with open(self.dir / "held") as lock:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    return False
+            return True
+
+        until(released)
+        self.assertIn("finished after 40 steps", self.run_to_end("fit.py"))
+
+    def test_second_machine_runs_the_printed_command(self):
+        """The first launcher's process does not train, so the job finishes through the second launcher."""
+        self.script("""
+            import time
+            if os.environ["TRIBUTARY_RUN"] == "joined":
+                train()
+            while os.environ["TRIBUTARY_RUN"] == "own" and not os.path.exists("go"):
+                time.sleep(0.01)
+        """)
+        first = self.start("--host", "127.0.0.1", "--ranks", "2", "--web", "--http", "127.0.0.1:0", "fit.py")
+        words = shlex.split(self.read_until(first, "on other machines: .* tributary run (.*)")[1])
+        page = self.read_until(first, r"watch it at +(\S+)")[1]
+        browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+        with browser.open(page) as answer:
+            self.assertIn(b"<html", answer.read())
+        token = words.index("--token")
+        self.assertRegex(self.run_to_end(*words[:token], *words[token + 2:], code=1), "(?i)authoriz|token")
+        self.result(self.run_to_end(*words))
+        (self.dir / "go").touch()
+        self.assertIn('job "fit" finished', self.finish(first))
+
+
+class Local(Launch):
+    def setUp(self):
+        super().setUp()
+        patch = mock.patch.dict(os.environ, PROGRAMS, TRIBUTARY_TOKEN="of-another-cluster")
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    @staticmethod
+    def train(steps):
+        """Makes some steps of a job, leaves its session open, and returns the session and the first step."""
+        s = tributary.join("fit", {"w": np.ones(2)}, rule="sgd", lr=0.1, steps=100, ranks=1)
+        first = s.pull().step
+        for _ in range(steps):
+            s.push(0, {"w": np.ones(2)})
+            s.pull()
+        return s, first
+
+    def test_without_a_folder_every_block_starts_over(self):
+        before = dict(os.environ)
+        for _ in range(2):
+            with tributary.local() as address:
+                self.assertEqual(os.environ["TRIBUTARY_NATS"], address)
+                self.assertEqual(self.train(3)[1], 0)
+            self.assertEqual(dict(os.environ), before)
+
+    def test_with_a_folder_the_next_block_resumes(self):
+        with tributary.local(self.dir):
+            session, _ = self.train(7)
+            with self.assertRaisesRegex(tributary.TributaryError, "another process is at work"), tributary.local(self.dir):
+                pass
+        self.assertIsNotNone(session._worker.process.poll())
+        with self.assertLogs("tributary") as logs, tributary.local(self.dir):
+            self.assertEqual(self.train(0)[1], 7)
+        self.assertIn("at step 7 of 100", "".join(logs.output))
+
+
+if __name__ == "__main__":
+    unittest.main()
