@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tributary/client"
+	"tributary/job"
 	"tributary/ledger"
 )
 
@@ -38,9 +39,10 @@ type learner struct {
 
 // savedLearner is a learner's state with the job that it is of.
 type savedLearner struct {
-	Job   string              `json:"job"`
-	First string              `json:"first"`
-	State client.LearnerState `json:"state"`
+	Job        string              `json:"job"`
+	First      string              `json:"first"`
+	State      client.LearnerState `json:"state"`
+	Submission job.SubmissionID    `json:"submission,omitempty"` // absent in the files of earlier releases
 }
 
 // learn answers a learner's request.
@@ -58,7 +60,7 @@ func (s *server) learn(ctx context.Context, q *request) (r learnerReply, err err
 		})
 	case "save":
 		err = w.WithLearner(ctx, func(x *client.Learner) error {
-			b, err := json.Marshal(savedLearner{s.pipe.Job, l.first, x.State()})
+			b, err := json.Marshal(savedLearner{s.pipe.Job, l.first, x.State(), job.SubmissionID(s.pipe.Submission)})
 			r.Saved = string(b)
 			return err
 		})
@@ -90,6 +92,8 @@ func (s *server) resume(l *client.Learner, text string) error {
 		err = fmt.Errorf("it is of job %q, not of %q", saved.Job, s.pipe.Job)
 	case saved.First != s.learner.first:
 		err = fmt.Errorf("it is of an earlier job %q, which began with other parameters", saved.Job)
+	case saved.Submission != 0 && uint64(saved.Submission) != s.pipe.Submission:
+		err = fmt.Errorf("it is of an earlier submission of job %q (%v, now %v)", saved.Job, saved.Submission, job.SubmissionID(s.pipe.Submission))
 	default:
 		err = l.Resume(saved.State)
 	}

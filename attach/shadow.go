@@ -48,7 +48,13 @@ func (s *server) follow(ctx context.Context, name string) (r reply, err error) {
 		return r, err
 	}
 	had := s.followed
-	if r.Final, err = s.newest(ctx); err != nil {
+	if r.Final, err = s.newest(ctx); errors.Is(err, client.ErrResubmitted) {
+		s.revision = 0 // a store that was restored from a backup may repeat it
+		if was := s.pipe.Submission; s.lookAgain(ctx, name) == nil && s.pipe.Submission != was {
+			return s.follow(ctx, name)
+		}
+	}
+	if err != nil {
 		return r, err
 	}
 	r.work = &work{Version: s.followed.Step}

@@ -15,14 +15,15 @@ import (
 // of copying them there. A chunk is written by one connection at a time, and by none once the
 // session has accepted it: the application may read it then.
 type destinations struct {
-	mu      sync.Mutex
-	job     string
-	layout  *layout.Layout
-	async   bool
-	sites   []*site // of the session's versions
-	left    []*site // that were wanted for another version while something was being received there
-	reading int     // messages in all of them
-	closed  func()  // to be called when there are none; nil: not closed
+	mu         sync.Mutex
+	job        string
+	submission uint64
+	layout     *layout.Layout
+	async      bool
+	sites      []*site // of the session's versions
+	left       []*site // that were wanted for another version while something was being received there
+	reading    int     // messages in all of them
+	closed     func()  // to be called when there are none; nil: not closed
 }
 
 // site is the memory of one version.
@@ -54,7 +55,7 @@ func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if h.Kind != wire.Params || h.Point != optim.Train || h.Role == role.Residual || h.Encoding != wire.F32 ||
-		h.Job != d.job || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
+		h.Job != d.job || h.OtherSubmission(d.submission) || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
 		return nil, nil
 	}
 	x, version, r := d.sites[0], h.Seq, d.layout.Chunk(int(h.Chunk))

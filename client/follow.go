@@ -30,6 +30,9 @@ func Follow(ctx context.Context, data, control comm.Conn, p *plan.Pipeline, have
 	if shadow == nil {
 		return nil, false, fmt.Errorf("follow job %q: %w", p.Spec.Name, ErrNoShadow)
 	}
+	if have != nil && have.Submission != 0 && uint64(have.Submission) != p.Submission {
+		have = nil
+	}
 	f := newFetcher(data, control, p, role.Slots+optim.Point(shadow.Slot), readerName())
 	f.follows = &following{shadow: shadow, had: have}
 	if newest, err = f.fetch(ctx); err != nil {

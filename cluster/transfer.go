@@ -41,7 +41,7 @@ func newTransfers(r *jobRun) *transfers {
 // handle takes a request for a piece, or an answer.
 func (t *transfers) handle(subject string, m *wire.Message) {
 	switch {
-	case comm.Allowed(subject, &m.Header) != nil || m.Job != t.job.rec.Name:
+	case comm.Allowed(subject, &m.Header) != nil || m.Job != t.job.rec.Name || m.OtherSubmission(t.job.pipe.Submission):
 	case m.Kind == wire.AskPiece:
 		t.give(&m.Header)
 	default:
@@ -74,7 +74,7 @@ func (t *transfers) give(q *wire.Header) {
 
 func (t *transfers) send(conn comm.Conn, to string, h wire.Header, tail []byte) {
 	o := &t.job.node.opts
-	h.Job, h.Worker = t.job.rec.Name, o.Name
+	h.Job, h.Submission, h.Worker = t.job.rec.Name, t.job.pipe.Submission, o.Name
 	if err := conn.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, tail); err != nil {
 		t.job.log.Debug("not sent", "kind", h.Kind, "err", err)
 	}

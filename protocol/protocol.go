@@ -22,7 +22,8 @@ import (
 // number of phases. In a job with fragments each of them is a phase.
 type Terms struct {
 	Job         string
-	Federated   bool // which numerics version counts
+	Submission  uint64 // ID of the job's submission; 0: the job was not submitted
+	Federated   bool   // which numerics version counts
 	Layout      *layout.Layout
 	Shards      int
 	Ranks       int

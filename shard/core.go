@@ -102,7 +102,7 @@ func (c *core) holds(m *wire.Message) wire.Code {
 }
 
 func (c *core) header(k wire.Kind) wire.Header {
-	return wire.Header{Kind: k, Job: c.cfg.Job, Timeline: c.led.Timeline, Shard: uint32(c.cfg.ID), Epoch: c.cfg.Epoch, View: c.led.View}
+	return wire.Header{Kind: k, Job: c.cfg.Job, Submission: c.cfg.Submission, Timeline: c.led.Timeline, Shard: uint32(c.cfg.ID), Epoch: c.cfg.Epoch, View: c.led.View}
 }
 
 func (c *core) toWorker(w string, h wire.Header, tail []byte) {

@@ -154,7 +154,7 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	defer m.Release()
 	h.enter(now)
 	switch {
-	case m.Job != h.cfg.Job:
+	case m.Job != h.cfg.Job, m.OtherSubmission(h.cfg.Submission):
 	case m.Kind == wire.News:
 		if h.led.NoteExists(m.Seq); m.Seq >= h.led.LeadAt { // else of a coordinator that was replaced
 			h.heard, h.called = now, now+time.Second

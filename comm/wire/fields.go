@@ -81,6 +81,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.uint("at", h.At)
 	e.uint("rs", h.Resets)
 	e.uint("ru", h.Run)
+	e.uint("su", h.Submission)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
 	return e.buf.Bytes()[end:], e.buf.Bytes()[:end]
@@ -259,6 +260,8 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.At = d.uint(math.MaxUint64)
 	case "ru":
 		h.Run = d.uint(math.MaxUint64)
+	case "su":
+		h.Submission = d.uint(math.MaxUint64)
 	case "rs":
 		h.Resets = d.uint(math.MaxUint64)
 	default:

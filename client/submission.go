@@ -1,0 +1,89 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"tributary/comm/wire"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+var (
+	// ErrResubmitted ends a worker or a reader whose job was deleted: its name now belongs to another submission.
+	ErrResubmitted = errors.New("was deleted and submitted again")
+	// ErrAmended ends a worker that was absent while its job was stopped and given another number of steps.
+	ErrAmended = errors.New("was changed while this worker was disconnected")
+)
+
+// resubmittedAfter is how long a process must hear only another submission before it concludes that its own was deleted.
+// One message proves nothing: a server that was paused may still send messages of a deleted job. The coordinator of a
+// live job sends a message every 200 ms.
+const resubmittedAfter = 2 * time.Second
+
+// submissionFilter passes the messages of one submission, and detects that another one has taken the job's name.
+type submissionFilter struct {
+	id         uint64        // 0: unknown, and every message passes
+	otherSince time.Duration // when the first message of another submission came after the last one that passed; 0: none did
+}
+
+// pass reports whether a message may be handled. The error wraps [ErrResubmitted].
+func (f *submissionFilter) pass(h *wire.Header, now time.Duration) (bool, error) {
+	switch {
+	case !h.OtherSubmission(f.id):
+		f.otherSince = 0
+		return true, nil
+	case f.otherSince == 0:
+		f.otherSince = max(now, 1)
+	case now-f.otherSince >= resubmittedAfter:
+		return false, fmt.Errorf("job %q %w (submission %v, was %v): restart this process to use the new job",
+			h.Job, ErrResubmitted, job.SubmissionID(h.Submission), job.SubmissionID(f.id))
+	}
+	return false, nil
+}
+
+// accepts reports whether a message belongs to the session's submission. A session that was not configured for a
+// submission takes that of the coordinator which admits it.
+func (s *Session) accepts(h *wire.Header) bool {
+	if s.plan == nil && s.cfg.Submission == 0 && h.Submission != 0 {
+		if h.OtherSubmission(s.submission.id) {
+			s.led = ledger.Follower{} // these decisions were those of another job
+		}
+		s.submission.id = h.Submission
+	}
+	ok, err := s.submission.pass(h, s.now)
+	if ok {
+		s.quietSince = s.now
+	} else if err != nil {
+		s.abandon(err)
+	}
+	return ok
+}
+
+// askIfQuiet asks for decisions when nothing has come for a while. The job that has the name now may have finished,
+// and its coordinator then answers questions but no heartbeats.
+func (s *Session) askIfQuiet() {
+	if s.inc != 0 && s.now-s.quietSince >= resubmittedAfter && s.Err() == nil {
+		h := s.header(wire.AskNews)
+		s.quietSince, h.Seq = s.now, s.led.N+1
+		s.toCoord(h, nil)
+	}
+}
+
+// checkAmended ends the session if the record with which it is admitted again has another number of steps. Otherwise it
+// would hold ranks for steps that it does not compute.
+func (s *Session) checkAmended(record []byte) {
+	if p, err := plan.Open(record); err == nil && p.Steps != s.plan.Steps {
+		s.abandon(fmt.Errorf("job %q %w (%d steps, was %d): restart this process", s.cfg.Job, ErrAmended, s.made(p.Steps), s.made(s.plan.Steps)))
+	}
+}
+
+// abandon ends the session and its heartbeats, and gives up its contributions.
+func (s *Session) abandon(why error) {
+	if s.err == nil {
+		s.err, s.inc = why, 0
+		s.keep(func(*contribution) (bool, error) { return false, why })
+	}
+}
