@@ -1,11 +1,8 @@
 package comm
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -49,28 +46,4 @@ func (c *natsConn) refused(err error) {
 	}
 	c.nc.Close()
 	r.tell(fmt.Errorf("the broker at %s refuses this client: %w", c.url, err))
-}
-
-// redialer closes the connection before when it makes a new one: nats.go forgets those on
-// which a server has refused the credentials.
-type redialer struct {
-	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	mu   sync.Mutex
-	last net.Conn // guarded by mu
-}
-
-// Dial implements nats.CustomDialer.
-func (d *redialer) Dial(network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
-	defer cancel()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.last != nil {
-		d.last.Close()
-	}
-	var err error
-	if d.last, err = d.dial(ctx, network, address); err != nil {
-		d.last = nil
-	}
-	return d.last, err
 }

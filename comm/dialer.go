@@ -1,0 +1,99 @@
+package comm
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// socket is a connection to a broker that counts its successful reads.
+type socket struct {
+	net.Conn
+	address string // as it was dialled
+	reads   atomic.Uint64
+	// silentAt is the number of reads at which the broker was found to be silent. The next read ends that state.
+	silentAt atomic.Uint64
+}
+
+func (s *socket) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	if n > 0 {
+		s.reads.Add(1)
+	}
+	return n, err
+}
+
+// redialer makes the sockets of one NATS connection, one after the other. It closes the previous socket, because
+// nats.go forgets those on which a server has refused the credentials.
+type redialer struct {
+	find    func(context.Context) (string, error) // if set, its answer replaces the address
+	current atomic.Pointer[socket]
+	dialing atomic.Bool
+
+	mu         sync.Mutex
+	avoided    string    // the address of a silent broker; guarded by mu
+	avoidUntil time.Time // guarded by mu
+}
+
+// Dial implements nats.CustomDialer.
+func (d *redialer) Dial(network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
+	defer cancel()
+	d.dialing.Store(true)
+	defer d.dialing.Store(false)
+	if last := d.current.Swap(nil); last != nil {
+		last.Close()
+	}
+	if d.find != nil {
+		var err error
+		if address, err = d.find(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if d.avoids(address) {
+		return nil, fmt.Errorf("the broker at %s was silent a moment ago", address)
+	}
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	s := &socket{Conn: conn, address: address}
+	d.current.Store(s)
+	return s, nil
+}
+
+// leave closes a socket, so that nats.go connects again, and refuses its address for a moment.
+func (d *redialer) leave(s *socket) {
+	d.mu.Lock()
+	d.avoided, d.avoidUntil = s.address, time.Now().Add(dialTimeout)
+	d.mu.Unlock()
+	s.Close()
+}
+
+func (d *redialer) avoids(address string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return address == d.avoided && time.Now().Before(d.avoidUntil)
+}
+
+// connecting reports whether the dialer, which may be nil, waits for a broker's greeting. nats.go holds the lock of its
+// connection meanwhile, so every call of it would block for as long as the broker is silent.
+func (d *redialer) connecting() bool {
+	if d == nil {
+		return false
+	}
+	s := d.current.Load()
+	return d.dialing.Load() || s != nil && s.reads.Load() == 0
+}
+
+// silent reports whether the watchdog has found the current broker to be silent. The dialer may be nil.
+func (d *redialer) silent() bool {
+	if d == nil {
+		return false
+	}
+	s := d.current.Load()
+	return s != nil && s.silentAt.Load() == s.reads.Load()
+}

@@ -1,0 +1,184 @@
+package comm
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+)
+
+// A broker that stops answering is left after probeAfter + greetingGrace, plus at most one watchEvery.
+const (
+	watchEvery    = 250 * time.Millisecond
+	pingAfter     = 750 * time.Millisecond // without a byte from the broker
+	probeAfter    = 1500 * time.Millisecond
+	greetingGrace = 1500 * time.Millisecond // for the current broker, after another one has greeted
+	probeTimeout  = 3 * time.Second
+	// findTries is how often Options.Find is asked for another broker. It may answer with any of them.
+	findTries = 8
+)
+
+// watchdog moves a connection away from a broker that keeps it open and sends nothing, as after a power failure.
+//
+// An unanswered ping proves nothing, because on a slow link it waits behind megabytes. So the watchdog opens new
+// connections to all brokers, and leaves the current one only if it sends no greeting although another one does.
+// A slow link delays all greetings alike.
+type watchdog struct {
+	nc      *nats.Conn
+	dialer  *redialer
+	log     *slog.Logger
+	pinging atomic.Bool
+	known   atomic.Pointer[[]string] // URLs of all brokers; nats.go cannot be asked while a write blocks
+}
+
+// run watches until closed is closed.
+func (w *watchdog) run(closed <-chan struct{}) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { <-closed; cancel() }()
+	tick := time.NewTicker(watchEvery)
+	defer tick.Stop()
+	w.noteBrokers()
+	var watched *socket
+	var reads uint64
+	for heard := time.Now(); ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		s := w.dialer.current.Load()
+		if s == nil {
+			continue
+		}
+		if n := s.reads.Load(); s != watched || n != reads || n == 0 {
+			if s != watched {
+				w.ping() // a new broker may know others
+			}
+			watched, reads, heard = s, n, time.Now()
+			continue
+		}
+		quiet := time.Since(heard)
+		if quiet >= pingAfter-watchEvery/2 {
+			w.ping()
+		}
+		if quiet >= probeAfter-watchEvery/2 && w.check(ctx, s, reads) {
+			heard = time.Now()
+		}
+	}
+}
+
+func (w *watchdog) noteBrokers() {
+	urls := w.nc.Servers()
+	w.known.Store(&urls)
+}
+
+// ping makes the broker send something, unless a ping is under way.
+func (w *watchdog) ping() {
+	if w.pinging.Swap(true) {
+		return
+	}
+	go func() { // ends with the answer, the connection or the timeout
+		defer w.pinging.Store(false)
+		w.noteBrokers()
+		_ = w.nc.FlushTimeout(closeTimeout) // the socket counts the answer
+	}()
+}
+
+// check probes the broker of a socket that has been quiet since a number of reads. It reports whether that broker
+// answers; if not, it marks the socket as silent, and leaves it if another broker answers.
+func (w *watchdog) check(ctx context.Context, s *socket, reads uint64) bool {
+	ctx, cancel := context.WithCancel(ctx)
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	defer cancel()
+	began := time.Now()
+	own, other := make(chan struct{}), make(chan struct{}, 1)
+	probes.Go(func() {
+		if greets(ctx, s.RemoteAddr().String()) {
+			close(own)
+		}
+	})
+	probes.Go(func() {
+		for _, address := range w.others(ctx, s) {
+			probes.Go(func() {
+				if address != s.address && greets(ctx, address) {
+					select {
+					case other <- struct{}{}:
+					default:
+					}
+				}
+			})
+		}
+	})
+	// Ticks are counted instead of time, so that a pause of this process does not count against the broker.
+	tick := time.NewTicker(watchEvery)
+	defer tick.Stop()
+	alternative := false
+	for left := probeTimeout; left > 0; {
+		select {
+		case <-own:
+			s.silentAt.Store(0)
+			return true
+		case <-other:
+			if !alternative {
+				alternative, left = true, max(greetingGrace, 3*time.Since(began))
+			}
+		case <-tick.C:
+			left -= watchEvery
+		case <-ctx.Done():
+			return true
+		}
+		if s.reads.Load() != reads || w.dialer.current.Load() != s {
+			return true
+		}
+	}
+	if s.silentAt.Swap(reads) != reads || alternative {
+		w.log.Warn("the broker is silent", "addr", s.address, "another answers", alternative)
+	}
+	if alternative {
+		w.dialer.leave(s)
+	}
+	return false
+}
+
+// others returns the addresses of the brokers that the connection could move to. They may include that of s.
+func (w *watchdog) others(ctx context.Context, s *socket) (addresses []string) {
+	if w.dialer.find != nil {
+		for i := 0; i < findTries && ctx.Err() == nil; i++ {
+			if address, err := w.dialer.find(ctx); err == nil && address != s.address {
+				return []string{address}
+			}
+		}
+		return nil
+	}
+	for _, known := range *w.known.Load() {
+		u, err := url.Parse(known)
+		if err != nil {
+			continue
+		}
+		hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // a broker whose name is gone is no alternative
+		for _, host := range hosts {
+			addresses = append(addresses, net.JoinHostPort(host, u.Port()))
+		}
+	}
+	slices.Sort(addresses)
+	return slices.Compact(addresses)
+}
+
+// greets reports whether the broker at an address sends its greeting on a new connection before ctx ends.
+func greets(ctx context.Context, address string) bool {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	n, _ := conn.Read(make([]byte, 4<<10))
+	return n > 0
+}

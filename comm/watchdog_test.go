@@ -1,0 +1,124 @@
+package comm_test
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"tributary/comm"
+)
+
+// valve is a proxy in front of a broker that can hold back bytes while its connections stay open.
+type valve struct {
+	address  string
+	up, down sync.RWMutex  // locked while nothing passes in that direction
+	accepted chan struct{} // one for each connection
+}
+
+func newValve(t *testing.T) *valve {
+	to := startServer(t, -1).Addr().String()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	v := &valve{address: l.Addr().String(), accepted: make(chan struct{}, 1000)}
+	go func() { // ends with the listener
+		for {
+			near, err := l.Accept()
+			if err != nil {
+				return
+			}
+			v.accepted <- struct{}{}
+			if far, err := net.Dial("tcp", to); err == nil {
+				go pass(near, far, &v.up)
+				go pass(far, near, &v.down)
+			}
+		}
+	}()
+	return v
+}
+
+func pass(from, to net.Conn, gate *sync.RWMutex) {
+	defer to.Close()
+	for b := make([]byte, 32<<10); ; {
+		n, err := from.Read(b)
+		gate.RLock()
+		_, werr := to.Write(b[:n])
+		gate.RUnlock()
+		if err != nil || werr != nil {
+			return
+		}
+	}
+}
+
+// dialFirst connects to the first of two brokers. The pings of nats.go are off, so only the watchdog can end the connection.
+func dialFirst(t *testing.T, first, second *valve, byGossip bool) (comm.Conn, <-chan bool) {
+	states := make(chan bool, 10)
+	o := comm.Options{URL: first.address + "," + second.address, OnState: func(up bool) { states <- up },
+		Extra: []nats.Option{nats.DontRandomize(), nats.PingInterval(time.Hour), nats.Timeout(time.Minute)}}
+	if byGossip {
+		var asked atomic.Int64
+		o.Find = func(context.Context) (string, error) { return []*valve{second, first}[asked.Add(1)%2].address, nil }
+	}
+	c := dial(t, o)
+	t.Cleanup(func() { c.Close() })
+	next(t, first.accepted)
+	return c, states
+}
+
+func TestSilentBrokerIsLeft(t *testing.T) {
+	t.Parallel()
+	for name, byGossip := range map[string]bool{"listed": false, "found by gossip": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			first, second := newValve(t), newValve(t)
+			c, states := dialFirst(t, first, second, byGossip)
+			first.down.Lock()
+			defer first.down.Unlock()
+			began := time.Now()
+			if next(t, states) || !next(t, states) || comm.Raw(c).ConnectedAddr() != second.address {
+				t.Errorf("connected to %q, want %s", comm.Raw(c).ConnectedAddr(), second.address)
+			}
+			t.Logf("moved after %v", time.Since(began))
+		})
+	}
+}
+
+// Pings wait behind an upload on a slow link, but its broker still greets new connections.
+func TestSlowLinkIsKept(t *testing.T) {
+	t.Parallel()
+	first, second := newValve(t), newValve(t)
+	c, states := dialFirst(t, first, second, false)
+	first.up.Lock()
+	defer first.up.Unlock()
+	next(t, first.accepted)
+	next(t, first.accepted) // the second probe shows that the first one has ended
+	if len(states) > 0 || !c.Connected() {
+		t.Errorf("the connection was given up")
+	}
+}
+
+// If no broker answers, the link may be at fault: the connection stays, and reports that it does not work.
+func TestAllBrokersSilent(t *testing.T) {
+	t.Parallel()
+	first, second := newValve(t), newValve(t)
+	c, states := dialFirst(t, first, second, false)
+	first.down.Lock()
+	second.down.Lock()
+	defer second.down.Unlock()
+	next(t, first.accepted)
+	next(t, first.accepted)
+	if c.Connected() {
+		t.Error("a silent broker counts as connected")
+	}
+	first.down.Unlock()
+	if err := c.Flush(t.Context()); err != nil || len(states) > 0 || !c.Connected() {
+		t.Errorf("after the silence: %v, %d changes of state, connected: %t", err, len(states), c.Connected())
+	}
+}
