@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"tributary/cluster/authority"
 	"tributary/cluster/authority/authoritytest"
@@ -43,6 +44,38 @@ func TestThreeBrokers(t *testing.T) {
 		n := buckets.Add(1)
 		return open(t, c[n%3].connect(t), authority.JetStreamOptions{Bucket: fmt.Sprint("b", n)})
 	}, inParallel)
+}
+
+// A watch of a replicated bucket learns of changes from their writers, and seldom asks while nothing changes.
+func TestIdleWatchSeldomAsks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: a watch on three brokers runs without -short")
+	}
+	t.Parallel()
+	c := startTrio(t)
+	nc, observer := c[0].connect(t), c[0].connect(t)
+	a, writer := open(t, nc, authority.JetStreamOptions{}), open(t, observer, authority.JetStreamOptions{})
+	entries, err := a.Watch(t.Context(), "job.")
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-entries // the marker
+	began, before := time.Now(), nc.Stats().OutMsgs
+	poll(t, "the watch has asked six times", func() bool { return nc.Stats().OutMsgs-before >= 6 })
+	if took := time.Since(began); took < time.Second { // a slow machine only makes it longer
+		t.Errorf("six requests in %v", took)
+	}
+	announced, err := observer.SubscribeSync("$KV.tributary.changed.job.a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rev := cas(t, writer, authority.Op{Key: "job.a"})
+	if _, err := announced.NextMsg(time.Minute); err != nil {
+		t.Errorf("the change was not announced: %v", err)
+	}
+	if e := <-entries; e.Revision != rev {
+		t.Errorf("got %+v, want revision %d", e, rev)
+	}
 }
 
 // TestReopen: a new store repeats no revision of the lost one.

@@ -91,6 +91,7 @@ func (j *JetStream) commit(ctx context.Context, ops []Op, nonce string) (uint64,
 		switch {
 		case err == nil:
 			j.saw(rev)
+			j.announce(ops)
 			return rev, nil
 		case errors.Is(err, ErrConflict), errors.Is(err, ErrAmbiguous), errors.Is(err, ErrStoreLost):
 			return 0, err
