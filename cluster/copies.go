@@ -72,28 +72,6 @@ func (d *hostDriver) fetch(p ledger.Part, from string) {
 	})
 }
 
-// A server audits the copies of finished jobs soon after it has started them, and then now and again.
-const (
-	auditAfter = time.Second
-	auditEvery = time.Hour
-)
-
-// auditFinished has lost copies of finished jobs replaced, one job at a time, until ctx ends.
-func (n *Node) auditFinished(ctx context.Context) {
-	for pause := auditAfter; admin.Pause(ctx, pause); pause = auditEvery {
-		for _, r := range n.runs() {
-			d := r.host.Load()
-			if d == nil {
-				continue
-			}
-			d.call((*host.Host).Audit)
-			for busy := true; busy && admin.Pause(d.ctx, 100*time.Millisecond); {
-				d.look(func(h *host.Host) { busy = h.Auditing() })
-			}
-		}
-	}
-}
-
 // bring waits while a file is being fetched, and returns why it is not in the folder then.
 func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 	for {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tributary/cluster/admin"
@@ -22,16 +23,18 @@ type hostDriver struct {
 	ctx     context.Context // of everything that it starts
 	start   time.Time
 	work    sync.WaitGroup
-	stirred chan struct{} // ends the sleep of a finished job
+	stirred chan struct{} // ends the sleep of a job that has ended
 	files   *transfers
+	resting atomic.Bool // as the host last said
 
 	mu       sync.Mutex
 	h        *host.Host    // guarded by mu, as all below
 	shards   map[int]*task // the last of each that was started
 	coord    *task
-	listing  bool // the folder is being listed,
-	relist   bool // and is to be again
-	failures int  // of shards
+	listing  bool          // the folder is being listed,
+	relist   bool          // and is to be again
+	failures int           // of shards
+	woken    chan struct{} // closed when the rest ends; nil unless the job rests
 }
 
 // task is a goroutine that can be stopped. The nil task has ended.
@@ -62,7 +65,8 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	o, name := &r.node.opts, r.rec.Name
 	ctx, cancel := context.WithCancel(ctx)
 	d := &hostDriver{job: r, ctx: ctx, start: time.Now(), stirred: make(chan struct{}, 1), shards: map[int]*task{}, files: newTransfers(r)}
-	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners, Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine}, 0)
+	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners, Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true}, 0)
+	defer r.node.outbox.remove(d)
 	defer d.work.Wait()
 	defer d.look(func(*host.Host) { cancel() }) // nothing is started after that
 	if err := r.folder().CleanAll(); err != nil {
@@ -151,7 +155,9 @@ func (d *hostDriver) call(f func(*host.Host, time.Duration) []host.Out) bool {
 	for _, x := range f(d.h, time.Since(d.start)) {
 		d.doLocked(x)
 	}
-	if !d.h.Asleep() {
+	if d.noteRestLocked(); d.h.Asleep() {
+		d.job.node.outbox.remove(d)
+	} else {
 		signal(d.stirred)
 	}
 	return true
@@ -170,6 +176,9 @@ func (d *hostDriver) doLocked(x host.Out) {
 	switch x.Kind {
 	case host.ToServers:
 		x.H.Text = ownVersions
+		if r.node.outbox.put(d, &x.H, x.Tail); x.Repeats {
+			return
+		}
 		if err := r.node.opts.Control.Publish(comm.ServersSubject(r.rec.Name, x.H.Worker), &x.H, x.Tail); err != nil {
 			r.log.Debug("not sent", "kind", x.H.Kind, "err", err)
 		}

@@ -22,10 +22,13 @@ type loop[Out any] struct {
 	calls chan func() []Out // what other goroutines want done
 	busy  busy
 	asked atomic.Int64 // when somebody last wanted an answer
+	// rests, if set, reports whether the machine needs no ticks until its next message or call, or until stirred.
+	rests   func() bool
+	stirred chan struct{}
 }
 
 func newLoop[Out any](inbox int) *loop[Out] {
-	return &loop[Out]{start: time.Now(), inbox: make(chan *wire.Message, inbox), calls: make(chan func() []Out, 64)}
+	return &loop[Out]{start: time.Now(), inbox: make(chan *wire.Message, inbox), calls: make(chan func() []Out, 64), stirred: make(chan struct{}, 1)}
 }
 
 func (l *loop[Out]) now() time.Duration { return time.Since(l.start) }
@@ -63,18 +66,34 @@ func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 // one, comes before every tick. What is left in the inbox then is dropped; the process that sent
 // it asks again.
 func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), early func()) error {
-	tick := time.NewTicker(50 * time.Millisecond)
+	const every = 50 * time.Millisecond
+	tick, stopped := time.NewTicker(every), false
 	defer tick.Stop()
+	restart := func() {
+		if stopped {
+			stopped = false
+			l.rests() // which brings the machine's clock up to date
+			tick.Reset(every)
+		}
+	}
 	for {
 		select {
+		case <-l.stirred:
+			restart()
 		case x := <-l.inbox:
+			restart()
 			l.busy.do(l.now, func() { do(m.Handle(x, l.now())) })
 		case <-tick.C:
 			if early != nil {
 				early()
 			}
+			if stopped = l.rests != nil && l.rests(); stopped {
+				tick.Stop()
+				continue
+			}
 			l.busy.do(l.now, func() { do(m.Tick(l.now())) })
 		case f := <-l.calls:
+			restart()
 			l.busy.do(l.now, func() { do(f()) })
 		case <-ctx.Done():
 			return nil

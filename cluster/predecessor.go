@@ -13,30 +13,48 @@ import (
 	"tributary/cluster/authority"
 )
 
-// takeLease takes the lease on the node's name. It ends that of a predecessor in the same folder
-// at once, and waits for any other to expire.
+// takeLease takes the lease on the node's name. It ends that of a predecessor in the same folder at once, and waits for
+// any other to expire. While the store does not answer, the holder cannot renew its lease either. So that time does not
+// count, and afterwards the holder has the whole time to live to take its lease again.
 func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
-	for deadline := time.Now().Add(4 * n.opts.LeaseTTL); ; {
-		lease, err := n.opts.Auth.Lease(ctx, admin.NodePrefix+n.opts.Name, n.says(), n.opts.LeaseTTL)
-		if err == nil {
-			n.second.Store(false)
-			return lease, nil
+	const pause = 200 * time.Millisecond
+	ttl, holder := n.opts.LeaseTTL, ""
+	var held, unanswered time.Duration // for how long the store has shown a holder, and has not answered
+	var vacantFrom time.Time           // before that, a missing lease says nothing about its holder
+	for {
+		began := time.Now()
+		found, err := n.endPredecessor(ctx)
+		if time.Since(began) > ttl/3 && holder != "" {
+			vacantFrom = time.Now().Add(ttl)
 		}
-		holder := ""
-		if errors.Is(err, authority.ErrConflict) {
-			if holder, err = n.endPredecessor(ctx); holder == "" && err == nil {
-				continue
+		if errors.Is(err, authority.ErrNotFound) {
+			err = nil
+		}
+		if err == nil && found == "" && time.Now().After(vacantFrom) {
+			var lease authority.Lease
+			if lease, err = n.opts.Auth.Lease(ctx, admin.NodePrefix+n.opts.Name, n.says(), ttl); err == nil {
+				n.second.Store(false)
+				return lease, nil
 			}
 		}
-		switch over := time.Now().After(deadline); {
-		case over && holder != "":
-			return nil, fmt.Errorf("node %s: its name is in use by another live process (%s); stop that one, or choose another --name", n.opts.Name, holder)
-		case over || errors.Is(err, authority.ErrStoreLost):
-			return nil, fmt.Errorf("node %s: no lease for its name: %w", n.opts.Name, err)
-		case holder != "" && !n.second.Swap(true):
-			n.opts.Logger.Warn("waiting for another process of this name to end; a copied folder needs another --name", "node", n.opts.Name, "other", holder)
+		switch {
+		case errors.Is(err, authority.ErrConflict): // another process was faster, and the next read names it
+		case err != nil:
+			if unanswered += time.Since(began) + pause; unanswered > max(n.opts.Wait, 4*ttl) || errors.Is(err, authority.ErrStoreLost) {
+				return nil, fmt.Errorf("node %s: no lease for its name: %w", n.opts.Name, err)
+			}
+			if holder != "" {
+				vacantFrom = time.Now().Add(pause + ttl)
+			}
+		case found != "":
+			if holder, held = found, held+pause+min(time.Since(began), ttl/3); held > 4*ttl {
+				return nil, fmt.Errorf("node %s: its name is in use by another live process (%s); stop that one, or choose another --name", n.opts.Name, holder)
+			}
+			if !n.second.Swap(true) {
+				n.opts.Logger.Warn("waiting for another process of this name to end; a copied folder needs another --name", "node", n.opts.Name, "other", holder)
+			}
 		}
-		if !admin.Pause(ctx, 200*time.Millisecond) {
+		if !admin.Pause(ctx, pause) {
 			return nil, ctx.Err()
 		}
 	}

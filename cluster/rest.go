@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
+	"tributary/cluster/host"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -19,7 +20,7 @@ import (
 // checkpoint under its old epoch, as if it had never been away. If the job goes on,
 // all shards start anew.
 
-// restAfter is how long after the last question a part of a finished job goes to rest. Tests
+// restAfter is how long after the last question a part of a job that has ended goes to rest. Tests
 // have less time.
 var restAfter = 10 * time.Second
 
@@ -162,4 +163,31 @@ func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, e
 		return watch.News{}, err
 	}
 	return h.Since(since, d.met.Source), nil
+}
+
+// noteRestLocked tells the shards here whether a stopped or halted job rests. They keep their memory meanwhile.
+func (d *hostDriver) noteRestLocked() {
+	switch resting := d.h.Resting(); {
+	case resting == d.resting.Swap(resting):
+	case resting:
+		d.woken = make(chan struct{})
+	default:
+		close(d.woken)
+		d.woken = nil
+	}
+}
+
+// untilAwake waits while a stopped or halted job rests. It reports false if ctx ends first.
+func (d *hostDriver) untilAwake(ctx context.Context) bool {
+	if !d.resting.Load() {
+		return true
+	}
+	var woken chan struct{}
+	if d.look(func(*host.Host) { woken = d.woken }); woken != nil {
+		select {
+		case <-woken:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
 }

@@ -58,6 +58,17 @@ func (c *Calls) Call(n uint64, now time.Duration) bool {
 	return true
 }
 
+// Delay moves the times by a while in which no learner could be heard.
+func (c *Calls) Delay(by time.Duration) {
+	c.began += by
+	if c.calledAt != 0 {
+		c.calledAt += by
+	}
+	if c.quorumAt != 0 {
+		c.quorumAt += by
+	}
+}
+
 // calledAtOnce is the number of rounds that may be called and not closed.
 const calledAtOnce = 2
 

@@ -37,7 +37,10 @@ type office struct {
 	revision uint64
 }
 
-const timeout = 2 * time.Second
+const (
+	timeout    = 2 * time.Second
+	longestGap = roster.LongestGap
+)
 
 // newOffice has two workers to wait for, four ranks and two shards.
 func newOffice(t *testing.T, change func(*Config)) *office {

@@ -11,7 +11,7 @@ const recallAgain = time.Second
 
 // decide proposes the first decision that is due, if none is in flight.
 func (c *Coordinator) decide(now time.Duration) {
-	if c.pending != nil {
+	if c.pending != nil || c.outdated(now) {
 		return
 	}
 	d := c.due(now)

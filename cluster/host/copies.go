@@ -55,6 +55,7 @@ func (h *Host) list() {
 // also calls it when a shard has saved one.
 func (h *Host) Listed(timeline uint64, files roster.Files, now time.Duration) []Out {
 	h.enter(now)
+	h.noticeFiles(files)
 	h.files, h.listed, h.listedIn = files, true, timeline
 	return h.changed()
 }

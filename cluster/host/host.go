@@ -25,6 +25,8 @@ type Config struct {
 	// OneMachine says that the job's servers share a disk, and end together: nothing is copied
 	// or moved.
 	OneMachine bool
+	// Echo says that the host receives its own heartbeats, see [roster.Listener].
+	Echo bool
 }
 
 // OutKind says what the driver must do with an [Out].
@@ -55,6 +57,8 @@ type Out struct {
 	Part   ledger.Part
 	From   string
 	Silent time.Duration // Lead: how long the server of the coordinator before has been
+	// Repeats says of ToServers that the heartbeat has no news, and can wait for the one that the server sends for all jobs.
+	Repeats bool
 }
 
 // Host is the state machine. Its outputs belong to the caller.
@@ -69,6 +73,11 @@ type Host struct {
 	election
 	copies
 
+	listener roster.Listener
+	cutOff   bool // the broker was away at the last tick
+	resting  bool
+	restedAt time.Duration
+
 	now    time.Duration
 	seq    uint64
 	said   roster.Beat // the last heartbeat
@@ -81,8 +90,9 @@ type Host struct {
 
 // New returns a host that will ask for the job's record.
 func New(cfg Config, now time.Duration) *Host {
-	h := &Host{cfg: cfg, servers: roster.New(now), flags: roster.Reopens, shards: map[int]uint64{}, now: now, called: now - lingers}
+	h := &Host{cfg: cfg, servers: roster.New(now), flags: roster.Reopens | roster.Bundles, shards: map[int]uint64{}, now: now, called: now - lingers}
 	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
+	h.listener = roster.NewListener(cfg.Echo, now)
 	h.election = election{heard: now, patience: firstPatience}
 	h.copies = copies{fetches: map[ledger.Part]*fetch{}, damaged: map[heldBy]string{}}
 	return h
@@ -94,20 +104,13 @@ func (h *Host) Ledger() *ledger.State { return &h.led.State }
 // Placement names the owners of the shards.
 func (h *Host) Placement() ledger.Placement { return h.led.Or(h.cfg.Owners) }
 
-// longestGap is how far apart two calls may be of a process that does not stand still.
-const longestGap = 250 * time.Millisecond
-
-// enter begins a call. A time in which the process stood still is nobody's silence.
+// enter begins a call. Time in which the host could not have heard others does not count as their silence.
 func (h *Host) enter(now time.Duration) {
-	if still := now - h.now - longestGap; still > 0 {
-		h.delay(still)
+	if excused := h.listener.Advance(!h.cutOff && !h.resting, now); excused > 0 {
+		h.servers.Delay(excused)
+		h.heard = min(h.heard+excused, now)
 	}
 	h.now, h.outs = now, nil
-}
-
-func (h *Host) delay(d time.Duration) {
-	h.servers.Delay(d)
-	h.heard += d
 }
 
 func (h *Host) out(o Out) { h.outs = append(h.outs, o) }
@@ -115,9 +118,7 @@ func (h *Host) out(o Out) { h.outs = append(h.outs, o) }
 // Tick does what is due at now. Call it every 50 ms or so, unless the host is [Host.Asleep].
 // Without a connection to the broker the silence of others means nothing.
 func (h *Host) Tick(connected bool, now time.Duration) []Out {
-	if !connected {
-		h.delay(min(now-h.now, longestGap))
-	}
+	h.cutOff = !connected
 	h.enter(now)
 	if !h.read {
 		h.led.NoteMissing()
@@ -125,7 +126,7 @@ func (h *Host) Tick(connected bool, now time.Duration) []Out {
 	if h.led.Ask(now, time.Second) > 0 {
 		h.out(Out{Kind: Recall})
 	}
-	if h.read && now >= h.listAt {
+	if h.read && now >= h.listAt && !h.resting {
 		h.list()
 	}
 	return h.settle()
@@ -153,6 +154,7 @@ func (h *Host) settle() []Out {
 func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	defer m.Release()
 	h.enter(now)
+	h.listener.Received()
 	switch {
 	case m.Job != h.cfg.Job, m.OtherSubmission(h.cfg.Submission):
 	case m.Kind == wire.News:
@@ -162,6 +164,7 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 		if h.read && len(m.Tail) > 0 {
 			h.follow(m.Tail)
 		}
+		h.hearBeacon(m)
 	case m.Kind == wire.Serving:
 		if b, err := roster.Decode(&m.Header, m.Tail); err == nil && b.Node != h.cfg.Self.Node {
 			h.hear(b)
@@ -171,6 +174,9 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 }
 
 func (h *Host) hear(b *roster.Beat) {
+	if h.now-h.restedAt > roster.RestGrace {
+		h.endRest()
+	}
 	if was := h.servers.Get(b.Node); was == nil || was.Flags != b.Flags || !slices.Equal(was.Files, b.Files) {
 		h.lookAt = 0
 	}
@@ -240,15 +246,20 @@ func (h *Host) beat() {
 	if h.now < h.calls {
 		b.Flags |= roster.Calls
 	}
-	if was := &h.said; h.now-h.saidAt < roster.BeatEvery && b.Server == was.Server && b.Flags == was.Flags && b.Timeline == was.Timeline && slices.Equal(b.Files, was.Files) {
+	was := &h.said
+	same := b.Server == was.Server && b.Flags == was.Flags && b.Timeline == was.Timeline && slices.Equal(b.Files, was.Files)
+	if same && h.now-h.saidAt < roster.BeatEvery {
 		return
 	}
+	// A heartbeat after a sleep is news, and so is every one to a server of an earlier version.
+	repeats := same && h.now-h.saidAt < 2*roster.BeatEvery &&
+		!slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && !s.Is(roster.Bundles) })
 	h.seq++
 	b.Seq, b.Files = h.seq, slices.Clone(b.Files)
 	h.said, h.saidAt = b, h.now
 	h.servers.Hear(&b, h.now)
 	header, tail := b.Encode(h.cfg.Job)
-	h.out(Out{Kind: ToServers, H: header, Tail: tail})
+	h.out(Out{Kind: ToServers, H: header, Tail: tail, Repeats: repeats})
 }
 
 // Offer says how many bytes of the server's memory other jobs leave to this one.
@@ -268,19 +279,24 @@ func (h *Host) Wake(now time.Duration) []Out {
 }
 
 // Audit has the servers of a finished job tell each other their files, and replace lost copies. Its coordinator
-// and its shards stay at rest.
+// and its shards stay at rest. A stopped or halted job wakes up whole.
 func (h *Host) Audit(now time.Duration) []Out {
 	h.enter(now)
-	if (h.led.Finished || !h.read) && !h.cfg.OneMachine {
-		h.audits = now + callsFor
-	}
+	h.audit()
 	return h.settle()
+}
+
+func (h *Host) audit() {
+	if h.endRest(); (h.led.Finished || !h.read) && !h.cfg.OneMachine {
+		h.audits = h.now + callsFor
+	}
 }
 
 // Auditing reports whether [Host.Audit] is still at work.
 func (h *Host) Auditing() bool { return !h.read && h.now < h.audits || h.led.Finished && h.copying() }
 
 func (h *Host) call() {
+	h.endRest()
 	if h.led.Finished {
 		h.calls = h.now + callsFor
 		h.rouse()
@@ -294,9 +310,11 @@ func (h *Host) rouse() {
 }
 
 // needed reports whether the host has to look after the job.
-func (h *Host) needed() bool { return !h.led.Finished || h.now < max(h.calls, h.called) }
+func (h *Host) needed() bool {
+	return !h.resting && (!h.led.Finished || h.now < max(h.calls, h.called))
+}
 
 // Asleep reports whether the host needs no ticks until the next other call.
 func (h *Host) Asleep() bool {
-	return h.led.Finished && !h.led.Behind() && h.now >= h.called+lingers && (h.calls == 0 || h.now >= h.calls+2*lingers)
+	return h.resting || h.led.Finished && !h.led.Behind() && h.now >= h.called+lingers && (h.calls == 0 || h.now >= h.calls+2*lingers)
 }

@@ -32,6 +32,7 @@ const (
 	Copying                  // it fetches files, with success so far, or looks for those of a finished job
 	Calls                    // it needs the others, although the job has finished
 	Reopens                  // it serves the model of a finished job in place of an earlier process
+	Bundles                  // it understands heartbeats that bundle all jobs, and lets stopped jobs rest
 )
 
 // Is reports whether the flag is set.

@@ -42,6 +42,7 @@ func (w *world) replace(o *coord.Out) uint64 {
 	} else {
 		w.replay.decision(d)
 	}
+	w.auditRollback(d)
 	w.countMoves(d)
 	a.revision++
 	a.record, a.written = o.Tail, a.revision

@@ -18,6 +18,7 @@ type Counts struct {
 	WorkerCrashes  uint64 `json:"worker_crashes"`
 	Leaves         uint64 `json:"leaves"`
 	Replaced       uint64 `json:"replaced"` // a second process took a live worker's name
+	Silences       uint64 `json:"silences"` // of brokers whose connections stayed open
 	ServerCrashes  uint64 `json:"server_crashes"`
 	Deposed        uint64 `json:"deposed"` // a server went on beside its successor
 	CoordRestarts  uint64 `json:"coord_restarts"`
@@ -74,6 +75,7 @@ func (c *Counts) add(o *Counts) {
 	c.LeftLate += o.LeftLate
 	c.Partitions += o.Partitions
 	c.Pauses += o.Pauses
+	c.Silences += o.Silences
 	c.WorkerCrashes += o.WorkerCrashes
 	c.Leaves += o.Leaves
 	c.Replaced += o.Replaced

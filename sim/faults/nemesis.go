@@ -21,6 +21,7 @@ func (w *world) begin() {
 		w.every(f.Pause, func() { w.disturb(n.newest(), false) })
 		w.every(f.Away, n.unmount)
 	}
+	w.silenceBrokers()
 	w.every(f.CoordRestart, func() { w.leader().restartCoord() })
 	w.every(w.plan.Moves.Rebalance, w.rebalance)
 	w.every(f.Full, w.fill)

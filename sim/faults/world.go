@@ -4,7 +4,7 @@
 //
 // A seed draws a [Plan]: a small job and what goes wrong. Messages are lost,
 // repeated, delayed and reordered; nodes are cut off, in one direction or both,
-// and stand still; workers crash, leave, come late and are replaced by a second
+// and stand still; brokers fall silent; workers crash, leave, come late and are replaced by a second
 // process of their name; servers crash, restart from their last cut, and go on
 // beside their successor for a while; they join, leave, stay away and lose their folders, and shards and
 // coordinators move; unfinished cuts are torn and recorded
@@ -122,8 +122,9 @@ type world struct {
 	coordinator string
 	auth        authority
 	audit       audit
-	replay      *replay // audits a job with fragments
-	memory      memory  // that processes share
+	replay      *replay       // audits a job with fragments
+	silentUntil time.Duration // the only broker is silent until then
+	memory      memory        // that processes share
 	detours     detours
 	stopped     bool // somebody asked for it, and the job did
 	resumed     bool // and went on

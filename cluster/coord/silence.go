@@ -1,0 +1,42 @@
+package coord
+
+import "time"
+
+// wake begins a call. It takes the time in which the coordinator could not have heard its peers out of every timeout.
+func (c *Coordinator) wake(now time.Duration) {
+	c.awake = now
+	if c.cutOff != 0 {
+		c.uncopied = 0
+	}
+	excused := c.listener.Advance(c.cutOff == 0 && !c.rest.resting, now)
+	if excused == 0 {
+		return
+	}
+	delay := func(t *time.Duration) { *t = min(*t+excused, now) }
+	delay(&c.started)
+	c.members.Delay(excused)
+	c.servers.Delay(excused)
+	if c.learners != nil {
+		c.learners.calls.Delay(excused)
+	}
+	for _, t := range []*time.Duration{&c.uncopied, &c.stop.alone} {
+		if *t != 0 {
+			delay(t)
+		}
+	}
+	if !c.rest.resting {
+		delay(&c.rest.since)
+	}
+	for _, w := range c.workers {
+		delay(&w.seen)
+	}
+	for i := range c.shards {
+		delay(&c.shards[i].seen)
+	}
+}
+
+// timedOut reports whether a worker has been silent for too long. A short timeout can pass before a dead connection is
+// noticed, so the connection must also have delivered something late in that time.
+func (c *Coordinator) timedOut(w *worker, now time.Duration) bool {
+	return now-w.seen > c.cfg.WorkerTimeout && c.listener.WorkedAfter(w.seen+c.cfg.WorkerTimeout/2)
+}

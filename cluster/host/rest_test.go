@@ -1,0 +1,55 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"tributary/cluster/roster"
+	"tributary/comm/wire"
+	"tributary/ledger"
+)
+
+// A server whose own heartbeats do not come back has not missed the coordinator.
+func TestSilentConnection(t *testing.T) {
+	s := newScene(t, "a", nil)
+	s.listener.Echo = true
+	if s.pass(time.Minute); len(s.took(Lead)) > 0 {
+		t.Error("it runs for coordinator")
+	}
+	s.others = map[string]roster.Files{"a": nil}
+	if s.pass(2 * time.Second); len(s.took(Lead)) != 1 {
+		t.Error("it does not run for coordinator on a working connection")
+	}
+}
+
+// A stopped job rests after its coordinator's last beacon, until a heartbeat or a changed folder wakes it.
+func TestRest(t *testing.T) {
+	for name, wake := range map[string]func(*scene){
+		"heartbeat": func(s *scene) { s.others = map[string]roster.Files{"b": nil} },
+		"file":      func(s *scene) { s.Listed(1, roster.Files{{Part: part}}, s.now) },
+	} {
+		s := newScene(t, "a", nil)
+		s.led.Stopped, s.led.StopAt = true, part.Cut.Step
+		s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: s.led.N, Hi: s.led.N}, nil, nil), s.now)
+		if s.pass(time.Minute); !s.Asleep() || len(s.outs) > 0 {
+			t.Fatalf("at rest it does %+v", s.outs)
+		}
+		wake(s)
+		if s.pass(time.Second); s.Asleep() || len(s.took(ToServers)) == 0 {
+			t.Errorf("a %s does not wake it", name)
+		}
+	}
+}
+
+// Heartbeats without news wait for the server's bundle, unless a server of an earlier version needs them.
+func TestRepeats(t *testing.T) {
+	for flags, want := range map[roster.Flag]bool{roster.Bundles: true, 0: false} {
+		s := newScene(t, "a", nil)
+		h, tail := (&roster.Beat{Server: ledger.Server{Node: "b"}, Flags: flags}).Encode("j")
+		s.Handle(wire.NewMessage(h, tail, nil), s.now)
+		s.pass(roster.BeatEvery)
+		if beats := s.took(ToServers); len(beats) != 1 || beats[0].Repeats != want {
+			t.Errorf("beside a server with flags %d it sends %+v", flags, beats)
+		}
+	}
+}

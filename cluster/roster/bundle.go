@@ -1,0 +1,28 @@
+package roster
+
+import (
+	"encoding/binary"
+
+	"tributary/comm/wire"
+)
+
+// AppendToBundle adds the frame of one job's heartbeat to the tail of a server's heartbeat.
+func AppendToBundle(bundle, frame []byte) []byte {
+	return append(binary.AppendUvarint(bundle, uint64(len(frame))), frame...)
+}
+
+// Unbundle returns the jobs' heartbeats in the tail of a server's heartbeat. Their tails are views of it. It never panics.
+func Unbundle(bundle []byte) (beats []*wire.Message, err error) {
+	for len(bundle) > 0 {
+		n, used := binary.Uvarint(bundle)
+		if used <= 0 || n > uint64(len(bundle)-used) {
+			return nil, ErrBeat
+		}
+		m, err := wire.Decode(bundle[used:used+int(n)], nil)
+		if err != nil || m.Kind != wire.Serving {
+			return nil, ErrBeat
+		}
+		beats, bundle = append(beats, m), bundle[used+int(n):]
+	}
+	return beats, nil
+}

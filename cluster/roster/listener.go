@@ -1,0 +1,49 @@
+package roster
+
+import "time"
+
+const (
+	// LongestGap is the longest time between two calls of a state machine whose process is running: it ticks every 50 ms.
+	LongestGap = 250 * time.Millisecond
+	// echoWithin is the longest time between two messages on a working connection, over which a server receives at least
+	// its own heartbeats.
+	echoWithin = 2*BeatEvery + 100*time.Millisecond
+)
+
+// Listener finds the time in which a process could not have heard its peers, which must not count as their silence. That
+// is when the process was paused, had no connection, or had a connection that delivered nothing.
+type Listener struct {
+	// Echo says that the process receives its own server's heartbeats, so that receiving nothing means a broken connection.
+	Echo bool
+
+	now      time.Duration
+	received time.Duration // when the last message arrived
+	counted  time.Duration // time since then that has counted as silence
+}
+
+// NewListener returns a listener that starts now.
+func NewListener(echo bool, now time.Duration) Listener {
+	return Listener{Echo: echo, now: now, received: now}
+}
+
+// Advance moves the clock to now, and returns how much time the caller must take out of every peer's silence. Once a
+// connection turns out to deliver nothing, that includes all time since its last message.
+func (l *Listener) Advance(connected bool, now time.Duration) (excused time.Duration) {
+	gap := max(0, now-l.now)
+	l.now = now
+	if l.Echo && now-l.received > echoWithin {
+		excused, l.counted = gap+l.counted, 0
+		return excused
+	}
+	if !connected {
+		return gap
+	}
+	l.counted += min(gap, LongestGap)
+	return max(0, gap-LongestGap)
+}
+
+// Received notes that a message has arrived at the time of the last Advance, which proves that the connection works.
+func (l *Listener) Received() { l.received, l.counted = l.now, 0 }
+
+// WorkedAfter reports whether there is evidence that the connection worked after a time.
+func (l *Listener) WorkedAfter(t time.Duration) bool { return !l.Echo || l.received > t }

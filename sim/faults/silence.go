@@ -1,0 +1,82 @@
+package faults
+
+import (
+	"slices"
+	"time"
+
+	"tributary/ledger"
+)
+
+// A silent broker keeps its connections open and delivers nothing, so no process is told that it is cut off.
+
+// leftWithin is how long a process takes at most to leave a silent broker for another.
+const leftWithin = 4 * time.Second
+
+// drawSilence lets brokers fall silent, mostly in plans whose servers are otherwise well, where no rollback is allowed.
+func (p *Plan) drawSilence(d *dice) {
+	f, chance := &p.Faults, 0.1
+	if f.ServerCrash == 0 && f.Partition == 0 && f.Pause == 0 {
+		chance = 0.6
+	}
+	if d.chance(chance) {
+		f.Silence = d.seconds(1, 3)
+	}
+}
+
+// silenceBrokers makes a broker silent now and then. If it is the only one, all processes wait for it. If it is one of
+// three, its clients move to another, which servers survive only if timeouts.replace is longer than that takes.
+func (w *world) silenceBrokers() {
+	mean := w.plan.Faults.Silence
+	if mean == 0 {
+		return
+	}
+	w.after(w.between(mean/2, 2*mean), func() {
+		if w.quiet() {
+			return
+		}
+		replace := w.plan.Moves.Replace
+		only, lasts := replace != 0 && replace < 2*leftWithin || w.chance(0.6), w.between(time.Second, leftWithin)
+		if only {
+			lasts = w.between(time.Second, 25*time.Second)
+			w.silentUntil = w.now + lasts
+		}
+		w.counts.Silences++
+		w.log("broker", "is silent for", uint64(lasts))
+		for _, p := range w.clients() {
+			if only || w.intn(3) == 0 {
+				p.silence(w.now + lasts + w.between(0, 500*time.Millisecond))
+			}
+		}
+		w.after(lasts+2*time.Second, w.silenceBrokers)
+	})
+}
+
+func (p *proc) silence(until time.Duration) { p.deaf, p.mute = max(p.deaf, until), max(p.mute, until) }
+
+// clients are the processes of all servers and workers.
+func (w *world) clients() (all []*proc) {
+	for _, s := range w.processes() {
+		all = append(all, &s.proc)
+	}
+	for _, n := range w.workers {
+		for _, x := range n.procs {
+			all = append(all, &x.proc)
+		}
+	}
+	return all
+}
+
+// auditRollback checks that a decision which is about to stand replaces no server while all servers live.
+func (w *world) auditRollback(d *ledger.Decision) {
+	led := &w.auth.led
+	if d.Kind != ledger.Begin || led.Timeline == 0 || led.Rests() || led.Stopped || d.Paused || w.counts.Partitions > 0 {
+		return
+	}
+	failed := func(n *serverNode) bool {
+		s := n.live()
+		return n.starts > 1 || n.starts == 1 && (s == nil || s.leaving || s.paused > 0)
+	}
+	if !slices.ContainsFunc(w.servers, failed) {
+		w.fail("the job is rolled back to step %d although all servers live", d.Step)
+	}
+}
