@@ -99,12 +99,18 @@ func newAdafactor[T Float](v Values) (Rule[T], error) {
 	case r.eps1 < 0x1p-126:
 		return problem("eps2", "want a first number of 1.2e-38 or more: a float32 holds no smaller one well")
 	}
+	r.declare("adafactor")
+	return r, nil
+}
+
+// declare fills in the slots and the passes.
+func (r *adafactor[T]) declare(name string) {
 	var slots []Slot
 	if r.b1 != 0 {
 		slots = append(slots, Slot{Name: "m"})
 	}
 	r.v, r.r = len(slots), len(slots)+1
-	r.spec = elementWise("adafactor", append(slots, Slot{Name: "v", By: func(t *layout.Tensor) *Slot {
+	r.spec = elementWise(name, append(slots, Slot{Name: "v", By: func(t *layout.Tensor) *Slot {
 		if hasRows(t) {
 			return &adaFactors
 		}
@@ -115,7 +121,6 @@ func newAdafactor[T Float](v Values) (Rule[T], error) {
 		first = append(first, Reduction{Name: "parameters", Op: Sum, Over: Tensor})
 	}
 	r.spec.Phases[0].Passes = []Pass{{Reduce: first}, {Reduce: []Reduction{{Name: "step", Op: Sum, Over: Tensor}}}, {}}
-	return r, nil
 }
 
 // Spec implements [Rule].

@@ -25,9 +25,11 @@ var hyperNames = map[string]string{
 // hyperNamesOf maps names whose meaning differs in one rule. An empty name
 // stands for what follows from the others.
 var hyperNamesOf = map[string]map[string]string{
-	"adafactor":    {"beta1": "beta1"},
-	"oasis":        {"beta2": "beta2"},
-	"ag_nonconvex": {"lambda_": "lambda", "a": "a", "penalty": "penalty", "step": "lr", "L": "", "unpenalized": ""},
+	"adafactor":       {"beta1": "beta1"},
+	"torch_adafactor": {"beta2_decay": "beta2_decay", "d": "d"},
+	"rmsprop":         {"centered": "centered"},
+	"oasis":           {"beta2": "beta2"},
+	"ag_nonconvex":    {"lambda_": "lambda", "a": "a", "penalty": "penalty", "step": "lr", "L": "", "unpenalized": ""},
 }
 
 // ruleName is our name of the rule that a golden file replays.

@@ -47,7 +47,7 @@ var outputs = map[string]string{
 // must be.
 const (
 	ownGolden    = "testdata/golden"
-	minOwnGolden = 108
+	minOwnGolden = 113
 )
 
 // goldenFiles are those to replay: of the folder in TRIBUTARY_GOLDEN, any

@@ -285,6 +285,13 @@ func (r *groups[T]) slots() error {
 			}
 		}
 	}
+	for i := range r.parts {
+		p, names := &r.parts[i], map[string]string{}
+		for si, at := range p.slot {
+			names[p.spec.Slots[si].Name] = r.spec.Slots[at].Name
+		}
+		r.spec.renamed = append(r.spec.renamed, names)
+	}
 	return r.eval()
 }
 
@@ -402,6 +409,9 @@ func (r *groups[T]) Prepare(c int, k *Step) {
 			continue
 		}
 		sub.T, sub.LR, sub.Loss, sub.Examples, sub.Share = k.T, r.rate(p, k.LR), k.Loss, k.Examples, k.Share
+		if i < len(k.Rates) {
+			sub.LR = k.Rates[i]
+		}
 		sub.Model = k.Model[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Next = k.Next[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Reduced = p.reduced(sub.Reduced, k.Reduced, pass)

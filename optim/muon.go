@@ -31,6 +31,7 @@ func init() {
 			number("momentum", 0.95, 0, Below1, "decay rate of the momentum of matrices"),
 			number("weight_decay", 0, 0, inf, "decoupled decay of matrices: w shrinks by lr·weight_decay"),
 			flag("nesterov", true, "look ahead along the momentum"),
+			flag("match_rms_adamw", false, "scale O by 0.2·√max(rows, columns) instead, so that the rates of AdamW fit (arXiv:2502.16982)"),
 			number("aux_lr", 3e-4, 0, inf, "base learning rate of all that is no matrix; the schedule acts on it as on lr"),
 			pair("aux_betas", 0.9, 0.95, "decay rates of its two moments"),
 			number("aux_eps", 1e-10, 0, inf, "added to the root of its second moment"),
@@ -67,6 +68,7 @@ func init() {
 type muon[T Float] struct {
 	lr, momentum, wd float64
 	nesterov         bool
+	matchRMS         bool
 	auxLR            float64
 	aux              adamHyper
 	spec             Spec
@@ -78,6 +80,7 @@ var muonV = Slot{Name: "v"}
 
 func newMuon[T Float](v Values) (Rule[T], error) {
 	r := &muon[T]{lr: v.Float("lr"), momentum: v.Float("momentum"), wd: v.Float("weight_decay"), nesterov: v.Bool("nesterov"), auxLR: v.Float("aux_lr")}
+	r.matchRMS = v.Bool("match_rms_adamw")
 	r.aux = adamHyper{eps: v.Float("aux_eps"), wd: v.Float("aux_weight_decay")}
 	r.aux.b1, r.aux.b2 = v.Pair("aux_betas")
 	r.spec = elementWise("muon", Slot{Name: "m"}, Slot{Name: "v", By: func(t *layout.Tensor) *Slot {
@@ -132,6 +135,9 @@ func (r *muon[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	rows := ts.Info.Len / cols
 	work.factor.copy(work.direction, ts.Reduced[0][0], rows, cols)
 	ts.Coef = append(ts.Coef[:0], math.Sqrt(max(1, float64(rows)/float64(cols))))
+	if r.matchRMS {
+		ts.Coef[0] = 0.2 * math.Sqrt(float64(max(rows, cols)))
+	}
 }
 
 // Apply implements [Rule].

@@ -116,7 +116,14 @@ func (r *shadow[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 func (r *shadow[T]) Apply(pass int, k *Step, s *Span[T]) {
 	r.Rule.Apply(pass, k, s)
 	last := len(r.spec.Phases) - 1
-	if k.Phase != last || pass != len(r.spec.Phases[last].Passes)-1 || r.every == 0 || k.T%r.every != 0 {
+	if k.Phase == last && pass == len(r.spec.Phases[last].Passes)-1 {
+		r.follow(k, s)
+	}
+}
+
+// follow moves the shadow towards the new parameters, if that is due in this update.
+func (r *shadow[T]) follow(k *Step, s *Span[T]) {
+	if r.every == 0 || k.T%r.every != 0 {
 		return
 	}
 	own := s.Slots[r.spec.Shadow.Slot:]

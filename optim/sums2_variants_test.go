@@ -43,6 +43,8 @@ func init() {
 		{name: "adafactor", hyper: h{"warmup_init": true, "eps2": []any{1e-20, 0.1}, "clip_threshold": 2, "decay_rate": -0.5}},
 		// Decay is times the rate, which is relative to the parameters: large ones overshoot.
 		{name: "adafactor", hyper: h{"decay_rate": 0, "beta1": 0.5, "weight_decay": 1}, limit: 100},
+		{name: "torch_adafactor"},
+		{name: "torch_adafactor", hyper: h{"weight_decay": 0.1, "eps": []any{1e-3, 0.1}, "d": 2, "beta2_decay": -0.5}},
 		{name: "muon"},
 		{name: "muon", hyper: h{"weight_decay": 0.1, "aux_weight_decay": 0.1, "nesterov": false}},
 		{name: "muon", hyper: h{"lr": 0, "momentum": 0}},
