@@ -73,6 +73,7 @@ func (s *Session) feed(c *contribution) {
 	f.next = c.Step + 1
 	if !c.Null {
 		c.tails[0] = f.e // until it has been encoded
+		restore := s.holdBack(c, f.e)
 		var back []float32
 		for ci := range s.plan.Layout.Chunks() {
 			r := s.plan.Layout.Chunk(ci)
@@ -83,6 +84,7 @@ func (s *Session) feed(c *contribution) {
 			protocol.DecodePush(back, s.plan.Layout, ci, s.plan.Push, c.bytes[ci], 0)
 			vec.Sub(p, p, back)
 		}
+		restore()
 	}
 	if protocol.SendsResidual(c.Step, s.plan.Steps, s.plan.CutEvery) {
 		c.roles = append(slices.Clip(c.roles), role.Residual)

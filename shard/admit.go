@@ -41,6 +41,9 @@ func (s *Shard) admit(m *wire.Message) (wire.Code, string) {
 	if s.cfg.MaxExamples > 0 && !(m.Examples <= s.cfg.MaxExamples) {
 		return wire.ErrBadShape, fmt.Sprintf("%v examples, beyond federated.max_examples, %v", m.Examples, s.cfg.MaxExamples)
 	}
+	if text := s.checkDirectives(&m.Header); text != "" {
+		return wire.ErrBadShape, text
+	}
 	if m.Encoding != wire.Null {
 		code, text := s.in.check(m)
 		if code == wire.ErrNotFinite {

@@ -38,6 +38,8 @@ type First struct {
 	// Slots name those of the rule whose values follow in Params, each for all parameters.
 	// Others begin as the rule says.
 	Slots []string
+	// Sections are the optimizer state of rows, columns, tensors and the model. Every shard gets all of them.
+	Sections []snapshot.Section
 	// Ask puts requests to servers: [Over] a connection.
 	Ask Asker
 	// Wait is how long servers may be silent; default 30 s. How long it takes in all does
@@ -98,6 +100,10 @@ func (f *First) digest(l *layout.Layout) (string, error) {
 			return "", fmt.Errorf("first %s: tensor %q is %v at element %d: %w", what, t.Name, x[i], (at+i)%l.P-t.Offset, wire.ErrNotFinite)
 		}
 		h.Write(b[:4*len(x)])
+	}
+	for _, s := range f.Sections {
+		h.Write([]byte(s.Name))
+		h.Write(wire.Bytes64(s.F64))
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
@@ -188,6 +194,11 @@ func (s *sending) stream(w *checkpoint.Stream, chunks layout.Range) error {
 			if err := w.Add(&snapshot.Section{Name: name, Range: r, F32: x}); err != nil {
 				return err
 			}
+		}
+	}
+	for i := range s.Sections {
+		if err := w.Add(&s.Sections[i]); err != nil {
+			return err
 		}
 	}
 	return w.Close()

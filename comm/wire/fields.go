@@ -82,6 +82,8 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.uint("rs", h.Resets)
 	e.uint("ru", h.Run)
 	e.uint("su", h.Submission)
+	e.string("lr", string(h.Rates))
+	e.string("un", h.Unused)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
 	return e.buf.Bytes()[end:], e.buf.Bytes()[:end]
@@ -262,6 +264,10 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.Run = d.uint(math.MaxUint64)
 	case "su":
 		h.Submission = d.uint(math.MaxUint64)
+	case "lr":
+		h.Rates = Rates(d.bytes())
+	case "un":
+		h.Unused = string(d.bytes())
 	case "rs":
 		h.Resets = d.uint(math.MaxUint64)
 	default:

@@ -14,7 +14,7 @@ type Use struct {
 
 // Uses are those of all kinds.
 var Uses = [NumKinds]Use{
-	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr rs ru",
+	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr rs ru lr un",
 		"Tail: one chunk of a contribution in one role", "Ack"},
 	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn",
 		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it", ""},

@@ -12,6 +12,8 @@ type Step struct {
 	K     optim.Step
 	ready bool
 	lead  int // number of the role that contributions are weighed by
+
+	unusedBits []byte // see [Directives]
 }
 
 // Scalars are those of step t; nil before [Model.Begin].
@@ -25,6 +27,11 @@ func (m *Model) Scalars(t uint64) *Step {
 // Begin readies the scalars of step t, a phase of update n, and fills them if every shard can
 // do so by itself. Where the aggregation is solved in one place, [Model.Solved] does.
 func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error) {
+	return m.BeginWith(t, n, contributions, Directives{})
+}
+
+// BeginWith is [Model.Begin] for a step about which the ranks gave directives. It copies them.
+func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directives) (*Step, error) {
 	sc, before := &m.steps[t%uint64(len(m.steps))], &m.steps[(t+uint64(len(m.steps))-1)%uint64(len(m.steps))]
 	model := m.model
 	if before != sc && before.ready && before.T+1 == t {
@@ -33,6 +40,10 @@ func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error
 	sc.T, sc.ready = t, true
 	k, phase := &sc.K, m.PhaseOf(t)
 	k.T, k.Phase, k.LR = m.cfg.Before+n, phase, m.cfg.LR(n)
+	k.Rates, sc.unusedBits = append(k.Rates[:0], d.Rates...), append(sc.unusedBits[:0], d.Unused...)
+	if len(d.Rates) > 0 {
+		k.LR = d.Rates[0]
+	}
 	k.Model = append(k.Model[:0], model...)
 	k.Next = append(k.Next[:0], model...)
 	sc.lead = m.Lead(t)

@@ -34,6 +34,9 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 				last = bi
 				m.list.open(pass, t, b)
 			}
+			if sc.unused(b.Tensor) { // its blocks add nothing
+				return
+			}
 			sp.Sums = m.list.block
 			sp.Gathered = m.list.cutGather(len(sp.W))
 			sp.Scratch = m.spanScratch(sp.At+t.Offset, len(sp.W))
@@ -89,7 +92,7 @@ func (m *Model) Reduce(sc *Step, n int, totals *optim.Totals) {
 // prepareTensors lets the rule compute what it needs per tensor for a pass.
 func (m *Model) prepareTensors(pass int, sc *Step) {
 	for i := range m.tens {
-		if ts := &m.tens[i]; ts.Info != nil && !ts.Info.Buffer {
+		if ts := &m.tens[i]; ts.Info != nil && !ts.Info.Buffer && !sc.unused(i) {
 			optim.PrepareTensor(m.cfg.Rule, pass, &sc.K, ts)
 		}
 	}

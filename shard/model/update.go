@@ -32,7 +32,11 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 		}
 		m.carry(in, ci, sc)
 		m.shadowBuffers(ci, sc.T+1)
-		m.eachSpan(in, ci, sc, true, func(_ int, _ layout.Block, sp *optim.Span[float32]) {
+		m.eachSpan(in, ci, sc, true, func(_ int, b layout.Block, sp *optim.Span[float32]) {
+			if sc.unused(b.Tensor) {
+				optim.Skip(m.cfg.Rule, &sc.K, sp)
+				return
+			}
 			if m.cfg.Sums {
 				sp.Scratch = m.spanScratch(sp.At+sp.Tensor.Info.Offset, len(sp.W))
 			}

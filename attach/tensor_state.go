@@ -1,0 +1,166 @@
+package attach
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+
+	"tributary/cluster/admin"
+	"tributary/comm/wire"
+	"tributary/job"
+	"tributary/layout"
+	"tributary/optim"
+	"tributary/snapshot"
+)
+
+// stateEntry describes one array of the optimizer state that a new job begins with. The arrays follow the parameters in
+// the parent's memory, in the order of the entries.
+type stateEntry struct {
+	Tensor string `json:"tensor"`
+	Slot   string `json:"slot"` // as the rule of the tensor's group calls it
+	Len    int    `json:"len"`
+}
+
+// addTensorState adds the optimizer state that the entries describe to first, whose Params are the parent's memory.
+// A slot of a tensor without an entry begins as the rule says.
+func addTensorState(first *admin.First, rec *job.Record, entries []stateEntry) error {
+	rule, err := rec.Spec.NewRule()
+	if err != nil {
+		return err
+	}
+	l, err := layout.New(rec.Tensors, 0)
+	if err != nil {
+		return err
+	}
+	spec, byName := rule.Spec(), map[string]*layout.Tensor{}
+	for i := range l.Tensors {
+		byName[l.Tensors[i].Name] = &l.Tensors[i]
+	}
+	given, small := map[int]map[*layout.Tensor]int{}, map[string]bool{} // given has offsets in the memory, by slot
+	at := l.P
+	for _, e := range entries {
+		t, slot, err := findSlot(spec, byName[e.Tensor], e)
+		if err != nil {
+			return fmt.Errorf("%w: the optimizer state does not fit the job: %w", errUsage, err)
+		}
+		name := "tensor/" + t.Name + "/" + spec.Slots[slot].Name
+		switch spec.Slots[slot].In(t).Class {
+		case optim.Element:
+			if given[slot] == nil {
+				given[slot] = map[*layout.Tensor]int{}
+			}
+			given[slot][t] = at
+		case optim.Model:
+			name = "model/" + spec.Slots[slot].Name
+			fallthrough
+		default:
+			if !small[name] { // all tensors of a group have the same value of a slot of the model
+				section, err := readSection(first.Params, name, at, e.Len)
+				if err != nil {
+					return err
+				}
+				small[name], first.Sections = true, append(first.Sections, section)
+			}
+		}
+		at += e.Len
+	}
+	values := &assembled{memory: first.Params, pieces: []piece{{len: l.P}}}
+	for slot := range spec.Slots {
+		if given[slot] != nil {
+			first.Slots = append(first.Slots, spec.Slots[slot].Name)
+			values.addSlot(l, &spec.Slots[slot], given[slot], len(first.Slots)*l.P)
+		}
+	}
+	first.Params = values
+	return nil
+}
+
+// findSlot returns the tensor and the index of the slot that an entry is for, and checks the entry's length.
+func findSlot(spec *optim.Spec, t *layout.Tensor, e stateEntry) (*layout.Tensor, int, error) {
+	if t == nil || t.Buffer {
+		return nil, 0, fmt.Errorf("the job trains no tensor %s", e.Tensor)
+	}
+	i := spec.SlotOf(t.Group, e.Slot)
+	if i < 0 || spec.Slots[i].In(t) == nil {
+		return nil, 0, fmt.Errorf("the rule of tensor %s has no slot %s", e.Tensor, e.Slot)
+	}
+	want := 1
+	switch class := spec.Slots[i].In(t).Class; class {
+	case optim.Model:
+	case optim.Element:
+		want = t.Len
+	default:
+		want = class.Values(t)
+	}
+	if e.Len != want {
+		return nil, 0, fmt.Errorf("slot %s of tensor %s has %d values, want %d", e.Slot, e.Tensor, e.Len, want)
+	}
+	return t, i, nil
+}
+
+// readSection reads n numbers of the memory, from number at on, into a section of float64.
+func readSection(memory io.ReaderAt, name string, at, n int) (snapshot.Section, error) {
+	x := make([]float32, n)
+	if _, err := memory.ReadAt(raw(x), 4*int64(at)); err != nil {
+		return snapshot.Section{}, fmt.Errorf("%w: optimizer state %s: %w", errUsage, name, err)
+	}
+	if wire.FirstNonFinite(x) >= 0 {
+		return snapshot.Section{}, fmt.Errorf("%w: optimizer state %s is not finite", errUsage, name)
+	}
+	section := snapshot.Section{Name: name, F64: make([]float64, n)}
+	for i := range x {
+		section.F64[i] = float64(x[i])
+	}
+	return section, nil
+}
+
+// assembled presents the parameters and the slots as [admin.First] reads them, without a copy of them.
+type assembled struct {
+	memory io.ReaderAt
+	pieces []piece // ascending, without gaps
+}
+
+// piece is a run of numbers, which begins at number at.
+type piece struct {
+	at, len int
+	from    int // the first number in the memory; −1 if all numbers are fill
+	fill    float32
+}
+
+// addSlot appends a slot for all tensors, from number at on.
+func (a *assembled) addSlot(l *layout.Layout, slot *optim.Slot, given map[*layout.Tensor]int, at int) {
+	for i := range l.Tensors {
+		t := &l.Tensors[i]
+		p := piece{at: at + t.Offset, len: t.Len, from: -1}
+		if from, ok := given[t]; ok {
+			p.from = from
+		} else if in := slot.In(t); in != nil && in.FromParams {
+			p.from = t.Offset
+		} else if in != nil {
+			p.fill = float32(in.Init)
+		}
+		a.pieces = append(a.pieces, p)
+	}
+}
+
+// ReadAt implements [io.ReaderAt] for whole numbers.
+func (a *assembled) ReadAt(b []byte, offset int64) (n int, err error) {
+	at := int(offset / 4)
+	i, _ := slices.BinarySearchFunc(a.pieces, at, func(p piece, at int) int { return cmp.Compare(p.at+p.len-1, at) })
+	for ; n < len(b) && i < len(a.pieces); i++ {
+		p := &a.pieces[i]
+		skip := at + n/4 - p.at
+		to := b[n:min(len(b), n+4*(p.len-skip))]
+		if p.from < 0 {
+			copy(to, raw(slices.Repeat([]float32{p.fill}, len(to)/4)))
+		} else if read, err := a.memory.ReadAt(to, 4*int64(p.from+skip)); read < len(to) {
+			return n + read, err
+		}
+		n += len(to)
+	}
+	if n < len(b) {
+		return n, io.EOF
+	}
+	return n, nil
+}

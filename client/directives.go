@@ -1,0 +1,43 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"tributary/comm/wire"
+	"tributary/internal/vec"
+)
+
+// checkDirectives says what is wrong with the unused tensors and the learning rates of c.
+func (s *Session) checkDirectives(c *Contribution) error {
+	for _, i := range c.Unused {
+		if i < 0 || i >= len(s.plan.Layout.Tensors) {
+			return fmt.Errorf("unused tensor %d: the model has %d tensors", i, len(s.plan.Layout.Tensors))
+		}
+	}
+	if len(c.Unused) > 0 && len(s.plan.Rule.Phases) > 1 {
+		return errors.New("a rule with several pushes per update cannot skip unused tensors")
+	}
+	if !wire.RatesOf(c.Rates).Valid() {
+		return fmt.Errorf("the learning rates are %v: want finite numbers of 0 or more", c.Rates)
+	}
+	return nil
+}
+
+// holdBack takes the residual of c's unused tensors out of e, and returns the function that puts it back. The servers may
+// skip these tensors, and would then drop what was sent of their residual.
+func (s *Session) holdBack(c *contribution, e []float32) (restore func()) {
+	var parts, held [][]float32
+	for _, i := range c.Unused {
+		t := &s.plan.Layout.Tensors[i]
+		part := e[t.Offset : t.Offset+t.Len]
+		parts, held = append(parts, part), append(held, slices.Clone(part))
+		clear(part)
+	}
+	return func() {
+		for i, part := range parts {
+			vec.Add(part, part, held[i])
+		}
+	}
+}

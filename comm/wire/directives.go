@@ -1,0 +1,48 @@
+package wire
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// Rates are learning rates as they travel in a header: little-endian float64, one after the other.
+type Rates string
+
+// RatesOf packs learning rates.
+func RatesOf(rates []float64) Rates {
+	var b []byte
+	for _, r := range rates {
+		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(r))
+	}
+	return Rates(b)
+}
+
+// Append appends the rates to dst.
+func (r Rates) Append(dst []float64) []float64 {
+	for ; len(r) >= 8; r = r[8:] {
+		dst = append(dst, r.first())
+	}
+	return dst
+}
+
+// Valid reports whether r consists of whole numbers of 8 bytes, each finite and not negative.
+func (r Rates) Valid() bool {
+	for len(r) >= 8 && r.first() >= 0 && r.first() <= math.MaxFloat64 {
+		r = r[8:]
+	}
+	return r == ""
+}
+
+func (r Rates) first() float64 {
+	return math.Float64frombits(binary.LittleEndian.Uint64([]byte(r[:8])))
+}
+
+// Bitmap returns a string in which bit i%8 of byte i/8 is set for every i of the list, none of which is negative.
+func Bitmap(list []int) string {
+	var b []byte
+	for _, i := range list {
+		b = append(b, make([]byte, max(0, i/8+1-len(b)))...)
+		b[i/8] |= 1 << (i % 8)
+	}
+	return string(b)
+}

@@ -1,0 +1,113 @@
+package shard
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"tributary/comm/wire"
+	"tributary/optim"
+	"tributary/snapshot"
+)
+
+// stepWith pushes step t of all ranks, with headers that edit has changed.
+func (s *story) stepWith(t uint64, edit func(h *wire.Header)) {
+	for rank := range s.cfg.Ranks {
+		for _, m := range s.messages(s.contribute(rank, t)) {
+			edit(&m.h)
+			s.send(m.to, m.h, m.tail)
+		}
+	}
+	s.settle()
+}
+
+// stateOf returns the parameters and all optimizer state of a tensor at version v.
+func (s *story) stateOf(tensor int, v uint64) (state []float64) {
+	t := &s.cfg.Layout.Tensors[tensor]
+	var parts []snapshot.Section
+	for _, sh := range s.shards {
+		parts = append(parts, sh.sections(v)...)
+	}
+	for _, p := range parts {
+		for i, x := range p.F32 {
+			if at := p.Lo + i; at >= t.Offset && at < t.Offset+t.Len {
+				state = append(state, float64(x))
+			}
+		}
+		if p.Name == "tensor/"+t.Name+"/r" || p.Name == "tensor/"+t.Name+"/v" {
+			state = append(state, p.F64...)
+		}
+	}
+	return state
+}
+
+func TestUnusedTensorKeepsValuesAndState(t *testing.T) {
+	const w, out = 0, 3
+	for _, rule := range []string{"adamw", "rmsprop", "adafactor", "torch_adafactor", "muon", "lamb"} {
+		var results [][]float32
+		for _, shards := range []int{1, 3} {
+			cfg := sgdJob(t, 3, 4)
+			if cfg.Rule = newRule(t, rule, map[string]any{"weight_decay": 0.1}); cfg.Rule.Spec().Reductions() > 0 {
+				cfg.Closing = byReduction
+			}
+			s := newStory(t, cfg, shards)
+			s.step(0)
+			outBefore, wBefore := s.stateOf(out, 1), s.stateOf(w, 1)
+			s.stepWith(1, func(h *wire.Header) {
+				if h.Unused = wire.Bitmap([]int{w, out}); h.Rank == 1 {
+					h.Unused = wire.Bitmap([]int{out})
+				}
+			})
+			s.at(2)
+			if !slices.Equal(s.stateOf(out, 2), outBefore) {
+				t.Errorf("%s on %d shards: a tensor that no rank used has changed", rule, shards)
+			}
+			if slices.Equal(s.stateOf(w, 2), wBefore) {
+				t.Errorf("%s on %d shards: a tensor that one rank used has not changed", rule, shards)
+			}
+			s.step(2)
+			if slices.Equal(s.stateOf(out, 3), outBefore) {
+				t.Errorf("%s on %d shards: the tensor is still skipped in the next step", rule, shards)
+			}
+			results = append(results, s.parameters())
+		}
+		sameBits(t, rule+" on 3 shards and on 1", results[1], results[0])
+	}
+}
+
+func TestShadowFollowsUnusedTensor(t *testing.T) {
+	cfg := sgdJob(t, 2, 4)
+	var err error
+	if cfg.Rule, err = optim.Shadow(cfg.Rule, optim.ShadowSpec{Rate: 1, Every: 2}); err != nil {
+		t.Fatal(err)
+	}
+	s := newStory(t, cfg, 2)
+	s.step(0)
+	s.stepWith(1, func(h *wire.Header) { h.Unused = wire.Bitmap([]int{0}) })
+	shadow := s.vector(func(sh *Shard) []float32 { return sh.model.Slot(1, 0) })
+	sameBits(t, "the shadow after its copy", shadow[:8], s.parameters()[:8])
+}
+
+func TestRatesOfLowestRankReplaceSchedule(t *testing.T) {
+	job := func(lr0, lr1 float64) Config {
+		cfg := sgdJob(t, 3, 2)
+		cfg.Layout.Tensors[3].Group = 1
+		var err error
+		if cfg.Rule, err = optim.Groups([]optim.GroupRule[float32]{{Rule: cfg.Rule, LR: lr0}, {Rule: cfg.Rule, LR: lr1}}); err != nil {
+			t.Fatal(err)
+		}
+		cfg.LR = func(uint64) float64 { return lr0 }
+		return cfg
+	}
+	want, got := newStory(t, job(0.5, 0.125), 2), newStory(t, job(0.01, 0.01), 2)
+	want.step(0)
+	got.stepWith(0, func(h *wire.Header) { h.Rates = wire.RatesOf([]float64{0.5, 0.125 + float64(h.Rank)}) })
+	sameBits(t, "parameters", got.parameters(), want.parameters())
+
+	for _, bad := range []wire.Rates{"short", wire.RatesOf([]float64{1, -1}), wire.RatesOf([]float64{math.NaN()}), wire.RatesOf([]float64{math.Inf(1)})} {
+		got.stepWith(1, func(h *wire.Header) { h.Rates = bad })
+		if got.at(1); got.last().Code != wire.ErrBadShape {
+			t.Errorf("rates %q: the answer is %v", bad, got.last().Code)
+		}
+	}
+}

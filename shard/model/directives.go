@@ -1,0 +1,14 @@
+package model
+
+// Directives are what the ranks say about a step beside their gradients.
+type Directives struct {
+	// Rates, unless empty, replace the schedule: they are the learning rates of the default group and of the other groups.
+	Rates []float64
+	// Unused has bit i%8 of byte i/8 set if no rank has a gradient for tensor i. Bytes at its end may be missing.
+	Unused []byte
+}
+
+// unused reports whether the step skips a tensor.
+func (sc *Step) unused(tensor int) bool {
+	return tensor/8 < len(sc.unusedBits) && sc.unusedBits[tensor/8]>>(tensor%8)&1 != 0
+}
