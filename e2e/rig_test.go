@@ -49,21 +49,35 @@ func newRigAt(t *testing.T, s *job.Spec, url string) *rig {
 	if url == "" {
 		r.startBroker()
 	}
-	r.nats = connect(t, r.url)
 	for i := range max(1, s.Servers) {
 		r.server(fmt.Sprintf("ps-%d", i+1))
 	}
-	start(t, "submit", "ps", "submit", write(t, s), "--nats", r.url).succeeds()
+	r.submit()
+	return r
+}
+
+// submit submits the rig's job, and connects the test to its broker.
+func (r *rig) submit() {
+	r.t.Helper()
+	start(r.t, "submit", "ps", "submit", write(r.t, r.spec), "--nats", r.url).succeeds()
+	r.open()
+	var err error
+	if r.rec, err = admin.Job(r.t.Context(), r.auth, r.spec.Name); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// open connects the test to the rig's broker and its store.
+func (r *rig) open() {
+	t := r.t
+	t.Helper()
+	r.nats = connect(t, r.url)
 	auth, err := authority.OpenJetStream(t.Context(), r.nats, authority.JetStreamOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { closed(t, auth.Close()) })
-	if r.rec, err = admin.Job(t.Context(), auth, s.Name); err != nil {
-		t.Fatal(err)
-	}
 	r.auth = auth
-	return r
 }
 
 // connect connects this test to a broker until it ends.

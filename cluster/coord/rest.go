@@ -68,7 +68,5 @@ func (c *Coordinator) endRest(now time.Duration) {
 
 // outdated reports whether some heartbeats are still those from before the rest, on which no decision may be based.
 func (c *Coordinator) outdated(now time.Duration) bool {
-	woke := c.rest.wokeAt
-	return c.rest.resting || woke != 0 && now-woke <= roster.SilentAfter &&
-		slices.ContainsFunc(c.servers.All(), func(s *roster.Server) bool { return s.Alive(now) && s.Heard < woke })
+	return c.rest.resting || c.servers.Outdated(c.rest.wokeAt, now)
 }

@@ -76,7 +76,8 @@ type Host struct {
 	listener roster.Listener
 	cutOff   bool // the broker was away at the last tick
 	resting  bool
-	restedAt time.Duration
+	restedAt time.Duration // when the last rest began
+	wokeAt   time.Duration // and when it ended
 
 	now    time.Duration
 	seq    uint64

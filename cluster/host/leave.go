@@ -13,6 +13,9 @@ import (
 // [Host.Holds] is empty.
 func (h *Host) Leave(exits bool, now time.Duration) []Out {
 	h.enter(now)
+	if h.flags&roster.Leaving == 0 {
+		h.endRest()
+	}
 	if h.flags |= roster.Leaving; exits {
 		h.flags |= roster.Exits
 	}
@@ -44,7 +47,7 @@ func (h *Host) Holds() string {
 		return "its shards"
 	case h.Leader() == h.cfg.Self.Node:
 		return "its coordinator"
-	case !h.listed:
+	case !h.listed || h.servers.Outdated(h.wokeAt, h.now):
 		return "its checkpoints"
 	}
 	for _, f := range h.usable() {

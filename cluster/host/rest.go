@@ -24,7 +24,7 @@ func (h *Host) hearBeacon(m *wire.Message) {
 
 func (h *Host) endRest() {
 	if h.resting {
-		h.resting, h.said = false, roster.Beat{}
+		h.resting, h.wokeAt, h.said = false, h.now, roster.Beat{}
 	}
 }
 

@@ -53,3 +53,22 @@ func TestRepeats(t *testing.T) {
 		}
 	}
 }
+
+// A server that is drained while a job rests does not rely on the copies that it remembers.
+func TestDrainAfterRest(t *testing.T) {
+	files := roster.Files{{Part: part}}
+	s := newScene(t, "a", map[string]roster.Files{"b": files})
+	s.led.Stopped, s.led.StopAt, s.led.Leader = true, part.Cut.Step, "b"
+	s.Listed(1, files, s.now)
+	s.pass(tick)
+	s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: "j", Seq: s.led.N, Hi: s.led.N}, nil, nil), s.now)
+	s.others = nil
+	s.pass(time.Minute)
+	if s.Leave(false, s.now); s.Holds() == "" {
+		t.Error("it may go although the other holder has not been heard for a minute")
+	}
+	s.others = map[string]roster.Files{"b": files}
+	if s.pass(tick); s.Holds() != "" {
+		t.Errorf("it stays for %s", s.Holds())
+	}
+}

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"slices"
 	"time"
 
 	"tributary/ledger"
@@ -13,4 +14,10 @@ const RestGrace = 500 * time.Millisecond
 // MayRest reports whether a job is halted, or stopped until a user resumes it. Finished jobs rest in another way.
 func MayRest(led *ledger.State) bool {
 	return led.Halted || led.AtStop() && !led.Moving && !led.Finished
+}
+
+// Outdated reports whether a server that counts as alive has not been heard since a rest ended at woke. Its last
+// heartbeat may be days old then. Zero stands for no rest.
+func (r *Roster) Outdated(woke, now time.Duration) bool {
+	return woke != 0 && now-woke <= SilentAfter && slices.ContainsFunc(r.all, func(s *Server) bool { return s.Alive(now) && s.Heard < woke })
 }
