@@ -87,7 +87,7 @@ The copy maximises the second term.`,
 
 The copy maximises |D|.`,
 		Notes: []string{"Recalled: the paper's body could not be read again.", "|D| grows with the scores: with nu 1 a small network learns nothing.", "A step costs iterations more gradients."},
-		Hypers: append(attack(0.1, 0.02, 7), number("tau", 1, 0, 2, "as for comp_sum"), number("cap", 80, 0, 700, "as for comp_sum"), number("rho", 1, 1e-9, inf, "what scores are divided by"),
+		Hypers: append(attack(0.1, 0.02, 7), number("tau", 1, 0, inf, "as for comp_sum"), number("cap", 80, 0, 700, "as for comp_sum"), number("rho", 1, 1e-9, inf, "what scores are divided by"),
 			number("nu", 0.3, 0, inf, "weight of the copies")),
 		Against: (*Batch).shift,
 		Loss: func(b *Batch) tape.Value {

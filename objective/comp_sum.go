@@ -17,7 +17,7 @@ func init() {
 			"With wrong labels start at tau 1.7; tau above 1 is generalised cross-entropy with q = tau − 1.",
 			"For tau below 1 the exponent (1−τ)·(−ln p_y) is capped, in value and gradient, where the formula overflows.",
 		},
-		Hypers: []optim.Hyper{number("tau", 1, 0, 2, "0 exponential, 1 cross-entropy, 2 absolute error"), number("cap", 80, 0, 700, "greatest exponent")},
+		Hypers: []optim.Hyper{number("tau", 1, 0, inf, "0 exponential, 1 cross-entropy, 2 absolute error"), number("cap", 80, 0, 700, "greatest exponent")},
 		Same:   func(v optim.Values) bool { return v.Float("tau") == 1 },
 		Loss:   func(b *Batch) tape.Value { return b.compSum(b.crossEntropy()) },
 	})

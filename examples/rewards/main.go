@@ -43,7 +43,8 @@ func main() {
 		rl.ParetoRegret(arms, []int{0, 1, 2, 3, 4, 5, 6, 7, 8})/9, rl.ParetoRegret(arms, pulled)/rounds)
 
 	losses, weights := []float64{0.5, 3, 1}, [][]float64{{1, 2}, {1, 1.5}, {-1, 0.5}}
-	fmt.Printf("CAMRL trains together with chance %.3f; task 0 gives the others %.3f\n", rl.MultiTaskChance(500, losses), transfer(losses, weights, 0)[1:])
+	together := rl.MultiTaskProbability(500, losses, []float64{-0.4, 0.3, -0.1}) // each loss normalised by its task's history
+	fmt.Printf("CAMRL trains together with chance %.3f; task 0 gives the others %.3f\n", together, transfer(losses, weights, 0)[1:])
 }
 
 // transfer fits the row of the transfer matrix of the task that is trained first.

@@ -11,16 +11,25 @@ import (
 // The parts of CAMRL (huanghanchi/CAMRL), which schedules the transfer between tasks. The
 // published program does not run, so they follow its formulas.
 
-// MultiTaskChance is the probability of training the tasks together in an episode.
-func MultiTaskChance(episode int, normalisedLosses []float64) float64 {
-	mean, std := moments(normalisedLosses, 0)
-	outlying := 0.0
-	for _, l := range normalisedLosses {
+// MultiTaskProbability is the probability of training the tasks together in an episode. It is the mean of three terms: the share of tasks whose raw
+// loss lies more than two standard deviations from the mean, exp(−episode/1000), and exp(−mean of the normalised losses/40).
+func MultiTaskProbability(episode int, losses, normalisedLosses []float64) float64 {
+	mean, std := moments(losses, 0)
+	outliers := 0.0
+	for _, l := range losses {
 		if math.Abs(l-mean) > 2*std {
-			outlying++
+			outliers++
 		}
 	}
-	return (outlying/float64(len(normalisedLosses)) + math.Exp(-float64(episode)/1000) + math.Exp(-mean/40)) / 3
+	normalisedMean, _ := moments(normalisedLosses, 0)
+	return (outliers/float64(len(losses)) + math.Exp(-float64(episode)/1000) + math.Exp(-normalisedMean/40)) / 3
+}
+
+// MultiTaskChance is [MultiTaskProbability] with one list for both kinds of losses.
+//
+// Deprecated: CAMRL counts outliers among the raw losses. Use [MultiTaskProbability].
+func MultiTaskChance(episode int, normalisedLosses []float64) float64 {
+	return MultiTaskProbability(episode, normalisedLosses, normalisedLosses)
 }
 
 // TransferTerms are two terms of the loss of a task's row of the transfer matrix, a column: a hard
