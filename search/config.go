@@ -220,5 +220,8 @@ func (q *Question) candidates() [][]float64 {
 			x[i][d] = o.Point(o.At(x[i][d]))
 		}
 	}
+	if fresh := slices.DeleteFunc(slices.Clone(x), func(p []float64) bool { return q.tried.has(q.settingsAt(p)) }); len(fresh) > 0 {
+		return fresh
+	}
 	return x
 }

@@ -28,7 +28,7 @@ func (c *Config) grid() []int {
 	for grew := true; grew; {
 		grew = false
 		for d, n := range sizes {
-			if c.Over[d].Values == nil && all+all/n <= c.Trials {
+			if c.Over[d].Values == nil && (c.Version == 0 || float64(n) < c.Over[d].count()) && all+all/n <= c.Trials {
 				sizes[d], all, grew = n+1, all+all/n, true
 			}
 		}

@@ -111,21 +111,17 @@ func init() {
 		Paper: "AC-Band; DOTBielefeld/ACBand", Seeds: true,
 		Next: func(q *Question) []float64 {
 			group, _ := q.race(q.Number / q.Parallel)
-			at := *q
 			if i := q.Number % q.Parallel; i < len(group) {
-				at.Number = group[i]
-				return at.Draw(0)
+				return q.contender(group[i])
 			}
-			return at.Draw(1) // a rank to spare
+			if q.tried != nil { // a rank to spare
+				return q.pointOf(q.untried(q.Draw(1), q.tried))
+			}
+			return q.Draw(1)
 		},
 		Best: func(q *Question) int {
 			_, winner := q.race(q.Trials/q.Parallel + 1)
-			at := *q
-			at.Number = winner
-			point, best := at.Draw(0), -1
-			for d, x := range point {
-				point[d] = q.Config.Over[d].Point(q.Config.Over[d].At(x))
-			}
+			point, best := q.pointOf(q.settingsAt(q.contender(winner))), -1
 			for i := range q.Answers {
 				if a := &q.Answers[i]; slices.Equal(a.At, point) && !math.IsInf(a.Value, 1) && (best < 0 || a.before(&q.Answers[best])) {
 					best = i
@@ -133,6 +129,21 @@ func init() {
 			}
 			return best
 		}})
+}
+
+// contender is the point of configuration number n. Configurations differ from each other as long as the space has enough points.
+func (q *Question) contender(n int) []float64 {
+	at := *q
+	if at.Number = n; q.Version == 0 || math.IsInf(q.Size(), 1) {
+		return at.Draw(0)
+	}
+	taken := settingsSet{}
+	var settings []float32
+	for at.Number = 0; at.Number <= int(math.Mod(float64(n), q.Size())); at.Number++ {
+		settings = at.untried(at.Draw(0), taken)
+		taken.add(settings)
+	}
+	return q.pointOf(settings)
 }
 
 // race replays all races until the given step, and returns the configurations that compete in

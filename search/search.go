@@ -30,7 +30,14 @@ type Config struct {
 	Holdout float64 `json:"holdout" yaml:"holdout"`
 	// Landscape, if there is one, is what trials measure in place of training.
 	Landscape Plane `json:"landscape,omitzero" yaml:"landscape,omitempty"`
+	// Defaults are the fields whose values give way when a trial has another rule or model. All other values stay in every trial.
+	Defaults []string `json:"defaults,omitempty" yaml:"defaults,omitempty,flow"`
+	// Version says how trials are chosen and built. Stored searches keep theirs, and with it their results.
+	Version int `json:"version,omitempty" yaml:"version,omitempty"`
 }
+
+// Version is the [Config.Version] of new searches. Version 0 may repeat settings while others are untried.
+const Version = 1
 
 // StepCount is how many steps ask all trials.
 func (c *Config) StepCount() uint64 {
@@ -46,7 +53,8 @@ type Way struct {
 	Next func(q *Question) []float64
 	// Best is the place of the best of the answers; nil: that with the least value.
 	Best func(q *Question) int
-	// Seeds says that each step has a seed of its own, the same for all of its trials.
+	// Seeds says that each step has a seed of its own, the same for all of its trials. Only such a way may repeat
+	// settings: for all others, a point that was tried is replaced by an untried one near it.
 	Seeds bool
 }
 
@@ -79,6 +87,8 @@ type Question struct {
 	// that has no answer yet.
 	Open [][]float64
 	Key  rng.Key // of the job's seed
+
+	tried settingsSet // answered or open; nil in version 0
 }
 
 // Answer is a trial that has ended.
@@ -121,15 +131,23 @@ func (c *Config) Next(seed uint64, table *Table, first, n int) ([][]float32, err
 		return nil, fmt.Errorf("search: no way %q", c.By)
 	}
 	q := Question{Config: c, Answers: table.Answers(), Key: key(seed)}
+	if c.Version > 0 {
+		q.tried = settingsSet{}
+		for _, r := range table.Rows() {
+			q.tried.add(r.Settings)
+		}
+	}
 	settings := make([][]float32, n)
 	for i := range settings {
 		q.Number = first + i
 		x := way.Next(&q)
-		settings[i] = make([]float32, len(x))
-		for d := range x {
-			settings[i][d] = c.Over[d].At(x[d])
-			x[d] = c.Over[d].Point(settings[i][d]) // as the table will have it
+		if settings[i] = c.settingsAt(x); q.tried != nil {
+			if !way.Seeds { // with a new seed the same settings are a new trial
+				settings[i] = q.untried(x, q.tried)
+			}
+			q.tried.add(settings[i])
 		}
+		x = c.pointOf(settings[i]) // as the table will have it
 		q.Open = append(q.Open, x)
 	}
 	return settings, nil
