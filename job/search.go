@@ -88,6 +88,8 @@ func (s *Spec) checkSearch(c *checker) {
 	c.word("search.by", x.By, waysToSearch())
 	c.between("search.trials", x.Trials, 1, maxTrials)
 	c.between("search.parallel", x.Parallel, 1, ledger.MaxRanks)
+	c.between("search.version", x.Version, 0, search.Version)
+	c.between("search.defaults", len(x.Defaults), 0, maxPatterns)
 	if p := &x.Landscape; !p.IsZero() {
 		if !(p.Points >= 2 && p.Examples > 0 && p.Range > 0 && x.Trials == p.Points*p.Points) || s.Closing.Impatient() {
 			c.bad("search.landscape", "want points, examples, a range, a trial for every point and no quorum, as ps landscape --cluster submits it")

@@ -167,7 +167,7 @@ func (c *claim) run(v variant, rate float64, seed int) (_ *trained, err error) {
 	return c.train(slices.Concat(sets, c.Then, v.Then), words)
 }
 
-// train runs the claim's job with assignments as ps up --set takes them.
+// train runs the claim's job with assignments, one after the other: a new rule starts from its own defaults.
 func (c *claim) train(sets []string, words *strings.Replacer) (*trained, error) {
 	s, err := jobfile.Parse([]byte(cmp.Or(c.Job, baseJob)))
 	for i := 0; err == nil && i < len(sets); i++ {

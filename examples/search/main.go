@@ -69,7 +69,7 @@ func uniform(random *rand.Rand, rows, cols int, low, high float64) [][]float64 {
 	return x
 }
 
-// taskOf is the default job with assignments as --set takes them.
+// taskOf is the default job with assignments, applied one after the other.
 func taskOf(sets ...string) (*worker.Task, error) {
 	s := job.Default()
 	for _, set := range sets {

@@ -39,10 +39,4 @@ func expandDiLoCo(s *job.Spec, root *yaml.Node) {
 	if n, err := strconv.Atoi(valueAt(root, "learners", "count")); err == nil {
 		s.Ranks = max(s.Ranks, n)
 	}
-	for _, list := range []string{"speed", "uplink"} { // one number is that of all
-		if n := nodeAt(root, "learners", list); n != nil && n.Kind == yaml.ScalarNode {
-			one := *n
-			*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{&one}}
-		}
-	}
 }

@@ -135,7 +135,7 @@ func TestOrigins(t *testing.T) {
 		{[]string{"strategy=FedBuff", "closing.max_lag=3"}, map[string]string{"closing.late": "count strategy FedBuff", "federated.invite": "2 strategy FedBuff", "closing.max_lag": "3 --set", "closing.quorum": "0 default"}},
 		{nil, map[string]string{"federated.invite": "1 default", "federated.clients": "20 job.yaml", "federated.rounds": "5 job.yaml", "optimizer.rule": "fedadam strategy FedAdam", "optimizer.hyper.lr": "0.3 job.yaml",
 			"optimizer.hyper.tau": "0.001 default of fedadam", "federated.holdout": "0 default", "strategy": "FedAdam job.yaml"}},
-		{[]string{"strategy=QFedAvg", "federated.fraction_fit=0.5", "federated.local={lr: 0.2}"}, map[string]string{"optimizer.rule": "sgd strategy QFedAvg", "optimizer.hyper.lr": "1 strategy QFedAvg",
+		{[]string{"strategy=QFedAvg", "federated.fraction_fit=0.5", "federated.local={lr: 0.2}"}, map[string]string{"optimizer.rule": "sgd strategy QFedAvg", "optimizer.hyper.lr": "0.3 job.yaml",
 			"aggregate.rule": "qffl strategy QFedAvg", "aggregate.hyper.lr": "0.2 federated.local", "federated.fraction_train": "0.5 --set", "federated.local.lr": "0.2 --set"}},
 	} {
 		all, err := Origins("job.yaml", file, c.sets)

@@ -1,6 +1,7 @@
 package jobfile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,49 +25,25 @@ func Origins(name string, file []byte, assignments []string) ([]Origin, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, err := parseNode(file)
+	c, err := Combine(s, file, assignments)
 	if err != nil {
 		return nil, err
 	}
-	(&decoder{}).rename(root)
+	s = c.Spec
 	by := map[string]string{}
-	note := func(given map[string]string, who string) error {
-		now, err := fields(s)
-		for path := range now {
-			switch _, said := given[path]; {
-			case said:
-				by[path] = who
-			case ofStrategy(s.Strategy, path) && (given["strategy"] != "" || by[path] == ""):
-				by[path] = "strategy " + s.Strategy
-				if s.Strategy == "" {
-					by[path] = "strategy FedAvg"
-				}
-			case by[path] == "":
-				by[path] = "default"
-			}
-		}
-		return err
-	}
-	if err := note(leaves(root, "", map[string]string{}), name); err != nil {
-		return nil, err
-	}
-	for _, a := range assignments {
-		if err := Set(s, a); err != nil {
-			return nil, err
-		}
-		path, value, _ := strings.Cut(a, "=")
-		if section, old, _ := strings.Cut(path, "."); section == "federated" && olderNames[old] != "" {
-			path = section + "." + olderNames[old]
-		}
-		node, _ := parseNode([]byte(value)) // Set has read it
-		if err := note(leaves(node, path, map[string]string{}), "--set"); err != nil {
-			return nil, err
+	for _, x := range c.given {
+		if by[x.path()] = name; x.assignment != "" {
+			by[x.path()] = "--set"
 		}
 	}
 	now, err := fields(s)
 	var out []Origin
 	for path, value := range now {
-		out = append(out, Origin{path, value, by[path]})
+		o := Origin{path, value, cmp.Or(by[path], "default")}
+		if by[path] == "" && ofStrategy(s.Strategy, path) {
+			o.By = "strategy " + cmp.Or(s.Strategy, "FedAvg")
+		}
+		out = append(out, o)
 	}
 	def, _ := optim.Lookup(s.Optimizer.Rule)
 	out = unsaid(out, "optimizer.hyper.", def.Name, def.Hypers, nil)

@@ -12,32 +12,7 @@ import (
 	"tributary/search"
 )
 
-// Trial returns the job that a search asks about with the given settings, one for each field of
-// search.over. The error says which of them there is no such job with.
-func Trial(s *job.Spec, settings []float32) (*job.Spec, error) {
-	t := s.Trial()
-	if s.Search.Steps > 0 {
-		t.Optimizer.Schedule.ShortenWarmup(t.Steps, s.Search.Steps)
-		t.Steps = s.Search.Steps
-	}
-	over := s.Search.Over
-	order := make([]int, len(over))
-	for i := range order {
-		order[i] = i
-	}
-	// Another rule starts from its own settings, so those that are searched come after it.
-	slices.SortStableFunc(order, func(a, b int) int { return first(over[a].Field) - first(over[b].Field) })
-	for _, i := range order {
-		if err := Set(t, over[i].Field+"="+over[i].Text(settings[i])); err != nil {
-			return nil, err
-		}
-	}
-	if err := t.Validate(); err != nil {
-		return nil, err
-	}
-	return t, nil
-}
-
+// first is 0 for a field that chooses a rule or a kind, and 1 for others.
 func first(field string) int {
 	last := field[strings.LastIndex(field, ".")+1:]
 	if last == "rule" || sorts[last] || field == "objective" || field == "estimate" {

@@ -3,7 +3,6 @@ package jobfile
 import (
 	"maps"
 	"reflect"
-	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -21,7 +20,6 @@ import (
 // result. A strategy's hyper-parameters belong to its rule: they go when the
 // file chooses another one.
 func expand(s *job.Spec, root *yaml.Node) {
-	expandWords(root)
 	name := valueAt(root, "strategy")
 	if !s.IsFederated() && nodeAt(root, "federated") != nil {
 		s.Federated = defaultFederated
@@ -38,6 +36,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	expandProblem(s, root)
 	expandDiLoCo(s, root)
 	expandWorld(s, root)
+	expandData(s, root)
 	if !s.IsSearch() && nodeAt(root, "search") != nil {
 		s.Search = DefaultSearch
 	}
@@ -105,35 +104,6 @@ func expandEstimate(s *job.Spec, root *yaml.Node) {
 	}
 }
 
-// expandWords writes out the words that stand in place of a section.
-func expandWords(root *yaml.Node) {
-	expandWord(root, "encoding", "push", map[string]string{"pull": string(job.F32), "keep": "0"})
-	expandWord(root, "objective", "rule", nil)
-	expandWord(root, "estimate", "rule", nil)
-	expandWord(root, "world", "name", nil)
-}
-
-// expandWord writes out what a single word says that stands in place of a section: the
-// field that it is, and those that it resets.
-func expandWord(root *yaml.Node, section, field string, reset map[string]string) {
-	n := nodeAt(root, section)
-	if n == nil || n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
-		return
-	}
-	word := *n
-	text := func(s, tag string) *yaml.Node {
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tag, Value: s, Line: n.Line}
-	}
-	*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line, Content: []*yaml.Node{text(field, "!!str"), &word}}
-	for _, name := range slices.Sorted(maps.Keys(reset)) {
-		tag := "!!str"
-		if reset[name] == "0" {
-			tag = "!!int"
-		}
-		n.Content = append(n.Content, text(name, "!!str"), text(reset[name], tag))
-	}
-}
-
 // expandDecentralized is the part of expand for the section `decentralized`. In
 // it `rule` is a word for the rates too: another rule drops those given before,
 // which were the other rule's.
@@ -168,7 +138,7 @@ var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, 
 	Local:     job.Local{Epochs: 1, Batch: 10, LR: 0.05, Loss: job.LossOfSteps}}
 
 // DefaultSearch is what the section search holds before it is read.
-var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimise: "loss", Holdout: 0.2}
+var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimise: "loss", Holdout: 0.2, Version: search.Version}
 
 // defaultDecentralized is what the section holds before it is read.
 var defaultDecentralized = func() job.Decentralized {

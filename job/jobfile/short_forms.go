@@ -1,0 +1,120 @@
+package jobfile
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"tributary/job"
+)
+
+// normalize rewrites older names and short forms in a file or an assignment as the fields that they stand for.
+func (d *decoder) normalize(root *yaml.Node) {
+	splitKeys(root, 0)
+	d.rename(root)
+	expandWord(root, "encoding", "push", implied("pull", "!!str", string(job.F32)), implied("keep", "!!int", "0"))
+	expandWord(root, "objective", "rule")
+	expandWord(root, "estimate", "rule")
+	expandWord(root, "world", "name")
+	expandWord(nodeAt(root, "optimizer"), "clip", "norm") // as max_grad_norm elsewhere
+	if word := valueAt(root, "data"); strings.ContainsAny(word, `./\`) {
+		expandWord(root, "data", "path", implied("name", "!!str", formatOf(word)))
+	} else {
+		expandWord(root, "data", "name")
+	}
+	for _, list := range []string{"speed", "uplink"} { // one number applies to all learners
+		if n := nodeAt(root, "learners", list); n != nil && n.Kind == yaml.ScalarNode {
+			one := *n
+			*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{&one}}
+		}
+	}
+}
+
+// impliedColumn marks a value that a short form implies, and that the user did not type.
+const impliedColumn = -1
+
+func isImplied(n *yaml.Node) bool { return n.Column == impliedColumn }
+
+// implied returns the key and the value of a field that a short form implies.
+func implied(field, tag, value string) []*yaml.Node {
+	return []*yaml.Node{keyNode(field, 0), {Kind: yaml.ScalarNode, Tag: tag, Value: value, Column: impliedColumn}}
+}
+
+func keyNode(name string, line int) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name, Line: line}
+}
+
+// nest returns a mapping that has the value under the keys.
+func nest(keys []string, value *yaml.Node) *yaml.Node {
+	for _, key := range slices.Backward(keys) {
+		value = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: value.Line, Content: []*yaml.Node{keyNode(key, value.Line), value}}
+	}
+	return value
+}
+
+// expandWord rewrites a single value that stands in place of a section as one field of that section, beside the fields that it implies.
+func expandWord(parent *yaml.Node, section, field string, others ...[]*yaml.Node) {
+	n := nodeAt(parent, section)
+	if n == nil || n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
+		return
+	}
+	word := *n
+	*n = *nest([]string{field}, &word)
+	for _, x := range slices.Concat(others...) {
+		x.Line = word.Line
+		n.Content = append(n.Content, x)
+	}
+}
+
+// splitKeys rewrites keys such as optimizer.hyper.lr, which is how messages and assignments name fields, as nested mappings.
+func splitKeys(n *yaml.Node, depth int) {
+	if n == nil || n.Kind != yaml.MappingNode || depth > maxKeys {
+		return
+	}
+	var plain, dotted []*yaml.Node
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		k, value := n.Content[i], n.Content[i+1]
+		if k.Value != "hyper" && k.Value != "columns" && !strings.HasSuffix(k.Value, ".hyper") { // their keys are not fields
+			splitKeys(value, depth+1)
+		}
+		if keys := strings.Split(k.Value, "."); len(keys) > 1 && len(keys) <= maxKeys && len(dotted) < 2*maxDotted && !slices.Contains(keys, "") {
+			dotted = append(dotted, k, value)
+		} else {
+			plain = append(plain, k, value)
+		}
+	}
+	n.Content = plain
+	for i := 0; i < len(dotted); i += 2 {
+		keys, into := strings.Split(dotted[i].Value, "."), n
+		for len(keys) > 1 {
+			next := nodeAt(into, keys[0])
+			if next == nil || next.Kind != yaml.MappingNode {
+				break
+			}
+			keys, into = keys[1:], next
+		}
+		into.Content = append(into.Content, nest(keys, dotted[i+1]).Content...)
+	}
+}
+
+// maxDotted bounds the keys with dots in one mapping. It is more than a job has fields.
+const maxDotted = 500
+
+// formatOf is the data.name that the name of a file suggests.
+func formatOf(file string) string {
+	switch path.Ext(strings.TrimSuffix(strings.ToLower(file), ".gz")) {
+	case ".libsvm", ".svm", ".svmlight":
+		return "libsvm"
+	}
+	return "csv"
+}
+
+// expandData sets data.name for a path that comes without one, unless the job's data are read from a path already.
+func expandData(s *job.Spec, root *yaml.Node) {
+	file := valueAt(root, "data", "path")
+	if file != "" && s.Data.Path == "" && s.Data.Name == job.Default().Data.Name {
+		s.Data.Name = formatOf(file)
+	}
+}
