@@ -123,13 +123,7 @@ func (c *resumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	if err != nil {
 		return nil, err
 	}
-	var errs []error
-	for _, set := range c.Set {
-		if err := jobfile.Set(now.Spec, set); err != nil {
-			errs = append(errs, fmt.Errorf("--set %s: %w", set, err))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
+	if err := jobfile.Apply(now.Spec, c.Set...); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(now.Spec.Validate(), rec.Spec.GoOnAs(now.Spec)); err != nil {

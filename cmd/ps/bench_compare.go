@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"tributary/cmd/internal/cli"
 	"tributary/job"
 )
 
@@ -84,7 +85,7 @@ func (c *benchCompareCmd) Run(ctx context.Context) error {
 }
 
 func readComparisons(file string) ([]comparison, error) {
-	text, err := os.ReadFile(file)
+	text, err := cli.ReadSettings(file)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func readComparisons(file string) ([]comparison, error) {
 		if why := x.problem(); why != "" {
 			return nil, fmt.Errorf("%s: %s: want %s", file, x.Name, why)
 		}
-		if x.Job != "" {
+		if x.Job = expandHome(x.Job); x.Job != "" && !filepath.IsAbs(x.Job) {
 			x.Job = filepath.Join(filepath.Dir(file), x.Job)
 		}
 	}

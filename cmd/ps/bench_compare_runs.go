@@ -89,6 +89,9 @@ type kept struct {
 	made, found int
 }
 
+// maxKeptBytes leaves room for about 100,000 runs.
+const maxKeptBytes = 256 << 20
+
 func openKept(path string) (*kept, error) {
 	k := &kept{runs: map[string]*curve{}}
 	if path == "" {
@@ -96,6 +99,9 @@ func openKept(path string) (*kept, error) {
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
+	}
+	if info, err := os.Stat(path); err == nil && info.Size() > maxKeptBytes {
+		return nil, fmt.Errorf("--keep: %s has %d bytes, and a file of curves has %d MiB at most: check that it is the right file", path, info.Size(), maxKeptBytes>>20)
 	}
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -89,6 +89,9 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 	if err != nil {
 		return nil, err
 	}
+	if f.Job == "" {
+		anchorPaths(filepath.Dir(file), spec)
+	}
 	if spec.IsSearch() {
 		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errTable)
 	}

@@ -74,11 +74,8 @@ func (c *playCmd) change(s *job.Spec) error {
 		if key, _, _ := strings.Cut(set, "="); key != "world" && key != "world.name" && key != "model.init" && !strings.HasPrefix(key, "world.hyper") {
 			return fmt.Errorf("--set %s: a trained policy takes model.init and world.hyper only", set)
 		}
-		if err := jobfile.Set(s, set); err != nil {
-			return fmt.Errorf("--set %s: %w", set, err)
-		}
 	}
-	return nil
+	return jobfile.Apply(s, c.Set...)
 }
 
 // newestModel lets runs/*/model.safetensors stand for the latest run.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -56,10 +55,15 @@ func (c *upCmd) resume(ctx context.Context) error {
 		fmt.Fprintf(cli.Out, "make it longer  ps up --resume %s --set %s=%d\n", shell.Quote(c.Resume), spec.StepsField(), 2*s.Step)
 		return nil
 	}
-	u, err := c.prepare(spec)
-	if missing := new(fs.PathError); errors.As(err, &missing) && errors.Is(err, fs.ErrNotExist) && !filepath.IsAbs(missing.Path) {
-		return fmt.Errorf("%w; paths count from the working directory: resume where the run began", err)
+	if c.Resume, err = filepath.Abs(c.Resume); err != nil {
+		return err
 	}
+	leave, err := enterWorkdir(c.Resume, spec)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	u, err := c.prepare(spec)
 	if err != nil {
 		return err
 	}

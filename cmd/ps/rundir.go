@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,30 @@ func newRun(dir string, s *job.Spec, command string) (string, error) {
 		return "", noFolder(dir, err)
 	}
 	_, err = f.Write(b)
-	return dir, errors.Join(err, f.Close())
+	return dir, errors.Join(err, f.Close(), noteWorkdir(dir, s))
+}
+
+// undoNewRun is called before newRun, with the same dir. It returns a function that removes, from the folder that newRun returned, what a run writes
+// before its servers start, and the folders that were made for it. It keeps everything that was there before.
+func undoNewRun(dir string) func(made string) {
+	var written []string
+	for _, name := range []string{"broker", portFile, logFile, workdirFile, "lock", jobFile} {
+		if dir == "" || !exists(filepath.Join(dir, name)) {
+			written = append(written, name)
+		}
+	}
+	existing := filepath.Clean(cmp.Or(dir, "runs"))
+	for !exists(existing) && existing != filepath.Dir(existing) {
+		existing = filepath.Dir(existing)
+	}
+	return func(made string) {
+		for _, name := range written {
+			_ = os.RemoveAll(filepath.Join(made, name)) // the error of the run is the one to report
+		}
+		for made = filepath.Clean(made); made != existing && os.Remove(made) == nil; { // only empty folders
+			made = filepath.Dir(made)
+		}
+	}
 }
 
 // runDir makes the folder dir or, if that is empty, runs/NAME-TIME with the first

@@ -94,11 +94,8 @@ func (c *upCmd) repeat(ctx context.Context, spec *job.Spec) error {
 				return err
 			}
 		}
-		if u.dir, err = newRun(filepath.Join(dir, fmt.Sprintf("seed-%d", s.Seed)), &s, "ps up"); err != nil {
-			return err
-		}
 		u.show.say("seed %d (%d of %d)", s.Seed, i+1, c.Seeds)
-		if stopped = u.whole(ctx); stopped != nil {
+		if stopped = u.begin(ctx, filepath.Join(dir, fmt.Sprintf("seed-%d", s.Seed))); stopped != nil {
 			break
 		}
 		m, err := u.result.curves(filepath.Join(u.dir, metrics.MetricsFile))

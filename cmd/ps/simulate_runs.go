@@ -28,7 +28,8 @@ func (c *simulateCmd) runs() ([]*simulated, error) {
 	if c.Seeds < 1 {
 		return nil, fmt.Errorf("--seeds: got %d, want 1 or more", c.Seeds)
 	}
-	base, err := (&jobFlags{File: c.File, Set: c.Set, builtIn: federatedJob}).load()
+	flags := &jobFlags{File: c.File, Set: c.Set, builtIn: federatedJob}
+	base, err := flags.load()
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func (c *simulateCmd) runs() ([]*simulated, error) {
 		return nil, fmt.Errorf("--replay: %w", err)
 	}
 	if runs[0].task, err = worker.NewTask(runs[0].spec); err != nil {
-		return nil, err
+		return nil, flags.whereLooked(err)
 	}
 	if err := runs[0].task.CheckData(); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -34,7 +35,7 @@ const moreTrials = "More trials take a new search"
 type tuneCmd struct {
 	jobFlags
 	Over     []string `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
-	Trials   *int     `help:"Number of trials (default: 40)." placeholder:"N"`
+	Trials   *int     `help:"Number of trials (default: 40, or the number of points in the search space if that is smaller)." placeholder:"N"`
 	By       string   `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64   `help:"Length of a trial (default: that of the job)." placeholder:"N"`
 	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss, or what the job is judged by)." placeholder:"MEASURE"`
@@ -56,10 +57,7 @@ func (c *tuneCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if u.dir, err = newRun(c.Dir, spec, "ps up"); err != nil {
-		return err
-	}
-	return u.whole(ctx)
+	return u.begin(ctx, c.Dir)
 }
 
 // tunePrefix begins the names of searches that ps tune makes.
@@ -121,8 +119,18 @@ func (c *tuneCmd) search() (*job.Spec, error) {
 	if err := s.Validate(); err != nil {
 		return nil, named("search", err)
 	}
+	if err := c.combined.PrepareSearch(); err != nil {
+		return nil, named("search", err)
+	}
 	if err := jobfile.Misspelled(s); err != nil {
 		return nil, fmt.Errorf("--over %w", err)
+	}
+	// Further trials would repeat others bit for bit. With a quorum they make up for rows that stay empty.
+	if size := x.Size(); size < float64(x.Trials) && x.Version > 0 && !x.Repeats() && !s.Closing.Impatient() {
+		if c.Trials != nil || c.combined.Given("search.trials") {
+			fmt.Fprintf(os.Stderr, "the search space has only %.0f points: %.0f trials in place of %d\n", size, size, x.Trials)
+		}
+		x.Trials = int(size)
 	}
 	return s, nil
 }
@@ -149,15 +157,19 @@ func (u *up) searched(s *watch.Status, o *outcome, took time.Duration) error {
 func saveSearch(prefix string, task *worker.Task, params []float32, say func(string, ...any)) (*search.Row, error) {
 	x, table := &task.Spec.Search, task.Spec.Rows().Table(params)
 	rows := table.Rows()
-	if err := saveTrials(prefix+trialsFile, task, rows); err != nil {
+	reasons := make([]string, len(rows))
+	for i := range rows {
+		reasons[i] = task.WhyFailed(&rows[i])
+	}
+	if err := saveTrials(prefix+trialsFile, x, rows, reasons); err != nil {
 		return nil, err
 	}
-	if say("trials         %d of %d, in %s", len(rows), x.Trials, prefix+trialsFile); len(rows) == 0 {
+	if sayTrials(x, rows, reasons, prefix+trialsFile, say); len(rows) == 0 {
 		return nil, nil
 	}
 	best, feasible := table.Best(task.Spec.Seed)
 	if best == nil {
-		return nil, fmt.Errorf("all %d trials failed, the last one: %s", len(rows), task.WhyFailed(&rows[len(rows)-1]))
+		return nil, fmt.Errorf("all %d trials failed, the last one: %s", len(rows), reasons[len(rows)-1])
 	}
 	if err := drawTrials(prefix+settingsFile, x, rows, best.Number); err != nil {
 		return best, err
@@ -217,8 +229,7 @@ func measuredText(x *search.Config, r *search.Row) string {
 }
 
 // saveTrials writes what was tried and what came out, a line for each trial.
-func saveTrials(path string, task *worker.Task, rows []search.Row) error {
-	x := &task.Spec.Search
+func saveTrials(path string, x *search.Config, rows []search.Row, reasons []string) error {
 	head := []string{"trial"}
 	for i := range x.Over {
 		head = append(head, x.Over[i].Field)
@@ -241,7 +252,7 @@ func saveTrials(path string, task *worker.Task, rows []search.Row) error {
 			}
 			line = append(line, cell)
 		}
-		lines = append(lines, append(line, task.WhyFailed(r)))
+		lines = append(lines, append(line, reasons[i]))
 	}
 	return saveTable(path, lines)
 }

@@ -197,7 +197,7 @@ func TestResumeElsewhere(t *testing.T) {
 	t.Chdir("base")
 	c := &upCmd{Resume: filepath.Join(dir, "tuned")}
 	c.Set = []string{"steps=8"}
-	if err := c.Run(t.Context()); err == nil || !strings.HasSuffix(err.Error(), "resume where the run began") {
-		t.Error(err)
+	if err := c.Run(t.Context()); err != nil || readSummary(c.Resume).Step != 8 {
+		t.Errorf("at step %d: %v", readSummary(c.Resume).Step, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
-	"os"
 	"strings"
 
 	"tributary/comm"
@@ -26,7 +25,7 @@ func (b Broker) credentials() (direct.Credentials, error) {
 		}
 	}
 	if name := cmp.Or(b.Creds, b.NKey); name != "" {
-		file, err := os.ReadFile(name)
+		file, err := ReadSettings(name)
 		if err == nil {
 			c.Key, err = direct.ReadKey(file)
 		}
