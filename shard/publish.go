@@ -2,8 +2,10 @@ package shard
 
 import (
 	"fmt"
+	"slices"
 
 	"tributary/comm/wire"
+	"tributary/ledger"
 )
 
 // publish hands out chunk ci at its newest version: to everyone when the job
@@ -14,8 +16,7 @@ func (s *readers) publish(ci int) {
 		h, tail := s.params(ci, newest, true, true)
 		s.outs = append(s.outs, Out{Kind: ToWorkers, H: h, Tail: tail, Stays: true})
 		s.stats.BytesOut += uint64(len(tail))
-		c.parked = c.parked[:0]
-		return
+		c.parked = slices.DeleteFunc(c.parked, s.hearsBroadcast)
 	}
 	rest := c.parked[:0]
 	for _, p := range c.parked {
@@ -28,6 +29,12 @@ func (s *readers) publish(ci int) {
 		}
 	}
 	c.parked = rest
+}
+
+// hearsBroadcast reports whether a broadcast is enough for a parked pull. It is not if the worker may have got its rank in
+// a view that this shard lacks: broadcasts are only sure to reach the workers that serve ranks.
+func (s *readers) hearsBroadcast(p parked) bool {
+	return p.view <= s.led.View || slices.ContainsFunc(s.led.Ranks, func(m ledger.Member) bool { return m.Worker == p.worker })
 }
 
 // handOut sends the version of chunk ci that a worker asked for.
