@@ -36,11 +36,12 @@ type Counts struct {
 	Unsaved        uint64 `json:"unsaved"`  // cuts that could not be written for that reason
 	GivenUp        uint64 `json:"given_up"` // jobs that halted because all kept cuts were damaged, and were resumed
 	AmbiguousCAS   uint64 `json:"ambiguous_cas"`
-	Unstored       uint64 `json:"unstored"` // writes that the store refused
-	Restored       uint64 `json:"restored"` // jobs, after the store was lost
-	Unheard        uint64 `json:"unheard"`  // messages with decisions that were lost
-	Detours        uint64 `json:"detours"`  // tensors that went through the broker although others did not
-	OldJobs        uint64 `json:"old_jobs"` // that had made 100,000 decisions before
+	Unstored       uint64 `json:"unstored"`      // writes that the store refused
+	Restored       uint64 `json:"restored"`      // jobs, after the store was lost
+	Unheard        uint64 `json:"unheard"`       // messages with decisions that were lost
+	Detours        uint64 `json:"detours"`       // tensors that went through the broker although others did not
+	OldJobs        uint64 `json:"old_jobs"`      // that had made 100,000 decisions before
+	StaleWorkers   uint64 `json:"stale_workers"` // of a deleted job of the same name
 	Views          uint64 `json:"views"`
 	Timelines      uint64 `json:"timelines"`
 	Rounds         uint64 `json:"rounds"` // that were opened,
@@ -101,6 +102,7 @@ func (c *Counts) add(o *Counts) {
 	c.Unheard += o.Unheard
 	c.Detours += o.Detours
 	c.OldJobs += o.OldJobs
+	c.StaleWorkers += o.StaleWorkers
 	c.Views += o.Views
 	c.Timelines += o.Timelines
 	c.Rounds += o.Rounds

@@ -39,6 +39,7 @@ func (w *world) begin() {
 	if w.plan.Stop > 0 {
 		w.after(w.plan.Stop, w.stop)
 	}
+	w.startStaleWorkers()
 }
 
 // arrival is when a process starts: with the job, or while it runs.

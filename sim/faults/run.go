@@ -30,6 +30,11 @@ func Run(seed uint64, trace io.Writer) Result {
 	} else {
 		res.Fault = err.Error()
 	}
+	if res.Fault == "" && !p.waitsByDesign() && (p.Clients > 0 || seed%8 == 1) {
+		if err := checkNoTimers(p, trace); err != nil {
+			res.Fault = err.Error()
+		}
+	}
 	res.OK = res.Fault == ""
 	if !res.OK {
 		res.Replay = fmt.Sprintf("go run ./cmd/ps faults --from %d --seeds 1 --trace", seed)

@@ -25,10 +25,12 @@ type workerNode struct {
 	name   string
 	starts int
 	procs  []*worker
-	saved  *saved // by a learner
+	saved  *saved       // by a learner
+	stale  *staleWorker // of a deleted job
 }
 
 func (n *workerNode) hear(m *wire.Message) {
+	n.stale.receive(m)
 	for _, x := range slices.Clone(n.procs) {
 		x.hear(m, func(m *wire.Message) {
 			x.receive(m, func(m *wire.Message) { x.do(x.session.Handle(m, x.clock())) })

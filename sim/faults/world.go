@@ -238,6 +238,9 @@ func (w *world) finished() bool {
 		return false
 	}
 	for _, n := range w.workers {
+		if n.stale != nil && n.stale.up {
+			return false
+		}
 		for _, x := range n.procs {
 			if x.session.Err() == nil {
 				return false

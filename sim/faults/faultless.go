@@ -1,0 +1,114 @@
+package faults
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"tributary/round"
+	"tributary/shard"
+)
+
+// withoutFaults returns the same job on the same machines with no fault.
+func (p Plan) withoutFaults() Plan {
+	p.Late, p.Stop, p.Resume, p.Old, p.Moves = 0, 0, false, false, Moves{}
+	p.Faults = Faults{MinDelay: time.Millisecond, MaxDelay: time.Millisecond}
+	return p
+}
+
+// waitsByDesign reports whether the job's settings make steps wait for a time.
+func (p *Plan) waitsByDesign() bool {
+	return p.Waits.Grace > 0 || p.Waits.Deadline > 0 || p.Waits.Spread > 0 || p.DiLoCo.Fragments > 0
+}
+
+// checkNoTimers checks that a job without faults never advances by a retry or a timeout. Once the job has started and its
+// ranks have stopped moving, it stops all clocks, so that no timer expires, and the job must still make all its steps.
+func checkNoTimers(p Plan, trace io.Writer) error {
+	p = p.withoutFaults()
+	p.Steps, p.Late = 40*p.Phases, p.Ranks+1-p.Workers // in a job with rounds, each worker sits out some
+	w, err := newWorld(p, nil, trace)
+	if err != nil {
+		return err
+	}
+	w.plan.Workers = len(w.workers) // all start with the job
+	w.detours = detours{}
+	for _, n := range w.servers { // a mixed network is no fault: the first worker reaches only the broker
+		w.detours[[2]string{n.name, w.workers[0].name}] = true
+	}
+	w.printf("the same job without faults")
+	stopped, changes, changed := false, uint64(0), time.Duration(0)
+	var watch func()
+	watch = func() {
+		made := w.stepsMade()
+		if made == w.plan.Steps {
+			w.queue = nil // which ends the run: recording the last checkpoint is no step
+			return
+		}
+		if n := w.counts.Views + w.counts.Timelines; n != changes {
+			changes, changed = n, w.now
+		}
+		if made > 0 && w.now > changed+500*time.Millisecond && !stopped {
+			stopped = true
+			w.stopClocks()
+		}
+		if stopped && w.now > w.moved+5*time.Second {
+			w.fail("step %d waits for a retry or a timeout: %s", made, w.blame())
+		}
+		w.after(10*time.Millisecond, watch)
+	}
+	w.begin()
+	watch()
+	if w.run(); w.fault != "" && w.stepsMade() < w.plan.Steps {
+		return fmt.Errorf("without faults: %s", w.fault)
+	}
+	return nil
+}
+
+// stepsMade returns the number of steps that all shards have applied.
+func (w *world) stepsMade() uint64 {
+	var made []uint64
+	for _, s := range w.processes() {
+		for _, sh := range s.shards {
+			if sh != nil {
+				lo, _ := sh.Versions()
+				if w.plan.Closing.Who == round.Each { // every gradient makes a version
+					lo /= uint64(w.plan.Ranks)
+				}
+				made = append(made, lo)
+			}
+		}
+	}
+	if len(made) < w.plan.Shards {
+		return 0
+	}
+	return slices.Min(made)
+}
+
+// stopClocks makes time stand still for all processes. Messages, computations and writes still complete.
+func (w *world) stopClocks() {
+	w.printf("all clocks stop")
+	stop := func(p *proc) { p.skew, p.rate = p.clock(), 0 }
+	for _, s := range w.processes() {
+		stop(&s.proc)
+	}
+	for _, n := range w.workers {
+		for _, x := range n.procs {
+			stop(&x.proc)
+		}
+	}
+}
+
+// broadcast sends parameters of shard k as a server does: to all workers that are connected directly, and through the
+// broker only if a worker that serves a rank is not.
+func (s *server) broadcast(k int, o *shard.Out) {
+	w, broker := s.w, false
+	for _, m := range s.shards[k].Ledger().Ranks {
+		broker = broker || w.detours.has(s.name, m.Worker)
+	}
+	for _, n := range w.workers {
+		if broker || !w.detours.has(s.name, n.name) {
+			s.send(n.name, &o.H, o.Tail, o.Stays, n.hear)
+		}
+	}
+}
