@@ -53,6 +53,16 @@ func (s *Session) first() int {
 	return 0
 }
 
+// servesFirst reports whether this worker serves the lowest of the ranks that take part in the newest step.
+func (s *Session) servesFirst() bool {
+	for rank := s.first(); rank < s.plan.Ranks; rank++ {
+		if m, ok := s.led.Member(rank); ok && s.led.In(rank) && s.taken(rank) {
+			return m == ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
+		}
+	}
+	return false
+}
+
 // skip leaves out steps that closed without r before it began to compute them.
 func (s *Session) skip(r *rankState) {
 	if s.plan.Shrink && r.known && !r.issued {
