@@ -29,6 +29,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	verdicts := make([]verdict, len(v.columns))
 	for i := range verdicts {
 		verdicts[i] = v.decide(i)
+		if note := v.columns[i].unifyBooleans(); note != nil {
+			verdicts[i].made = append(verdicts[i].made, *note)
+		}
 	}
 	if v.rows == 0 {
 		return nil, errors.New("no rows below the header")
@@ -50,6 +53,11 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		kind, skip := "numbers", ""
 		column := Column{Name: c.name, At: i}
 		switch {
+		case c.nested > 0 && (i == v.label || i == owner):
+			errs = append(errs, fmt.Errorf("%s %s%s", v.title(i), nestedColumn, v.oneObjectAdvice()))
+			if i == v.label {
+				return nil, errors.Join(append(errs, v.pairsError())...)
+			}
 		case i == v.label:
 			kind = "label"
 		case i == owner:
@@ -60,8 +68,20 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			skip = "data.ignore"
 		case read.kind == missing:
 			skip = "empty"
-		case c.isIndex() && (c.name == "" || strings.HasPrefix(c.name, "Unnamed: ")):
+		case c.isIndex() && isUnnamed(c.name):
 			skip = "counts the rows; a name would keep it"
+			sum.converted = append(sum.converted, v.title(i)+" is left out: it is an index that counts the rows")
+		case v.isFrameIndex(c):
+			skip = "the index of a data frame; a name would keep it"
+			sum.converted = append(sum.converted, v.title(i)+" is left out: it is the index of a data frame")
+		case c.nested > 0:
+			kind = "nested"
+			errs = append(errs, fmt.Errorf("%s %s, or leave it out with data.ignore", v.title(i), nestedColumn))
+		case read.refusal != "":
+			kind = "dates"
+			errs = append(errs, fmt.Errorf("%s %s, or leave the column out with data.ignore", v.title(i), read.refusal))
+		case read.numerals.Date != "":
+			kind, column.Base = "dates", read.valueRange.base()
 		case read.kind == number:
 			if column.Base = c.base(); column.Base != 0 {
 				read.made = append(read.made, Decision{c.samples[0], "its distance from " + strconv.FormatFloat(column.Base, 'f', -1, 64), "the column has more digits than a float32"})
@@ -70,6 +90,14 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			errs = append(errs, fmt.Errorf("%s %s", v.title(i), c.slip()))
 		case c.levels == nil && read.open != "":
 			errs = append(errs, fmt.Errorf("%s: %s", v.title(i), read.open))
+		case c.levels == nil && (c.onlyHuge() || c.strangers() > 0 && c.numbers > c.strangers()):
+			errs = append(errs, fmt.Errorf("%s %s", v.title(i), c.slip()))
+		case c.levels == nil && c.united > 0 && c.strangers() == 0:
+			errs = append(errs, fmt.Errorf("%s has numbers with different units, such as %q: write them in one unit, or leave the column out with data.ignore", v.title(i), c.first))
+		case c.levels == nil && c.longText:
+			kind = "text"
+			errs = append(errs, fmt.Errorf("%s has text of more than %d bytes in a cell, and the built-in models read numbers and words: leave it out with data.ignore",
+				v.title(i), maxWord))
 		case c.levels == nil:
 			kind = "words"
 			wordy = append(wordy, v.title(i))
@@ -80,14 +108,14 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 		}
 		lacks := c.missing
 		if read.kind == number {
-			lacks += c.nothing
+			lacks += c.nothing + c.dates.missing
 		}
 		used := skip == ""
 		if used && lacks > 0 {
 			hole := fmt.Sprintf("%s %d", v.title(i), lacks)
 			if lacks > c.missing {
 				gaps = v.gaps + v.perhaps
-				hole += fmt.Sprintf(" (%q among numbers is none)", c.none)
+				hole += fmt.Sprintf(" (%q among numbers is none)", cmp.Or(c.none, noDate))
 			}
 			holes = append(holes, hole)
 		}
@@ -103,6 +131,8 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			out.Columns = append(out.Columns, column)
 			if c.isIndex() {
 				sum.Notes = append(sum.Notes, v.title(i)+" counts the rows: if it means nothing, leave it out with data.ignore")
+			} else if i == 0 && v.header && isUnnamed(c.name) {
+				sum.Notes = append(sum.Notes, v.title(i)+" has no name and is used: if it is an index, leave it out with data.ignore")
 			}
 		}
 		sum.Columns = append(sum.Columns, ColumnSummary{Name: v.title(i), Kind: kind, Why: skip, Features: len(column.Levels), Missing: lacks, Values: c.samples, Decisions: read.made})
@@ -119,7 +149,40 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	if out.Classes, err = v.classes(&verdicts[v.label]); err != nil {
 		errs = append(errs, err)
 	}
+	if len(errs) > 0 {
+		errs = append(errs, v.pairsError())
+	}
 	return out, errors.Join(errs...)
+}
+
+// nestedColumn completes a sentence that starts with the name of a column.
+const nestedColumn = "has lists, objects or binary data, and the built-in models read a number or a word in each cell: make columns of its parts"
+
+// oneObjectAdvice is for a JSON file that wraps its rows in one object, which is read as a single row.
+func (v *survey) oneObjectAdvice() string {
+	if v.rows > 1 {
+		return ""
+	}
+	return "; the file has one row only: " + writeRecords
+}
+
+// pairsAdvice says what to do with a table that has the columns of preference pairs. It is empty for other tables.
+func pairsAdvice(names []string) string {
+	if !slices.Contains(names, "chosen") || !slices.Contains(names, "rejected") {
+		return ""
+	}
+	return "; " + pairsOfText
+}
+
+const pairsOfText = "chosen and rejected look like preference pairs, and the built-in models do not read text: " +
+	"train on them from PyTorch, as docs/preferences.md describes"
+
+// pairsError is the further line of a refusal if the table has preference pairs.
+func (v *survey) pairsError() error {
+	if pairsAdvice(v.titles()) == "" {
+		return nil
+	}
+	return errors.New(pairsOfText)
 }
 
 // yamlList writes names as a job file takes them.
@@ -173,11 +236,23 @@ func (c *column) strangers() int { return c.words - c.odd - c.nothing }
 
 // slips reports whether a column is of numbers, but for so many words.
 func (c *column) slips(words int) bool {
-	const fewLevels = 20 // as of a count with "3+" for the rest
-	return c.strangers() > 0 && c.words+c.numbers >= 10*words && (c.levels == nil || len(c.levels) > fewLevels)
+	return c.strangers() > 0 && c.words+c.numbers >= 10*words && c.manyLevels()
 }
 
+// manyLevels reports whether a column has too many different cells to be meant as categories.
+func (c *column) manyLevels() bool {
+	const fewLevels = 20 // as of a count with "3+" for the rest
+	return c.levels == nil || len(c.levels) > fewLevels
+}
+
+// onlyHuge reports whether nothing but infinities and very large numbers keep a column from being one of numbers.
+func (c *column) onlyHuge() bool { return c.huge > 0 && c.huge == c.words-c.nothing }
+
 func (c *column) slip() string {
+	if c.onlyHuge() {
+		return fmt.Sprintf("has %d cells that are infinite or too large for a float32, the first in line %d: %q; make them missing, in pandas with "+
+			"replace([numpy.inf, -numpy.inf], numpy.nan), or leave the column out with data.ignore", c.huge, c.hugeLine, c.firstHuge)
+	}
 	return fmt.Sprintf("has numbers, but for %d cells, the first in line %d: %q; mend them, or leave the column out with data.ignore", c.strangers(), c.wordLine, c.word)
 }
 
@@ -222,6 +297,9 @@ func (v *survey) doubts(i int, read *verdict, sum *Summary) (errs []error) {
 	if c.slips(c.strangers()) { // once None and its like do not count
 		sum.Open = append(sum.Open, fmt.Sprintf("%s %s", v.title(i), c.slip()))
 	}
+	if c.manyLevels() && 10*len(words) >= 9*(c.numbers+c.words) {
+		sum.Notes = append(sum.Notes, v.title(i)+" has another word in nearly every row, and each is a feature: if it means nothing, leave it out with data.ignore")
+	}
 	if c.numbers+c.odd >= c.strangers() && len(words) > 0 && c.word != "" {
 		sum.Notes = append(sum.Notes, fmt.Sprintf("%s is read as words, since %q is no number", v.title(i), c.word))
 	}
@@ -254,6 +332,9 @@ func (v *survey) classes(read *verdict) ([]string, error) {
 	n := len(seen)
 	if read.kind == number && (c.levels == nil || known >= 10 && (3*n > known || n > 20 && fractions)) {
 		return nil, fmt.Errorf("%s looks continuous, with %s different numbers in %d rows, and the built-in models classify: name a column of classes with data.label", title, count(n, c.levels == nil), known)
+	}
+	if c.levels == nil && c.longText {
+		return nil, fmt.Errorf("%s has text of more than %d bytes in a cell, too long for a class: name the column to predict with data.label", title, maxWord)
 	}
 	if c.levels == nil || known >= 10 && 3*n > 2*known {
 		return nil, fmt.Errorf("%s has %s different words in %d rows, too many to be classes: name the column to predict with data.label", title, count(n, c.levels == nil), known)

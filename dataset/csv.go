@@ -15,17 +15,17 @@ var errChanged = errors.New("the file changed while it was read: try again")
 // readCSV reads a table in two passes: what its columns are, then the numbers,
 // each at its place. Values are as in the file; what is missing is NaN.
 func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) {
-	keys, err := objectKeys(open)
+	table, err := s.openTable(open)
 	if err != nil {
 		return nil, nil, err
 	}
-	v, err := s.look(open, keys)
+	v, err := s.look(table)
 	if err != nil {
 		return nil, nil, err
 	}
 	sum.Header, sum.Label, sum.Rows = v.header, v.title(v.label), v.rows
-	if sum.Separator = separatorName(v.separator); keys != nil {
-		sum.Format, sum.Separator = "JSON", ""
+	if sum.Separator = separatorName(v.separator); table.format != formatCSV {
+		sum.Format, sum.Separator = table.format, ""
 	}
 	if v.blank > 0 {
 		sum.skip(v.blank, "empty rows")
@@ -35,15 +35,11 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 	if err != nil {
 		return nil, nil, err
 	}
-	f, err := open()
+	r, err := s.rows(table)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer f.Close() // only read
-	r, err := s.rows(f, keys)
-	if err != nil {
-		return nil, nil, err
-	}
+	defer r.close()
 	d := &Examples{Dim: schema.Dim(), Classes: len(schema.Classes)}
 	d.X, d.Y = make([]float32, v.rows*d.Dim), make([]int32, v.rows)
 	owners, owner := map[string]int32{}, v.find(s.Client)
@@ -52,6 +48,19 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 	}
 	columns, _ := s.named(v) // schema has reported what is wrong
 	enc := schema.encoder(v.plain)
+	enc.numbers = r.numbers
+	asText := []int{v.label} // The columns whose cells are needed as text even if the file stores numbers.
+	if owner >= 0 {
+		asText = append(asText, owner)
+	}
+	for _, c := range columns {
+		asText = append(asText, c.at)
+	}
+	for _, c := range schema.Columns {
+		if c.Levels != nil && r.numbers != nil {
+			asText = append(asText, c.At)
+		}
+	}
 	unlabelled, holes := 0, 0
 	for row := 0; ; row++ {
 		cells, err := r.next()
@@ -62,10 +71,14 @@ func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) 
 			return nil, nil, err
 		}
 		if v.header && row == 0 {
+			r.header = v.headerFilter(r)
 			continue
 		}
 		if d.N == v.rows || len(cells) != len(v.columns) {
 			return nil, nil, errChanged
+		}
+		for _, i := range asText {
+			r.spell(cells, i)
 		}
 		at, err := enc.encode(cells, d.X[d.N*d.Dim:(d.N+1)*d.Dim])
 		if err != nil {

@@ -7,8 +7,14 @@ import (
 	"strings"
 )
 
-// Reading is the version of the rules by which tables are read. A record without
-// one is of version 0, which knew numbers only as programs write them.
+// NewestReading is the version of the rules by which tables are read, unless [Source.Reading] names an earlier one. Version 2 added dates,
+// indexes in any order, repeated headers, headers of numbers, and one value for all spellings of true and false. Version 1 added numbers
+// as people write them. A record without a version is of version 0, whose tables are read by version 1.
+const NewestReading = 2
+
+// Reading is version 1 of the rules by which tables are read.
+//
+// Deprecated: Use [NewestReading], or [Summary.Reading] for the version that a table was read by.
 const Reading = 1
 
 // What a job says about decimal marks where a table does not tell.
@@ -138,12 +144,25 @@ type verdict struct {
 	// the one of the first releases then, by which stored jobs go on.
 	open string
 	made []Decision
+	// refusal says why the column cannot be used. It completes a sentence that starts with the column's name.
+	refusal    string
+	valueRange valueRange
 }
 
-// decide decides what column i holds.
+// decide decides what column i holds. Dates in the label are names of classes.
 func (v *survey) decide(i int) verdict {
+	if v.reading >= 2 && i != v.label {
+		if out, ok := v.columns[i].decideDates(); ok {
+			return out
+		}
+	}
+	return v.numbersOrWords(i)
+}
+
+// numbersOrWords decides what column i holds if dates count as words.
+func (v *survey) numbersOrWords(i int) verdict {
 	c := &v.columns[i]
-	out := verdict{kind: number, numerals: v.plain}
+	out := verdict{kind: number, numerals: v.plain, valueRange: c.valueRange}
 	odd := c.odd > 0
 	switch {
 	case c.numbers+c.words == 0:
@@ -270,7 +289,7 @@ func (v *survey) decimalMark(but int) (mark, why string) {
 // base is what is taken from each number of a column before it becomes a float32,
 // which has seven digits. It is 0 unless the column's range would be lost in that:
 // some 4,000 steps are enough for any model.
-func (c *column) base() float64 {
+func (c *valueRange) base() float64 {
 	const steps = 1 << 12
 	top := float32(max(math.Abs(c.lo), math.Abs(c.hi)))
 	if step := float64(math.Nextafter32(top, math.MaxFloat32)) - float64(top); !c.coarse || c.lo == c.hi || c.hi-c.lo >= steps*step {

@@ -22,7 +22,7 @@ func reopen(path string) (opener, error) {
 	case err != nil:
 		return nil, err
 	case info.IsDir():
-		return nil, errors.New("is a folder: want a file")
+		return nil, errors.New("is a folder: want one file; join the parts of a data set first, as pandas.read_parquet(folder)" + toParquet + " does")
 	case info.Mode().IsRegular():
 		return func() (io.ReadCloser, error) {
 			f, err := os.Open(path)
@@ -30,7 +30,10 @@ func reopen(path string) (opener, error) {
 				return nil, err
 			}
 			r, err := unpack(f)
-			return readCloser{r, f}, err
+			if err != nil {
+				return nil, errors.Join(err, f.Close())
+			}
+			return readCloser{r, f}, nil
 		}, nil
 	}
 	b, err := readFile(path)
@@ -53,6 +56,9 @@ func readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close() // only read: nothing to lose
+	if largerThan(f, maxFileBytes) {
+		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, errTooLarge)
+	}
 	b, err := decompress(f)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, err)
@@ -66,12 +72,29 @@ func decompress(r io.Reader) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readAll(r)
+}
+
+var errTooLarge = fmt.Errorf("more than %d MiB of data", maxFileBytes>>20)
+
+// largerThan reports whether source is a file with more bytes than limit, so that it can be refused without being read.
+func largerThan(source any, limit int64) bool {
+	f, ok := source.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular() && info.Size() > limit
+}
+
+// readAll reads r to its end, which must come within maxFileBytes.
+func readAll(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxFileBytes+1))
 	if err != nil {
 		return nil, err
 	}
 	if len(b) > maxFileBytes {
-		return nil, fmt.Errorf("more than %d MiB of data", maxFileBytes>>20)
+		return nil, errTooLarge
 	}
 	return b, nil
 }

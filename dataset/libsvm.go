@@ -279,7 +279,7 @@ func Guess(path string) (string, error) {
 		text, _, _ := strings.Cut(lines.Text(), "#")
 		if fields := strings.Fields(text); len(fields) > 1 {
 			index, _, pair := strings.Cut(fields[1], ":")
-			if _, err := strconv.Atoi(index); pair && (err == nil || index == "qid") && !endsWithDate.MatchString(fields[0]) {
+			if _, err := strconv.Atoi(index); pair && (err == nil || index == "qid") && !endsWithDate.MatchString(fields[0]) && !strings.ContainsAny(fields[0], `"{;`) {
 				return "libsvm", nil
 			}
 			break

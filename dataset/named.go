@@ -13,6 +13,7 @@ type named struct {
 	beside Beside
 	at     int
 	read   verdict
+	key    func(word string) string
 	words  map[string]float64
 }
 
@@ -24,7 +25,7 @@ func (s *Source) named(v *survey) (out []named, errs []error) {
 			errs = append(errs, fmt.Errorf("data.columns.%s: want a column other than the label, got %q; there are %s", name, s.Columns[name], list(v.titles(), 100)))
 			continue
 		}
-		c, n := &v.columns[at], named{beside: Beside{Name: name, Width: 1}, at: at, read: v.decide(at), words: map[string]float64{}}
+		c, n := &v.columns[at], named{beside: Beside{Name: name, Width: 1}, at: at, read: v.numbersOrWords(at), key: v.key, words: map[string]float64{}}
 		lacks := c.missing
 		if n.read.kind == number {
 			lacks += c.nothing
@@ -33,6 +34,8 @@ func (s *Source) named(v *survey) (out []named, errs []error) {
 			errs = append(errs, fmt.Errorf("data.columns.%s: %s lacks %d cells: fill them, or leave their rows out of the file", name, v.title(at), lacks))
 		}
 		switch {
+		case c.nested > 0:
+			errs = append(errs, fmt.Errorf("data.columns.%s: %s %s", name, v.title(at), nestedColumn))
 		case n.read.open != "":
 			errs = append(errs, fmt.Errorf("data.columns.%s: %s: %s", name, v.title(at), n.read.open))
 		case n.read.kind == word && c.slips(c.words):
@@ -55,10 +58,10 @@ func (n *named) add(cells []string) error {
 		n.beside.Data = append(n.beside.Data, x)
 		return nil
 	}
-	x, known := n.words[fold(cell)]
+	x, known := n.words[n.key(cell)]
 	if !known {
 		x = float64(len(n.words))
-		n.words[strings.Clone(fold(cell))] = x
+		n.words[strings.Clone(n.key(cell))] = x
 	}
 	n.beside.Data = append(n.beside.Data, x)
 	return nil

@@ -17,6 +17,9 @@ type Notation struct {
 	Comma bool   `json:"comma,omitempty"` // is the decimal mark
 	Group string `json:"group,omitempty"` // what stands between thousands: . , ' or a space
 	Unit  string `json:"unit,omitempty"`  // before or behind each number, as in $250 or 12 kg
+	// Date is set if the cells are dates, which count as seconds since 1970 UTC: ymd, or dmy or mdy if the column has an order of day and
+	// month. It is time for times of day, which count as seconds since midnight.
+	Date string `json:"date,omitempty"`
 }
 
 // numerals reads the numbers of a column.
@@ -36,6 +39,9 @@ const (
 
 // parse reads a number from a cell without spaces around it.
 func (n *numerals) parse(cell string, bits int) (float64, bool) {
+	if n.Date != "" {
+		return readDate(cell, n.Date)
+	}
 	if n.Unit != "" {
 		if value, unit := splitUnit(cell); unit == n.Unit {
 			cell = value
@@ -80,7 +86,7 @@ func (n *numerals) read(cell string, bits int) (float64, cellKind) {
 	switch {
 	case ok:
 		return v, number
-	case isMissing(cell) || isNothing(cell):
+	case isMissing(cell) || isNothing(cell) || n.Date != "" && cell == noDate:
 		return 0, missing
 	}
 	return 0, word
@@ -123,6 +129,12 @@ func isNothing(cell string) bool {
 		return true
 	}
 	return false
+}
+
+// isHuge reports whether a cell is an infinity, or a number beyond the range of a float32.
+func isHuge(cell string) bool {
+	x, _ := strconv.ParseFloat(cell, 64) // A number beyond the range of a float64 gives an infinity, and a word gives 0.
+	return math.Abs(x) > math.MaxFloat32
 }
 
 // splitUnit cuts a number with a unit in two. The unit is a currency before the

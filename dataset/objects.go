@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 )
 
@@ -16,6 +17,10 @@ type objectReader struct {
 	guard *guard
 	list  bool
 	n     int // of the last row, counted from 1
+
+	rest          io.Reader // The text that dec has not read.
+	started       bool
+	firstListOnly bool // What follows the first list is ignored, as in version 1 of the rules.
 }
 
 // isObjects reports whether a text begins with a JSON object, or a list of them.
@@ -29,47 +34,111 @@ func isObjects(head []byte) bool {
 
 func newObjects(br *bufio.Reader, g *guard) *objectReader {
 	head, _ := br.Peek(br.Buffered())
-	o := &objectReader{dec: json.NewDecoder(br), guard: g, list: bytes.HasPrefix(bytes.TrimSpace(head), []byte("["))}
-	o.dec.UseNumber()
+	o := &objectReader{guard: g, list: bytes.HasPrefix(bytes.TrimSpace(head), []byte("["))}
+	o.decode(&nonFinite{r: br})
 	return o
+}
+
+// objects is newObjects with the source's rules.
+func (s *Source) objects(br *bufio.Reader, g *guard) *objectReader {
+	o := newObjects(br, g)
+	o.firstListOnly = s.reading() < 2
+	return o
+}
+
+func (o *objectReader) decode(r io.Reader) {
+	o.rest, o.dec = r, json.NewDecoder(r)
+	o.dec.UseNumber()
+}
+
+// start reads the beginning of the text. If its first object has nothing but lists and objects, it is the whole table and not a row.
+func (o *objectReader) start() error {
+	if o.list {
+		_, err := o.dec.Token()
+		return err
+	}
+	var first json.RawMessage
+	if err := o.dec.Decode(&first); errors.Is(err, errEndless) {
+		return fmt.Errorf("is one JSON object of more than %d MiB: %s", maxRecord>>20, writeRecords)
+	} else if err != nil {
+		return o.explain(err)
+	}
+	all, err := members(first)
+	if err != nil {
+		return o.explain(err)
+	}
+	if len(all) == 0 || !every(all, member.nested) {
+		o.decode(io.MultiReader(bytes.NewReader(first), o.dec.Buffered(), o.rest))
+		return nil
+	}
+	if o.dec.More() {
+		return fmt.Errorf("every value of row 1 is a list or an object, such as %.40q: want a number or a word in each cell%s", all[0].key, pairsAdvice(keysOf(all)))
+	}
+	lines, err := transposed(all)
+	o.decode(bytes.NewReader(lines))
+	return err
 }
 
 // next decodes the next object into v.
 func (o *objectReader) next(v any) error {
-	o.guard.left = maxRecord
-	if o.list {
-		if o.n == 0 {
-			if _, err := o.dec.Token(); err != nil {
-				return err
-			}
-		}
-		if !o.dec.More() {
-			if _, err := o.dec.Token(); err != nil {
-				return fmt.Errorf("after row %d: %w", o.n, err)
-			}
-			return io.EOF
+	if o.guard.left = maxRecord; !o.started {
+		o.started = true
+		if err := o.start(); err != nil {
+			return err
 		}
 	}
-	if err := o.dec.Decode(v); err == io.EOF {
+	for o.list && !o.dec.More() { // Files that were concatenated have one list after the other.
+		if _, err := o.dec.Token(); err != nil {
+			return o.explain(err)
+		}
+		if o.firstListOnly {
+			return io.EOF
+		}
+		if t, err := o.dec.Token(); err == io.EOF {
+			return err
+		} else if t != json.Delim('[') {
+			return fmt.Errorf("after row %d: the list has ended, and something else follows it", o.n)
+		}
+	}
+	if err := o.dec.Decode(v); err == io.EOF && !o.list {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("row %d: want a JSON object on each line: %w", o.n+1, err)
+		return o.explain(err)
 	}
 	o.n++
 	return nil
 }
 
-// cell is a value as a table has it.
-func (o *objectReader) cell(key string, v any) (string, error) {
+// explain says what is wrong with the next row.
+func (o *objectReader) explain(err error) error {
+	var syntax *json.SyntaxError
+	switch {
+	case err == io.EOF || err == io.ErrUnexpectedEOF:
+		return fmt.Errorf("row %d: the JSON ends too early: is the file truncated?", o.n+1)
+	case errors.As(err, &syntax):
+		return fmt.Errorf("row %d is not valid JSON: %w", o.n+1, err)
+	case errors.As(err, new(*json.UnmarshalTypeError)) || errors.Is(err, errNoObject):
+		return fmt.Errorf("row %d: want a JSON object on each line, or a list of objects", o.n+1)
+	}
+	return fmt.Errorf("row %d: %w", o.n+1, err)
+}
+
+// nestedCell stands for a list, an object or binary data. Such a column is an error only if it is used.
+const nestedCell = "(nested or binary)"
+
+// jsonCell is a value as a table has it.
+func jsonCell(v any) string {
 	switch v := v.(type) {
 	case nil:
-		return "", nil
+		return ""
 	case string:
-		return strings.TrimSpace(v), nil
-	case json.Number, bool:
-		return fmt.Sprint(v), nil
+		return strings.TrimSpace(v)
+	case json.Number:
+		return string(v)
+	case bool:
+		return strconv.FormatBool(v)
 	}
-	return "", fmt.Errorf("row %d: %q is a list or an object: want a number or a word", o.n, key)
+	return nestedCell
 }
 
 // keyList collects the keys of objects in the order in which they come.
@@ -79,46 +148,23 @@ type keyList struct {
 }
 
 func (k *keyList) UnmarshalJSON(b []byte) error {
-	dec := json.NewDecoder(bytes.NewReader(b))
-	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
-		return errors.New("is no object")
-	}
-	for dec.More() {
-		key, err := dec.Token()
-		if err != nil {
-			return err
-		}
-		var value json.RawMessage
-		if err := dec.Decode(&value); err != nil {
-			return err
-		}
-		if name := key.(string); !k.known[name] {
+	all, err := members(b)
+	for _, m := range all {
+		if !k.known[m.key] {
 			if len(k.names) == maxColumns {
 				return fmt.Errorf("more than %d different keys", maxColumns)
 			}
-			k.known[name] = true
-			k.names = append(k.names, name)
+			k.known[m.key] = true
+			k.names = append(k.names, m.key)
 		}
 	}
-	return nil
+	return err
 }
 
-// objectKeys lists the columns of a text of JSON objects; none if it is another one.
-func objectKeys(open opener) ([]string, error) {
-	f, err := open()
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() // only read
-	br, g, _, err := openText(f)
-	if err != nil {
-		return nil, err
-	}
-	if head, _ := br.Peek(br.Buffered()); !isObjects(head) {
-		return nil, nil
-	}
+// objectKeys lists the columns of a text of JSON objects.
+func objectKeys(rows *objectReader) (names []string, err error) {
 	keys := keyList{known: map[string]bool{}}
-	for rows := newObjects(br, g); err == nil; {
+	for err == nil {
 		err = rows.next(&keys)
 	}
 	if err == io.EOF {
@@ -128,8 +174,8 @@ func objectKeys(open opener) ([]string, error) {
 }
 
 // objectRows reads JSON objects as the rows of a table with these columns.
-func objectRows(br *bufio.Reader, g *guard, keys []string) *rowReader {
-	rows, cells := newObjects(br, g), make([]string, len(keys))
+func objectRows(rows *objectReader, keys []string) *rowReader {
+	cells := make([]string, len(keys))
 	named := false
 	read := func() ([]string, int, error) {
 		if !named {
@@ -142,10 +188,7 @@ func objectRows(br *bufio.Reader, g *guard, keys []string) *rowReader {
 			return nil, 0, err
 		}
 		for i, key := range keys {
-			var err error
-			if cells[i], err = rows.cell(key, object[key]); err != nil {
-				return nil, 0, err
-			}
+			cells[i] = jsonCell(object[key])
 		}
 		return cells, rows.n, nil
 	}

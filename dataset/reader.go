@@ -59,9 +59,17 @@ type Reader struct {
 	enc      *encoder
 }
 
-// NewReader reads csv, JSON lines or, if that is what the model was trained on,
+// NewReader reads CSV, JSON, Parquet or, if that is what the model was trained on,
 // libsvm or IDX images; compressed or not. separator is as in [Source].
 func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
+	out, err := s.newReader(r, separator)
+	if err != nil {
+		return out, printableError{err}
+	}
+	return out, nil
+}
+
+func (s *Schema) newReader(r io.Reader, separator string) (*Reader, error) {
 	text, err := unpack(r)
 	if err != nil {
 		return nil, err
@@ -76,6 +84,15 @@ func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
 		g.left = math.MaxInt
 		return out, out.images(s)
 	}
+	if s.Format == "csv" && startsParquet(out.buffer) {
+		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
+		t, err := parquetRows(r, out.buffer)
+		if err != nil {
+			return nil, err
+		}
+		out.buffer, out.Notes = nil, t.top.notes
+		return out, out.rows(s, t)
+	}
 	clean, err := newText(out.buffer)
 	if err != nil {
 		return nil, err
@@ -87,9 +104,13 @@ func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
 		return out, nil
 	}
 	_, _ = out.buffer.Peek(1) // an error comes again with the first row
-	if head, _ := out.buffer.Peek(out.buffer.Buffered()); isObjects(head) {
+	head, _ := out.buffer.Peek(out.buffer.Buffered())
+	if isObjects(head) {
 		out.objects(s, g)
 		return out, nil
+	}
+	if err := notATable(head); err != nil {
+		return nil, err
 	}
 	return out, out.table(s, g, clean, separator)
 }
@@ -106,7 +127,7 @@ func (r *Reader) Next(x []float32) (Row, error) {
 
 // AtHand reports whether more of the input has come already, so that Next need not
 // wait.
-func (r *Reader) AtHand() bool { return r.buffer.Buffered() > 0 }
+func (r *Reader) AtHand() bool { return r.buffer == nil || r.buffer.Buffered() > 0 }
 
 // Unknown is how many cells so far had a word that training did not have. Such a
 // cell is none of the words that the model knows.
@@ -115,6 +136,20 @@ func (r *Reader) Unknown() int {
 		return 0
 	}
 	return r.enc.unknown
+}
+
+// Warnings names each column in which most cells so far were words that training did not have.
+func (r *Reader) Warnings() (warnings []string) {
+	if r.enc == nil {
+		return nil
+	}
+	for i, seen := range r.enc.columns {
+		if c := &r.enc.schema.Columns[i]; 2*seen.unknown > seen.words {
+			warnings = append(warnings, Printable(fmt.Sprintf("%s: %d of %d cells are words that training did not have, such as %.40q; it had %s",
+				c.title(), seen.unknown, seen.words, seen.example, list(c.Levels, 5))))
+		}
+	}
+	return warnings
 }
 
 // cells encodes a row whose cells stand where they did in training.
@@ -152,6 +187,11 @@ func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) 
 	} else {
 		r.Notes = t.top.notes
 	}
+	return r.rows(s, t)
+}
+
+// rows reads rows of cells, of which the first may have the names.
+func (r *Reader) rows(s *Schema, t *rowReader) error {
 	plain := numerals{comma: t.separator != ','}
 	r.enc = s.encoder(plain)
 	first, err := t.next()
@@ -166,6 +206,12 @@ func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) 
 	from, header, err := s.places(first)
 	if err != nil {
 		return fmt.Errorf("line %d: %w", t.line, err)
+	}
+	if s.Header && !header && t.named {
+		return fmt.Errorf("the file has none of the columns that the model was trained on: %s", s.names())
+	}
+	if header = header || t.named; header && !t.named {
+		t.header = newHeaderFilter(first)
 	}
 	if s.Header && !header { // is it a row, or a header with other names?
 		for _, c := range s.Columns {
@@ -183,10 +229,18 @@ func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) 
 				return Row{}, err
 			}
 		}
-		first = nil
+		if first = nil; t.header != nil && t.header.reordered > 0 {
+			return Row{}, fmt.Errorf(reorderedHeader, t.header.reordered)
+		}
+		for i := range s.Columns {
+			if c := &s.Columns[i]; from[c.At] >= 0 && t.spell(row, from[c.At]) {
+				row[from[c.At]] = c.inNotation(row[from[c.At]])
+			}
+		}
 		for i, k := range from {
 			cells[i] = ""
 			if k >= 0 {
+				t.spell(row, k)
 				cells[i] = row[k]
 			}
 		}
@@ -212,18 +266,18 @@ func (s *Schema) places(first []string) (from []int, header bool, err error) {
 		from[i] = -1
 	}
 	if s.Header {
-		names, lacks := unique(first), []string(nil)
+		names, lacks, words := unique(first), []string(nil), false
 		for i := range names {
 			names[i] = fold(names[i])
 		}
 		for _, c := range append([]Column{s.Label}, s.Columns...) {
 			if from[c.At] = slices.Index(names, fold(c.Name)); from[c.At] >= 0 {
-				header = true
+				header, words = true, words || !isDigits(c.Name)
 			} else if c.At != s.Label.At {
 				lacks = append(lacks, c.Name)
 			}
 		}
-		if header && len(lacks) > 0 {
+		if header = header && (words || len(lacks) == 0); header && len(lacks) > 0 { // Names that are numbers may be cells of a row.
 			return nil, true, fmt.Errorf("the model needs columns that are not there: %s", list(lacks, 20))
 		}
 		if header {
@@ -231,6 +285,9 @@ func (s *Schema) places(first []string) (from []int, header bool, err error) {
 		}
 	}
 	// By position: with the label or without, or just the cells that count.
+	for i := range from {
+		from[i] = -1
+	}
 	shift := 0
 	for len(first) > s.Cells && first[len(first)-1] == "" { // separators at the end of the line
 		first = first[:len(first)-1]
@@ -272,17 +329,26 @@ func (r *Reader) objects(s *Schema, g *guard) {
 		for i := range columns {
 			c := &columns[i]
 			value := object[c.key()]
-			cell, err := rows.cell(c.key(), value)
-			if err != nil {
-				return Row{}, err
+			cell := jsonCell(value)
+			if cell == nestedCell {
+				return Row{}, fmt.Errorf("row %d: %q is a list or an object: want a number or a word", rows.n, c.key())
 			}
-			if _, ok := value.(json.Number); ok && c.Written != nil && c.Written.Group == "." {
-				cell = strings.Replace(cell, ".", ",", 1) // it is the decimal mark, whatever words say
+			if _, ok := value.(json.Number); ok {
+				cell = c.inNotation(cell)
 			}
 			cells[c.At] = cell
 		}
 		return r.cells(s, cells, rows.n, x)
 	}
+}
+
+// inNotation writes a number that a file stores as a number so that the column reads it rightly: its point is a decimal mark, even if the
+// training data had points between thousands.
+func (c *Column) inNotation(number string) string {
+	if c.Written != nil && c.Written.Group == "." {
+		return strings.Replace(number, ".", ",", 1)
+	}
+	return number
 }
 
 // key is the column's name in a JSON object: the header's, or its number.

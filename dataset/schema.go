@@ -165,11 +165,16 @@ type encoder struct {
 	numbered bool // all classes are numbers
 	classes  spellings
 	unknown  int // words that training did not have
+	// numbers is as in [rowReader], for the row that is being encoded.
+	numbers []float64
 }
 
 type columnEncoder struct {
 	numerals numerals
 	levels   spellings // nil for numbers
+	words    int       // The cells of a column of words that were not missing.
+	unknown  int       // Those of them that training did not have.
+	example  string    // The first of those.
 }
 
 // encoder returns one for a table in which plain reads what is not written in a
@@ -197,6 +202,9 @@ func index(words []string) spellings {
 	s := make(spellings, len(words))
 	for i, w := range words {
 		s[fold(w)] = i
+		if truth, ok := boolean(w); ok {
+			s[truth] = i
+		}
 	}
 	for i, w := range words { // models of earlier releases may have both
 		s[w] = i
@@ -206,6 +214,9 @@ func index(words []string) spellings {
 
 func (s spellings) find(word string) (i int, ok bool) {
 	if i, ok = s[word]; !ok {
+		if truth, is := boolean(word); is {
+			word = truth
+		}
 		i, ok = s[fold(word)]
 	}
 	return i, ok
@@ -230,12 +241,21 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 		to := x[:w]
 		x = x[w:]
 		col := &e.columns[i]
+		if e.numbers != nil && !math.IsNaN(e.numbers[c.At]) {
+			if to[0] = narrowed(e.numbers[c.At]); c.Base != 0 {
+				to[0] = float32(e.numbers[c.At] - c.Base)
+			}
+			continue
+		}
 		if col.levels != nil && !isMissing(cell) {
 			clear(to)
+			col.words++
 			if k, ok := col.levels.find(cell); ok {
 				to[k] = 1
 			} else {
 				e.unknown++
+				col.unknown++
+				keep(&col.example, cell)
 			}
 			continue
 		}
@@ -261,6 +281,9 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 		case number:
 			to[0] = v
 		case word:
+			if notation := col.numerals.Date; notation != "" {
+				return missingAt, fmt.Errorf("%s: %.40q %s", c.title(), cell, whyNoDate(cell, notation))
+			}
 			return missingAt, fmt.Errorf("%s: %.40q is not a number", c.title(), cell)
 		}
 	}

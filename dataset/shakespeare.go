@@ -105,12 +105,16 @@ func readRoles(open opener) ([]string, error) {
 		return nil, err
 	}
 	defer f.Close() // only read
+	tooLong := fmt.Errorf("more than %d MiB of text", maxText>>20)
+	if file, ok := f.(readCloser); ok && largerThan(file.Closer, maxText) {
+		return nil, tooLong
+	}
 	b, err := io.ReadAll(io.LimitReader(f, maxText+1))
 	switch {
 	case err != nil:
 		return nil, err
 	case len(b) > maxText:
-		return nil, fmt.Errorf("more than %d MiB of text", maxText>>20)
+		return nil, tooLong
 	case !utf8.Valid(b):
 		return nil, errors.New("is not UTF-8 text")
 	}

@@ -25,6 +25,8 @@ type Summary struct {
 	Open []string `json:"open,omitempty"`
 	// Numbered are the keys of [Source.Columns] whose cells are words, which get numbers from 0.
 	Numbered []string `json:"-"`
+	// Reading is the version of the rules by which the file was read.
+	Reading int `json:"-"`
 
 	converted []string // notes on the text
 }
@@ -39,7 +41,7 @@ type ClassSummary struct {
 // ColumnSummary is what became of a column.
 type ColumnSummary struct {
 	Name     string   `json:"name"`
-	Kind     string   `json:"kind"`               // numbers, words, label or left out
+	Kind     string   `json:"kind"`               // numbers, dates, words, label or left out; nested or text if it cannot be used
 	Why      string   `json:"why,omitempty"`      // it was left out
 	Features int      `json:"features,omitempty"` // of a column of words
 	Missing  int      `json:"missing,omitempty"`  // cells
@@ -52,20 +54,26 @@ type ColumnSummary struct {
 func (s *Summary) Decided() (out []string) {
 	for _, c := range s.Columns {
 		for _, d := range c.Decisions {
-			out = append(out, c.Name+": "+d.String())
+			out = append(out, Printable(c.Name+": "+d.String()))
 		}
 	}
 	return out
 }
 
-// Changes lists what [Reading] reads otherwise than version 0 did.
-func (s *Summary) Changes() []string { return append(s.Decided(), s.converted...) }
+// Changes lists what was decided, converted or left out. Version 0 of the rules read most of it otherwise.
+func (s *Summary) Changes() []string {
+	out := s.Decided()
+	for _, note := range s.converted {
+		out = append(out, Printable(note))
+	}
+	return out
+}
 
 // Doubt is an error if a column can be read in two ways.
 func (s *Summary) Doubt() error {
 	var errs []error
 	for _, o := range s.Open {
-		errs = append(errs, fmt.Errorf("%w: %s: %s", ErrFormat, s.Path, o))
+		errs = append(errs, fmt.Errorf("%w: %s: %s", ErrFormat, s.Path, Printable(o)))
 	}
 	return errors.Join(errs...)
 }
@@ -92,7 +100,7 @@ func (s *Summary) complete(schema *Schema, parts ...*Examples) {
 	}
 }
 
-// Line is the summary in one line.
+// Line is the summary in one line, without control characters.
 func (s *Summary) Line() string {
 	var classes, out []string
 	for _, c := range s.Classes {
@@ -113,5 +121,5 @@ func (s *Summary) Line() string {
 	if notes := append(s.Decided(), s.Notes...); len(notes) > 0 {
 		line += "; " + strings.Join(notes, ", ")
 	}
-	return line
+	return Printable(line)
 }

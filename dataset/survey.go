@@ -34,6 +34,10 @@ type survey struct {
 	perhaps   int      // rows that do if a word like None is no word
 	nothing   bool     // the row that is being noted is one of them
 	notes     []string // what of the text is no row, or was converted
+
+	reading    int  // The version of the rules.
+	unlabelled bool // The label is not from the file.
+	repeats    int  // How often the first line occurs again. These rows are set aside until it is known whether it is a header.
 }
 
 // column is what a survey finds in one column.
@@ -48,26 +52,37 @@ type column struct {
 	wordLine                int
 	levels                  map[string]*level // by their folded form; nil once there are more than max
 	max                     int
-	lo, hi                  float64 // of the numbers
-	coarse                  bool    // some of them have more digits than a float32
 	start                   float64
 	counts                  bool // each cell is one more than the one before
 	samples                 []string
+	nested                  int // The cells that are lists, objects or binary data.
+	huge                    int // The words that are infinite, or numbers beyond the range of a float32.
+	firstHuge               string
+	hugeLine                int
+	longText                bool // The levels were given up because of a cell of more than maxWord bytes.
+	dates                   dateSurvey
+	index                   *indexSurvey       // It is nil unless the column may be an index.
+	stored                  map[float64]*level // The levels of cells that the file stores as numbers.
+	valueRange
 	spelling
 }
 
+// valueRange is the range of the numbers of a column.
+type valueRange struct {
+	lo, hi float64
+	coarse bool // Some of them have more digits than a float32.
+}
+
+func emptyRange() valueRange { return valueRange{lo: math.Inf(1), hi: math.Inf(-1)} }
+
 // look makes the first pass.
-func (s *Source) look(open opener, keys []string) (*survey, error) {
-	f, err := open()
+func (s *Source) look(table *tableFile) (*survey, error) {
+	r, err := s.rows(table)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read
-	r, err := s.rows(f, keys)
-	if err != nil {
-		return nil, err
-	}
-	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}}
+	defer r.close()
+	v := &survey{separator: r.separator, decimal: s.Decimal, plain: numerals{comma: r.separator != ','}, reading: s.reading(), unlabelled: s.Unlabelled}
 	switch s.Decimal {
 	case DecimalComma:
 		v.plain.Comma = true
@@ -81,6 +96,9 @@ func (s *Source) look(open opener, keys []string) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	if (len(row) < 2 || len(row) > maxColumns) && r.named {
+		return nil, fmt.Errorf("has %d columns: want a label and 1 to %d features", len(row), maxColumns-1)
+	}
 	if len(row) < 2 || len(row) > maxColumns {
 		return nil, fmt.Errorf("%d columns with %s between them: want a label and 1 to %d features; is data.separator right?", len(row), separatorName(r.separator), maxColumns-1)
 	}
@@ -92,10 +110,16 @@ func (s *Source) look(open opener, keys []string) (*survey, error) {
 	if v.label, err = labelAt(v.first, s.Label); err != nil {
 		return nil, err
 	}
+	for (s.Label == "" || s.Label == "last") && v.reading >= 2 && v.label > 0 && isStoredIndex(v.first[v.label]) {
+		v.label--
+	}
 	for i := range v.columns {
-		v.columns[i] = column{levels: map[string]*level{}, max: maxLevels, counts: true, lo: math.Inf(1), hi: math.Inf(-1)}
+		v.columns[i] = column{levels: map[string]*level{}, max: maxLevels, counts: true, valueRange: emptyRange()}
 	}
 	v.columns[v.label].max = maxClasses
+	if r.header = v.headerFilter(r); v.reading >= 2 {
+		v.watchIndexes()
+	}
 	for {
 		if row, err = r.next(); err == io.EOF {
 			break
@@ -103,17 +127,49 @@ func (s *Source) look(open opener, keys []string) (*survey, error) {
 		if err != nil {
 			return nil, err
 		}
-		v.add(row, r.line)
+		if r.header != nil {
+			v.repeats = r.header.repeats
+		}
+		v.add(row, r.numbers, r.line)
+	}
+	if r.header != nil {
+		v.repeats = r.header.repeats
 	}
 	v.blank, v.notes = r.blank, r.notes()
 	if v.header = r.named || v.isHeader(s.Label); !v.header {
-		v.addFirst()
+		for again := range 1 + v.repeats {
+			v.addFirst(again > 0)
+		}
 		return v, nil
+	}
+	if r.header != nil && r.header.reordered > 0 {
+		return nil, fmt.Errorf(reorderedHeader, r.header.reordered)
+	}
+	if v.repeats > 0 {
+		v.notes = append(v.notes, fmt.Sprintf("%d repetitions of the header left out", v.repeats))
 	}
 	for i, name := range unique(v.first) {
 		v.columns[i].name = name
 	}
 	return v, nil
+}
+
+// headerFilter returns the filter for repetitions of the first line, or nil if the format or the version of the rules has none.
+func (v *survey) headerFilter(r *rowReader) *headerFilter {
+	if r.named || v.reading < 2 {
+		return nil
+	}
+	return newHeaderFilter(v.first[:r.width])
+}
+
+// key is the form of a word under which all its spellings are one level.
+func (v *survey) key(word string) string {
+	if v.reading >= 2 {
+		if truth, ok := boolean(word); ok {
+			return truth
+		}
+	}
+	return fold(word)
 }
 
 // labelAt finds the column to predict: first, last, a number
@@ -144,15 +200,26 @@ func list(names []string, most int) string {
 	return strings.Join(names, ", ") + more
 }
 
-func (v *survey) add(row []string, line int) {
+// add notes a row. numbers is as in [rowReader].
+func (v *survey) add(row []string, numbers []float64, line int) {
 	v.rows++
 	gap := false
 	for i, cell := range row {
 		c := &v.columns[i]
-		if len(c.samples) < samples {
-			c.samples = append(c.samples, strings.Clone(cell))
+		var x float64
+		kind := number
+		if numbers != nil && !math.IsNaN(numbers[i]) {
+			x = numbers[i]
+			c.noteStored(x, line)
+		} else {
+			if len(c.samples) < samples {
+				c.samples = append(c.samples, strings.Clone(cell))
+			}
+			x, kind = v.note(c, cell, line)
 		}
-		x, kind := v.note(c, cell, line)
+		if c.index != nil && !c.index.note(x, kind, v.repeats) {
+			c.index = nil
+		}
 		if v.rows == 1 {
 			c.start = x
 		}
@@ -162,15 +229,45 @@ func (v *survey) add(row []string, line int) {
 	v.noteGap(gap)
 }
 
-// addFirst adds the first line after all others.
-func (v *survey) addFirst() {
+// noteStored adds a cell that the file stores as a number.
+func (c *column) noteStored(x float64, line int) {
+	c.numbers++
+	c.spread(x)
+	if len(c.samples) < samples {
+		c.samples = append(c.samples, numberText(x))
+	}
+	if c.levels == nil {
+		return
+	}
+	l := c.stored[x]
+	if l == nil {
+		if len(c.levels) >= c.max {
+			c.levels, c.stored = nil, nil
+			return
+		}
+		if c.stored == nil {
+			c.stored = map[float64]*level{}
+		}
+		l = &level{written: numberText(x), line: line}
+		c.stored[x], c.levels[l.written] = l, l
+	}
+	l.n++
+}
+
+// addFirst adds the first line after all others. With again it adds a duplicate of that line.
+func (v *survey) addFirst(again bool) {
 	v.rows++
 	gap := false
 	for i, cell := range v.first {
 		c := &v.columns[i]
-		c.samples = append([]string{cell}, c.samples[:min(len(c.samples), samples-1)]...)
+		if !again {
+			c.samples = append([]string{cell}, c.samples[:min(len(c.samples), samples-1)]...)
+		}
 		x, kind := v.note(c, cell, v.firstLine)
-		c.counts = c.counts && kind == number && x == c.start-1
+		if c.index != nil && !c.index.note(x, kind, v.repeats) {
+			c.index = nil
+		}
+		c.counts = c.counts && !again && kind == number && x == c.start-1
 		gap = gap || kind == missing
 	}
 	v.noteGap(gap)
@@ -204,14 +301,16 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		c.words++
 		kind = word
 		c.noteWord(cell, line, &v.plain)
-		v.nothing = v.nothing || c.strangers() == 0 && isNothing(cell)
+		if c.strangers() == 0 || c.dates.others == 0 && c.dates.dates+c.dates.times > 0 {
+			v.nothing = v.nothing || isNothing(cell) || cell == noDate
+		}
 	}
 	if c.levels == nil {
 		return x, kind
 	}
 	key := cell
 	if kind == word {
-		key = fold(cell)
+		key = v.key(cell)
 	}
 	if l := c.levels[key]; l != nil {
 		l.n++
@@ -219,14 +318,11 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		return x, kind
 	}
 	if len(c.levels) >= c.max || len(cell) > maxWord {
-		c.levels = nil
+		c.levels, c.longText = nil, len(cell) > maxWord
 		return x, kind
 	}
 	cell = strings.Clone(cell)
-	if kind == number || isASCII(cell) {
-		key = cell
-	}
-	c.levels[key] = &level{n: 1, written: cell, line: line}
+	c.levels[strings.Clone(key)] = &level{n: 1, written: cell, line: line}
 	return x, kind
 }
 
@@ -236,6 +332,15 @@ func (c *column) noteWord(cell string, line int, plain *numerals) {
 		c.nothing++
 		keep(&c.none, cell)
 		return
+	}
+	c.dates.note(cell, line)
+	if cell == nestedCell {
+		c.nested++
+	}
+	if c.huge == c.words-c.nothing-1 && isHuge(cell) { // Only a column without other words needs the count.
+		if c.huge++; c.huge == 1 {
+			c.firstHuge, c.hugeLine = strings.Clone(cell), line
+		}
 	}
 	if commaNumber(cell) {
 		c.commas++
@@ -250,31 +355,9 @@ func (c *column) noteWord(cell string, line int, plain *numerals) {
 	}
 }
 
-func (c *column) spread(x float64) {
+func (c *valueRange) spread(x float64) {
 	c.lo, c.hi = min(c.lo, x), max(c.hi, x)
 	c.coarse = c.coarse || float64(float32(x)) != x
-}
-
-// isHeader reports whether the first line has names: a word above numbers is one,
-// and words are that stand nowhere below.
-func (v *survey) isHeader(label string) bool {
-	fresh, again := false, false
-	for i, cell := range v.first {
-		below := v.decide(i)
-		if below.kind == word {
-			below.numerals = v.plain
-		}
-		if _, kind := below.numerals.read(cell, 64); kind == number || isMissing(cell) || kind == missing && below.kind == number {
-			continue
-		}
-		if i == v.label && cell == label || below.kind == number {
-			return true
-		}
-		if i != v.label { // a class may have a single example
-			fresh, again = true, again || v.columns[i].levels[fold(cell)] != nil
-		}
-	}
-	return fresh && !again
 }
 
 // unique makes the second of two equal names "name.1", and so on.

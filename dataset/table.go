@@ -6,6 +6,8 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -25,6 +27,29 @@ type rowReader struct {
 	named      bool // the first row has names, whatever it looks like
 	unlabelled bool // each row gets one of halves as its last cell
 	rows       int
+	header     *headerFilter // If it is set, repetitions of the first line are skipped.
+	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. The text of such a cell is empty until
+	// spell writes it. It is nil for formats of text.
+	numbers      []float64
+	file, closer io.Closer
+}
+
+// close ends a pass. Nothing was written, so there is no error to report.
+func (t *rowReader) close() {
+	for _, c := range []io.Closer{t.closer, t.file} {
+		if c != nil {
+			_ = c.Close()
+		}
+	}
+}
+
+// spell turns cell i of the last row into text if it is stored as a number, and reports whether it was.
+func (t *rowReader) spell(row []string, i int) bool {
+	if t.numbers == nil || math.IsNaN(t.numbers[i]) {
+		return false
+	}
+	row[i], t.numbers[i] = numberText(t.numbers[i]), math.NaN()
+	return true
 }
 
 const (
@@ -65,21 +90,6 @@ func openText(f io.Reader) (*bufio.Reader, *guard, *textReader, error) {
 	br = bufio.NewReaderSize(text, headBytes)
 	_, _ = br.Peek(headBytes) // an error comes again with the first row
 	return br, g, text, nil
-}
-
-// rows reads the rows of a file; keys are its columns if it has JSON objects.
-func (s *Source) rows(f io.Reader, keys []string) (t *rowReader, err error) {
-	br, g, text, err := openText(f)
-	if err != nil {
-		return nil, err
-	}
-	if keys != nil {
-		t = objectRows(br, g, keys)
-	} else if t, err = newRows(br, s.Separator, s.Label == "" || s.Label == "last"); err != nil {
-		return nil, err
-	}
-	t.guard, t.text, t.unlabelled = g, text, s.Unlabelled
-	return t, nil
 }
 
 // newRows tells the form of a text from what br has read of it, and reads on
@@ -221,6 +231,9 @@ func (t *rowReader) next() ([]string, error) {
 		if err == io.EOF {
 			return nil, err
 		}
+		if err != nil && t.named { // These formats have no lines, and their errors say where they are.
+			return nil, err
+		}
 		if err != nil {
 			return nil, fmt.Errorf("after line %d: %w", t.line, err)
 		}
@@ -228,8 +241,11 @@ func (t *rowReader) next() ([]string, error) {
 		if t.top.skips() {
 			continue
 		}
-		some := false
+		some := slices.ContainsFunc(t.numbers, func(x float64) bool { return !math.IsNaN(x) })
 		for i, cell := range row {
+			if cell == "" {
+				continue
+			}
 			row[i] = strings.TrimSpace(cell)
 			some = some || row[i] != ""
 		}
@@ -244,13 +260,24 @@ func (t *rowReader) next() ([]string, error) {
 			row = row[:t.width]
 		}
 		if len(row) != t.width {
-			return nil, fmt.Errorf("line %d has %d cells, the first one %d", t.line, len(row), t.width)
+			return nil, fmt.Errorf("line %d has %d cells, the first one %d%s", t.line, len(row), t.width, openQuote(row))
+		}
+		if t.header != nil && t.header.skips(row, line) {
+			continue
 		}
 		if t.rows++; t.unlabelled {
 			row = append(row, halves[t.rows%2])
 		}
 		return row, nil
 	}
+}
+
+// openQuote names the likely cause if a row with the wrong number of cells spans several lines.
+func openQuote(row []string) string {
+	if slices.ContainsFunc(row, func(cell string) bool { return strings.Contains(cell, "\n") }) {
+		return ": a cell goes on in the next lines; is a quote left open?"
+	}
+	return ""
 }
 
 // notes say what of the text so far was no row, or had to be converted.

@@ -39,7 +39,7 @@ func newText(br *bufio.Reader) (*textReader, error) {
 	}
 	head, _ = br.Peek(br.Buffered())
 	switch {
-	case bytes.HasPrefix(head, []byte("\xff\xfe")), bytes.HasPrefix(head, []byte("\xfe\xff")):
+	case isUTF16(head):
 		utf16 := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewDecoder()
 		return newText(bufio.NewReaderSize(transform.NewReader(br, utf16), headBytes))
 	case bytes.HasPrefix(head, []byte("\xef\xbb\xbf")):
@@ -51,12 +51,17 @@ func newText(br *bufio.Reader) (*textReader, error) {
 	return &textReader{r: br, macs: macs}, isText(head)
 }
 
+// isUTF16 reports whether a text starts with a byte order mark of UTF-16. The mark of UTF-32 starts like one.
+func isUTF16(head []byte) bool {
+	return bytes.HasPrefix(head, []byte("\xfe\xff")) || bytes.HasPrefix(head, []byte("\xff\xfe")) && !bytes.HasPrefix(head[2:], []byte{0, 0})
+}
+
 // isText says what a file is that is no text.
 func isText(head []byte) error {
-	switch {
-	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
-		return errors.New("is a spreadsheet or zip archive: save it as CSV")
-	case bytes.IndexByte(head, 0) >= 0:
+	if err := binaryFormat(head); err != nil {
+		return err
+	}
+	if bytes.IndexByte(head, 0) >= 0 {
 		return errors.New("is no text, or UTF-16 without a byte order mark: want CSV in UTF-8")
 	}
 	return nil

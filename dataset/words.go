@@ -29,6 +29,32 @@ func fold(word string) string {
 	return norm.NFC.String(strings.TrimSpace(word))
 }
 
+// boolean returns True or False for the spellings that pandas, JSON and spreadsheets have for them.
+func boolean(word string) (truth string, ok bool) {
+	switch word {
+	case "True", "true", "TRUE":
+		return "True", true
+	case "False", "false", "FALSE":
+		return "False", true
+	}
+	return "", false
+}
+
+// unifyBooleans gives true and false the spelling of pandas if a column has one of them in several ways. A column with one spelling of each
+// keeps it, and so keeps its digest.
+func (c *column) unifyBooleans() (note *Decision) {
+	yes, no := c.levels["True"], c.levels["False"]
+	if (yes == nil || !yes.mixed) && (no == nil || !no.mixed) {
+		return nil
+	}
+	for truth, l := range map[string]*level{"True": yes, "False": no} {
+		if l != nil {
+			l.written, l.mixed = truth, false
+		}
+	}
+	return &Decision{Cell: "TRUE", As: `"True"`, Why: "the column has true and false in several spellings, which are one value each"}
+}
+
 func isASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] >= utf8.RuneSelf {

@@ -1,0 +1,211 @@
+package dataset
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// The formats of tables, as a [Summary] names them.
+const (
+	formatCSV     = "csv"
+	formatJSON    = "JSON"
+	formatParquet = "Parquet"
+)
+
+// tableFile is a table in any format that can be read several times.
+type tableFile struct {
+	open   opener
+	format string
+	keys   []string // The columns of JSON objects.
+}
+
+// openTable tells the format of a table from its content.
+func (s *Source) openTable(open opener) (*tableFile, error) {
+	f, err := open()
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() // only read
+	raw := bufio.NewReader(f)
+	if _, err := raw.Peek(1); err != nil && err != io.EOF {
+		return nil, err
+	}
+	if startsParquet(raw) {
+		return &tableFile{open: open, format: formatParquet}, nil
+	}
+	br, g, _, err := openText(raw)
+	if err != nil {
+		return nil, err
+	}
+	head, _ := br.Peek(br.Buffered())
+	if !isObjects(head) {
+		if s.reading() < 2 {
+			return &tableFile{open: open, format: formatCSV}, nil
+		}
+		return &tableFile{open: open, format: formatCSV}, notATable(head)
+	}
+	keys, err := objectKeys(s.objects(br, g))
+	return &tableFile{open: open, format: formatJSON, keys: keys}, err
+}
+
+// rows starts a pass over a table. The caller closes the reader.
+func (s *Source) rows(table *tableFile) (t *rowReader, err error) {
+	f, err := table.open()
+	if err != nil {
+		return nil, err
+	}
+	if table.format != formatParquet {
+		t, err = s.textRows(f, table)
+	} else if file, ok := f.(readCloser); ok {
+		t, err = parquetRows(file.Closer, f)
+	} else {
+		t, err = parquetRows(nil, f)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	t.file, t.unlabelled = f, s.Unlabelled
+	return t, nil
+}
+
+func (s *Source) textRows(f io.Reader, table *tableFile) (t *rowReader, err error) {
+	br, g, text, err := openText(f)
+	if err != nil {
+		return nil, err
+	}
+	if table.format == formatJSON {
+		t = objectRows(s.objects(br, g), table.keys)
+	} else if t, err = newRows(br, s.Separator, s.Label == "" || s.Label == "last"); err != nil {
+		return nil, err
+	}
+	t.guard, t.text = g, text
+	return t, nil
+}
+
+// ReadAsCSV returns a table in any format that [Source] reads as the text of a CSV file, for callers that interpret the cells themselves.
+// A CSV file keeps its bytes, unless it is compressed or in UTF-16. Tables of more than 1 GiB are refused.
+func ReadAsCSV(path string) ([]byte, error) {
+	b, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if b, err = asCSV(b); err != nil {
+		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, printableError{err})
+	}
+	return b, nil
+}
+
+func asCSV(b []byte) ([]byte, error) {
+	s := &Source{}
+	table, err := s.openTable(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil })
+	if err != nil {
+		return nil, err
+	}
+	if table.format == formatCSV {
+		if !isUTF16(b) {
+			return b, nil
+		}
+		text, err := newText(bufio.NewReaderSize(bytes.NewReader(b), headBytes))
+		if err != nil {
+			return nil, err
+		}
+		return readAll(text)
+	}
+	r, err := s.rows(table)
+	if err != nil {
+		return nil, err
+	}
+	defer r.close()
+	var out bytes.Buffer
+	for w := csv.NewWriter(&out); out.Len() <= maxFileBytes; {
+		row, err := r.next()
+		if err == io.EOF {
+			w.Flush()
+			return out.Bytes(), w.Error()
+		}
+		if err != nil {
+			return nil, err
+		}
+		for i := range row {
+			r.spell(row, i)
+		}
+		if err := w.Write(row); err != nil {
+			return nil, err
+		}
+	}
+	return nil, errTooLarge
+}
+
+// The ways to a readable file.
+const (
+	saveAsCSV        = `save the sheet as "CSV UTF-8", or call pandas.read_excel(path).to_csv("table.csv", index=False)`
+	toParquet        = `.to_parquet("table.parquet")`
+	otherCompression = "decompress it first; only gzip is read directly"
+)
+
+// binaryFormats are the files that users take for tables, by their first bytes.
+var binaryFormats = []struct{ magic, is, try string }{
+	{"\xd0\xcf\x11\xe0", "an Excel workbook (.xls, or .xlsx with a password)", saveAsCSV},
+	{"PARE", "an encrypted Parquet file", "write it without encryption"},
+	{"PAR1", "a Parquet file", "tables are read with data.name: csv"},
+	{"ARROW1", "an Arrow (Feather) file", "convert it with pandas.read_feather(path)" + toParquet},
+	{"\xff\xff\xff\xff", "an Arrow stream, as save_to_disk of Hugging Face writes it", "convert it with datasets.Dataset.from_file(path)" + toParquet},
+	{"ORC", "an ORC file", "convert it with pandas.read_orc(path)" + toParquet},
+	{"Obj\x01", "an Avro file", `convert it with polars.read_avro(path).write_parquet("table.parquet")`},
+	{"\x80\x02", "a Python pickle", "convert it with pandas.read_pickle(path)" + toParquet},
+	{"\x80\x03", "a Python pickle", "convert it with pandas.read_pickle(path)" + toParquet},
+	{"\x80\x04", "a Python pickle", "convert it with pandas.read_pickle(path)" + toParquet},
+	{"\x80\x05", "a Python pickle", "convert it with pandas.read_pickle(path)" + toParquet},
+	{"\x93NUMPY", "a NumPy array", `convert it with numpy.savetxt("table.csv", numpy.load(path), delimiter=",")`},
+	{"\x89HDF", "an HDF5 file", "convert it with pandas.read_hdf(path)" + toParquet},
+	{"SQLite format 3", "an SQLite database", "export the table as CSV"},
+	{"\x28\xb5\x2f\xfd", "compressed with zstd", otherCompression},
+	{"\xfd7zXZ", "compressed with xz", otherCompression},
+	{"BZh", "compressed with bzip2", otherCompression},
+	{"\x1f\x8b", "compressed with gzip twice", "decompress it once"},
+	{"\xff\xfe\x00\x00", "text in UTF-32", "save it as UTF-8"},
+}
+
+// binaryFormat names a file that is no text and says how to convert it. It returns nil for text, and for formats that it does not know.
+func binaryFormat(head []byte) error {
+	has := func(s string) bool { return bytes.Contains(head, []byte(s)) }
+	switch zip := bytes.HasPrefix(head, []byte("PK\x03\x04")); {
+	case zip && (has("xl/") || has("[Content_Types].xml")):
+		return errors.New("is an Excel workbook (.xlsx): " + saveAsCSV)
+	case zip && has("opendocument.spreadsheet"):
+		return errors.New("is an OpenDocument spreadsheet (.ods): " + saveAsCSV)
+	case zip:
+		return errors.New("is a zip archive: unpack it, or if it is a spreadsheet, save it as CSV")
+	case len(head) > 262 && string(head[257:262]) == "ustar" && has("\x00"):
+		return errors.New("is a tar archive: unpack it")
+	}
+	for _, f := range binaryFormats {
+		if bytes.HasPrefix(head, []byte(f.magic)) && (has("\x00") || has("1AY&SY")) { // A small bzip2 file may have no zero byte.
+			return fmt.Errorf("is %s: %s", f.is, f.try)
+		}
+	}
+	return nil
+}
+
+// notATable names a text that would be misread as CSV. It returns nil for all others.
+func notATable(head []byte) error {
+	start := strings.ToLower(strings.Join(strings.Fields(string(head[:min(len(head), 256)])), ""))
+	switch {
+	case strings.HasPrefix(start, "versionhttps://git-lfs"):
+		return errors.New("is a Git LFS pointer, not the data: fetch the file with git lfs pull")
+	case strings.HasPrefix(start, "<!doctypehtml"), strings.HasPrefix(start, "<html"), strings.HasPrefix(start, "<table"):
+		return errors.New("is an HTML page: download the raw file, or export the table as CSV")
+	case strings.HasPrefix(start, "<?xml"):
+		return errors.New("is XML: export the table as CSV")
+	case start == "[]":
+		return errors.New("is an empty JSON list: it has no rows")
+	case len(start) > 2 && start[:2] == "[[" && strings.ContainsRune(`"-0123456789ntf`, rune(start[2])):
+		return errors.New(`is a JSON list of lists without names, as orient="values" writes it: ` + writeRecords)
+	}
+	return nil
+}

@@ -1,0 +1,285 @@
+package parquet
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"io"
+	"math"
+	"math/big"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
+
+	"tributary/dataset"
+)
+
+// column turns the values of one column into cells.
+type column struct {
+	index int // The column's place among the leaves of the schema.
+	// number converts a value, and reports whether a float64 holds it exactly. It is nil for a column of text.
+	number func(parquet.Value) (float64, bool)
+	// text appends a value as a CSV file has it. It is nil if number is always exact.
+	text func([]byte, parquet.Value) []byte
+
+	pages  parquet.Pages
+	page   parquet.Page
+	values parquet.ValueReader
+
+	numbers []float64
+	cells   []string
+	buffer  []byte
+	ends    []int
+}
+
+// newColumn returns nil for a column of binary data. Booleans are spelled as the same program spells them in CSV, so that both of its files
+// have one digest.
+func newColumn(c *parquet.Column, f *parquet.File, pandas bool) *column {
+	out := &column{index: c.Index()}
+	logical, kind := logicalType(c, f), c.Type().Kind()
+	switch t := logical.(type) {
+	case *format.NullType:
+		out.text = func(b []byte, _ parquet.Value) []byte { return b }
+	case *format.DateType:
+		out.text = func(b []byte, v parquet.Value) []byte {
+			return time.Unix(86400*int64(v.Int32()), 0).UTC().AppendFormat(b, time.DateOnly)
+		}
+	case *format.TimestampType:
+		out.text = timeText(t.Unit, kind, time.RFC3339Nano)
+	case *format.TimeType:
+		out.text = timeText(t.Unit, kind, "15:04:05.999999999")
+	case *format.DecimalType:
+		out.text = func(b []byte, v parquet.Value) []byte { return appendDecimal(b, v, int(t.Scale)) }
+	case *format.UUIDType:
+		out.text = func(b []byte, v parquet.Value) []byte { return hex.AppendEncode(append(b, "uuid-"...), v.ByteArray()) }
+	case *format.Float16Type:
+		out.number = func(v parquet.Value) (float64, bool) { return half(binary.LittleEndian.Uint16(v.ByteArray())), true }
+	case *format.IntType:
+		out.integers(kind, t.IsSigned)
+	case *format.StringType, *format.EnumType, nil:
+		out.plain(kind, pandas)
+	}
+	if out.number == nil && out.text == nil {
+		return nil
+	}
+	return out
+}
+
+// logicalType returns nil for a column without one. The library translates the annotations of old files, but does not know Float16.
+func logicalType(c *parquet.Column, f *parquet.File) format.LogicalTypeValue {
+	if t := c.Type().LogicalType(); t != nil {
+		return t.Value
+	}
+	if c.Type().Kind() == parquet.FixedLenByteArray && c.Type().Length() == 2 {
+		for _, element := range f.Metadata().Schema {
+			if t, ok := element.LogicalType.Value.(*format.Float16Type); ok && element.Name == c.Name() {
+				return t
+			}
+		}
+	}
+	return nil
+}
+
+// plain sets the conversion of a column whose physical type says all about it.
+func (c *column) plain(kind parquet.Kind, pandas bool) {
+	switch kind {
+	case parquet.Boolean:
+		spelling := map[bool]string{false: "false", true: "true"}
+		if pandas {
+			spelling = map[bool]string{false: "False", true: "True"}
+		}
+		c.text = func(b []byte, v parquet.Value) []byte { return append(b, spelling[v.Boolean()]...) }
+	case parquet.Int32, parquet.Int64:
+		c.integers(kind, true)
+	case parquet.Float:
+		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Float()), true }
+	case parquet.Double:
+		c.number = func(v parquet.Value) (float64, bool) { return v.Double(), true }
+	case parquet.Int96: // Spark writes timestamps as nanoseconds of a Julian day.
+		c.text = func(b []byte, v parquet.Value) []byte {
+			const julianDayOf1970 = 2440588
+			x := v.Int96()
+			return time.Unix(86400*(int64(x[2])-julianDayOf1970), int64(x[1])<<32|int64(x[0])).UTC().AppendFormat(b, time.RFC3339Nano)
+		}
+	case parquet.ByteArray:
+		c.text = func(b []byte, v parquet.Value) []byte { return append(b, v.ByteArray()...) }
+	}
+}
+
+func (c *column) integers(kind parquet.Kind, signed bool) {
+	const exact = 1 << 53
+	switch {
+	case kind == parquet.Int32 && signed:
+		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Int32()), true }
+	case kind == parquet.Int32:
+		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Uint32()), true }
+	case signed:
+		c.number = func(v parquet.Value) (float64, bool) {
+			return float64(v.Int64()), -exact <= v.Int64() && v.Int64() <= exact
+		}
+		c.text = func(b []byte, v parquet.Value) []byte { return strconv.AppendInt(b, v.Int64(), 10) }
+	default:
+		c.number = func(v parquet.Value) (float64, bool) { return float64(v.Uint64()), v.Uint64() <= exact }
+		c.text = func(b []byte, v parquet.Value) []byte { return strconv.AppendUint(b, v.Uint64(), 10) }
+	}
+}
+
+func timeText(unit format.TimeUnit, kind parquet.Kind, layout string) func([]byte, parquet.Value) []byte {
+	perSecond := int64(1e9)
+	switch unit.Value.(type) {
+	case *format.MilliSeconds:
+		perSecond = 1e3
+	case *format.MicroSeconds:
+		perSecond = 1e6
+	}
+	return func(b []byte, v parquet.Value) []byte {
+		n := v.Int64()
+		if kind == parquet.Int32 {
+			n = int64(v.Int32())
+		}
+		return time.Unix(n/perSecond, n%perSecond*(1e9/perSecond)).UTC().AppendFormat(b, layout)
+	}
+}
+
+// appendDecimal writes an integer that stands for itself divided by 10 to the power of scale.
+func appendDecimal(b []byte, v parquet.Value, scale int) []byte {
+	const mostDigits = 76
+	start := len(b)
+	switch v.Kind() {
+	case parquet.Int32:
+		b = strconv.AppendInt(b, int64(v.Int32()), 10)
+	case parquet.Int64:
+		b = strconv.AppendInt(b, v.Int64(), 10)
+	default: // The bytes are big-endian, in two's complement.
+		raw := v.ByteArray()
+		n := new(big.Int).SetBytes(raw)
+		if len(raw) > 0 && raw[0] >= 0x80 {
+			n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(raw))))
+		}
+		b = n.Append(b, 10)
+	}
+	if scale == 0 {
+		return b
+	}
+	if scale < 0 || scale > mostDigits {
+		return strconv.AppendInt(append(b, 'e'), -int64(scale), 10)
+	}
+	if b[start] == '-' {
+		start++
+	}
+	for len(b)-start <= scale {
+		b = slices.Insert(b, start, '0')
+	}
+	return slices.Insert(b, len(b)-scale, '.')
+}
+
+// half converts an IEEE 754 number of 16 bits.
+func half(bits uint16) float64 {
+	sign, exponent, fraction := 1-2*float64(bits>>15), int(bits>>10&31), float64(bits&1023)
+	switch {
+	case exponent == 0:
+		return sign * math.Ldexp(fraction, -24)
+	case exponent < 31:
+		return sign * math.Ldexp(1024+fraction, exponent-25)
+	case fraction == 0:
+		return math.Inf(int(sign))
+	}
+	return math.NaN()
+}
+
+// read returns the next len(scratch) cells. Integers that a float64 would round, such as IDs, make text of their batch.
+func (c *column) read(scratch []parquet.Value) (dataset.Cells, error) {
+	c.numbers, c.buffer, c.ends = c.numbers[:0], c.buffer[:0], c.ends[:0]
+	exact := c.number != nil
+	for n := 0; n < len(scratch); {
+		values, err := c.next(scratch[n:])
+		if err != nil {
+			return dataset.Cells{}, err
+		}
+		if n += len(values); c.number == nil { // The bytes of a value are valid only as long as its page.
+			c.appendText(values)
+		} else {
+			exact = c.appendNumbers(values) && exact
+		}
+	}
+	if exact {
+		return dataset.Cells{Numbers: c.numbers}, nil
+	}
+	if c.number != nil {
+		c.appendText(scratch)
+	}
+	if !utf8.Valid(c.buffer) {
+		return dataset.Cells{}, nil
+	}
+	all, start := string(c.buffer), 0
+	c.cells = c.cells[:0]
+	for _, end := range c.ends {
+		c.cells, start = append(c.cells, all[start:end]), end
+	}
+	return dataset.Cells{Text: c.cells}, nil
+}
+
+func (c *column) appendNumbers(values []parquet.Value) (exact bool) {
+	exact = true
+	for _, v := range values {
+		x, ok := math.NaN(), true
+		if !v.IsNull() {
+			x, ok = c.number(v)
+		}
+		c.numbers, exact = append(c.numbers, x), exact && ok
+	}
+	return exact
+}
+
+func (c *column) appendText(values []parquet.Value) {
+	for _, v := range values {
+		if !v.IsNull() {
+			c.buffer = c.text(c.buffer, v)
+		}
+		c.ends = append(c.ends, len(c.buffer))
+	}
+}
+
+// next reads at least one value into scratch, from one page.
+func (c *column) next(scratch []parquet.Value) ([]parquet.Value, error) {
+	for {
+		if c.values != nil {
+			n, err := c.values.ReadValues(scratch)
+			if err != nil && err != io.EOF {
+				return nil, err
+			}
+			if n > 0 {
+				return scratch[:n], nil
+			}
+			c.release()
+		}
+		var err error
+		if c.page, err = c.pages.ReadPage(); err == io.EOF {
+			return nil, errors.New("it has fewer values than the file has rows")
+		} else if err != nil {
+			return nil, err
+		}
+		c.values = c.page.Values()
+	}
+}
+
+func (c *column) release() {
+	if c.page != nil {
+		parquet.Release(c.page)
+	}
+	c.page, c.values = nil, nil
+}
+
+func (c *column) close() error {
+	c.release()
+	if c.pages == nil {
+		return nil
+	}
+	pages := c.pages
+	c.pages = nil
+	return pages.Close()
+}
