@@ -48,6 +48,9 @@ func (s *Spec) GoOnAs(to *Spec) error {
 		}
 		ps = append(ps, Problem{Path: name, Text: "cannot change in a run: " + why + "; begin a new one for that"})
 	}
+	if s.Data.Reading != 0 && to.Data.Reading != 0 && s.Data.Reading != to.Data.Reading {
+		ps = append(ps, Problem{Path: "data.reading", Text: "cannot change in a run: its model fits the table as it was read; begin a new one for that"})
+	}
 	if len(ps) > 0 {
 		return ps
 	}

@@ -37,7 +37,11 @@ func (s *Spec) NewSource() (*world.Source, error) {
 func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
 	l, lossErr := s.loss()
 	if !s.HasWorld() {
-		if lossErr == nil && l.Policy != nil && !s.OwnWorkers() {
+		switch {
+		case lossErr != nil || l.Policy == nil || s.OwnWorkers():
+		case s.Data.Name == "csv" && s.Data.Path != "":
+			c.errors("objective.rule", world.NotFromFile(l, s.Data.Path))
+		default:
 			c.errors("objective.rule", world.Lacks(l, s.Data.Name, l.Columns))
 		}
 		return

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,7 +49,37 @@ func (t *Task) criterion() (*criterion, error) {
 	if t.Spec.HasWorld() {
 		return t.worldCriterion()
 	}
+	if err := t.undeclaredColumns(); err != nil {
+		return nil, err
+	}
 	return criterionOf(t.Spec, t.Train)
+}
+
+// undeclaredColumns is the error for a table that has columns with the names that the objective needs, while data.columns does not name
+// them. Without it the table would be said to lack them.
+func (t *Task) undeclaredColumns() error {
+	if t.Spec.Loss.IsZero() || t.Spec.Data.Name != "csv" || t.Summary == nil {
+		return nil
+	}
+	l, err := objective.New(t.Spec.Loss)
+	if err != nil {
+		return err
+	}
+	var found, assignments []string
+	for _, name := range l.Columns {
+		inTable := slices.ContainsFunc(t.Summary.Columns, func(c dataset.ColumnSummary) bool { return c.Name == name })
+		if _, copies := dataset.Made(name); inTable && !copies && t.Train.Column(name) == nil {
+			found = append(found, name)
+		}
+		if column := t.Spec.Data.Columns[name]; column != "" || inTable {
+			assignments = append(assignments, name+": "+cmp.Or(column, name))
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	return fmt.Errorf("objective: %s needs %s; %s has %s, but only columns that data.columns names reach the objective: --set 'data.columns={%s}'",
+		l.Name, strings.Join(l.Columns, " and "), t.Train.Name, strings.Join(found, " and "), strings.Join(assignments, ", "))
 }
 
 // criterionOf is the job's objective for its examples; nil is cross-entropy.

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 
@@ -47,7 +46,7 @@ func worldTask(s *job.Spec) (*Task, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.ReadFile(s.World.Stored)
+	file, err := dataset.ReadAsCSV(s.World.Stored)
 	if err != nil {
 		return nil, fmt.Errorf("world.stored: %w", err)
 	}

@@ -81,13 +81,29 @@ func suits(l *objective.Loss, name string, s *Spec) error {
 
 // Lacks is the error for data or a world without columns that an objective needs.
 func Lacks(l *objective.Loss, name string, columns []string) error {
+	return fmt.Errorf("%s needs the columns %s, which %s lacks: try %s", l.Name, strings.Join(columns, ", "), name, suitableWorld(l))
+}
+
+// NotFromFile is the error for an objective of policies that is given a data file. No columns in the file would help: the policy itself
+// produces what the objective learns from.
+func NotFromFile(l *objective.Loss, file string) error {
+	if slices.Contains(l.Columns, "token") {
+		return fmt.Errorf("%s cannot learn from %s, because the built-in policies do not read text: train a language model on the file from PyTorch "+
+			"(docs/preferences.md), or leave the file out and try %s", l.Name, file, suitableWorld(l))
+	}
+	return fmt.Errorf("%s cannot learn from %s, because it takes its examples from a world and not from data.path: leave the file out and try %s; "+
+		"a file of recorded moves belongs in world.stored", l.Name, file, suitableWorld(l))
+}
+
+// suitableWorld returns the assignments that give an objective a world with its columns.
+func suitableWorld(l *objective.Loss) string {
 	try := "world.name=" + l.Policy.World
 	for _, set := range l.Policy.Settings {
 		if strings.HasPrefix(set, "world.hyper.") {
 			try += " " + set
 		}
 	}
-	return fmt.Errorf("%s needs the columns %s, which %s lacks: try %s", l.Name, strings.Join(columns, ", "), name, try)
+	return try
 }
 
 func ownOf(l *objective.Loss, s objective.Shape) []layout.Tensor {

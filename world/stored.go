@@ -57,7 +57,7 @@ func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	names := moveColumns(w.spec.Inputs)
 	at, err := locate(head, names)
 	if err != nil {
-		return nil, fmt.Errorf("%w: want moves of %s, with observations of %d numbers, in UTF-8 as ps play -o FILE.csv writes them", err, s.config.Name, w.spec.Inputs)
+		return nil, fmt.Errorf("%w: want moves of %s, with observations of %d numbers, as ps play -o FILE.csv writes them", err, s.config.Name, w.spec.Inputs)
 	}
 	var moves []Move
 	for {
@@ -71,6 +71,8 @@ func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 		case err != nil:
 			return nil, err
 		case strings.TrimSpace(strings.Join(row, "")) == "":
+			continue
+		case len(row) == len(head) && slices.Equal(row[1:], head[1:]): // Concatenated files repeat the header, perhaps after a byte order mark.
 			continue
 		}
 		line, _ := rows.FieldPos(0)
@@ -113,7 +115,7 @@ func locate(head, names []string) ([]int, error) {
 		case i >= 0 && at[i] < 0:
 			at[i] = place
 		case i >= 0 || strings.HasPrefix(name, "observation_"):
-			return nil, fmt.Errorf("the column %s is one too many", name)
+			return nil, fmt.Errorf("the column %s is one too many", strings.Trim(strconv.Quote(name), `"`))
 		}
 	}
 	if i := slices.Index(at, -1); i >= 0 {

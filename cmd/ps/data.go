@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -13,8 +12,8 @@ import (
 
 // dataCmd says what would be read of a file.
 type dataCmd struct {
-	File      string   `arg:"" help:"CSV or libsvm file, plain or compressed; - is standard input." placeholder:"FILE"`
-	Format    string   `help:"csv or libsvm (default: as the file looks)." enum:",csv,libsvm" default:""`
+	File      string   `arg:"" help:"CSV, JSON, Parquet or libsvm file, plain or gzipped; - is standard input." placeholder:"FILE"`
+	Format    string   `help:"csv, which is any table, or libsvm (default: as the file looks)." enum:",csv,libsvm" default:""`
 	Label     string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
 	Separator string   `help:"As data.separator." placeholder:"CHAR"`
 	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:""`
@@ -37,7 +36,7 @@ func (c *dataCmd) Run() error {
 	}
 	s, err := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing, Ignore: c.Ignore, ZeroBased: c.ZeroBased}.Describe()
 	if c.JSON {
-		return cmp.Or(err, json.NewEncoder(os.Stdout).Encode(s))
+		return cmp.Or(err, writeJSONLine(os.Stdout, s))
 	}
 	if s.Rows > 0 {
 		if werr := printData(s); werr != nil {
@@ -55,7 +54,7 @@ const (
 
 func printData(s *dataset.Summary) error {
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintf(w, "file\t%s: %s, %d rows\n", s.Path, s.Format, s.Rows)
+	fmt.Fprintf(w, "file\t%s: %s, %d rows\n", dataset.Printable(s.Path), s.Format, s.Rows)
 	if s.Separator != "" {
 		names := "no header"
 		if s.Header {
@@ -64,14 +63,14 @@ func printData(s *dataset.Summary) error {
 		fmt.Fprintf(w, "separator\t%s; %s\n", s.Separator, names)
 	}
 	for _, n := range append(s.Decided(), s.Notes...) {
-		fmt.Fprintf(w, "note\t%s\n", n)
+		fmt.Fprintf(w, "note\t%s\n", dataset.Printable(n))
 	}
 	if s.Features > 0 {
 		fmt.Fprintf(w, "examples\t%d of %d features\n", s.Examples, s.Features)
 		fmt.Fprintf(w, "digest\t%s\n", s.Digest)
-		fmt.Fprintf(w, "\nCLASS\t%s\tEXAMPLES\n", strings.ToUpper(s.Label))
+		fmt.Fprintf(w, "\nCLASS\t%s\tEXAMPLES\n", dataset.Printable(strings.ToUpper(s.Label)))
 		for _, x := range s.Classes[:min(len(s.Classes), shownClasses)] {
-			fmt.Fprintf(w, "%d\t%s\t%d\n", x.Class, x.Label, x.Examples)
+			fmt.Fprintf(w, "%d\t%s\t%d\n", x.Class, dataset.Printable(x.Label), x.Examples)
 		}
 		more(w, len(s.Classes)-shownClasses)
 	}
@@ -85,7 +84,7 @@ func printData(s *dataset.Summary) error {
 			case x.Features > 0:
 				as = fmt.Sprintf("words: %d features", x.Features)
 			}
-			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", x.Name, as, x.Missing, strings.Join(short(x.Values), "  "))
+			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", dataset.Printable(x.Name), as, x.Missing, strings.Join(short(x.Values), "  "))
 		}
 		more(w, len(s.Columns)-shownColumns)
 	}
@@ -105,7 +104,7 @@ func short(values []string) []string {
 		if r := []rune(v); len(r) > 16 {
 			v = string(r[:15]) + "…"
 		}
-		out[i] = cmp.Or(v, "-")
+		out[i] = cmp.Or(dataset.Printable(v), "-")
 	}
 	return out
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/csv"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +18,7 @@ import (
 // predictCmd applies a trained model to rows.
 type predictCmd struct {
 	Model     string `arg:"" help:"Model file, as ps up, ps model and ps simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
-	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON lines, libsvm or IDX images; - is standard input." placeholder:"FILE"`
+	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, libsvm or IDX images; - is standard input." placeholder:"FILE"`
 	Separator string `help:"Separator of a CSV file (default: detected)." placeholder:"CHAR"`
 	JSON      bool   `name:"json" help:"Print JSON lines instead of CSV."`
 }
@@ -56,9 +55,12 @@ func (c *predictCmd) Run(ctx context.Context) error {
 	}
 	err = errors.Join(p.out.Flush(), err)
 	for _, note := range rows.Notes {
-		fmt.Fprintln(os.Stderr, note)
+		fmt.Fprintln(os.Stderr, dataset.Printable(note))
 	}
 	p.sum(os.Stderr, rows.Unknown())
+	for _, warning := range rows.Warnings() {
+		fmt.Fprintln(os.Stderr, "warning:", warning)
+	}
 	return err
 }
 
@@ -131,9 +133,9 @@ func (p *predictions) write(row dataset.Row, class int, probability float64) err
 		if row.Missing == "" {
 			line.Class, line.Probability = &name, &probability
 		}
-		return json.NewEncoder(p.out).Encode(line)
+		return writeJSONLine(p.out, line)
 	}
-	cells := []string{name, ""}
+	cells := []string{textCell(name), ""}
 	if row.Missing == "" {
 		cells[1] = strconv.FormatFloat(probability, 'g', 4, 64)
 	}

@@ -126,7 +126,7 @@ func saveGraph(base string, task *worker.Task, params []float32) error {
 	names, rows := task.Schema.FeatureNames(), [][]string{{"cause", "effect", "weight"}}
 	var edges []curves.Edge
 	for _, e := range effects {
-		edges, rows = append(edges, curves.Edge(e)), append(rows, []string{names[e.From], names[e.To], strconv.FormatFloat(e.By, 'g', 4, 64)})
+		edges, rows = append(edges, curves.Edge(e)), append(rows, []string{textCell(names[e.From]), textCell(names[e.To]), strconv.FormatFloat(e.By, 'g', 4, 64)})
 	}
 	return errors.Join(saveTable(base+".csv", rows), curves.Graph(base+".png", names, edges))
 }

@@ -24,7 +24,7 @@ const jobFile = "job.yaml"
 // dir or, if that is empty, the next free one. Commands that begin at the same time
 // never share one. command is what runs it.
 func newRun(dir string, s *job.Spec, command string) (string, error) {
-	b, err := jobfile.Marshal(s)
+	b, err := jobfile.Marshal(withReading(s))
 	if err != nil {
 		return "", err
 	}

@@ -76,7 +76,7 @@ func (s *score) print(w io.Writer, names []string) {
 		t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 		for _, c := range slices.Sorted(maps.Keys(s.classes)) {
 			x := s.classes[c]
-			fmt.Fprintf(t, "  %s\t%.2f %%\t(%d of %d)\n", names[c], x.percent(), x.right, x.rows)
+			fmt.Fprintf(t, "  %s\t%.2f %%\t(%d of %d)\n", dataset.Printable(names[c]), x.percent(), x.right, x.rows)
 		}
 		_ = t.Flush() // to standard error, as the line above
 	}
@@ -85,7 +85,7 @@ func (s *score) print(w io.Writer, names []string) {
 		for _, name := range slices.Sorted(maps.Keys(s.unknown)) {
 			rows += s.unknown[name]
 			if len(list) < shownClasses {
-				list = append(list, fmt.Sprintf("%s (%d)", name, s.unknown[name]))
+				list = append(list, fmt.Sprintf("%s (%d)", dataset.Printable(name), s.unknown[name]))
 			}
 		}
 		fmt.Fprintf(w, "%d rows are of classes that training did not have, and count as wrong: %s\n", rows, strings.Join(list, ", "))

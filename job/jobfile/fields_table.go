@@ -39,7 +39,7 @@ var about = []Field{
 	{Path: "model.adapters.rank", Range: "1 or more", Meaning: "Trains low-rank adapters (LoRA) and leaves the model's own parameters as they are: pushes contain the adapters alone. For softmax, mlp and cnn."},
 	{Path: "model.adapters.from", Range: "path of a safetensors file", Meaning: "The trained model that the adapters are for, on every worker. ps model merges them into it."},
 
-	{Path: "data.name", Range: "digits, mnist, fashion-mnist, csv, libsvm, shakespeare, synthetic, auctions, lists, returns, applicants, reviews, circle, domains, causes, knapsacks, none", Meaning: "Training data of built-in models; none with model.kind tensors. shakespeare is a text whose next character is predicted, synthetic makes clients with different data: docs/federated.md#data-partitioning."},
+	{Path: "data.name", Range: "digits, mnist, fashion-mnist, csv, libsvm, shakespeare, synthetic, auctions, lists, returns, applicants, reviews, circle, domains, causes, knapsacks, none", Meaning: "Training data of built-in models; none with model.kind tensors. csv is any table: CSV, JSON or Parquet. shakespeare is a text whose next character is predicted, synthetic makes clients with different data: docs/federated.md#data-partitioning."},
 	{Path: "data.path", Range: "file or folder", Meaning: "Where the data is, on every worker. Required by csv, libsvm and shakespeare; the folder of mnist and fashion-mnist."},
 	{Path: "data.label", Range: "name of a column, first, last, or its number from 1", Meaning: "Column of a csv file to predict; none means the last one."},
 	{Path: "data.separator", Range: "one character, or tab, space, comma, semicolon", Meaning: "Separator of a csv file; none: detected."},
@@ -48,6 +48,7 @@ var about = []Field{
 	{Path: "data.ignore", Range: "patterns: * any characters, ? one", Meaning: "Columns of a csv file that are left out."},
 	{Path: "data.zero_based", Range: "true, false", Meaning: "Whether the indexes of a libsvm file start at 0; none: detected."},
 	{Path: "data.client", Range: "name of a column", Meaning: "Column of a csv file that names the owner of a row, for the partition natural. It is no feature."},
+	{Path: "data.reading", Range: "1, 2; 0: the newest", Meaning: "Version of the rules by which a table is read. A run records it; name 1 to train on from a model of an earlier release."},
 	{Path: "data.columns", Range: "map of names to columns", Meaning: "Columns of a csv file that an objective needs, by the objective's name for them, as in {bid: price, auction: page}; weights: how much each row counts. They are no features."},
 	{Path: "data.alpha", Range: "0 to 1000", Meaning: "synthetic: how much the models of clients differ."},
 	{Path: "data.beta", Range: "0 to 1000", Meaning: "synthetic: how much their examples differ."},
