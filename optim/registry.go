@@ -376,7 +376,12 @@ func NoneOf(word string, known []string) string {
 // there is none.
 func nearest(word string, known []string) string {
 	best, dist := "", math.MaxInt
-	word = strings.ToLower(word)
+	word = strings.ToLower(strings.Map(func(r rune) rune {
+		if r >= '！' && r <= '～' { // full-width forms, as East Asian keyboards type them
+			return r - '！' + '!'
+		}
+		return r
+	}, word))
 	for _, k := range known {
 		low := strings.ToLower(k)
 		d := editDistance(word, low)

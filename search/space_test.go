@@ -31,7 +31,8 @@ func run(t *testing.T, c *Config, seed uint64) []Row {
 
 func TestNoSettingsTwiceWhileOthersAreUntried(t *testing.T) {
 	three, two := Over{Values: []Value{"a", "b", "c"}}, Over{Values: []Value{"x", "y"}}
-	for _, over := range [][]Over{{three}, {two, two}, {three, {From: -1, To: 2, Whole: true}}, {{From: 1, To: 20, Whole: true, Log: true}}, {two, {From: 0.1, To: 1}}} {
+	for _, over := range [][]Over{{three}, {two, two}, {three, {From: -1, To: 2, Whole: true}}, {{From: 1, To: 20, Whole: true, Log: true}},
+		{two, {From: 0.1, To: 1}}} {
 		for _, way := range Ways() {
 			for seed := range uint64(3) {
 				c := &Config{By: way.Name, Parallel: 4, Over: over, Minimise: "loss", Version: Version}

@@ -20,6 +20,8 @@ func TestShortJobs(t *testing.T) {
 		{[]string{"steps=5"}, 0, ""},
 		{[]string{"steps=1"}, 0, ""},
 		{[]string{"steps=5", "optimizer.schedule.warmup=3"}, 3, ""},
+		{[]string{"steps=300", "optimizer={schedule: {warmup: 30}}"}, 30, ""},
+		{[]string{"steps=5", "optimizer.schedule.kind=linear"}, 0, ""},
 		{[]string{"steps=5", "optimizer.schedule.warmup=20"}, 0, "warmup: got 20, longer than the 5 updates there are"},
 	} {
 		s, err := (&jobFlags{Set: c.set}).load()

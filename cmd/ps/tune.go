@@ -35,7 +35,7 @@ const moreTrials = "More trials take a new search"
 type tuneCmd struct {
 	jobFlags
 	Over     []string `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
-	Trials   *int     `help:"Number of trials (default: 40, or the number of points in the search space if that is smaller)." placeholder:"N"`
+	Trials   *int     `help:"Number of trials (default: 40); at most one for each point of the search space." placeholder:"N"`
 	By       string   `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64   `help:"Length of a trial (default: that of the job)." placeholder:"N"`
 	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss, or what the job is judged by)." placeholder:"MEASURE"`

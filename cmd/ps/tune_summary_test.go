@@ -21,7 +21,8 @@ func TestTuneSummary(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"warning: trials with optimizer.hyper.lr=-1 will fail", "search space   3 points, 3 tried\n",
-		"trials         3 of 3, 2 failed, in " + filepath.Join(c.Dir, trialsFile), ": the loss is not finite\n", ": optimizer.hyper.lr: adamw: lr: want 0 or more, got -1\n"} {
+		"trials         3 of 3, 2 failed, in " + filepath.Join(c.Dir, trialsFile), ": the loss is not finite\n",
+		": optimizer.hyper.lr: adamw: lr: want 0 or more, got -1\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}

@@ -29,7 +29,8 @@ func combined(t rapid.TB, file string, assignments ...string) (*job.Spec, error)
 // Every order of the same assignments gives one job, and that job has every value of the assignments and every value of the file that they leave.
 func TestAnyOrderGivesOneJob(t *testing.T) {
 	files := []string{"", "{model: {kind: mlp, hidden: [8]}, optimizer: {rule: adamw, hyper: {eps: 0.5}, schedule: {kind: cosine, min: 0.0001}}}",
-		"{federated: {clients: 9}, strategy: FedAdam, optimizer: {hyper: {tau: 0.5}}}", "{objective: {rule: ldr, hyper: {threshold: 1}}, encoding: {push: topk, keep: 0.2}}"}
+		"{federated: {clients: 9}, strategy: FedAdam, optimizer: {hyper: {tau: 0.5}}}",
+		"{objective: {rule: ldr, hyper: {threshold: 1}}, encoding: {push: topk, keep: 0.2}}"}
 	fields := [][]string{ // alternatives for one field each
 		{"optimizer.rule=sgd", "optimizer.rule=lion", "optimizer={rule: adam}", "optimizer.rule=sam"},
 		{"optimizer.hyper.lr=0.5", "optimizer.hyper={lr: 0.25}"}, {"optimizer.hyper.momentum=0.8"}, {"optimizer.hyper.base_hyper.lr=0.3"},
@@ -37,10 +38,13 @@ func TestAnyOrderGivesOneJob(t *testing.T) {
 		{"optimizer.groups=[{match: [w], hyper: {lr: 2}}]"}, {"model.kind=softmax", "model.kind=cnn"}, {"model.channels=[4]"},
 		{"objective=ldr", "objective.rule=comp_sum", "objective=saddle", "objective=colide", "objective=ppo"}, {"objective.hyper.tau=3"},
 		{"estimate=directions", "estimate.rule=ranking"}, {"estimate.hyper.mu=0.1"}, {"aggregate.rule=krum", "aggregate.rule=rda"}, {"aggregate.hyper.f=1"},
-		{"strategy=FedYogi", "strategy=FedProx", "strategy=QFedAvg", "strategy=FedBuff"}, {"federated.local.mu=0.7"}, {"federated.num_rounds=4"}, {"closing.late=drop"},
+		{"strategy=FedYogi", "strategy=FedProx", "strategy=QFedAvg", "strategy=FedBuff"}, {"federated.local.mu=0.7"}, {"federated.num_rounds=4"},
+		{"closing.late=drop"},
 		{"decentralized.rule=dsgd_annealed"}, {"decentralized.local.lr=0.9"}, {"diloco.every=5"}, {"learners.count=70"},
-		{"world=cartpole", "world.name=pendulum"}, {"world.games=3"}, {"data=x.csv", "data.path=y.svm"}, {"data.name=mnist", "data.name=libsvm"}, {"data.label=y"},
-		{"encoding=topk", "encoding.push=f32"}, {"encoding.keep=0.3"}, {"encoding.pull=bf16"}, {"steps=50"}, {"ranks=5"}, {"eval.every=3"}, {"search.trials=3"},
+		{"world=cartpole", "world.name=pendulum"}, {"world.games=3"}, {"data=x.csv", "data.path=y.svm"}, {"data.name=mnist", "data.name=libsvm"},
+		{"data.label=y"},
+		{"encoding=topk", "encoding.push=f32"}, {"encoding.keep=0.3"}, {"encoding.pull=bf16"}, {"steps=50"}, {"ranks=5"}, {"eval.every=3"},
+		{"search.trials=3"},
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		file := rapid.SampledFrom(files).Draw(t, "file")

@@ -145,7 +145,8 @@ var mainNames = []string{"name", "kind", "rule", "type"}
 func meant(name string, value *yaml.Node, path string, section reflect.Type) string {
 	here, now := fieldNames(section), cmp.Or(olderNames[name], name)
 	var found []string
-	if main := here[0]; path != "" && slices.Contains(mainNames, name) && slices.Contains(mainNames, main) && accepts(path+main, section.Field(0).Type, value) {
+	if main := here[0]; path != "" && slices.Contains(mainNames, name) && slices.Contains(mainNames, main) &&
+		accepts(path+main, section.Field(0).Type, value) {
 		return fmt.Sprintf("did you mean %s%s?", path, main)
 	}
 	for inner := range section.Fields() {
@@ -165,8 +166,8 @@ func meant(name string, value *yaml.Node, path string, section reflect.Type) str
 		return fmt.Sprintf("did you mean %s?", strings.Join(found, " or "))
 	}
 	if there := elsewhere[name]; there != "" {
-		if hyper, ok := strings.CutPrefix(there, "optimizer.hyper."); ok && slices.Contains(here, "hyper") && within(path, "optimizer") { // a group has its own
-			there = path + "hyper." + hyper
+		if hyper, ok := strings.CutPrefix(there, "optimizer.hyper."); ok && slices.Contains(here, "hyper") && within(path, "optimizer") {
+			there = path + "hyper." + hyper // a group has its own
 		}
 		return fmt.Sprintf("did you mean %s?", there)
 	}

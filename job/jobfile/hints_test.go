@@ -13,47 +13,49 @@ import (
 
 var (
 	writeHint = regexp.MustCompile(`^line \d+: ([^ ]+): want .*: write (.*)$`)
-	fieldHint = regexp.MustCompile(`did you mean ([a-z_0-9.]+)( or [a-z_0-9. ]+)?\?$`)
+	fieldHint = regexp.MustCompile(`did you mean ([a-z_0-9.\[\]]+)( or [a-z_0-9. ]+)?\?$`)
 	wordHint  = regexp.MustCompile(`did you mean "(.*)"\?$`)
 )
 
 // Following a hint gives the job that the user meant. Each file has its mistake between « and ».
 func TestHintsLeadToWhatWasMeant(t *testing.T) {
 	for file, meant := range map[string]string{
-		"model: «mlp»":                              "model: {kind: mlp}",
-		"optimizer: «sgd»":                          "optimizer: {rule: sgd}",
-		"optimizer: {schedule: «cosine»}":           "optimizer: {schedule: {kind: cosine}}",
-		"optimizer: {shadow: «0.02»}":               "optimizer: {shadow: {rate: 0.02}}",
-		"aggregate: «median»":                       "aggregate: {rule: median}",
-		"checkpoint: «50»":                          "checkpoint: {every: 50}",
-		"eval: «50»":                                "eval: {every: 50}",
-		"federated: «20»":                           "federated: {clients: 20}",
-		"federated: {partition: «dirichlet»}":       "federated: {partition: {kind: dirichlet}}",
-		"decentralized: «dsgd_annealed»":            "decentralized: {rule: dsgd_annealed}",
-		"{learners: {}, diloco: «50»}":              "{learners: {}, diloco: {every: 50}}",
-		"learners: «8»":                             "learners: {count: 8}",
-		"model: {kind: mlp, hidden: «64»}":          "model: {kind: mlp, hidden: [64]}",
-		"model: {kind: mlp, hidden: «64 32»}":       "model: {kind: mlp, hidden: [64, 32]}",
-		"model:\n kind: mlp\n hidden: «(64, 32)»":   "model: {kind: mlp, hidden: [64, 32]}",
-		"optimizer: {no_decay: «'*.bias'»}":         "optimizer: {no_decay: ['*.bias']}",
-		"data: {path: x.csv, ignore: «'id, 2024'»}": "data: {path: x.csv, ignore: [id, '2024']}",
-		"data: {label_noise: «10 %»}":               "data: {label_noise: 0.1}",
-		"data: {label_noise: «'0,125'»}":            "data: {label_noise: 0.125}",
-		"«learning_rate»: 0.5":                      "optimizer: {hyper: {lr: 0.5}}",
-		"«max_grad_norm»: 1":                        "optimizer: {clip: {norm: 1}}",
-		"«clip»: 1":                                 "optimizer: {clip: {norm: 1}}",
-		"«clip_value»: 1":                           "optimizer: {clip: {value: 1}}",
-		"«warmup_steps»: 9":                         "optimizer: {schedule: {warmup: 9}}",
-		"«rule»: lion":                              "optimizer: {rule: lion}",
-		"«num_rounds»: 9":                           "federated: {rounds: 9}",
-		"«batch_size»: 9":                           "batch: 9",
-		"optimizer: {«kind»: adam}":                 "optimizer: {rule: adam}",
-		"optimizer: {«kind»: cosine}":               "optimizer: {schedule: {kind: cosine}}",
-		"optimizer: {«lr»: 0.5}":                    "optimizer: {hyper: {lr: 0.5}}",
-		"model: {«type»: mlp}":                      "model: {kind: mlp}",
-		"optimizer: {rule: «adma»}":                 "optimizer: {rule: adam}",
-		"optimizer: {hyper: {«weightdecay»: 0.5}}":  "optimizer: {hyper: {weight_decay: 0.5}}",
-		"on_loss: «shrinc»":                         "on_loss: shrink",
+		"model: «mlp»":                                 "model: {kind: mlp}",
+		"optimizer: «sgd»":                             "optimizer: {rule: sgd}",
+		"optimizer: {schedule: «cosine»}":              "optimizer: {schedule: {kind: cosine}}",
+		"optimizer: {shadow: «0.02»}":                  "optimizer: {shadow: {rate: 0.02}}",
+		"aggregate: «median»":                          "aggregate: {rule: median}",
+		"checkpoint: «50»":                             "checkpoint: {every: 50}",
+		"eval: «50»":                                   "eval: {every: 50}",
+		"federated: «20»":                              "federated: {clients: 20}",
+		"federated: {partition: «dirichlet»}":          "federated: {partition: {kind: dirichlet}}",
+		"decentralized: «dsgd_annealed»":               "decentralized: {rule: dsgd_annealed}",
+		"{learners: {}, diloco: «50»}":                 "{learners: {}, diloco: {every: 50}}",
+		"learners: «8»":                                "learners: {count: 8}",
+		"model: {kind: mlp, hidden: «64»}":             "model: {kind: mlp, hidden: [64]}",
+		"model: {kind: mlp, hidden: «64 32»}":          "model: {kind: mlp, hidden: [64, 32]}",
+		"model:\n kind: mlp\n hidden: «(64, 32)»":      "model: {kind: mlp, hidden: [64, 32]}",
+		"optimizer: {no_decay: «'*.bias'»}":            "optimizer: {no_decay: ['*.bias']}",
+		"data: {path: x.csv, ignore: «'id, 2024'»}":    "data: {path: x.csv, ignore: [id, '2024']}",
+		"data: {label_noise: «10 %»}":                  "data: {label_noise: 0.1}",
+		"data: {label_noise: «'0,125'»}":               "data: {label_noise: 0.125}",
+		"«learning_rate»: 0.5":                         "optimizer: {hyper: {lr: 0.5}}",
+		"«max_grad_norm»: 1":                           "optimizer: {clip: {norm: 1}}",
+		"«clip»: 1":                                    "optimizer: {clip: {norm: 1}}",
+		"«clip_value»: 1":                              "optimizer: {clip: {value: 1}}",
+		"«warmup_steps»: 9":                            "optimizer: {schedule: {warmup: 9}}",
+		"«rule»: lion":                                 "optimizer: {rule: lion}",
+		"«num_rounds»: 9":                              "federated: {rounds: 9}",
+		"«batch_size»: 9":                              "batch: 9",
+		"optimizer: {«kind»: adam}":                    "optimizer: {rule: adam}",
+		"optimizer: {«kind»: cosine}":                  "optimizer: {schedule: {kind: cosine}}",
+		"optimizer: {«lr»: 0.5}":                       "optimizer: {hyper: {lr: 0.5}}",
+		"model: {«type»: mlp}":                         "model: {kind: mlp}",
+		"optimizer: {rule: «adma»}":                    "optimizer: {rule: adam}",
+		"optimizer: {hyper: {«weightdecay»: 0.5}}":     "optimizer: {hyper: {weight_decay: 0.5}}",
+		"optimizer: {rule: «ｌｉｏｎ»}":                    "optimizer: {rule: lion}",
+		"optimizer: {groups: [{match: [w], «lr»: 2}]}": "optimizer: {groups: [{match: [w], hyper: {lr: 2}}]}",
+		"on_loss: «shrinc»":                            "on_loss: shrink",
 	} {
 		before, rest, _ := strings.Cut(file, "«")
 		mistake, after, _ := strings.Cut(rest, "»")
@@ -103,7 +105,8 @@ func TestEveryProposedTextIsAccepted(t *testing.T) {
 					t.Errorf("%s\nleads to %v", line, err)
 				}
 				for _, p := range problemsOf(s) {
-					if within(p.Path, path) && (strings.Contains(p.Text, "is none of") || strings.HasPrefix(p.Text, "unknown")) && !strings.HasPrefix(m[2], "[") {
+					if within(p.Path, path) && (strings.Contains(p.Text, "is none of") || strings.HasPrefix(p.Text, "unknown")) &&
+						!strings.HasPrefix(m[2], "[") {
 						t.Errorf("%s\nleads to %v", line, p)
 					}
 				}

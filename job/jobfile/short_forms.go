@@ -70,14 +70,20 @@ func expandWord(parent *yaml.Node, section, field string, others ...[]*yaml.Node
 
 // splitKeys rewrites keys such as optimizer.hyper.lr, which is how messages and assignments name fields, as nested mappings.
 func splitKeys(n *yaml.Node, depth int) {
-	if n == nil || n.Kind != yaml.MappingNode || depth > maxKeys {
+	if n == nil || depth > maxKeys {
+		return
+	}
+	if n.Kind != yaml.MappingNode {
+		for _, item := range n.Content {
+			splitKeys(item, depth+1)
+		}
 		return
 	}
 	var plain, dotted []*yaml.Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, value := n.Content[i], n.Content[i+1]
-		if k.Value != "hyper" && k.Value != "columns" && !strings.HasSuffix(k.Value, ".hyper") { // their keys are not fields
-			splitKeys(value, depth+1)
+		if !slices.ContainsFunc(strings.Split(k.Value, "."), func(key string) bool { return key == "hyper" || key == "columns" }) {
+			splitKeys(value, depth+1) // the keys inside those two are not fields
 		}
 		if keys := strings.Split(k.Value, "."); len(keys) > 1 && len(keys) <= maxKeys && len(dotted) < 2*maxDotted && !slices.Contains(keys, "") {
 			dotted = append(dotted, k, value)

@@ -153,6 +153,12 @@ func (c *Combined) PrepareSearch() error {
 	if err != nil {
 		return job.Problems{{Path: "search", Text: err.Error()}}
 	}
+	assigned := func(field string) bool {
+		return slices.ContainsFunc(c.given, func(x setting) bool { return x.assignment != "" && within(x.path(), field) })
+	}
+	if !assigned("search.defaults") { // an assignment makes a default of the file's search a given value
+		s.Search.Defaults = slices.DeleteFunc(slices.Clone(s.Search.Defaults), assigned)
+	}
 	all := probes(s)
 	for _, p := range all {
 		t := s.Trial()
@@ -183,7 +189,8 @@ func checkProbe(s *job.Spec, p probe) error {
 	ps := problemsOf(t)
 	if len(ps) == 0 {
 		if errors.As(shorten(s, t), &ps) && s.Search.Steps > 0 {
-			return job.Problems{{Path: "search.steps", Text: fmt.Sprintf("the job does not fit into trials of %d steps (%s): want longer trials", t.Steps, ps[0])}}
+			return job.Problems{{Path: "search.steps", Text: fmt.Sprintf("the job does not fit into trials of %d steps (%s): want longer trials", t.Steps,
+				ps[0])}}
 		}
 		return nil
 	}
