@@ -53,9 +53,10 @@ func sealOf(f *os.File) uint32 {
 	return le.Uint32(end[sealLen-4:])
 }
 
-// DropCopies is [Dir.Drop] for all the job's shards in the folder but some.
+// DropCopies is [Dir.Drop] for all the job's shards in the folder but some. For all shards, it moves
+// the files of kept checkpoints out of left-behind.
 func (d Dir) DropCopies(kept *ledger.Kept, but func(shard int) bool) error {
-	return d.each(func(string) bool { return true }, func(name string) error {
+	return errors.Join(d.bringBack(kept), d.each(func(string) bool { return true }, func(name string) error {
 		switch id, shard, ok := parseName(name); {
 		case !ok || but(shard) || !kept.LeftBehind(id) && !kept.Obsolete(id) || !d.Serves(shard):
 			return nil
@@ -63,7 +64,7 @@ func (d Dir) DropCopies(kept *ledger.Kept, but func(shard int) bool) error {
 			return d.putAside(name)
 		}
 		return os.Remove(name)
-	})
+	}))
 }
 
 // ReadAt reads from a file of the job as much as b takes, and returns that with the file's length.

@@ -230,7 +230,8 @@ func TestObsolete(t *testing.T) {
 		want bool
 	}{
 		{CutID{2, 40}, 1, false}, {CutID{2, 30}, 1, true}, {CutID{2, 30}, 2, false}, {CutID{2, 20}, 2, true}, {CutID{2, 10}, 9, false},
-		{CutID{2, 10}, 0, false}, {CutID{2, 35}, 3, true}, {CutID{2, 50}, 1, false}, {CutID{1, 50}, 4, true}, {CutID{3, 1}, 1, false},
+		{CutID{2, 10}, 0, false}, {CutID{2, 35}, 3, true}, {CutID{2, 50}, 1, false}, {CutID{1, 40}, 4, true}, {CutID{3, 1}, 1, false},
+		{CutID{1, 50}, 4, false},
 	} {
 		s := apply(t, &State{Keep: c.keep}, Decision{Kind: Begin, Timeline: 2})
 		if k := s.Kept(); k.Obsolete(CutID{1, 5}) {

@@ -1,0 +1,39 @@
+package ledger
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Progress says how far a job's decisions have come. A server compares the progress on its disk with
+// the progress of the job's record to find out whether the store was put back from a backup.
+type Progress struct {
+	Decision uint64 // number of the latest decision
+	Timeline uint64
+	// Step is the highest step of a recorded checkpoint. It never decreases, because checkpoints that a
+	// job goes back over stay recorded in [State.Left].
+	Step       uint64
+	RestoredAt uint64 // see [State.RestoredAt]
+}
+
+// Progress returns how far the decisions have come.
+func (s *State) Progress() Progress {
+	p := Progress{Decision: s.N, Timeline: s.Timeline, RestoredAt: s.RestoredAt}
+	for _, id := range slices.Concat(s.Cuts, s.Left) {
+		p.Step = max(p.Step, id.Step)
+	}
+	return p
+}
+
+// Behind reports whether a record at p lacks decisions that a server had stored before the record was
+// read. Decision numbers alone do not tell: other servers may have continued from an old record, and
+// used the same numbers again. A record that was restored later is never behind.
+func (p Progress) Behind(stored Progress) bool {
+	return p.RestoredAt <= stored.Decision && (p.Decision < stored.Decision || p.Timeline < stored.Timeline || p.Step < stored.Step)
+}
+
+// Compare orders two states of one submission from old to new. Of two histories that have diverged, the
+// history with the higher checkpoint is the newer.
+func (p Progress) Compare(q Progress) int {
+	return cmp.Or(cmp.Compare(p.RestoredAt, q.RestoredAt), cmp.Compare(p.Step, q.Step), cmp.Compare(p.Decision, q.Decision))
+}
