@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"tributary/checkpoint"
@@ -14,23 +15,55 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/metrics"
 	"tributary/comm"
+	"tributary/job"
 	"tributary/watch"
 )
 
-// claimFolder makes a folder that of the job in e before it starts here: files of a deleted job
-// of its name must not be taken for its own.
-func (n *Node) claimFolder(ctx context.Context, job string, e authority.Entry) error {
-	_, err := n.removeDeleted(ctx, job)
-	for errors.Is(err, authority.ErrUnavailable) && admin.Pause(ctx, firstPause) {
-		_, err = n.removeDeleted(ctx, job)
+// textFiles are a submission's files beside its checkpoints. The label is last, so that a removal that was broken off is repeated.
+var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, labelFile}
+
+// claimFolder makes a folder that of the job in e before it starts here. Files of an earlier submission of the
+// name must not be taken for its own, and an old store must not harm the files of a later one.
+func (n *Node) claimFolder(ctx context.Context, name string, e authority.Entry) error {
+	rec, err := job.DecodeRecord(e.Value)
+	if err != nil {
+		return err
+	}
+	err = n.prepareFolder(ctx, rec, e)
+	for errors.Is(err, authority.ErrUnavailable) && !errors.Is(err, authority.ErrFull) && admin.Pause(ctx, firstPause) {
+		err = n.prepareFolder(ctx, rec, e)
 	}
 	if err != nil {
 		return err
 	}
-	if err := writeLabel(n.folderOf(job), e); err != nil {
-		n.opts.Logger.Warn("the job's record is not kept on this disk", "job", job, "err", err)
+	n.readTokenOffset(ctx) // the job may have been restored just now
+	if err := writeLabel(n.folderOf(name), e); err != nil {
+		n.opts.Logger.Warn("the job's record is not kept on this disk", "job", name, "err", err)
 	}
 	return nil
+}
+
+// prepareFolder removes the files of a deleted job, checks the store against the folder, and moves an
+// earlier submission that was not deleted out of the way.
+func (n *Node) prepareFolder(ctx context.Context, rec *job.Record, e authority.Entry) error {
+	if _, err := n.removeDeleted(ctx, rec.Name); err != nil {
+		return err
+	}
+	c, err := n.checkStore(ctx, rec, e)
+	if err != nil || !c.replaced() {
+		return err
+	}
+	if c.folder.Revision == 0 && !job.SameRecord(origin(c.folder.Record), origin(rec)) {
+		return nil // without a label each mark speaks only for its shard, and checkpoint.Dir.Mark makes room
+	}
+	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: origin(rec), SameJob: job.SameRecord}
+	return dir.MakeRoom("submission-"+c.folder.Record.SubmissionID().String(), textFiles...)
+}
+
+// origin is [job.Record.Origin] of a record that was decoded, and can therefore be encoded.
+func origin(rec *job.Record) []byte {
+	text, _ := rec.Origin()
+	return text
 }
 
 // removeAllDeleted removes the files of all deleted jobs, also of those that this node missed.
@@ -65,12 +98,11 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 	if _, err := os.Stat(dir); runs || err != nil {
 		return !runs, nil
 	}
-	if deleted, err := n.deleted(ctx, job, readLabel(dir)); !deleted || err != nil {
+	if deleted, err := n.deleted(ctx, job, identify(dir, job)); !deleted || err != nil {
 		return true, err
 	}
 	err = checkpoint.Dir{Path: dir}.Remove()
-	// The label goes last, so that a removal that was broken off is repeated.
-	for _, name := range []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, labelFile} {
+	for _, name := range textFiles {
 		if err == nil {
 			if err = os.Remove(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
 				err = nil
@@ -86,17 +118,28 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 
 // deleted reports whether a folder with this label is that of a deleted job. In doubt it is not:
 // one without a label belongs to the job that has the name now.
-func (n *Node) deleted(ctx context.Context, job string, l label) (bool, error) {
-	tombstone, err := n.opts.Auth.Get(ctx, admin.DeletedPrefix+job)
+func (n *Node) deleted(ctx context.Context, name string, l label) (bool, error) {
+	tombstone, err := n.opts.Auth.Get(ctx, admin.DeletedPrefix+name)
 	if errors.Is(err, authority.ErrNotFound) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	e, err := n.opts.Auth.Get(ctx, admin.JobKey(job))
-	if errors.Is(err, authority.ErrNotFound) {
-		return l.Revision < tombstone.Revision, nil
+	named := l.job != nil && slices.Contains(admin.DeletedSubmissions(tombstone.Value), l.job.SubmissionID())
+	e, err := n.opts.Auth.Get(ctx, admin.JobKey(name))
+	if err == nil {
+		rec, err := job.DecodeRecord(e.Value)
+		named = named && err == nil && rec.SubmissionID() != l.job.SubmissionID()
+		return named || 0 < l.Revision && l.Revision < tombstone.Revision && tombstone.Revision < e.Revision, nil
 	}
-	return 0 < l.Revision && l.Revision < tombstone.Revision && tombstone.Revision < e.Revision, err
+	if !errors.Is(err, authority.ErrNotFound) {
+		return false, err
+	}
+	lost, err := n.opts.Auth.Get(ctx, admin.LostKey(name))
+	if err != nil && !errors.Is(err, authority.ErrNotFound) {
+		return false, err
+	}
+	// A name that was reserved after the deletion belongs to a later submission.
+	return named || l.Revision < tombstone.Revision && lost.Revision < tombstone.Revision, nil
 }

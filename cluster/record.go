@@ -17,9 +17,14 @@ func (r *jobRun) first() ledger.State {
 	return ledger.State{Keep: r.pipe.Checkpoints, Numerics: r.rec.Numerics}
 }
 
-// readDecided reads what the job has decided.
+// readDecided reads what the job has decided. It halts the job if the store has lost decisions while the job ran here.
 func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
-	return admin.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
+	known := r.journal.Last()
+	s, err := admin.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
+	if err == nil && s.Sum().N < known {
+		err = r.node.haltIfOutdated(ctx, r.rec.Name)
+	}
+	return s, err
 }
 
 // decided reads what the job has decided, waiting for the authority.

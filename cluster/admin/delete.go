@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,12 +14,37 @@ import (
 
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/job"
 	"tributary/ledger"
 )
 
 // DeletedPrefix begins the keys of tombstones, which tell servers that were absent of deleted
-// jobs: files of that name from before the tombstone's revision are removed.
+// jobs: files of that name from before the tombstone's revision are removed. So are those of the
+// [DeletedSubmissions], because revisions repeat in a store that was put back from a backup.
 const DeletedPrefix = "deleted."
+
+// mostDeleted is how many submissions a tombstone names.
+const mostDeleted = 64
+
+// DeletedSubmissions returns the submissions that a tombstone names, the latest last.
+func DeletedSubmissions(tombstone []byte) (ids []job.SubmissionID) {
+	if json.Unmarshal(tombstone, &ids) != nil {
+		return nil // earlier releases wrote an empty value
+	}
+	return ids
+}
+
+// tombstone returns the value of a job's tombstone: what the previous one named, and the submissions in the job's
+// record and in its [LostKey]. Each of the values may be nil.
+func tombstone(previous, record, lost []byte) []byte {
+	ids := append(DeletedSubmissions(previous), decodeLost(lost).Submission)
+	if rec, err := job.DecodeRecord(record); err == nil {
+		ids = append(ids, rec.Submission)
+	}
+	ids = slices.DeleteFunc(ids, func(id job.SubmissionID) bool { return id == 0 })
+	value, _ := json.Marshal(ids[max(0, len(ids)-mostDeleted):]) // IDs can be encoded
+	return value
+}
 
 // ErrRunning: the job has not finished, stopped or halted.
 var ErrRunning = errors.New("is running")
@@ -34,14 +60,17 @@ func PlanDeletion(ctx context.Context, a authority.Authority, job string, force 
 	if err := comm.ValidToken(job); err != nil {
 		return nil, fmt.Errorf("name of a job: %w", err)
 	}
-	d := &Deletion{job: job}
-	for _, key := range []string{DeletedPrefix + job, JobKey(job)} {
-		e, err := a.Get(ctx, key)
-		if err != nil && !errors.Is(err, authority.ErrNotFound) {
+	var found [3]authority.Entry
+	for i, key := range []string{DeletedPrefix + job, JobKey(job), LostKey(job)} {
+		var err error
+		if found[i], err = a.Get(ctx, key); err != nil && !errors.Is(err, authority.ErrNotFound) {
 			return nil, err
 		}
-		d.ops = append(d.ops, authority.Op{Key: key, Expect: e.Revision, Delete: key == JobKey(job)})
 	}
+	d := &Deletion{job: job, ops: []authority.Op{
+		{Key: DeletedPrefix + job, Expect: found[0].Revision, Value: tombstone(found[0].Value, found[1].Value, found[2].Value)},
+		{Key: JobKey(job), Expect: found[1].Revision, Delete: true},
+	}}
 	if d.ops[1].Expect == 0 {
 		d.ops = d.ops[:1]
 		return d, nil

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 
@@ -19,26 +18,16 @@ import (
 	"tributary/ledger"
 )
 
-// LostKey is written by servers that have a job which the store has lost. It reserves the name: a
-// job that was submitted again, say by a restarted script, would overwrite the checkpoints.
-func LostKey(job string) string { return "lost." + job }
-
-// Lost returns the names of the jobs that wait to be restored.
-func Lost(ctx context.Context, a authority.Authority) (names []string, err error) {
-	entries, err := a.List(ctx, LostKey(""))
-	for _, e := range entries {
-		names = append(names, strings.TrimPrefix(e.Key, LostKey("")))
-	}
-	return names, err
+// OrphanRequest asks a server for a page of its orphans, which come by name. The next page begins after the
+// highest name of the previous one, and an empty page is the last.
+type OrphanRequest struct {
+	After string   `json:"after,omitempty"`
+	Jobs  []string `json:"jobs,omitempty"` // only these; empty: all
 }
 
-// CheckLost returns an error if a job waits to be restored.
-func CheckLost(ctx context.Context, a authority.Authority, job string) error {
-	_, err := a.Get(ctx, LostKey(job))
-	if errors.Is(err, authority.ErrNotFound) || errors.Is(err, authority.ErrBadKey) {
-		return nil
-	}
-	return cmp.Or(err, fmt.Errorf("job %q was lost with the brokers' store: continue it with ps restore %[1]s, or give it up with ps delete %[1]s --force", job))
+// Wants reports whether the request covers a job.
+func (q *OrphanRequest) Wants(name string) bool {
+	return name > q.After && (len(q.Jobs) == 0 || slices.Contains(q.Jobs, name))
 }
 
 // Orphan is a job's folder on a server, of which the store knows nothing.
@@ -61,36 +50,97 @@ type Restoration struct {
 // PlanRestore asks all live servers for jobs that the store lacks. It returns them sorted by name,
 // and the servers. It changes nothing.
 func PlanRestore(ctx context.Context, nc *nats.Conn, a authority.Authority) (all []Restoration, servers []string, err error) {
-	leases, err := a.List(ctx, NodePrefix)
-	if err != nil {
-		return nil, nil, fmt.Errorf("list nodes: %w", err)
+	if servers, err = Nodes(ctx, a); err == nil {
+		all, err = PlanRestoreFrom(ctx, Over(nc), a, servers)
 	}
-	var revision uint64
+	return all, servers, err
+}
+
+// PlanRestoreFrom is [PlanRestore] with the given servers, for the named jobs or, without names, for all.
+func PlanRestoreFrom(ctx context.Context, ask Asker, a authority.Authority, servers []string, jobs ...string) (all []Restoration, err error) {
 	orphans := map[string][]Orphan{}
-	for _, e := range leases {
-		node := strings.TrimPrefix(e.Key, NodePrefix)
-		var has map[string]Orphan
-		if err := Ask(ctx, nc, node, "orphans", nil, &has); err != nil {
-			return nil, nil, fmt.Errorf("%w; try again, or upgrade that server", err)
+	for _, node := range slices.Sorted(slices.Values(servers)) {
+		if err := collectOrphans(ctx, ask, node, jobs, orphans); err != nil {
+			return nil, fmt.Errorf("%w; try again, or upgrade that server", err)
 		}
-		for name, o := range has {
-			o.Node = node
-			orphans[name] = append(orphans[name], o)
-		}
-		servers, revision = append(servers, node), max(revision, e.Revision)
+	}
+	token, err := currentToken(ctx, a)
+	if err != nil {
+		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(orphans)) {
 		r := Restoration{Job: &job.Record{Name: name}}
-		r.Err = r.plan(orphans[name], revision)
+		r.Err = r.plan(orphans[name], token)
 		all = append(all, r)
 	}
-	return all, servers, nil
+	return all, nil
+}
+
+// collectOrphans adds all pages of one server to orphans. Servers of earlier releases answer every request with
+// everything, so the answers are filtered here, too.
+func collectOrphans(ctx context.Context, ask Asker, node string, jobs []string, orphans map[string][]Orphan) error {
+	for q := (OrphanRequest{Jobs: jobs}); ; {
+		req, err := json.Marshal(q)
+		if err != nil {
+			return err
+		}
+		var page map[string]Orphan
+		if err := ask(ctx, node, "orphans", req, &page); err != nil {
+			return err
+		}
+		maps.DeleteFunc(page, func(name string, _ Orphan) bool { return !q.Wants(name) })
+		if len(page) == 0 {
+			return nil
+		}
+		for name, o := range page {
+			o.Node, q.After = node, max(q.After, name)
+			orphans[name] = append(orphans[name], o)
+		}
+	}
+}
+
+// currentToken returns a fencing token that the store has reached.
+func currentToken(ctx context.Context, a authority.Authority) (uint64, error) {
+	leases, err := a.List(ctx, NodePrefix)
+	if err != nil {
+		return 0, fmt.Errorf("list nodes: %w", err)
+	}
+	offset, revision, err := readOffset(ctx, a)
+	for _, e := range leases {
+		revision = max(revision, e.Revision)
+	}
+	return revision + offset, err
+}
+
+// latestSubmission returns the folders of the submission that had the name last, and its newest record.
+// Folders of other submissions are left out, however equal their settings are.
+func latestSubmission(orphans []Orphan) (folders []Orphan, rec *job.Record, err error) {
+	all := make([]Submission, len(orphans))
+	for i, o := range orphans {
+		all[i] = Submission{Revision: o.Submitted, Decision: o.Decided.N}
+		if all[i].Record, err = job.DecodeRecord(o.Record); err != nil {
+			return nil, nil, fmt.Errorf("on %s: %w", o.Node, err)
+		}
+	}
+	latest := slices.MaxFunc(all, func(a, b Submission) int {
+		return cmp.Or(a.Compare(b), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Decision, b.Decision))
+	})
+	for i, o := range orphans {
+		if all[i].Compare(latest) == 0 {
+			folders = append(folders, o)
+		}
+	}
+	// A job that was amended has several records.
+	newest := slices.MaxFunc(folders, func(a, b Orphan) int {
+		return cmp.Or(cmp.Compare(a.Decided.RestoredAt, b.Decided.RestoredAt), cmp.Compare(a.Submitted, b.Submitted))
+	})
+	rec, err = job.DecodeRecord(newest.Record)
+	return folders, rec, err
 }
 
 // plan restores the job that had the name last.
 func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
-	latest := slices.MaxFunc(orphans, func(a, b Orphan) int { return cmp.Compare(a.Submitted, b.Submitted) })
-	rec, err := job.DecodeRecord(latest.Record)
+	folders, rec, err := latestSubmission(orphans)
 	if err != nil {
 		return err
 	}
@@ -99,10 +149,8 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 		return err
 	}
 	var holdings []restore.Holding
-	for _, o := range orphans {
-		if o.Node == latest.Node || job.SameRecord(origin(o.Record), origin(latest.Record)) {
-			holdings, r.Reached = append(holdings, o.Holding), max(r.Reached, o.Reached)
-		}
+	for _, o := range folders {
+		holdings, r.Reached = append(holdings, o.Holding), max(r.Reached, o.Reached)
 	}
 	if r.Decided, err = restore.Record(&pipe.Terms, holdings, revision); err != nil {
 		return err
@@ -117,14 +165,6 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 	return nil
 }
 
-// origin is [job.Record.Origin] of an encoded record; nil if that cannot be read.
-func origin(record []byte) (b []byte) {
-	if rec, err := job.DecodeRecord(record); err == nil {
-		b, _ = rec.Origin() // nil after an error
-	}
-	return b
-}
-
 // Do writes the job and its decisions in one batch, which starts it.
 func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	name := r.Job.Name
@@ -132,7 +172,11 @@ func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	if err != nil {
 		return err
 	}
-	ops := []authority.Op{{Key: formerKey(name, 2), Value: refused}, {Key: RecordKey(name), Value: r.Decided.Encode()}, {Key: JobKey(name), Value: b}}
+	refusal, err := overwrite(ctx, a, formerKey(name, 2), refused) // [HaltOutdated] may have written it
+	if err != nil {
+		return err
+	}
+	ops := []authority.Op{refusal, {Key: RecordKey(name), Value: r.Decided.Encode()}, {Key: JobKey(name), Value: b}}
 	if e, err := a.Get(ctx, LostKey(name)); err == nil {
 		ops = append(ops, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true})
 	}

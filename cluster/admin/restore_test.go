@@ -42,6 +42,43 @@ func TestRestoration(t *testing.T) {
 	}
 }
 
+// Folders of two submissions are never merged, even if the job files are equal. Folders of one submission are.
+func TestRestorationKeepsSubmissionsApart(t *testing.T) {
+	with := func(o Orphan, change func(*job.Record)) Orphan {
+		rec, err := job.DecodeRecord(o.Record)
+		if err == nil {
+			change(rec)
+			o.Record, err = rec.Encode()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return o
+	}
+	id := func(id job.SubmissionID) func(*job.Record) { return func(r *job.Record) { r.Submission = id } }
+	amend := func(r *job.Record) { r.Began = r.Spec }
+	early, late, restored := orphanOf(t, "ps-2", 1, 5, 20), orphanOf(t, "ps-1", 1, 9, 10), orphanOf(t, "ps-1", 1, 3, 10)
+	restored.Decided.N = 1e12
+	for name, c := range map[string]struct {
+		a, b Orphan
+		step uint64
+	}{
+		"two IDs":                           {with(early, id(1)), with(late, id(2)), 10},
+		"two IDs, and revisions went back":  {with(early, id(2)), with(late, id(1)), 20},
+		"one ID":                            {with(early, id(1)), with(late, id(1)), 20},
+		"no IDs, two revisions":             {early, late, 10},
+		"no IDs, one revision":              {early, orphanOf(t, "ps-1", 1, 5, 10), 20},
+		"no IDs, amended":                   {early, with(late, amend), 20},
+		"no IDs, restored in an old store":  {early, restored, 20},
+		"an earlier release dropped the ID": {with(early, id(1)), with(late, amend), 20},
+	} {
+		var r Restoration
+		if err := r.plan([]Orphan{c.a, c.b}, 2e12); err != nil || r.Step != c.step {
+			t.Errorf("%s: step %d, want %d: %v", name, r.Step, c.step, err)
+		}
+	}
+}
+
 // FuzzHolding: whatever a server says that it has, a record that is made of it can be read.
 func FuzzHolding(f *testing.F) {
 	sound := orphanOf(f, "ps-1", 1, 5)

@@ -91,6 +91,8 @@ type JetStream struct {
 	seen    atomic.Uint64 // highest revision that the store has shown
 	checked atomic.Uint64 // number of reconnections after which the store was verified
 
+	wentBack atomic.Pointer[error] // set by [JetStream.checkWritten]
+
 	life    context.Context // ends with Close; a context and not a channel, to end others with it
 	end     context.CancelFunc
 	mu      sync.Mutex // taken by end, and to start goroutines in watches
@@ -144,6 +146,9 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 func (j *JetStream) Reopen(ctx context.Context) (*JetStream, error) {
 	next, err := OpenJetStream(ctx, j.nc, j.o)
 	if err == nil && next.root == j.root {
+		if back := j.wentBack.Load(); back != nil {
+			return nil, *back
+		}
 		err = j.retry(ctx, j.verify)
 	}
 	if err != nil {
@@ -274,6 +279,9 @@ func pause(ctx context.Context) error {
 
 // connected fails when a request would not be sent now.
 func (j *JetStream) connected() error {
+	if err := j.wentBack.Load(); err != nil {
+		return *err
+	}
 	if j.life.Err() != nil {
 		return permanent{fmt.Errorf("%w: %w", ErrUnavailable, errClosed)}
 	}

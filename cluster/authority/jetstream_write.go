@@ -90,6 +90,7 @@ func (j *JetStream) commit(ctx context.Context, ops []Op, nonce string) (uint64,
 		rev, err := j.try(ctx, w)
 		switch {
 		case err == nil:
+			j.checkWritten(rev, w.begin)
 			j.saw(rev)
 			j.announce(ops)
 			return rev, nil

@@ -1,4 +1,4 @@
-// Package restore works out where a job continues after the coordination store was lost, from what
+// Package restore works out where a job continues after the coordination store was lost or went back, from what
 // servers have on their disks. It is pure: `ps restore` and the fault simulation run the same code.
 //
 // Its API may change.
@@ -53,7 +53,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		behind := time.Duration(f.revision-revision+1) * time.Millisecond
 		return nil, fmt.Errorf("%w: revisions begin at the time in milliseconds, and this store's are %v behind those of the lost one; set the clocks right, then start the brokers with empty folders again", ErrClock, behind)
 	}
-	s := ledger.State{N: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
+	s := ledger.State{N: revision, RestoredAt: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
 		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
 		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves}
 	s.Cuts, s.Left = f.cuts()
@@ -75,20 +75,23 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 // found is what all holdings amount to.
 type found struct {
 	*protocol.Terms
-	led                ledger.State // with the most decisions, and all shardings
+	led                ledger.State // the newest, with all shardings
 	nodes              []string
 	holders            map[ledger.Part][]string
 	timeline, revision uint64 // the highest
+	// diverged is the highest timeline in any holding's decisions. It is beyond led's only if servers
+	// have continued from an old copy of the store.
+	diverged uint64
 }
 
 func survey(t *protocol.Terms, all []Holding) *found {
 	f := &found{Terms: t, holders: map[ledger.Part][]string{}}
 	shards := map[uint64]int{}
 	for _, h := range all {
-		if h.Decided.N > f.led.N {
+		if h.Decided.Progress().Compare(f.led.Progress()) > 0 {
 			f.led = h.Decided
 		}
-		f.nodes = append(f.nodes, h.Node)
+		f.nodes, f.diverged = append(f.nodes, h.Node), max(f.diverged, h.Decided.Timeline)
 		f.timeline, f.revision = max(f.timeline, h.Decided.Timeline), max(f.revision, h.Revision, h.Decided.N)
 		for _, p := range h.Files {
 			f.holders[p], f.timeline = append(f.holders[p], h.Node), max(f.timeline, p.Cut.Timeline)
@@ -97,6 +100,11 @@ func survey(t *protocol.Terms, all []Holding) *found {
 			if x.Shards > 0 && x.Shards <= ledger.MaxShards {
 				shards[x.Timeline] = x.Shards
 			}
+		}
+	}
+	for _, x := range f.led.Shardings { // a history that diverged uses the same timelines
+		if x.Shards > 0 && x.Shards <= ledger.MaxShards {
+			shards[x.Timeline] = x.Shards
 		}
 	}
 	f.led.Shardings = nil
@@ -125,7 +133,7 @@ func (f *found) lacks(id ledger.CutID) (shards []int) {
 func (f *found) cuts() (whole, left []ledger.CutID) {
 	ids := slices.Clone(f.led.Cuts)
 	for p := range f.holders {
-		if id := p.Cut; id.Timeline > f.led.Timeline || id.Timeline == f.led.Timeline && id.Step > f.led.Newest().Step {
+		if id := p.Cut; id.Timeline > f.diverged || id.Timeline >= f.led.Timeline && id.Step > f.led.Newest().Step {
 			ids = append(ids, id) // it may have been recorded since
 		}
 	}

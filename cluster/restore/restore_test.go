@@ -19,6 +19,19 @@ func files(shard int, ids ...ledger.CutID) (parts []ledger.Part) {
 	return parts
 }
 
+// A server that has continued from an old store has higher numbers, and still the older checkpoint.
+func TestRecordPrefersTheNewerHistory(t *testing.T) {
+	terms := &protocol.Terms{Job: "j", Shards: 1, Ranks: 1, Steps: 1000, Phases: 1}
+	newest, diverged := cut(1, 100), cut(2, 40)
+	rec, err := Record(terms, []Holding{
+		{Node: "diverged", Files: files(0, diverged), Decided: ledger.State{N: 30, Timeline: 2, Cuts: []ledger.CutID{diverged}}},
+		{Node: "returned", Files: files(0, newest), Decided: ledger.State{N: 15, Timeline: 1, Cuts: []ledger.CutID{newest}}},
+	}, 1000)
+	if err != nil || rec.Base != newest || rec.Timeline <= 2 {
+		t.Errorf("%+v, %v", rec, err)
+	}
+}
+
 func TestRecord(t *testing.T) {
 	type cuts = []ledger.CutID
 	const now = 1_800_000_000_000

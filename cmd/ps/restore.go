@@ -2,20 +2,23 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"tributary/cluster"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/watch"
 )
 
-// restoreCmd brings jobs back that were lost with the brokers' store.
+// restoreCmd brings jobs back that were lost with the brokers' store, or halted because the store is an old copy.
 type restoreCmd struct {
 	Jobs []string `arg:"" optional:"" name:"job" help:"Names of the jobs (default: all that servers have and the store lacks)."`
 	confirmFlags
@@ -57,7 +60,11 @@ func (c *restoreCmd) Run(ctx context.Context) error {
 
 // find returns the jobs that were asked for.
 func (c *restoreCmd) find(ctx context.Context, link *cli.Link, a authority.Authority) ([]admin.Restoration, error) {
-	all, servers, err := admin.PlanRestore(ctx, link.NATS(), a)
+	servers, err := admin.Nodes(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	all, err := admin.PlanRestoreFrom(ctx, admin.Over(link.NATS()), a, servers, c.Jobs...)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +84,7 @@ func (c *restoreCmd) find(ctx context.Context, link *cli.Link, a authority.Autho
 	if len(all) == 0 {
 		fmt.Fprintln(cli.Out, "nothing to restore: the store has all their jobs")
 	}
-	return slices.DeleteFunc(all, func(r admin.Restoration) bool { return len(c.Jobs) > 0 && !slices.Contains(c.Jobs, r.Job.Name) }), nil
+	return all, nil
 }
 
 func listRestorations(all []admin.Restoration) error {
@@ -101,4 +108,32 @@ func listRestorations(all []admin.Restoration) error {
 		fmt.Fprintf(w, "%s\t%s %d of %d\t%s\t%s\n", r.Job.Name, unit, r.Step, r.Job.Spec.StepCount(), lost, then)
 	}
 	return w.Flush()
+}
+
+// restoreOutdated restores the job of a run if the run's store is older than its checkpoints, as in a folder that
+// was copied during the run. No server of the run is up.
+func (u *up) restoreOutdated(ctx context.Context, a authority.Authority) error {
+	folders := map[string]string{}
+	for i := range u.pipe.Servers {
+		name := fmt.Sprintf("ps-%d", i+1)
+		folders[name] = filepath.Join(u.dir, name)
+	}
+	r, err := cluster.RestoreOutdated(ctx, a, u.rec.Name, folders)
+	if r != nil && err == nil {
+		u.show.say("the run's store was older than its checkpoints: the job is restored at %s %d", unit(r.Job.Spec), r.Step)
+	}
+	return err
+}
+
+// printHalted prints the status of a job that an old store has halted. It returns any other error as it is.
+func (c *statusCmd) printHalted(err error) error {
+	var lost *admin.LostError
+	if !errors.As(err, &lost) || lost.Reason == "" {
+		return err
+	}
+	if c.JSON {
+		return json.NewEncoder(cli.Out).Encode(statusJSON(watch.Status{Job: c.Job, State: watch.Halted, Reason: lost.Explain()}))
+	}
+	_, err = fmt.Fprintln(cli.Out, lost)
+	return err
 }

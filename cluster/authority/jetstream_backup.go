@@ -1,0 +1,21 @@
+package authority
+
+import "fmt"
+
+// FirstRevision returns the revision at which the store was created. A store that replaces a lost one begins
+// above all revisions of the lost one, whereas a backup of a store has the same first revision as the store.
+func (j *JetStream) FirstRevision() uint64 { return j.stream.CachedInfo().Config.FirstSeq }
+
+// checkWritten notices a store that was put back from a backup: a write got a revision that had been seen before
+// the write began. Unlike a read, a write proves that with replicas, too. The watches end, and later calls fail
+// with [ErrStoreLost].
+func (j *JetStream) checkWritten(revision, seenBefore uint64) {
+	if revision > seenBefore {
+		return
+	}
+	err := fmt.Errorf("%w: bucket %q is at revision %d and was at %d; was an old copy restored?", ErrStoreLost, j.o.Bucket, revision, seenBefore)
+	j.wentBack.Store(&err)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.end()
+}
