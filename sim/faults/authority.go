@@ -16,6 +16,7 @@ type authority struct {
 	led      ledger.State  // what the decisions amount to, for the audit
 	full     time.Duration // until then it refuses writes
 	lost     bool          // it is a new one, and the job was not restored yet
+	old      bool          // it is a backup, and no server has noticed that yet; led stays what was really decided
 }
 
 func (w *world) bump() uint64 {
@@ -32,6 +33,9 @@ func (w *world) replace(o *coord.Out) uint64 {
 	a, d := &w.auth, o.Decision
 	if o.Expect != a.written {
 		return 0
+	}
+	if a.old {
+		return w.diverge(o)
 	}
 	if d.N != a.led.N+1 {
 		w.fail("decision %d stands behind decision %d", d.N, a.led.N)

@@ -38,6 +38,7 @@ type Counts struct {
 	AmbiguousCAS   uint64 `json:"ambiguous_cas"`
 	Unstored       uint64 `json:"unstored"`      // writes that the store refused
 	Restored       uint64 `json:"restored"`      // jobs, after the store was lost
+	WentBack       uint64 `json:"went_back"`     // stores that a backup replaced
 	Unheard        uint64 `json:"unheard"`       // messages with decisions that were lost
 	Detours        uint64 `json:"detours"`       // tensors that went through the broker although others did not
 	OldJobs        uint64 `json:"old_jobs"`      // that had made 100,000 decisions before
@@ -99,6 +100,7 @@ func (c *Counts) add(o *Counts) {
 	c.AmbiguousCAS += o.AmbiguousCAS
 	c.Unstored += o.Unstored
 	c.Restored += o.Restored
+	c.WentBack += o.WentBack
 	c.Unheard += o.Unheard
 	c.Detours += o.Detours
 	c.OldJobs += o.OldJobs

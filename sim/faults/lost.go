@@ -17,12 +17,25 @@ func (w *world) loseStore() {
 		return
 	}
 	w.log("authority", "is lost")
-	a.revision += 1e12 // the time
-	a.lost, a.record, a.written = true, nil, a.revision
 	for _, n := range w.servers {
-		if w.plan.Exact() && !a.led.Stopped && len(a.led.Cuts) > 0 && w.chance(0.3) {
-			n.journal = ledger.State{} // it is never synced
-		}
+		n.mayLoseJournal()
+	}
+	w.dropRecord()
+}
+
+// mayLoseJournal empties decisions.jsonl at times, because it is never synced.
+func (n *serverNode) mayLoseJournal() {
+	if w := n.w; w.plan.Exact() && !w.auth.led.Stopped && len(w.auth.led.Cuts) > 0 && w.chance(0.3) {
+		n.journal = ledger.State{}
+	}
+}
+
+// dropRecord takes the job out of the store. Its servers end their parts within seconds, and it is restored.
+func (w *world) dropRecord() {
+	a := &w.auth
+	a.revision += 1e12 // the time
+	a.lost, a.old, a.record, a.written = true, false, nil, a.revision
+	for _, n := range w.servers {
 		for _, s := range n.procs {
 			s.storeless = true
 			s.after(w.between(0, 4*time.Second), func() {

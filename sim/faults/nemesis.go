@@ -27,6 +27,8 @@ func (w *world) begin() {
 	w.every(f.Full, w.fill)
 	if f.StoreLost > 0 {
 		w.after(f.StoreLost, w.loseStore)
+	} else if f.Backup > 0 {
+		w.after(f.Backup, w.backUp)
 	}
 	for i, n := range w.workers {
 		w.after(w.arrival(i >= w.plan.Workers), n.start)

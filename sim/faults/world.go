@@ -8,7 +8,8 @@
 // process of their name; servers crash, restart from their last cut, and go on
 // beside their successor for a while; they join, leave, stay away and lose their folders, and shards and
 // coordinators move; unfinished cuts are torn and recorded
-// ones rot; disks are away for a while; compare-and-sets fail, succeed unheard or land late; clocks differ.
+// ones rot; disks are away for a while; compare-and-sets fail, succeed unheard or land late;
+// the store is lost, or put back from a backup; clocks differ.
 //
 // Shards, coordinator and workers are made from a job's record by the code that makes
 // them on a cluster (record.go).
