@@ -52,6 +52,9 @@ func openReleased(t *testing.T, bin string) {
 				t.Run("ps simulate", func(t *testing.T) { s.on(t).simulated() })
 			}
 			t.Run("cluster", func(t *testing.T) { s.on(t).cluster() })
+			if exists(s.path("ps-1/stopped/submitted.json")) {
+				t.Run("old store", func(t *testing.T) { s.on(t).oldStore(file) })
+			}
 		})
 	}
 }
@@ -91,22 +94,44 @@ func (s *stored) simulated() {
 	s.reached("simulated", filepath.Join(dir, "model.safetensors"), numerics)
 }
 
-// cluster starts the broker and the servers on the folders that they had, reads the model of
-// a job that had finished, and resumes those that were stopped.
-func (s *stored) cluster() {
-	broker := s.start("broker", "ps", "broker", "--port", "0", "--dir", s.path("broker"))
+// serve starts a broker on a folder, and the servers on the folders that they had.
+func (s *stored) serve(store string) (url string) {
+	broker := s.start("broker", "ps", "broker", "--port", "0", "--dir", store)
 	broker.says("broker at ", patience)
 	await(s.t, patience, say("no address"), func() bool { return brokerAt.MatchString(broker.output()) })
-	url := brokerAt.FindStringSubmatch(broker.output())[1]
+	url = brokerAt.FindStringSubmatch(broker.output())[1]
 	for _, name := range []string{"ps-1", "ps-2"} {
 		s.start(name, "ps", "serve", "--nats", url, "--name", name, "--dir", s.path(name))
 	}
-	model := func(name string) string {
-		file := filepath.Join(s.t.TempDir(), "model.safetensors")
-		s.start("model", "ps", "model", name, "--no-eval", "-o", file, "--nats", url, "--timeout", "30s").succeeds()
-		return file
-	}
-	s.reached("finished", model("finished"), exactly)
+	return url
+}
+
+// model saves the model of a job, and returns the file.
+func (s *stored) model(url, name string) string {
+	file := filepath.Join(s.t.TempDir(), "model.safetensors")
+	s.start("model", "ps", "model", name, "--no-eval", "-o", file, "--nats", url, "--timeout", "30s").succeeds()
+	return file
+}
+
+// oldStore puts the store that the release wrote back after its jobs have finished, and restores them.
+func (s *stored) oldStore(archive string) {
+	backup := s.t.TempDir()
+	unpack(s.t, archive, backup)
+	url := s.serve(filepath.Join(backup, "store", "broker"))
+	await(s.t, patience, say("both servers are alive"), func() bool {
+		nodes := s.start("nodes", "ps", "nodes", "--nats", url)
+		nodes.exits(patience)
+		return strings.Count(nodes.output(), " alive") >= 2
+	})
+	s.start("restore", "ps", "restore", "stopped", "--yes", "--nats", url).succeeds()
+	s.reached("stopped", s.model(url, "stopped"), numericsIn(s.t, s.path("broker"), "stopped"))
+}
+
+// cluster starts the broker and the servers on the folders that they had, reads the model of
+// a job that had finished, and resumes those that were stopped.
+func (s *stored) cluster() {
+	url := s.serve(s.path("broker"))
+	s.reached("finished", s.model(url, "finished"), exactly)
 
 	for _, name := range []string{"stopped", "given", "tensors", "rounds"} {
 		if !exists(s.final(name)) {
@@ -129,7 +154,7 @@ func (s *stored) cluster() {
 		for _, w := range workers {
 			w.succeeds()
 		}
-		s.reached(name, model(name), numerics)
+		s.reached(name, s.model(url, name), numerics)
 	}
 }
 
