@@ -2,10 +2,10 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -17,6 +17,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/comm"
 	"tributary/job"
+	"tributary/layout"
 	"tributary/watch"
 	"tributary/worker"
 )
@@ -57,8 +58,9 @@ func (r *rig) brokerBytes() (total float64) {
 func (r *rig) runToEnd(s *job.Spec, want watch.State) {
 	t := r.t
 	rec, err := worker.NewRecord(s)
-	if err == nil {
-		rec, err = admin.Submit(t.Context(), r.auth, rec)
+	for unplaced, again := rec, err == nil; again; { // on a busy machine a lease may lapse for a moment
+		rec, err = admin.Submit(t.Context(), r.auth, unplaced)
+		again = errors.Is(err, admin.ErrTooFewNodes) && admin.Pause(t.Context(), 100*time.Millisecond)
 	}
 	if err != nil {
 		t.Error(err)
@@ -146,9 +148,11 @@ func TestCostPerShard(t *testing.T) {
 	var costs []float64
 	for _, servers := range []int{3, 30} {
 		t.Run(fmt.Sprint(servers), func(t *testing.T) {
-			s := smallJob(t, fmt.Sprintf("model={kind: tensors, tensors: [{name: w, shape: [%d]}]}", servers*perShard), "data={name: none}", fmt.Sprint("chunk=", perShard),
-				fmt.Sprint("servers=", servers), fmt.Sprint("shards=", servers), "ranks=40", "workers=2", "steps=1000000", "checkpoint.every=100",
-				"timeouts={worker: 30s, replace: 0s}")
+			s := job.Default()
+			s.Model, s.Data = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{servers * perShard}}}}, job.Data{Name: "none"}
+			s.Name, s.Servers, s.Shards, s.Chunk, s.Ranks, s.Workers = "wide", servers, servers, perShard, 40, 2
+			s.Steps, s.Checkpoint.Every, s.Eval.Every = 1e6, 100, 0
+			s.Timeouts.Worker, s.Timeouts.Replace = job.Duration(patience), 0 // 33 processes may share few cores
 			r := &rig{t: t, dir: t.TempDir(), port: "0", spec: s, procs: map[string]*proc{}}
 			r.startBroker()
 			for i := range servers {
@@ -167,7 +171,7 @@ func TestCostPerShard(t *testing.T) {
 			t.Logf("RESULT %d servers: %d steps, %.0f µs of CPU time per shard and step", servers, steps, cost)
 		})
 	}
-	if len(costs) == 2 && !slices.Contains(costs, 0) {
+	if len(costs) == 2 {
 		t.Logf("RESULT ratio %.2f", costs[1]/costs[0])
 	}
 }

@@ -70,7 +70,9 @@ func TestOneOfThreeBrokersPaused(t *testing.T) {
 	r.workers()
 	before, paused := r.checkpoints(), (stays+1)%3
 	pause(c.procs[paused], time.Minute, func() {
-		t.Logf("its server has left the broker after %v", r.procs[fmt.Sprint("ps-", paused)].says("broker is back", patience))
+		began := time.Now()
+		r.procs[fmt.Sprint("ps-", paused)].says("broker is back", patience)
+		t.Logf("RESULT its server has left the broker after %v", time.Since(began))
 		r.noStepRepeated(before)
 	})
 	r.noStepRepeated(before)
