@@ -102,10 +102,10 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 				n.opts.Logger.Debug("not sent", "kind", h.Kind, "err", err)
 			}
 		}
-		if admin.Pause(ctx, roster.BeatEvery) && !awake {
+		if admin.Pause(ctx, untilNext(roster.BeatEvery)) && !awake {
 			select {
 			case <-n.outbox.filled:
-			case <-time.After(idleBeatEvery - roster.BeatEvery):
+			case <-time.After(untilNext(idleBeatEvery)):
 			case <-ctx.Done():
 			}
 		}

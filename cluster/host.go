@@ -118,7 +118,7 @@ func (d *hostDriver) tick() error {
 			asleep = h.Asleep()
 			return outs
 		})
-		if asleep || !admin.Pause(d.ctx, 50*time.Millisecond) {
+		if asleep || !admin.Pause(d.ctx, untilNext(tickEvery)) {
 			return nil
 		}
 	}

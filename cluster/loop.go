@@ -8,6 +8,15 @@ import (
 	"tributary/comm/wire"
 )
 
+// tickEvery is how often state machines get the time.
+const tickEvery = 50 * time.Millisecond
+
+// untilNext returns the time until the wall clock next shows a multiple of a period. Waking up costs a process more than
+// a tick or a heartbeat does, so all its machines tick together, and the heartbeats of all servers arrive together.
+func untilNext(period time.Duration) time.Duration {
+	return period - time.Duration(time.Now().UnixNano())%period
+}
+
 // machine is what a loop drives: a shard or a coordinator, which knows no time, no
 // network and no disk.
 type machine[Out any] interface {
@@ -66,14 +75,13 @@ func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 // one, comes before every tick. What is left in the inbox then is dropped; the process that sent
 // it asks again.
 func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), early func()) error {
-	const every = 50 * time.Millisecond
-	tick, stopped := time.NewTicker(every), false
+	tick, stopped := time.NewTimer(untilNext(tickEvery)), false
 	defer tick.Stop()
 	restart := func() {
 		if stopped {
 			stopped = false
 			l.rests() // which brings the machine's clock up to date
-			tick.Reset(every)
+			tick.Reset(untilNext(tickEvery))
 		}
 	}
 	for {
@@ -88,9 +96,9 @@ func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), ear
 				early()
 			}
 			if stopped = l.rests != nil && l.rests(); stopped {
-				tick.Stop()
 				continue
 			}
+			tick.Reset(untilNext(tickEvery))
 			l.busy.do(l.now, func() { do(m.Tick(l.now())) })
 		case f := <-l.calls:
 			restart()
