@@ -30,7 +30,7 @@ type runCmd struct {
 	Web         bool     `help:"Serve a live page of the run for a browser."`
 	Python      string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
 	EOF         bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
-	Script      []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments." env:"-"`
+	Script      []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
 	pageFlags
 	cli.Broker
 }

@@ -102,6 +102,11 @@ func (l *launcher) keepRunning(ctx context.Context, index int, run func() error)
 		if err == nil || ctx.Err() != nil {
 			return scriptEnd{}
 		}
+		if crash := new(scriptError); errors.As(err, &crash) && crash.is("JobDiffers") && !l.cmd.joins() {
+			return scriptEnd{err: fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)}
+		} else if crash.is("JobDiffers") || crash.is("Invalid") { // a restart would have the same arguments
+			return scriptEnd{err: err}
+		}
 		if l.trainingIsOver(ctx) {
 			return scriptEnd{err, restarts == 0}
 		}
@@ -122,6 +127,19 @@ func failureOf(ends []scriptEnd) error {
 		return fmt.Errorf("process %d failed after the job had ended: %w", i, ends[i].err)
 	}
 	return nil
+}
+
+// scriptError is the exit of a process that has printed a Python traceback.
+type scriptError struct {
+	exit      error
+	exception string // the last line of the traceback
+}
+
+func (e *scriptError) Error() string { return fmt.Sprintf("%v (%.300s)", e.exit, e.exception) }
+
+// is reports whether the exception has this class of the Python package.
+func (e *scriptError) is(class string) bool {
+	return strings.HasPrefix(e.exception, "tributary.errors."+class+":")
 }
 
 // killAfter is how long a script may take to end after SIGTERM.
@@ -145,7 +163,7 @@ func (l *launcher) runOnce(ctx context.Context, index int, command, env []string
 	group.kill()
 	stdout.finish()
 	if exception := stderr.finish(); err != nil && exception != "" {
-		return fmt.Errorf("%w (%.300s)", err, exception)
+		return &scriptError{err, exception}
 	}
 	return err
 }

@@ -103,10 +103,22 @@ class Run(Launch):
         self.script("train()")
         first = self.run_to_end("fit.py")
         self.assertIn('job "fit" finished after 40 steps', first)
+        self.script("tributary.join('fit', {'w': np.ones(8)}).pull()")  # Done is not caught, as with Optimizer
         again = self.run_to_end("-n", "2", "--ranks", "1", "fit.py").splitlines()
         self.assertEqual(len(again), 2, again)  # after the line that every run begins with
-        self.assertRegex(again[1], "job 'fit' .*--fresh starts over")
+        self.assertRegex(again[1], "--fresh starts over")
+        self.script("train()")
         self.assertEqual(self.result(self.run_to_end("--fresh", "fit.py")), self.result(first))
+
+    def test_changed_script_is_told_about_fresh(self):
+        self.script("train()")
+        self.run_to_end("fit.py")
+        self.script("train()", start=FIT.replace("lr=0.01", "lr=0.02"))
+        self.assertRegex(self.run_to_end("fit.py", code=1).splitlines()[-1], "JobDiffers.*--fresh deletes the job in runs/fit")
+
+    def test_invalid_arguments_are_not_tried_again(self):
+        self.script("train()", start=FIT.replace("adamw", "no-such-rule"))
+        self.assertEqual(self.run_to_end("fit.py", code=1).count("Traceback"), 1)
 
     def test_killed_process_is_restarted_with_the_same_result(self):
         self.script("""

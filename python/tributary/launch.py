@@ -58,8 +58,10 @@ def report_ended_jobs() -> None:
             return
         if isinstance(error, (Stopped, Interrupted)):  # the launcher reports the jobs of its own cluster
             line = "" if own_cluster else f"{error}; resume it with the command that started its cluster, or with tributary resume"
+        elif own_cluster:  # which ends with the run, so the advice to fetch the model from it is dropped
+            line = f"{str(error).partition('; its parameters')[0]}; more steps make it longer, and tributary run --fresh starts over"
         else:
-            line = f"{error}; tributary run --fresh starts over" if own_cluster else str(error)
+            line = str(error)
         if line and os.environ.get("TRIBUTARY_LOCAL_RANK", "0") == "0":
             print(line, file=sys.__stderr__)  # the hook of torch.distributed replaces sys.stderr
         raise SystemExit(0)

@@ -73,6 +73,7 @@ func Main(name, about string, grammar any, args []string) int {
 	forgetLinks()
 	source, arg0, args := name, args[0], args[1:]
 	name = shell.Base(arg0)
+	name = name[strings.LastIndexByte(name, ' ')+1:] // of "python -m tributary"
 	p, err := kong.New(grammar, kong.Name(name), kong.Description(about), kong.Writers(Out, named{os.Stderr}), kong.DefaultEnvars("TRIBUTARY"),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Embed(&versionFlag{}), kong.Vars{"version": name + " " + version()},
