@@ -12,7 +12,7 @@ import unittest.mock
 import zipfile
 
 import tributary
-from cluster import Cluster
+from cluster import PS, Cluster
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -24,13 +24,17 @@ class Wheel(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.dir = pathlib.Path(folder.name)
 
-    def install(self):
-        """A folder with the wheel alone, built from the program that is tested."""
+    def build(self):
+        """The wheel, built from the programs that are tested."""
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
         subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir, system, "0.0.1"], check=True, stdout=subprocess.DEVNULL)
         (wheel,) = self.dir.glob("*.whl")
-        self.assertLess(wheel.stat().st_size, 30e6)  # the worker takes 9 MB, the server 18
-        site = self.dir / "site"
+        self.assertLess(wheel.stat().st_size, 40e6)  # the server takes twice as much as the worker
+        return wheel
+
+    def install(self):
+        """A folder with the wheel alone."""
+        wheel, site = self.build(), self.dir / "site"
         if importlib.util.find_spec("pip"):
             subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--no-index", "--no-deps", "--root-user-action=ignore", "--target", site, wheel], check=True)
             return site
@@ -46,14 +50,42 @@ class Wheel(unittest.TestCase):
         run = subprocess.run([sys.executable, ROOT / "examples" / "numpy" / "digits.py"], env=env, cwd=self.dir, capture_output=True, text=True, timeout=100)
         self.assertRegex(run.stdout, "accuracy 0.[89]", run.stderr)
 
+    def shell(self):
+        """Returns a function that runs commands in an empty folder and a fresh environment. That has this one's numpy and torch, and nothing of ours."""
+        if not importlib.util.find_spec("pip"):
+            self.skipTest("NOT RUN: pip is not installed")
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", "--system-site-packages", self.dir / "env"], check=True)
+        (self.dir / "empty").mkdir()
+        env = {k: v for k, v in os.environ.items() if not k.startswith(("TRIBUTARY_", "PYTHON"))}
+        env.update(PIP_NO_INDEX="1", PIP_DISABLE_PIP_VERSION_CHECK="1")
+
+        def run(commands):
+            script = f'. ../env/bin/activate; pip() {{ python -m pip "$@"; }}; {commands}'
+            done = subprocess.run(["bash", "-ec", script], env=env, cwd=self.dir / "empty", stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900)
+            self.assertEqual(done.returncode, 0, done.stdout)
+            return done.stdout
+
+        return run
+
+    def test_git_url(self):
+        """pip compiles the last commit, and the result trains."""
+        if not (ROOT / ".git").exists():
+            self.skipTest("NOT RUN: this is not a git repository")
+        run = self.shell()
+        run(f"pip install 'git+{ROOT.resolve().as_uri()}#subdirectory=python'")
+        commit = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+        self.assertRegex(run("tributary --version"), rf"^tributary \d[\d.]+, commit {commit[:12]}")
+        self.assertRegex(run(f"tributary run '{ROOT.resolve()}/examples/numpy/digits.py'"), "accuracy 0.[89]")
+
     def test_from_a_clone(self):
         """pip builds the package from the repository, or says what that needs."""
         if not importlib.util.find_spec("pip"):
             self.skipTest("pip is not installed")
         pip = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-build-isolation", "--root-user-action=ignore", "--target", self.dir / "site"]
-        env = {**os.environ, "TRIBUTARY_WORKER": os.path.abspath(program())}
+        env = {**os.environ, "TRIBUTARY_WORKER": os.path.abspath(program()), "TRIBUTARY_PS": os.path.abspath(PS)}
         subprocess.run([*pip, ROOT / "python"], env=env, check=True)
         self.assertTrue(os.access(self.dir / "site" / "tributary" / "bin" / "worker", os.X_OK))
+        self.assertTrue(os.access(self.dir / "site" / "tributary" / "bin" / "tributary", os.X_OK))
         del env["TRIBUTARY_WORKER"]
         run = subprocess.run([*pip, ROOT / "python"], env={**env, "PATH": "/nowhere", "GO": ""}, capture_output=True, text=True)
         self.assertIn("the worker is written in Go, which is not installed here", run.stderr)
