@@ -16,10 +16,10 @@ const leftWithin = 4 * time.Second
 func (p *Plan) drawSilence(d *dice) {
 	f, chance := &p.Faults, 0.1
 	if f.ServerCrash == 0 && f.Partition == 0 && f.Pause == 0 {
-		chance = 0.6
+		chance = 0.8
 	}
 	if d.chance(chance) {
-		f.Silence = d.seconds(1, 3)
+		f.Silence = d.seconds(1, 2)
 	}
 }
 
@@ -30,7 +30,7 @@ func (w *world) silenceBrokers() {
 	if mean == 0 {
 		return
 	}
-	w.after(w.between(mean/2, 2*mean), func() {
+	w.after(w.between(mean/2, mean), func() {
 		if w.quiet() {
 			return
 		}
