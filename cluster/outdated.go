@@ -171,7 +171,7 @@ func (n *Node) token(revision uint64) uint64 {
 }
 
 // RestoreOutdated restores a job from the folders of servers that are not running, if the store is older than
-// these. folders maps the servers' names to their folders. It returns nil if there is nothing to restore.
+// these or lacks the job. folders maps the servers' names to their folders. It returns nil if there is nothing to restore.
 func RestoreOutdated(ctx context.Context, a authority.Authority, name string, folders map[string]string) (*admin.Restoration, error) {
 	nodes := map[string]*Node{}
 	var servers []string
@@ -185,8 +185,10 @@ func RestoreOutdated(ctx context.Context, a authority.Authority, name string, fo
 		}
 		nodes[server], servers = n, append(servers, server)
 	}
-	var lost *admin.LostError
-	if err := admin.CheckLost(ctx, a, name); !errors.As(err, &lost) {
+	if _, err := admin.Job(ctx, a, name); !errors.Is(err, admin.ErrNoJob) {
+		return nil, err
+	}
+	if err := admin.RaiseTokens(ctx, a, uint64(time.Now().UnixMilli())); err != nil { // no server's lease tells the store's revision
 		return nil, err
 	}
 	ask := func(_ context.Context, server, what string, req []byte, out any) error {
@@ -194,7 +196,7 @@ func RestoreOutdated(ctx context.Context, a authority.Authority, name string, fo
 	}
 	all, err := admin.PlanRestoreFrom(ctx, ask, a, servers, name)
 	if err != nil || len(all) == 0 {
-		return nil, errors.Join(err, lost)
+		return nil, err
 	}
 	if all[0].Err != nil {
 		return nil, all[0].Err

@@ -139,7 +139,7 @@ func TestOldStoreOfThreeBrokers(t *testing.T) {
 	r.asUndisturbed()
 }
 
-// TestOldStoreOfRun: `ps up --resume` restores a run whose store is older than its checkpoints by itself.
+// TestOldStoreOfRun: `ps up --resume` restores a run whose store is older than its checkpoints, or lost, by itself.
 func TestOldStoreOfRun(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
@@ -150,6 +150,11 @@ func TestOldStoreOfRun(t *testing.T) {
 	out := start(t, "resume", "ps", "up", "--plain", "--resume", dir, "--set", "steps=60").succeeds()
 	if !strings.Contains(out, "restored at step 40") || !strings.Contains(out, "finished after 60 of 60 steps") {
 		t.Errorf("resumed with an old store:\n%s", out)
+	}
+	closed(t, os.RemoveAll(filepath.Join(dir, "broker")))
+	out = start(t, "resume", "ps", "up", "--plain", "--resume", dir, "--set", "steps=80").succeeds()
+	if !strings.Contains(out, "restored at step 60") || !strings.Contains(out, "finished after 80 of 80 steps") {
+		t.Errorf("resumed without a store:\n%s", out)
 	}
 }
 

@@ -120,7 +120,7 @@ func (u *up) restoreOutdated(ctx context.Context, a authority.Authority) error {
 	}
 	r, err := cluster.RestoreOutdated(ctx, a, u.rec.Name, folders)
 	if r != nil && err == nil {
-		u.show.say("the run's store was older than its checkpoints: the job is restored at %s %d", unit(r.Job.Spec), r.Step)
+		u.show.say("the run's store was lost, or older than its checkpoints: the job is restored at %s %d", unit(r.Job.Spec), r.Step)
 	}
 	return err
 }
