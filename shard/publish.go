@@ -2,10 +2,8 @@ package shard
 
 import (
 	"fmt"
-	"slices"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
 )
 
 // publish hands out chunk ci at its newest version: to everyone when the job
@@ -16,7 +14,8 @@ func (s *readers) publish(ci int) {
 		h, tail := s.params(ci, newest, true, true)
 		s.outs = append(s.outs, Out{Kind: ToWorkers, H: h, Tail: tail, Stays: true})
 		s.stats.BytesOut += uint64(len(tail))
-		c.parked = slices.DeleteFunc(c.parked, s.hearsBroadcast)
+		c.parked = c.parked[:0]
+		return
 	}
 	rest := c.parked[:0]
 	for _, p := range c.parked {
@@ -29,12 +28,6 @@ func (s *readers) publish(ci int) {
 		}
 	}
 	c.parked = rest
-}
-
-// hearsBroadcast reports whether a broadcast is enough for a parked pull. It is not if the worker may have got its rank in
-// a view that this shard lacks: broadcasts are only sure to reach the workers that serve ranks.
-func (s *readers) hearsBroadcast(p parked) bool {
-	return p.view <= s.led.View || slices.ContainsFunc(s.led.Ranks, func(m ledger.Member) bool { return m.Worker == p.worker })
 }
 
 // handOut sends the version of chunk ci that a worker asked for.

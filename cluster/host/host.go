@@ -260,6 +260,7 @@ func (h *Host) beat() {
 	h.said, h.saidAt = b, h.now
 	h.servers.Hear(&b, h.now)
 	header, tail := b.Encode(h.cfg.Job)
+	header.Submission = h.cfg.Submission
 	h.out(Out{Kind: ToServers, H: header, Tail: tail, Repeats: repeats})
 }
 
