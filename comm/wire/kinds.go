@@ -104,4 +104,4 @@ var Uses = [NumKinds]Use{
 
 // Common are the keys of fields that all messages of a sender have: of a worker, a shard,
 // and the coordinator.
-var Common = struct{ Worker, Shard, Coordinator string }{"k j su wk in tl vw sh ep", "k j su tl vw sh ep", "k j su tl vw"}
+var Common = struct{ Worker, Shard, Coordinator string }{"k j su wk in tl vw sh ep kn", "k j su tl vw sh ep", "k j su tl vw"}

@@ -26,6 +26,7 @@ func (p *Plan) waitsByDesign() bool {
 // ranks have stopped moving, it stops all clocks, so that no timer expires, and the job must still make all its steps.
 func checkNoTimers(p Plan, trace io.Writer) error {
 	p = p.withoutFaults()
+	p.Faults.ShardsLag = 40 * time.Millisecond         // so that many pushes overtake the decision that opens their round
 	p.Steps, p.Late = 40*p.Phases, p.Ranks+1-p.Workers // in a job with rounds, each worker sits out some
 	w, err := newWorld(p, nil, trace)
 	if err != nil {
