@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -56,5 +57,22 @@ func TestRateBeforeRule(t *testing.T) {
 	x := comparison{Set: []string{"optimizer.hyper.lr=0.5"}}
 	if s, err = x.spec(&variant{Set: []string{"optimizer.rule=sgd"}}, nil, 1); err != nil || s.Optimizer.Hyper["lr"] != 0.5 {
 		t.Errorf("a variant: %+v, %v", s, err)
+	}
+}
+
+// A file with the values of the built-in job takes another model, as it did in earlier releases, and keeps what still applies.
+func TestPrintedJobTakesAnotherModel(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "job.yaml")
+	if err := os.WriteFile(file, digitsJob, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	s, err := (&jobFlags{File: file, Set: []string{"model.kind=softmax", "optimizer.rule=sgd", "federated.clients=5"}}).load()
+	if err != nil || len(s.Model.Hidden) != 0 || s.Optimizer.Hyper["lr"] != 0.01 {
+		t.Errorf("%+v, %v", s, err)
+	}
+	c := tuning(t, "model.kind=mlp,softmax")
+	c.File = file
+	if _, err := c.search(); err != nil {
+		t.Error(err)
 	}
 }

@@ -15,8 +15,9 @@ import (
 
 // Combined is a job together with the values that the user gave for it.
 type Combined struct {
-	Spec  *job.Spec
-	given []setting
+	Spec    *job.Spec
+	given   []setting
+	builtIn *job.Spec // see YieldDefaults; nil if it was not called
 }
 
 // Combine applies assignments such as "optimizer.hyper.lr=0.01" to a copy of base, all at once. Their order does not matter, except that the last
@@ -197,24 +198,47 @@ func (c *Combined) Explain(err error) error {
 		if p.Line = x.value.Line; x.path() != p.Path {
 			continue
 		}
-		for _, empty := range []string{"null", "0", "false", ""} {
-			if a := p.Path + "=" + empty; c.solves(a, p.Path) {
-				p.Text += "; remove it from the file, or add --set " + a
-				break
-			}
+		if s, assignment := c.without(p.Path); s != nil {
+			p.Text += "; remove it from the file, or add --set " + assignment
 		}
 	}
 	return ps
 }
 
-// solves reports whether the assignment leaves the job without a problem at the path.
-func (c *Combined) solves(assignment, path string) bool {
-	s := clone(c.Spec)
-	keys, root, err := parseAssignment(assignment)
-	if err != nil || (setting{keys: keys, value: nodeAt(root, keys...)}).write(s) != nil {
-		return false
+// without returns a copy of the job in which the field is empty and causes no problem, and the assignment that makes it so. The job is nil if
+// there is no such assignment.
+func (c *Combined) without(path string) (s *job.Spec, assignment string) {
+	for _, empty := range []string{"null", "0", "false", ""} {
+		s, assignment = clone(c.Spec), path+"="+empty
+		keys, root, err := parseAssignment(assignment)
+		if err == nil && (setting{keys: keys, value: nodeAt(root, keys...)}).write(s) == nil && !hasProblemAt(s, path) {
+			return s, assignment
+		}
 	}
-	return !slices.ContainsFunc(problemsOf(s), func(p job.Problem) bool { return within(p.Path, path) })
+	return nil, ""
+}
+
+func hasProblemAt(s *job.Spec, path string) bool {
+	return slices.ContainsFunc(problemsOf(s), func(p job.Problem) bool { return within(p.Path, path) })
+}
+
+// YieldDefaults removes the values of the file that no longer apply and that only repeat those of builtIn. A file that began as the printed
+// built-in job thus takes another model or rule as that job does.
+func (c *Combined) YieldDefaults(builtIn *job.Spec) {
+	c.builtIn = builtIn
+	for _, p := range problemsOf(c.Spec) {
+		if !c.repeatsBuiltIn(p.Path) {
+			continue
+		}
+		if s, _ := c.without(p.Path); s != nil {
+			*c.Spec = *s
+		}
+	}
+}
+
+// repeatsBuiltIn reports whether the file gives the field the value that it has in the built-in job.
+func (c *Combined) repeatsBuiltIn(path string) bool {
+	return c.builtIn != nil && slices.ContainsFunc(c.given, func(x setting) bool { return x.assignment == "" && x.path() == path && x.holdsIn(c.builtIn) })
 }
 
 func problemsOf(s *job.Spec) (ps job.Problems) {

@@ -166,7 +166,11 @@ func (c *Combined) PrepareSearch() error {
 			continue
 		}
 		for _, x := range values {
-			if path := x.path(); !searches(s, path) && !c.Given(path) && !slices.Contains(s.Search.Defaults, path) && !x.holdsIn(t) {
+			path := x.path()
+			if searches(s, path) || slices.Contains(s.Search.Defaults, path) || x.holdsIn(t) {
+				continue
+			}
+			if kept := clone(t); !c.Given(path) || c.repeatsBuiltIn(path) && x.write(kept) == nil && hasProblemAt(kept, path) {
 				s.Search.Defaults = append(slices.Clip(s.Search.Defaults), path)
 			}
 		}
