@@ -3,6 +3,7 @@ package attach
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,8 +15,11 @@ import (
 // learnerRequest are the fields of a learner's requests. Its parameters pass through the parent's memory.
 type learnerRequest struct {
 	Overlap int    `json:"overlap"` // learn; negative: it never waits
-	Saved   string `json:"saved"`   // learn: the state to resume from, if any
+	Saved   string `json:"saved"`   // open and learn: the state to resume from, if any
 	Tokens  uint64 `json:"tokens"`  // stepped, with Loss
+	Source  uint32 `json:"source"`  // stepped: see [client.Learner]
+	// Data, with data, says how the parent reads its data set.
+	Data map[string]string `json:"data"`
 	// Leave, with model, ends the session first. Else the broker sends each chunk to it, too.
 	Leave bool `json:"leave"`
 }
@@ -33,6 +37,7 @@ type learnerReply struct {
 // learner serves a parent in a job with fragments.
 type learner struct {
 	first  string // digest of the job's first parameters
+	source uint32 // that the parent named last
 	params []float32
 	due    []int // fragments that the parent writes before its next exchange
 }
@@ -66,7 +71,13 @@ func (s *server) learn(ctx context.Context, q *request) (r learnerReply, err err
 		})
 		return r, err
 	case "stepped":
-		err = w.Stepped(ctx, q.Tokens, float64(q.Loss))
+		if q.Source != l.source {
+			l.source = q.Source
+			err = w.WithLearner(ctx, func(x *client.Learner) error { x.Source = q.Source; return nil })
+		}
+		if err == nil {
+			err = w.Stepped(ctx, q.Tokens, float64(q.Loss))
+		}
 	case "drain":
 		err = w.WithLearner(ctx, func(x *client.Learner) error { x.Drain(); return nil })
 	case "exchange":
@@ -78,6 +89,21 @@ func (s *server) learn(ctx context.Context, q *request) (r learnerReply, err err
 	due, err := w.Due(ctx)
 	l.due, r.Due, r.Streams, r.Rounds = due.Fragments, due.Fragments, due.Streams, due.Rounds
 	return r, err
+}
+
+// errOtherFile: a learner's file cannot belong to the job.
+var errOtherFile = errors.New("the file is of another job")
+
+// refuseForNewJob says why a learner's saved state cannot belong to a job that does not exist yet.
+func refuseForNewJob(text, name string) error {
+	var saved savedLearner
+	if err := json.Unmarshal([]byte(text), &saved); err != nil {
+		return fmt.Errorf("%w: %w", errOtherFile, err)
+	}
+	if saved.Job != name {
+		return fmt.Errorf("%w: it is of job %q, not of %q", errOtherFile, saved.Job, name)
+	}
+	return fmt.Errorf("%w: it is of an earlier job %q, which no longer exists", errOtherFile, name)
 }
 
 func (s *server) resume(l *client.Learner, text string) error {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,6 +20,9 @@ type Learner struct {
 	// Overlap is the number of inner steps after an update at which the learner waits for the
 	// round's commit. It is negative at first: the learner never waits.
 	Overlap int
+	// Source, unless 0, is a checksum of what the learner trains on, such as that of its first gradient.
+	// Servers warn if two learners have the same. Without it they compare the updates.
+	Source uint32
 
 	s     *Session
 	run   uint64 // the first incarnation of this process
@@ -267,7 +271,7 @@ func whyNoStream(view []ledger.Member) string {
 	if delete(holders, ""); len(view) == 0 || len(holders) < len(view) {
 		return "waiting for the coordinator to divide the data streams"
 	}
-	return fmt.Sprintf("waiting for a data stream: all %d are with other learners, and a job with more ranks takes more", len(view))
+	return fmt.Sprintf("waiting for a data stream: all %d are with other learners, and a job with more ranks takes more: ranks=%[1]d is the limit", len(view))
 }
 
 // owes reports whether a learner that leaves has an update under way, or lacks the commit before one.
@@ -350,7 +354,7 @@ func (l *Learner) send(x []float32, t uint64) error {
 		if bad >= 0 {
 			return fmt.Errorf("%w: tensor %q is not finite after inner step %d; the job continues without it: lower the inner learning rate", ErrDiverged, p.Layout.Find(r.Lo+bad).Name, st.Steps)
 		}
-		u.parts = append(u.parts, part{chunk: c, tail: tail})
+		u.parts = append(u.parts, part{chunk: c, tail: tail, source: cmp.Or(l.Source, sourceChecksum(p.Push, x[r.Lo:r.Hi]))})
 	}
 	f.Sent, f.From = true, st.Effort
 	st.note(ledger.Action{Do: ledger.Send, Timeline: f.Timeline, Fragment: q, Version: f.Version, Run: l.run})

@@ -95,6 +95,8 @@ type part struct {
 	chunk int
 	tail  []byte // never changed; nil once the shard has it
 	sent  request
+
+	source uint32 // see [wire.Header]
 }
 
 func (u *upload) share() float64 { return 1 - float64(u.left)/float64(len(u.parts)) }
@@ -136,7 +138,7 @@ func (k *uplink) push(u *upload, p *part) {
 	h.Step, h.Pulled, h.Run, h.Chunk, h.CRC = u.round, u.round/plan.Phases, u.run, uint32(p.chunk), wire.Checksum(p.tail)
 	if p.chunk < plan.Layout.Chunks() {
 		h.Kind, h.Encoding, h.Count = wire.Push, plan.Push, uint32(plan.Layout.Chunk(p.chunk).Len())
-		h.Examples, h.Loss, h.LocalSteps = u.weight, u.loss, u.steps
+		h.Examples, h.Loss, h.LocalSteps, h.Source = u.weight, u.loss, u.steps, p.source
 	}
 	if p.sent != 0 {
 		k.s.stats.Repushed++

@@ -114,7 +114,7 @@ func sweep(ctx context.Context, a authority.Authority, job string) error {
 		return nil
 	}
 	var ops []authority.Op
-	for _, kind := range []string{RecordKey(job), HistoryKey(job), LostKey(job), formerPrefix(job), WorkerKey(job, ""), "shard." + job + "."} {
+	for _, kind := range []string{RecordKey(job), HistoryKey(job), LostKey(job), formerPrefix(job), WorkerKey(job, ""), dataPrefix(job), "shard." + job + "."} {
 		entries, err := a.List(ctx, kind)
 		if err != nil {
 			return fmt.Errorf("keys of deleted job %q: %w", job, err)

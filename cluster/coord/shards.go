@@ -33,6 +33,7 @@ type shardInfo struct {
 	busy     time.Duration // for which it was at work without a pause when it last said so
 	disk     string        // what the shard waits for that has to do with its disk
 	diskAt   time.Duration // since when
+	same     string        // its finding of identical contributions, see [wire.Header]
 	full     string        // why its disk takes no checkpoint
 }
 
@@ -111,6 +112,7 @@ func (c *Coordinator) reported(m *wire.Message, s *shardInfo, now time.Duration)
 		}
 		return
 	}
+	c.heardSameData(s, m.Same, now)
 	waits, full := "", "" // what the job waits for, and why it has no newer checkpoint
 	if m.Text != "" {
 		waits = fmt.Sprintf("the disk of shard %d %s", m.Shard, m.Text)

@@ -51,6 +51,7 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 		s.Moving, s.Reason = cmp.Or(c.led.Reason, c.stop.why), ""
 	}
 	c.slow(&s, now)
+	s.SameData = c.sameDataWarning()
 	if c.learners != nil {
 		c.learners.describe(&s)
 	}

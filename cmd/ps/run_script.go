@@ -56,7 +56,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	}
 	env = append(env, inherited...)
 	for name, value := range map[string]string{
-		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "WAIT": access.Wait.String(),
+		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA,
 	} {

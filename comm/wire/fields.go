@@ -62,6 +62,8 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.float("va", h.Value)
 	e.uint("ls", h.LocalSteps)
 	e.uint("cr", uint64(h.CRC))
+	e.uint("sc", uint64(h.Source))
+	e.string("sm", h.Same)
 	e.uint("ra", uint64(h.Ranks))
 	e.uint("d", h.Digest)
 	e.uint("lv", uint64(h.Level))
@@ -222,6 +224,10 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.LocalSteps = d.uint(math.MaxUint64)
 	case "cr":
 		h.CRC = d.uint32()
+	case "sc":
+		h.Source = d.uint32()
+	case "sm":
+		h.Same = string(d.bytes())
 	case "ra":
 		h.Ranks = d.uint32()
 	case "d":

@@ -14,7 +14,7 @@ type Use struct {
 
 // Uses are those of all kinds.
 var Uses = [NumKinds]Use{
-	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr rs ru lr un",
+	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr sc rs ru lr un",
 		"Tail: one chunk of a contribution in one role", "Ack"},
 	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn",
 		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it", ""},
@@ -40,11 +40,11 @@ var Uses = [NumKinds]Use{
 		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions", "none, or Welcome with `stale incarnation`: join again"},
 	Leave: {"Leave", "worker → coordinator", "sq",
 		"Nobody need wait for this process. `sq` is the nonce", ""},
-	News: {"News", "coordinator → all, → one", "sq er tx hi",
+	News: {"News", "coordinator → all, → one", "sq er tx sm hi",
 		"Tail: the newest decision, number `sq`, or for a process that asked the [record](../protocol.md#the-authority) of all, as JSON. Without a tail it is a beacon, every 200 ms, and `tx` says why no checkpoint can be recorded. If decisions are not stored, shards take no further checkpoints; with `er` busy it is a server's disk, and they do. The last beacon before a stopped or halted job rests repeats `sq` in `hi`", ""},
 	AskNews: {"AskNews", "worker or shard → coordinator", "sq",
 		"`sq` is the first decision wanted", "one News with the record of all, to the asker alone"},
-	Report: {"Report", "shard → coordinator", "lo hi st ns kn rs n at er tx rk wk rt re",
+	Report: {"Report", "shard → coordinator", "lo hi st ns kn rs n at sm er tx rk wk rt re",
 		"`st` is `lo`. Tail: float64 losses of the steps from `at` on (shard 0 only). With `er tx` something went wrong: `job halted`, `not finite` (with `rk wk`), `gone`: the checkpoint to resume from is damaged, or `busy`: it is being read or, with `tx`, cannot be read now. `tx` alone says what the shard waits for, and with `rt` why the checkpoint cannot be written, which is tried again", ""},
 	Ready: {"Ready", "shard → coordinator", "kn",
 		"The owner holds nothing and waits for a timeline that lists its epoch", "a Begin decision"},

@@ -169,7 +169,7 @@ class Learners(unittest.TestCase):
         self.end(steady[1:])
         model, inner = make()
         passes = tributary.load(job, model, nats=self.cluster.nats)
-        with self.assertRaisesRegex(tributary.Stopped, f"at step {passes}:.*ps resume kills"):
+        with self.assertRaisesRegex(tributary.Stopped, f"at step {passes}:.*tributary resume kills"):
             join(model, inner, job, nats=self.cluster.nats, steps=10**6)
         for d in self.cluster.decisions(job):
             if d["kind"] == "view":
@@ -241,13 +241,13 @@ class Learners(unittest.TestCase):
             ("new", 12, dict(every=50, fragments=15), "want 1 to 14"),
             ("new", 12, dict(fragments=None, save=file), "needs fragments="),
             ("new", 12, dict(rule="sam"), "sam needs more than one push"),
-            ("new", 12, dict(aggregate={"rule": "rda", "clip": -1}), "aggregate.clip"),
+            ("new", 12, dict(aggregate={"rule": "rda", "clip": -1}), r'^aggregate\["clip"\]'),
             ("new", 12, dict(save=self.cluster.path("")), "is a folder"),
-            ("new", 12, dict(grace="soon"), "closing.grace"),
+            ("new", 12, dict(grace="soon"), "^grace: "),
             ("new", 12, dict(rule="adamw", momentum=0.5), 'adamw has no "momentum"'),
-            ("new", 12, dict(fragments=None, rule="delayed_nesterov", momentum=2), "hyper.momentum"),
-            ("bad", 13, dict(every=7, fragments=2), r"(?s)0.weight has shape.*every is 6 there and 7 here\ndiloco.fragments is 3"),
-            ("bad", 12, dict(fragments=None), "diloco.fragments is 3"),
+            ("new", 12, dict(fragments=None, rule="delayed_nesterov", momentum=2), "^momentum: "),
+            ("bad", 13, dict(every=7, fragments=2), r"(?s)0.weight has shape.*every is 6 there and 7 here\nfragments is 3"),
+            ("bad", 12, dict(fragments=None), "\nfragments is 3"),
             ("bad", 12, dict(save=file + "short"), "bad.ptshort: it is truncated"),
             ("bad", 12, dict(save=file + "flipped"), "damaged"),
             ("bad", 13, dict(save=file), "bad.pt: it is of another model"),

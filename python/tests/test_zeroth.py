@@ -64,5 +64,5 @@ class Zeroth(unittest.TestCase):
         with self.assertLogs("tributary") as logs:
             opt.step(lambda: 1.0)
         self.assertIn("run the model inside", logs.output[0])
-        with self.assertRaisesRegex(tributary.JobDiffers, "estimate.hyper.directions"):
+        with self.assertRaisesRegex(tributary.JobDiffers, "\ndirections is"):
             self.join(model, "mistakes", steps=2, recompute=False, directions=2)

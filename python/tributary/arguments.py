@@ -36,6 +36,13 @@ def launcher_ranks(group_size: int = 1, least: int = 1) -> int:
     return _count("TRIBUTARY_RANKS") or max(least, (_count("WORLD_SIZE") or 1) // group_size)
 
 
+def launcher_workers(group_size: int = 1) -> int:
+    """Returns the number of workers that `tributary run` or torchrun has started together. A new job waits for
+    them, as DDP does: else a short job could end before the last one has joined."""
+    torchrun = _count("WORLD_SIZE") if "TORCHELASTIC_RUN_ID" in os.environ else None
+    return max(1, (torchrun or _count("TRIBUTARY_LOCAL_WORLD_SIZE") or 1) // group_size)
+
+
 def plain(value: Any) -> Any:
     """Returns the value with Python's numbers in place of numpy's and torch's, at any depth."""
     if isinstance(value, dict):

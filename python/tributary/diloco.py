@@ -6,8 +6,10 @@ import torch
 
 from .arguments import plain
 from .batches import loader
+from .inner import InnerOptimizers
+from .jobs import register
 from .learner import Learner
-from .model import real
+from .model import real, tensors_of, unwrap
 from .torch import Optimizer
 
 
@@ -17,6 +19,9 @@ class DiLoCo:
     inner.step() goes on as before. After `every` calls the way that the parameters went
     is handed to the servers as if it were a gradient, and their rule (Nesterov
     momentum unless `rule` says otherwise) moves the common parameters by it.
+
+    `inner` may be a list of optimizers, such as Muon and AdamW: an inner step is then one
+    step() of each. A step() that a framework skips while gradients accumulate does not count.
 
     With `overlap`, the first so many steps of a round are made while the servers still
     work on the one before. Then the new common parameters come in, of which
@@ -40,7 +45,7 @@ class DiLoCo:
 
     def __init__(self, model, inner, job=None, *, every, fragments=None, rule="sgd", lr=0.7, momentum=0.9, overlap=0, mix=0.5, **options):
         every, momentum, overlap, mix = plain((every, momentum, overlap, mix))
-        if every < 1:
+        if every < 1 or every != int(every):
             raise ValueError(f"every={every}: want 1 or more steps between two rounds")
         if not 0 <= overlap < every or not 0 <= mix <= 1:
             raise ValueError(f"overlap={overlap}, mix={mix}: want 0 to every-1 = {every - 1} steps, and a share from 0 to 1")
@@ -49,28 +54,27 @@ class DiLoCo:
         elif rule == "delayed_nesterov":
             options["momentum"] = momentum
         settings = {"on_loss": "shrink", **options.pop("settings", {})}
+        self.inner, self._inner = inner, InnerOptimizers(inner, tensors_of(unwrap(model))[0].values())
+        self._inner.close_previous()
         self.outer = Optimizer(model, job, rule=rule, lr=lr, recompute=False, settings=settings, **options)
         self.every, self.overlap, self.mix = every, overlap, mix
         self._done, self._ahead = 0, False  # steps of the round; whether the common parameters are yet to come
+        self._losses = []  # recorded in the present round
         self._start = [p.detach().clone() for p in self.outer._parameters]
         self.outer._common_parameters = lambda: None if self._done or self._ahead else [real(s) for s in self._start]
-        # A notebook's cell that is run again finds the step of the DiLoCo before.
-        self.inner, self._inner_step = inner, getattr(inner.step, "tributary_inner", inner.step)
+        self._inner.hook(self, self._before_step, self._stepped)
+        register(self, self.outer.job)
 
-        def step(optimizer, *args, **kwargs):
-            self.outer._check()
-            self.outer._begin(late=True)
-            out = self._inner_step(*args, **kwargs)
-            self._done += 1
-            if self._ahead and self._done == self.overlap:
-                self._arrive()
-            if self._done == self.every:
-                self.synchronise()
-            return out
+    def _before_step(self):
+        self.outer._check()
+        self.outer._begin(late=True)
 
-        step.tributary_inner = self._inner_step
-        # Whoever calls the optimizer, a trainer say, then calls this. Schedulers want a method of it.
-        inner.step = types.MethodType(step, inner)
+    def _stepped(self):
+        self._done += 1
+        if self._ahead and self._done == self.overlap:
+            self._arrive()
+        if self._done == self.every:
+            self.synchronise()
 
     @torch.no_grad()
     def synchronise(self):
@@ -82,8 +86,9 @@ class DiLoCo:
         kept = [p.grad for p in parameters]
         for p, s in zip(parameters, self._start):
             p.grad = s - p
+        losses, self._losses = self._losses, []
         try:
-            outer.step(wait=not self._ahead)
+            outer.step(loss=sum(map(float, losses)) / len(losses) if losses else None, wait=not self._ahead)
         finally:
             for p, g in zip(parameters, kept):
                 p.grad = g
@@ -117,13 +122,15 @@ class DiLoCo:
         return loader(self.outer, dataset, batch_size, seed, options, every=self.every)
 
     def record(self, loss=None, tokens=None):
-        """Reports the loss for the job's curve; call it before inner.step(). Rounds weigh all
-        ranks equally, so `tokens` changes nothing in this form."""
-        self.outer.record(loss)
+        """Reports the loss of an inner step; call it before inner.step(). The job's curve has the
+        mean of each round. Rounds weigh all ranks equally, so `tokens` changes nothing in this form."""
+        if loss is not None:
+            self._losses.append(loss.detach() if isinstance(loss, torch.Tensor) else loss)
 
     @property
     def progress(self):
-        """The share of the job's inner steps that are done, from 0 to 1."""
+        """The share of the job's inner steps that are done, from 0 to 1. A process with
+        several ranks goes through the same values for each of them."""
         if self.ended:
             return self.outer.version / self.outer.steps
         return (self.outer._due.step + self._done / self.every) / self.outer.steps
@@ -135,5 +142,5 @@ class DiLoCo:
 
     def close(self):
         """Leaves the job; the inner optimizer is as it was."""
-        self.inner.step = self._inner_step
+        self._inner.unhook()
         self.outer.close()

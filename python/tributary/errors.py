@@ -10,7 +10,7 @@ class Done(TributaryError):
 
 
 class Stopped(Done):
-    """The job was stopped; `ps resume` lets it go on."""
+    """The job was stopped; `tributary resume` lets it go on."""
 
 
 class Halted(TributaryError):
@@ -29,10 +29,15 @@ class JobDiffers(TributaryError, ValueError):
     """A job of this name exists and is another one."""
 
 
+class OtherFile(Invalid):
+    """A learner's file belongs to another job."""
+
+
 def too_late(job, end):
     """The error for who comes to a job that has ended."""
-    more = f"to continue it ps resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
-    return type(end)(f"job {job!r} ended before this process came ({end}); its parameters: ps model {job}; {more}, to train again another name")
+    more = f"to continue it tributary resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
+    return type(end)(f"job {job!r} ended before this process came ({end}); its parameters: tributary model {job}; "
+                     f"{more}, to train again another name or tributary.delete({job!r})")
 
 
-KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "not finite": Invalid}
+KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "other file": OtherFile, "not finite": Invalid}

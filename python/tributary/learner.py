@@ -11,14 +11,16 @@ import os
 import signal
 import threading
 import time
-import types
+import zlib
 from typing import Any, Iterator, Optional
 
 from . import saved
 from .arguments import job_name, launcher_ranks, plain
-from .errors import Done, Invalid, TributaryError, too_late
+from .errors import Done, Invalid, OtherFile, TributaryError, too_late
 from .fragments import Fragments
-from .model import first_value, own_name, tensors_of, unwrap
+from .inner import InnerOptimizers
+from .jobs import register, say_resumed
+from .model import digest, first_value, own_name, process_group, tensors_of, unwrap
 from .session import DILOCO_RANKS, Session
 from .shares import Shares
 from .site import Alone, Site
@@ -58,34 +60,40 @@ class Learner:
                 fields["closing"] = {**fields.get("closing", {}), name: value}
         if aggregate is not None:
             fields["aggregate"] = {"rule": aggregate} if isinstance(aggregate, str) else aggregate
-        named, buffers, _, _ = tensors_of(unwrap(model))
-        if {id(p) for p in named.values()}.isdisjoint(id(p) for g in inner.param_groups for p in g["params"]):
-            raise ValueError("the inner optimizer has none of the model's parameters, so its steps would not reach the job: make it from model.parameters()")
-        if hasattr(inner.step, "tributary_learner"):  # a notebook's cell is run again
-            inner.step.tributary_learner.close()
+        named, buffers, _, kept = tensors_of(unwrap(model))
+        group = process_group(model, group)
+        self._inner = InnerOptimizers(inner, named.values())
+        self._inner.close_previous()
+        self._default_ranks = options.get("ranks") is None and "ranks" not in fields
+        self._discarded = ""  # why this learner has deleted the job that it created
+        self._source = 0  # checksum of the first gradient, by which servers find learners with the same data
         self.inner, self.job, self.every, self.fragments = inner, job, every, fragments
         self.ended, self.progress = False, 0.0
         self.streams: list[list[int]] = []
         self._tensors, self._path = {**named, **buffers}, None if save is None else os.fspath(save)
         self._site: Any = Alone() if group is None else Site(group, next(iter(named.values())).device)
         self._session: Any = None
-        self._inner_step, self._pid = inner.step, os.getpid()
+        self._pid = os.getpid()
         self._steps, self._tokens, self._loss = 0, 0, 0.0  # tokens and loss of the present step
         self._saved_at, self._signalled = time.monotonic(), False
         self._whole = False  # the parameters are as the worker believes: no step or exchange was broken off
         try:
-            self._join(-1 if overlap is None else overlap, dict(buffers=buffers, rule=rule, lr=lr, settings=fields, **options))
+            self._join(-1 if overlap is None else overlap, dict(buffers=buffers, rule=rule, lr=lr, settings=fields, **options), len(kept))
         except BaseException:
             self.close()
             raise
         self._install()
 
-    def _join(self, overlap: int, options: dict) -> None:
+    def _join(self, overlap: int, options: dict, frozen: int) -> None:
         file = saved.read(self._path, self._tensors, self.inner) if self._path else None
         state = file.state if file else ""
 
         def join() -> dict:
-            s = self._session = Session(self.job, {n: first_value(t) for n, t in self._tensors.items()}, **options)
+            try:
+                s = self._session = Session(self.job, {n: first_value(t) for n, t in self._tensors.items()},
+                                            _group_size=self._site.size, _open={"frozen": frozen, "saved": state}, **options)
+            except OtherFile as e:
+                raise saved.refusal(self._path, str(e)) from None
             try:
                 chunk = s._worker.ask("learn", overlap=overlap, saved=state)["chunk"]
             except Invalid as e:
@@ -104,17 +112,12 @@ class Learner:
             self._exchange("due")
         except Done as end:
             raise too_late(self.job, end) from None
+        if self._session and not self._session.made and self.progress > 0:
+            say_resumed(self.job, round(self.progress * self.steps * self.fragments) // self.fragments, self.steps)
 
     def _install(self) -> None:
-        def step(optimizer: Any, *args: Any, **kwargs: Any) -> Any:
-            self._whole = False
-            out = self._inner_step(*args, **kwargs)
-            if not self.ended:  # a scheduler may have kept this function
-                self._stepped()
-            return out
-
-        vars(step).update(getattr(self._inner_step, "__dict__", {}), tributary_learner=self)  # with a scheduler's marks
-        self.inner.step = types.MethodType(step, self.inner)
+        self._inner.hook(self, self._before_step, self._stepped, skipped=lambda: setattr(self, "_whole", True))
+        register(self, self.job)
         atexit.register(self.close)
         if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
             signal.signal(signal.SIGTERM, self._terminate)
@@ -139,10 +142,20 @@ class Learner:
         self.streams, self.progress = answer.get("streams", []), answer.get("rounds", 0) / (self.steps * self.fragments)
         self._whole = True
 
+    def _before_step(self) -> None:
+        self._whole = False
+
+    def _checksum_of_gradient(self) -> int:
+        """Returns 0 if the gradient is zero or missing."""
+        grads = {n: t.grad for n, t in self._tensors.items() if t.grad is not None and not t.grad.is_sparse}
+        return zlib.crc32(digest(grads).encode()) if any(g.any() for g in grads.values()) else 0
+
     def _stepped(self) -> None:
+        if self._steps == 0:
+            self._source = self._checksum_of_gradient()
         tokens, self._tokens, self._steps = self._tokens or len(self.streams), 0, self._steps + 1
         try:
-            self._exchange("stepped", tokens=tokens, loss=repr(self._loss))
+            self._exchange("stepped", tokens=tokens, loss=repr(self._loss), source=self._source)
         except Done as end:
             self._save()
             self._ask("model", leave=True)
@@ -168,7 +181,7 @@ class Learner:
         """Says, before inner.step(), its loss for the job's curve, or its tokens where
         `loader` does not count them."""
         if loss is not None:
-            self._loss = float(loss)
+            self._loss = float(plain(loss))
         if tokens is not None:
             self._tokens = int(tokens)
 
@@ -177,7 +190,28 @@ class Learner:
         ended. Other options are those of a DataLoader."""
         if batch_size is not None or not isinstance(global_batch, numbers.Integral):
             raise TypeError("with fragments, loader() wants global_batch=, a whole number: the examples of an inner step over all learners")
-        return iter(Shares(self, dataset, int(global_batch), seed, options))
+        if self._discarded:
+            raise ValueError(self._discarded)
+        if global_batch < self.ranks * self._site.size and self._default_ranks and self._steps == 0 and not self.ended:
+            self._discard(int(global_batch))
+        shares = Shares(self, dataset, int(global_batch), seed, options)
+        if not self.ended and self._site.first(lambda: self._session._worker.protocol) >= 4:
+            self._ask("data", data={"len(dataset)": str(len(dataset)), "global_batch": str(shares.size), "seed": str(shares.seed)})
+        return iter(shares)
+
+    def _discard(self, global_batch: int) -> None:
+        """Deletes the job if this learner has just created it with more ranks than the batch has
+        examples. The corrected script would differ from it."""
+        def discard() -> bool:
+            worker = self._session._worker
+            return self._session.made and worker.protocol >= 4 and worker.ask("discard").get("deleted", False)
+
+        if self._site.first(discard):
+            self._whole = False  # there is nothing to send or save
+            self.close()
+            self._discarded = (f"global_batch={global_batch} is too small for the default of {self.ranks} ranks, so job {self.job!r} was not kept: "
+                               f"want {self.ranks * self._site.size} or more, or DiLoCo(…, ranks={max(1, global_batch // self._site.size)}) at most")
+            raise ValueError(self._discarded)
 
     def close(self) -> None:
         """Sends the outstanding fragments, saves, and leaves the job."""
@@ -194,7 +228,7 @@ class Learner:
         except TributaryError as e:
             log.warning("job %r: the last inner steps were not sent: %s", self.job, e)
         finally:
-            self.inner.step = self._inner_step
+            self._inner.unhook()
             atexit.unregister(self.close)
             if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == self._terminate:
                 signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -22,6 +22,16 @@ def unwrap(model: Any) -> torch.nn.Module:
     raise TypeError("Optimizer wants the model in place of its parameters, whose names are the job's: tributary.Optimizer(model, …)")
 
 
+def process_group(model: Any, group: Any = None) -> Any:
+    """The given process group, or else that of the DistributedDataParallel around the model. Its
+    processes wait for each other in backward(), so they have to be one worker."""
+    while group is None and isinstance(model, torch.nn.Module):
+        if isinstance(model, torch.nn.parallel.DistributedDataParallel):
+            return getattr(model, "process_group", None)
+        model = getattr(model, "_orig_mod", None)
+    return group
+
+
 def own_name(name: str) -> str:
     """The name of a tensor without what torch.compile adds where a part is compiled."""
     return name.replace(COMPILED, "")
@@ -89,9 +99,11 @@ def groups_of(named: Named, param_groups: Sequence[dict], rule: str, given: dict
     for i, g in enumerate(param_groups):
         params = [g["params"]] if isinstance(g["params"], torch.Tensor) else list(g["params"])
         params = [p[1] if isinstance(p, tuple) else p for p in params]  # named_parameters()
-        params = [p for p in params if p.requires_grad and p.numel()]  # torch takes frozen ones, and leaves them alone
+        params = [p for p in params if p.requires_grad and p.numel() or not isinstance(p, torch.nn.Parameter)]  # torch accepts frozen ones
         if not all(id(p) in names for p in params):
             raise ValueError(f"param_groups[{i}] has parameters that are not among the model's trained ones")
+        if not params:
+            continue
         hyper = without_ignored({k: plain(v) for k, v in g.items() if k not in ("params", "rule", "clip")}, g.get("rule", rule))
         own = {"rule": g["rule"]} if "rule" in g else {}
         if g.get("clip") is not None:

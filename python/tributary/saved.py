@@ -16,6 +16,7 @@ from typing import Any, Optional
 import torch
 
 from .errors import Invalid
+from .inner import load_state, optimizers_of
 from .model import Named, real, shape_differences
 
 FORMAT = 1
@@ -27,11 +28,12 @@ class File:
     """A file that was checked."""
 
     tensors: Named
-    inner: dict
+    inner: Any  # a state_dict, or a list of them for several optimizers
     state: str  # the worker's
 
     def restore(self, tensors: Named, inner: Any) -> None:
-        inner.load_state_dict(self.inner)
+        for optimizer, state in zip(optimizers_of(inner), self.inner if isinstance(self.inner, list) else [self.inner]):
+            load_state(optimizer, state)
         for name, t in tensors.items():
             t.detach().copy_(self.tensors[name])
 
@@ -67,7 +69,7 @@ def _checksum(text: str, tensors: list) -> str:
 
 
 def _kind(inner: Any) -> str:
-    return f"{type(inner).__name__} with groups of {[len(g['params']) for g in inner.param_groups]} tensors"
+    return " and ".join(f"{type(o).__name__} with groups of {[len(g['params']) for g in o.param_groups]} tensors" for o in optimizers_of(inner))
 
 
 def _remove_abandoned(path: str) -> None:
@@ -81,7 +83,9 @@ def write(path: str, named: Named, inner: Any, state: str) -> None:
     """Replaces the file atomically."""
     _remove_abandoned(path)
     tensors: list = []
-    text = json.dumps(_pack({"format": FORMAT, "tensors": named, "kind": _kind(inner), "inner": inner.state_dict(), "state": state}, tensors), default=float)
+    states = [o.state_dict() for o in optimizers_of(inner)]
+    text = json.dumps(_pack({"format": FORMAT, "tensors": named, "kind": _kind(inner), "inner": states if len(states) > 1 else states[0], "state": state},
+                            tensors), default=float)
     temporary = f"{path}.{os.getpid()}.tmp"
     try:
         with open(temporary, "wb") as f:

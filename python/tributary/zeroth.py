@@ -5,7 +5,7 @@ from typing import Any, Callable, Optional
 import torch
 
 from .errors import TributaryError
-from .model import Named, tensors_of
+from .model import Named, tensors_of, unwrap
 from .torch import Optimizer
 
 
@@ -30,7 +30,7 @@ class ZerothOrder(Optimizer):
             raise ValueError("ZerothOrder has no gradients for a process group to average: let each process join the job by itself")
         estimate = {"rule": "directions", "hyper": {"directions": directions, "mu": mu, "draw": draw}}
         self._varied = False  # whether any step saw different losses
-        super().__init__(model, job, rule=rule, settings={"estimate": estimate, "encoding": "seeds", **(settings or {})}, **options)
+        super().__init__(unwrap(model), job, rule=rule, settings={"estimate": estimate, "encoding": "seeds", **(settings or {})}, **options)
 
     @staticmethod
     def _tensors_of(model: torch.nn.Module) -> tuple[Named, Named, Named, Named]:

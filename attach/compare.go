@@ -1,0 +1,191 @@
+package attach
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"tributary/aggregate"
+	"tributary/job"
+	"tributary/layout"
+	"tributary/optim"
+)
+
+// free are the fields in which a job may differ from what the parent describes:
+// tensors are compared one by one, and the others are for the process that makes the job.
+var free = []string{"model", "servers", "workers", "rank_state"}
+
+// compiled is what torch.compile puts into the names of tensors: jobs that were made with
+// it are those of a parent that leaves it out.
+const compiled = "_orig_mod."
+
+const (
+	maxListedTensors = 3
+	maxValueLength   = 60 // characters of a value in a message
+)
+
+// sameJob says how the job that stands differs from the one that the parent
+// described, a line for each difference: in the tensors, and in what the parent
+// named.
+func sameJob(there, here *job.Spec, named json.RawMessage) error {
+	errs := compareTensors(there.Model.Tensors, here.Model.Tensors)
+	fields := map[string]json.RawMessage{}
+	if err := json.Unmarshal(named, &fields); err != nil {
+		return err
+	}
+	stored, begun := *there, *here // as the process that made the job said
+	begun.Optimizer.Updates = there.Optimizer.Updates
+	if begun.Chunk == 0 { // from the model's size
+		begun.Chunk = there.Chunk
+	}
+	if there.HasFragments() && there.Aggregate.Hyper == nil && !bytes.Contains(fields["aggregate"], []byte(`"hyper"`)) {
+		begun.Aggregate.Hyper = nil // only new jobs get by_tensor
+	}
+	equalDefaults(&stored, &begun)
+	if len(errs) > 0 { // the groups list the same tensors again
+		begun.Optimizer.Groups = stored.Optimizer.Groups
+	}
+	x, y := reflect.ValueOf(stored), reflect.ValueOf(begun)
+	for i := range x.NumField() {
+		f := x.Type().Field(i)
+		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
+		if _, ok := fields[name]; !ok && name != "diloco" || slices.Contains(free, name) {
+			continue
+		}
+		a, aerr := json.Marshal(x.Field(i).Interface())
+		b, berr := json.Marshal(y.Field(i).Interface())
+		if err := errors.Join(aerr, berr); err != nil {
+			return err
+		}
+		errs = append(errs, compare(name, bytes.ReplaceAll(a, []byte(compiled), nil), bytes.ReplaceAll(b, []byte(compiled), nil))...)
+	}
+	if len(errs) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: job %q exists, and differs; choose another name or the same settings, or start over with tributary.delete(%[2]q)\n%w",
+		errOther, there.Name, errors.Join(errs...))
+}
+
+// compareTensors returns an error for each of the first tensors that differ, and one for the others.
+func compareTensors(there, here []layout.Tensor) (errs []error) {
+	differs := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	mine := map[string]layout.Tensor{}
+	for _, t := range here {
+		mine[strings.ReplaceAll(t.Name, compiled, "")] = t
+	}
+	for _, t := range there {
+		name := strings.ReplaceAll(t.Name, compiled, "")
+		if x, ok := mine[name]; !ok {
+			differs("tensor %s of shape %v is missing here", t.Name, t.Shape)
+		} else if !slices.Equal(x.Shape, t.Shape) {
+			differs("tensor %s has shape %v there and %v here", t.Name, t.Shape, x.Shape)
+		}
+		delete(mine, name)
+	}
+	for _, t := range here {
+		if _, extra := mine[strings.ReplaceAll(t.Name, compiled, "")]; extra {
+			differs("tensor %s is not there", t.Name)
+		}
+	}
+	if more := len(errs) - maxListedTensors; more > 0 {
+		errs = append(errs[:maxListedTensors], fmt.Errorf("and %d more", more))
+	}
+	return errs
+}
+
+// equalDefaults makes a value that one job leaves out equal to the default that the other names.
+// It changes no map or slice that the jobs share with others.
+func equalDefaults(a, b *job.Spec) {
+	a.Ranks, b.Ranks = a.RankCount(), b.RankCount()
+	if def, ok := aggregate.Lookup(a.Aggregate.Name()); ok && a.Aggregate.Name() == b.Aggregate.Name() {
+		a.Aggregate.By, b.Aggregate.By = a.Aggregate.Weighs(), b.Aggregate.Weighs()
+		b.Aggregate.Hyper = withEqualValues(&optim.Def{Name: def.Name, Hypers: def.Hypers}, a.Aggregate.Hyper, b.Aggregate.Hyper, nil, nil)
+	}
+	x, y := &a.Optimizer, &b.Optimizer
+	def, ok := optim.Lookup(x.Rule)
+	if !ok || x.Rule != y.Rule {
+		return
+	}
+	y.Groups = slices.Clone(y.Groups)
+	for i := range min(len(x.Groups), len(y.Groups)) {
+		g, h := &x.Groups[i], &y.Groups[i]
+		inherits := func(g *job.Group) bool { return g.Rule == "" || g.Rule == x.Rule }
+		if inherits(g) && inherits(h) {
+			h.Rule, h.Hyper = g.Rule, withEqualValues(&def, g.Hyper, h.Hyper, x.Hyper, y.Hyper)
+		} else if own, ok := optim.Lookup(g.Rule); ok && g.Rule == h.Rule {
+			h.Hyper = withEqualValues(&own, g.Hyper, h.Hyper, nil, nil)
+		}
+	}
+	y.Hyper = withEqualValues(&def, x.Hyper, y.Hyper, nil, nil)
+}
+
+// withEqualValues returns a copy of the hyper-parameters b that is written like a wherever both
+// have the same effect. Each inherits what it leaves out from its base, and then from the rule.
+func withEqualValues(def *optim.Def, a, b, baseA, baseB map[string]any) map[string]any {
+	resolve := func(base, own map[string]any) (optim.Values, error) {
+		all := map[string]any{}
+		maps.Copy(all, base)
+		maps.Copy(all, own)
+		return def.Resolve(all)
+	}
+	x, errA := resolve(baseA, a)
+	y, errB := resolve(baseB, b)
+	if errA != nil || errB != nil {
+		return b
+	}
+	out := map[string]any{}
+	for name := range x {
+		from := b
+		if reflect.DeepEqual(x[name], y[name]) {
+			from = a
+		}
+		if value, ok := from[name]; ok {
+			out[name] = value
+		}
+	}
+	return out
+}
+
+// compare returns an error for each innermost field in which two values differ.
+func compare(name string, there, here json.RawMessage) (errs []error) {
+	if bytes.Equal(there, here) {
+		return nil
+	}
+	var listA, listB []map[string]json.RawMessage
+	if json.Unmarshal(there, &listA) == nil && json.Unmarshal(here, &listB) == nil && len(listA) == len(listB) {
+		for i := range listA {
+			errs = append(errs, compareFields(fmt.Sprintf("%s[%d]", name, i), listA[i], listB[i])...)
+		}
+		return errs
+	}
+	var a, b map[string]json.RawMessage
+	if json.Unmarshal(there, &a) != nil || json.Unmarshal(here, &b) != nil {
+		return []error{fmt.Errorf("%s is %s there and %s here", name, shortValue(there), shortValue(here))}
+	}
+	return compareFields(name, a, b)
+}
+
+func compareFields(name string, a, b map[string]json.RawMessage) (errs []error) {
+	all := map[string]json.RawMessage{} // either may be null
+	maps.Copy(all, a)
+	maps.Copy(all, b)
+	for _, k := range slices.Sorted(maps.Keys(all)) {
+		errs = append(errs, compare(name+"."+k, a[k], b[k])...)
+	}
+	return errs
+}
+
+func shortValue(x json.RawMessage) string {
+	if x == nil {
+		return "not given"
+	}
+	if text := []rune(string(x)); len(text) > maxValueLength {
+		return string(text[:maxValueLength]) + "…"
+	}
+	return string(x)
+}

@@ -1,0 +1,52 @@
+package attach
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+)
+
+// agreeOnData stores how the first learner of a job reads its data, and refuses a learner that
+// reads it otherwise: their streams would overlap or leave examples out.
+func (s *server) agreeOnData(ctx context.Context, mine map[string]string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.Patience)
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	value, err := json.Marshal(mine)
+	if err != nil {
+		return err
+	}
+	key := admin.DataKey(s.record)
+	if _, err = auth.CAS(ctx, authority.Op{Key: key, Value: value}); err == nil {
+		return nil
+	}
+	entry, getErr := auth.Get(ctx, key)
+	var theirs map[string]string
+	if getErr == nil {
+		getErr = json.Unmarshal(entry.Value, &theirs)
+	}
+	if getErr != nil {
+		return fmt.Errorf("job %q: compare the data with that of other learners: %w", s.record.Name, errors.Join(err, getErr))
+	}
+	var differences []string
+	for _, name := range slices.Sorted(maps.Keys(mine)) {
+		if value, ok := theirs[name]; ok && value != mine[name] {
+			differences = append(differences, fmt.Sprintf("%s is %s there and %s here", name, value, mine[name]))
+		}
+	}
+	if len(differences) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the first learner of job %q read other data: %s; give loader() the same data set and arguments everywhere, or start another job",
+		errOther, s.record.Name, strings.Join(differences, ", "))
+}

@@ -1,0 +1,102 @@
+package attach
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/comm"
+	"tributary/job"
+	"tributary/watch"
+)
+
+// leaveTime is how long delete waits for a job's workers to go. It is above the default of
+// timeouts.worker, after which a killed worker counts as lost.
+const leaveTime = 3 * time.Second
+
+// delete deletes a job and reports whether it existed. Without force it refuses a job that has workers.
+func (s *server) delete(ctx context.Context, name string, force bool) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
+	defer cancel()
+	if err := comm.ValidToken(name); err != nil {
+		return false, fmt.Errorf("%w: name: %w", errUsage, err)
+	}
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return false, err
+	}
+	rec, err := admin.Job(ctx, auth, name)
+	if errors.Is(err, admin.ErrNoJob) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	for end := time.Now().Add(leaveTime); !force; {
+		live := s.liveWorkers(ctx, rec)
+		if len(live) == 0 {
+			break
+		}
+		if time.Now().After(end) || !admin.Pause(ctx, 100*time.Millisecond) {
+			return false, fmt.Errorf("job %q was not deleted, since it is being trained by %s: end those processes first, or pass force=True",
+				name, watch.List(live))
+		}
+	}
+	return true, s.remove(ctx, auth, name)
+}
+
+// liveWorkers returns the names of the workers that train a job. A job whose servers do not answer has none.
+func (s *server) liveWorkers(ctx context.Context, rec *job.Record) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	status, err := admin.StatusOf(ctx, comm.Raw(s.Control), rec)
+	if err != nil || status.Ended() {
+		return nil
+	}
+	for _, w := range status.Workers {
+		if w.Alive && w.Silent < leaveTime.Seconds() { // a killed learner counts as alive for a minute
+			names = append(names, w.Name)
+		}
+	}
+	return names
+}
+
+// remove deletes a job in any state, and waits until the live servers have removed its files.
+func (s *server) remove(ctx context.Context, auth authority.Authority, name string) error {
+	deletion, err := admin.PlanDeletion(ctx, auth, name, true)
+	if err != nil {
+		return err
+	}
+	servers, err := admin.Nodes(ctx, auth)
+	if err != nil {
+		return err
+	}
+	return deletion.Do(ctx, auth, func() {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		if err := admin.Purge(ctx, comm.Raw(s.Control), servers, name); err != nil {
+			s.Logger.Warn("a server removes the files of the deleted job later", "err", err)
+		}
+	})
+}
+
+// discard leaves and deletes the job that the parent has joined, unless a learner has begun to
+// train it. It reports whether it did.
+func (s *server) discard(ctx context.Context) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return false, err
+	}
+	if _, err := auth.Get(ctx, admin.DataKey(s.record)); !errors.Is(err, authority.ErrNotFound) {
+		return false, err
+	}
+	if status, err := admin.StatusOf(ctx, comm.Raw(s.Control), s.record); err != nil || status.Step > 0 {
+		return false, err
+	}
+	s.close()
+	return true, s.remove(ctx, auth, s.record.Name)
+}

@@ -1,0 +1,47 @@
+package coord
+
+import (
+	"time"
+
+	"tributary/protocol"
+	"tributary/watch"
+)
+
+// sameData returns the pair of ranks or learners whose contributions are identical in all shards,
+// or "". Built-in workers are left out: they divide the data themselves.
+func (c *Coordinator) sameData() (pair string) {
+	if !c.cfg.Own {
+		return ""
+	}
+	for i := range c.shards {
+		switch found := c.shards[i].same; {
+		case found == protocol.AllZero:
+		case found == "" || pair != "" && found != pair:
+			return ""
+		default:
+			pair = found
+		}
+	}
+	return pair
+}
+
+// heardSameData takes a shard's finding. Workers get a new warning at once, since a short job may
+// end before the next beacon.
+func (c *Coordinator) heardSameData(s *shardInfo, found string, now time.Duration) {
+	if s.same == found {
+		return
+	}
+	if s.same = found; c.sameData() != "" {
+		c.sendBeacon(now)
+	}
+}
+
+// sameDataWarning is the warning for the job's status; nil if there is none.
+func (c *Coordinator) sameDataWarning() *watch.SameData {
+	pair := c.sameData()
+	if pair == "" {
+		return nil
+	}
+	text, hint := protocol.SameDataWarning(pair, c.learners != nil)
+	return &watch.SameData{Text: text, Hint: hint}
+}
