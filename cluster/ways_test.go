@@ -13,6 +13,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/job"
+	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/snapshot"
 )
@@ -31,7 +32,7 @@ func TestWayOfCopies(t *testing.T) {
 		serving.Go(func() { noError(t, e.Run(ctx)) })
 		server := func(o Options) *transfers {
 			o.Control = broker.Connect(o.Name + " control")
-			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &job.Record{Name: "j"}, dir: t.TempDir(), text: []byte("{}"), log: slog.New(slog.DiscardHandler)})
+			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &job.Record{Name: "j"}, pipe: &plan.Pipeline{}, dir: t.TempDir(), text: []byte("{}"), log: slog.New(slog.DiscardHandler)})
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
 			noError(t, err)
 			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })
