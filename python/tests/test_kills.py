@@ -19,6 +19,7 @@ from cluster import Cluster, until
 from test_torch import flat
 
 torch.set_num_threads(1)
+torch.optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds, which every forked script would repeat
 DIGITS = pathlib.Path(__file__).parents[2] / "dataset" / "digits" / "digits.csv.gz"
 
 

@@ -23,7 +23,7 @@ from tributary.batches import Batches
 
 torch.set_num_threads(1)
 PROCESSES = multiprocessing.get_context("forkserver")
-PROCESSES.set_forkserver_preload(["torch"])
+PROCESSES.set_forkserver_preload(["torch", "torch._dynamo"])  # which the first optimizer of torch 2 imports
 LONG = bool(os.environ.get("TRIBUTARY_LONG"))
 X = torch.randn(240, 6, generator=torch.Generator().manual_seed(1))
 DATA = torch.utils.data.TensorDataset(X, X[:, :2].sin())
