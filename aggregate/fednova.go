@@ -22,6 +22,9 @@ func init() {
 			{Name: "momentum", Default: 0.0, Max: optim.Below1, Doc: "of the local steps"},
 			{Name: "prox", Default: 0.0, Max: 1, Doc: "local learning rate times the pull μ of local models back to the server's"},
 		},
+		FromClients: func(lr, mu, momentum float64) map[string]any {
+			return map[string]any{"momentum": momentum, "prox": float64(lr * mu)}
+		},
 		New: func(v Values) (Solver, error) {
 			momentum, prox := v.Float("momentum"), v.Float("prox")
 			if momentum > 0 && prox > 0 {

@@ -21,6 +21,7 @@ func init() {
 			{Name: "lr", Default: 0.1, Min: 1e-30, Max: math.Inf(1), Doc: "learning rate of the ranks: 1/L"},
 			{Name: "vectors", Default: "deltas", Choices: []string{"deltas", "gradients"}, Doc: "what the ranks push"},
 		},
+		FromClients: func(lr, _, _ float64) map[string]any { return map[string]any{"lr": lr} },
 		New: func(v Values) (Solver, error) {
 			return &solver{Spec{Name: "qffl", Passes: []Pass{{Sums: Norms}}, Fold: FoldByNorm}, func(k *Step) {
 				qFair(k, v.Float("q"), 1/v.Float("lr"), v.String("vectors") == "deltas")

@@ -63,6 +63,9 @@ type Def struct {
 	New   func(Values) (Solver, error)
 	New32 func(Values) (Rule[float32], error)
 	New64 func(Values) (Rule[float64], error)
+	// FromClients, if set, returns the defaults of the hyper-parameters that follow from how the clients of a federated
+	// job train: their learning rate, proximal weight and momentum.
+	FromClients func(lr, mu, momentum float64) map[string]any
 	// Hidden rules work and are in no list: they serve tests.
 	Hidden bool
 }

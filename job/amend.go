@@ -39,7 +39,7 @@ func (s *Spec) GoOnAs(to *Spec) error {
 	}
 	var ps Problems
 	for _, name := range slices.Sorted(maps.Keys(b)) {
-		if free[name] && !(name == "steps" && s.IsSearch()) || bytes.Equal(a[name], b[name]) {
+		if free[name] && (name != "steps" || !s.IsSearch()) || bytes.Equal(a[name], b[name]) {
 			continue
 		}
 		why := kept[name]
@@ -71,17 +71,7 @@ func (s *Spec) fields() map[string]json.RawMessage {
 }
 
 // StepsField is the field that [Spec.StepCount] comes from.
-func (s *Spec) StepsField() string {
-	switch {
-	case s.IsFederated():
-		return "federated.rounds"
-	case s.IsDecentralized():
-		return "decentralized.rounds"
-	case s.IsSearch():
-		return "search.trials"
-	}
-	return "steps"
-}
+func (s *Spec) StepsField() string { return kinds[s.Kind()].stepsField }
 
 // Amend returns the record of the same job with another specification.
 func (r *Record) Amend(s *Spec) (*Record, error) {

@@ -28,6 +28,9 @@ const (
 // Impatient reports whether a step may close without a living worker.
 func (c *Closing) Impatient() bool { return c.Quorum > 0 || c.Deadline > 0 || c.Late == LateCounts }
 
+// isSet reports whether the section changes how long a step waits.
+func (c *Closing) isSet() bool { return c.Impatient() || c.Grace != 0 || c.Spread != 0 }
+
 // Chooses reports whether who is in a step may depend on who is quick: not where all that
 // were asked are waited for.
 func (s *Spec) Chooses() bool {
@@ -63,16 +66,16 @@ func (s *Spec) Cohorts() round.Cohorts {
 }
 
 func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
-	x, all, who := &s.Closing, s.RankCount(), "ranks"
-	if s.IsFederated() {
-		all, who = s.Federated.Trained(), "clients that a round counts"
+	x, all, unit, federated := &s.Closing, s.RankCount(), "ranks", s.IsFederated()
+	if federated {
+		all, unit = s.Federated.Trained(), "clients that a round counts"
 	}
 	if x.Quorum < 0 || x.Quorum > all {
 		zero := "all"
 		if s.HasFragments() {
 			zero = "half of the learners"
 		}
-		c.bad("closing.quorum", "got %d, and there are %d %s: want 0 (%s) to %d", x.Quorum, all, who, zero, all)
+		c.bad("closing.quorum", "got %d, and there are %d %s: want 0 (%s) to %d", x.Quorum, all, unit, zero, all)
 	}
 	if x.Grace < 0 || x.Deadline < 0 {
 		c.bad("closing.grace", "got %v, and a deadline of %v: want 0s or more", time.Duration(x.Grace), time.Duration(x.Deadline))
@@ -85,22 +88,20 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 		c.bad("closing.max_lag", "got %d, want 0 to %d", x.MaxLag, maxStaleness)
 	}
 	switch {
-	case !x.Impatient() && x.Grace == 0 && x.Spread == 0, s.HasFragments():
+	case !x.isSet(), s.HasFragments():
 		return
 	case s.Staleness < 0:
 		c.bad("closing", "leave it out: asynchronous jobs (staleness: -1) have no steps that close")
 	case x.Grace > 0 && x.Quorum == 0:
 		c.bad("closing.grace", "got %v, but without closing.quorum a step waits for everybody: want a quorum", time.Duration(x.Grace))
-	case x.Spread > 0 && x.Deadline == 0 && !s.IsFederated():
+	case x.Spread > 0 && x.Deadline == 0 && !federated:
 		c.bad("closing.spread", "changes closing.deadline, which is not set")
-	case !s.IsFederated() && x.Quorum == 0:
+	case !federated && x.Quorum == 0:
 		c.bad("closing.quorum", "got 0, so that no step closes without everybody, whatever the deadline: want 1 to %d", all)
 	case x.Late == LateCounts && rule != nil && (rule.BesideChanges() || rule.Optional != nil || len(rule.Phases) > 1 || rule.History() > 0):
 		c.bad("closing.late", "%s needs contributions made for the step that they count in: want drop", rule.Name)
 	case x.Late == LateCounts && s.Encoding.Feedback():
 		c.bad("closing.late", "what %s holds back belongs to the next step: want drop, or another encoding.push", s.Encoding.Push)
-	case s.IsDecentralized():
-		c.bad("closing", "leave it out: nodes without a server wait for their neighbours")
 	}
 }
 

@@ -31,6 +31,8 @@ type Learners struct {
 // HasFragments reports whether the job has the section diloco.
 func (s *Spec) HasFragments() bool { return s.DiLoCo != DiLoCo{} }
 
+const learnersUseGradients = "with fragments learners train by their own gradients: leave out federated, decentralized and estimate"
+
 // maxStreams keeps the journal of a learner with all streams within its limit.
 const maxStreams = 1024
 
@@ -64,13 +66,15 @@ func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {
 		{s.RankState, "rank_state", "a stream has only its position: want false"},
 		{s.Data.Partition != Partition{}, "data.partition", "all learners read the same data: leave it out"},
 		{s.Level != "applied", "level", "learners do not wait for checkpoints: want applied"},
-		{s.IsFederated() || s.IsDecentralized() || s.Estimator() != nil, "diloco", "learners train by their own gradients: leave out federated, decentralized and estimate"},
-		{s.Encoding.Feedback() || s.Encoding.Push == Seeds, "encoding.push", "an update must stand by itself: want f32, bf16, f16, int8 or int4"},
+		{s.Encoding.Feedback() || s.Encoding.Push == Seeds, "encoding.push", "an update must not depend on earlier ones: want f32, bf16, f16, int8 or int4"},
 		{s.Encoding.Pull == BF16 || s.Encoding.Pull == F16, "encoding.pull", "commits are values or quantized differences: want f32, int8 or int4"},
 	} {
 		if x.is {
 			c.bad(x.path, "with fragments %s", x.why)
 		}
+	}
+	if s.Estimator() != nil {
+		c.bad("diloco", learnersUseGradients)
 	}
 	if rule != nil {
 		checkOuterRule(c, rule.Spec())

@@ -34,7 +34,8 @@ func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 		c.bad("data.partition", "estimates compare losses of the same examples at all ranks: leave it out")
 	}
 	c.estimateObjective(s, m)
-	if join := cmp.Or(m.Join, "mean"); !s.IsFederated() && !s.IsDecentralized() && m.Join != "" && s.RankCount() > 1 && s.Aggregate.Name() != join {
+	rounds := s.Kind().HasRounds()
+	if join := cmp.Or(m.Join, "mean"); !rounds && m.Join != "" && s.RankCount() > 1 && s.Aggregate.Name() != join {
 		c.bad("aggregate.rule", "got %s, and what ranks push with estimate: %s is joined by %s", s.Aggregate.Name(), s.Estimate.Rule, join)
 	}
 	if m.Join != "" && s.Staleness != 0 {
@@ -47,7 +48,7 @@ func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 	if slices.ContainsFunc(spec.AllRoles(), func(r optim.Role) bool { return slices.Contains(differentiated, r) }) {
 		c.bad("estimate", "%s needs more than gradients, which losses alone do not give: want an update rule that pushes grad alone, such as adamw or sgd", spec.Name)
 	}
-	if m.State != nil && (len(spec.Phases) > 1 || len(spec.AllRoles()) > 1 || s.IsFederated() || s.IsDecentralized()) {
+	if m.State != nil && (len(spec.Phases) > 1 || len(spec.AllRoles()) > 1 || rounds) {
 		c.bad("estimate", "%s remembers something of each step, which has to have one push of each rank: want an update rule such as sgd, and no rounds", s.Estimate.Rule)
 	}
 }
@@ -92,8 +93,7 @@ func (s *Spec) Estimator() *estimate.Method {
 func (s *Spec) checkSeeds(c *checker) {
 	const path = "encoding.push"
 	switch e := s.Estimator(); {
-	case s.IsFederated() || s.IsDecentralized():
-		c.bad(path, "seeds sends the directions of one estimate, and clients push what many steps added up to: want int8, bf16 or f32")
+	case s.Kind().HasRounds(): // The table of sections refuses it.
 	case e == nil && s.Estimate.IsZero():
 		c.bad(path, "seeds sends the weights of random directions in place of a gradient: want estimate: directions with it, or another encoding such as int8")
 	case e != nil && !e.Seeded():

@@ -37,7 +37,7 @@ func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 
 // checkGame says what does not go with games, their rules, and objectives without a model.
 func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
-	p, name, rounds := s.Problem(), s.Loss.Rule, s.IsFederated() || s.IsDecentralized()
+	p, name, rounds := s.Problem(), s.Loss.Rule, s.Kind().HasRounds()
 	switch {
 	case p.Alone && s.Model.Kind != NoModel:
 		c.bad("model.kind", "got %s, and all parameters of %s are its own: want none", s.Model.Kind, name)
@@ -45,7 +45,7 @@ func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 		c.bad("model.kind", "none is for objectives whose parameters are their own, such as nash or cosmo: want one of them, or a model such as mlp")
 	case p.Features && !p.Alone && len(s.Model.Hidden)+len(s.Model.Channels) == 0:
 		c.bad("model.kind", "in %s the hidden layers are a player, and %s has no parameters there: want mlp or cnn", name, s.Model.Kind)
-	case p.Alone && p.Features && s.Data.Name == "none":
+	case p.Alone && p.Features && s.Data.Name == noData:
 		c.bad("data.name", "%s learns from the columns of a table: want a csv file, or %s", name, p.Data)
 	case p.Alone && s.Data.Label != "":
 		c.bad("data.label", "%s predicts no label: leave it out; data.ignore leaves out columns", name)
@@ -71,8 +71,6 @@ func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 		c.bad("optimizer.rule", "%s needs a player that maximises, and this job has no parameters of one: want an objective such as saddle or dann, or another rule", r.Name)
 	case p.Game && r.NeedsLoss:
 		c.bad("optimizer.rule", "%s chooses its step by the loss, and a game has none: want another rule, such as extragradient", r.Name)
-	case s.IsDecentralized() && s.Optimizer.Project != "":
-		c.bad("optimizer.project", "is done by servers, and decentralized jobs have none: leave it out")
 	}
 }
 

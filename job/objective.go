@@ -11,14 +11,12 @@ import (
 
 // checkObjective checks the loss of built-in models, and what does not go together with it.
 func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
-	if s.Loss.IsZero() {
+	if s.Loss.IsZero() || s.OwnWorkers() {
 		return
 	}
+	kind := s.Kind()
 	l, err := s.loss()
 	switch {
-	case s.Model.Kind == "tensors":
-		c.bad("objective", "has no meaning for a model of tensors: its workers bring their own loss")
-		return
 	case s.Loss.Rule == "":
 		c.bad("objective.rule", "is missing beside the objective's other fields: name one (ps rules --objective), or leave these out for cross-entropy")
 		return
@@ -47,14 +45,16 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 		return
 	case l.Encoder != nil && (s.Model.Adapters != (Adapters{}) || s.Distill.Teacher != "" || s.Eval.Curvature):
 		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
-	case l.Memory != nil && l.Encoder != nil && s.IsFederated():
+	case l.Memory != nil && l.Encoder != nil && kind == KindFederated:
 		c.bad("objective.hyper", "%s keeps a queue for every rank, and clients have no room for that: want its form without one (ps rules --objective %[1]s)", l.Name)
-	case l.Memory != nil && (s.IsFederated() || s.IsDecentralized()):
+	case l.Memory != nil && kind.HasRounds():
 		c.bad("objective.rule", "%s remembers something of the examples of every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
-	case s.IsDecentralized() && (l.Carries() || l.Shadow != nil):
+	case kind == KindDecentralized && (l.Carries() || l.Shadow != nil):
 		c.bad("objective.rule", "%s has a value that servers keep, and decentralized jobs have none: want another objective, or federated", l.Name)
 	}
-	s.checkRanks(c, l)
+	if !kind.HasRounds() {
+		s.checkRanks(c, l)
+	}
 	spec := rule.Spec()
 	if l.Draw != nil && s.wantsFull(spec) {
 		c.bad("objective.rule", "%s makes up its own batches, and a gradient over all examples at once is asked for: want another update rule, or another objective of clients", l.Name)
@@ -76,8 +76,6 @@ func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 		return
 	}
 	switch n := s.RankCount(); {
-	case s.IsFederated() || s.IsDecentralized():
-		c.bad("objective.ranks", "has no meaning for clients and nodes, which all take the objective: leave it out")
 	case l.Own != nil || l.Memory != nil:
 		c.bad("objective.ranks", "%s learns or remembers something of its own, for which it needs all ranks: leave ranks out", l.Name)
 	case slices.Min(s.Loss.Ranks) < 0 || slices.Max(s.Loss.Ranks) >= n:

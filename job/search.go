@@ -85,7 +85,7 @@ func (s *Spec) checkSearch(c *checker) {
 	x := &s.Search
 	t := s.Trial()
 	t.check(c)
-	c.word("search.by", x.By, waysToSearch())
+	method := checkSearchMethod(c, x.By)
 	c.between("search.trials", x.Trials, 1, maxTrials)
 	c.between("search.parallel", x.Parallel, 1, ledger.MaxRanks)
 	c.between("search.version", x.Version, 0, search.Version)
@@ -128,21 +128,10 @@ func (s *Spec) checkSearch(c *checker) {
 		}
 	}
 	switch {
-	case s.IsFederated() || s.IsDecentralized():
-		c.bad("search", "trials are jobs with steps, and this one has rounds: compare those with ps simulate")
-	case s.OwnWorkers():
-		c.bad("search", "trials train built-in models, and this one is a list of tensors: want another model.kind")
-	case s.Staleness != 0:
-		c.bad("staleness", "got %d: trials wait for all ranks in every step, want 0", s.Staleness)
-	case !s.Encoding.Exact():
-		c.bad("encoding", "trials have no network to save: want f32 or seeds")
-	case s.Data.Name == "shakespeare":
-		c.bad("data.name", "examples of a text overlap, so none can be held out for trials: want other data")
-	case s.Data.Upsample != "":
-		c.bad("data.upsample", "would show trials some of the examples that they are judged on: leave it out")
-	case x.By == "race" && x.Parallel < 2:
-		c.bad("search.parallel", "got %d, and a race is between trials of one step: want 2 or more", x.Parallel)
-	case s.Closing.Quorum > 0 && (x.By == "race" || x.By == "grid"):
+	case !s.checkSections(c, KindSearch):
+	case x.Parallel < method.MinParallel:
+		c.bad("search.parallel", "got %d, and a %s is between trials of one step: want %d or more", x.Parallel, x.By, method.MinParallel)
+	case s.Closing.Quorum > 0 && method.WholeSteps:
 		c.bad("closing.quorum", "a %s needs all trials of each step: leave it out, or search by config", x.By)
 	case s.Closing.Quorum > 0 && s.Closing.Grace == 0 && s.Closing.Deadline == 0:
 		c.bad("closing.grace", "without it a step waits for the slowest trial, whatever the quorum: want a time such as 1s")
@@ -174,9 +163,15 @@ func Minimised(m measure.Measure) string {
 	return m.Name
 }
 
-func waysToSearch() (names []string) {
+// checkSearchMethod returns the search method with the given name. If there is none, it reports that and returns the
+// zero value.
+func checkSearchMethod(c *checker, name string) (method search.Way) {
+	var names []string
 	for _, w := range search.Ways() {
-		names = append(names, w.Name)
+		if names = append(names, w.Name); w.Name == name {
+			method = w
+		}
 	}
-	return names
+	c.word("search.by", name, names)
+	return method
 }

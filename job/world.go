@@ -33,13 +33,14 @@ func (s *Spec) NewSource() (*world.Source, error) {
 	return world.NewSource(s.World, l, s.Seed)
 }
 
-// checkWorld checks the section world, and what does not go together with it.
-func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
+// checkWorld checks the section world, or that a job without one has no policy objective. It creates the environment
+// only if allowed is true, which means that [Spec.checkSections] has refused nothing.
+func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32], allowed bool) {
 	l, lossErr := s.loss()
 	if !s.HasWorld() {
 		switch {
 		case lossErr != nil || l.Policy == nil || s.OwnWorkers():
-		case s.Data.Name == "csv" && s.Data.Path != "":
+		case s.Data.traits().Table && s.Data.Path != "":
 			c.errors("objective.rule", world.NotFromFile(l, s.Data.Path))
 		default:
 			c.errors("objective.rule", world.Lacks(l, s.Data.Name, l.Columns))
@@ -54,11 +55,17 @@ func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
 	c.between("world.games", w.Games, 1, world.MaxCount)
 	c.between("world.steps", w.Steps, 1, world.MaxCount)
 	c.between("world.replay", w.Replay, 0, world.MaxCount)
-	if !s.IsFederated() {
+	federated := s.IsFederated()
+	if !federated {
 		c.between("world.epochs", w.Epochs, 1, maxBatch)
 	}
-	s.checkBesideWorld(c, rule)
-	if len(c.problems) > before || lossErr != nil && s.Loss.Rule != "" {
+	if rule != nil && (s.wantsFull(rule.Spec()) || slices.Contains(rule.Spec().AllRoles(), optim.HessGrad)) {
+		c.bad("optimizer.rule", "takes a gradient over all examples or by sampled labels, and a world has neither: want another rule, such as adam")
+	}
+	if s.Staleness < 0 && w.Epochs > 1 {
+		c.bad("world.epochs", "an asynchronous job (staleness: -1) uses a rollout once: want epochs: 1, or a staleness of 0 or more")
+	}
+	if !allowed || len(c.problems) > before || lossErr != nil && s.Loss.Rule != "" {
 		return
 	}
 	switch source, err := s.NewSource(); {
@@ -67,50 +74,19 @@ func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32]) {
 	case err != nil:
 		c.errors("world", err)
 	default:
-		s.checkRollout(c, source)
-	}
-}
-
-// checkBesideWorld refuses what needs a fixed set of examples, or an order of updates that
-// the job does not have.
-func (s *Spec) checkBesideWorld(c *checker, rule optim.Rule[float32]) {
-	const needsData = "needs data, and the job has a world: leave it out"
-	e, rounds := s.Estimator(), s.IsFederated()
-	for _, x := range []struct {
-		path string
-		bad  bool
-		text string
-	}{
-		{"model.kind", s.Model.Kind != "mlp" && s.Model.Kind != "softmax", "the policy of a world is mlp or softmax"},
-		{"model.adapters", s.Model.Adapters != Adapters{}, needsData},
-		{"distill.teacher", s.Distill.Teacher != "", needsData},
-		{"eval.curvature", s.Eval.Curvature, needsData},
-		{"objective.ranks", len(s.Loss.Ranks) > 0, needsData},
-		{"decentralized", s.IsDecentralized(), needsData},
-		{"federated.fraction_evaluate", s.Federated.FractionEvaluate > 0, needsData},
-		{"federated.holdout", s.Federated.Holdout > 0, needsData},
-		{"estimate.rule", e != nil, needsData},
-		{"optimizer.rule", rule != nil && (s.wantsFull(rule.Spec()) || slices.Contains(rule.Spec().AllRoles(), optim.HessGrad)),
-			"takes a gradient over all examples or by sampled labels, and a world has neither: want another rule, such as adam"},
-		{"world.epochs", rounds && s.World.Epochs != 0, "leave it out: federated.local.epochs says it"},
-		{"world.replay", rounds && s.World.Replay != 0, "clients keep no rollout from round to round: leave out replay or federated"},
-		{"world.epochs", s.Staleness < 0 && s.World.Epochs > 1, "an asynchronous job (staleness: -1) uses a rollout once: want epochs: 1, or a staleness of 0 or more"},
-	} {
-		if x.bad {
-			c.bad(x.path, "%s", x.text)
-		}
+		s.checkRollout(c, source, federated)
 	}
 }
 
 // checkRollout checks the sizes of a rollout and of its batches.
-func (s *Spec) checkRollout(c *checker, source *world.Source) {
+func (s *Spec) checkRollout(c *checker, source *world.Source, federated bool) {
 	w, spec := &s.World, source.Spec()
 	path, batch, room := "batch", s.Batch, maxRankState
-	if s.IsFederated() {
+	if federated {
 		path, batch, room = "federated.local.batch", s.Federated.Local.Batch, maxRollout
 	}
 	switch l := source.Loss(); {
-	case l.Policy.Step != nil && !s.IsFederated():
+	case l.Policy.Step != nil && !federated:
 		c.bad("objective.rule", "%s takes its step in a round: want a section federated, as ps up --set world=%s --set objective=%s --print has it", l.Name, w.Name, l.Name)
 	case l.Policy.Pooled != nil && l.Policy.Pooled(l.Hyper()) && (s.Staleness != 0 || w.Epochs*spec.Units < 2*batch):
 		c.bad("objective.hyper", "statistics of all ranks travel with the first batch of a rollout: want staleness 0, no rounds and two or more batches a rollout, or normalize: rank")

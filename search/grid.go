@@ -2,6 +2,7 @@ package search
 
 func init() {
 	Register(Way{Name: "grid", Doc: "tries all values of lists with evenly spaced points of ranges, as many as the trials allow; those left over are drawn at random.",
+		WholeSteps: true,
 		Next: func(q *Question) []float64 {
 			sizes, rest := q.grid(), q.Number
 			x := make([]float64, len(sizes))

@@ -108,7 +108,7 @@ func (r *Race) Eliminate(e *Epoch, configurations []int, instances int, run func
 
 func init() {
 	Register(Way{Name: "race", Doc: "runs the trials of a step as a race, all with the same seed, and eliminates those that win least.",
-		Paper: "AC-Band; DOTBielefeld/ACBand", Seeds: true,
+		Paper: "AC-Band; DOTBielefeld/ACBand", Seeds: true, WholeSteps: true, MinParallel: 2,
 		Next: func(q *Question) []float64 {
 			group, _ := q.race(q.Number / q.Parallel)
 			if i := q.Number % q.Parallel; i < len(group) {

@@ -56,6 +56,10 @@ type Way struct {
 	// Seeds says that each step has a seed of its own, the same for all of its trials. Only such a way may repeat
 	// settings: for all others, a point that was tried is replaced by an untried one near it.
 	Seeds bool
+	// WholeSteps is true if the method needs the results of all trials of a step, so that a job cannot have a quorum.
+	WholeSteps bool
+	// MinParallel is the smallest number of trials per step with which the method works.
+	MinParallel int
 }
 
 var ways = map[string]Way{}

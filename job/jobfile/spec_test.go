@@ -256,7 +256,7 @@ func TestParseErrors(t *testing.T) {
 		{"model: {hidden: [3]}", "model.hidden: has no meaning for kind softmax"},
 		{"model: {channels: [3]}", "model.channels: has no meaning"},
 		{"data: {name: shakespeare, path: x, upsample: y}", "data.upsample: has no meaning for a text"},
-		{"federated: {clients: 4, rounds: 2, local: {surrogate: 3, momentum: 0.5}}", "federated.local.surrogate: stands for plain descent"},
+		{"federated: {clients: 4, rounds: 2, local: {surrogate: 3, momentum: 0.5}}", "federated.local.surrogate: replaces gradient descent"},
 		{"model: {adapters: {rank: 4}}", "model.adapters.from: want the safetensors file of the trained model"},
 		{"model: {adapters: {from: x}}", "model.adapters.rank: got 0, want 1 to"},
 		{"model: {kind: sparse, adapters: {rank: 4, from: x}}", "model.adapters: has no meaning for kind sparse"},

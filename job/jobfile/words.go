@@ -94,7 +94,7 @@ func takeOver(s *job.Spec, root *yaml.Node, st *fedopt.Strategy) {
 // expandEstimate joins what ranks push as the estimate wants it, unless the file says how.
 func expandEstimate(s *job.Spec, root *yaml.Node) {
 	before, now := s.Estimator(), (&job.Spec{Estimate: estimate.Config{Rule: valueAt(root, "estimate", "rule")}}).Estimator()
-	if now == nil || valueAt(root, "aggregate", "rule") != "" || s.IsFederated() || s.IsDecentralized() {
+	if now == nil || valueAt(root, "aggregate", "rule") != "" || s.Kind().HasRounds() {
 		return
 	}
 	if plain := job.Default().Aggregate; now.Join != "" {

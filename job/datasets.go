@@ -1,0 +1,47 @@
+package job
+
+import "slices"
+
+// noData is the value of data.name in a job that reads no data set.
+const noData = "none"
+
+// dataTraits describes a data set as far as the validation of a job needs it.
+type dataTraits struct {
+	Name        string
+	NeedsPath   bool     // The data set is read from a file that data.path must name.
+	Table       bool     // The file has named columns, which an objective can read.
+	Overlapping bool     // The examples are overlapping windows of one text.
+	Fields      []string // The optional fields of the section data that apply to the data set.
+}
+
+// Takes reports whether the named field of the section data applies to the data set.
+func (t dataTraits) Takes(field string) bool {
+	return field == "path" && t.NeedsPath || slices.Contains(t.Fields, field)
+}
+
+var dataSets = []dataTraits{
+	{Name: "digits"},
+	{Name: "mnist", Fields: []string{"path"}},
+	{Name: "fashion-mnist", Fields: []string{"path"}},
+	{Name: "csv", NeedsPath: true, Table: true, Fields: []string{"label", "separator", "decimal", "missing", "ignore", "client", "columns"}},
+	{Name: "libsvm", NeedsPath: true, Fields: []string{"zero_based"}},
+	{Name: "shakespeare", NeedsPath: true, Overlapping: true},
+	{Name: "synthetic", Fields: []string{"alpha", "beta"}},
+	{Name: "auctions"}, {Name: "lists"}, {Name: "returns"}, {Name: "applicants"}, {Name: "reviews"},
+	{Name: "circle"}, {Name: "domains"}, {Name: "causes"}, {Name: "knapsacks"},
+}
+
+func dataNames() (names []string) {
+	for _, t := range dataSets {
+		names = append(names, t.Name)
+	}
+	return names
+}
+
+// traits returns the description of the data set that d names, or the zero value if there is no such data set.
+func (d *Data) traits() dataTraits {
+	if i := slices.IndexFunc(dataSets, func(t dataTraits) bool { return t.Name == d.Name }); i >= 0 {
+		return dataSets[i]
+	}
+	return dataTraits{}
+}
