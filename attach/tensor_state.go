@@ -29,7 +29,11 @@ func addTensorState(first *admin.First, rec *job.Record, entries []stateEntry) e
 	if err != nil {
 		return err
 	}
-	l, err := layout.New(rec.Tensors, 0)
+	tensors, err := rec.Spec.Optimizer.Assign(rec.Spec.Model.Tensors)
+	if err != nil {
+		return err
+	}
+	l, err := layout.New(tensors, 0)
 	if err != nil {
 		return err
 	}
