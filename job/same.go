@@ -26,7 +26,7 @@ func (r *Record) Same(o *Record) bool {
 // said is the record as JSON, alike for all ways to say the same.
 func (r *Record) said() ([]byte, error) {
 	s := *r
-	s.FrozenTensors = 0
+	s.FrozenTensors, s.SkipsUnused = 0, false
 	s.Numerics, s.Submission, s.Spec = 0, 0, s.Spec.spelled()
 	if s.Began != nil {
 		s.Began = s.Began.spelled()
