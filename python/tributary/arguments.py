@@ -58,7 +58,7 @@ def plain(value: Any) -> Any:
 
 def without_ignored(options: dict, rule: str) -> dict:
     """Returns the options of a torch optimizer or parameter group without those that change nothing for `rule`."""
-    kept = {k: v for k, v in options.items() if k not in IGNORED and (k not in IGNORED_WHEN_OFF or v)}
+    kept = {k: v for k, v in options.items() if k not in IGNORED and (k not in IGNORED_WHEN_OFF or v or (k, rule) == ("maximize", "sgd"))}
     if rule in ("adam", "adamw") and kept.get("decoupled_weight_decay") == (rule == "adamw"):
         del kept["decoupled_weight_decay"]
     return kept
