@@ -1,0 +1,217 @@
+"""tributary.hf.Trainer and the Accelerate example beside plain training on the same batches."""
+
+import contextlib
+import fcntl
+import importlib.util
+import io
+import os
+import pathlib
+import runpy
+import subprocess
+import sys
+import tempfile
+import unittest
+from unittest import mock
+
+import torch
+
+import tributary
+from cluster import PS, Cluster
+from tributary.batches import Batches
+from tributary.worker import program
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+HAS_TRAINER = all(importlib.util.find_spec(m) for m in ("transformers", "accelerate"))
+if HAS_TRAINER:
+    import transformers
+
+    import llama
+    from tributary.hf import Trainer
+
+    transformers.utils.logging.disable_progress_bar()
+
+
+def distance(model, twin):
+    return max((p - q).abs().max().item() for p, q in zip(model.parameters(), twin.parameters()))
+
+
+def logged(trainer, key):
+    return {entry["step"]: entry[key] for entry in trainer.state.log_history if key in entry}
+
+
+@unittest.skipUnless(HAS_TRAINER, "NOT RUN: transformers and accelerate are not installed")
+class HuggingFace(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster()
+        cls.addClassCleanup(cls.cluster.close)
+
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory(prefix="tributary-")
+        self.addCleanup(folder.cleanup)
+        self.dir, self.job = pathlib.Path(folder.name), self._testMethodName[:40].replace("_", "-")
+        stack = contextlib.ExitStack()
+        self.addCleanup(stack.close)
+        stack.enter_context(mock.patch.dict(os.environ, TRIBUTARY_NATS=self.cluster.nats))
+        stack.enter_context(contextlib.redirect_stdout(io.StringIO()))
+
+    def trainer(self, arguments=None, data=None, **options):
+        options = {"job": self.job, "ranks": 2, "data_collator": llama.collate, **options}
+        return Trainer(llama.llama(), llama.arguments(self.dir / "job", **arguments or {}), train_dataset=data or llama.examples(), **options)
+
+    def plain(self, data=None, **changes):
+        trainer = llama.plain_trainer(self.dir / "plain", data or llama.in_job_order(llama.STEPS, 2), 2, **changes)
+        trainer.train()
+        return trainer
+
+    def crash_at(self, step):
+        class Crash(transformers.TrainerCallback):
+            def on_step_begin(self, args, state, control, **_):
+                if state.global_step == step:
+                    raise MemoryError
+
+        return [Crash()]
+
+    def test_restart_log_and_finished_job(self):
+        plain = self.plain()
+        with self.assertRaises(MemoryError):
+            self.trainer(callbacks=self.crash_at(6)).train()
+        resumed = self.trainer({"eval_strategy": "steps", "eval_steps": 4}, eval_dataset=llama.examples())
+        self.assertEqual(resumed.train().global_step, llama.STEPS)
+        self.assertLess(distance(resumed.model, plain.model), 1e-5)
+        self.assertEqual(logged(resumed, "learning_rate"), logged(plain, "learning_rate"))
+        self.assertEqual(list(logged(resumed, "eval_loss")), [8, 12])
+        self.assertEqual(sorted(os.listdir(self.dir / "job")), ["checkpoint-12", "checkpoint-6"])
+        for step, loss in logged(plain, "loss").items():
+            self.assertAlmostEqual(logged(resumed, "loss")[step], loss, places=4)
+
+        late = self.trainer()
+        with self.assertLogs("tributary", "WARNING") as logs:
+            self.assertEqual(late.train().global_step, llama.STEPS)
+        self.assertIn("already finished", "".join(logs.output))
+        self.assertEqual(distance(late.model, resumed.model), 0)
+
+    def test_checkpoint_of_plain_trainer(self):
+        for optim in "adamw_torch", "adafactor":
+            with self.subTest(optim):
+                plain = self.plain(llama.in_job_order(6, 2) * 2, optim=optim)  # the new job reads the data from their beginning
+                with self.assertRaises(MemoryError):
+                    first = self.trainer({"optim": optim}, job=optim, callbacks=self.crash_at(9))
+                    first.train(resume_from_checkpoint=str(self.dir / "plain" / "checkpoint-6"))
+                resumed = self.trainer({"optim": optim}, job=optim)
+                self.assertEqual(resumed.train().global_step, llama.STEPS)
+                self.assertLess(distance(resumed.model, plain.model), 1e-5)
+
+    def test_epochs(self):
+        trainer = self.trainer({"max_steps": -1, "num_train_epochs": 2, "save_strategy": "epoch"})
+        self.assertEqual(trainer.train().global_step, 16)  # 64 examples in steps of 8
+        self.assertEqual(sorted(os.listdir(self.dir / "job")), ["checkpoint-16", "checkpoint-8"])
+
+    def test_iterable_data_set(self):
+        class Stream(torch.utils.data.IterableDataset):
+            def __iter__(self):
+                return iter(llama.examples())
+
+        with self.assertRaises(MemoryError):
+            self.trainer(data=Stream(), callbacks=self.crash_at(5)).train()
+        resumed = self.trainer(data=Stream())
+        resumed.train()
+        self.assertLess(distance(resumed.model, self.plain(llama.examples()).model), 1e-5)
+
+    def test_callback_stops_the_job(self):
+        class Stop(transformers.TrainerCallback):
+            def on_step_end(self, args, state, control, **_):
+                control.should_training_stop = state.global_step == 3
+
+        for launcher in "", "own":
+            with self.subTest(launcher=launcher), mock.patch.dict(os.environ, TRIBUTARY_RUN=launcher):
+                trainer = self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job="stop" + launcher, callbacks=[Stop()])
+                self.assertLess(trainer.train().global_step, 100_000)
+                twin = llama.llama()
+                self.assertEqual(tributary.load(trainer.job, twin), trainer.state.global_step)
+                self.assertEqual(distance(trainer.model, twin), 0)
+
+    def test_diloco_of_one_rank_is_plain_training(self):
+        plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(llama.STEPS, 1), 1)
+        plain.train()
+        trainer = self.trainer(ranks=1, diloco={"every": 4, "lr": 1.0, "momentum": 0.0})
+        trainer.train()
+        self.assertLess(distance(trainer.model, plain.model), 1e-5)
+        self.assertEqual(logged(trainer, "learning_rate"), logged(plain, "learning_rate"))
+
+    def test_diloco(self):
+        rates = logged(self.plain(), "learning_rate")
+        for name, diloco in ("rounds", {"every": 4}), ("fragments", {"every": 4, "fragments": 2, "overlap": 1}):
+            with self.subTest(name):
+                trainer = self.trainer(job=name, diloco=diloco)
+                before = trainer.evaluate(llama.examples())["eval_loss"]
+                self.assertEqual(trainer.train().global_step, llama.STEPS)
+                self.assertLess(trainer.evaluate(llama.examples())["eval_loss"], before)
+                self.assertEqual(logged(trainer, "learning_rate"), rates)
+                late = self.trainer(job=name, diloco=diloco)
+                late.train()
+                self.assertEqual(distance(late.model, trainer.model), 0)
+
+    def test_one_process_saves_a_finished_job(self):
+        self.trainer({"max_steps": 1, "save_strategy": "no"}).train()
+        for name, locked in ("free", False), ("locked", True):
+            trainer = Trainer(llama.llama(), llama.arguments(self.dir / name, max_steps=1), train_dataset=llama.examples(), job=self.job)
+            other_process = os.open(self.dir / name, os.O_RDONLY)
+            self.addCleanup(os.close, other_process)
+            if locked:
+                fcntl.flock(other_process, fcntl.LOCK_EX)
+            trainer.train()
+            trainer.save_model()
+            self.assertEqual((self.dir / name / "model.safetensors").exists(), not locked)
+
+    def test_each_process_takes_one_gpu(self):
+        trainer = self.trainer()
+        self.addCleanup(setattr, trainer.args.distributed_state, "device", torch.device("cpu"))
+        trainer.args._n_gpu = 4
+        with mock.patch.dict(os.environ, TRIBUTARY_LOCAL_RANK="6"), mock.patch("torch.cuda.set_device") as set_device, \
+                mock.patch.object(transformers.Trainer, "create_accelerator_and_postprocess"):
+            trainer.create_accelerator_and_postprocess()
+        gpu = torch.device("cuda", 2)
+        self.assertEqual((trainer.args.device, trainer.args.train_batch_size, set_device.call_args.args), (gpu, llama.BATCH, (gpu,)))
+
+    def test_refusals(self):
+        for changes, text in ({"lr_scheduler_type": "reduce_lr_on_plateau", "eval_strategy": "steps"}, "ReduceLROnPlateau"), \
+                             ({"train_sampling_strategy": "group_by_length"}, "train_sampling_strategy"):
+            with self.subTest(text), self.assertRaisesRegex(tributary.Invalid, text):
+                self.trainer(changes, eval_dataset=llama.examples()).train()
+
+    def test_accelerate_example_accumulates(self):
+        self.addCleanup(sys.modules["accelerate"].state.AcceleratorState._reset_state, True)
+        self.addCleanup(sys.modules["accelerate"].state.GradientState._reset_state)
+        names = runpy.run_path(str(ROOT / "examples" / "pytorch" / "accelerated.py"))
+        names["opt"].close()
+        torch.manual_seed(1)
+        torch.randn(512, 8)
+        twin = torch.nn.Sequential(torch.nn.Linear(8, 16), torch.nn.Tanh(), torch.nn.Linear(16, 1))
+        optimizer, (x, y) = torch.optim.AdamW(twin.parameters(), lr=1e-2), names["data"].tensors
+        orders = [Batches(512, 8, k * 1_000_003) for k in range(4)]  # those of opt.loader for the four batches of a step
+        for step in range(100):
+            batch = [i for order in orders for rank in range(2) for i in order[2 * step + rank]]
+            optimizer.zero_grad()
+            torch.nn.functional.mse_loss(twin(x[batch]), y[batch]).backward()
+            torch.nn.utils.clip_grad_norm_(twin.parameters(), 1.0)
+            optimizer.step()
+        self.assertLess(distance(names["model"], twin), 1e-4)
+
+    def launch(self, name, *args):
+        env = {k: v for k, v in os.environ.items() if not k.startswith("TRIBUTARY_")}
+        env.update(TRIBUTARY_PS=os.path.abspath(PS), TRIBUTARY_WORKER=os.path.abspath(program()), PYTHONPATH=str(ROOT / "python"), OMP_NUM_THREADS="1")
+        command = [sys.executable, "-m", "tributary", "run", "-n", "2", "--dir", f"{name}-state", llama.__file__, name, *args]
+        run = subprocess.run(command, env=env, cwd=self.dir, capture_output=True, text=True)
+        self.assertEqual(run.returncode, 0, run.stdout + run.stderr)
+        return transformers.LlamaForCausalLM.from_pretrained(self.dir / name)
+
+    def test_two_processes_and_a_kill(self):
+        calm, killed = self.launch("calm"), self.launch("killed", "7")
+        self.assertLess(distance(calm, self.plain().model), 1e-5)
+        self.assertTrue((self.dir / "killed" / "killed").exists())
+        self.assertEqual(distance(killed, calm), 0)
+
+
+if __name__ == "__main__":
+    unittest.main()
