@@ -179,7 +179,7 @@ class Run(Launch):
         self.read_until(p, "at work")
         p.send_signal(signal.SIGINT)
         out = self.finish(p, 130)
-        self.assertNotIn("Traceback", out)
+        self.assertNotRegex(out, "result|Traceback")  # the code after the loop has not run
         step = int(re.search(r'job "fit" stopped at step (\d+) of 600', out)[1])
         self.assertGreater(step, 4)
         (self.dir / "hold").unlink()
