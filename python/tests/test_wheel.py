@@ -4,6 +4,7 @@ import importlib.util
 import os
 import pathlib
 import platform
+import re
 import subprocess
 import sys
 import tempfile
@@ -66,6 +67,20 @@ class Wheel(unittest.TestCase):
             return done.stdout
 
         return run
+
+    def test_two_commands_of_the_readme(self):
+        run, readme = self.shell(), (ROOT / "README.md").read_text()
+        commands, script = re.findall(r"```\w+\n(.*?)```", readme, re.S)[:2]
+        self.assertEqual(len(commands.splitlines()), 2)
+        wheel = self.build()
+        wheel.rename(self.dir / "empty" / wheel.name)
+        (self.dir / "empty" / "train.py").write_text(script)
+        out = run(commands)
+        self.assertEqual(len(re.findall(r"^\[[0-3]\] accuracy (?:0.9|1.0)", out, re.M)), 4, out)
+        self.assertFalse((self.dir / "env" / "bin" / "ps").exists())
+        versions = run("""python -c 'import importlib.metadata as m, tributary; print(m.version("tributary-ps"), tributary.__version__)'""")
+        self.assertEqual(versions, "0.0.1 0.0.1\n")
+        self.assertIn("see python -m tributary run --help", run("! python -m tributary run --no-such-flag"))
 
     def test_git_url(self):
         """pip compiles the last commit, and the result trains."""
