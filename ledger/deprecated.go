@@ -1,10 +1,13 @@
 package ledger
 
-// Deprecated: use [Follower.NoteExists].
+// Deprecated: Use [Follower.NoteExists].
 func (f *Follower) Hear(n uint64) { f.NoteExists(n) }
 
-// Deprecated: use [Follower.NoteMissing].
+// Deprecated: Use [Follower.NoteMissing].
 func (f *Follower) Doubt() { f.NoteMissing() }
 
-// Deprecated: use [Follower.NoteCurrent].
+// Deprecated: Use [Follower.NoteCurrent].
 func (f *Follower) Unhear() { f.NoteCurrent() }
+
+// Deprecated: Use [CheckpointID].
+type CutID = CheckpointID

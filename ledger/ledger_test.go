@@ -114,7 +114,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil || !bytes.Equal(again.Encode(), d.Encode()) {
 			t.Fatalf("%q decodes to %+v, which encodes to %q: %v", b, d, d.Encode(), err)
 		}
-		s := State{N: d.N - 1, Ranks: []Member{{"w", 1}}, Since: []uint64{1}, Cuts: []CutID{{1, 2}}}
+		s := State{N: d.N - 1, Ranks: []Member{{"w", 1}}, Since: []uint64{1}, Cuts: []CheckpointID{{1, 2}}}
 		if !s.Apply(d) {
 			t.Fatal("not applied")
 		}
@@ -172,11 +172,11 @@ func TestTimelines(t *testing.T) {
 	s := apply(t, &State{}, Decision{Kind: Begin, Timeline: 1, Epochs: []uint64{4, 5}},
 		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20}, Decision{Kind: Cut, Timeline: 1, Step: 30},
 		Decision{Kind: Stop, Step: 30, Reason: "asked to"})
-	if !s.Stopped || s.StopAt != 30 || s.Reason != "asked to" || s.Newest() != (CutID{1, 30}) {
+	if !s.Stopped || s.StopAt != 30 || s.Reason != "asked to" || s.Newest() != (CheckpointID{1, 30}) {
 		t.Errorf("stopped: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Begin, Timeline: 2, CutTimeline: 1, Step: 20, Paused: true})
-	if !s.Stopped || s.StopAt != 20 || s.Reason != "asked to" || s.Newest() != (CutID{1, 20}) || s.Base != s.Newest() || len(s.Cuts) != 2 || !slices.Equal(s.Left, []CutID{{1, 30}}) {
+	if !s.Stopped || s.StopAt != 20 || s.Reason != "asked to" || s.Newest() != (CheckpointID{1, 20}) || s.Base != s.Newest() || len(s.Cuts) != 2 || !slices.Equal(s.Left, []CheckpointID{{1, 30}}) {
 		t.Errorf("paused at an older cut: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Halt, Reason: "disk full"})
@@ -184,7 +184,7 @@ func TestTimelines(t *testing.T) {
 		t.Errorf("halted: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Begin, Timeline: 3})
-	if s.Stopped || s.Halted || s.Reason != "" || s.StopAt != 0 || len(s.Cuts) != 0 || s.Newest() != (CutID{}) || s.Timeline != 3 {
+	if s.Stopped || s.Halted || s.Reason != "" || s.StopAt != 0 || len(s.Cuts) != 0 || s.Newest() != (CheckpointID{}) || s.Timeline != 3 {
 		t.Errorf("from the start again: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Finish})
@@ -225,16 +225,16 @@ func TestSince(t *testing.T) {
 // recorded never, nor one that was left behind.
 func TestObsolete(t *testing.T) {
 	for _, c := range []struct {
-		id   CutID
+		id   CheckpointID
 		keep int
 		want bool
 	}{
-		{CutID{2, 40}, 1, false}, {CutID{2, 30}, 1, true}, {CutID{2, 30}, 2, false}, {CutID{2, 20}, 2, true}, {CutID{2, 10}, 9, false},
-		{CutID{2, 10}, 0, false}, {CutID{2, 35}, 3, true}, {CutID{2, 50}, 1, false}, {CutID{1, 40}, 4, true}, {CutID{3, 1}, 1, false},
-		{CutID{1, 50}, 4, false},
+		{CheckpointID{2, 40}, 1, false}, {CheckpointID{2, 30}, 1, true}, {CheckpointID{2, 30}, 2, false}, {CheckpointID{2, 20}, 2, true}, {CheckpointID{2, 10}, 9, false},
+		{CheckpointID{2, 10}, 0, false}, {CheckpointID{2, 35}, 3, true}, {CheckpointID{2, 50}, 1, false}, {CheckpointID{1, 40}, 4, true}, {CheckpointID{3, 1}, 1, false},
+		{CheckpointID{1, 50}, 4, false},
 	} {
 		s := apply(t, &State{Keep: c.keep}, Decision{Kind: Begin, Timeline: 2})
-		if k := s.Kept(); k.Obsolete(CutID{1, 5}) {
+		if k := s.Kept(); k.Obsolete(CheckpointID{1, 5}) {
 			t.Error("obsolete although no cut is recorded")
 		}
 		for step := uint64(10); step <= 40; step += 10 {
@@ -252,7 +252,7 @@ func TestObsolete(t *testing.T) {
 func TestLeftBehind(t *testing.T) {
 	s := apply(t, &State{Keep: 2}, Decision{Kind: Begin, Timeline: 1},
 		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20}, Decision{Kind: Cut, Timeline: 1, Step: 30}, Decision{Kind: Finish})
-	check := func(what string, cuts, left []CutID) {
+	check := func(what string, cuts, left []CheckpointID) {
 		t.Helper()
 		if !slices.Equal(s.Cuts, cuts) || !slices.Equal(s.Left, left) || s.Newest() != s.Base {
 			t.Errorf("%s: kept %v, left behind %v, base %v; want %v and %v", what, s.Cuts, s.Left, s.Base, cuts, left)
@@ -266,15 +266,15 @@ func TestLeftBehind(t *testing.T) {
 	if apply(t, s, Decision{Kind: Begin, Timeline: 2, CutTimeline: 1, Step: 30}); !s.Finished {
 		t.Error("a job that begins again at its end has more to do")
 	}
-	check("at its end", []CutID{{1, 20}, {1, 30}}, nil)
+	check("at its end", []CheckpointID{{1, 20}, {1, 30}}, nil)
 	if apply(t, s, Decision{Kind: Begin, Timeline: 3, CutTimeline: 1, Step: 20}); s.Finished {
 		t.Error("a job that goes back from its end has no more to do")
 	}
-	check("one back", []CutID{{1, 20}}, []CutID{{1, 30}})
+	check("one back", []CheckpointID{{1, 20}}, []CheckpointID{{1, 30}})
 	apply(t, s, Decision{Kind: Begin, Timeline: 4})
-	check("from the start", nil, []CutID{{1, 30}, {1, 20}})
+	check("from the start", nil, []CheckpointID{{1, 30}, {1, 20}})
 	apply(t, s, Decision{Kind: Cut, Timeline: 4, Step: 5}, Decision{Kind: Begin, Timeline: 5, CutTimeline: 1, Step: 30})
-	check("forward again", []CutID{{1, 30}}, []CutID{{1, 20}, {4, 5}})
+	check("forward again", []CheckpointID{{1, 30}}, []CheckpointID{{1, 20}, {4, 5}})
 }
 
 // Who is asked anew holds its place since the opening, also if it is the same worker's;

@@ -88,7 +88,7 @@ type Sharding struct {
 }
 
 // Parts is how many parts a checkpoint has, of a job that was submitted with so many shards.
-func (s *State) Parts(id CutID, submitted int) int {
+func (s *State) Parts(id CheckpointID, submitted int) int {
 	for _, x := range slices.Backward(s.Shardings) {
 		if x.Timeline <= id.Timeline {
 			return x.Shards
@@ -108,7 +108,7 @@ func (s *State) place(d *Decision) {
 		}
 	}
 	s.Epochs, s.Placement = d.Epochs, d.Placement
-	if n := len(d.Owners); n > 0 && n != s.Parts(CutID{Timeline: d.Timeline}, 0) {
+	if n := len(d.Owners); n > 0 && n != s.Parts(CheckpointID{Timeline: d.Timeline}, 0) {
 		s.Shardings = append(slices.Clip(s.Shardings), Sharding{d.Timeline, n})
 	}
 }
@@ -130,6 +130,6 @@ func (s *State) Rests() bool { return s.Halted || s.Finished || s.Stopped && (!s
 
 // Part names one file of a checkpoint.
 type Part struct {
-	Cut   CutID
+	Cut   CheckpointID
 	Shard int
 }

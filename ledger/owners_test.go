@@ -19,7 +19,7 @@ func TestParts(t *testing.T) {
 	}
 	s := read.Sum()
 	for timeline, want := range []int{7, 7, 3, 3, 1} {
-		if got := s.Parts(CutID{Timeline: uint64(timeline)}, 7); got != want {
+		if got := s.Parts(CheckpointID{Timeline: uint64(timeline)}, 7); got != want {
 			t.Errorf("timeline %d: %d parts, want %d", timeline, got, want)
 		}
 	}
