@@ -149,11 +149,14 @@ class Run(Launch):
     def test_others_take_over_from_a_process_that_fails(self):
         self.script("""
             import time
-            if ME == 1:
-                sys.exit(3)
-            while not os.path.exists("go"):
-                time.sleep(0.01)
-            train()
+
+            def at(step):
+                if ME == 1:
+                    sys.exit(3)
+                while not os.path.exists("go"):
+                    time.sleep(0.01)
+
+            train(at)
         """)
         p = self.start("-n", "2", "--max-restarts", "0", "fit.py")
         self.read_until(p, "process 1 failed and is not restarted")
