@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 )
 
@@ -192,6 +193,8 @@ func binaryFormat(head []byte) error {
 	return nil
 }
 
+var commentedJSON = regexp.MustCompile(`^(\s*(#|//|/\*).*\n)+\s*(\[\s*)?\{\s*"`)
+
 // notATable names a text that would be misread as CSV. It returns nil for all others.
 func notATable(head []byte) error {
 	start := strings.ToLower(strings.Join(strings.Fields(string(head[:min(len(head), 256)])), ""))
@@ -202,6 +205,10 @@ func notATable(head []byte) error {
 		return errors.New("is an HTML page: download the raw file, or export the table as CSV")
 	case strings.HasPrefix(start, "<?xml"):
 		return errors.New("is XML: export the table as CSV")
+	case strings.HasPrefix(start, "```"):
+		return errors.New("is inside a Markdown code block: remove the lines with ```")
+	case commentedJSON.Match(head):
+		return errors.New("is JSON after a comment, which JSON does not allow: remove the comment")
 	case start == "[]":
 		return errors.New("is an empty JSON list: it has no rows")
 	case len(start) > 2 && start[:2] == "[[" && strings.ContainsRune(`"-0123456789ntf`, rune(start[2])):

@@ -89,35 +89,47 @@ func (v *survey) firstCell(i int) (below, first cellKind) {
 // then its class occurs in other rows, or it is as frequent as a class.
 func (v *survey) repeatsAreHeaders() bool {
 	features := v.features()
-	misfits := v.count(features, v.isMisfit)
-	if v.unlabelled {
-		return misfits == len(features) || v.namesCountFromZero()
-	}
-	if v.namesCountFromZero() && len(features) >= 4 {
+	if v.namesCountFromZero() && (v.unlabelled || len(features) >= 4) {
 		return true
 	}
-	overNumbers := v.count(features, func(i int) bool {
-		below, first := v.firstCell(i)
-		return below == number && first == word
-	})
+	overNumbers := 0
+	for _, i := range features {
+		if below, first := v.firstCell(i); below == number && first == word {
+			if overNumbers++; overNumbers > 1 || v.columns[i].manyLevels() { // One word among a few numbers may be a category, such as 3+.
+				return true
+			}
+		}
+	}
+	if v.unlabelled {
+		return 2*v.count(features, v.isMisfit) > len(features)
+	}
 	return v.isMisfit(v.label) && (overNumbers > 0 || 2*(1+v.repeats)*len(v.columns[v.label].levels) < v.rows)
 }
 
 // hasOtherNames reports whether the first line is a header although its names are numbers, or occur below as words.
 func (v *survey) hasOtherNames() bool {
-	const enoughRows, rowsOfClass = 20, 5
-	if v.rows < enoughRows {
+	const fewRows, enoughRows = 10, 20
+	if v.rows < fewRows {
 		return false
 	}
-	features := v.features()
-	newClass := !v.unlabelled && v.isMisfit(v.label) && v.rows >= rowsOfClass*len(v.columns[v.label].levels)
+	features, newClass := v.features(), v.startsWithNewClass()
 	if v.namesCountFromZero() {
 		fractional := v.count(features, func(i int) bool { return v.columns[i].coarse || v.columns[i].numbers == 0 })
 		if newClass || len(features) >= 4 || fractional >= 2 {
 			return true
 		}
 	}
-	return newClass && (2*v.count(features, v.isMisfit) >= len(features) || v.namesAscendEvenly(features))
+	if below, first := v.firstCell(v.label); newClass && below == word && first == number && v.columns[v.label].numbers == 0 {
+		return true
+	}
+	return newClass && v.rows >= enoughRows && (2*v.count(features, v.isMisfit) >= len(features) || v.namesAscendEvenly(features))
+}
+
+// startsWithNewClass reports whether the label of the first line occurs nowhere below, although the classes there have several rows each.
+func (v *survey) startsWithNewClass() bool {
+	const rowsOfClass = 5
+	classes := len(v.columns[v.label].levels)
+	return !v.unlabelled && classes > 0 && v.rows >= rowsOfClass*classes && v.isMisfit(v.label)
 }
 
 // features lists the columns other than the label.

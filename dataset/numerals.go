@@ -121,7 +121,7 @@ func isMissing(cell string) bool {
 // isNothing reports whether a cell stands for nothing among numbers. Among words it
 // is one of them: a class may be "-", and a drug "none".
 func isNothing(cell string) bool {
-	if len(cell) > 8 {
+	if len(cell) > 8 || cell == "" || cell[0] >= 'A' && cell[0] <= 'z' && cell[0]|0x20 != 'n' && cell[0] != '\\' { // Most words end here.
 		return false
 	}
 	switch strings.ToLower(cell) {

@@ -80,6 +80,8 @@ func TestRepeatedHeader(t *testing.T) {
 		{"over words", "town,plan,c\n", "town,plan,c\n", towns, Source{}},
 		{"with a byte order mark", "\ufeff\"age\",pay,c\n", "\ufeff\"age\",pay,c\n", shop, Source{}},
 		{"of numbers", "0,1,2\n", "0,1,2\n", shop, Source{}},
+		{"with the name of a class", "age,pay,yes\n", "age,pay,yes\n", shop, Source{}},
+		{"with an index and without labels", ",age,pay,c\n", ",age,pay,c\n", indexed(func(i int) int { return i }), Source{Unlabelled: true}},
 		{"without labels", "age,pay,c\n", "age,pay,c\n", shop, Source{Unlabelled: true}},
 	} {
 		want := mustDescribe(t, c.name, table(60, c.header, c.row), c.source)
@@ -108,6 +110,7 @@ func TestHeaderWithAnyNames(t *testing.T) {
 		{"2019,2020,kind", shop, true},
 		{"1,2,3,kind", numbers, true},
 		{"Ash,plan,bought", towns, true},
+		{"30,100,7", shop, true},
 		{"30,100.1,rare", shop, false},
 		{"0,1,2", func(i int) string { return fmt.Sprintf("%d,%d,%d", i%7, i%5, i%3) }, false},
 		{"red,x", func(i int) string { return []string{"blue,y", "green,z", "red,x"}[i%3] }, false},
@@ -116,6 +119,9 @@ func TestHeaderWithAnyNames(t *testing.T) {
 		sum := mustDescribe(t, c.first, table(60, c.first+"\n", c.row), Source{})
 		if rows := map[bool]int{true: 60, false: 61}[c.header]; sum.Header != c.header || sum.Examples != rows {
 			t.Errorf("%s: header %v, want %v: %s", c.first, sum.Header, c.header, sum.Line())
+		}
+		if doubts := strings.Contains(sum.Line(), "if it is a header"); doubts != strings.HasSuffix(c.first, "rare") {
+			t.Errorf("%s: %s", c.first, sum.Line())
 		}
 	}
 }
@@ -205,7 +211,7 @@ func readToEnd(s *Schema, text string) (*Reader, error) {
 	return r, err
 }
 
-func TestPredictionReadsDatesAsTrainingDid(t *testing.T) {
+func TestPredictionReadsCellsAsTrainingDid(t *testing.T) {
 	dayFirst, iso := schemaOf(t, dated("01/02/2024", "25/04/2024"), Source{}), schemaOf(t, dated("2024-02-01", "2024-04-25"), Source{})
 	for _, text := range []string{"day,n\n01/02/2024,0\nday,n\n25/04/2024,0\n", `[{"day": "2024-02-01T00:00:00.000", "n": 0}, {"day": "2024-04-25", "n": 0}]`} {
 		if got, _ := examples(t, dayFirst, text); !slices.Equal(got, []float32{0, 0, 1, 0}) {
@@ -218,6 +224,8 @@ func TestPredictionReadsDatesAsTrainingDid(t *testing.T) {
 	}{
 		{dayFirst, "day,n\n04/25/2024,0\n", "has another order of day and month"},
 		{iso, "day,n\n01/02/2024,0\n", "may be 1 February 2024 or 2 January 2024"},
+		{iso, "day,n\n2024-01-01,\"1,000.5\"\n", "has a unit or separators that the training data did not have"},
+		{iso, `{"day": "2024-01-01", "n": -Infinity}`, "is infinite"},
 		{iso, `{"day": 1706745600000, "n": 0}`, `date_format="iso"`},
 	} {
 		if _, err := readToEnd(c.schema, c.text); !strings.Contains(err.Error(), c.want) {
@@ -304,6 +312,9 @@ func TestCauses(t *testing.T) {
 		`{"a": 1}`:                                     "has 1 columns: want a label",
 		"a,b,c\n1,2,x\n\"3,4,y\n5,6,x\n":               "is a quote left open?",
 		"version https://git-lfs.github.com/spec/v1\n": "is a Git LFS pointer",
+		"// exported\n{\"a\": 1, \"c\": 2}":            "is JSON after a comment",
+		"```csv\na,c\n1,2\n```":                        "is inside a Markdown code block",
+		"a,c\n1,x\x00\n":                               "has a zero byte in line 2",
 		"<!DOCTYPE html>\n<html>":                      "is an HTML page",
 		"\x28\xb5\x2f\xfd\x00\x58":                     "is compressed with zstd",
 		"\xff\xfe\x00\x00a\x00\x00\x00":                "UTF-32",

@@ -284,6 +284,12 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 			if notation := col.numerals.Date; notation != "" {
 				return missingAt, fmt.Errorf("%s: %.40q %s", c.title(), cell, whyNoDate(cell, notation))
 			}
+			if holds(cell, &numerals{comma: true}) == number && !isHuge(cell) {
+				return missingAt, fmt.Errorf("%s: %.40q has a unit or separators that the training data did not have: write it as a plain number", c.title(), cell)
+			}
+			if isHuge(cell) {
+				return missingAt, fmt.Errorf("%s: %.40q is infinite or too large for a float32", c.title(), cell)
+			}
 			return missingAt, fmt.Errorf("%s: %.40q is not a number", c.title(), cell)
 		}
 	}

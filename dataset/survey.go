@@ -137,6 +137,9 @@ func (s *Source) look(table *tableFile) (*survey, error) {
 	}
 	v.blank, v.notes = r.blank, r.notes()
 	if v.header = r.named || v.isHeader(s.Label); !v.header {
+		if class := v.first[v.label]; v.reading >= 2 && v.repeats == 0 && v.startsWithNewClass() {
+			v.notes = append(v.notes, fmt.Sprintf("line %d is read as the only example of the class %q: if it is a header, name the label with data.label", v.firstLine, class))
+		}
 		for again := range 1 + v.repeats {
 			v.addFirst(again > 0)
 		}
@@ -286,6 +289,14 @@ func (v *survey) noteGap(gap bool) {
 
 // note adds a cell to what is known of its column.
 func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKind) {
+	if c.wordLine != 0 && c.levels != nil { // Most cells of a column of words repeat an ordinary word, which tells nothing new.
+		if l := c.levels[v.key(cell)]; l != nil && l.ordinary && l.written == cell {
+			l.n++
+			c.words++
+			c.dates.others++
+			return 0, word
+		}
+	}
 	x, ok := v.plain.parse(cell, 64)
 	if ok = ok && math.Abs(x) <= math.MaxFloat32; ok {
 		c.numbers++
@@ -322,8 +333,14 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		return x, kind
 	}
 	cell = strings.Clone(cell)
-	c.levels[strings.Clone(key)] = &level{n: 1, written: cell, line: line}
+	c.levels[strings.Clone(key)] = &level{n: 1, written: cell, line: line, ordinary: kind == word && isOrdinary(cell)}
 	return x, kind
+}
+
+// isOrdinary reports whether a word is none of those that noteWord counts separately.
+func isOrdinary(word string) bool {
+	_, date := parseDate(word)
+	return !date && word != noDate && word != nestedCell && !isNothing(word) && !isHuge(word) && !commaNumber(word)
 }
 
 // noteWord notes a cell that is no number as programs write it.

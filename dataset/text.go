@@ -3,7 +3,7 @@ package dataset
 import (
 	"bufio"
 	"bytes"
-	"errors"
+	"fmt"
 	"io"
 	"unicode/utf8"
 
@@ -61,8 +61,9 @@ func isText(head []byte) error {
 	if err := binaryFormat(head); err != nil {
 		return err
 	}
-	if bytes.IndexByte(head, 0) >= 0 {
-		return errors.New("is no text, or UTF-16 without a byte order mark: want CSV in UTF-8")
+	if at := bytes.IndexByte(head, 0); at >= 0 {
+		line := 1 + bytes.Count(head[:at], []byte("\n"))
+		return fmt.Errorf("has a zero byte in line %d, so it is no text, or UTF-16 without a byte order mark: want CSV in UTF-8", line)
 	}
 	return nil
 }

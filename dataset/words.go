@@ -66,10 +66,11 @@ func isASCII(s string) bool {
 
 // level is a word of a column, in all its spellings.
 type level struct {
-	n       int
-	written string // as the file has it
-	mixed   bool   // it has it in several ways
-	line    int    // where it stands first
+	n        int
+	written  string // as the file has it
+	mixed    bool   // it has it in several ways
+	ordinary bool   // see isOrdinary
+	line     int    // where it stands first
 }
 
 // name is the word as the file has it or, if it has several spellings, the folded

@@ -29,11 +29,18 @@ type column struct {
 	pages  parquet.Pages
 	page   parquet.Page
 	values parquet.ValueReader
+	// A page of text may have indexes into a dictionary. Its entries are then converted once, and not for each row.
+	dictionary parquet.Dictionary
+	entries    []string
+	indexes    []int32 // Those of the page that have not been read.
+	levels     []byte  // For each row that has not been read, 0 if it is null. It is empty if the column has no nulls.
+	left       int     // The rows of the page that have not been read.
 
 	numbers []float64
 	cells   []string
 	buffer  []byte
 	ends    []int
+	binary  bool // Some value was not UTF-8.
 }
 
 // newColumn returns nil for a column of binary data. Booleans are spelled as the same program spells them in CSV, so that both of its files
@@ -193,32 +200,31 @@ func half(bits uint16) float64 {
 
 // read returns the next len(scratch) cells. Integers that a float64 would round, such as IDs, make text of their batch.
 func (c *column) read(scratch []parquet.Value) (dataset.Cells, error) {
-	c.numbers, c.buffer, c.ends = c.numbers[:0], c.buffer[:0], c.ends[:0]
+	c.numbers, c.cells = c.numbers[:0], c.cells[:0]
 	exact := c.number != nil
-	for n := 0; n < len(scratch); {
-		values, err := c.next(scratch[n:])
-		if err != nil {
+	for rest := scratch; len(rest) > 0; {
+		if err := c.nextPage(); err != nil {
 			return dataset.Cells{}, err
 		}
-		if n += len(values); c.number == nil { // The bytes of a value are valid only as long as its page.
-			c.appendText(values)
+		values := rest[:min(len(rest), c.left)]
+		rest, c.left = rest[len(values):], c.left-len(values)
+		if c.values == nil {
+			c.appendEntries(len(values))
+		} else if err := c.fill(values); err != nil {
+			return dataset.Cells{}, err
+		} else if c.number == nil { // The bytes of a value are valid only as long as its page.
+			c.cells = c.appendText(c.cells, values)
 		} else {
 			exact = c.appendNumbers(values) && exact
 		}
 	}
-	if exact {
+	switch {
+	case exact:
 		return dataset.Cells{Numbers: c.numbers}, nil
-	}
-	if c.number != nil {
-		c.appendText(scratch)
-	}
-	if !utf8.Valid(c.buffer) {
+	case c.number != nil:
+		c.cells = c.appendText(c.cells, scratch)
+	case c.binary:
 		return dataset.Cells{}, nil
-	}
-	all, start := string(c.buffer), 0
-	c.cells = c.cells[:0]
-	for _, end := range c.ends {
-		c.cells, start = append(c.cells, all[start:end]), end
 	}
 	return dataset.Cells{Text: c.cells}, nil
 }
@@ -235,43 +241,85 @@ func (c *column) appendNumbers(values []parquet.Value) (exact bool) {
 	return exact
 }
 
-func (c *column) appendText(values []parquet.Value) {
+// appendText converts values with one allocation for all of them.
+func (c *column) appendText(cells []string, values []parquet.Value) []string {
+	c.buffer, c.ends = c.buffer[:0], c.ends[:0]
 	for _, v := range values {
 		if !v.IsNull() {
 			c.buffer = c.text(c.buffer, v)
 		}
 		c.ends = append(c.ends, len(c.buffer))
 	}
+	c.binary = c.binary || !utf8.Valid(c.buffer)
+	all, start := string(c.buffer), 0
+	for _, end := range c.ends {
+		cells, start = append(cells, all[start:end]), end
+	}
+	return cells
 }
 
-// next reads at least one value into scratch, from one page.
-func (c *column) next(scratch []parquet.Value) ([]parquet.Value, error) {
-	for {
-		if c.values != nil {
-			n, err := c.values.ReadValues(scratch)
-			if err != nil && err != io.EOF {
-				return nil, err
-			}
-			if n > 0 {
-				return scratch[:n], nil
-			}
-			c.release()
+// appendEntries appends the next rows of a page that has indexes into the dictionary.
+func (c *column) appendEntries(rows int) {
+	for i := range rows {
+		cell := ""
+		if len(c.levels) == 0 || c.levels[i] > 0 {
+			cell, c.indexes = c.entries[c.indexes[0]], c.indexes[1:]
 		}
-		var err error
-		if c.page, err = c.pages.ReadPage(); err == io.EOF {
-			return nil, errors.New("it has fewer values than the file has rows")
-		} else if err != nil {
-			return nil, err
-		}
-		c.values = c.page.Values()
+		c.cells = append(c.cells, cell)
 	}
+	c.levels = c.levels[min(rows, len(c.levels)):]
+}
+
+var errFewValues = errors.New("it has fewer values than the file has rows")
+
+// fill reads len(values) values from the current page.
+func (c *column) fill(values []parquet.Value) error {
+	for len(values) > 0 {
+		n, err := c.values.ReadValues(values)
+		if err != nil && err != io.EOF {
+			return err
+		}
+		if n == 0 {
+			return errFewValues
+		}
+		values = values[n:]
+	}
+	return nil
+}
+
+// nextPage reads pages until the current one has rows left.
+func (c *column) nextPage() (err error) {
+	for c.left <= 0 {
+		c.release()
+		if c.page, err = c.pages.ReadPage(); err == io.EOF {
+			return errFewValues
+		} else if err != nil {
+			return err
+		}
+		c.left = int(c.page.NumValues())
+		dictionary := c.page.Dictionary()
+		if dictionary == nil || c.number != nil {
+			c.values = c.page.Values()
+			continue
+		}
+		if dictionary != c.dictionary {
+			values := make([]parquet.Value, dictionary.Len())
+			for i := range values {
+				values[i] = dictionary.Index(int32(i))
+			}
+			c.dictionary, c.entries = dictionary, c.appendText(c.entries[:0], values)
+		}
+		data := c.page.Data()
+		c.indexes, c.levels = data.Int32(), c.page.DefinitionLevels()
+	}
+	return nil
 }
 
 func (c *column) release() {
 	if c.page != nil {
 		parquet.Release(c.page)
 	}
-	c.page, c.values = nil, nil
+	c.page, c.values, c.left = nil, nil, 0
 }
 
 func (c *column) close() error {

@@ -135,7 +135,7 @@ func TestBomb(t *testing.T) {
 type visit struct {
 	Count  int64     `json:"count" parquet:"count"`
 	Size   *float64  `json:"size" parquet:"size,optional"`
-	Town   string    `json:"town" parquet:"town,dict"`
+	Town   string    `json:"town" parquet:"town,dict,optional"`
 	Member bool      `json:"member" parquet:"member"`
 	Seen   time.Time `json:"seen" parquet:"seen,timestamp(microsecond)"`
 	Owner  int64     `json:"owner" parquet:"owner"`
@@ -160,7 +160,7 @@ func drawVisits(r *rapid.T) []visit {
 	visits := make([]visit, rapid.IntRange(12, 80).Draw(r, "rows"))
 	for i := range visits {
 		visits[i] = visit{
-			Count: rapid.Int64().Draw(r, "count"), Town: rapid.SampledFrom([]string{"Köln", "Le Mans", `a "b", c`, "two\nlines"}).Draw(r, "town"),
+			Count: rapid.Int64().Draw(r, "count"), Town: rapid.SampledFrom([]string{"Köln", "", "Le Mans", `a "b", c`, "two\nlines"}).Draw(r, "town"),
 			Member: rapid.Bool().Draw(r, "member"), Seen: time.UnixMilli(rapid.Int64Range(-1e12, 4e12).Draw(r, "seen")).UTC(),
 			Owner: 1<<60 + rapid.Int64Range(0, 3).Draw(r, "owner"), Weight: float64(rapid.IntRange(1, 99).Draw(r, "weight")) / 10, Class: int32(i % 3),
 		}
