@@ -10,8 +10,8 @@ import (
 	"tributary/train"
 )
 
-// freeze reads the model that a job's adapters are for; without adapters it does
-// nothing.
+// freeze loads the frozen base model that the adapters of m extend, and stores it in spec. It does nothing if m has no
+// adapters.
 func freeze(spec *train.ModelSpec, m *job.Model, s train.Shape) error {
 	if m.Adapters == (job.Adapters{}) {
 		return nil
@@ -32,9 +32,9 @@ func freeze(spec *train.ModelSpec, m *job.Model, s train.Shape) error {
 	return nil
 }
 
-// Whole returns the model that people use: of a job with adapters the frozen one with
-// them merged, of any other l and params as they are.
-func Whole(rec *job.Record, l *layout.Layout, params []float32) (*layout.Layout, []float32, error) {
+// MergeAdapters returns the layout and parameters of the job's frozen base model with the trained adapters merged into
+// it. For a job without adapters it returns l and params unchanged.
+func MergeAdapters(rec *job.Record, l *layout.Layout, params []float32) (*layout.Layout, []float32, error) {
 	if rec.Spec.Model.Adapters == (job.Adapters{}) {
 		return l, params, nil
 	}

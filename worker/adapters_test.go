@@ -59,7 +59,7 @@ func TestWholeModelOfAdapters(t *testing.T) {
 	for i := range params {
 		params[i] = float32(i%7-3) / 10
 	}
-	whole, merged, err := Whole(rec, l, params)
+	whole, merged, err := MergeAdapters(rec, l, params)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestAdaptersOfAnotherModel(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec.Spec = &other
-	if _, _, err := Whole(rec, l, make([]float32, l.P)); !errors.Is(err, job.ErrOtherData) {
+	if _, _, err := MergeAdapters(rec, l, make([]float32, l.P)); !errors.Is(err, job.ErrOtherData) {
 		t.Errorf("merged into another model: %v", err)
 	}
 }

@@ -7,32 +7,33 @@ import (
 	"tributary/train"
 )
 
-// batch holds the examples that a gradient is of, with what the job's objective needs beside
-// them, for the steps of ranks and for the clients of rounds. It is used by one goroutine.
+// batch holds the current examples, together with the model and loss that compute gradients on them. Ranks and
+// federated clients both use it. It is used by one goroutine.
 type batch struct {
-	task      *Task
-	model     train.Model
-	criterion *criterion          // below the model; nil: cross-entropy
-	estimate  *estimate.Estimator // of the model's gradients; nil: they are computed
-	own       rng.Key             // of what a rank draws for it; 0: that of the batch
-	shadow    []float32           // parameters of the reference or target model, read only; nil: the job has none
-	x         []float32
-	y         []int32
+	task        *Task
+	model       train.Model
+	lossAdapter *lossAdapter        // lossAdapter is the model's loss, or nil for cross-entropy.
+	estimate    *estimate.Estimator // estimate is nil unless gradients are estimated from losses.
+	own         rng.Key             // own seeds the rank's estimate; 0 selects the batch's key.
+	shadow      []float32           // shadow holds the read-only parameters of the reference or target model, or nil.
+	x           []float32
+	y           []int32
 
-	pools map[int]*objective.Pool // of ranks or clients, for objectives that draw from them
+	pools map[int]*objective.Pool // pools caches, by rank or client, the examples from which an objective composes batches.
 	drawn []int
 }
 
 func newBatch(t *Task) (batch, error) {
 	b := batch{task: t, estimate: estimatorOf(t.Spec), pools: map[int]*objective.Pool{}}
 	var err error
-	if b.model, b.criterion, err = t.newModel(b.estimate); err == nil {
+	if b.model, b.lossAdapter, err = t.newModel(b.estimate); err == nil {
 		err = b.checkMemory()
 	}
 	return b, err
 }
 
-// gather makes examples the current batch, as they are. It lasts until the next call.
+// gather loads the features and labels of the given training examples, without copies or side columns. The returned
+// slices are valid until the next batch is loaded.
 func (b *batch) gather(examples []int) (x []float32, y []int32) {
 	b.room(len(examples))
 	b.task.Train.Gather(examples, b.x, b.y)
@@ -46,27 +47,28 @@ func (b *batch) room(n int) {
 	b.x, b.y = b.x[:n*b.task.Train.Dim], b.y[:n]
 }
 
-// take makes examples the current batch of gradients, with what the objective needs.
+// take loads the given training examples as the current batch, with the copies and side columns that the objective
+// needs.
 func (b *batch) take(examples []int, at objective.Moment) {
 	if b.estimate != nil {
 		b.aim(at)
 	}
-	if b.criterion == nil {
+	if b.lossAdapter == nil {
 		b.gather(examples)
 		return
 	}
-	b.room(len(examples) * b.criterion.forms)
-	b.criterion.take(b.task.Train, examples, b.x, b.y, at)
-	if b.criterion.viewers != nil {
+	b.room(len(examples) * b.lossAdapter.forms)
+	b.lossAdapter.take(b.task.Train, examples, b.x, b.y, at)
+	if b.lossAdapter.viewers != nil {
 		b.view()
 	}
 	b.scoreShadow()
 }
 
-// draw is take of the examples drawn for a rank or client, or of those that the objective
-// makes of them. It may take others from all, which are those of the rank or client.
+// draw loads the examples drawn as the current batch of the rank or client whose. An objective that composes its own
+// batches may replace them with others from all, the examples of that rank or client.
 func (b *batch) draw(drawn []int, whose int, all []int, at objective.Moment) {
-	if b.criterion == nil || b.criterion.loss.Draw == nil {
+	if b.lossAdapter == nil || b.lossAdapter.loss.Draw == nil {
 		b.take(drawn, at)
 		return
 	}
@@ -75,13 +77,13 @@ func (b *batch) draw(drawn []int, whose int, all []int, at objective.Moment) {
 		pool = b.task.pool(all)
 		b.pools[whose] = pool
 	}
-	l := b.criterion.loss
+	l := b.lossAdapter.loss
 	b.drawn = l.Draw(b.drawn[:0], drawn, pool, l.Hyper(), at.Own)
 	b.take(b.drawn, at)
 }
 
-// moment is that of a batch: a rank or client at an update, and what tells its batches there
-// apart.
+// moment returns the epoch and random keys that the objective sees for a batch. The numbers in of identify the batch,
+// for example by rank and update.
 func (b *batch) moment(epoch uint64, of ...uint64) objective.Moment {
 	m := objective.Moment{Job: rng.New(b.task.Spec.Seed, "objective"), Epoch: epoch}
 	m.Own = m.Job
@@ -91,12 +93,12 @@ func (b *batch) moment(epoch uint64, of ...uint64) objective.Moment {
 	return m
 }
 
-// examples is how many the current batch has, without copies.
+// examples returns the number of examples in the current batch, not counting copies.
 func (b *batch) examples() int {
-	if b.criterion == nil {
+	if b.lossAdapter == nil {
 		return len(b.y)
 	}
-	return len(b.y) / b.criterion.forms
+	return len(b.y) / b.lossAdapter.forms
 }
 
 // grad overwrites out with the gradient of the current batch at params and returns the loss.
@@ -106,20 +108,20 @@ func (b *batch) grad(params, out []float32) (loss float64) {
 	return loss
 }
 
-// hvp overwrites out with the Hessian of the current batch at params, times v.
+// hvp overwrites out with the product of v and the Hessian of the current batch's loss at params.
 func (b *batch) hvp(params, v, out []float32) {
 	b.attack(params)
 	b.model.HVP(params, v, b.x, b.y, len(b.y), out)
 }
 
-// attack moves the adversarial copies in the current batch, if there are any, to where they
-// hurt most at params.
+// attack perturbs the adversarial copies in the current batch so that they maximize the loss at params. It does nothing
+// if the objective has no such copies.
 func (b *batch) attack(params []float32) {
-	if b.criterion == nil || b.criterion.loss.Against == nil {
+	if b.lossAdapter == nil || b.lossAdapter.loss.Against == nil {
 		return
 	}
 	n, dim := b.examples(), b.task.Train.Dim
 	x, moved := b.x[:n*dim], b.x[len(b.x)-n*dim:]
-	b.criterion.attack(b.y, x, moved, func(x, scores []float32) { b.model.Scores(params, x, n, scores) },
+	b.lossAdapter.attack(b.y, x, moved, func(x, scores []float32) { b.model.Scores(params, x, n, scores) },
 		func(by, g []float32) { b.model.ByInputs(params, moved, by, n, g) })
 }

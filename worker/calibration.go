@@ -2,7 +2,7 @@ package worker
 
 import "math"
 
-// calibrationBins is how many classes of confidence the calibration error has.
+// calibrationBins is the number of confidence intervals over which the calibration error is computed.
 const calibrationBins = 15
 
 // Calibration is the expected calibration error of the model at params on the test part:
@@ -34,7 +34,7 @@ func (t *Task) Calibration(params []float32) (float64, error) {
 	return sum / math.Max(1, float64(t.Test.N)), nil
 }
 
-// confident is the class with the greatest score, and its probability.
+// confident returns the class with the greatest score and its softmax probability.
 func confident(scores []float32) (best int, p float64) {
 	for i, s := range scores {
 		if s > scores[best] {

@@ -12,24 +12,24 @@ import (
 	"tributary/train"
 )
 
-// Keys of a model file's metadata, beside those that say which run it is from.
+// These keys of a model file's metadata describe how to rebuild and apply the model.
 const (
 	metaModel = "model"     // JSON of job.Model
 	metaData  = "data"      // JSON of dataset.Schema
 	metaLoss  = "objective" // JSON of objective.Config, where it says how scores become probabilities
 )
 
-// Describe adds to the metadata of a job's model file what [OpenClassifier]
-// needs. A model of tensors, or the table of a search, has nothing of the kind.
+// Describe adds to meta, the metadata of a job's model file, what [OpenClassifier] or [OpenPolicy] needs to load it. It
+// adds nothing for a search or a job without a built-in model.
 func Describe(rec *job.Record, meta map[string]string) error {
-	if rec.Data == nil || rec.Spec.IsSearch() || rec.Spec.Model.Kind == job.NoModel {
+	if rec.Data == nil || rec.Spec.Kind() == job.KindSearch || rec.Spec.Model.Kind == job.NoModel {
 		return nil
 	}
 	if rec.Spec.HasWorld() {
 		return describePolicy(rec.Spec, meta)
 	}
 	m := rec.Spec.Model
-	m.Init, m.Adapters = "", job.Adapters{} // where the parameters began says nothing of these
+	m.Init, m.Adapters = "", job.Adapters{} // The saved model does not depend on these files.
 	b, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("describe the model: %w", err)
@@ -45,8 +45,8 @@ func Describe(rec *job.Record, meta map[string]string) error {
 	return nil
 }
 
-// Classifier is a trained built-in model that knows how rows become examples.
-// It is used by one goroutine.
+// Classifier is a trained built-in model, with the schema that converts rows of a table into its inputs. It is used by
+// one goroutine.
 type Classifier struct {
 	Schema *dataset.Schema
 	model  train.Model
@@ -95,8 +95,8 @@ func OpenClassifier(path string) (*Classifier, error) {
 	return c, err
 }
 
-// Classify overwrites class and probability with the likeliest class of each of
-// the examples in x, and what the model gives it.
+// Classify predicts the examples in x. For each, it writes the most likely class to class and the probability of that
+// class to probability.
 func (c *Classifier) Classify(x []float32, class []int, probability []float64) {
 	n, k := len(class), len(c.Schema.Classes)
 	if cap(c.scores) < n*k {

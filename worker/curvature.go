@@ -10,22 +10,22 @@ import (
 	"tributary/train"
 )
 
-// Curvature is how the loss bends at a point.
+// Curvature describes the first and second derivatives of the loss at a point.
 type Curvature struct {
-	Largest  float64 // eigenvalue of the Hessian
-	Gradient float64 // its length
-	Along    float64 // curvature in the direction of the gradient
+	Largest  float64 // Largest is the largest eigenvalue of the Hessian.
+	Gradient float64 // Gradient is the norm of the gradient.
+	Along    float64 // Along is the curvature in the direction of the gradient.
 }
 
-// lanczosSteps finds the largest eigenvalue to some three digits.
+// lanczosSteps is the number of Lanczos iterations, which gives the largest eigenvalue to about three digits.
 const lanczosSteps = 16
 
-// Curvature measures the loss of the sample at params. Forks of a work beside it, each in a
-// goroutine; the result does not depend on their number. It is void if ctx ends.
-func (a *Around) Curvature(ctx context.Context, params []float32, forks ...*Around) Curvature {
+// Curvature measures the curvature of the sample's loss at params. Each of the forks of a shares the work in its own
+// goroutine; the result does not depend on their number. The result is invalid if ctx ends.
+func (a *LossSurface) Curvature(ctx context.Context, params []float32, forks ...*LossSurface) Curvature {
 	n := a.size()
 	params = params[:n]
-	team := sampleTeam{members: append([]*Around{a}, forks...)}
+	team := sampleTeam{members: append([]*LossSurface{a}, forks...)}
 	for range team.members {
 		team.results = append(team.results, make([]float32, n))
 	}
@@ -48,13 +48,14 @@ func (a *Around) Curvature(ctx context.Context, params []float32, forks ...*Arou
 // sampleBatch is the number of examples that one goroutine takes at a time.
 const sampleBatch = 128
 
-// Batches is how many goroutines [Around.Curvature] has work for.
-func (a *Around) Batches() int { return (len(a.y) + sampleBatch - 1) / sampleBatch }
+// Batches returns the number of batches in the sample, which is the most goroutines that [LossSurface.Curvature] can
+// use.
+func (a *LossSurface) Batches() int { return (len(a.y) + sampleBatch - 1) / sampleBatch }
 
-// sampleTeam shares out the batches of one sample.
+// sampleTeam divides the batches of one sample among goroutines.
 type sampleTeam struct {
-	members []*Around
-	results [][]float32 // of each member's latest batch
+	members []*LossSurface
+	results [][]float32 // results holds each member's result for its latest batch.
 }
 
 // mean overwrites sum with the mean over the sample, given f for the mean over a batch. Batches
@@ -79,15 +80,15 @@ func (t *sampleTeam) mean(ctx context.Context, sum []float64, f func(m train.Mod
 	}
 }
 
-// curvatureExamples bound the sample that the curvature is measured on while a job trains.
+// curvatureExamples limits the sample on which the curvature is measured during training.
 const curvatureExamples = 1000
 
-// curvature are the measures of eval.curvature; none without it.
+// curvature returns the sharpness and gradient norm at params if the job sets eval.curvature, and nil otherwise.
 func (t *Task) curvature(params []float32) []measure.Value {
 	if !t.Spec.Eval.Curvature {
 		return nil
 	}
-	a, err := t.Around(curvatureExamples)
+	a, err := t.LossSurface(curvatureExamples)
 	if err != nil { // such a job is refused
 		return nil
 	}

@@ -13,7 +13,7 @@ func TestCurvatureOnCores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := task.Around(2*sampleBatch + 9)
+	a, err := task.LossSurface(2*sampleBatch + 9)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestCurvatureOnCores(t *testing.T) {
 	if !(math.Abs(want.Gradient/math.Sqrt(squares)-1) < 1e-4 && math.Abs(want.Along*squares/bend-1) < 1e-4) {
 		t.Errorf("got %+v, want a gradient of %v and %v along it", want, math.Sqrt(squares), bend/squares)
 	}
-	var forks []*Around
+	var forks []*LossSurface
 	for range 3 {
 		fork, err := a.Fork(task)
 		if err != nil {

@@ -9,35 +9,37 @@ import (
 	"tributary/train"
 )
 
-var _ train.Featured = (*criterion)(nil)
+var _ train.Featured = (*lossAdapter)(nil)
 
 // Outputs implements [train.Featured].
-func (c *criterion) Outputs() int {
+func (c *lossAdapter) Outputs() int {
 	if c.loss.Encoder == nil {
 		return 0
 	}
 	return c.loss.Encoder.Features(c.loss.Hyper())
 }
 
-// queue is how many numbers the objective remembers that are not of examples.
-func (c *criterion) queue() int {
+// queue returns the number of values in the objective's queue of earlier features, or 0 if it has no queue.
+func (c *lossAdapter) queue() int {
 	if e := c.loss.Encoder; e != nil && e.Queue != nil {
 		return e.Queue(c.loss.Hyper())
 	}
 	return 0
 }
 
-// viewers are the models that see the views of a batch beside the one that is trained.
+// viewers encodes the augmented views of a batch with the models that are not trained: the shadow model and the model
+// of the previous task.
 type viewers struct {
 	encoder          train.Model
-	params           int       // of the encoder
-	past             []float32 // nil in the first task
+	params           int       // params is the number of the encoder's parameters.
+	previous         []float32 // previous holds the parameters after the previous task, or nil in the first task.
 	out              []float32
 	ofShadow, ofPast []float64
 }
 
-// addViewers gives them to the loss below t's model.
-func (t *Task) addViewers(c *criterion) error {
+// addViewers gives the loss c an encoder for its views, and loads the previous task's model if objective.past names
+// one.
+func (t *Task) addViewers(c *lossAdapter) error {
 	shape := train.Shape(t.Train.Shape())
 	shape.Classes = c.Outputs()
 	m, err := train.NewModel(t.model, shape)
@@ -51,17 +53,17 @@ func (t *Task) addViewers(c *criterion) error {
 	if c.viewers = (&viewers{encoder: m, params: l.P}); t.Spec.Loss.Past == "" {
 		return nil
 	}
-	if c.viewers.past, err = checkpoint.ReadSafetensors(t.Spec.Loss.Past, l); err != nil {
+	if c.viewers.previous, err = checkpoint.ReadSafetensors(t.Spec.Loss.Past, l); err != nil {
 		return fmt.Errorf("objective.past: %w; want the model of a job with objective %s and the same layers", err, c.loss.Name)
 	}
-	c.past.digest = checkpoint.Digest(c.viewers.past)
+	c.continual.digest = checkpoint.Digest(c.viewers.previous)
 	return nil
 }
 
-// view turns the current batch, which has each example twice, into views, and shows them to
-// the other models.
+// view turns the current batch, which holds each example twice, into augmented views, and encodes them with the shadow
+// model and the previous task's model.
 func (b *batch) view() {
-	c, v := b.criterion, b.criterion.viewers
+	c, v := b.lossAdapter, b.lossAdapter.viewers
 	c.loss.Distort(b.x)
 	if n := len(b.y) * c.classes; len(v.out) != n {
 		v.out = make([]float32, n)
@@ -76,10 +78,10 @@ func (b *batch) view() {
 		}
 		return dst
 	}
-	v.ofShadow, v.ofPast = encode(v.ofShadow[:0], b.shadow), encode(v.ofPast[:0], v.past)
+	v.ofShadow, v.ofPast = encode(v.ofShadow[:0], b.shadow), encode(v.ofPast[:0], v.previous)
 }
 
-// give makes columns of what they put out.
+// give passes the encoded views to the objective l as columns of the given shape.
 func (v *viewers) give(l *objective.Loss, rows, features int) {
 	if v.ofShadow != nil {
 		l.Column(objective.OfShadow, rows, features, v.ofShadow)

@@ -31,7 +31,7 @@ func TestQueues(t *testing.T) {
 	sets := []string{"objective.hyper.queue=8", "batch=4", "steps=1"}
 	s := objectiveJob(t, "sy_con", append(sets, "objective.past="+learned(t, objectiveJob(t, "sy_con", sets...)))...)
 	queues := func(params, shadow, updates uint64) (keys, olds []float32) {
-		_, p, c := calculatorOf(t, s)
+		_, p, c := supervisedOf(t, s)
 		for u := range updates {
 			c.contribution(&client.Work{Step: u, Update: u + 1, Params: draw(params, p.Layout.P), Shadow: draw(shadow, p.Layout.P), Roles: []optim.Role{optim.Grad}}, 0)
 		}

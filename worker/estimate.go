@@ -1,13 +1,12 @@
 package worker
 
 import (
-	"tributary/client"
 	"tributary/estimate"
 	"tributary/job"
 	"tributary/objective"
 )
 
-// estimatorOf is what a job estimates gradients with; nil if it computes them.
+// estimatorOf returns a new gradient estimator for the job, or nil if the job computes exact gradients.
 func estimatorOf(s *job.Spec) *estimate.Estimator {
 	m := s.Estimator()
 	if m == nil {
@@ -16,7 +15,7 @@ func estimatorOf(s *job.Spec) *estimate.Estimator {
 	return &estimate.Estimator{Method: m, Step: estimate.Step{Ranks: 1}}
 }
 
-// aim has the next gradients estimated for a batch.
+// aim sets the epoch and the random keys with which the estimator estimates the gradients of the next batch.
 func (b *batch) aim(at objective.Moment) {
 	e := b.estimate
 	e.Epoch, e.All = at.Epoch, at.Job.WithString("estimate")
@@ -25,13 +24,5 @@ func (b *batch) aim(at objective.Moment) {
 	}
 	if e.Tensors == nil {
 		e.Tensors = b.model.Tensors()
-	}
-}
-
-// ask says which part of the estimate comes next.
-func (c *calculator) ask(work *client.Work, rank int) {
-	if c.estimate != nil {
-		c.own = c.plan.Vectors(rank, work.Step).Key
-		c.estimate.Step = estimate.Step{Update: work.Update, Rank: rank, Ranks: c.plan.Ranks, Rate: c.rate(work.Update)}
 	}
 }

@@ -54,7 +54,7 @@ func TestSeeds(t *testing.T) {
 
 // All ranks of an estimate see the same examples, and look in other directions.
 func TestEstimatesSeeOneBatch(t *testing.T) {
-	_, plan, c := calculatorOf(t, estimateJob(t, "directions"))
+	_, plan, c := supervisedOf(t, estimateJob(t, "directions"))
 	for update := range uint64(3) {
 		first, keys := []int(nil), map[any]bool{}
 		for rank := range plan.Ranks {

@@ -14,7 +14,7 @@ import (
 // the same.
 func TestExamplesOfAnUpdate(t *testing.T) {
 	s := rulesJob(t, "sam")
-	p, plan, calc := calculatorOf(t, s)
+	p, plan, calc := supervisedOf(t, s)
 	params := make([]float32, p.Layout.P)
 	p.Layout.InitParams(s.Seed, layout.Range{Hi: p.Layout.P}, params)
 	var losses []float64
@@ -49,7 +49,8 @@ func TestEvaluationIsDue(t *testing.T) {
 		{"not the step", 2, 5, 0, client.Work{Step: 10, Version: 8, Update: 11, First: true}, 8, false},
 		{"there is no version", -1, 5, 0, client.Work{Step: 10, Version: 977, Update: 11, First: true}, 10, true},
 	} {
-		tr := &trainer{evaluated: c.evaluated, calc: &calculator{batch: batch{task: &Task{Spec: &job.Spec{Eval: job.Evaluation{Every: c.every}}}}, plan: &plan.Worker{Terms: protocol.Terms{Staleness: c.staleness}}}}
+		tr := &trainer{evaluated: c.evaluated, rec: &job.Record{Spec: &job.Spec{Eval: job.Evaluation{Every: c.every}}},
+			plan: &plan.Worker{Terms: protocol.Terms{Staleness: c.staleness}}}
 		if made, due := tr.due(&c.work); made != c.made || due != c.due {
 			t.Errorf("%s: after %d updates %v, want %d, %v", c.name, made, due, c.made, c.due)
 		}

@@ -6,8 +6,9 @@ import (
 	"tributary/internal/rng"
 )
 
-// LearnerGradient returns what simulated learners compute: it overwrites g with the gradient at x of
-// a batch that is drawn for the learner and its inner step. It is used by one goroutine.
+// LearnerGradient returns the gradient function of simulated DiLoCo learners. The function draws a batch for the
+// learner and its inner step, overwrites g with the gradient at x, and returns the loss. It is not safe for concurrent
+// use.
 func (t *Task) LearnerGradient() (func(x []float32, learner int, step uint64, g []float32) (loss float64), error) {
 	if t.World != nil {
 		return nil, errors.New("simulated learners draw their batches from a data set: want data, and no world")

@@ -6,17 +6,18 @@ import (
 	"tributary/measure"
 )
 
-// Measure returns what the job reports of its model at params, in the order of
+// Measure evaluates the model with the given parameters and returns the job's metrics, in the order of
 // [job.Spec.Measures].
 func (t *Task) Measure(params []float32) ([]measure.Value, error) {
 	m, c, err := t.newModel(nil)
 	if err != nil {
 		return nil, err
 	}
-	return (&batch{task: t, model: m, criterion: c}).measure(params), nil
+	return (&batch{task: t, model: m, lossAdapter: c}).measure(params), nil
 }
 
-// Outcome is Measure with what is only asked of a model that is done.
+// Outcome returns the metrics of a finished model: those of [Task.Measure] and, for a classifier, the calibration
+// error.
 func (t *Task) Outcome(params []float32) ([]measure.Value, error) {
 	all, err := t.Measure(params)
 	if err != nil || t.World != nil {
@@ -29,7 +30,8 @@ func (t *Task) Outcome(params []float32) ([]measure.Value, error) {
 	return append(all, measure.Calibration.Of(error)), err
 }
 
-// Tried says on what [Task.Measure] tries the model.
+// Tried describes what [Task.Measure] evaluates the model on, such as "360 examples". It is empty for a job without
+// data.
 func (t *Task) Tried() string {
 	if t.World != nil {
 		return t.World.Tried
@@ -46,5 +48,5 @@ func (b *batch) measure(params []float32) []measure.Value {
 	}
 	t := b.task
 	loss, correct := b.model.Eval(params, t.Test.X, t.Test.Y, t.Test.N)
-	return append(t.judge(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss)), t.curvature(params)...)
+	return append(t.problemMeasures(params, measure.Accuracy.Of(float64(correct)/float64(t.Test.N)), measure.TestLoss.Of(loss)), t.curvature(params)...)
 }

@@ -3,23 +3,21 @@ package worker
 import (
 	"cmp"
 	"fmt"
-
-	"tributary/client"
-	"tributary/comm/wire"
 )
 
-// maxMemory is how many numbers the state of a rank has room for.
+// maxMemory is the largest number of float32 values in the state of a rank.
 const maxMemory = 1 << 18
 
-// memory is what an objective remembers of each example. A rank has its own, as a state that
-// goes with what it pushes.
+// memory holds the values that an objective keeps between steps: one per training example, or a queue. Each rank has
+// its own, which it pushes as its state.
 type memory struct {
-	before, after []float32 // of all examples, before this step and after it
-	examples      []int     // of the current batch
+	before, after []float32 // These hold all values before and after the current step.
+	examples      []int     // examples are the indices of the values that the current batch uses.
 	now           []float64
 }
 
-// choose says what a batch sees: the numbers of its examples, or all of a queue of that length.
+// choose selects the values that the next batch uses: those of the given examples, or the whole queue if its length
+// queue is not 0.
 func (m *memory) choose(examples []int, queue int) {
 	if queue == 0 {
 		m.examples = append(m.examples[:0], examples...)
@@ -29,7 +27,7 @@ func (m *memory) choose(examples []int, queue int) {
 	}
 }
 
-// recall is what is remembered of the current batch.
+// recall returns the selected values as they were before the current step.
 func (m *memory) recall() []float64 {
 	m.now = m.now[:0]
 	for _, e := range m.examples {
@@ -38,73 +36,37 @@ func (m *memory) recall() []float64 {
 	return m.now
 }
 
-// note keeps what the objective makes of that.
+// note stores x as the new values of the selected entries.
 func (m *memory) note(x []float64) {
 	for i, e := range m.examples {
 		m.after[e] = float32(x[i])
 	}
 }
 
-// remembers reports whether ranks have a memory of examples.
-func (b *batch) remembers() bool { return b.criterion != nil && b.criterion.loss.Memory != nil }
+// remembers reports whether the objective keeps values between steps.
+func (b *batch) remembers() bool { return b.lossAdapter != nil && b.lossAdapter.loss.Memory != nil }
 
-// keeps is how many numbers a rank keeps from step to step.
-func (b *batch) keeps() int {
+// stateSize returns the number of values that the objective or the gradient estimator keeps for each rank between
+// steps.
+func (b *batch) stateSize() int {
 	switch {
-	case b.rollouts() != nil && !b.task.Spec.IsFederated():
-		return b.rollouts().StateLen()
 	case b.remembers():
-		return cmp.Or(b.criterion.queue(), b.task.Train.N)
+		return cmp.Or(b.lossAdapter.queue(), b.task.Train.N)
 	case b.estimate != nil && b.estimate.State != nil:
 		return b.estimate.State(b.model.Tensors())
 	}
 	return 0
 }
 
-// checkMemory says why the state of a rank has no room for that.
+// checkMemory returns an error if the objective or the gradient estimator keeps more values than fit into the state of
+// a rank.
 func (b *batch) checkMemory() error {
-	n := b.keeps()
+	n := b.stateSize()
 	switch {
 	case n <= maxMemory:
 		return nil
 	case b.remembers():
-		return fmt.Errorf("objective: %s remembers a number of each training example, up to %d, and there are %d: want fewer (data.keep) or another objective", b.criterion.loss.Name, maxMemory, n)
+		return fmt.Errorf("objective: %s remembers a number of each training example, up to %d, and there are %d: want fewer (data.keep) or another objective", b.lossAdapter.loss.Name, maxMemory, n)
 	}
 	return fmt.Errorf("estimate: %s keeps %d numbers for each rank, and there is room for %d: want a smaller model, fewer particles, or directions", b.estimate.Name, n, maxMemory)
-}
-
-// begin is called before a rank computes, and end with what it computed.
-func (c *calculator) begin(rank int) {
-	n := c.keeps()
-	if n == 0 || c.rollouts() != nil {
-		return
-	}
-	before := c.states[rank]
-	if c.estimate != nil {
-		c.estimate.Kept = make([]float32, n)
-		copy(c.estimate.Kept, before)
-		return
-	}
-	m := &c.criterion.memory
-	if m.before = before; m.before == nil {
-		m.before = make([]float32, n)
-		first := float32(c.criterion.loss.Memory(c.criterion.loss.Hyper()))
-		for i := range m.before {
-			m.before[i] = first
-		}
-	}
-	m.after = append([]float32(nil), m.before...)
-}
-
-func (c *calculator) end(con *client.Contribution) {
-	if c.keeps() == 0 {
-		return
-	}
-	after := c.states[con.Rank]
-	if c.estimate != nil {
-		after = c.estimate.Kept
-	} else if c.remembers() {
-		after = c.criterion.memory.after
-	}
-	c.states[con.Rank], con.State = after, wire.Bytes32(after)
 }

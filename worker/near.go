@@ -2,7 +2,7 @@ package worker
 
 import "tributary/train"
 
-// near is a model whose loss is that of a batch near some scores.
+// near is a model whose loss is a surrogate that approximates a batch's loss around fixed scores; see [train.Near].
 type near struct {
 	model  train.Model
 	loss   train.Near
@@ -17,7 +17,7 @@ func newNear(t *Task) (*near, error) {
 	return n, err
 }
 
-// at are the scores of b's examples.
+// at returns the scores of b's examples at the parameters w. They are valid until the next call.
 func (n *near) at(b *batch, w []float32) []float32 {
 	if need := len(b.y) * b.task.Train.Classes; cap(n.scores) < need {
 		n.scores = make([]float32, need)
@@ -32,7 +32,7 @@ func (n *near) hold(b *batch, w []float32, rate float64) (loss float64) {
 	return n.loss.Hold(rate, n.at(b, w), b.y)
 }
 
-// value is the loss at w and, unless g is nil, its gradient.
+// value returns the surrogate loss of b at w. Unless g is nil, it overwrites g with the gradient.
 func (n *near) value(b *batch, w, g []float32) (loss float64) {
 	if g == nil {
 		return n.loss.Value(n.at(b, w), nil, len(b.y))

@@ -61,7 +61,7 @@ func TestDraws(t *testing.T) {
 		},
 	} {
 		s := objectiveJob(t, name, "ranks=3", "data.partition={kind: dirichlet, alpha: 0.5, min_size: 40}")
-		_, _, c := calculatorOf(t, s)
+		_, _, c := supervisedOf(t, s)
 		for rank, part := range c.task.Parts {
 			for update := uint64(1); update < 20; update++ {
 				c.contribution(&client.Work{Step: update - 1, Update: update, Params: make([]float32, c.plan.Layout.P), Roles: []optim.Role{optim.Grad}}, rank)

@@ -10,8 +10,8 @@ import (
 	"tributary/search/landscape"
 )
 
-// Read returns the parameters of the model's layers in a file.
-func (a *Around) Read(path string) ([]float32, error) {
+// Read returns the parameters of the model's layers from the safetensors file at path.
+func (a *LossSurface) Read(path string) ([]float32, error) {
 	l, err := layout.New(a.all, 0)
 	if err != nil {
 		return nil, err
@@ -23,14 +23,14 @@ func (a *Around) Read(path string) ([]float32, error) {
 	return params[:a.size()], nil
 }
 
-// Plane is a landscape's grid with its two directions through a model.
+// Plane is a grid in parameter space: a centre and the two directions along which a loss landscape is drawn.
 type Plane struct {
 	search.Plane
 	Centre, First, Second []float64
 }
 
-// Plane draws the directions through params.
-func (a *Around) Plane(grid search.Plane, params []float32) (*Plane, error) {
+// Plane returns the grid centred on params, with two random directions that are normalized as grid says.
+func (a *LossSurface) Plane(grid search.Plane, params []float32) (*Plane, error) {
 	p := &Plane{grid, make([]float64, len(params)), landscape.Draw(grid.Seed, 1, len(params)), landscape.Draw(grid.Seed, 2, len(params))}
 	for i, x := range params {
 		p.Centre[i] = float64(x)
@@ -46,8 +46,9 @@ func (a *Around) Plane(grid search.Plane, params []float32) (*Plane, error) {
 	return p, nil
 }
 
-// LossAt is the loss at a point of a plane; they count along the first direction, row by row.
-func (a *Around) LossAt(p *Plane, point int) float64 {
+// LossAt returns the loss at a grid point of p. Points are numbered row by row, and a row runs along the first
+// direction.
+func (a *LossSurface) LossAt(p *Plane, point int) float64 {
 	if a.moved == nil {
 		a.moved = make([]float32, len(p.Centre))
 	}
@@ -55,10 +56,10 @@ func (a *Around) LossAt(p *Plane, point int) float64 {
 	return a.Loss(a.moved)
 }
 
-// landscape returns what answers the trials of a search that is one.
+// landscape loads the model that search.landscape names, and returns a function that computes the loss at a grid point.
 func (t *Task) landscape() (func(point int) float64, error) {
 	grid := t.Spec.Search.Landscape
-	a, err := t.Around(grid.Examples)
+	a, err := t.LossSurface(grid.Examples)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 // metaPolicy is the key of a policy's description in the metadata of its model file.
 const metaPolicy = "policy"
 
-// policyRecord is what a model file says of a policy.
+// policyRecord is the description of a policy that is stored in the metadata of its model file.
 type policyRecord struct {
 	Model job.Model        `json:"model"`
 	World world.Config     `json:"world"`
@@ -29,7 +29,8 @@ func describePolicy(s *job.Spec, meta map[string]string) error {
 	return err
 }
 
-// policyJob returns as much of the job that trained a policy as its model file says.
+// policyJob returns a default job with the model, environment, objective and seed that meta, the metadata of the policy
+// file at path, records.
 func policyJob(path string, meta map[string]string) (*job.Spec, error) {
 	if meta[metaPolicy] == "" {
 		return nil, fmt.Errorf("%s is no policy: want the model of a job with a world; ps predict applies models of data", path)
@@ -43,8 +44,8 @@ func policyJob(path string, meta map[string]string) (*job.Spec, error) {
 	return s, nil
 }
 
-// continuesPolicy checks that the policy in a file fits a job's world. It reports whether the
-// job has its objective too, and so takes over its critics.
+// continuesPolicy returns an error if the policy in a model file does not fit the job's environment. It reports whether
+// the job also has the policy's objective, and therefore reuses its critics.
 func continuesPolicy(s *job.Spec, path string, meta map[string]string) (bool, error) {
 	if !s.HasWorld() || meta[metaPolicy] == "" {
 		return false, nil
@@ -65,18 +66,19 @@ func continuesPolicy(s *job.Spec, path string, meta map[string]string) (bool, er
 	return before.Loss.Rule == s.Loss.Rule && reflect.DeepEqual(was.Own(), now.Own()), nil
 }
 
-// Policy is a trained model in its world. It is used by one goroutine.
+// Policy is a trained policy together with its environment. It is used by one goroutine.
 type Policy struct {
-	Name     string // of the world
+	Name     string // Name is the name of the environment.
 	World    world.World
 	Models   *world.Models
 	rollouts *rollouts
 }
 
-// Err says why what the world has made of the models is void.
+// Err returns the error that occurred while the environment used the policy, if any. Its results are invalid then.
 func (p *Policy) Err() error { return p.rollouts.err }
 
-// OpenPolicy reads the model file of a job with a world. change may alter the world's settings.
+// OpenPolicy loads a policy from the model file of a job with an environment. It calls change first, which may alter
+// the environment's settings but not its name.
 func OpenPolicy(path string, change func(*job.Spec) error) (*Policy, error) {
 	meta, err := checkpoint.ReadMetadata(path)
 	if err != nil {

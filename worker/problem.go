@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"tributary/client"
 	"tributary/dataset"
 	"tributary/layout"
 	"tributary/measure"
@@ -14,10 +13,10 @@ import (
 	"tributary/optim"
 )
 
-// What the worker does for objectives that are games, graphs or decisions: [objective.Problem].
+// This file supports objectives that are games, causal graphs or decision problems; see [objective.Problem].
 
 // Sees implements [train.Featured].
-func (c *criterion) Sees(width int) bool {
+func (c *lossAdapter) Sees(width int) bool {
 	if !c.loss.Problem.Features {
 		return false
 	}
@@ -30,29 +29,26 @@ func (c *criterion) Sees(width int) bool {
 	return true
 }
 
-// stage is how far the job is at work.
-func (c *calculator) stage(work *client.Work) objective.Stage {
-	return objective.Stage{Update: work.Update, Updates: c.task.Spec.Steps, Probe: c.plan.Rule.Probes && work.Phase == 0}
-}
-
-// compete turns the field of the current batch into the direction that the rule asks for, if any.
-func (c *calculator) compete(params, field []float32) {
+// compete replaces field, the players' gradients at params, with the competitive direction that the update rule asks
+// for. It does nothing for other rules.
+func (c *gradientSource) compete(params, field []float32) {
 	if c.plan.Rule.Compete == (optim.Competition{}) {
 		return
 	}
 	ts := c.model.Tensors()
-	rival := slices.IndexFunc(ts, func(t layout.Tensor) bool { return strings.HasPrefix(t.Name, ownPrefix+c.criterion.loss.Rival) })
+	rival := slices.IndexFunc(ts, func(t layout.Tensor) bool { return strings.HasPrefix(t.Name, ownPrefix+c.lossAdapter.loss.Rival) })
 	optim.Compete(c.plan.Rule.Compete, field, ts[rival].Offset, func(v, out []float32) { c.hvp(params, v, out) })
 }
 
-// mostColumns bounds a graph, whose formulas hold some matrices of all pairs.
+// mostColumns limits the number of variables in a causal graph, whose formulas hold matrices over all pairs.
 const mostColumns = 2000
 
-// checkProblem says what is wrong with the objective's tensors.
+// checkProblem returns an error if the data or the update rule do not suit the objective, whose own tensors are given,
+// or if eval.curvature cannot be measured.
 func (t *Task) checkProblem(tensors []layout.Tensor) error {
-	p, name := t.Spec.Problem(), t.Spec.Loss.Rule
+	p, name := t.problem, t.Spec.Loss.Rule
 	if t.Spec.Eval.Curvature {
-		if _, err := t.Around(1); err != nil {
+		if _, err := t.LossSurface(1); err != nil {
 			return fmt.Errorf("eval.curvature: %w", err)
 		}
 	}
@@ -75,17 +71,18 @@ func (t *Task) checkProblem(tensors []layout.Tensor) error {
 	return err
 }
 
-// judgedExamples bound the batch that an objective judges a model by.
-const judgedExamples = 1000
+// evalExamples limits the size of the batch on which an objective computes its own metrics.
+const evalExamples = 1000
 
-// look takes the objective at params, of examples spread over d, and returns its gradient.
+// look computes the objective's gradient at params on examples spread evenly over d. It also returns the batch, from
+// which the objective's metrics can be read.
 func (t *Task) look(d *dataset.Examples, params []float32) (b batch, grad []float32, err error) {
 	on, set := *t, *t.Set
 	on.Set, set.Train = &set, d
-	if b.model, b.criterion, err = on.newModel(nil); err != nil {
+	if b.model, b.lossAdapter, err = on.newModel(nil); err != nil {
 		return b, nil, err
 	}
-	examples := make([]int, min(d.N, judgedExamples))
+	examples := make([]int, min(d.N, evalExamples))
 	for i := range examples {
 		examples[i] = i * d.N / len(examples)
 	}
@@ -95,24 +92,24 @@ func (t *Task) look(d *dataset.Examples, params []float32) (b batch, grad []floa
 	return b, grad, nil
 }
 
-// judge returns the job's measures, given those of its model as a classifier. A game is measured
-// on the examples that it is played on.
-func (t *Task) judge(params []float32, all ...measure.Value) []measure.Value {
-	p, on := t.Spec.Problem(), t.Test
+// problemMeasures returns the job's metrics at params: all, the classification metrics, replaced or extended by those
+// that the objective defines. A game is evaluated on its training examples.
+func (t *Task) problemMeasures(params []float32, all ...measure.Value) []measure.Value {
+	p, on := t.problem, t.Test
 	if p.Game {
 		on = t.Train
 	} else if p.Judge == nil {
 		return all
 	}
 	b, field, err := t.look(on, params)
-	if err != nil { // it was made with the task
+	if err != nil { // This cannot happen: TaskOn has created the same model.
 		return all
 	}
 	if p.Alone || p.Judge != nil {
 		all = nil
 	}
 	if p.Judge != nil {
-		for i, x := range b.criterion.loss.Judged() {
+		for i, x := range b.lossAdapter.loss.Judged() {
 			all = append(all, p.Measures[i].Of(x))
 		}
 	}
@@ -122,7 +119,8 @@ func (t *Task) judge(params []float32, all ...measure.Value) []measure.Value {
 	return all
 }
 
-// residual is [objective.Residual].
+// residual returns how far a game at params is from an equilibrium, given the players' gradients field; see
+// [objective.Residual].
 func (t *Task) residual(tensors []layout.Tensor, params, field []float32) (length float64) {
 	tensors, err := t.Spec.Optimizer.Assign(tensors)
 	if err != nil {
@@ -135,14 +133,14 @@ func (t *Task) residual(tensors []layout.Tensor, params, field []float32) (lengt
 	return length
 }
 
-// Graph returns the effects between the columns of the data that an objective such as cosmo has
-// found at params.
+// Graph returns the edges of the causal graph between the data's columns that the parameters of a graph objective
+// represent.
 func (t *Task) Graph(params []float32) (edges []dataset.Effect, err error) {
 	b, _, err := t.look(t.Test, params)
 	if err != nil {
 		return nil, err
 	}
-	for i, by := range b.criterion.loss.Effects() {
+	for i, by := range b.lossAdapter.loss.Effects() {
 		if from, to := i/t.Test.Dim, i%t.Test.Dim; by != 0 && from != to {
 			edges = append(edges, dataset.Effect{From: from, To: to, By: by})
 		}
@@ -150,9 +148,10 @@ func (t *Task) Graph(params []float32) (edges []dataset.Effect, err error) {
 	return edges, nil
 }
 
-// checkGraph refuses columns of words: their features exclude each other, which would show as effects.
+// checkGraph returns an error if a graph objective would get a categorical column. Its one-hot features exclude each
+// other, which would appear as causal effects.
 func (t *Task) checkGraph() error {
-	if t.Spec.Problem().Graph == nil || t.Schema == nil {
+	if t.problem.Graph == nil || t.Schema == nil {
 		return nil
 	}
 	for _, c := range t.Schema.Columns {

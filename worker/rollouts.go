@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"tributary/client"
 	"tributary/comm/wire"
 	"tributary/dataset"
 	"tributary/job"
@@ -20,7 +19,8 @@ import (
 	"tributary/world"
 )
 
-// worldSet stands for the data of a job with a world: it has their shape and no examples.
+// worldSet returns a placeholder data set for a job with an environment. It has the input and output sizes, and no
+// examples.
 func worldSet(s *job.Spec) (*dataset.Set, error) {
 	source, err := s.NewSource()
 	if err != nil {
@@ -30,14 +30,14 @@ func worldSet(s *job.Spec) (*dataset.Set, error) {
 	return &dataset.Set{Train: &shape, Test: &dataset.Examples{}, Summary: &dataset.Summary{}}, nil
 }
 
-// worldTask is [TaskOn] for a job with a world.
+// worldTask creates the task of a job with an environment, and reads the stored transitions if the job names a file.
 func worldTask(s *job.Spec) (*Task, error) {
 	t, _, err := shapeTask(s)
 	if err != nil {
 		return nil, err
 	}
-	if s.IsFederated() { // every client has the units of a rollout
-		t.Parts = slices.Repeat([][]int{make([]int, t.World.Units)}, s.Federated.Clients)
+	if clients := s.Federated.Clients; clients > 0 { // every client has the units of a rollout
+		t.Parts = slices.Repeat([][]int{make([]int, t.World.Units)}, clients)
 	}
 	if s.World.Stored == "" {
 		return t, nil
@@ -57,13 +57,14 @@ func worldTask(s *job.Spec) (*Task, error) {
 	return t, nil
 }
 
-// shapeTask is the part of worldTask that reads no file, with the layout of the model.
+// shapeTask creates the task of a job with an environment without reading any file. It also returns the model's layout.
 func shapeTask(s *job.Spec) (*Task, *layout.Layout, error) {
 	set, err := worldSet(s)
 	if err != nil {
 		return nil, nil, err
 	}
 	t := &Task{Spec: s, Set: set, model: modelSpec(&s.Model)}
+	t.newLoss = (*Task).rolloutLossAdapter
 	m, c, err := t.newModel(nil)
 	if err != nil {
 		return nil, nil, err
@@ -72,19 +73,19 @@ func shapeTask(s *job.Spec) (*Task, *layout.Layout, error) {
 	t.World = c.rollouts.Spec()
 	t.initial = sync.OnceValues(func() ([]float32, error) {
 		given, unread := fromFile(s, l)
-		w, err := t.first(l, given)
+		w, err := t.completeInitial(l, given)
 		return w, errors.Join(unread, err)
 	})
 	return t, l, err
 }
 
-// policy is the model at some parameters, as a world sees it.
+// policy presents the model with one set of parameters to an environment, as a [world.Model].
 type policy struct {
-	layers          train.Model // without the objective's tensors
+	layers          train.Model // layers is the model without the objective's tensors.
 	inputs, outputs int
-	own             int // where those begin
+	own             int // own is the offset of the objective's tensors in params.
 	params, scores  []float32
-	initial         func() []float32 // stands in for params that are nil
+	initial         func() []float32 // initial supplies the parameters while params is nil.
 }
 
 func (p *policy) parameters() []float32 {
@@ -105,10 +106,11 @@ func (p *policy) Scores(x []float32) []float32 {
 // Own implements [world.Model].
 func (p *policy) Own() []float32 { return p.parameters()[p.own:] }
 
-// steady is a policy that seldom moves. It does not score the same rows twice in succession.
+// steady is a policy whose parameters seldom change. It reuses its last scores if the inputs and parameters are the
+// same.
 type steady struct {
 	policy
-	x, at []float32 // rows and parameters that scores are of
+	x, at []float32 // x and at are the inputs and parameters of the cached scores.
 }
 
 // Scores implements [world.Model].
@@ -121,14 +123,14 @@ func (s *steady) Scores(x []float32) []float32 {
 	return s.scores
 }
 
-// rollouts are the source of batches in a job with a world.
+// rollouts samples the batches of a job with an environment, using the current, initial and reference policies.
 type rollouts struct {
 	*world.Source
 	now, start policy
 	reference  steady
 	models     world.Models
-	stays      bool  // the shadow is the start
-	err        error // why a rollout could not be sampled
+	stays      bool  // stays is true if the shadow always equals the initial parameters.
+	err        error // err is the first error that occurred while sampling.
 }
 
 func (t *Task) newRollouts() (*rollouts, error) {
@@ -148,7 +150,7 @@ func (t *Task) newRollouts() (*rollouts, error) {
 		source.Store(t.stored)
 	}
 	r := &rollouts{Source: source, stays: t.Spec.Shadow() == optim.ShadowSpec{Reference: true}}
-	p.initial = func() []float32 { // late, because most worlds never ask, and model.init may be elsewhere
+	p.initial = func() []float32 { // Load lazily: most environments never ask, and model.init may be on another machine.
 		w, err := t.initial()
 		r.err = cmp.Or(r.err, err)
 		return w
@@ -158,7 +160,8 @@ func (t *Task) newRollouts() (*rollouts, error) {
 	return r, nil
 }
 
-// at returns the models at params. Without a shadow the reference is the start.
+// at sets the current policy to params and the reference policy to shadow, and returns the policies. If shadow is nil,
+// the reference has the initial parameters.
 func (r *rollouts) at(params, shadow []float32) *world.Models {
 	if r.now.params, r.reference.params = params, shadow; r.stays && shadow != nil {
 		r.start.params = shadow
@@ -166,7 +169,8 @@ func (r *rollouts) at(params, shadow []float32) *world.Models {
 	return &r.models
 }
 
-// advance returns a state that holds the rollout of a moment: the given one if it does.
+// advance returns a state that holds rollout at.Number. It returns the given state if that holds it already, and
+// otherwise samples the rollout with params.
 func (r *rollouts) advance(state world.State, params, shadow []float32, at world.Moment) world.State {
 	models := r.at(params, shadow)
 	if state.Holds(at.Number) {
@@ -177,27 +181,28 @@ func (r *rollouts) advance(state world.State, params, shadow []float32, at world
 	return state
 }
 
-// worldCriterion is the job's objective over the columns of its world.
-func (t *Task) worldCriterion() (*criterion, error) {
+// rolloutLossAdapter creates the loss for the job's objective, with columns that come from rollouts of its environment.
+func (t *Task) rolloutLossAdapter() (*lossAdapter, error) {
 	r, err := t.newRollouts()
 	if err != nil {
 		return nil, err
 	}
 	l := r.Loss()
-	c := &criterion{loss: l, classes: r.Outputs(), by: []string{objective.Scores}, copies: []int{1}, forms: 1, rollouts: r, tensors: r.Own()}
+	c := &lossAdapter{loss: l, classes: r.Outputs(), by: []string{objective.Scores}, copies: []int{1}, forms: 1, rollouts: r, tensors: r.Own()}
 	c.name()
 	return c, nil
 }
 
-// rollouts is nil in a job with data.
+// rollouts returns the batch's rollout sampler, or nil if the job trains on a data set.
 func (b *batch) rollouts() *rollouts {
-	if b.criterion == nil {
+	if b.lossAdapter == nil {
 		return nil
 	}
-	return b.criterion.rollouts
+	return b.lossAdapter.rollouts
 }
 
-// Err says why the last batch could not be sampled; what was computed of it is void.
+// Err returns the error that occurred while sampling from the environment, if any. Results computed since then are
+// invalid.
 func (b *batch) Err() error {
 	if r := b.rollouts(); r != nil {
 		return r.err
@@ -205,29 +210,11 @@ func (b *batch) Err() error {
 	return nil
 }
 
-// sample makes batch number at.Reuse of a rollout, of n units, the current one.
+// sample loads batch number at.Reuse of the rollout in state. The batch has n units and belongs to the rank or client
+// whose.
 func (b *batch) sample(state world.State, whose, n int, at objective.Moment) {
 	x := b.rollouts().Draw(state, whose, at.Reuse, n)
 	b.room(len(x) / b.task.Train.Dim)
 	copy(b.x, x)
-	b.criterion.loss.At(at)
-}
-
-// roll makes a rank's next batch the current one, from a new rollout if one is due.
-func (c *calculator) roll(work *client.Work, rank int) {
-	r, s := c.rollouts(), c.task.Spec
-	lasts := uint64(s.World.Epochs * r.Spec().Units / s.Batch) // updates
-	number, reuse := (work.Update-1)/lasts, (work.Update-1)%lasts
-	c.states[rank] = r.advance(c.states[rank], work.Params, c.shadow, world.Moment{Rank: rank, Number: number, Version: work.Version})
-	at := c.moment(number, uint64(rank), work.Update)
-	at.Reuse, at.Last, at.Progress = int(reuse), reuse == lasts-1, float64(number*lasts)/float64(s.Steps)
-	c.sample(c.states[rank], rank, s.Batch, at)
-}
-
-// failure says why what was computed last is void.
-func (c *calculator) failure() error {
-	if c.rounds != nil {
-		return c.rounds.clients.Err()
-	}
-	return c.Err()
+	b.lossAdapter.loss.At(at)
 }

@@ -7,12 +7,14 @@ import (
 	"tributary/world"
 )
 
-// roll samples a client's rollout for a round. Its games start anew, so it needs no state.
+// roll samples a client's rollout for a round with params. Its episodes restart in every round, so it needs no stored
+// state.
 func (c *Clients) roll(client int, round uint64, params []float32) {
 	c.rollout = c.rollouts().advance(nil, params, c.shadow, world.Moment{Rank: client, Number: round - 1, Version: round - 1})
 }
 
-// sampled makes the n units from place lo of the current epoch the batch.
+// sampled loads n units of the client's rollout, from position lo of the current epoch. part selects a part of the
+// objective's formula; empty means all of it.
 func (c *Clients) sampled(lo, n int, part string) {
 	units := c.task.World.Units
 	at := c.moment(c.now.round-1, uint64(c.now.client), c.now.round, uint64(c.now.epoch), uint64(lo))
@@ -22,16 +24,16 @@ func (c *Clients) sampled(lo, n int, part string) {
 	c.sample(c.rollout, c.now.client, n, at)
 }
 
-// addStep adds to a client's update the step that its objective takes itself, if there is one.
+// addStep adds to r.Delta the parameter step that the objective computes itself, for objectives that define one.
 func (c *Clients) addStep(r *fedopt.Round[float32]) {
-	if l := c.criterion.loss; l.Policy.Step != nil {
+	if l := c.lossAdapter.loss; l.Policy.Step != nil {
 		for i, x := range l.Policy.Step(l.Hyper(), surface{c, r.X}) {
 			r.Delta[i] += float32(x)
 		}
 	}
 }
 
-// surface is the objective over a client's whole rollout, around params.
+// surface provides gradients and Hessian-vector products of the objective over a client's whole rollout, near params.
 type surface struct {
 	clients *Clients
 	params  []float32
@@ -54,7 +56,8 @@ func (s surface) HVP(part string, v []float64) []float64 {
 	return s.of(part, func(out []float32) { s.clients.hvp(s.params, along, out) })
 }
 
-// of returns the vector that f computes for a part of the formula.
+// of loads the whole rollout for the named part of the formula, calls f, and returns the vector that f wrote as
+// float64.
 func (s surface) of(part string, f func(out []float32)) []float64 {
 	s.clients.sampled(0, s.clients.task.World.Units, part)
 	out, wide := make([]float32, len(s.params)), make([]float64, len(s.params))

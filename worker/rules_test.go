@@ -75,8 +75,8 @@ func someTeacher(t *testing.T, s *job.Spec) string {
 	return path
 }
 
-// calculatorOf is what a worker of the job computes with.
-func calculatorOf(t *testing.T, s *job.Spec) (*plan.Pipeline, *plan.Worker, *calculator) {
+// supervisedOf is what a worker of the job computes with.
+func supervisedOf(t *testing.T, s *job.Spec) (*plan.Pipeline, *plan.Worker, *supervisedWorkload) {
 	t.Helper()
 	task, err := NewTask(s)
 	if err != nil {
@@ -91,23 +91,29 @@ func calculatorOf(t *testing.T, s *job.Spec) (*plan.Pipeline, *plan.Worker, *cal
 		t.Fatal(err)
 	}
 	plan := p.Worker()
-	calc, err := newCalculator(task, plan, func(int, optim.Role) []float32 { return make([]float32, plan.Layout.P) })
+	calc, err := newSupervisedWorkload(task, plan, func(int, optim.Role) []float32 { return make([]float32, plan.Layout.P) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p, plan, calc
 }
 
+// contribution is Contribute, which never fails in this workload.
+func (c *supervisedWorkload) contribution(work *client.Work, rank int) client.Contribution {
+	con, _ := c.Contribute(context.Background(), work, rank)
+	return con
+}
+
 // plain trains the job in one loop, without servers: what the rules' runner
 // makes of what the ranks compute.
 func plain(t *testing.T, s *job.Spec) []float32 {
 	t.Helper()
-	p, plan, calc := calculatorOf(t, s)
+	p, plan, calc := supervisedOf(t, s)
 	w := make([]float32, p.Layout.P)
 	p.Layout.InitParams(s.Seed, layout.Range{Hi: p.Layout.P}, w)
 	if initFile(s) != "" {
 		var err error
-		if w, err = calc.task.First(p.Layout); err != nil {
+		if w, err = calc.task.InitialParams(p.Layout); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -126,7 +132,7 @@ func plain(t *testing.T, s *job.Spec) []float32 {
 }
 
 // combine is what all ranks push in a step, combined in rank order.
-func combine(t *testing.T, p *plan.Pipeline, calc *calculator, work *client.Work) optim.Input[float32] {
+func combine(t *testing.T, p *plan.Pipeline, calc *supervisedWorkload, work *client.Work) optim.Input[float32] {
 	var cs []client.Contribution
 	var ms []aggregate.Meta
 	for rank := range p.Ranks {

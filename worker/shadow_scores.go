@@ -7,9 +7,9 @@ import (
 	"tributary/world"
 )
 
-// scoreShadow gives an objective of data that has a shadow its scores of the current batch.
+// scoreShadow computes the shadow model's scores of the current batch, if the objective uses a shadow and no views.
 func (b *batch) scoreShadow() {
-	c, n := b.criterion, b.examples()
+	c, n := b.lossAdapter, b.examples()
 	if c.loss.Shadow == nil || c.viewers != nil || b.shadow == nil {
 		return
 	}
@@ -17,8 +17,8 @@ func (b *batch) scoreShadow() {
 	b.model.Scores(b.shadow, b.x[:n*b.task.Train.Dim], n, c.ofShadow)
 }
 
-// putShadow makes them a column.
-func (c *criterion) putShadow() {
+// putShadow passes the shadow model's scores of the current batch to the objective, if there are any.
+func (c *lossAdapter) putShadow() {
 	if b := c.loss.Batch(); c.ofShadow != nil {
 		b.Put(objective.Target+"logits", world.Matrix(b.Tape(), c.classes, c.ofShadow))
 	}

@@ -8,10 +8,10 @@ import (
 	"tributary/comm/wire"
 )
 
-// states are the vectors that clients of rounds, or ranks, keep from step to step.
+// states maps a rank, or a client in a federated job, to the vector that it keeps between steps.
 type states map[int][]float32
 
-// load fetches those of the ranks that another worker served before, n numbers each.
+// load fetches the stored states of the ranks that work newly assigns to this worker. Each state has n values.
 func (s states) load(ctx context.Context, w *client.Worker, work *client.Work, n int) error {
 	for _, rank := range work.Gained {
 		client := work.Client(rank)
@@ -23,7 +23,7 @@ func (s states) load(ctx context.Context, w *client.Worker, work *client.Work, n
 		if err != nil {
 			return err
 		}
-		if len(b) == 0 { // no step of it has counted yet
+		if len(b) == 0 { // None of its contributions has been applied yet.
 			continue
 		}
 		if len(b) != 4*n {

@@ -5,20 +5,20 @@ import (
 	"tributary/train"
 )
 
-// streams says which examples each rank sees: its part of all of them, dealt out anew in
-// every epoch, or those that are the rank's own (data.partition).
+// streams selects the training examples of each rank: its share of all examples, reshuffled in every epoch, or its own
+// partition if the job sets data.partition.
 type streams struct {
-	ranks int // that see different examples: one if all see the same
+	ranks int // ranks is the number of distinct streams; it is 1 if all ranks use the same examples.
 	all   *train.Sampler
-	parts [][]int          // of each rank; nil unless they have their own
-	mine  []*train.Sampler // of each part
+	parts [][]int          // parts holds each rank's partition, or is nil.
+	mine  []*train.Sampler // mine has a sampler for each partition.
 }
 
 func newStreams(t *Task, ranks int) *streams {
 	if t.World != nil {
 		return nil
 	}
-	if !t.Spec.Estimate.IsZero() { // which compares losses of the same examples
+	if !t.Spec.Estimate.IsZero() { // An estimate compares losses of the same examples.
 		ranks = 1
 	}
 	s := &streams{ranks: ranks, all: train.NewSampler(t.Train.N, ranks, t.Spec.Seed)}
@@ -32,7 +32,7 @@ func newStreams(t *Task, ranks int) *streams {
 	return s
 }
 
-// batch appends to dst the n examples of a rank at a step.
+// batch appends to dst the indices of the n examples that a rank uses in a step.
 func (s *streams) batch(dst []int, rank int, step uint64, n int) []int {
 	if s.parts == nil {
 		dst, _ = s.all.Batch(dst, rank%s.ranks, step, n)
@@ -46,7 +46,7 @@ func (s *streams) batch(dst []int, rank int, step uint64, n int) []int {
 	return dst
 }
 
-// own are the examples of a rank; nil if it has none of its own.
+// own returns the indices of the examples in a rank's partition, or nil if the data are not partitioned.
 func (s *streams) own(rank int) []int {
 	if s.parts == nil {
 		return nil
@@ -54,7 +54,8 @@ func (s *streams) own(rank int) []int {
 	return s.parts[rank]
 }
 
-// share is all that a rank stands for, and its length over the mean one.
+// share returns the examples that a rank covers in a gradient over the whole data set, and their number divided by the
+// mean number per rank.
 func (s *streams) share(rank int) (examples []int, weight float64) {
 	if s.parts == nil {
 		return s.all.Share(nil, rank%s.ranks), s.all.ShareWeight(rank % s.ranks)

@@ -19,8 +19,7 @@ type teacher struct {
 	scores      []float32
 }
 
-// CheckTeacher says why the job's teacher cannot be read here. A job that has
-// none needs none.
+// CheckTeacher returns an error if the job distils a teacher model that cannot be read on this machine.
 func (t *Task) CheckTeacher() error {
 	if t.Spec.Distill.Teacher == "" {
 		return nil
@@ -49,8 +48,8 @@ func newTeacher(task *Task) (*teacher, error) {
 	return &teacher{model: m, params: params, temperature: d.Temperature, weight: float32(d.Weight)}, nil
 }
 
-// gradient is that of the distillation loss on c's current batch.
-func (t *teacher) gradient(c *calculator, params []float32, out []float32) {
+// gradient overwrites out with the weighted gradient at params of the distillation loss on the batch c.
+func (t *teacher) gradient(c *batch, params, out []float32) {
 	n := c.examples()
 	x := c.x[:n*c.task.Train.Dim]
 	if need := n * c.task.Train.Classes; len(t.scores) != need {

@@ -7,8 +7,7 @@ import (
 	"tributary/train"
 )
 
-// upsample returns the set with those training examples once more that the model in a file
-// has not learned: [train.Hard].
+// upsample returns set with a second copy of each training example that the model in file finds hard; see [train.Hard].
 func upsample(set *dataset.Set, file string) (*dataset.Set, error) {
 	c, err := OpenClassifier(file)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"tributary/optim"
 )
 
-// Warnings are the likely mistakes around the objective and the columns of the data. They are
-// no errors, since such jobs have always run.
+// Warnings returns messages about likely mistakes in the objective and the data's columns. They are not errors, because
+// earlier releases ran such jobs.
 func (t *Task) Warnings() (all []string) {
 	d, _ := objective.Lookup(t.Spec.Loss.Rule)
 	if o := &t.Spec.Optimizer; d.Signed {

@@ -15,12 +15,12 @@ import (
 func TestPlantedFaults(t *testing.T) {
 	for _, f := range []struct{ name, file, old, planted, test string }{
 		{"a batch by rank", "streams.go", "\t\tranks = 1\n", "", "TestCoordinatesJoin"},
-		{"an answer in the next row", "search.go", "row.Write(", "row.Number = (row.Number + 1) % c.Trials; row.Write(", "TestSearch/random"},
-		{"questions from an older table", "search.go", "table := c.Table(work.Params)",
+		{"an answer in the next row", "workload_trial.go", "row.Write(", "row.Number = (row.Number + 1) % c.Trials; row.Write(", "TestSearch/random"},
+		{"questions from an older table", "workload_trial.go", "table := c.Table(work.Params)",
 			"old := make([]float32, len(out)); for i, x := range work.Params { if i%c.Trials < first-c.Parallel { old[i] = x } }; table := c.Table(old)", "TestSearch/config"},
 		{"players in turn", "gradient.go", "c.compete(params, out)",
-			"first := out[0]; c.grad([]float32{params[0] - float32(c.rate(update))*first, params[1]}, out); out[0] = first", "TestPlayersMoveAtOnce"},
-		{"a trial sees what is held out", "search.go", "on := t.ForTrials()", "on := t.ForTrials(); on.Train = t.Train", "TestSearch/random"},
+			"lr, _ := c.task.Spec.BaseLR(); first := out[0]; c.grad([]float32{params[0] - float32(lr)*first, params[1]}, out); out[0] = first", "TestPlayersMoveAtOnce"},
+		{"a trial sees what is held out", "workload_trial.go", "on := t.ForTrials()", "on := t.ForTrials(); on.Train = t.Train", "TestSearch/random"},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			path, _ := filepath.Abs("../../worker/" + f.file)

@@ -19,21 +19,23 @@ import (
 	"tributary/search"
 )
 
-// searcher answers the questions of a search: each rank runs a trial per step and pushes what
-// came out. What it asks follows from the seed and the table alone, so that any worker can
-// serve any rank. It is used by one goroutine.
-type searcher struct {
+// trialWorkload runs a hyperparameter search. Each rank runs one trial per step and pushes the result as a row of the
+// results table. The settings depend only on the seed and the table.
+type trialWorkload struct {
 	spec   *job.Spec
 	try    func(ctx context.Context, number int, settings []float32) (map[string]float64, error)
 	buffer func(rank int, role optim.Role) []float32
 	log    *slog.Logger
 
-	step  uint64 // that the questions are of; 0: none yet
+	step  uint64 // step is the update for which asked holds the settings of each rank, or 0.
 	asked [][]float32
 }
 
-func newSearcher(t *Task, buffer func(int, optim.Role) []float32) (*searcher, error) {
-	s := &searcher{spec: t.Spec, buffer: buffer, log: slog.New(slog.DiscardHandler)}
+func newTrialWorkload(t *Task, buffer bufferFunc, log *slog.Logger) (*trialWorkload, error) {
+	if _, err := newBatch(t); err != nil { // Report once what would make every trial fail.
+		return nil, err
+	}
+	s := &trialWorkload{spec: t.Spec, buffer: buffer, log: log}
 	if t.Spec.Search.Landscape.IsZero() {
 		on := t.ForTrials()
 		s.try = func(ctx context.Context, number int, settings []float32) (map[string]float64, error) {
@@ -51,8 +53,8 @@ func newSearcher(t *Task, buffer func(int, optim.Role) []float32) (*searcher, er
 	return s, err
 }
 
-// ForTrials is what the trials of a search train and are judged on. A world needs no part held
-// out: it is measured in new episodes.
+// ForTrials returns the data on which the trials of a search train and are evaluated; its test set is held out from the
+// training examples. A job with an environment needs no holdout, since it is evaluated on new episodes.
 func (t *Task) ForTrials() *dataset.Set {
 	if t.World != nil {
 		return t.Set
@@ -60,8 +62,9 @@ func (t *Task) ForTrials() *dataset.Set {
 	return t.HoldOut(t.Spec.Search.Holdout, t.Spec.Seed)
 }
 
-// contribution runs the trial of a rank. It fails only if ctx ends.
-func (s *searcher) contribution(ctx context.Context, work *client.Work, rank int) (con client.Contribution, err error) {
+// Contribute implements [workload]. It runs the rank's trial. A failed trial is recorded in its row and is not an
+// error.
+func (s *trialWorkload) Contribute(ctx context.Context, work *client.Work, rank int) (con client.Contribution, err error) {
 	c, out := s.spec.Rows(), s.buffer(rank, optim.Grad)
 	clear(out)
 	con = client.Contribution{Rank: rank, Step: work.Step, Version: work.Version, Examples: 1, Grad: out}
@@ -88,7 +91,7 @@ func (s *searcher) contribution(ctx context.Context, work *client.Work, rank int
 	return con, nil
 }
 
-// FaultOf sorts the errors of [Try].
+// FaultOf classifies an error of [Try] as the fault to record in the results table.
 func FaultOf(err error) search.Fault {
 	var refused job.Problems
 	switch {
@@ -102,19 +105,19 @@ func FaultOf(err error) search.Fault {
 	return search.Broken
 }
 
-// trialOf is the task of a trial.
+// trialOf creates the task for the trial of search s with the given number and settings, on the data on.
 func trialOf(s *job.Spec, on *dataset.Set, number int, settings []float32) (*Task, error) {
 	spec, err := jobfile.Trial(s, settings)
 	if err != nil {
 		return nil, err
 	}
 	spec.Seed = s.Search.Seed(s.Seed, number)
-	spec.Eval.Every = 0 // only the end counts
+	spec.Eval.Every = 0 // Only the final model is evaluated.
 	return TaskOn(spec, on)
 }
 
-// WhyFailed is the reason why a trial of the task's search failed, on one line. A table has only
-// numbers, so it is found again from the settings.
+// WhyFailed returns a one-line reason why the trial in row r failed, or "" if it did not. The table holds only numbers,
+// so the reason is reconstructed from the trial's settings.
 func (t *Task) WhyFailed(r *search.Row) string {
 	switch r.Fault {
 	case search.Fine:
@@ -136,15 +139,15 @@ func (t *Task) WhyFailed(r *search.Row) string {
 	return strings.ReplaceAll(err.Error(), "\n", "; ")
 }
 
-// Try runs trial number of the job that a search asks about with the given settings, on a set whose test part
-// the trial does not see, and measures it there.
+// Try runs the trial of search s with the given number and settings. It trains on the training set of on, and returns
+// the metrics on its test set by the names under which searches minimize them.
 func Try(ctx context.Context, s *job.Spec, on *dataset.Set, number int, settings []float32) (map[string]float64, error) {
 	task, err := trialOf(s, on, number, settings)
 	if err != nil {
 		return nil, err
 	}
 	begin, m := time.Now(), map[string]float64{}
-	params, err := task.Alone(ctx, func(e Evaluated) error {
+	params, err := task.RunLocal(ctx, func(e Evaluated) error {
 		for _, v := range e.Measures {
 			if m[job.Minimised(v.Measure)] = v.Value; v.Better == measure.Higher {
 				m[job.Minimised(v.Measure)] = -v.Value
@@ -157,9 +160,9 @@ func Try(ctx context.Context, s *job.Spec, on *dataset.Set, number int, settings
 	return m, err
 }
 
-// tensors are what servers keep of the job: those of its model or, of a search, the table.
+// tensors returns the tensors that servers keep for the job: the model's parameters, or the results table of a search.
 func (t *Task) tensors() ([]layout.Tensor, error) {
-	if t.Spec.IsSearch() {
+	if t.Spec.Kind() == job.KindSearch {
 		l, err := layout.New(t.Spec.Rows().Tensors(), 0)
 		if err != nil {
 			return nil, err
@@ -173,23 +176,24 @@ func (t *Task) tensors() ([]layout.Tensor, error) {
 	return m.Tensors(), nil
 }
 
-// report tells the job how good the best trial is until now.
-func (s *searcher) report(ctx context.Context, w *client.Worker, made uint64, params []float32) {
-	best, _ := s.spec.Rows().Table(params).Best(s.spec.Seed)
+// Prepare implements [workload]. A trial needs only the table, which is the job's parameters.
+func (s *trialWorkload) Prepare(context.Context, *client.Worker, *client.Work) error { return nil }
+
+// Evaluate implements [workload]. It returns the metrics of the best trial in the table, if there is one.
+func (s *trialWorkload) Evaluate(_ uint64, table []float32) []measure.Value {
+	best, _ := s.spec.Rows().Table(table).Best(s.spec.Seed)
 	if best == nil {
-		return
+		return nil
 	}
-	var err error
-	for _, v := range JudgedAs(s.spec, best) {
-		err = errors.Join(err, w.Report(ctx, made, v.Name, v.Value))
-	}
-	if err != nil {
-		s.log.Debug("the best trial is not reported", "err", err)
-	}
+	return TrialMeasures(s.spec, best)
 }
 
-// JudgedAs is a row of a search's table as the job that it asks about reports it.
-func JudgedAs(s *job.Spec, r *search.Row) (all []measure.Value) {
+// Pace implements [workload].
+func (s *trialWorkload) Pace() pace { return pace{slow: true, patience: searchPatience} }
+
+// TrialMeasures converts a row of a search's results table into the metrics that the searched job would report, with
+// their usual names and signs.
+func TrialMeasures(s *job.Spec, r *search.Row) (all []measure.Value) {
 	for _, m := range s.Measures() {
 		x, ok := r.Measured[job.Minimised(m)]
 		switch {

@@ -30,8 +30,8 @@ func TestFirstFromFile(t *testing.T) {
 		}
 		w := make([]float32, l.P)
 		l.InitParams(s.Seed, layout.Range{Hi: l.P}, w)
-		if GivesFirst(s) {
-			if w, err = FirstParams(s, l); err != nil {
+		if HasInitialParams(s) {
+			if w, err = InitialParams(s, l); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,19 +11,20 @@ import (
 	"tributary/train"
 )
 
-// Around looks at the loss around parameters of the task's model: the mean cross-entropy of a
-// fixed sample of the training examples. It is used by one goroutine.
-type Around struct {
+// LossSurface evaluates the mean cross-entropy of a fixed sample of training examples at any parameters of the task's
+// model. It is used by one goroutine.
+type LossSurface struct {
 	model train.Model
 	x     []float32
 	y     []int32
 	seed  uint64
-	all   []layout.Tensor // of the job, with the objective's own
+	all   []layout.Tensor // all are the job's tensors, including the objective's own.
 	moved []float32       // scratch of LossAt
 }
 
-// Around takes so many training examples, drawn by the seed, or all if there are fewer.
-func (t *Task) Around(examples int) (*Around, error) {
+// LossSurface returns the loss surface over the given number of training examples, which the seed selects. It uses all
+// examples if there are fewer.
+func (t *Task) LossSurface(examples int) (*LossSurface, error) {
 	if d, _ := objective.Lookup(t.Spec.Loss.Rule); d.Encoder != nil {
 		return nil, fmt.Errorf("a model of the objective %s puts out features, which have no cross-entropy: want one of another objective", d.Name)
 	}
@@ -45,13 +46,13 @@ func (t *Task) Around(examples int) (*Around, error) {
 	rng.New(t.Spec.Seed, "landscape").Perm(order)
 	order = order[:min(examples, len(order))]
 	slices.Sort(order)
-	a := &Around{model: m, all: whole.Tensors(), x: make([]float32, len(order)*t.Train.Dim), y: make([]int32, len(order)), seed: t.Spec.Seed}
+	a := &LossSurface{model: m, all: whole.Tensors(), x: make([]float32, len(order)*t.Train.Dim), y: make([]int32, len(order)), seed: t.Spec.Seed}
 	t.Train.Gather(order, a.x, a.y)
 	return a, nil
 }
 
-// Fork returns one for another goroutine, with the same examples.
-func (a *Around) Fork(t *Task) (*Around, error) {
+// Fork returns a copy of a with the same examples and its own workspace, for use by another goroutine.
+func (a *LossSurface) Fork(t *Task) (*LossSurface, error) {
 	b := *a
 	b.moved = nil
 	var err error
@@ -59,20 +60,20 @@ func (a *Around) Fork(t *Task) (*Around, error) {
 	return &b, err
 }
 
-// Tensors are those of the model.
-func (a *Around) Tensors() []layout.Tensor { return a.model.Tensors() }
+// Tensors returns the tensors of the model's layers.
+func (a *LossSurface) Tensors() []layout.Tensor { return a.model.Tensors() }
 
-// Examples is how many the sample has.
-func (a *Around) Examples() int { return len(a.y) }
+// Examples returns the number of examples in the sample.
+func (a *LossSurface) Examples() int { return len(a.y) }
 
-// Loss is that of the sample at params.
-func (a *Around) Loss(params []float32) float64 {
+// Loss returns the mean cross-entropy of the sample at params.
+func (a *LossSurface) Loss(params []float32) float64 {
 	loss, _ := a.model.Eval(params, a.x, a.y, len(a.y))
 	return loss
 }
 
-// size is the number of the layers' parameters.
-func (a *Around) size() int {
+// size returns the number of parameters in the model's layers.
+func (a *LossSurface) size() int {
 	last := a.Tensors()[len(a.Tensors())-1]
 	return last.Offset + last.Len
 }

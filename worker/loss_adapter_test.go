@@ -57,10 +57,10 @@ func newUnderTest(t *testing.T, name string, n int, sets ...string) *underTest {
 	}
 	u := &underTest{batch: b, w: draw(1, l.P)}
 	if u.shadow = draw(2, l.P); u.remembers() {
-		m := &u.criterion.memory
-		m.before, m.after = draw(4, u.keeps()), make([]float32, u.keeps())
+		m := &u.lossAdapter.memory
+		m.before, m.after = draw(4, u.stateSize()), make([]float32, u.stateSize())
 		for i := range m.before {
-			m.before[i] += float32(u.criterion.loss.Memory(u.criterion.loss.Hyper()))
+			m.before[i] += float32(u.lossAdapter.loss.Memory(u.lossAdapter.loss.Hyper()))
 		}
 	}
 	examples := make([]int, n)
@@ -181,11 +181,11 @@ func TestCriterionAllocations(t *testing.T) {
 func TestCrossEntropyAsObjective(t *testing.T) {
 	plain, same := newUnderTest(t, "", 100), newUnderTest(t, "comp_sum", 100)
 	weighed := newUnderTest(t, "", 100, "data.balance=true")
-	if same.criterion != nil || weighed.criterion == nil {
-		t.Fatalf("a formula computes comp_sum: %v, weights: %v", same.criterion != nil, weighed.criterion != nil)
+	if same.lossAdapter != nil || weighed.lossAdapter == nil {
+		t.Fatalf("a formula computes comp_sum: %v, weights: %v", same.lossAdapter != nil, weighed.lossAdapter != nil)
 	}
-	for i := range weighed.criterion.beside[0].data {
-		weighed.criterion.beside[0].data[i] = 1
+	for i := range weighed.lossAdapter.sideColumns[0].data {
+		weighed.lossAdapter.sideColumns[0].data[i] = 1
 	}
 	for s := range 5 {
 		a, ga := plain.at(draw(3, len(plain.w)), float32(s))

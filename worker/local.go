@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 
 	"tributary/aggregate"
 	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/measure"
@@ -16,28 +18,27 @@ import (
 	"tributary/protocol"
 )
 
-// ErrNotFinite: the parameters left the finite numbers.
+// ErrNotFinite is returned when training diverges, so that the loss or a metric is NaN or infinite.
 var ErrNotFinite = errors.New("the loss is not finite")
 
-// Evaluated is how a model did after so many updates.
+// Evaluated is the result of evaluating a model after Step updates.
 type Evaluated struct {
 	Step           uint64
-	Loss, Accuracy float64 // on the test part
-	// Measures are all that the job reports, in the order of [job.Spec.Measures]: by the
-	// first models are judged.
+	Loss, Accuracy float64 // Both are measured on the test set.
+	// Measures are all metrics of the job, in the order of [job.Spec.Measures]. The first is the main metric.
 	Measures []measure.Value
-	Params   []float32 // that were evaluated
+	Params   []float32 // Params are the parameters that were evaluated.
 }
 
-// Alone trains the task's synchronous job in this goroutine, without a cluster, whose bits
-// it has, and returns its final parameters, at the point that the rule wants evaluated. each,
-// unless it is nil, hears of every evaluation (eval.every) and may end the run with an error.
-func (t *Task) Alone(ctx context.Context, each func(Evaluated) error) ([]float32, error) {
+// RunLocal trains a synchronous job in the calling goroutine, without a cluster, and returns the final parameters at
+// the rule's evaluation point. The result is bitwise identical to a cluster's. If each is not nil, it is called with
+// every evaluation (eval.every) and can end the run by returning an error.
+func (t *Task) RunLocal(ctx context.Context, each func(Evaluated) error) ([]float32, error) {
 	s := t.Spec
-	switch {
-	case s.IsFederated() || s.IsDecentralized():
+	switch kind := s.Kind(); {
+	case kind.HasRounds():
 		return nil, fmt.Errorf("job %q has rounds: want package sim/federated", s.Name)
-	case s.IsSearch():
+	case kind == job.KindSearch:
 		return nil, fmt.Errorf("job %q is a search: want one of its trials", s.Name)
 	case s.Staleness != 0 || s.Closing.Impatient():
 		return nil, fmt.Errorf("job %q: a trial waits for all ranks in every step: want staleness 0 and no quorum", s.Name)
@@ -52,32 +53,33 @@ func (t *Task) Alone(ctx context.Context, each func(Evaluated) error) ([]float32
 	if err != nil {
 		return nil, err
 	}
-	first, err := t.First(p.Layout)
+	first, err := t.InitialParams(p.Layout)
 	if err == nil && s.Model.Init != "" {
-		first, err = FirstParams(s, p.Layout)
+		first, err = InitialParams(s, p.Layout)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return newTrial(t, p, first).run(ctx, each)
+	return newLocalRun(t, p, first).run(ctx, each)
 }
 
-// trial is a job without a cluster. It is used by one goroutine.
-type trial struct {
+// localRun trains a job without a cluster, by aggregating and applying the ranks' gradients itself. It is used by one
+// goroutine.
+type localRun struct {
 	task   *Task
 	plan   *plan.Pipeline
-	pushed []map[optim.Role][]float32 // of each rank
+	pushed []map[optim.Role][]float32 // pushed holds the vectors of each rank, by role.
 	rule   *optim.Runner[float32]
 	agg    *aggregate.Runner[float32]
 }
 
-// newTrial begins with the given parameters or, if there are none, those of the seed.
-func newTrial(task *Task, p *plan.Pipeline, params []float32) *trial {
+// newLocalRun returns a run that starts from params, or from parameters initialized by the seed if params is nil.
+func newLocalRun(task *Task, p *plan.Pipeline, params []float32) *localRun {
 	if params == nil {
 		params = make([]float32, p.Layout.P)
 		p.Layout.InitParams(task.Spec.Seed, layout.Range{Hi: p.Layout.P}, params)
 	}
-	t := &trial{task: task, plan: p, pushed: make([]map[optim.Role][]float32, p.Ranks),
+	t := &localRun{task: task, plan: p, pushed: make([]map[optim.Role][]float32, p.Ranks),
 		rule: optim.NewRunner(p.Rule, p.Layout, params, optim.RunnerOptions{Seed: task.Spec.Seed}),
 		agg:  aggregate.NewRunner(p.Agg, p.Layout, aggregate.RunnerOptions{Ranks: p.Ranks, Seed: task.Spec.Seed})}
 	for i := range t.pushed {
@@ -86,8 +88,8 @@ func newTrial(task *Task, p *plan.Pipeline, params []float32) *trial {
 	return t
 }
 
-// buffer is the memory that a rank's contributions are computed into.
-func (t *trial) buffer(rank int, role optim.Role) []float32 {
+// buffer returns the vector into which a rank's contribution for a role is computed.
+func (t *localRun) buffer(rank int, role optim.Role) []float32 {
 	x := t.pushed[rank][role]
 	if x == nil {
 		x = make([]float32, t.plan.Layout.P)
@@ -96,9 +98,10 @@ func (t *trial) buffer(rank int, role optim.Role) []float32 {
 	return x
 }
 
-func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32, error) {
+func (t *localRun) run(ctx context.Context, each func(Evaluated) error) ([]float32, error) {
 	spec, s := t.plan.Rule.Spec(), t.task.Spec
-	calc, err := newCalculator(t.task, &plan.Worker{Terms: protocol.Terms{Layout: t.plan.Layout, Ranks: t.plan.Ranks, Seed: s.Seed, Push: wire.F32}, Rule: spec}, t.buffer)
+	terms := protocol.Terms{Layout: t.plan.Layout, Ranks: t.plan.Ranks, Seed: s.Seed, Push: wire.F32}
+	load, err := t.task.newWorkload(&plan.Worker{Terms: terms, Rule: spec}, t.buffer, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -115,10 +118,11 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 			}
 			all := make([]aggregate.Contribution[float32], t.plan.Ranks)
 			for rank := range all {
-				all[rank] = contributed(calc.contribution(&work, rank))
-			}
-			if err := calc.failure(); err != nil {
-				return nil, err
+				con, err := load.Contribute(ctx, &work, rank)
+				if err != nil {
+					return nil, err
+				}
+				all[rank] = contributed(con)
 			}
 			in, err := t.agg.Step(all)
 			if err != nil {
@@ -155,7 +159,7 @@ func (t *trial) run(ctx context.Context, each func(Evaluated) error) ([]float32,
 	return t.rule.Point(optim.Eval), nil
 }
 
-// contributed is what a rank computed, as the aggregation takes it.
+// contributed converts a worker's contribution into the form that package aggregate takes.
 func contributed(c client.Contribution) aggregate.Contribution[float32] {
 	out := aggregate.Contribution[float32]{Meta: aggregate.Meta{Rank: c.Rank, Examples: c.Examples, Loss: c.Loss}}
 	out.G[optim.Grad] = c.Grad

@@ -7,25 +7,26 @@ import (
 	"tributary/watch"
 )
 
-// Judgement is what a client finds of a model on examples of its own.
-type Judgement struct {
-	loss       float64 // sum over the examples
+// ClientEval is the result of evaluating a model on the examples of one client.
+type ClientEval struct {
+	loss       float64 // loss is the sum over the n examples.
 	correct, n int
 }
 
-// Judges are the clients that evaluate the model after an update; none if the job wants
-// none.
-func (t *Task) Judges(update uint64) []int {
+// Evaluators returns the clients that evaluate the model after the given update. It returns none if the job does not
+// evaluate on clients.
+func (t *Task) Evaluators(update uint64) []int {
 	f := &t.Spec.Federated
 	return round.Evaluators(t.Spec.Seed, update, f.Clients, f.Evaluated())
 }
 
-// Judged sums up what clients found, in their order; nil if there are none.
-func Judged(of []Judgement) *watch.Judged {
+// SumClientEvals combines the results of clients, in order, into the accuracy and mean loss over all their examples. It
+// returns nil if there are no results.
+func SumClientEvals(of []ClientEval) *watch.Judged {
 	if len(of) == 0 {
 		return nil
 	}
-	var all Judgement
+	var all ClientEval
 	for _, x := range of {
 		all.loss, all.correct, all.n = all.loss+x.loss, all.correct+x.correct, all.n+x.n
 	}

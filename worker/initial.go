@@ -13,15 +13,16 @@ import (
 	"tributary/train"
 )
 
-// GivesFirst reports whether a job begins with other parameters than those of its seed.
-func GivesFirst(s *job.Spec) bool {
+// HasInitialParams reports whether the submitter must supply the job's initial parameters, because they come from a
+// file or from the first batch and not only from the seed.
+func HasInitialParams(s *job.Spec) bool {
 	d, ok := objective.Lookup(s.Loss.Rule)
-	return !s.IsSearch() && (initFile(s) != "" || ok && d.Start != nil) // a table begins empty
+	return s.Kind() != job.KindSearch && (initFile(s) != "" || ok && d.Start != nil) // a table begins empty
 }
 
-// FirstParams are those that a job begins with if [GivesFirst]. The tensors of an
-// objective's own need not be in the file of a model that was trained without it.
-func FirstParams(s *job.Spec, l *layout.Layout) ([]float32, error) {
+// InitialParams returns the initial parameters of a job for which [HasInitialParams] is true. It loads the data only if
+// the model file does not have all tensors, as when the model was trained without the objective's own tensors.
+func InitialParams(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	w, err := fromFile(s, l)
 	if err != nil || len(w) == l.P {
 		return w, err
@@ -30,27 +31,28 @@ func FirstParams(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.first(l, w)
+	return t.completeInitial(l, w)
 }
 
-// First returns the parameters that the job begins with if they do not all follow from the
-// seed: those of a file, and tensors of an objective's own. Otherwise it returns nil.
-func (t *Task) First(l *layout.Layout) ([]float32, error) {
-	if !GivesFirst(t.Spec) {
+// InitialParams returns the job's initial parameters if they come from a file or from the first batch. It returns nil
+// if they depend only on the seed.
+func (t *Task) InitialParams(l *layout.Layout) ([]float32, error) {
+	if !HasInitialParams(t.Spec) {
 		return nil, nil
 	}
 	w, err := fromFile(t.Spec, l)
 	if err != nil || len(w) == l.P {
 		return w, err
 	}
-	return t.first(l, w)
+	return t.completeInitial(l, w)
 }
 
-// initFile has the model that the job goes on with: of the tasks before, unless it names one.
+// initFile returns the model file from which the job starts: model.init, or else objective.past. It is empty if there
+// is none.
 func initFile(s *job.Spec) string { return cmp.Or(s.Model.Init, s.Loss.Past) }
 
-// fromFile returns the parameters in the file that the job names, if any: all, or those of
-// the model without the tensors of the objective's own, which come last.
+// fromFile reads the parameters in the job's initial model file, and returns nil if there is no such file. The result
+// lacks the objective's own tensors, which come last, if the model was trained without them.
 func fromFile(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	file := initFile(s)
 	if file == "" {
@@ -77,17 +79,18 @@ func fromFile(s *job.Spec, l *layout.Layout) ([]float32, error) {
 	return w, nil
 }
 
-// first completes given parameters by those that follow from the seed and the first batch.
-func (t *Task) first(l *layout.Layout, given []float32) ([]float32, error) {
+// completeInitial returns initial parameters that start with given. The others are initialized from the seed and from
+// the first batch.
+func (t *Task) completeInitial(l *layout.Layout, given []float32) ([]float32, error) {
 	w := make([]float32, l.P)
 	l.InitParams(t.Spec.Seed, layout.Range{Hi: l.P}, w)
 	copy(w, given)
 	return w, t.start(w)
 }
 
-// start gives the tensors in w that follow from the first batch their values.
+// start initializes the objective's own tensors in w from the first batch, if the objective asks for that.
 func (t *Task) start(w []float32) error {
-	c, err := t.criterion()
+	c, err := t.lossAdapter()
 	if err != nil || c == nil || c.loss.Start == nil {
 		return err
 	}
@@ -98,7 +101,7 @@ func (t *Task) start(w []float32) error {
 		return err
 	}
 	next := make([]float32, len(w))
-	b := batch{task: t, model: m, criterion: c}
+	b := batch{task: t, model: m, lossAdapter: c}
 	b.take(t.firstBatch(), b.moment(0))
 	b.grad(w, next)
 	own := len(w)
@@ -109,7 +112,7 @@ func (t *Task) start(w []float32) error {
 	return nil
 }
 
-// firstBatch is what rank 0 sees first, or as many examples of client 0.
+// firstBatch returns the indices of the first batch of rank 0, or of one batch of client 0 in a job with rounds.
 func (t *Task) firstBatch() []int {
 	if clients, _, local := t.Spec.Population(); clients > 0 {
 		return t.Parts[0][:min(len(t.Parts[0]), local.Batch)]
@@ -117,14 +120,14 @@ func (t *Task) firstBatch() []int {
 	return newStreams(t, t.Spec.RankCount()).batch(nil, 0, 0, t.Spec.Batch)
 }
 
-// starter is a criterion whose gradient by tensors of its own are their first values.
-type starter struct{ *criterion }
+// starter is a loss that writes the initial values of the objective's own tensors in place of their gradients.
+type starter struct{ *lossAdapter }
 
 // Take implements [train.Loss].
 func (c starter) Take(y []int32, s *train.Scored) float64 {
 	clear(s.ByScores)
 	c.each(c.begin(y), s, c.give)
 	c.loss.First()
-	c.own(s, func(i, _ int, x slot) { narrow(x.by, c.loss.Value(c.by[i]).Data()) })
+	c.eachOwnTensor(s, func(i, _ int, x slot) { narrow(x.by, c.loss.Value(c.by[i]).Data()) })
 	return 0
 }

@@ -29,7 +29,7 @@ func learned(t *testing.T, s *job.Spec) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, params, err := Remembered(rec, l, plain(t, s))
+	l, params, err := WithContinualState(rec, l, plain(t, s))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestOtherPast(t *testing.T) {
 func TestSomeRanks(t *testing.T) {
 	some, all, none := objectiveJob(t, "ldr", "ranks=3", "objective.ranks=[1]"), objectiveJob(t, "ldr", "ranks=3"), objectiveJob(t, "", "ranks=3")
 	push := func(s *job.Spec, rank int) []float32 {
-		_, plan, c := calculatorOf(t, s)
+		_, plan, c := supervisedOf(t, s)
 		return c.contribution(&client.Work{Update: 1, Params: draw(1, plan.Layout.P), Roles: []optim.Role{optim.Grad}}, rank).Grad
 	}
 	for rank, want := range []*job.Spec{none, all, none} {

@@ -13,52 +13,51 @@ import (
 	"tributary/train"
 )
 
-// ownPrefix begins the names of an objective's own tensors in the model.
+// ownPrefix starts the names that an objective's trainable tensors have in the model.
 const ownPrefix = "objective."
 
-// criterion is the objective of a job below its model: it takes the model's scores in
-// float32, and what the data have beside examples, for the columns of a formula, and hands
-// the derivatives back.
-type criterion struct {
-	loss     *objective.Loss
-	classes  int
-	tensors  []layout.Tensor // of its own, named objective.NAME
-	by       []string        // what gradients are taken by: logits, scores of copies, then the tensors
-	copies   []int           // of each example, behind the scores in by
-	forms    int             // rows that the model scores for each example: itself and all copies
-	labels   []int
-	columns  [][]float64 // what is in by, then the vectors
-	beside   []beside    // numbers of the current batch
-	memory   memory
-	past     past
-	ofShadow []float32 // its scores of the current batch
-	rollouts *rollouts // where the columns come from; nil: from data
+// lossAdapter makes a job's objective usable as the loss of a model. It passes the model's float32 scores and the
+// batch's side columns to the objective's float64 formula, and converts the derivatives back.
+type lossAdapter struct {
+	loss        *objective.Loss
+	classes     int
+	tensors     []layout.Tensor // tensors are the objective's own tensors, named objective.NAME.
+	by          []string        // by names the inputs to differentiate by: logits, scores of copies, then tensors.
+	copies      []int           // copies has the number of rows per example for each of the scores in by.
+	forms       int             // forms is the number of rows scored per example: itself and all its copies.
+	labels      []int
+	columns     [][]float64  // columns has float64 buffers for the inputs in by, then for their directions.
+	sideColumns []sideColumn // sideColumns holds the side columns of the current batch.
+	memory      memory
+	continual   continualState
+	ofShadow    []float32 // ofShadow holds the shadow model's scores of the current batch.
+	rollouts    *rollouts // rollouts supplies the columns. It is nil if they come from a data set.
 
-	scores, there, derivative []float32 // of adversarial copies
-	viewers                   *viewers  // nil unless examples have views
+	scores, there, derivative []float32 // These buffers serve adversarial attacks.
+	viewers                   *viewers  // viewers is nil unless the objective uses augmented views.
 }
 
-// beside are numbers that the batch has of each example.
-type beside struct {
+// sideColumn is a column of the data other than features and labels, with its values for the current batch.
+type sideColumn struct {
 	*dataset.Beside
 	data []float64
 }
 
-// criterion is the job's objective; nil is cross-entropy.
-func (t *Task) criterion() (*criterion, error) {
-	if t.Spec.HasWorld() {
-		return t.worldCriterion()
+// lossAdapter creates the loss for the job's objective. It returns nil for plain cross-entropy.
+func (t *Task) lossAdapter() (*lossAdapter, error) {
+	if t.newLoss != nil {
+		return t.newLoss(t)
 	}
 	if err := t.undeclaredColumns(); err != nil {
 		return nil, err
 	}
-	return criterionOf(t.Spec, t.Train)
+	return lossAdapterOf(t.Spec, t.Train)
 }
 
 // undeclaredColumns is the error for a table that has columns with the names that the objective needs, while data.columns does not name
 // them. Without it the table would be said to lack them.
 func (t *Task) undeclaredColumns() error {
-	if t.Spec.Loss.IsZero() || t.Spec.Data.Name != "csv" || t.Summary == nil {
+	if t.Spec.Loss.IsZero() || t.Summary == nil || !t.Spec.Data.IsTable() {
 		return nil
 	}
 	l, err := objective.New(t.Spec.Loss)
@@ -82,14 +81,15 @@ func (t *Task) undeclaredColumns() error {
 		l.Name, strings.Join(l.Columns, " and "), t.Train.Name, strings.Join(found, " and "), strings.Join(assignments, ", "))
 }
 
-// criterionOf is the job's objective for its examples; nil is cross-entropy.
-func criterionOf(s *job.Spec, d *dataset.Examples) (*criterion, error) {
+// lossAdapterOf creates the loss for the job's objective and checks that the examples d suit it. It returns nil for
+// plain cross-entropy.
+func lossAdapterOf(s *job.Spec, d *dataset.Examples) (*lossAdapter, error) {
 	config, plain := s.Loss, d.Column(dataset.Weights) == nil
 	if config.IsZero() {
 		if plain {
 			return nil, nil
 		}
-		config.Rule = "comp_sum" // which is cross-entropy, with weights
+		config.Rule = "comp_sum" // With its defaults, this is weighted cross-entropy.
 	}
 	l, err := objective.New(config)
 	if err != nil {
@@ -98,16 +98,16 @@ func criterionOf(s *job.Spec, d *dataset.Examples) (*criterion, error) {
 	if plain && l.Same != nil && l.Same(l.Hyper()) {
 		return nil, nil
 	}
-	if err := has(l, d); err != nil {
+	if err := checkColumns(l, d); err != nil {
 		return nil, err
 	}
 	if l.Classes > 0 && d.Classes != l.Classes {
 		return nil, fmt.Errorf("objective: %s is for %d classes, and the data have %d", l.Name, l.Classes, d.Classes)
 	}
-	return newCriterion(l, d), nil
+	return newLossAdapter(l, d), nil
 }
 
-// answering is the loss of a finished model, which says what its scores mean; nil is
+// answering creates the loss that a trained model needs to turn its outputs into class scores. It returns nil for plain
 // cross-entropy.
 func answering(config objective.Config, classes int) (train.Loss, error) {
 	if config.IsZero() {
@@ -117,15 +117,15 @@ func answering(config objective.Config, classes int) (train.Loss, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newCriterion(l, &dataset.Examples{Classes: classes}), nil
+	return newLossAdapter(l, &dataset.Examples{Classes: classes}), nil
 }
 
-// newCriterion is the loss over what there is beside examples like d.
-func newCriterion(l *objective.Loss, d *dataset.Examples) *criterion {
-	c := &criterion{loss: l, classes: d.Classes, by: []string{"logits"}, copies: []int{1}, forms: 1}
+// newLossAdapter returns an adapter that gives the objective l the side columns of d.
+func newLossAdapter(l *objective.Loss, d *dataset.Examples) *lossAdapter {
+	c := &lossAdapter{loss: l, classes: d.Classes, by: []string{"logits"}, copies: []int{1}, forms: 1}
 	for i := range d.Beside {
 		if b := &d.Beside[i]; b.Copies == nil {
-			c.beside = append(c.beside, beside{Beside: b})
+			c.sideColumns = append(c.sideColumns, sideColumn{Beside: b})
 		} else if slices.Contains(l.Columns, b.Name) {
 			c.scored(b.Name, b.Width)
 		}
@@ -146,8 +146,9 @@ func newCriterion(l *objective.Loss, d *dataset.Examples) *criterion {
 	return c
 }
 
-// name completes what gradients are taken by, and gives the tensors their names in the model.
-func (c *criterion) name() {
+// name adds the objective's tensors, features and parameters to the inputs to differentiate by, and prefixes the
+// tensors' names with [ownPrefix].
+func (c *lossAdapter) name() {
 	for i := range c.tensors {
 		t := &c.tensors[i]
 		c.by = append(c.by, t.Name)
@@ -162,12 +163,13 @@ func (c *criterion) name() {
 	c.columns = make([][]float64, 2*len(c.by))
 }
 
-func (c *criterion) scored(name string, copies int) {
+func (c *lossAdapter) scored(name string, copies int) {
 	c.by, c.copies, c.forms = append(c.by, name), append(c.copies, copies), c.forms+copies
 }
 
-// has says what the examples lack that an objective needs.
-func has(l *objective.Loss, d *dataset.Examples) error {
+// checkColumns returns an error if the examples lack a column that the objective needs, or have weights that it cannot
+// use.
+func checkColumns(l *objective.Loss, d *dataset.Examples) error {
 	var lacks []string
 	for _, name := range l.Columns {
 		if d.Column(name) == nil {
@@ -200,14 +202,14 @@ func has(l *objective.Loss, d *dataset.Examples) error {
 }
 
 // Tensors implements [train.Loss].
-func (c *criterion) Tensors() []layout.Tensor { return c.tensors }
+func (c *lossAdapter) Tensors() []layout.Tensor { return c.tensors }
 
-// take writes the examples with their copies to x and y, which have room for as many forms
-// of each, and keeps their numbers.
-func (c *criterion) take(d *dataset.Examples, examples []int, x []float32, y []int32, at objective.Moment) {
+// take writes the features and labels of the given examples, followed by their copies, to x and y, and loads their side
+// columns. x and y must have c.forms rows per example.
+func (c *lossAdapter) take(d *dataset.Examples, examples []int, x []float32, y []int32, at objective.Moment) {
 	n := len(examples)
 	d.Gather(examples, x[:n*d.Dim], y[:n])
-	for i := n; i < len(y); i++ { // of no meaning: formulas have the labels of the examples
+	for i := n; i < len(y); i++ { // The labels of the copies are only placeholders.
 		y[i] = y[i-n]
 	}
 	end := n * d.Dim
@@ -217,18 +219,19 @@ func (c *criterion) take(d *dataset.Examples, examples []int, x []float32, y []i
 			end += len(copies)
 		}
 	}
-	copy(x[end:], x) // those that an attack will move, or second views
+	copy(x[end:], x) // These copies become adversarial examples or second views.
 	c.memory.choose(examples, c.queue())
-	for i := range c.beside {
-		b := &c.beside[i]
+	for i := range c.sideColumns {
+		b := &c.sideColumns[i]
 		b.data, _ = b.Gather(b.data[:0], nil, d.Dim, examples)
 	}
 	at.Share = float64(len(examples)) / float64(d.N)
 	c.loss.At(at)
 }
 
-// begin starts a batch of n examples, with their numbers.
-func (c *criterion) begin(y []int32) (n int) {
+// begin starts a new batch in the objective and gives it the labels y, the side columns and the stored state. It
+// returns the number of examples, not counting copies.
+func (c *lossAdapter) begin(y []int32) (n int) {
 	n = len(y) / c.forms
 	c.labels = c.labels[:0]
 	for _, class := range y[:n] {
@@ -236,12 +239,12 @@ func (c *criterion) begin(y []int32) (n int) {
 	}
 	c.loss.Begin(c.labels)
 	c.putShadow()
-	for i := range c.beside {
-		b := &c.beside[i]
+	for i := range c.sideColumns {
+		b := &c.sideColumns[i]
 		c.loss.Column(b.Name, n, b.Width, b.data)
 	}
-	for i, t := range c.past.tensors {
-		c.loss.Column(t.Name, t.Shape[0], t.Shape[1], c.past.data[i])
+	for i, t := range c.continual.tensors {
+		c.loss.Column(t.Name, t.Shape[0], t.Shape[1], c.continual.data[i])
 	}
 	if c.loss.Memory != nil {
 		c.loss.Column(objective.Memory, len(c.memory.examples), 1, c.memory.recall())
@@ -253,7 +256,7 @@ func (c *criterion) begin(y []int32) (n int) {
 }
 
 // Take implements [train.Loss].
-func (c *criterion) Take(y []int32, s *train.Scored) float64 {
+func (c *lossAdapter) Take(y []int32, s *train.Scored) float64 {
 	n := c.begin(y)
 	c.each(n, s, c.give)
 	if r := c.rollouts; r != nil {
@@ -268,7 +271,7 @@ func (c *criterion) Take(y []int32, s *train.Scored) float64 {
 	}
 	c.each(n, s, func(i, _ int, x slot) {
 		by := grads[i]
-		if x.buffer { // whose place in a gradient has the new value
+		if x.buffer { // For a buffer, the gradient vector carries the new value.
 			by = c.loss.Value(c.by[i])
 		}
 		if x.by != nil {
@@ -294,47 +297,48 @@ func (c *criterion) Take(y []int32, s *train.Scored) float64 {
 }
 
 // Answer implements [train.Loss].
-func (c *criterion) Answer(scores, own []float32) {
+func (c *lossAdapter) Answer(scores, own []float32) {
 	if c.loss.Answer == nil {
 		return
 	}
 	c.loss.Begin(nil)
 	c.give(0, len(scores)/c.classes, slot{at: scores})
-	c.own(&train.Scored{Own: own}, c.give)
+	c.eachOwnTensor(&train.Scored{Own: own}, c.give)
 	narrow(scores, c.loss.Answers().Data())
 }
 
-// give makes a column of what a gradient may be taken by.
-func (c *criterion) give(i, rows int, x slot) {
+// give passes the values of x to the objective as input i, a matrix with the given number of rows.
+func (c *lossAdapter) give(i, rows int, x slot) {
 	c.loss.Column(c.by[i], rows, len(x.at)/max(1, rows), c.wide(i, x.at))
 }
 
-// slot is what a gradient is taken by, and where it goes.
+// slot holds the vectors of one input of the objective: its values (at), the gradient (by), and for a Hessian-vector
+// product the direction (along) and the result (byAlong).
 type slot struct {
 	at, by, along, byAlong []float32
 	buffer                 bool
 }
 
-// each calls f for the scores of n examples, for those of their copies, for every tensor of
-// the objective's own and for the model's parameters if it sees them, with its number in by
-// and its rows.
-func (c *criterion) each(n int, s *train.Scored, f func(i, rows int, x slot)) {
+// each calls f for each input of the objective: the scores of n examples and of their copies, the features, the
+// objective's own tensors and the model's parameters, as far as it uses them. f receives the input's index in c.by and
+// its number of rows.
+func (c *lossAdapter) each(n int, s *train.Scored, f func(i, rows int, x slot)) {
 	lo := 0
 	for i, copies := range c.copies {
 		size := n * copies * c.classes
-		f(i, n*copies, slot{cut(s.Scores, lo, size), cut(s.ByScores, lo, size), cut(s.Along, lo, size), cut(s.ByAlong, lo, size), false})
+		f(i, n*copies, slot{subslice(s.Scores, lo, size), subslice(s.ByScores, lo, size), subslice(s.Along, lo, size), subslice(s.ByAlong, lo, size), false})
 		lo += size
 	}
 	if x := &s.Features; c.loss.Problem.Features {
 		f(len(c.copies)+len(c.tensors), n*c.forms, slot{x.At, x.By, x.Along, x.ByAlong, false})
 	}
-	if c.own(s, f); c.loss.Past != nil {
+	if c.eachOwnTensor(s, f); c.loss.Past != nil {
 		f(len(c.by)-1, 1, slot{s.Params, s.ByParams, s.ParamsAlong, s.ByParamsAlong, false})
 	}
 }
 
-// own is each for the tensors alone.
-func (c *criterion) own(s *train.Scored, f func(i, rows int, x slot)) {
+// eachOwnTensor calls f for each trainable tensor of the objective, with its index in c.by and its number of rows.
+func (c *lossAdapter) eachOwnTensor(s *train.Scored, f func(i, rows int, x slot)) {
 	lo := 0
 	for i := range c.tensors {
 		t := &c.tensors[i]
@@ -342,21 +346,21 @@ func (c *criterion) own(s *train.Scored, f func(i, rows int, x slot)) {
 		if len(t.Shape) > 0 {
 			rows = t.Shape[0]
 		}
-		f(len(c.copies)+i, rows, slot{cut(s.Own, lo, t.Len), cut(s.ByOwn, lo, t.Len), cut(s.OwnAlong, lo, t.Len), cut(s.ByOwnAlong, lo, t.Len), t.Buffer})
+		f(len(c.copies)+i, rows, slot{subslice(s.Own, lo, t.Len), subslice(s.ByOwn, lo, t.Len), subslice(s.OwnAlong, lo, t.Len), subslice(s.ByOwnAlong, lo, t.Len), t.Buffer})
 		lo += t.Len
 	}
 }
 
-func cut(x []float32, lo, n int) []float32 {
+func subslice(x []float32, lo, n int) []float32 {
 	if x == nil {
 		return nil
 	}
 	return x[lo : lo+n]
 }
 
-// attack moves copies of the examples x to where they hurt most. score overwrites scores
-// with those of examples, by gives the derivatives by the moved ones for those by their scores.
-func (c *criterion) attack(y []int32, x, moved []float32, score func(x, scores []float32), by func(by, g []float32)) {
+// attack overwrites moved with adversarial versions of the examples x, which maximize the loss. score must compute the
+// model's scores of examples, and by must backpropagate derivatives by the scores to derivatives g by moved.
+func (c *lossAdapter) attack(y []int32, x, moved []float32, score func(x, scores []float32), by func(by, g []float32)) {
 	n := len(y) / c.forms
 	if len(c.scores) != n*c.classes {
 		c.scores, c.there, c.derivative = make([]float32, n*c.classes), make([]float32, n*c.classes), make([]float32, n*c.classes)
@@ -372,8 +376,8 @@ func (c *criterion) attack(y []int32, x, moved []float32, score func(x, scores [
 	})
 }
 
-// wide is x in float64, in memory number i.
-func (c *criterion) wide(i int, x []float32) []float64 {
+// wide converts x to float64 in the reusable buffer i and returns that buffer.
+func (c *lossAdapter) wide(i int, x []float32) []float64 {
 	d := c.columns[i][:0]
 	for _, v := range x {
 		d = append(d, float64(v))

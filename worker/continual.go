@@ -12,27 +12,27 @@ import (
 	"tributary/train"
 )
 
-// past is what a model file says of the tasks that a model has learned, for an objective that
-// keeps to them.
-type past struct {
-	tensors []layout.Tensor // parameters as one row, then those of the objective
+// continualState holds what a continual-learning objective saved about earlier tasks in a model file.
+type continualState struct {
+	tensors []layout.Tensor // tensors has the earlier parameters as one row, then the objective's saved tensors.
 	data    [][]float64
 	digest  string
 }
 
-// maxPast is how many numbers it may have.
-const maxPast = 1 << 24
+// maxContinualLen is the largest number of values in one tensor of the continual-learning state.
+const maxContinualLen = 1 << 24
 
-// pastOf returns the layout of such a file: the model's own tensors, and the others.
-func pastOf(l *objective.Loss, model train.Model) (*layout.Layout, int, error) {
+// continualLayout returns the layout of a model file with continual-learning state: the model's tensors, then those
+// that the objective saves. It also returns the number of the model's parameters.
+func continualLayout(l *objective.Loss, model train.Model) (*layout.Layout, int, error) {
 	own, err := layout.New(model.Tensors(), 0)
 	if err != nil {
 		return nil, 0, err
 	}
 	ts := own.Tensors
 	for _, t := range l.Past(l.Hyper(), own.P) {
-		if t.Len > maxPast {
-			return nil, 0, fmt.Errorf("objective: %s would keep %d numbers for %d parameters, want up to %d: a smaller model, or a hyper-parameter that keeps fewer (ps rules --objective %s)", l.Name, t.Len, own.P, maxPast, l.Name)
+		if t.Len > maxContinualLen {
+			return nil, 0, fmt.Errorf("objective: %s would keep %d numbers for %d parameters, want up to %d: a smaller model, or a hyper-parameter that keeps fewer (ps rules --objective %s)", l.Name, t.Len, own.P, maxContinualLen, l.Name)
 		}
 		t.Name = "past." + t.Name
 		ts = append(ts[:len(ts):len(ts)], t)
@@ -41,8 +41,9 @@ func pastOf(l *objective.Loss, model train.Model) (*layout.Layout, int, error) {
 	return all, own.P, err
 }
 
-// keepTo gives the loss below t's model the past that the job names.
-func (t *Task) keepTo(c *criterion) error {
+// loadContinualState loads the state of earlier tasks from the file objective.past into the loss c, if its objective
+// uses such a state.
+func (t *Task) loadContinualState(c *lossAdapter) error {
 	if c != nil && c.loss.Views() {
 		return t.addViewers(c)
 	}
@@ -53,7 +54,7 @@ func (t *Task) keepTo(c *criterion) error {
 	if err != nil {
 		return err
 	}
-	l, n, err := pastOf(c.loss, m)
+	l, n, err := continualLayout(c.loss, m)
 	if err != nil || t.Spec.Loss.Past == "" {
 		return err
 	}
@@ -61,17 +62,17 @@ func (t *Task) keepTo(c *criterion) error {
 	if err != nil {
 		return fmt.Errorf("objective.past: %w; want the model of a job with objective %s and the same layers", err, c.loss.Name)
 	}
-	c.past.digest = checkpoint.Digest(x)
-	c.past.add(layout.Tensor{Name: "past", Shape: []int{1, n}}, x[:n])
+	c.continual.digest = checkpoint.Digest(x)
+	c.continual.add(layout.Tensor{Name: "past", Shape: []int{1, n}}, x[:n])
 	own := len(m.Tensors())
 	for i, t := range c.loss.Past(c.loss.Hyper(), n) {
 		at := &l.Tensors[own+i]
-		c.past.add(t, x[at.Offset:at.Offset+at.Len])
+		c.continual.add(t, x[at.Offset:at.Offset+at.Len])
 	}
 	return nil
 }
 
-func (p *past) add(t layout.Tensor, x []float32) {
+func (p *continualState) add(t layout.Tensor, x []float32) {
 	wide := make([]float64, len(x))
 	for i, v := range x {
 		wide[i] = float64(v)
@@ -79,9 +80,10 @@ func (p *past) add(t layout.Tensor, x []float32) {
 	p.tensors, p.data = append(p.tensors, t), append(p.data, wide)
 }
 
-// Remembered adds to a finished model what its job's objective will need of it in the next
-// task. It reads the job's data.
-func Remembered(rec *job.Record, l *layout.Layout, params []float32) (*layout.Layout, []float32, error) {
+// WithContinualState returns the layout and parameters of a finished model, extended by the state that its
+// continual-learning objective needs in the next task. It reads the job's data. For other objectives it returns l and
+// params unchanged.
+func WithContinualState(rec *job.Record, l *layout.Layout, params []float32) (*layout.Layout, []float32, error) {
 	if d, ok := objective.Lookup(rec.Spec.Loss.Rule); !ok || d.Past == nil {
 		return l, params, nil
 	}
@@ -97,13 +99,13 @@ func Remembered(rec *job.Record, l *layout.Layout, params []float32) (*layout.La
 	if err != nil {
 		return nil, nil, err
 	}
-	all, n, err := pastOf(c.loss, m)
+	all, n, err := continualLayout(c.loss, m)
 	if err != nil {
 		return nil, nil, err
 	}
-	now, first := [][]float64(nil), len(c.past.data) == 0
+	now, first := [][]float64(nil), len(c.continual.data) == 0
 	if !first {
-		now = c.past.data[1:]
+		now = c.continual.data[1:]
 	}
 	for _, x := range c.loss.Past(c.loss.Hyper(), n) {
 		if first {
@@ -120,7 +122,8 @@ func Remembered(rec *job.Record, l *layout.Layout, params []float32) (*layout.La
 	return all, params, nil
 }
 
-// taskAt is a task that a model with these parameters has learned.
+// taskAt describes a finished task to a continual-learning objective: the loss, Hessian and per-example gradients of
+// model m at params over the training data. first is true if no task came before it.
 func taskAt(t *Task, m train.Model, params []float32, first bool) *objective.Ended {
 	b := batch{task: t, model: m}
 	pieces := func(f func(x []float32, y []int32, n int)) {
