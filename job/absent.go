@@ -2,10 +2,9 @@ package job
 
 import "encoding/json"
 
-// Absent returns the specification over which stored ones are read: what the fields mean that
-// one lacks. Fields without omitempty are always written, so the program that wrote it did not
-// know them, and did this. A later field is omitempty, and its zero value means what was done
-// before it existed: it needs no line here, and [Default] alone says what new jobs have.
+// Absent returns the values that fields get when a stored job lacks them, because an older release wrote it. These
+// values describe what that release did. A field that is added later must be omitempty, with a zero value that means
+// the earlier behaviour, and then needs no entry here. [Default] has the values for new jobs.
 func Absent() *Spec {
 	return &Spec{
 		Closing: Closing{Late: LateDropped, MaxLag: 10},

@@ -8,24 +8,24 @@ import (
 	"slices"
 )
 
-// free are the fields that a run may change between two of its starts: no
-// checkpoint and no bit that was computed depends on them.
+// free lists the fields that may change when a job is resumed, because no checkpoint and no computed result depends on
+// them.
 var free = map[string]bool{"steps": true, "workers": true, "checkpoint": true, "eval": true, "timeouts": true}
 
-// kept says why others stay, where there is more to say than that the run was
-// computed with them.
+// kept gives the reason why a field cannot change, for fields that have a more specific reason than that the results
+// depend on them.
 var kept = map[string]string{
-	"name":    "its checkpoints and metrics bear it",
+	"name":    "its checkpoints and metrics are stored under it",
 	"model":   "its checkpoints hold the parameters of this one",
 	"servers": "it is fixed at submit; with servers: 0 a job takes all that join",
 	"shards":  "only ps resume --shards changes it, on a cluster",
-	"chunk":   "its checkpoints are cut by it",
-	"chunks":  "its checkpoints are cut by it",
+	"chunk":   "its checkpoints are split into chunks by it",
+	"chunks":  "its checkpoints are split into chunks by it",
 }
 
-// GoOnAs reports whether a run of s can go on as to, which may have other steps or
-// rounds, a schedule's table for them, and other [free] fields. The error is a [Problems].
-func (s *Spec) GoOnAs(to *Spec) error {
+// CheckAmendment returns a [Problems] error unless a run of s can be resumed with the specification to. Only the number
+// of steps or rounds, a schedule's table, and the [free] fields may differ.
+func (s *Spec) CheckAmendment(to *Spec) error {
 	now := *to
 	if o := &now.Optimizer.Schedule; o.Kind == "table" && s.Optimizer.Schedule.Kind == "table" {
 		*o = s.Optimizer.Schedule // of as many updates as the run has
@@ -57,7 +57,7 @@ func (s *Spec) GoOnAs(to *Spec) error {
 	return nil
 }
 
-// fields are the encoded fields of the specification, by name.
+// fields returns the JSON of each top-level field of s by name, with the rules' defaults filled in.
 func (s *Spec) fields() map[string]json.RawMessage {
 	m := map[string]json.RawMessage{}
 	b, err := json.Marshal(s.spelled())
@@ -70,12 +70,12 @@ func (s *Spec) fields() map[string]json.RawMessage {
 	return m
 }
 
-// StepsField is the field that [Spec.StepCount] comes from.
+// StepsField returns the path of the job field that determines [Spec.StepCount].
 func (s *Spec) StepsField() string { return kinds[s.Kind()].stepsField }
 
-// Amend returns the record of the same job with another specification.
+// Amend returns a copy of the record with the specification s, or an error if the job cannot be resumed with s.
 func (r *Record) Amend(s *Spec) (*Record, error) {
-	if err := r.Spec.GoOnAs(s); err != nil {
+	if err := r.Spec.CheckAmendment(s); err != nil {
 		return nil, err
 	}
 	a := *r
@@ -86,8 +86,7 @@ func (r *Record) Amend(s *Spec) (*Record, error) {
 	return &a, nil
 }
 
-// Origin is the record as it was encoded when the job began: checkpoints name their
-// job by it.
+// Origin returns the encoded record as it was before any amendment. Checkpoints identify their job by it.
 func (r *Record) Origin() ([]byte, error) {
 	if r.Began == nil {
 		return r.Encode()

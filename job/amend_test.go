@@ -8,7 +8,7 @@ import (
 )
 
 // What a run has computed with stays as it is.
-func TestGoOnAs(t *testing.T) {
+func TestCheckAmendment(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Spec)
 		want   string
@@ -23,7 +23,7 @@ func TestGoOnAs(t *testing.T) {
 	} {
 		to := *Default()
 		c.change(&to)
-		err := Default().GoOnAs(&to)
+		err := Default().CheckAmendment(&to)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", name, err, c.want)
 		}

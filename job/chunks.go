@@ -2,9 +2,9 @@ package job
 
 import "tributary/layout"
 
-// cut returns s with the length of chunks that follows from [Spec.Chunks]: a record names it,
-// so that programs of all versions cut its model alike. A specification without either is
-// that of a job from before there was the field.
+// cut returns s with Chunk set to the chunk length that follows from [Spec.Chunks] and the tensors. The record
+// stores that length, so that all releases split the model alike. It returns s unchanged if Chunk is set, or if the job
+// is older than the field Chunks.
 func (s *Spec) cut(tensors []layout.Tensor) *Spec {
 	if s.Chunk != 0 || s.Chunks <= 0 {
 		return s
@@ -23,9 +23,9 @@ func (s *Spec) cut(tensors []layout.Tensor) *Spec {
 	return &c
 }
 
-// CutAs returns r, cut like old if old is from before there was [Spec.Chunks] and neither says
-// how: they are the same job.
-func (r *Record) CutAs(old *Record) *Record {
+// ChunkedLike returns r with the chunking of old, if old was stored before [Spec.Chunks] existed and neither job
+// chooses its chunking. The two then compare as the same job. Otherwise it returns r.
+func (r *Record) ChunkedLike(old *Record) *Record {
 	c, s := *r, *r.Spec
 	s.Chunk = 0
 	if s.Chunks != Default().Chunks || s.cut(r.Tensors).Chunk != r.Spec.Chunk || old.Spec.Chunk != 0 || old.Spec.Chunks != 0 {

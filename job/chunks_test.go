@@ -34,7 +34,7 @@ func TestChunksOfJobs(t *testing.T) {
 }
 
 // A job file describes the job that an earlier version made of it.
-func TestCutAs(t *testing.T) {
+func TestChunkedLike(t *testing.T) {
 	model := []layout.Tensor{{Name: "w", Shape: []int{1 << 20}}}
 	made := func(chunk, chunks int) *Record {
 		s := Default()
@@ -52,7 +52,7 @@ func TestCutAs(t *testing.T) {
 		{"the new one says a length", made(0, 0), made(1000, 16), false},
 		{"the new one says a number", made(0, 0), made(0, 8), false},
 	} {
-		if got := c.now.CutAs(c.old).Same(c.old); got != c.same {
+		if got := c.now.ChunkedLike(c.old).Same(c.old); got != c.same {
 			t.Errorf("%s: the same job %v, want %v", c.name, got, c.same)
 		}
 	}

@@ -9,49 +9,50 @@ import (
 	"tributary/round"
 )
 
-// Closing says for whom a step or a round waits; by default for everybody.
+// Closing is the straggler policy: it sets when a step or round commits without all contributions. By default it waits
+// for all.
 type Closing struct {
-	Quorum   int      `json:"quorum" yaml:"quorum"`     // contributions without which none closes; 0: all
-	Grace    Duration `json:"grace" yaml:"grace"`       // wait for more than a quorum; 0: until the deadline
-	Deadline Duration `json:"deadline" yaml:"deadline"` // longest time; 0: any
-	Spread   float64  `json:"spread" yaml:"spread"`     // makes the deadline follow how long contributions take
-	Late     string   `json:"late" yaml:"late"`         // what becomes of those that come too late
-	MaxLag   uint64   `json:"max_lag" yaml:"max_lag"`   // steps after which they do not count any more
+	Quorum   int      `json:"quorum" yaml:"quorum"`     // fewest contributions with which a step commits; 0: all
+	Grace    Duration `json:"grace" yaml:"grace"`       // extra wait after the quorum; 0: until the deadline
+	Deadline Duration `json:"deadline" yaml:"deadline"` // longest duration of a step; 0: no limit
+	Spread   float64  `json:"spread" yaml:"spread"`     // adapts the deadline to how long contributions take
+	Late     string   `json:"late" yaml:"late"`         // LateDropped or LateCounts
+	MaxLag   uint64   `json:"max_lag" yaml:"max_lag"`   // age in steps after which a late contribution is dropped
 }
 
-// What becomes of a contribution that comes too late.
+// The values of [Closing.Late]: a contribution that misses its step is dropped, or counts in the next step.
 const (
 	LateDropped = "drop"
 	LateCounts  = "count" // in the next step
 )
 
-// Impatient reports whether a step may close without a living worker.
+// Impatient reports whether a step may commit without the contribution of a worker that is alive but slow.
 func (c *Closing) Impatient() bool { return c.Quorum > 0 || c.Deadline > 0 || c.Late == LateCounts }
 
 // isSet reports whether the section changes how long a step waits.
 func (c *Closing) isSet() bool { return c.Impatient() || c.Grace != 0 || c.Spread != 0 }
 
-// Chooses reports whether who is in a step may depend on who is quick: not where all that
-// were asked are waited for.
+// Chooses reports whether the set of contributions in a step can depend on which workers finish first. It is false if a
+// step waits for all invited ranks.
 func (s *Spec) Chooses() bool {
 	return s.Closing.Impatient() || s.IsFederated() && s.Places() > s.Federated.Trained()
 }
 
-// Places is how many clients a round asks: more than it is to count, where some are
-// expected to fail.
+// Places returns the number of clients that a round invites. It exceeds [Federated.Trained] if the job invites extra
+// clients in case some fail.
 func (s *Spec) Places() int {
 	f := &s.Federated
 	return min(f.Clients, int(math.Ceil(float64(f.Trained())*f.Invite)))
 }
 
-// Draws reports whether rounds are opened by decisions that say who takes part: not if all
-// clients do, and all are waited for.
+// Draws reports whether each round of a federated job starts with a coordinator's decision that names its clients. It
+// is false if every round waits for all clients.
 func (s *Spec) Draws() bool {
 	return s.IsFederated() && (s.Places() < s.Federated.Clients || s.Chooses())
 }
 
-// Patience is Closing as a gate takes it.
-func (s *Spec) Patience() round.Patience {
+// StragglerPolicy returns s.Closing in the form that package round takes.
+func (s *Spec) StragglerPolicy() round.Patience {
 	c := &s.Closing
 	p := round.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread, Late: c.Late == LateCounts, MaxLag: c.MaxLag}
 	if s.IsFederated() {
@@ -60,7 +61,7 @@ func (s *Spec) Patience() round.Patience {
 	return p
 }
 
-// Cohorts is whom the rounds of a federated job ask.
+// Cohorts returns the sampler that selects the clients invited to each round of a federated job.
 func (s *Spec) Cohorts() round.Cohorts {
 	return round.Cohorts{Seed: s.Seed, Clients: s.Federated.Clients, Places: s.Places()}
 }
@@ -93,11 +94,11 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 	case s.Staleness < 0:
 		c.bad("closing", "leave it out: asynchronous jobs (staleness: -1) have no steps that close")
 	case x.Grace > 0 && x.Quorum == 0:
-		c.bad("closing.grace", "got %v, but without closing.quorum a step waits for everybody: want a quorum", time.Duration(x.Grace))
+		c.bad("closing.grace", "got %v, but without closing.quorum a step waits for all ranks: want a quorum", time.Duration(x.Grace))
 	case x.Spread > 0 && x.Deadline == 0 && !federated:
 		c.bad("closing.spread", "changes closing.deadline, which is not set")
 	case !federated && x.Quorum == 0:
-		c.bad("closing.quorum", "got 0, so that no step closes without everybody, whatever the deadline: want 1 to %d", all)
+		c.bad("closing.quorum", "got 0, so that no step closes without all ranks, whatever the deadline: want 1 to %d", all)
 	case x.Late == LateCounts && rule != nil && (rule.BesideChanges() || rule.Optional != nil || len(rule.Phases) > 1 || rule.History() > 0):
 		c.bad("closing.late", "%s needs contributions made for the step that they count in: want drop", rule.Name)
 	case x.Late == LateCounts && s.Encoding.Feedback():
@@ -105,5 +106,5 @@ func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
 	}
 }
 
-// maxPlaces is how many clients a round asks on a cluster.
+// maxPlaces is the largest number of clients that a round can invite on a cluster.
 const maxPlaces = ledger.MaxRanks

@@ -38,6 +38,9 @@ func dataNames() (names []string) {
 	return names
 }
 
+// IsTable reports whether the data are a file with named columns, which an objective can read.
+func (d *Data) IsTable() bool { return d.traits().Table }
+
 // traits returns the description of the data set that d names, or the zero value if there is no such data set.
 func (d *Data) traits() dataTraits {
 	if i := slices.IndexFunc(dataSets, func(t dataTraits) bool { return t.Name == d.Name }); i >= 0 {

@@ -3,6 +3,7 @@ package job
 import (
 	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/round"
 )
 
 // Aggregate says how contributions become one.
@@ -20,3 +21,12 @@ const Numerics = numerics
 //
 // Deprecated: use [Spec.LocalWork]. The job's objective is [Spec.Loss].
 func (s *Spec) Objective() (fedopt.LocalWork, error) { return s.LocalWork() }
+
+// Deprecated: Use [Spec.CheckAmendment].
+func (s *Spec) GoOnAs(to *Spec) error { return s.CheckAmendment(to) }
+
+// Deprecated: Use [Record.ChunkedLike].
+func (r *Record) CutAs(old *Record) *Record { return r.ChunkedLike(old) }
+
+// Deprecated: Use [Spec.StragglerPolicy].
+func (s *Spec) Patience() round.Patience { return s.StragglerPolicy() }

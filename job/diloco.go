@@ -9,8 +9,8 @@ import (
 	"tributary/round"
 )
 
-// DiLoCo makes the workers learners: each trains at its own speed, and a round merges one fragment
-// of their parameters (docs/diloco.md). Steps of the job count passes over all fragments.
+// DiLoCo configures asynchronous local training (docs/diloco.md). Each worker is a learner that trains at its own
+// speed, and a round merges one fragment of the learners' parameters. A step of the job is one pass over all fragments.
 type DiLoCo struct {
 	Every     int     `json:"every" yaml:"every"`
 	Fragments int     `json:"fragments" yaml:"fragments"`
@@ -18,7 +18,7 @@ type DiLoCo struct {
 	Mix       float64 `json:"mix" yaml:"mix"`
 }
 
-// Learners are the machines with which a job with fragments is simulated. Lists repeat over them.
+// Learners describes the simulated machines of a DiLoCo job. A list that is shorter than Count is repeated.
 type Learners struct {
 	Count  int       `json:"count" yaml:"count"`
 	Speed  []float64 `json:"speed,omitempty" yaml:"speed,omitempty,flow"`   // inner steps per second
@@ -33,7 +33,8 @@ func (s *Spec) HasFragments() bool { return s.DiLoCo != DiLoCo{} }
 
 const learnersUseGradients = "with fragments learners train by their own gradients: leave out federated, decentralized and estimate"
 
-// maxStreams keeps the journal of a learner with all streams within its limit.
+// maxStreams limits the ranks of a DiLoCo job, so that the journal of a learner that reads all data streams stays
+// within its size limit.
 const maxStreams = 1024
 
 func (s *Spec) checkDiLoCo(c *checker, rule optim.Rule[float32]) {

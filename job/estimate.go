@@ -10,10 +10,10 @@ import (
 	"tributary/optim"
 )
 
-// differentiated are the roles in which more is pushed than gradients.
+// differentiated lists the roles that need more than a plain gradient, and so cannot be estimated from losses.
 var differentiated = []optim.Role{optim.HessDiag, optim.HessGrad, optim.GradKD}
 
-// checkEstimate says what does not go together with gradients that are estimated.
+// checkEstimate checks the job's gradient estimator and its compatibility with the rest of the job.
 func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 	if s.Estimate.IsZero() {
 		return
@@ -53,8 +53,8 @@ func (s *Spec) checkEstimate(c *checker, rule optim.Rule[float32]) {
 	}
 }
 
-// estimateObjective says which losses are not to be had without a gradient, or may be taken
-// only once.
+// estimateObjective reports objectives and client settings that do not work with estimated gradients, because they need
+// derivatives or change whenever the loss is evaluated.
 func (c *checker) estimateObjective(s *Spec, m *estimate.Method) {
 	if l, err := s.LocalWork(); err == nil && s.IsFederated() && (l.SecondOrder || l.Surrogate > 0) {
 		c.bad("federated.local", "second_order and surrogate need derivatives, which an estimate does not have: leave them out")
@@ -64,7 +64,7 @@ func (c *checker) estimateObjective(s *Spec, m *estimate.Method) {
 	}
 	l, err := s.loss()
 	if err != nil {
-		return // said elsewhere
+		return // checkObjective reports it.
 	}
 	switch {
 	case l.Against != nil:
@@ -76,7 +76,8 @@ func (c *checker) estimateObjective(s *Spec, m *estimate.Method) {
 	}
 }
 
-// Estimator is how gradients are estimated; nil: they are computed.
+// Estimator returns the method by which the job estimates gradients from losses. It returns nil if the job computes
+// exact gradients or the estimator's settings are invalid.
 func (s *Spec) Estimator() *estimate.Method {
 	if s.Estimate.IsZero() {
 		return nil
@@ -88,8 +89,8 @@ func (s *Spec) Estimator() *estimate.Method {
 	return m
 }
 
-// checkSeeds says what does not go together with pushes of which only the weights of random
-// directions travel.
+// checkSeeds reports settings that are incompatible with the encoding seeds, which sends only the weights of random
+// directions.
 func (s *Spec) checkSeeds(c *checker) {
 	const path = "encoding.push"
 	switch e := s.Estimator(); {

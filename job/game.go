@@ -11,16 +11,18 @@ import (
 	"tributary/optim"
 )
 
-// NoModel is the kind of model of an objective whose own tensors are all parameters.
+// NoModel is the model kind of a job without a network, in which all parameters are the objective's own tensors.
 const NoModel = "none"
 
-// Problem is what the job's objective declares of itself as a game, graph or decision.
+// Problem returns what the job's objective declares about itself as a game, causal graph or decision problem. It is the
+// zero value for an ordinary loss.
 func (s *Spec) Problem() objective.Problem {
 	d, _ := objective.Lookup(s.Loss.Rule)
 	return d.Problem
 }
 
-// problemMeasures are those of the objective and of eval.curvature, given a classifier's.
+// problemMeasures returns the job's metrics: all, the classification metrics, replaced or extended by those of the
+// objective and of eval.curvature.
 func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 	p := s.Problem()
 	if p.Alone || p.Measures != nil {
@@ -35,7 +37,8 @@ func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 	return all
 }
 
-// checkGame says what does not go with games, their rules, and objectives without a model.
+// checkGame reports settings that are incompatible with a game, with an update rule for games, or with an objective
+// that has no model.
 func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 	p, name, rounds := s.Problem(), s.Loss.Rule, s.Kind().HasRounds()
 	switch {
@@ -74,7 +77,8 @@ func (s *Spec) checkGame(c *checker, rule optim.Rule[float32]) {
 	}
 }
 
-// project keeps a rule's parameters in the set of a text.
+// project wraps rule so that it projects the parameters onto the constraint set that text describes; see
+// [optim.ParseSet].
 func project(rule optim.Rule[float32], text string) (optim.Rule[float32], error) {
 	set, err := optim.ParseSet(text)
 	if err != nil {
@@ -83,7 +87,7 @@ func project(rule optim.Rule[float32], text string) (optim.Rule[float32], error)
 	return optim.Project(rule, set)
 }
 
-// Sets are what the default group and each of [Optimizer.Groups] is kept in.
+// Sets returns the constraint set of the default group, followed by the set of each of [Optimizer.Groups].
 func (o *Optimizer) Sets() []optim.Set {
 	sets := make([]optim.Set, 1+len(o.Groups))
 	for i, g := range append([]Group{{}}, o.Groups...) {
@@ -96,7 +100,8 @@ func (o *Optimizer) Sets() []optim.Set {
 	return sets
 }
 
-// checkSets checks what the rules say about tensors, whose groups are assigned.
+// checkSets checks that the constraint sets suit the tensors, and that patterns in hyper-parameters match some tensor.
+// The tensors must already be assigned to groups.
 func (o *Optimizer) checkSets(c *checker, tensors []layout.Tensor) {
 	sets := o.Sets()
 	for _, t := range tensors {

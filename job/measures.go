@@ -2,8 +2,8 @@ package job
 
 import "tributary/measure"
 
-// Measures are what is reported of the job's model beside the loss of each step. The first
-// is what the model is judged by. Workers of people's own may report others.
+// Measures returns the metrics that an evaluation of the job's model reports. The first is the main metric. Custom
+// workers may report others.
 func (s *Spec) Measures() []measure.Measure {
 	if s.HasWorld() {
 		if source, err := s.NewSource(); err == nil {

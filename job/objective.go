@@ -9,7 +9,7 @@ import (
 	"tributary/optim"
 )
 
-// checkObjective checks the loss of built-in models, and what does not go together with it.
+// checkObjective checks the objective of a built-in model and its compatibility with the rest of the job.
 func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	if s.Loss.IsZero() || s.OwnWorkers() {
 		return
@@ -38,10 +38,10 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	case rule == nil:
 		return
 	case l.Past == nil && !l.Views() && s.Loss.Past != "":
-		c.bad("objective.past", "%s keeps to no past: want aqc, neural_consolidation or sy_con, or no past", l.Name)
+		c.bad("objective.past", "%s uses no model of earlier tasks: want aqc, neural_consolidation or sy_con, or no past", l.Name)
 		return
 	case l.Past != nil && s.Model.Adapters != (Adapters{}):
-		c.bad("objective.rule", "%s keeps to all parameters of a model, and adapters are trained in their place: leave out one of the two", l.Name)
+		c.bad("objective.rule", "%s regularizes all parameters of a model, and adapters are trained in their place: leave out one of the two", l.Name)
 		return
 	case l.Encoder != nil && (s.Model.Adapters != (Adapters{}) || s.Distill.Teacher != "" || s.Eval.Curvature):
 		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
@@ -70,7 +70,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 
 func (s *Spec) loss() (*objective.Loss, error) { return objective.New(s.Loss) }
 
-// checkRanks checks which ranks take the objective.
+// checkRanks checks objective.ranks, the list of ranks that use the objective l.
 func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 	if len(s.Loss.Ranks) == 0 {
 		return
@@ -83,7 +83,7 @@ func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 	}
 }
 
-// KeepsStates reports whether each contribution carries a state of its rank or client.
+// KeepsStates reports whether ranks or clients keep a state between steps, which each contribution then carries.
 func (s *Spec) KeepsStates() bool {
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
@@ -91,7 +91,7 @@ func (s *Spec) KeepsStates() bool {
 	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || s.remembers()
 }
 
-// remembers reports whether the objective, with its hyper-parameters, has a memory.
+// remembers reports whether the objective, with the job's hyper-parameters, keeps values for each rank between steps.
 func (s *Spec) remembers() bool {
 	if d, _ := objective.Lookup(s.Loss.Rule); d.Memory == nil {
 		return false

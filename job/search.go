@@ -13,10 +13,10 @@ import (
 	"tributary/search"
 )
 
-// IsSearch reports whether the job is a search: the rest of it is what is asked about.
+// IsSearch reports whether the job is a hyperparameter search. The other fields then describe one trial.
 func (s *Spec) IsSearch() bool { return s.Search.By != "" }
 
-// Trial returns the job that a search asks about, without settings of its own.
+// Trial returns the job that a search tunes: a copy of s without the search and its straggler policy.
 func (s *Spec) Trial() *Spec {
 	t := *s
 	t.Search = search.Config{}
@@ -24,9 +24,9 @@ func (s *Spec) Trial() *Spec {
 	return &t
 }
 
-// Rows is the search as its table has it, with a row for each rank and step, so that no question
-// is asked twice. With a quorum slow ranks leave rows empty, and the table has enough further
-// steps to make up for them; ranks stop asking once it has search.trials answers.
+// Rows returns the search's configuration with Trials set to the number of rows in its results table, one per rank and
+// step. With a quorum, slow ranks leave rows empty, so the table gets extra steps; ranks stop once it has search.trials
+// results.
 func (s *Spec) Rows() *search.Config {
 	c := s.Search
 	if q := s.Closing.Quorum; q > 0 && q < c.Parallel {
@@ -35,8 +35,8 @@ func (s *Spec) Rows() *search.Config {
 	return &c
 }
 
-// Served returns the job as servers run it: s itself or, of a search, the table of answers, to
-// which every step adds those of its ranks.
+// Served returns the job that servers run. That is s itself, except for a search: its parameters are the results table,
+// to which every step adds the rows that the ranks push.
 func (s *Spec) Served() *Spec {
 	if !s.IsSearch() {
 		return s
@@ -51,10 +51,11 @@ func (s *Spec) Served() *Spec {
 	return &t
 }
 
-// maxTrials bounds a search: its ways look at all answers before each question.
+// maxTrials limits a search, because search methods read all results before they propose each trial.
 const maxTrials = 10000
 
-// Unsearched says why a field cannot be searched; "" if it can, or does not exist.
+// Unsearched returns the reason why a field cannot be searched. It returns "" if the field can be searched or does not
+// exist.
 func Unsearched(field string) string {
 	section, _, _ := strings.Cut(field, ".")
 	known := false
@@ -80,7 +81,7 @@ func Unsearched(field string) string {
 	return "the result of a trial does not depend on it"
 }
 
-// checkSearch checks the section, and the rest as the job that it asks about.
+// checkSearch checks the section search, and the other fields as the job of a trial.
 func (s *Spec) checkSearch(c *checker) {
 	x := &s.Search
 	t := s.Trial()
@@ -140,7 +141,7 @@ func (s *Spec) checkSearch(c *checker) {
 	}
 }
 
-// Searched are the measures by which a search can judge the job, the usual one first.
+// Searched returns the names of the metrics that a search of this job can minimize, with the usual one first.
 func (s *Spec) Searched() (names []string) {
 	all := s.Measures()
 	if slices.Contains(all, measure.TestLoss) {
@@ -155,7 +156,8 @@ func (s *Spec) Searched() (names []string) {
 	return append(names, "seconds", "parameters")
 }
 
-// Minimised is the name by which searches minimise a measure.
+// Minimised returns the name under which a search minimizes the metric m: its name, after a minus sign if higher values
+// are better.
 func Minimised(m measure.Measure) string {
 	if m.Better == measure.Higher {
 		return "-" + m.Name

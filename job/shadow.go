@@ -2,8 +2,9 @@ package job
 
 import "tributary/optim"
 
-// Shadow is optimizer.shadow as it takes effect. An objective that needs a reference or
-// target model makes it one, and says how it moves unless the job does.
+// Shadow returns the effective settings of the shadow, a second copy of the parameters that servers keep. If the
+// objective needs a reference or target model, the shadow becomes that model, and follows the objective's update
+// schedule unless optimizer.shadow sets one.
 func (s *Spec) Shadow() optim.ShadowSpec {
 	c := s.Optimizer.Shadow
 	if s.Loss.IsZero() {

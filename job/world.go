@@ -12,16 +12,16 @@ import (
 	_ "tributary/world/points"  // likewise
 )
 
-// Limits of the section world.
+// The limits on the size of a rollout.
 const (
-	maxRankState = 1 << 20 // bytes, as the protocol has it
-	maxRollout   = 1 << 26 // bytes, of a client's, which never travels
+	maxRankState = 1 << 20 // bytes in a rank's state, as the protocol limits it
+	maxRollout   = 1 << 26 // bytes in a federated client's rollout, which is never sent
 )
 
-// HasWorld reports whether the job samples its examples from a world.
+// HasWorld reports whether the job samples its examples from an environment, which job files call a world.
 func (s *Spec) HasWorld() bool { return !s.World.IsZero() }
 
-// NewSource makes the job's world with its objective.
+// NewSource creates the rollout sampler for the job's environment and objective.
 func (s *Spec) NewSource() (*world.Source, error) {
 	if d, ok := objective.Lookup(s.Loss.Rule); s.Loss.Rule == "" || ok && d.Policy == nil {
 		return nil, errors.New("has no labels: want an objective of policies, such as ppo for games or dpo for preferences (ps rules --objective)")
@@ -78,7 +78,8 @@ func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32], allowed bool) {
 	}
 }
 
-// checkRollout checks the sizes of a rollout and of its batches.
+// checkRollout checks that the objective suits the kind of job, that a rollout fits into its memory limit, and that the
+// batch size divides it.
 func (s *Spec) checkRollout(c *checker, source *world.Source, federated bool) {
 	w, spec := &s.World, source.Spec()
 	path, batch, room := "batch", s.Batch, maxRankState
@@ -102,7 +103,7 @@ func (s *Spec) checkRollout(c *checker, source *world.Source, federated bool) {
 	}
 }
 
-// nearestDivisor is the divisor of n that is nearest to x, the smaller of two.
+// nearestDivisor returns the divisor of n that is nearest to x, and the smaller one in a tie.
 func nearestDivisor(n, x int) int {
 	x = min(x, n)
 	for d := 0; ; d++ {

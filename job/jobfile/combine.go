@@ -52,7 +52,7 @@ type setting struct {
 
 func (x setting) path() string { return strings.Join(x.keys, ".") }
 
-// flatten returns the settings in n, which stands under the given keys.
+// flatten returns the settings in n, which is the value under the given keys.
 func flatten(n *yaml.Node, keys []string, assignment string) (all []setting) {
 	if n == nil || len(keys) == 0 && len(n.Content) == 0 {
 		return nil
@@ -66,19 +66,20 @@ func flatten(n *yaml.Node, keys []string, assignment string) (all []setting) {
 	return all
 }
 
-// write stores the value in s and changes no other field.
+// write stores the setting's value in s and changes no other field.
 func (x setting) write(s *job.Spec) job.Problems {
 	d := &decoder{removes: true, quiet: true}
 	d.value(nest(x.keys, x.value), reflect.ValueOf(s).Elem(), "")
 	return d.problems
 }
 
-// choose stores the value in s, with the defaults that it brings. A value that cannot be stored changes nothing; write reports it.
+// choose stores the setting's value in s, together with the defaults that it implies for other fields. A value that
+// cannot be stored changes nothing; [setting.write] reports it.
 func (x setting) choose(s *job.Spec) {
 	_ = assign(s, x.keys, nest(x.keys, x.value), &decoder{removes: true, quiet: true})
 }
 
-// holdsIn reports whether s has the value already.
+// holdsIn reports whether s already has the setting's value.
 func (x setting) holdsIn(s *job.Spec) bool {
 	c := clone(s)
 	return x.write(c) == nil && reflect.DeepEqual(c, s)
@@ -88,7 +89,7 @@ func (x setting) holdsIn(s *job.Spec) bool {
 var choices = []string{"world.name", "objective.rule", "federated", "decentralized", "diloco", "learners", "search", "strategy", "estimate.rule",
 	"optimizer.rule", "aggregate.rule", "data.name", "model.kind", "distill.kind", "optimizer.schedule.kind", "encoding.push"}
 
-// rank is the place of a setting in choices, or len(choices) if it brings no defaults.
+// rank returns the index of the setting in choices, or len(choices) if it implies no defaults.
 func (x setting) rank() int {
 	path := x.path()
 	if i := slices.IndexFunc(choices, func(c string) bool { return within(path, c) }); i >= 0 {
@@ -123,7 +124,8 @@ func withoutRepeats(s *job.Spec, file []setting) []setting {
 	})
 }
 
-// combine is Combine for a file whose settings are known. Errors name an assignment after the given flag.
+// combine implements [Combine] for a file that has already been flattened into settings. Error messages quote an
+// assignment after the given flag.
 func combine(base *job.Spec, file []setting, assignments []string, flag string) (*Combined, error) {
 	byPath := map[string]setting{}
 	for _, x := range file {
@@ -181,7 +183,8 @@ func (c *Combined) Given(field string) bool {
 	return slices.ContainsFunc(c.given, func(x setting) bool { return within(x.path(), field) && !isImplied(x.value) })
 }
 
-// Explain adds to each problem of the combined job that concerns a value of the file its line, and how to do without that value.
+// Explain annotates the validation problems in err. A problem about a value from the file gets its line number, and an
+// assignment that removes the value.
 func (c *Combined) Explain(err error) error {
 	var ps job.Problems
 	if !errors.As(err, &ps) {

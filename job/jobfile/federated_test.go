@@ -84,7 +84,7 @@ func TestFederatedMistakes(t *testing.T) {
 		"federated: {local: {stragglers: 0.5}}":                       "federated.local.stragglers: got 0.5, but no client takes fewer than one epoch: want federated.local.epochs of 2 or more",
 		"{federated: {}, closing: {quorum: 11}}":                      "closing.quorum: got 11, and there are 10 clients that a round counts",
 		"closing: {grace: 2s}":                                        "closing.grace: got 2s, but without closing.quorum",
-		"closing: {deadline: 2s}":                                     "closing.quorum: got 0, so that no step closes without everybody",
+		"closing: {deadline: 2s}":                                     "closing.quorum: got 0, so that no step closes without all ranks",
 		"{federated: {}, closing: {late: maybe}}":                     "closing.late: \"maybe\" is none of drop, count",
 		"{federated: {}, closing: {late: count}, strategy: SCAFFOLD}": "closing.late: scaffold needs contributions made for the step that they count in",
 		"{staleness: -1, closing: {quorum: 1}}":                       "closing: leave it out: asynchronous",

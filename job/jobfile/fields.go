@@ -12,16 +12,15 @@ import (
 	"tributary/search"
 )
 
-// Field is a field of the job file: `ps fields` prints them, and
-// docs/reference/job-fields.md is made of them.
+// Field documents one field of a job file, for `ps fields` and docs/reference/job-fields.md.
 type Field struct {
 	Path    string `json:"path"`    // such as optimizer.rule; items of lists as in model.tensors[].name
-	Default string `json:"default"` // "none" of empty words and lists
+	Default string `json:"default"` // "none" for an empty string or list
 	Range   string `json:"range"`
 	Meaning string `json:"meaning"`
 }
 
-// Fields are all fields of a job file, in the order in which people read them.
+// Fields returns the documentation of all fields of a job file, in the order of the manual.
 func Fields() []Field {
 	defaults := defaults()
 	all := slices.Clone(about)
@@ -31,11 +30,11 @@ func Fields() []Field {
 	return all
 }
 
-// shared are sections with the fields of another one, which are described there.
+// shared lists the sections that have the same fields as another section, and are documented only there.
 var shared = []string{"federated.local.schedule", "decentralized.partition", "decentralized.local"}
 
-// defaults is what each field holds in a file that does not name it; of the sections
-// `federated`, `decentralized` and `search`, once the file has them.
+// defaults returns the default of each field as text, by path. For optional sections such as federated, it has the
+// defaults that apply once a file names the section.
 func defaults() map[string]string {
 	out := map[string]string{}
 	var walk func(v reflect.Value, path string)
@@ -65,7 +64,7 @@ func defaults() map[string]string {
 	return out
 }
 
-// defaultText is a default as people write it.
+// defaultText formats a default value as it would be written in a job file.
 func defaultText(v reflect.Value) string {
 	if v.IsZero() && (v.Kind() == reflect.Slice || v.Kind() == reflect.String || v.Kind() == reflect.Map) {
 		return "none"

@@ -1,7 +1,7 @@
 package jobfile
 
-// about says what each field means, in the order in which people read them. A job
-// field without a row here fails the tests.
+// about documents the range and meaning of each field, in the order of the manual. A test fails if a field has no row
+// here.
 var about = []Field{
 	{Path: "name", Range: "up to 63 of a-z, 0-9, - and _, the first a letter or digit", Meaning: "Name of the job. Unique in a cluster, also among jobs that have ended."},
 	{Path: "seed", Range: "0 to 2^64-1", Meaning: "Seed of all random numbers: initial parameters, data order, noise."},

@@ -44,7 +44,7 @@ var plainWord = regexp.MustCompile(`^[\pL\pN_./+-][\pL\pN_./+ -]*$`)
 // maxProposed bounds the user's text in a proposal. Longer text gets no proposal, since a shortened one would be wrong.
 const maxProposed = 200
 
-// asWritten is a single value as it is written inside brackets.
+// asWritten returns the scalar n as it would be written inside YAML brackets, with quotes if it needs them.
 func asWritten(n *yaml.Node) string {
 	if read, err := parseNode([]byte(n.Value)); n.Tag != "!!str" || plainWord.MatchString(n.Value) && err == nil && read != nil && read.Tag == "!!str" {
 		return n.Value
@@ -52,7 +52,7 @@ func asWritten(n *yaml.Node) string {
 	return strconv.Quote(n.Value)
 }
 
-// asSection is the hint for a single value in place of a section.
+// asSection returns the hint for a user who gave the single value n where the section at path belongs.
 func asSection(n *yaml.Node, t reflect.Type, path string) string {
 	if path == "" || n.Kind != yaml.ScalarNode {
 		return ""
@@ -68,7 +68,7 @@ func asSection(n *yaml.Node, t reflect.Type, path string) string {
 	return ": its fields are " + strings.Join(names, ", ")
 }
 
-// asList is the hint for a single value in place of a list, such as 64, "64, 64" or (64, 64).
+// asList returns the hint for a user who gave a single value, such as 64, "64, 64" or (64, 64), where a list belongs.
 func asList(n *yaml.Node, t reflect.Type, path string) string {
 	if n.Kind != yaml.ScalarNode || len(n.Value) > maxProposed {
 		return ""
@@ -95,7 +95,8 @@ func asList(n *yaml.Node, t reflect.Type, path string) string {
 // thousands matches a number whose comma may be a decimal comma or may separate thousands.
 var thousands = regexp.MustCompile(`^[-+]?[1-9][0-9]{0,2},[0-9]{3}$`)
 
-// asNumber is the hint for a number as a spreadsheet writes it; it is empty for other text.
+// asNumber returns the hint for a number in a spreadsheet's notation, such as one with a decimal comma. It returns ""
+// for other text.
 func asNumber(text string) string {
 	digits, percent := strings.CutSuffix(strings.TrimSpace(text), "%")
 	digits = strings.TrimSpace(digits)
@@ -112,7 +113,7 @@ func asNumber(text string) string {
 	return ": write " + strconv.FormatFloat(f, 'g', 12, 64)
 }
 
-// elsewhere has the fields that users of PyTorch, Transformers or Flower look for in another place or know by another name.
+// elsewhere maps names that users of PyTorch, Transformers or Flower try to the fields that they mean.
 var elsewhere = map[string]string{
 	"lr": "optimizer.hyper.lr", "learning_rate": "optimizer.hyper.lr", "max_lr": "optimizer.hyper.lr", "momentum": "optimizer.hyper.momentum",
 	"weight_decay": "optimizer.hyper.weight_decay", "betas": "optimizer.hyper.betas", "eps": "optimizer.hyper.eps",
@@ -125,7 +126,8 @@ var elsewhere = map[string]string{
 	"initial_parameters": "model.init", "q_param": "aggregate.hyper.q", "qffl_learning_rate": "aggregate.hyper.lr",
 }
 
-// converted explains the settings whose value would mean something else in the nearest field.
+// converted maps settings of other libraries to explanations, where the nearest field would give their value another
+// meaning.
 var converted = map[string]string{
 	"epochs": countsSteps, "num_epochs": countsSteps, "num_train_epochs": countsSteps, "beta_1": hasBetas, "beta_2": hasBetas,
 	"warmup_ratio": "optimizer.schedule.warmup counts updates: multiply the ratio by steps",
@@ -137,11 +139,11 @@ const (
 	hasBetas    = "optimizer.hyper.betas is a list of both numbers"
 )
 
-// mainNames are the names that people try for the field that says what a section is.
+// mainNames are the names that users try for the field that selects a section's variant.
 var mainNames = []string{"name", "kind", "rule", "type"}
 
-// meant says which field an unknown one of a section was meant to be: one of a section within this one, one elsewhere, or one here with a similar
-// name. path is that of the section, with a dot at its end unless it is empty.
+// meant returns a hint about the field that the user probably meant by the unknown name: one in a subsection, one in
+// another section, or one with a similar name. path is the section's path, ending in a dot unless it is empty.
 func meant(name string, value *yaml.Node, path string, section reflect.Type) string {
 	here, now := fieldNames(section), cmp.Or(olderNames[name], name)
 	var found []string
@@ -177,7 +179,7 @@ func meant(name string, value *yaml.Node, path string, section reflect.Type) str
 	return optim.Suggest(name, here)
 }
 
-// fieldNames are the names that the fields of a section have in a file.
+// fieldNames returns the YAML names of the fields of a section.
 func fieldNames(section reflect.Type) (names []string) {
 	for f := range section.Fields() {
 		if name := fieldName(f); name != "-" {

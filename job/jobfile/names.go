@@ -10,14 +10,14 @@ import (
 	"tributary/job"
 )
 
-// olderNames are those that Flower had for fields of federated jobs before it spoke of
-// nodes.
+// olderNames maps the names that older versions of Flower used for federated settings to the current field names.
 var olderNames = map[string]string{
 	"num_rounds": "rounds", "fraction_fit": "fraction_train", "min_fit_clients": "min_train_nodes",
 	"min_evaluate_clients": "min_evaluate_nodes", "min_available_clients": "min_available_nodes",
 }
 
-// rename gives fields with an older name their present one. Both at once are a mistake.
+// rename replaces older field names in the document with the current ones. It reports a problem if a file has both
+// names.
 func (d *decoder) rename(root *yaml.Node) {
 	section := nodeAt(root, "federated")
 	if section == nil || section.Kind != yaml.MappingNode {
@@ -46,8 +46,8 @@ func (d *decoder) rename(root *yaml.Node) {
 	}
 }
 
-// FieldFor returns the field of a job file that people mean by a flag such as --steps or
-// --batch-size, "" if there is none.
+// FieldFor returns the job field that a user probably means by a flag such as --steps or --batch-size, or "" if there
+// is none.
 func FieldFor(flag string) string {
 	name := strings.ReplaceAll(flag, "-", "_")
 	t := reflect.TypeFor[job.Spec]()

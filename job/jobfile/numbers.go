@@ -7,9 +7,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Plain words that are something else than text in YAML 1.2 (section 10.3.2, the
-// core schema). The library follows 1.1 in part, where 064 is 52, 1_000 a number and
-// 2026-01-02 a date.
+// core lists the unquoted scalars that are not strings in YAML 1.2 (section 10.3.2, the core schema). The library
+// partly follows YAML 1.1, where 064 is 52, 1_000 is a number and 2026-01-02 is a date.
 var core = []struct {
 	tag  string
 	word *regexp.Regexp
@@ -22,8 +21,8 @@ var core = []struct {
 
 const quoted = yaml.TaggedStyle | yaml.DoubleQuotedStyle | yaml.SingleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 
-// resolve gives every plain word below n its tag in YAML 1.2, and decimal numbers the
-// form in which the library reads them so.
+// resolve gives every unquoted scalar below n its YAML 1.2 tag, and rewrites decimal numbers so that the library reads
+// them as YAML 1.2 does.
 func resolve(n *yaml.Node) {
 	for _, x := range n.Content {
 		resolve(x)

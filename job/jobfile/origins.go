@@ -14,12 +14,12 @@ import (
 	"tributary/optim"
 )
 
-// Origin says who set a field.
+// Origin is the value of the field at Path together with its source, By.
 type Origin struct{ Path, Value, By string }
 
-// Origins says of all fields that make a federated job what it is, also of
-// hyper-parameters that nobody names, who set them: the file, an assignment, the strategy,
-// or a default. name is the file's.
+// Origins returns the value and the source of each field that defines how a federated job trains, including
+// hyper-parameters left at their defaults. A source is the file, an assignment, the strategy or a default. name is the
+// file's name.
 func Origins(name string, file []byte, assignments []string) ([]Origin, error) {
 	s, err := Parse(file)
 	if err != nil {
@@ -53,8 +53,8 @@ func Origins(name string, file []byte, assignments []string) ([]Origin, error) {
 	return out, err
 }
 
-// unsaid adds the hyper-parameters of a rule that are not there: what follows from the
-// clients, and defaults.
+// unsaid appends to out the hyper-parameters of a rule that the job does not set: those in known, which follow from the
+// clients' settings, and the defaults.
 func unsaid(out []Origin, path, rule string, hypers []optim.Hyper, known map[string]any) []Origin {
 	for _, h := range hypers {
 		if slices.ContainsFunc(out, func(o Origin) bool { return o.Path == path+h.Name }) {
@@ -79,7 +79,7 @@ func ofStrategy(name, path string) bool {
 		slices.Contains([]string{"optimizer.rule", "optimizer.schedule.kind", "federated.local.mu", "federated.local.momentum", "federated.local.adapt", "federated.local.second_order", "federated.local.loss"}, path)
 }
 
-// fields are those of a job that say how it is trained, by path.
+// fields returns the values of the fields that define how the job trains, by path.
 func fields(s *job.Spec) (map[string]string, error) {
 	b, err := Marshal(s)
 	if err != nil {
@@ -99,7 +99,7 @@ func fields(s *job.Spec) (map[string]string, error) {
 	return all, nil
 }
 
-// leaves adds to out what stands below n, lists as one value.
+// leaves adds the scalar values below n to out by path, and returns out. A list counts as one value.
 func leaves(n *yaml.Node, path string, out map[string]string) map[string]string {
 	switch {
 	case n == nil:

@@ -10,8 +10,8 @@ import (
 	"tributary/optim"
 )
 
-// expandProblem gives an objective that is no classifier's loss its own model, data and update
-// rule, where the job has the default ones and the file names no others.
+// expandProblem sets the model, data and update rule that an objective such as a game declares as its defaults. It
+// changes only fields that still have the general defaults and that the file does not set.
 func expandProblem(s *job.Spec, root *yaml.Node) {
 	d, ok := objective.Lookup(valueAt(root, "objective", "rule"))
 	if !ok || d.Name == s.Loss.Rule {

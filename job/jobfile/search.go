@@ -12,7 +12,7 @@ import (
 	"tributary/search"
 )
 
-// first is 0 for a field that chooses a rule or a kind, and 1 for others.
+// first returns the sort key that makes fields that choose a rule or a kind (0) apply before other fields (1).
 func first(field string) int {
 	last := field[strings.LastIndex(field, ".")+1:]
 	if last == "rule" || sorts[last] || field == "objective" || field == "estimate" {
@@ -21,7 +21,7 @@ func first(field string) int {
 	return 1
 }
 
-// checkSearch finds out whether the fields that are searched exist and take what they are given.
+// checkSearch returns a problem for each searched field that does not exist or does not accept its values.
 func checkSearch(s *job.Spec) (ps job.Problems) {
 	for i := range s.Search.Over {
 		if err := try(s, &s.Search.Over[i]); err != nil {
@@ -31,7 +31,8 @@ func checkSearch(s *job.Spec) (ps job.Problems) {
 	return ps
 }
 
-// try sets the field to every value of a list, or to the middle of a range.
+// try returns an error if the searched field o cannot be set in s to each of its listed values, or to the middle of its
+// range.
 func try(s *job.Spec, o *search.Over) error {
 	for x := range max(1, len(o.Values)) {
 		setting := o.At(0.5)
@@ -45,8 +46,8 @@ func try(s *job.Spec, o *search.Over) error {
 	return nil
 }
 
-// Over reads what is to be searched of a job, as in "optimizer.hyper.lr=0.001..1". A range of
-// whole numbers is one where the field takes no others.
+// Over parses one dimension of a search of the job s, such as "optimizer.hyper.lr=0.001..1". The range is of integers
+// if the field accepts only integers.
 func Over(s *job.Spec, text string) (search.Over, error) {
 	o, err := search.ParseOver(text)
 	if o.Field == "" {
@@ -70,14 +71,14 @@ func Over(s *job.Spec, text string) (search.Over, error) {
 	return o, try(s, &o)
 }
 
-// takes reports whether there is such a job with the field at x.
+// takes reports whether the job s accepts the value x for the field.
 func takes(s *job.Spec, field string, x float64) bool {
 	t := s.Trial()
 	return Set(t, field+"="+strconv.FormatFloat(x, 'f', -1, 64)) == nil && t.Validate() == nil
 }
 
-// Misspelled finds what only a whole trial shows: a hyper-parameter that the job's rule lacks, or a
-// rule that does not exist. Values that are merely refused are not its matter: they fail as trials.
+// Misspelled returns an error if a search names a rule that does not exist, or a hyper-parameter that the job's rule
+// lacks. It ignores values that are merely out of range, which fail as single trials.
 func Misspelled(s *job.Spec) error {
 	sortsVary := slices.ContainsFunc(s.Search.Over, func(o search.Over) bool { return first(o.Field) == 0 })
 	for _, o := range s.Search.Over {

@@ -54,7 +54,8 @@ func nest(keys []string, value *yaml.Node) *yaml.Node {
 	return value
 }
 
-// expandWord rewrites a single value that stands in place of a section as one field of that section, beside the fields that it implies.
+// expandWord rewrites a short form: if the section in parent is a single value, it becomes a mapping with that value as
+// field, plus the implied fields in others.
 func expandWord(parent *yaml.Node, section, field string, others ...[]*yaml.Node) {
 	n := nodeAt(parent, section)
 	if n == nil || n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
@@ -108,7 +109,7 @@ func splitKeys(n *yaml.Node, depth int) {
 // maxDotted bounds the keys with dots in one mapping. It is more than a job has fields.
 const maxDotted = 500
 
-// formatOf is the data.name that the name of a file suggests.
+// formatOf returns the value of data.name that a file's extension suggests.
 func formatOf(file string) string {
 	switch path.Ext(strings.TrimSuffix(strings.ToLower(file), ".gz")) {
 	case ".libsvm", ".svm", ".svmlight":

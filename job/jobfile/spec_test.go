@@ -467,8 +467,8 @@ func TestObjectiveGoesWith(t *testing.T) {
 	for set, want := range map[string]string{
 		"objective=ensloss\noptimizer.rule=momo":                  "objective.rule: ensloss has a value that is no loss, and momo chooses its step by the loss",
 		"objective=ensloss\noptimizer.rule=adahessian":            "objective.rule: ensloss has no second derivative, which adahessian needs",
-		"objective=ldr\nobjective.past=x":                         "objective.past: ldr keeps to no past: want aqc",
-		"objective=aqc\nmodel.adapters={rank: 2, from: x}":        "objective.rule: aqc keeps to all parameters of a model",
+		"objective=ldr\nobjective.past=x":                         "objective.past: ldr uses no model of earlier tasks: want aqc",
+		"objective=aqc\nmodel.adapters={rank: 2, from: x}":        "objective.rule: aqc regularizes all parameters of a model",
 		"objective=ldr\nobjective.ranks=[0, 4]\nranks=4":          "objective.ranks: want ranks from 0 to 3, got [0 4]",
 		"objective=meco\nobjective.ranks=[0]":                     "objective.ranks: meco learns or remembers something of its own",
 		"objective=ldr\nobjective.ranks=[0]\nfederated.clients=3": "objective.ranks: has no meaning for clients and nodes",

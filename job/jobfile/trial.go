@@ -11,8 +11,8 @@ import (
 	"tributary/search"
 )
 
-// Trial returns the job that a search asks about with the given settings, one for each field of
-// search.over. The error says which of them there is no such job with.
+// Trial returns the job of one trial of the search s. settings has a value for each field of search.over. The error
+// names the settings that make the job invalid.
 func Trial(s *job.Spec, settings []float32) (*job.Spec, error) {
 	if s.Search.Version == 0 {
 		return trialOfVersion0(s, settings)
@@ -31,7 +31,7 @@ func assignmentsOf(s *job.Spec, settings []float32) (all []string) {
 	return all
 }
 
-// settingsOf returns all values of a job.
+// settingsOf returns every field value of the job as a list of settings.
 func settingsOf(s *job.Spec) ([]setting, error) {
 	b, err := Marshal(s)
 	if err != nil {
@@ -42,7 +42,8 @@ func settingsOf(s *job.Spec) ([]setting, error) {
 	return flatten(root, nil, ""), err
 }
 
-// fullLength returns the job of a search with the assignments, not yet validated. All of its values but search.defaults count as given.
+// fullLength returns the searched job with the assignments applied, not yet shortened or validated. All values of s
+// count as given by the user, except those that search.defaults lists.
 func fullLength(s *job.Spec, assignments []string) (*job.Spec, error) {
 	given, err := settingsOf(s.Trial())
 	if err != nil {

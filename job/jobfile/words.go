@@ -14,16 +14,14 @@ import (
 	"tributary/search"
 )
 
-// expand sets what the words `strategy`, `federated` and `decentralized` of a
-// job file, or of one assignment, say about other fields. It comes before the
-// file itself is read, so what the file says wins, and the job holds the
-// result. A strategy's hyper-parameters belong to its rule: they go when the
-// file chooses another one.
+// expand sets the defaults that choices in a job file or assignment, such as strategy, federated or world, imply for
+// other fields. It runs before the file is decoded, so the file's own values win. A strategy's hyper-parameters belong
+// to its rule, and are dropped if the file chooses another rule.
 func expand(s *job.Spec, root *yaml.Node) {
 	name := valueAt(root, "strategy")
 	if !s.IsFederated() && nodeAt(root, "federated") != nil {
 		s.Federated = defaultFederated
-		if l := &s.Federated.Local; s.HasWorld() { // rollouts are used as before
+		if l := &s.Federated.Local; s.HasWorld() { // The clients keep the world's epochs and the batch size.
 			l.Epochs, l.Batch = s.World.Epochs, s.Batch
 		}
 		byRounds(s)
@@ -43,7 +41,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	if s.Data.Partition == (job.Partition{}) && nodeAt(root, "data", "partition") != nil {
 		s.Data.Partition = defaultFederated.Partition
 	}
-	if st, err := fedopt.Find(name); err == nil && s.IsFederated() { // else Validate complains
+	if st, err := fedopt.Find(name); err == nil && s.IsFederated() { // Validate reports an unknown strategy.
 		s.Optimizer.Rule, s.Optimizer.Hyper = st.Rule, nil
 		if rule := valueAt(root, "optimizer", "rule"); rule == "" || rule == st.Rule {
 			s.Optimizer.Hyper = make(map[string]any, len(st.Hyper))
@@ -55,9 +53,8 @@ func expand(s *job.Spec, root *yaml.Node) {
 	}
 }
 
-// takeOver sets what a strategy says of clients, aggregation and schedule, and of who is
-// waited for. What the strategy
-// before said of them goes with it.
+// takeOver applies the settings of the strategy st for local training, aggregation, the schedule and stragglers, and
+// removes those of the job's previous strategy.
 func takeOver(s *job.Spec, root *yaml.Node, st *fedopt.Strategy) {
 	l, o := &s.Federated.Local, &st.LocalWork
 	l.Mu, l.Momentum, l.Adapt, l.Loss = o.Mu, o.Momentum, o.Adapt, job.LossOfSteps
@@ -91,7 +88,8 @@ func takeOver(s *job.Spec, root *yaml.Node, st *fedopt.Strategy) {
 	}
 }
 
-// expandEstimate joins what ranks push as the estimate wants it, unless the file says how.
+// expandEstimate selects the aggregation rule that the file's gradient estimator needs, unless the file names a rule
+// itself.
 func expandEstimate(s *job.Spec, root *yaml.Node) {
 	before, now := s.Estimator(), (&job.Spec{Estimate: estimate.Config{Rule: valueAt(root, "estimate", "rule")}}).Estimator()
 	if now == nil || valueAt(root, "aggregate", "rule") != "" || s.Kind().HasRounds() {
@@ -104,9 +102,8 @@ func expandEstimate(s *job.Spec, root *yaml.Node) {
 	}
 }
 
-// expandDecentralized is the part of expand for the section `decentralized`. In
-// it `rule` is a word for the rates too: another rule drops those given before,
-// which were the other rule's.
+// expandDecentralized sets the defaults of the section decentralized if the file has it. Choosing another rule also
+// resets the step sizes to that rule's defaults.
 func expandDecentralized(s *job.Spec, root *yaml.Node) {
 	d := &s.Decentralized
 	if nodeAt(root, "decentralized") == nil {
@@ -115,44 +112,45 @@ func expandDecentralized(s *job.Spec, root *yaml.Node) {
 	if !s.IsDecentralized() {
 		*d = defaultDecentralized
 		byRounds(s)
-		s.Eval.Every = 10 // of every node
+		s.Eval.Every = 10 // An evaluation covers every node.
 		s.Optimizer = job.Default().Optimizer
-		s.Optimizer.Rule = "sgd" // unread
+		s.Optimizer.Rule = "sgd" // Nodes do not use it.
 	}
 	if name := valueAt(root, "decentralized", "rule"); name != d.Rule {
-		if r, err := fedopt.FindNetworkRule(name); err == nil { // else Validate complains
+		if r, err := fedopt.FindNetworkRule(name); err == nil { // Validate reports an unknown rule.
 			setRule(d, r)
 		}
 	}
 }
 
-// byRounds clears the fields whose place rounds and clients take.
+// byRounds clears the fields that a job with rounds does not use, and sets its default checkpoint and evaluation
+// intervals.
 func byRounds(s *job.Spec) {
 	s.Ranks, s.Steps, s.Batch, s.Staleness, s.World.Epochs = 0, 0, 0, 0, 0
 	s.Checkpoint.Every, s.Eval.Every = 10, 1
 }
 
-// defaultFederated is what the section holds before it is read.
+// defaultFederated holds the defaults of the section federated.
 var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, MinTrainNodes: 2, Invite: 1, MinEvaluateNodes: 2, MinAvailableNodes: 2, MaxDelta: 1e3, MaxExamples: 1 << 20,
 	Partition: job.Partition{Kind: "iid", Alpha: 0.5, Classes: 2, Shard: 20, MinSize: 1},
 	Local:     job.Local{Epochs: 1, Batch: 10, LR: 0.05, Loss: job.LossOfSteps}}
 
-// DefaultSearch is what the section search holds before it is read.
+// DefaultSearch holds the defaults of the section search.
 var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimise: "loss", Holdout: 0.2, Version: search.Version}
 
-// defaultDecentralized is what the section holds before it is read.
+// defaultDecentralized holds the defaults of the section decentralized.
 var defaultDecentralized = func() job.Decentralized {
 	d := job.Decentralized{Topology: "ring", Nodes: 16, Edges: 0.3, Rounds: 300, Partition: defaultFederated.Partition, Local: job.Local{Epochs: 1, Batch: 16, Loss: job.LossOfSteps}}
 	setRule(&d, fedopt.NetworkRules[0])
 	return d
 }()
 
-// setRule takes over a rule with its rates.
+// setRule copies the name and the step sizes of the rule r into the section d.
 func setRule(d *job.Decentralized, r fedopt.NetworkRule) {
 	d.Rule, d.Local.LR, d.Power, d.K0, d.Mix, d.MixPower, d.Noise = r.Name, r.LR, r.Power, r.K0, r.Mix, r.MixPower, r.Noise
 }
 
-// nodeAt is the value under the keys, nil if there is none.
+// nodeAt returns the value under the path of keys in n, or nil if there is none.
 func nodeAt(n *yaml.Node, keys ...string) *yaml.Node {
 	for _, key := range keys {
 		var next *yaml.Node

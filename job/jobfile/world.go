@@ -8,21 +8,21 @@ import (
 	"tributary/world"
 )
 
-// expandWorld is the part of expand for the section `world`: a name brings that world's
-// defaults and takes the place of the data.
+// expandWorld applies the defaults of the environment that the file names in world.name, and replaces the job's data
+// with it.
 func expandWorld(s *job.Spec, root *yaml.Node) {
 	name := valueAt(root, "world", "name")
 	if name == "" || name == s.World.Name {
 		return
 	}
-	d, _ := world.Find(name) // else Validate complains
+	d, _ := world.Find(name) // Validate reports an unknown name.
 	s.World, s.Data = world.Config{Games: d.Games, Steps: d.Steps, Epochs: d.Epochs}, job.Data{Name: "none"}
 	if s.IsFederated() {
 		s.World.Epochs = 0
 	}
 }
 
-// policyJob is what the built-in jobs of all worlds begin with.
+// policyJob is the job file on which the built-in jobs of all environments are based.
 const policyJob = `
 model: {kind: mlp, hidden: [32, 32]}
 ranks: 2
@@ -34,12 +34,12 @@ checkpoint: {every: 1000}
 eval: {every: 200}
 `
 
-// ForWorld returns the built-in job of the world that the assignments name, with the settings
-// that suit it and their objective; nil if they name none. The assignments are not applied.
+// ForWorld returns the built-in job for the environment and objective that the assignments name, or nil if they name no
+// environment. It does not apply the assignments.
 func ForWorld(assignments []string) (*job.Spec, error) {
 	asked := job.Default()
 	for _, a := range assignments {
-		_ = Set(asked, a) // the caller hears of it when it applies them
+		_ = Set(asked, a) // The caller gets the error when it applies the assignments.
 	}
 	w, err := world.Find(asked.World.Name)
 	if err != nil {
