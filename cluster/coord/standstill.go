@@ -13,13 +13,18 @@ import (
 // what was done since the newest cut is given up.
 const aloneFor = 5 * time.Second
 
+// longestSettling bounds how long a new coordinator waits for heartbeats before it stops a job at the step where it stands,
+// which loses nothing. The timeout of DiLoCo learners would make that minutes.
+const longestSettling = 4 * time.Second
+
 // standStill looks after a job that is to stop and has nobody left to bring it to
 // the step it was to stop at. It stops where it stands if all shards stand at the same
 // step. Else somebody's contribution to a step reached some shards and not others, and
 // it can only go back to its newest cut.
 func (c *Coordinator) standStill(now time.Duration) {
 	wanted := c.stop.wanted || c.led.Stopped && !c.led.AtStop()
-	if !wanted || c.led.Timeline == 0 || c.led.Halted || c.led.Finished || !c.unserved() || now-c.started < 2*c.cfg.WorkerTimeout {
+	age, settling := now-c.started, 2*c.cfg.WorkerTimeout
+	if !wanted || c.led.Timeline == 0 || c.led.Halted || c.led.Finished || !c.unserved() || age < min(settling, longestSettling) {
 		// With a worker the job goes on to where it was to stop.
 		c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.led.Stopped || c.stays()
 		return
@@ -35,7 +40,7 @@ func (c *Coordinator) standStill(now time.Duration) {
 	switch {
 	case even && c.led.Stopped && c.led.StopAt == at:
 		c.stop.alone, c.stop.back = 0, false // its cut is being written
-	case now-c.stop.alone > aloneFor:
+	case now-c.stop.alone > aloneFor && age > settling+aloneFor:
 		c.stop.back = true
 	case even && (!c.stop.wanted || c.stop.at != at):
 		if c.led.Stopped {

@@ -190,6 +190,24 @@ class Run(Launch):
         self.assertIn(f'resuming job "fit" from its checkpoint at step {step} of 600', resumed)
         self.assertEqual(self.result(resumed), self.result(self.run_to_end("--ranks", "2", "--fresh", "fit.py")))
 
+    def test_ctrl_c_stops_learners(self):
+        """The stop must not wait for the learners' timeout, which is longer than the launcher's patience here."""
+        self.script("""
+            import torch, tributary
+
+            model = torch.nn.Linear(4, 1)
+            inner = torch.optim.AdamW(model.parameters())
+            learner = tributary.DiLoCo(model, inner, every=4, steps=100_000, fragments=1, settings={"timeouts": {"worker": "10m"}})
+            for i, (x,) in enumerate(learner.loader(torch.utils.data.TensorDataset(torch.ones(64, 4)), global_batch=8)):
+                inner.zero_grad(); model(x).sum().backward(); inner.step()
+                if i == 30:
+                    print("at work")
+        """, start="")
+        p = self.start("fit.py")
+        self.read_until(p, "at work")
+        p.send_signal(signal.SIGINT)
+        self.assertRegex(self.finish(p, 130), 'job "fit" stopped at step [1-9]')
+
     def test_killed_launcher_leaves_no_process(self):
         """The script and a child of it hold a lock, which is free when both are gone. The next run resumes the job."""
         self.script("""
