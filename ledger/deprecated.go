@@ -11,3 +11,12 @@ func (f *Follower) Unhear() { f.NoteCurrent() }
 
 // Deprecated: Use [CheckpointID].
 type CutID = CheckpointID
+
+// Deprecated: Use [Checkpoint].
+const Cut = Checkpoint
+
+// Deprecated: Use [Abort].
+const Void = Abort
+
+// Deprecated: Use [State.Admitted].
+func (s *State) Ticket(r, limit int) bool { return s.Admitted(r, limit) }

@@ -5,37 +5,35 @@ import (
 	"time"
 )
 
-// Follower keeps up with the decisions of a job. It hears of them late, twice,
-// out of order or not at all; it applies them by their numbers and says which to
-// ask for. Shards, workers, readers of a model and the coordinator itself all
-// follow with it. The zero value starts before the first decision; one that
-// starts from a summed-up State goes on behind it.
+// Follower applies a job's decisions in order, although they may arrive late, twice, out of order or not at all, and
+// works out which ones to fetch. Shards, workers, model readers and the coordinator each have one. The zero value
+// starts before the first decision. A Follower with a filled State continues after that state.
 type Follower struct {
 	State
-	newest uint64        // the highest number heard of
-	doubt  bool          // there may be one that nobody told of
-	asked  uint64        // where the last question began; 0: none was asked
-	at     time.Duration // when it was asked
+	newest uint64        // highest decision number known to exist
+	doubt  bool          // an unannounced decision may exist
+	asked  uint64        // first decision of the last fetch; 0 before any fetch
+	at     time.Duration // time of the last fetch
 }
 
-// NoteExists takes note that decision n exists.
+// NoteExists records that decision n exists.
 func (f *Follower) NoteExists(n uint64) { f.newest = max(f.newest, n) }
 
-// NoteMissing takes note that something happened which no applied decision explains.
+// NoteMissing records that a decision may be missing, because an event occurred that no applied decision explains.
 func (f *Follower) NoteMissing() { f.doubt = true }
 
-// NoteCurrent takes back what was heard of: there are no decisions but those applied.
+// NoteCurrent records that the follower is up to date, and discards announcements of later decisions.
 func (f *Follower) NoteCurrent() { f.newest = f.N }
 
 // Behind reports whether decisions are known to exist that were not applied.
 func (f *Follower) Behind() bool { return f.newest > f.N }
 
-// Read applies the decisions of a message that come next, and yields each right after. Of a
-// process that missed some it makes the state that they amount to, and yields the fewest that
-// lead there. What cannot be read is asked for again.
-func (f *Follower) Read(tail []byte) iter.Seq[*Decision] {
+// Read applies the new decisions in a message's payload and yields each one right after applying it. If the payload is
+// a whole record, Read jumps to that state and yields the shortest sequence of decisions that leads there. It ignores a
+// payload that it cannot decode, so those decisions are fetched again.
+func (f *Follower) Read(payload []byte) iter.Seq[*Decision] {
 	return func(yield func(*Decision) bool) {
-		missed, next, err := news(tail)
+		missed, next, err := decodeDecisions(payload)
 		if err != nil {
 			return
 		}
@@ -57,16 +55,15 @@ func (f *Follower) Read(tail []byte) iter.Seq[*Decision] {
 	}
 }
 
-// contradicts reports whether news cannot follow from the decisions so far: timelines never go back.
+// contradicts reports whether a received record or decision would move the timeline backwards, which is never valid.
 func (f *Follower) contradicts(missed *Record, next *Decision) bool {
 	return missed != nil && missed.N > f.N && missed.Timeline < f.Timeline ||
 		next != nil && next.N > f.N && next.Kind == Begin && next.Timeline <= f.Timeline
 }
 
-// Ask returns the number of the first decision to ask for at now, or 0 if none
-// is missing or an answer may still come. The same question is repeated after
-// patience, for otherwise every decision that comes out of order would ask for all
-// the rest.
+// Ask returns the number of the first decision to fetch, or 0 if none is missing or an earlier fetch may still be
+// answered. It repeats a fetch only after the timeout patience, so that decisions arriving out of order do not each
+// cause one.
 func (f *Follower) Ask(now, patience time.Duration) uint64 {
 	next := f.N + 1
 	if !f.Behind() && !f.doubt || f.asked == next && now-f.at < patience {

@@ -6,27 +6,27 @@ import (
 	"slices"
 )
 
-// Server is a server's process, as far as one job goes: another one does not have what this one
-// had in memory.
+// Server identifies one run of a job on one server process. A different Server value has none of this one's in-memory
+// state.
 type Server struct {
 	Node    string `json:"node"`
-	Process uint64 `json:"process,omitempty"` // revision at which it took its lease
-	Run     uint64 `json:"run,omitempty"`     // grows when the process starts its part of the job anew
+	Process uint64 `json:"process,omitempty"` // store revision at which the process took its lease
+	Run     uint64 `json:"run,omitempty"`     // increases when the process restarts its part of the job
 }
 
-// After reports whether s started later than o, another process of its node.
+// After reports whether s started later than o. Both must be on the same node.
 func (s Server) After(o Server) bool {
 	return cmp.Or(cmp.Compare(s.Process, o.Process), cmp.Compare(s.Run, o.Run)) > 0
 }
 
-// Placement names the owner of each shard. It is empty before the first Begin, and in Begins up to
-// commit adb19cc: then the nodes in the job's record count. It is never changed.
+// Placement maps each shard to the server that owns it. It is read only. It is empty before the first Begin and in
+// Begins written up to commit adb19cc; the nodes in the job's record apply then.
 type Placement struct {
 	Servers []Server `json:"servers,omitempty"`
 	Owners  []int    `json:"owners,omitempty"` // by shard: an index of Servers
 }
 
-// Place returns the placement with these owners, by shard.
+// Place returns the placement in which owners[k] owns shard k.
 func Place(owners []Server) (p Placement) {
 	for _, o := range owners {
 		i := slices.Index(p.Servers, o)
@@ -38,7 +38,7 @@ func Place(owners []Server) (p Placement) {
 	return p
 }
 
-// Or returns p or, if it is empty, the placement on these nodes, which names no process.
+// Or returns p if it is not empty. Otherwise it returns a placement of shard k on nodes[k], without process identities.
 func (p Placement) Or(nodes []string) Placement {
 	if len(p.Owners) > 0 {
 		return p
@@ -50,7 +50,7 @@ func (p Placement) Or(nodes []string) Placement {
 	return Place(owners)
 }
 
-// Owner is that of shard k; the zero value if there is none.
+// Owner returns the server that owns shard k, or the zero value if there is none.
 func (p Placement) Owner(k int) Server {
 	if k >= len(p.Owners) {
 		return Server{}
@@ -58,7 +58,7 @@ func (p Placement) Owner(k int) Server {
 	return p.Servers[p.Owners[k]]
 }
 
-// Nodes are the names of the owners, by shard.
+// Nodes returns the name of each shard's owner, indexed by shard.
 func (p Placement) Nodes() []string {
 	names := make([]string, len(p.Owners))
 	for k := range names {
@@ -80,14 +80,14 @@ func (p Placement) check(shards int) error {
 	return nil
 }
 
-// Sharding says that from a timeline on the job has so many shards, and its checkpoints as many
-// parts.
+// Sharding records the number of shards that a job has from Timeline on. A checkpoint has one file per shard.
 type Sharding struct {
 	Timeline uint64 `json:"timeline"`
 	Shards   int    `json:"shards"`
 }
 
-// Parts is how many parts a checkpoint has, of a job that was submitted with so many shards.
+// Parts returns the number of files of checkpoint id, which is the number of shards when it was taken. submitted is the
+// number of shards that the job was submitted with.
 func (s *State) Parts(id CheckpointID, submitted int) int {
 	for _, x := range slices.Backward(s.Shardings) {
 		if x.Timeline <= id.Timeline {
@@ -97,10 +97,10 @@ func (s *State) Parts(id CheckpointID, submitted int) int {
 	return submitted
 }
 
-// Shards is how many the job has now, which was submitted with so many.
+// Shards returns the job's current number of shards, or submitted if no placement is recorded yet.
 func (s *State) Shards(submitted int) int { return cmp.Or(len(s.Owners), submitted) }
 
-// place enters the owners of a new timeline.
+// place installs the shard owners of a Begin decision, and records shard moves and a changed number of shards.
 func (s *State) place(d *Decision) {
 	for k := range min(len(s.Owners), len(d.Owners)) {
 		if s.Owner(k).Node != d.Owner(k).Node {
@@ -122,10 +122,11 @@ func (s *State) checkOwners() error {
 	return s.Placement.check(len(s.Epochs))
 }
 
-// AtStop reports whether the job has reached the step that it stops at, with a checkpoint.
+// AtStop reports whether the job is stopped and has a checkpoint at its stop step.
 func (s *State) AtStop() bool { return s.Stopped && s.Newest().Step == s.StopAt }
 
-// Rests reports whether a new timeline resumes the job, and is no rollback.
+// Rests reports whether the job is halted, finished or stopped, so that a new timeline counts as a resume and not as a
+// rollback. A job that is stopping for a move must have reached its checkpoint.
 func (s *State) Rests() bool { return s.Halted || s.Finished || s.Stopped && (!s.Moving || s.AtStop()) }
 
 // Part names one file of a checkpoint.

@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// Progress says how far a job's decisions have come. A server compares the progress on its disk with
-// the progress of the job's record to find out whether the store was put back from a backup.
+// Progress summarizes how far a job's decisions have advanced. A server compares the progress on its disk with the
+// progress of the job's record to detect that the store was restored from a backup.
 type Progress struct {
 	Decision uint64 // number of the latest decision
 	Timeline uint64
-	// Step is the highest step of a recorded checkpoint. It never decreases, because checkpoints that a
-	// job goes back over stay recorded in [State.Left].
+	// Step is the highest step of a recorded checkpoint. It never decreases, because checkpoints abandoned by a
+	// rollback stay recorded in [State.Left].
 	Step       uint64
 	RestoredAt uint64 // see [State.RestoredAt]
 }
 
-// Progress returns how far the decisions have come.
+// Progress returns the latest decision number, timeline and checkpoint step of s.
 func (s *State) Progress() Progress {
 	p := Progress{Decision: s.N, Timeline: s.Timeline, RestoredAt: s.RestoredAt}
 	for _, id := range slices.Concat(s.Cuts, s.Left) {

@@ -9,37 +9,37 @@ import (
 	"tributary/internal/bounded"
 )
 
-// Record is all that a job's decisions amount to: what the coordination store holds, what a
-// coordinator starts from, and what a process takes that missed some. A decision exists once
-// it stands in the record.
+// Record is a snapshot of a job's ledger: the latest decision and the state before it. The store holds it, a new
+// coordinator starts from it, and a process that missed decisions catches up with it. A decision exists once the stored
+// record has it.
 type Record struct {
-	State // without Last
-	// Expected is, by rank, the step for which a contribution is still expected that may come
-	// too late for it; −1: none is. Nil where late ones never count.
+	State // the state before Last
+	// Expected holds, by rank, the step for which a possibly late contribution is still expected, or −1. It is nil if
+	// late contributions never count.
 	Expected []int64
-	Last     *Decision // the newest one, whole; nil in an answer to a process that missed some
+	Last     *Decision // the latest decision; nil in a reply to a process that is catching up
 }
 
-// recordFormat is the version of what [Record.Encode] writes.
+// recordFormat is the version of the format that [Record.Encode] writes.
 const recordFormat = 1
 
-// recordPrefix begins every record. A decision has another first field, and a number, which
-// programs up to commit adb19cc look for.
+// recordPrefix starts every encoded record and distinguishes it from an encoded decision. A decision starts with its
+// number, which programs up to commit adb19cc look for.
 var recordPrefix = []byte(`{"record":`)
 
-// written is a record as JSON. A member stands in it once, ranks name it by its place.
+// written is the JSON form of a [Record]. It lists each member once, and ranks refer to members by index.
 type written struct {
 	Format   int             `json:"record"`
-	Workers  []string        `json:"workers,omitempty"` // of members,
-	Incs     []uint64        `json:"incs,omitempty"`    // and their incarnations
+	Workers  []string        `json:"workers,omitempty"` // name of each member
+	Incs     []uint64        `json:"incs,omitempty"`    // incarnation of each member
 	State    *State          `json:"state"`
 	Ranks    []int           `json:"ranks,omitempty"`
 	Counted  []int           `json:"counted,omitempty"`
-	Pulled   []uint64        `json:"pulled,omitempty"` // of those counted
+	Pulled   []uint64        `json:"pulled,omitempty"` // for each entry of Counted
 	Closed   []writtenClosed `json:"closed,omitempty"`
 	Expected []int64         `json:"expected,omitempty"`
 	Last     *Decision       `json:"last,omitempty"` // without its ranks
-	Of       []int           `json:"of,omitempty"`   // which are these
+	Of       []int           `json:"of,omitempty"`   // the ranks of Last
 }
 
 type writtenClosed struct {
@@ -48,7 +48,7 @@ type writtenClosed struct {
 	Round *Round `json:"round,omitempty"`
 }
 
-// Encode is the record as it is stored and sent.
+// Encode returns the record as JSON, the form in which it is stored and sent.
 func (r *Record) Encode() []byte {
 	var all members
 	w := written{Format: recordFormat, State: &r.State, Ranks: all.places(r.Ranks), Expected: r.Expected}
@@ -71,7 +71,7 @@ func (r *Record) Encode() []byte {
 	return b
 }
 
-// members numbers the workers that a record names.
+// members assigns an index to each distinct worker process while a record is encoded.
 type members struct {
 	workers []string
 	incs    []uint64
@@ -104,7 +104,7 @@ func (a *members) places(ms []Member) []int {
 	return out
 }
 
-// DecodeRecord reads what Encode wrote. It never panics; its memory is bounded by a small
+// DecodeRecord parses and validates a record written by [Record.Encode]. It never panics, and allocates at most a small
 // multiple of len(b).
 func DecodeRecord(b []byte) (*Record, error) {
 	if len(b) > MaxRecordBytes {
@@ -122,7 +122,7 @@ func DecodeRecord(b []byte) (*Record, error) {
 	}
 	r := &Record{State: *w.State, Expected: w.Expected, Last: w.Last}
 	if len(w.Workers) != len(w.Incs) {
-		return nil, fmt.Errorf("%w: record: %d workers, %d incarnations", ErrDecision, len(w.Workers), len(w.Incs))
+		return nil, fmt.Errorf("%w: record: %d worker names but %d process IDs", ErrDecision, len(w.Workers), len(w.Incs))
 	}
 	x := reader{of: &w}
 	r.Ranks = x.members(w.Ranks)
@@ -145,7 +145,7 @@ func DecodeRecord(b []byte) (*Record, error) {
 		}
 	}
 	if len(r.Epochs) > MaxShards || len(r.Out) > len(r.Ranks) || len(r.Counted) > len(r.Ranks) || len(r.Since) != len(r.Ranks) || len(r.Expected) > MaxRanks {
-		x.check(fmt.Errorf("%d ranks, %d epochs", len(r.Ranks), len(r.Epochs)))
+		x.check(fmt.Errorf("%d ranks, %d shards", len(r.Ranks), len(r.Epochs)))
 	}
 	x.check(r.checkOwners())
 	if x.check(r.Round.check(MaxRanks)); r.Open && r.Round == nil {
@@ -157,10 +157,10 @@ func DecodeRecord(b []byte) (*Record, error) {
 	return r, nil
 }
 
-// MaxRecordBytes is what a record may take: one message of a NATS server as it is installed.
+// MaxRecordBytes is the size limit of an encoded record. It equals the default message limit of a NATS server.
 const MaxRecordBytes = 1 << 20
 
-// reader finds the members that ranks name, and keeps the first error.
+// reader resolves the member indexes of a decoded record, and keeps the first error.
 type reader struct {
 	of  *written
 	err error
@@ -192,7 +192,7 @@ func (x *reader) members(places []int) []Member {
 	return out
 }
 
-// Sum is what all decisions amount to, the newest one with them.
+// Sum returns the state after all of the record's decisions, including Last.
 func (r *Record) Sum() *State {
 	s := r.State
 	if r.Last != nil {
@@ -201,18 +201,19 @@ func (r *Record) Sum() *State {
 	return &s
 }
 
-// With returns the record of a job that has ended with one decision more.
+// With returns a new record that has d as the next decision, and sets d.N. It drops Expected, so it is only for jobs
+// that have ended.
 func (r *Record) With(d *Decision) *Record {
 	s := r.Sum()
 	d.N = s.N + 1
 	return &Record{State: *s, Last: d}
 }
 
-// Most is how long the record of a job with so many ranks and shards can get, of which it holds
-// so many closed steps: every rank is served by a worker with a long name, all of them have just
-// changed, and in a federated job every client came late.
+// Most returns the worst-case size in bytes of the encoded record of a job with the given numbers of ranks, shards and
+// remembered steps. It assumes that all workers have long names and were just replaced, and that every federated client
+// is late.
 func Most(ranks, shards, recent int, federated bool) int {
-	const large = 1e6 // steps, clients
+	const large = 1e6 // a large step or client number
 	r := &Record{State: State{Epochs: make([]uint64, shards), Since: make([]uint64, ranks)}}
 	who := func(set int) []Member {
 		ms := make([]Member, ranks)
@@ -248,12 +249,13 @@ func Most(ranks, shards, recent int, federated bool) int {
 	return len(r.Encode())
 }
 
-// catchUp makes s what to is by way of the fewest decisions that amount to the same for a
-// process which acts on each. The order matters. First come the steps that closed, each in its
-// round: what closes was staged under a view of then. Then what the open round has counted,
-// which may be of workers that have lost the rank since. Only then comes the view, after which
-// processes drop what former holders sent. A shard lacks no more closed steps than a record
-// has: each closes only when all shards hold it.
+// catchUp advances s to the state to, and calls act with the shortest sequence of decisions that has the same effect as
+// the missed ones.
+//
+// The order matters. Committed steps come first, each in its round, because their contributions were staged under older
+// rank assignments. Contributions counted in the open round follow, because their workers may have lost their ranks
+// since. The new assignment comes last, because it makes processes drop what former workers sent. A record holds all
+// committed steps that a shard can lack, since a step commits only when every shard has its contributions.
 func (s *State) catchUp(to *State, act func(*Decision)) {
 	was := *s
 	enter := func() {
@@ -267,10 +269,10 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 		s.Next, s.Closed, s.Round, s.Open, s.Counted = to.Base.Step, nil, nil, false, nil
 		act(&Decision{Kind: Begin, Timeline: to.Timeline, CutTimeline: to.Base.Timeline, Step: to.Base.Step, Epochs: to.Epochs, Placement: to.Placement})
 	}
-	again := func(r *Round) { // the round that was open has ended without a step
+	again := func(r *Round) { // reports an Abort if the open round was retried
 		if s.Round != nil && r != nil && s.Round.Step == r.Step && s.Round.Try != r.Try {
 			s.Open, s.Counted = false, nil
-			act(&Decision{Kind: Void, Timeline: to.Timeline, Step: r.Step})
+			act(&Decision{Kind: Abort, Timeline: to.Timeline, Step: r.Step})
 		}
 	}
 	for _, c := range to.Closed {
@@ -284,7 +286,7 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 	enter()
 	switch r := to.Round; {
 	case r != nil && !to.Open && r.Step == to.Next:
-		act(&Decision{Kind: Void, Timeline: to.Timeline, Step: r.Step})
+		act(&Decision{Kind: Abort, Timeline: to.Timeline, Step: r.Step})
 	case to.Open && to.Counted != nil:
 		d := &Decision{Kind: Count, Timeline: to.Timeline, Step: r.Step}
 		for _, c := range to.Counted {
@@ -294,28 +296,28 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 	}
 	act(&Decision{Kind: View, Timeline: to.Timeline, View: to.View, Ranks: to.Ranks, Out: to.Out})
 	if n := to.Newest(); !began && n != was.Newest() {
-		act(&Decision{Kind: Cut, Timeline: n.Timeline, Step: n.Step})
+		act(&Decision{Kind: Checkpoint, Timeline: n.Timeline, Step: n.Step})
 	}
 	if to.Stopped && (began && to.StopAt > to.Base.Step || !began && (!was.Stopped || was.StopAt != to.StopAt)) {
 		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason, Move: to.Moving})
 	}
 }
 
-// news are the decisions that a message tells: one, or all in sum.
-func news(tail []byte) (missed *Record, next *Decision, err error) {
-	if !bytes.HasPrefix(tail, recordPrefix) {
-		next, err = Decode(tail)
+// decodeDecisions decodes a payload that holds either a single decision or a record. For a record, it returns the
+// record as missed and its latest decision as next.
+func decodeDecisions(payload []byte) (missed *Record, next *Decision, err error) {
+	if !bytes.HasPrefix(payload, recordPrefix) {
+		next, err = Decode(payload)
 		return nil, next, err
 	}
-	if missed, err = DecodeRecord(tail); err == nil {
+	if missed, err = DecodeRecord(payload); err == nil {
 		next = missed.Last
 	}
 	return missed, next, err
 }
 
-// Sum returns the record of decisions that stand one by one, before which s stood; nil if there
-// are none. Which late contributions are expected it does not know: a coordinator that reads such
-// decisions starts a timeline, which expects none.
+// Sum returns the record that results from applying ds to s, or nil if ds is empty. The record's Expected is nil: a
+// coordinator that reads individually stored decisions starts a new timeline, which expects no late contributions.
 func Sum(s State, ds []*Decision) *Record {
 	if len(ds) == 0 {
 		return nil

@@ -5,23 +5,22 @@ import (
 	"time"
 )
 
-// Round is what the opening of a round says: a step of a federated job, whose ranks
-// are places. Each place is taken by a client, which some worker serves.
+// Round describes one round of a federated job. Each rank of the round is filled by one client, which a worker serves.
 type Round struct {
-	Step    uint64 `json:"step"`          // protocol step that the round makes
-	Try     uint64 `json:"try,omitempty"` // how often it was opened before, without result
-	Clients []int  `json:"clients"`       // by rank; ranks beyond are out
-	// Asked is, by rank, the step for which the client was asked. It is below Step
-	// where somebody came late and counts now. Nil: all are asked anew.
+	Step    uint64 `json:"step"`          // protocol step of the round
+	Try     uint64 `json:"try,omitempty"` // number of earlier, aborted attempts
+	Clients []int  `json:"clients"`       // by rank; higher ranks are unused
+	// Asked holds, by rank, the step for which the client was invited. It is below Step for a straggler that is carried
+	// over from an earlier round. It is nil if all clients are newly invited.
 	Asked []uint64 `json:"asked,omitempty"`
-	// Limit is the longest time that the round may take, in milliseconds; 0: any.
+	// Limit is the round's deadline in milliseconds; 0 means none.
 	Limit int64 `json:"limit,omitempty"`
 }
 
-// Lags reports whether the client in a place was asked in an earlier round.
+// Lags reports whether the client at rank is a straggler that was invited in an earlier round.
 func (r *Round) Lags(rank int) bool { return rank < len(r.Asked) && r.Asked[rank] < r.Step }
 
-// AskedFor is the step for which the client in a place was asked.
+// AskedFor returns the step for which the client at rank was invited.
 func (r *Round) AskedFor(rank int) uint64 {
 	if r.Lags(rank) {
 		return r.Asked[rank]
@@ -29,7 +28,7 @@ func (r *Round) AskedFor(rank int) uint64 {
 	return r.Step
 }
 
-// First is the round with its first places only.
+// First returns a copy of r that is truncated to its first places ranks, or nil if r is nil.
 func (r *Round) First(places int) *Round {
 	if r == nil {
 		return nil
@@ -39,7 +38,7 @@ func (r *Round) First(places int) *Round {
 	return &x
 }
 
-// Late is how many of its clients were asked in an earlier round.
+// Late returns the number of the round's clients that were invited in an earlier round.
 func (r *Round) Late() (n int) {
 	for rank := range r.Asked {
 		if r.Lags(rank) {
@@ -49,7 +48,7 @@ func (r *Round) Late() (n int) {
 	return n
 }
 
-// Client is the client that takes a place; −1: nobody.
+// Client returns the client at rank, or −1 if there is none.
 func (r *Round) Client(rank int) int {
 	if r == nil || rank < 0 || rank >= len(r.Clients) {
 		return -1
@@ -57,7 +56,7 @@ func (r *Round) Client(rank int) int {
 	return r.Clients[rank]
 }
 
-// Who is how people know the contributor in a place: without rounds it is a rank.
+// Who returns a label for messages: "client N" for the client at rank, or "rank N" if there is no client.
 func (r *Round) Who(rank int) string {
 	if client := r.Client(rank); client >= 0 {
 		return fmt.Sprintf("client %d", client)
@@ -65,8 +64,8 @@ func (r *Round) Who(rank int) string {
 	return fmt.Sprintf("rank %d", rank)
 }
 
-// Keeper is which of a job's shards keeps the state that belongs to rank: its client's,
-// where a round says whose that is.
+// Keeper returns the index of the shard that stores the opaque state of rank. In a federated round, the state belongs
+// to the rank's client.
 func (s *State) Keeper(rank, shards int) int {
 	if client := s.Round.Client(rank); client >= 0 {
 		rank = client
@@ -74,7 +73,7 @@ func (s *State) Keeper(rank, shards int) int {
 	return rank % shards
 }
 
-// Longest is Limit as a duration.
+// Longest returns the round's deadline as a duration; 0 means none.
 func (r *Round) Longest() time.Duration { return time.Duration(r.Limit) * time.Millisecond }
 
 func (r *Round) check(ranks int) error {

@@ -9,19 +9,19 @@ import (
 	"tributary/internal/bounded"
 )
 
-// Update is what a Close records of a learner's update in a job with fragments. The journals of
-// all updates are enough to replay the run.
+// Update describes one learner's update in a Close decision of a job with fragments (DiLoCo). The journals of all
+// updates are enough to replay the run.
 type Update struct {
-	Steps  uint64 `json:"steps"` // inner steps that it stands for
+	Steps  uint64 `json:"steps"` // inner steps that the update covers
 	Tokens uint64 `json:"tokens"`
 	Journal
 }
 
-// Journal is a part of the list of all that a learner's process has done between its inner steps.
-// Parts may overlap.
+// Journal is an excerpt from the list of actions that a learner's process performed between its inner steps. Excerpts
+// may overlap.
 type Journal struct {
-	// Parent is the process whose saved state this one resumed from, by its first incarnation. The
-	// list begins with that process's actions; 0: there is none.
+	// Parent is the first incarnation of the process whose saved state this process resumed from, or 0. The list starts
+	// with the parent's actions.
 	Parent  uint64   `json:"parent,omitempty"`
 	First   uint64   `json:"first"` // index of Actions[0] in the list
 	Actions []Action `json:"actions"`
@@ -30,15 +30,15 @@ type Journal struct {
 // Verb is the kind of an [Action].
 type Verb string
 
-// What a learner does between inner steps.
+// These are the actions that a learner performs between inner steps.
 const (
 	Load  Verb = "load"  // overwrites a fragment with a version
-	Merge Verb = "merge" // applies the commit that made a version
+	Merge Verb = "merge" // applies the commit that produced a version
 	Send  Verb = "send"  // makes an update relative to a version
 	Read  Verb = "read"  // reads Streams from now on
 )
 
-// Action is one thing that a learner did. The version of a fragment is the number of its commits.
+// Action is one entry of a learner's [Journal]. The version of a fragment is the number of its commits.
 type Action struct {
 	At       uint64  `json:"at"` // inner steps before it
 	Do       Verb    `json:"do"`
@@ -49,10 +49,10 @@ type Action struct {
 	Streams  Streams `json:"streams,omitempty"`
 }
 
-// Streams are pairs of a rank and its position: the number of batches read from it.
+// Streams lists data streams as pairs of a rank and the number of batches read from it.
 type Streams [][2]uint64
 
-// After returns the streams as they are n batches later.
+// After returns a copy of s with every stream advanced by n batches.
 func (s Streams) After(n uint64) Streams {
 	s = slices.Clone(s)
 	for i := range s {
@@ -61,19 +61,20 @@ func (s Streams) After(n uint64) Streams {
 	return s
 }
 
-// Offer is an update as a learner describes it, with the positions that its streams have reached.
+// Offer is a learner's description of its update, together with the positions of its data streams.
 type Offer struct {
 	Update
 	Streams Streams `json:"streams"`
 }
 
-// Limits of encoded offers: of one, and of all that a Close counts.
+// MaxOfferBytes limits the size of one encoded offer, and MaxOffersBytes the total size of the offers in one Close.
 const (
 	MaxOfferBytes  = 64 << 10
 	MaxOffersBytes = 224 << 10
 )
 
-// Encode is the offer as JSON. It shortens a journal that is too long: the next offer has the rest.
+// Encode returns the offer as JSON. If that exceeds MaxOfferBytes, it truncates o.Actions; the next offer carries the
+// rest.
 func (o *Offer) Encode() []byte {
 	for {
 		b, err := json.Marshal(o)
@@ -87,7 +88,8 @@ func (o *Offer) Encode() []byte {
 	}
 }
 
-// DecodeOffer reads what Encode wrote, in a job with so many ranks. It never panics.
+// DecodeOffer parses an offer written by [Offer.Encode], and checks that its streams name ranks below ranks. It never
+// panics.
 func DecodeOffer(b []byte, ranks int) (*Offer, error) {
 	if len(b) > MaxOfferBytes {
 		return nil, fmt.Errorf("a journal of %d bytes", len(b))
@@ -102,7 +104,7 @@ func DecodeOffer(b []byte, ranks int) (*Offer, error) {
 	return &o, nil
 }
 
-// Position is the recorded number of batches that were read from a rank's stream.
+// Position returns the recorded number of batches read from the data stream of rank.
 func (s *State) Position(rank int) uint64 {
 	if rank >= len(s.Positions) {
 		return 0

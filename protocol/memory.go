@@ -5,11 +5,11 @@ import (
 	"tributary/round"
 )
 
-// Versions is how many versions of the parameters a shard holds. A chunk at
-// version t may wait for a rank whose worker died and whose step t is computed
-// again, on version t−N, while others that had the rank's steps up to t+N are at
-// version t+N+1. A later phase needs the version its update began with, a
-// gradient at the previous parameters those.
+// Versions returns the number of parameter versions that a shard must keep in memory.
+//
+// With staleness N, a chunk at version t may wait for a failed worker's step t to be recomputed on version t−N, while
+// other chunks have reached version t+N+1. A later phase of a rule also needs the version that its update began with,
+// and some rules need the previous parameters.
 func Versions(c round.Closing, staleness int, rule *optim.Spec) int {
 	if c.Who == round.Each || c.Fragments > 0 {
 		return 1
@@ -17,30 +17,28 @@ func Versions(c round.Closing, staleness int, rule *optim.Spec) int {
 	return 2*staleness + 2 + len(rule.Phases) - 1 + rule.History()
 }
 
-// EvalCopies is how many copies of the point of evaluation a shard keeps. A worker that
-// evaluates version v owes a contribution to step v + staleness at most, but it may
-// be one that is computed again: see [Versions] for how far others can be.
+// EvalCopies returns the number of copies of the evaluation parameters that a shard must keep when workers evaluate
+// once in every steps. A worker that evaluates version v blocks step v + staleness at the latest, but that step may be
+// recomputed: see [Versions] for how far other chunks can advance.
 func EvalCopies(staleness int, every uint64) int {
 	return int((2*uint64(max(staleness, 0))+1)/every) + 1
 }
 
-// EntryBytes is the memory that each chunk, step, rank and role takes on a shard before
-// anything is staged.
+// EntryBytes is the size of an empty staging entry. A shard allocates one for each chunk, step, rank and role.
 const EntryBytes = 112
 
-// RowsBytes is the most memory that a parameter takes in a staged row-sparse
-// contribution: every second one is a run of its own, with 4 bytes of number and
-// 8 of run in the tail and [RunBytes] beside it.
+// RowsBytes is the worst-case memory per parameter of a staged row-sparse contribution. In that case every second
+// parameter is a separate run, which takes 4 bytes for its value, 8 for its range and [RunBytes] on the shard.
 const RowsBytes = (4 + 8 + RunBytes) / 2
 
-// RunBytes is what a shard keeps for a run of parameters.
+// RunBytes is the memory that a shard uses to index one run of consecutive parameters in a row-sparse contribution.
 const RunBytes = 12
 
 // MaxStateBytes bounds the opaque state of one rank.
 const MaxStateBytes = 1 << 20
 
-// Recent is how many closed steps a running shard can lack, where decisions close them: each
-// closes only when every shard holds what it counts.
+// Recent returns the maximum number of committed steps that a running shard can lag behind, or 0 if steps do not commit
+// by the coordinator's decision. The lag is bounded because a step commits only when every shard has its contributions.
 func (t *Terms) Recent() int {
 	if t.Closing.Who != round.Decided {
 		return 0

@@ -1,8 +1,5 @@
-// Package protocol is what workers, shards and the coordinator of a job agree on: its
-// terms, and what pushes and pulls carry beside the messages of
-// package wire.
-//
-// Its API may change.
+// Package protocol defines what the workers, shards and coordinator of a job must agree on: the job's shared settings,
+// and the payloads of pushes and pulls. Package wire defines the messages themselves.
 package protocol
 
 import (
@@ -13,56 +10,54 @@ import (
 	"tributary/round"
 )
 
-// Terms are the facts of a job that its workers, shards and coordinator share. They are
-// read only.
+// Terms holds the read-only settings that a job's workers, shards and coordinator share.
 //
-// What is called a step here and in the protocol is one phase of the rule: of
-// a rule with two, such as SAM, updates 1, 2, … are steps 0 and 1, 2 and 3, ….
-// Steps, CutEvery and EvalEvery count such steps and are multiples of the
-// number of phases. In a job with fragments each of them is a phase.
+// A step, here and in the protocol, is one phase of the update rule. For a rule with two phases, such as SAM, update 1
+// consists of steps 0 and 1, update 2 of steps 2 and 3, and so on. Steps, CutEvery and EvalEvery count such steps and
+// are multiples of the number of phases. In a job with fragments, each fragment is a phase.
 type Terms struct {
 	Job         string
 	Submission  uint64 // ID of the job's submission; 0: the job was not submitted
-	Federated   bool   // which numerics version counts
+	Federated   bool   // selects the numerics version that applies
 	Layout      *layout.Layout
 	Shards      int
 	Ranks       int
-	Clients     int     // ranks are places that rounds give to so many clients; 0: there are no rounds
-	Tickets     int     // ranks that push at a time; 0: all, and contributions are kept until their step closes
-	MaxExamples float64 // that a contribution may stand for; 0: any
+	Clients     int     // number of federated clients that rounds draw from; 0 if the job has no rounds
+	Tickets     int     // admission limit: ranks that push at a time; 0: all, and contributions stay staged until their step commits
+	MaxExamples float64 // limit on the examples of one contribution; 0 means none
 	Closing     round.Closing
 	Staleness   int    // versions a contribution may lag behind; 0: synchronous, −1: asynchronous
-	Lag         uint64 // steps that a contribution may come late, and count in a later one
-	Phases      uint64 // of an update; 0 means 1
-	Steps       uint64 // (per rank when asynchronous) after which nothing closes
-	CutEvery    uint64 // a checkpoint every so many steps; 0: only at the end
-	EvalEvery   uint64 // the point of evaluation stays readable at every such step; 0: only at the newest
-	Checkpoints int    // recorded ones that stay on disk; 0: all
-	First       bool   // the job begins with a checkpoint, that of step 0, and not as its seed says
+	Lag         uint64 // steps by which a contribution may be late and still count in a later step
+	Phases      uint64 // steps per update; 0 means 1
+	Steps       uint64 // total number of steps; per rank in an asynchronous job
+	CutEvery    uint64 // steps between checkpoints; 0: only at the end
+	EvalEvery   uint64 // steps between retained copies of the evaluation parameters; 0: only the latest is readable
+	Checkpoints int    // number of recorded checkpoints that stay on disk; 0 means all
+	First       bool   // the initial parameters come from a checkpoint at step 0, not from the seed
 	Seed        uint64
-	Push        wire.Encoding // of contributions
-	Pull        wire.Encoding // of the parameters that workers compute on
-	Dense       bool          // contributions name all parameters, whatever the rule takes
-	RankState   bool          // contributions, and checkpoints, come with an opaque state of every rank
-	Window      int           // chunks of one rank and step in flight to one shard; 0: all
-	// Broadcast: new parameters go to all workers unasked. Large models are
-	// pulled instead, chunk by chunk with credit (C14).
+	Push        wire.Encoding // encoding of contributions
+	Pull        wire.Encoding // encoding of the parameters that workers compute on
+	Dense       bool          // contributions cover all parameters, even if the rule supports sparse gradients
+	RankState   bool          // contributions and checkpoints include an opaque state for every rank
+	Window      int           // limit on the chunks of one rank and step in flight to one shard; 0 means none
+	// Broadcast makes shards send new parameters to all workers without a pull. Large models are pulled instead, chunk
+	// by chunk with flow control (C14).
 	Broadcast bool
-	// NullBad turns a contribution that is not finite into an explicit null one, of weight
-	// zero on every shard. Else it is an error.
+	// NullBad replaces a non-finite contribution with an explicit null one, which has weight zero on every shard. If it
+	// is false, such a contribution is an error.
 	NullBad bool
 	DiLoCo  DiLoCo
 }
 
-// Update is how the steps of a job change its model.
+// Update holds the optimizer, the aggregation rule and the learning rate schedule of a job.
 type Update struct {
 	Rule   optim.Rule[float32]
 	Agg    aggregate.Rule[float32]
 	LR     func(t uint64) float64 // schedule: learning rate of update t, from 1
-	Before uint64                 // updates behind the slots that the job begins with
+	Before uint64                 // updates already reflected in the job's initial optimizer state
 }
 
-// EachBlock calls f for the trained blocks of some chunks in ascending order.
+// EachBlock calls f, in ascending order, for each block in the given chunks that belongs to a trainable tensor.
 func EachBlock(l *layout.Layout, chunks layout.Range, f func(layout.Block, *layout.Tensor)) {
 	var blocks []layout.Block
 	for c := chunks.Lo; c < chunks.Hi; c++ {

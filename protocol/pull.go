@@ -2,11 +2,11 @@ package protocol
 
 import "math"
 
-// Latest as the version of a pull asks for whatever a chunk is at.
+// Latest is the version number with which a pull requests a chunk's newest parameters.
 const Latest = math.MaxUint64
 
-// Values of Probe in a pull that asks for what may be under way.
+// These are the values of the header field Probe in a pull that asks about parameters that may already be in flight.
 const (
-	AskedFor  = 1 // it was asked for and comes to the worker alone
-	Broadcast = 2 // it comes to all workers
+	AskedFor  = 1 // the worker requested the parameters and expects a direct reply
+	Broadcast = 2 // the worker expects the parameters in a broadcast
 )

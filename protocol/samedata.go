@@ -1,11 +1,11 @@
 package protocol
 
-// AllZero is the header field Same of a shard whose part of all contributions is zero. Such a
-// shard agrees with whatever the others find.
+// AllZero is the value of the header field Same with which a shard reports that all contributions to it are zero. Such
+// a shard cannot tell whether ranks read the same data, so it counts as agreeing with the other shards.
 const AllZero = "zero"
 
-// SameDataWarning returns the warning that a pair such as "ranks 0 and 1" pushes identical
-// contributions, and what to do about it.
+// SameDataWarning returns the text and the hint of the warning that two ranks or learners read the same data. pair
+// names them, as in "ranks 0 and 1".
 func SameDataWarning(pair string, learners bool) (text, hint string) {
 	if learners {
 		return pair + " compute identical updates in consecutive rounds, so they read the same data",

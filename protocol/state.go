@@ -6,15 +6,14 @@ import (
 	"tributary/comm/wire"
 )
 
-// StateID tells the states of a rank apart: by their length and two checksums, both of which
-// processors compute at the speed of memory. A State message that has one in place of a tail
-// says "as before".
+// StateID is a fingerprint of a rank's opaque state: its length and two fast checksums. A State message that carries a
+// StateID instead of a payload means that the state is unchanged.
 type StateID struct {
 	Count, CRC uint32
 	Seq        uint64
 }
 
-// IdentifyState returns the identity of a state.
+// IdentifyState returns the fingerprint of a rank's opaque state.
 func IdentifyState(state []byte) StateID {
 	return StateID{uint32(len(state)), wire.Checksum(state), uint64(crc32.ChecksumIEEE(state))}
 }

@@ -6,29 +6,29 @@ import (
 	"tributary/ledger"
 )
 
-const nobody = -1
+const noRank = -1
 
-// async makes an update of each contribution as soon as the shard has all of it. Every rank
-// counts its own steps.
+// async is the [Closer] of an asynchronous job. It applies each contribution as a separate update as soon as the shard
+// has all of its chunks. Every rank counts its own steps.
 type async struct {
 	Site
-	due     []uint64 // by rank
+	due     []uint64 // next step of each rank
 	updates uint64
-	// closed is the rank whose step is not applied yet, or nobody. The scalars of the next
-	// update are known only then.
+	// closed is the rank whose step has closed but is not applied yet, or noRank. Only one step closes at a time,
+	// because the scalars of the next update depend on it.
 	closed int
 }
 
 func (c *async) Traits() Traits { return Traits{Atomic: true} }
 
 func (c *async) Staged(_, rank int, t uint64) {
-	if c.closed == nobody && t < c.Limit() && c.Whole(t, rank) && !c.atBarrier(t) && c.CanSave(t, rank) {
+	if c.closed == noRank && t < c.Limit() && c.Whole(t, rank) && !c.atBarrier(t) && c.CanSave(t, rank) {
 		c.closed = rank
 		c.Commit(Step{t, c.allChunks(), rank})
 	}
 }
 
-// atBarrier reports whether step t waits for the other ranks: a checkpoint has all at one step.
+// atBarrier reports whether step t must wait for slower ranks, because a checkpoint needs all ranks at the same step.
 func (c *async) atBarrier(t uint64) bool {
 	return c.CutEvery > 0 && t%c.CutEvery == 0 && slices.Min(c.due) < t
 }
@@ -45,7 +45,7 @@ func (c *async) Decided(d *ledger.Decision) {
 	}
 }
 
-func (c *async) Applied(s Step) { c.due[s.Rank], c.updates, c.closed = s.T+1, c.updates+1, nobody }
+func (c *async) Applied(s Step) { c.due[s.Rank], c.updates, c.closed = s.T+1, c.updates+1, noRank }
 func (c *async) Continue(Step)  { c.Retry() }
 
 func (c *async) Due(_, rank int) uint64            { return c.due[rank] }
@@ -55,7 +55,7 @@ func (c *async) Version(int) uint64                { return c.updates }
 func (c *async) Versions() (lo, hi uint64)         { return c.updates, c.updates }
 
 func (c *async) FirstOpen() uint64 {
-	if c.closed == nobody {
+	if c.closed == noRank {
 		return slices.Max(c.due)
 	}
 	return max(slices.Max(c.due), c.due[c.closed]+1)
@@ -66,7 +66,7 @@ func (c *async) Level(int) (uint64, bool) {
 	return lo, lo == hi
 }
 
-// Counters are the number of updates, then the steps of each rank.
+// Counters returns the number of updates, followed by each rank's number of steps.
 func (c *async) Counters() []float64 {
 	x := []float64{float64(c.updates)}
 	for _, t := range c.due {
@@ -77,7 +77,7 @@ func (c *async) Counters() []float64 {
 
 func (c *async) Restore(t uint64, counters []float64) bool {
 	if len(counters) != 1+c.Ranks {
-		return t == 0 // the first parameters have none
+		return t == 0 // the initial checkpoint has no counters
 	}
 	c.updates = uint64(counters[0])
 	for rank := range c.due {

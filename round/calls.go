@@ -2,40 +2,40 @@ package round
 
 import "time"
 
-// Calls is the coordinator's clock for a job with fragments: which rounds learners have called, and
-// when the open one closes. A round can be called while the one before it is open.
+// Calls decides, on the coordinator, when the open round of a job with fragments closes. A learner calls a round to
+// request that all learners send their updates for it. A round can be called while the previous one is still open.
 type Calls struct {
-	Patience  Patience // Quorum 0: half of the learners; Grace 0: from their measured times
+	Patience  StragglerPolicy // Quorum 0 means half of the learners; Grace 0 derives it from their measured times
 	Fragments int
 
-	next, called uint64        // rounds that have closed, and that were called
-	calledAt     time.Duration // the newest one
-	interval     time.Duration // between the last two calls; 0: not known
+	next, called uint64        // numbers of closed rounds and of called rounds
+	calledAt     time.Duration // time of the latest call
+	interval     time.Duration // between the last two calls; 0 if unknown
 	began        time.Duration // since when the open round has been both open and called
-	quorumAt     time.Duration // when it reached its quorum, + 1; 0: it has not
+	quorumAt     time.Duration // time at which it reached its quorum, plus 1; 0 if it has not
 }
 
-// Attendee is a live learner.
+// Attendee describes a live learner's progress in the open round.
 type Attendee struct {
-	Arrived bool          // its update for the open round has
-	Needs   time.Duration // for an inner step and an upload; 0: it does not train yet
+	Arrived bool          // its update for the open round has arrived
+	Needs   time.Duration // time for one inner step and one upload; 0 if it is not training yet
 }
 
-// leastGrace covers the jitter of a network and a busy machine.
+// leastGrace is the minimum extra wait for stragglers. It covers the jitter of a network and a busy machine.
 const leastGrace = 100 * time.Millisecond
 
-// Restart forgets all calls; next is the open round.
+// Restart discards all recorded calls and makes next the open round.
 func (c *Calls) Restart(next uint64) {
 	*c = Calls{Patience: c.Patience, Fragments: c.Fragments, next: next, called: next}
 }
 
-// Called is the number of rounds that were called.
+// Called returns the number of rounds that learners have called so far.
 func (c *Calls) Called() uint64 { return c.called }
 
-// Cycle is the time of a pass over all fragments at the present pace; 0 if it is not known.
+// Cycle returns the time needed to update every fragment once at the current rate of calls, or 0 if it is unknown.
 func (c *Calls) Cycle() time.Duration { return c.interval * time.Duration(c.Fragments) }
 
-// Waited is the time for which the open round has been called.
+// Waited returns how long the open round has been waiting for updates, or 0 if no learner has called it yet.
 func (c *Calls) Waited(now time.Duration) time.Duration {
 	if c.called == c.next {
 		return 0
@@ -43,7 +43,7 @@ func (c *Calls) Waited(now time.Duration) time.Duration {
 	return now - c.began
 }
 
-// Call takes a learner's word that n rounds are called, and reports whether that is new.
+// Call records a learner's report that n rounds have been called, and reports whether the count increased.
 func (c *Calls) Call(n uint64, now time.Duration) bool {
 	if n = min(n, c.next+calledAtOnce); n <= c.called {
 		return false
@@ -58,7 +58,7 @@ func (c *Calls) Call(n uint64, now time.Duration) bool {
 	return true
 }
 
-// Delay moves the times by a while in which no learner could be heard.
+// Delay shifts the round's timers later by the given duration, so that an outage does not count against learners.
 func (c *Calls) Delay(by time.Duration) {
 	c.began += by
 	if c.calledAt != 0 {
@@ -69,17 +69,17 @@ func (c *Calls) Delay(by time.Duration) {
 	}
 }
 
-// calledAtOnce is the number of rounds that may be called and not closed.
+// calledAtOnce is the maximum number of rounds that are called but not yet closed.
 const calledAtOnce = 2
 
-// Closed opens the next round.
+// Closed records that the open round has closed, and opens the next one.
 func (c *Calls) Closed(now time.Duration) {
 	c.next++
 	c.called, c.began, c.quorumAt = max(c.called, c.next), now, 0
 }
 
-// Quorum is the number of updates without which the open round stays open. It never counts on
-// lost learners.
+// Quorum returns the minimum number of updates that the open round needs in order to close. It is at least 1, and is
+// otherwise capped by the number of live learners.
 func (c *Calls) Quorum(live []Attendee) int {
 	if c.Patience.Quorum > 0 {
 		return max(1, min(c.Patience.Quorum, len(live)))
@@ -93,8 +93,8 @@ func (c *Calls) Quorum(live []Attendee) int {
 	return max(1, (training+1)/2)
 }
 
-// ClosesAt is the time at which the open round closes if nothing else happens; ok is false if it
-// lacks its call or its quorum. updates includes those of learners that have left since.
+// ClosesAt returns the time at which the open round closes if nothing else happens. ok is false if the round has not
+// been called or lacks a quorum. updates is the number of updates received, including those of learners that have left.
 func (c *Calls) ClosesAt(updates int, live []Attendee, now time.Duration) (at time.Duration, ok bool) {
 	if updates < c.Quorum(live) || c.called == c.next && len(live) > 0 {
 		return 0, false
@@ -108,7 +108,7 @@ func (c *Calls) ClosesAt(updates int, live []Attendee, now time.Duration) (at ti
 		case a.Arrived || a.Needs == 0:
 		case c.Patience.Grace > 0:
 			at = max(at, c.quorumAt+c.Patience.Grace)
-		case c.interval == 0 || a.Needs <= c.Cycle(): // a slower one is late in any case
+		case c.interval == 0 || a.Needs <= c.Cycle(): // a slower learner would be late anyway
 			at = max(at, c.began+2*a.Needs+leastGrace)
 		}
 	}

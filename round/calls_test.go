@@ -22,8 +22,8 @@ func TestCalls(t *testing.T) {
 		"after the next call":  {called: 3, live: []Attendee{here, near}, want: 21*s + s/2 + 1},
 		"too slow to wait for": {called: 2, live: []Attendee{here, far}, want: 21 * s},
 		"not training yet":     {called: 2, live: []Attendee{here, joining, joining}, want: 21 * s},
-		"given grace":          {Patience{Quorum: 1, Grace: s}, 2, []Attendee{here, far, far}, 22*s + 1},
-		"lost learners":        {Patience{Quorum: 3}, 2, []Attendee{here}, 21 * s},
+		"given grace":          {StragglerPolicy{Quorum: 1, Grace: s}, 2, []Attendee{here, far, far}, 22*s + 1},
+		"lost learners":        {StragglerPolicy{Quorum: 3}, 2, []Attendee{here}, 21 * s},
 	} {
 		c := Calls{Patience: x.patience, Fragments: 4}
 		c.Call(1, 10*s)

@@ -5,87 +5,90 @@ import (
 	"tributary/ledger"
 )
 
-// All in place of a rank stands for all that a step closes with.
+// All is a rank argument that means every rank that contributes to a step.
 const All = -1
 
-// A Closer decides when the steps of one shard close, in one timeline, and knows how far they
-// are. A step takes contributions until it closes; then they stay as they are until it is applied.
-// Chunks are numbered in the shard.
+// A Closer decides when the steps of one shard close (commit), and tracks their progress within one timeline. A step
+// accepts contributions until it closes; they are then frozen until the step is applied. Chunk indexes are relative to
+// the shard.
 //
-// A new way to close is a file with a Closer and a line in [Closing.NewCloser].
+// To add a policy, implement Closer in a new file and select it in [Closing.NewCloser].
 type Closer interface {
-	// Staged closes what has become complete with a rank's contribution to step t of a chunk.
+	// Staged is called when rank's contribution to step t of a chunk has arrived. It closes the steps that are now
+	// complete.
 	Staged(chunk, rank int, t uint64)
-	// Retry closes all that can close: something that held steps back may have changed.
+	// Retry closes every step that can close. The shard calls it when a condition that blocked steps may have changed.
 	Retry()
-	// Decided acts on a decision that was just applied to the shard's ledger.
+	// Decided handles a decision that was just applied to the shard's ledger.
 	Decided(d *ledger.Decision)
-	// Applied counts a step that is part of the model now. The shard calls Continue when it has
-	// released the step's contributions.
+	// Applied records that a step has been applied to the model. The shard then releases the step's contributions and
+	// calls Continue, which may close further steps.
 	Applied(s Step)
 	Continue(s Step)
 
-	// Due is the first step of a rank that is not applied to a chunk.
+	// Due returns the first step of rank that has not been applied to a chunk.
 	Due(chunk, rank int) uint64
-	// Closed reports whether step t of a chunk takes no more from a rank.
+	// Closed reports whether step t of a chunk no longer accepts a contribution from rank.
 	Closed(chunk, rank int, t uint64) bool
-	// Steps are the lowest and highest Due.
+	// Steps returns the lowest and highest value of Due over all chunks and ranks.
 	Steps() (lo, hi uint64)
-	// FirstOpen is the first step that has closed nowhere.
+	// FirstOpen returns the first step that has not closed in any chunk.
 	FirstOpen() uint64
-	// Level is the step that all ranks have reached in a chunk; ok is false if some are ahead.
+	// Level returns the step that all ranks have reached in a chunk; ok is false if some ranks are ahead.
 	Level(chunk int) (t uint64, ok bool)
-	// Version is the number of a chunk's newest parameters; Versions the lowest and highest.
+	// Version returns the latest parameter version of a chunk. Versions returns the lowest and highest over all chunks.
 	Version(chunk int) uint64
 	Versions() (lo, hi uint64)
 
-	// Counters are what a checkpoint must hold beside its step; nil if nothing.
+	// Counters returns the closer's state that a checkpoint must store besides its step, or nil if there is none.
 	Counters() []float64
-	// Restore goes to a checkpoint at step t, and reports whether its counters were complete.
+	// Restore resets the closer to a checkpoint at step t, and reports whether the checkpoint's counters were complete.
 	Restore(t uint64, counters []float64) bool
 	Traits() Traits
 }
 
-// Traits are what a way to close means for contributions and parameters.
+// Traits describes how a [Closer] treats contributions and parameter versions.
 type Traits struct {
-	// Atomic: all chunks close together, so credit returns when a chunk is staged.
+	// Atomic means that all chunks close together. Pushes are then acknowledged as soon as they are staged.
 	Atomic bool
-	// Lockstep: ranks wait for each other, and step t makes version t+1, which stays readable.
-	// Otherwise the only version changes in place.
+	// Lockstep means that ranks wait for each other, and that step t produces version t+1, which stays readable.
+	// Otherwise there is a single version, which is updated in place.
 	Lockstep bool
-	// Named: a decision names the members of a step, whatever the rank assignment is by then.
-	// What a worker computed before it last got its rank never counts.
+	// Named means that a decision lists the contributors of each step, regardless of the current rank assignment. A
+	// contribution computed before its worker last received the rank never counts.
 	Named bool
 }
 
-// Step is a step that has closed in some chunks.
+// Step identifies a step that has closed in a range of chunks.
 type Step struct {
 	T      uint64
 	Chunks layout.Range
-	Rank   int // the only one that contributes, or All
+	Rank   int // the only contributing rank, or All
 }
 
-// Shard is what a [Closer] sees of its shard, and does there.
+// Shard is the interface through which a [Closer] inspects and controls its shard.
 type Shard interface {
-	// Has reports whether a rank's contribution to step t of a chunk is staged, Whole whether it is in all chunks.
+	// Has reports whether rank's contribution to step t of a chunk is staged. Whole reports whether it is staged in all
+	// chunks.
 	Has(chunk int, t uint64, rank int) bool
 	Whole(t uint64, rank int) bool
-	// Limit is the first step that must not close.
+	// Limit returns the first step that must not close.
 	Limit() uint64
-	// CanSave reports whether a checkpoint after step t has room, and the state of a rank, or All.
+	// CanSave reports whether a checkpoint after step t would be possible: there is memory for it, and the opaque state
+	// of rank (or of All ranks) has arrived.
 	CanSave(t uint64, rank int) bool
 
-	// Commit has a step applied.
+	// Commit makes the shard apply a closed step.
 	Commit(s Step)
-	// Report tells the coordinator that a rank's contribution to step t is whole.
+	// Report notifies the coordinator that the shard has all chunks of rank's contribution to step t.
 	Report(rank int, t uint64)
-	// Select drops all contributions to step t but those of members.
+	// Select keeps the contributions of members to step t and drops all others.
 	Select(t uint64, members []ledger.Member)
-	// DropFormer drops what former holders of ranks staged for open steps.
+	// DropFormer drops the contributions to open steps from workers that no longer serve their rank.
 	DropFormer()
 }
 
-// Site is the shard that a [Closer] works for.
+// Site holds the shard, the ledger and the dimensions that a [Closer] works with.
 type Site struct {
 	Shard
 	Ledger        *ledger.State
@@ -94,7 +97,7 @@ type Site struct {
 	CutEvery      uint64 // steps between checkpoints; 0: none
 }
 
-// NewCloser returns the closer of a shard, at step 0.
+// NewCloser returns the [Closer] that implements c for a shard, starting at step 0.
 func (c Closing) NewCloser(at Site) Closer {
 	if c.Fragments > 0 {
 		return &fragmented{newLockstep(at)}
@@ -103,7 +106,7 @@ func (c Closing) NewCloser(at Site) Closer {
 	case Decided:
 		return &decided{newLockstep(at)}
 	case Each:
-		return &async{Site: at, due: make([]uint64, at.Ranks), closed: nobody}
+		return &async{Site: at, due: make([]uint64, at.Ranks), closed: noRank}
 	}
 	return &streaming{newLockstep(at), c.Sums}
 }

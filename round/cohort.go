@@ -10,17 +10,16 @@ import (
 	"tributary/ledger"
 )
 
-// Cohorts says whom the rounds of a job ask.
+// Cohorts holds the settings for sampling the clients of each federated round.
 type Cohorts struct {
 	Seed    uint64
-	Clients int // numbered from 0
-	Places  int // clients that a round asks, at most Clients
+	Clients int // number of clients, numbered from 0
+	Places  int // clients invited per round, at most Clients
 }
 
-// Opening is that of the round which makes a step, after last, which is nil before the
-// first one. A client that came too late for last and still counts keeps its place. The other
-// places go, in ascending order, to clients that are drawn from the rest: who that is
-// follows from seed, step, try and who stays.
+// Opening selects the clients for attempt try of the round at step. last is the previous round, or nil. A straggler
+// from last whose update may still count keeps its rank. The other ranks go, in ascending order, to clients sampled
+// from the rest. The sample depends only on the seed, step, try and the stragglers.
 func (c Cohorts) Opening(g *Quorum, last *ledger.Round, step, try uint64) *ledger.Round {
 	r := &ledger.Round{Step: step, Try: try, Clients: make([]int, c.Places), Limit: g.LimitOf(try).Milliseconds()}
 	stays, busy := make([]bool, c.Places), map[int]bool{}
@@ -46,7 +45,7 @@ func (c Cohorts) Opening(g *Quorum, last *ledger.Round, step, try uint64) *ledge
 	return r
 }
 
-// Begin opens the round r.
+// Begin starts waiting for the clients of round r, with the round's deadline.
 func (g *Quorum) Begin(r *ledger.Round, now time.Duration) {
 	g.Open(r.Step, func(rank int) (uint64, bool) {
 		if rank >= len(r.Clients) {
@@ -56,8 +55,8 @@ func (g *Quorum) Begin(r *ledger.Round, now time.Duration) {
 	}, r.Longest(), now)
 }
 
-// Cohort returns n of the clients that are not busy, ascending: those that train in a
-// round, which was tried before try times. Who it is follows from the arguments alone.
+// Cohort samples the n clients that train in attempt try of a round, skipping busy ones, and returns them in ascending
+// order. The result depends only on the arguments.
 func Cohort(seed, round, try uint64, clients, n int, busy map[int]bool) []int {
 	key := rng.New(seed, "cohort").With(round)
 	if try > 0 {
@@ -66,20 +65,21 @@ func Cohort(seed, round, try uint64, clients, n int, busy map[int]bool) []int {
 	return draw(key, clients, n, busy)
 }
 
-// Evaluators returns the n clients that evaluate the model after a round, ascending.
+// Evaluators samples the n clients that evaluate the model after a round, and returns them in ascending order.
 func Evaluators(seed, round uint64, clients, n int) []int {
 	return draw(rng.New(seed, "judges").With(round), clients, n, nil)
 }
 
-// draw takes the n clients with the lowest draws.
+// draw gives each client that is not busy a random number from key, and returns the n clients with the lowest numbers,
+// in ascending order of client.
 func draw(key rng.Key, clients, n int, busy map[int]bool) []int {
 	type lot struct {
 		x      uint64
 		client int
 	}
 	var lots []lot
-	// Draws are uniform: twice as many as it takes, and some, are nearly always enough. Else
-	// all are looked at.
+	// The numbers are uniform, so a threshold that passes a little over 2n clients nearly always suffices. Otherwise
+	// the second iteration considers all clients.
 	share := float64(2*n+64) / float64(max(1, clients-len(busy)))
 	for most := uint64(min(share, 0.5) * 0x1p64); ; most = math.MaxUint64 {
 		lots = lots[:0]

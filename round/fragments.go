@@ -2,14 +2,14 @@ package round
 
 import "tributary/ledger"
 
-// fragmented closes the rounds of a job with fragments. Updates belong to learners, not to ranks,
-// so the shard keeps them aside until a decision names them. Versions count rounds here, in all chunks.
+// fragmented is the [Closer] of a job with fragments. Updates belong to learners, not to ranks, so the shard holds them
+// separately until a decision lists them. The version of every chunk is the number of applied rounds.
 type fragmented struct{ lockstep }
 
 func (c *fragmented) Traits() Traits { return Traits{Atomic: true, Named: true} }
 
-// Retry reports updates only when the round before is applied and a checkpoint has room: a round
-// that is decided cannot be held back.
+// Retry reports the open round's updates to the coordinator once the previous round is applied and there is memory for
+// a checkpoint. It checks this first because a round cannot be delayed once it is decided.
 func (c *fragmented) Retry() {
 	if t := c.open[0]; t == c.version[0] && c.CanSave(t, All) {
 		c.Report(All, t)

@@ -7,30 +7,32 @@ import (
 	"tributary/ledger"
 )
 
-// InTime reports whether what was computed on a version may count in a step, at most lag later.
+// InTime reports whether a contribution computed on version may count in step, that is, whether it is at most lag steps
+// old.
 func InTime(version, step, lag uint64) bool { return version <= step && step-version <= lag }
 
-// Outcome is what a closed step means for a contribution that a worker has in flight.
+// Outcome describes what happened to a worker's in-flight contribution when a step closed.
 type Outcome uint8
 
 // The outcomes.
 const (
-	Pending  Outcome = iota // it belongs to a later step
-	Counted                 // the step closed with it,
-	Replaced                // with that of another worker,
-	Missed                  // or without its rank: it may count in the next one, if it is [InTime]
-	Unknown                 // the worker missed the decision; shards know
+	Pending  Outcome = iota // the contribution belongs to a later step
+	Counted                 // the step included the contribution
+	Replaced                // the step included another worker's contribution for the rank
+	Missed                  // the step closed without the rank; the contribution may count in the next step if it is [InTime]
+	Unknown                 // the worker missed the decision and must ask the shards
 )
 
-// Contribution names one that is in flight.
+// Contribution identifies a gradient or client update that a worker has in flight.
 type Contribution struct {
 	By    ledger.Member
 	Rank  int
-	Step  uint64 // that it is pushed to,
-	Asked uint64 // and that it was computed for
+	Step  uint64 // step that it is pushed to
+	Asked uint64 // step that it was computed for
 }
 
-// Outcome is that of c when d closes a step of round r, or nil. The worker has not heard that c's step closed before.
+// Outcome returns what the Close decision d means for c. r is the round that d closes, or nil in a job without rounds.
+// The caller must not have seen an earlier Close for c's step.
 func (c Contribution) Outcome(d *ledger.Decision, r *ledger.Round) Outcome {
 	switch by := d.Member(c.Rank); {
 	case c.Step > d.Step:
@@ -47,16 +49,17 @@ func (c Contribution) Outcome(d *ledger.Decision, r *ledger.Round) Outcome {
 	return Missed
 }
 
-// Absences are the steps that closed without a rank, as ascending runs. The zero value has none.
+// Absences is the set of steps that closed without one rank's contribution, stored as ascending ranges. The zero value
+// is empty.
 type Absences []absence
 
 type absence struct{ lo, hi uint64 }
 
-// maxAbsences bounds the runs. Older ones are joined: a push that old is called late though it may
-// have counted, but never applied if it has not.
+// maxAbsences limits the number of ranges in [Absences]. Beyond it, the oldest ranges are merged. A push that old may
+// then be reported as late although it counted, but is never reported as applied if it was not.
 const maxAbsences = 256
 
-// Add notes a step, which is later than all before.
+// Add adds step t to the set. t must be later than all steps added before.
 func (a *Absences) Add(t uint64) {
 	runs := *a
 	if n := len(runs); n > 0 && runs[n-1].hi == t {
@@ -73,7 +76,7 @@ func (a *Absences) Add(t uint64) {
 // Has reports whether step t closed without the rank.
 func (a Absences) Has(t uint64) bool { return a.Next(t) != t }
 
-// Next is the first step from t on that has not closed without the rank.
+// Next returns the first step at or after t that is not in the set.
 func (a Absences) Next(t uint64) uint64 {
 	i, _ := slices.BinarySearchFunc(a, t, func(x absence, t uint64) int { return cmp.Compare(x.hi-1, t) })
 	if i < len(a) && a[i].lo <= t {

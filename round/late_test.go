@@ -43,7 +43,7 @@ func TestOutcome(t *testing.T) {
 
 // Members that start from a record between two rounds keep the place of a late client.
 func TestLateClientOutlivesCoordinator(t *testing.T) {
-	p, cohorts := Patience{Enough: 1, Late: true, MaxLag: 2}, Cohorts{Seed: 1, Clients: 100, Places: 2}
+	p, cohorts := StragglerPolicy{Enough: 1, Late: true, MaxLag: 2}, Cohorts{Seed: 1, Clients: 100, Places: 2}
 	led := &ledger.State{Timeline: 1}
 	m := NewMembers(p, cohorts, 2, led, nil, 0)
 	decide := func(d *ledger.Decision) {
@@ -67,7 +67,7 @@ func TestLateClientOutlivesCoordinator(t *testing.T) {
 // not even a late one that had arrived for the very step at which it begins.
 func TestTimelineForgetsLateArrivals(t *testing.T) {
 	led := &ledger.State{}
-	m := NewMembers(Patience{Quorum: 1, Grace: time.Second, Late: true, MaxLag: 2}, Cohorts{}, 2, led, nil, 0)
+	m := NewMembers(StragglerPolicy{Quorum: 1, Grace: time.Second, Late: true, MaxLag: 2}, Cohorts{}, 2, led, nil, 0)
 	decide := func(d *ledger.Decision) {
 		was := *led
 		d.N = led.N + 1

@@ -2,11 +2,11 @@ package round
 
 import "slices"
 
-// lockstep is how far the chunks of a synchronous job are.
+// lockstep tracks the closed and applied steps of each chunk in a synchronous job.
 type lockstep struct {
 	Site
-	version []uint64 // by chunk: steps below are applied,
-	open    []uint64 // and have closed
+	version []uint64 // by chunk: the first step that is not applied
+	open    []uint64 // by chunk: the first step that has not closed
 }
 
 func newLockstep(at Site) lockstep {

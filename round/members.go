@@ -9,16 +9,17 @@ import (
 	"tributary/ledger"
 )
 
-// Members are those of the step that closes next by decision. They follow the job's decisions and
-// draft the next ones; the coordinator, or a simulation, says who has arrived.
+// Members tracks the contributors to the next step, in a job whose steps close by decision. It follows the job's
+// decisions and drafts the next ones. The coordinator, or a simulation, reports arrivals to the embedded [Quorum].
 type Members struct {
 	*Quorum
-	cohorts Cohorts // no Places: every step asks all ranks, and opens without a decision
+	cohorts Cohorts // if Places is 0, every step waits for all ranks and opens without a decision
 	led     *ledger.State
 }
 
-// NewMembers continues from what led holds now, with the late contributions that its record expects.
-func NewMembers(p Patience, cohorts Cohorts, ranks int, led *ledger.State, expected []int64, now time.Duration) *Members {
+// NewMembers returns a Members that continues from the current state of led. expected lists the late contributions that
+// are still awaited, as in [ledger.Record.Expected].
+func NewMembers(p StragglerPolicy, cohorts Cohorts, ranks int, led *ledger.State, expected []int64, now time.Duration) *Members {
 	m := &Members{NewQuorum(p, ranks), cohorts, led}
 	m.Expect(expected, now)
 	if led.Open {
@@ -31,17 +32,17 @@ func NewMembers(p Patience, cohorts Cohorts, ranks int, led *ledger.State, expec
 	return m
 }
 
-// Draws reports whether rounds draw clients, in place of steps that ask every rank.
+// Draws reports whether the job samples clients for each round. Otherwise every step asks all ranks.
 func (m *Members) Draws() bool { return m.cohorts.Places > 0 }
 
 // IsOpen reports whether a step waits for contributions.
 func (m *Members) IsOpen() bool { return m.led.Open || !m.Draws() }
 
-// Decided follows a decision that was just applied to the ledger, which held was before.
+// Decided updates m for decision d, which was just applied to the ledger. was is the ledger's state before d.
 func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Duration) {
 	switch d.Kind {
 	case ledger.Begin:
-		m.Settle(func(int) bool { return true }) // shards have dropped all, late contributions too
+		m.Settle(func(int) bool { return true }) // shards have dropped all contributions, including late ones
 		m.askAll(now)
 	case ledger.Open:
 		m.Begin(d.Round, now)
@@ -50,13 +51,13 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 	case ledger.Close:
 		m.Settle(func(rank int) bool { return d.Member(rank).Worker != "" })
 		m.askAll(now)
-	case ledger.Void:
+	case ledger.Abort:
 		for rank := range was.Counted {
-			if _, counted := was.Counts(rank); counted { // shards have added it, and forgotten it
+			if _, counted := was.Counts(rank); counted { // shards have accumulated it and no longer hold it
 				m.Drop(rank)
 			}
 		}
-		m.Void()
+		m.AbortStep()
 	case ledger.View:
 		for rank := range d.Ranks {
 			switch _, counted := m.led.Counts(rank); {
@@ -70,7 +71,8 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 	}
 }
 
-// askAll opens the next step, unless a decision has to.
+// askAll opens the next step for all active ranks. It does nothing in a job that samples clients, where an Open
+// decision starts each round.
 func (m *Members) askAll(now time.Duration) {
 	if m.Draws() {
 		return
@@ -84,7 +86,8 @@ func (m *Members) askAll(now time.Duration) {
 	}, m.Limit(), now)
 }
 
-// keepCounted takes the ranks that are counted as arrived: another coordinator may have heard of them.
+// keepCounted marks the ranks that the ledger has already counted as arrived, since their arrival may have been
+// reported to a previous coordinator.
 func (m *Members) keepCounted(now time.Duration) {
 	for rank := range m.led.Counted {
 		if _, counted := m.led.Counts(rank); counted {
@@ -93,7 +96,7 @@ func (m *Members) keepCounted(now time.Duration) {
 	}
 }
 
-// Opening drafts the decision that opens the next round. The caller adds the workers, as Ranks.
+// Opening returns a draft of the Open decision for the next round. The caller fills in Ranks with the workers.
 func (m *Members) Opening() *ledger.Decision {
 	t, try := m.led.Next, uint64(0)
 	if r := m.led.Round; r != nil && r.Step == t {
@@ -102,8 +105,8 @@ func (m *Members) Opening() *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.Open, Step: t, View: m.led.View + 1, Round: m.cohorts.Opening(m.Quorum, m.led.Round, t, try)}
 }
 
-// Close drafts the decision that closes the open step. Where late contributions count it names the
-// version that each was computed on, so that the result follows from decisions alone.
+// Close returns a draft of the Close decision for the open step. If late contributions count, it includes the version
+// that each rank computed on, as returned by pulled, so that the decisions alone determine the result.
 func (m *Members) Close(pulled func(rank int) uint64) *ledger.Decision {
 	d := &ledger.Decision{Kind: ledger.Close, Step: m.led.Next, Ranks: make([]ledger.Member, len(m.places))}
 	if m.p.Late {
@@ -114,7 +117,7 @@ func (m *Members) Close(pulled func(rank int) uint64) *ledger.Decision {
 			continue
 		}
 		x, ok := m.led.Counts(rank)
-		if !ok { // else another worker may serve the rank now
+		if !ok { // a counted rank keeps its original worker, even if it was reassigned
 			x = ledger.Counted{By: m.led.Ranks[rank], Pulled: pulled(rank)}
 		}
 		if d.Ranks[rank] = x.By; d.Pulled != nil {
@@ -124,8 +127,8 @@ func (m *Members) Close(pulled func(rank int) uint64) *ledger.Decision {
 	return d
 }
 
-// Count drafts the decision that lets shards accumulate what has arrived since the last one; nil
-// if nothing has.
+// Count returns a draft of the Count decision that lets shards accumulate the contributions that have arrived since the
+// last one, or nil if there are none.
 func (m *Members) Count(pulled func(rank int) uint64) *ledger.Decision {
 	d := m.Close(pulled)
 	d.Kind = ledger.Count
@@ -140,20 +143,21 @@ func (m *Members) Count(pulled func(rank int) uint64) *ledger.Decision {
 	return d
 }
 
-// MaxTries is how often a round is opened before the job halts.
+// MaxTries is the number of failed attempts at one round after which the job halts.
 const MaxTries = 10
 
-// Abort drafts the decision that ends a round to which too few clients came: it is opened again,
-// with others, or the job halts. It is nil for a step that asks every rank, which keeps waiting.
+// Abort returns a draft of the decision for a round in which too few clients finished: an Abort, which retries the
+// round with other clients, or a Halt after [MaxTries] attempts. It returns nil if the job does not sample clients,
+// because such a step keeps waiting.
 func (m *Members) Abort() *ledger.Decision {
 	r := m.led.Round
 	switch {
 	case !m.Draws():
 		return nil
 	case r.Try+1 < MaxTries:
-		return &ledger.Decision{Kind: ledger.Void, Step: r.Step}
+		return &ledger.Decision{Kind: ledger.Abort, Step: r.Step}
 	}
 	return &ledger.Decision{Kind: ledger.Halt, Step: r.Step, Reason: fmt.Sprintf(
-		"round %d was opened %d times, and each time too few clients were done in time (%d of %d, the last time, and it takes %d): want a smaller closing.quorum, a longer closing.deadline or a larger federated.invite",
+		"round %d was opened %d times, and too few clients finished in time (%d of %d in the last attempt; %d are needed): try a smaller closing.quorum, a longer closing.deadline or a larger federated.invite",
 		r.Step+1, MaxTries, m.here, len(r.Clients), cmp.Or(m.p.Quorum, m.p.Enough))}
 }

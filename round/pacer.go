@@ -5,54 +5,54 @@ import (
 	"slices"
 )
 
-// Pacer decides for one learner when it calls a round, and for which rounds it sends updates. Its
-// unit of time is the call: a learner whose uploads last k calls sends k rounds early.
+// Pacer decides when a learner calls (requests) a round, and for which rounds it sends updates. It measures time in
+// calls: a learner whose uploads last k calls sends its updates k rounds early.
 type Pacer struct {
 	Every, Fragments uint64
-	Rounds           uint64 // of the job
+	Rounds           uint64 // total number of rounds in the job
 
-	next, called uint64    // rounds that have closed, and that were called
+	next, called uint64    // numbers of closed rounds and of called rounds
 	since        int64     // whole inner steps since the last call
-	stepFrom     uint64    // called, when the present inner step began
-	stepCalls    uint64    // during the last one
-	leads        [4]uint64 // calls during the last uploads
+	stepFrom     uint64    // value of called when the current inner step began
+	stepCalls    uint64    // calls during the last inner step
+	leads        [4]uint64 // calls during each of the last uploads
 }
 
-// Readiness is what a learner can do for a round.
+// Readiness describes whether a learner can send an update for a round.
 type Readiness uint8
 
 // The states of a round's fragment.
 const (
-	Stale     Readiness = iota // the learner lacks its last commit
-	Untrained                  // it can be sent, but has no new inner steps
+	Stale     Readiness = iota // the learner lacks the fragment's last commit
+	Untrained                  // an update can be sent, but it covers no new inner steps
 	Trained
 	Sent
 )
 
-// Restart forgets all calls; next is the open round.
+// Restart discards all recorded calls and makes next the open round.
 func (p *Pacer) Restart(next uint64) { p.next, p.called, p.stepFrom, p.since = next, next, next, 0 }
 
-// Start notes that the first inner step begins.
+// Start records that the learner begins its first inner step.
 func (p *Pacer) Start() { p.stepFrom = p.called }
 
-// Called is the number of rounds that were called.
+// Called returns the number of rounds that are known to have been called.
 func (p *Pacer) Called() uint64 { return p.called }
 
-// Heard notes that n rounds are called.
+// Heard records a report that n rounds have been called.
 func (p *Pacer) Heard(n uint64) {
 	if n > p.called {
-		p.called, p.since = n, -1 // the present step began before it
+		p.called, p.since = n, -1 // the current inner step began before the call
 	}
 }
 
-// Opened notes that all rounds before next have closed.
+// Opened records that all rounds before next have closed.
 func (p *Pacer) Opened(next uint64) {
 	p.next = next
 	p.Heard(next)
 }
 
-// Stepped counts an inner step, and reports whether the learner calls a round after it. The call
-// after the last round ends that round's grace.
+// Stepped records a finished inner step, and reports whether the learner should now call a round. One extra call after
+// the last round ends that round's grace period.
 func (p *Pacer) Stepped() bool {
 	p.since++
 	p.stepCalls = p.called - p.stepFrom
@@ -65,11 +65,11 @@ func (p *Pacer) Stepped() bool {
 	return calls
 }
 
-// overdue reports whether the open round holds up further calls.
+// overdue reports whether the open round must close before another round may be called.
 func (p *Pacer) overdue() bool { return p.called >= p.next+calledAtOnce }
 
-// Uploaded notes the end of an upload that began when from rounds were called. A share below 1 is
-// what had arrived when its round closed.
+// Uploaded records how many calls an upload lasted. from is the value of [Pacer.Called] when it began. share is the
+// fraction that had arrived when its round closed, or 1 for a complete upload.
 func (p *Pacer) Uploaded(from uint64, share float64) {
 	calls := p.called - min(from, p.called)
 	if share < 1 {
@@ -79,14 +79,14 @@ func (p *Pacer) Uploaded(from uint64, share float64) {
 	p.leads[0] = min(calls, p.Fragments-1)
 }
 
-// End is the first round for which servers accept no update yet.
+// End returns the first round for which servers do not yet accept updates.
 func (p *Pacer) End() uint64 { return min(p.next+p.Fragments, p.Rounds) }
 
-// Choose returns the rounds to send now, for a learner whose uplink is idle. A blocked learner
-// waits for a commit.
+// Choose returns the rounds for which a learner with an idle uplink should send updates now. state gives the learner's
+// readiness for a round, and blocked means that the learner is waiting for a commit.
 func (p *Pacer) Choose(state func(round uint64) Readiness, blocked bool) []uint64 {
 	lead := slices.Max(p.leads[:])
-	if lead == 0 { // with those that will pass during the next inner step
+	if lead == 0 { // includes the rounds that will be called during the next inner step
 		return p.Ready(state, p.called+max(p.stepCalls, 1)-1)
 	}
 	for end := min(p.called+lead, p.End()); end > p.called && state(end-1) != Sent; end-- {
@@ -101,7 +101,7 @@ func (p *Pacer) Choose(state func(round uint64) Readiness, blocked bool) []uint6
 	return rounds[:min(1, len(rounds))]
 }
 
-// Ready returns all rounds before end that can be sent.
+// Ready returns the rounds before end for which the learner can send an update, given its readiness in state.
 func (p *Pacer) Ready(state func(round uint64) Readiness, end uint64) (rounds []uint64) {
 	for t := p.next; t < min(end, p.End()); t++ {
 		if s := state(t); s == Trained || s == Untrained && t < p.called {

@@ -5,59 +5,60 @@ import (
 	"time"
 )
 
-// Verdict is what becomes of a step.
+// Verdict says whether an open step keeps waiting, closes or fails.
 type Verdict uint8
 
 // The verdicts.
 const (
-	Waits  Verdict = iota // for somebody, or for a time: see [Quorum.At]
-	Closes                // with those that [Quorum.Counts] names
-	Fails                 // too few came, or can come
+	Waits  Verdict = iota // the step waits for a contribution or a timeout; see [Quorum.At]
+	Closes                // the step closes with the ranks for which [Quorum.Counts] is true
+	Fails                 // too few contributions have arrived or can still arrive
 )
 
-// Quorum decides when a step closes and who is in it. It is a pure state machine: the
-// coordinator tells it who has arrived, and so does a simulation in virtual time.
-// Contributions are known by their ranks; the clock is the caller's.
+// Quorum decides when a step closes and which ranks it includes. It is a pure state machine: the coordinator, or a
+// simulation in virtual time, reports arrivals by rank and passes in the time.
 type Quorum struct {
 	p      Patience
 	step   uint64
 	places []place
 	began  time.Duration // when the step was opened
-	enough time.Duration // when a quorum had arrived; −1: not yet
-	limit  time.Duration // of this step; 0: none
-	asked  int           // ranks that the step is asked of
-	here   int           // of them, those that have arrived,
-	left   int           // and those that may yet
+	enough time.Duration // when the quorum was reached; −1 if not yet
+	limit  time.Duration // deadline of this step; 0 means none
+	asked  int           // number of ranks asked to contribute
+	here   int           // number of those that have arrived
+	left   int           // number of those that may still arrive
 	took   []time.Duration
 }
 
-// place is what is known of a rank.
+// place tracks one rank's contribution to the open step.
 type place struct {
 	asked   uint64        // the step for which it was asked
-	at      time.Duration // and when
-	took    time.Duration // once it has arrived
+	at      time.Duration // when it was asked
+	took    time.Duration // time from the request to the arrival
 	state   placeState
-	arrival int // its number among those that arrived
+	arrival int // its position in the order of arrival
 }
 
 type placeState uint8
 
 const (
 	absent  placeState = iota // not asked
-	coming                    // asked, and not here
-	arrived                   // whole on every shard
-	lost                      // nothing will come
+	coming                    // asked, but not yet arrived
+	arrived                   // complete on every shard
+	lost                      // will not arrive
 )
 
-// NewQuorum returns one for so many ranks, with no step open.
-func NewQuorum(p Patience, ranks int) *Quorum { return &Quorum{p: p, places: make([]place, ranks)} }
+// NewQuorum returns a Quorum for the given number of ranks, with no open step.
+func NewQuorum(p StragglerPolicy, ranks int) *Quorum {
+	return &Quorum{p: p, places: make([]place, ranks)}
+}
 
-// Open begins a step. asked says of each rank for which step it was asked, the present
-// one if that is now, and whether it was asked at all. A rank that was asked before and is asked
-// still keeps what it has. The step takes no longer than limit, if that is above 0.
+// Open starts waiting for the contributions to step, with the deadline limit (0 means none). asked reports whether a
+// rank takes part, and the step for which its contribution was requested. A rank that was asked for an earlier step
+// keeps its progress.
 func (g *Quorum) Open(step uint64, asked func(rank int) (since uint64, ok bool), limit, now time.Duration) {
 	g.step, g.began, g.enough, g.limit, g.asked, g.here, g.left = step, now, -1, limit, 0, 0, 0
-	var before []int // those that are here already, in the order in which they came
+	var before []int // ranks that have already arrived, to be sorted by arrival
 	for r := range g.places {
 		x := &g.places[r]
 		since, ok := asked(r)
@@ -84,7 +85,7 @@ func (g *Quorum) Open(step uint64, asked func(rank int) (since uint64, ok bool),
 	}
 }
 
-// Arrive says that a rank's contribution is whole.
+// Arrive records that rank's contribution is complete on every shard.
 func (g *Quorum) Arrive(rank int, now time.Duration) {
 	if x := &g.places[rank]; x.state == coming {
 		x.took = now - x.at
@@ -104,7 +105,7 @@ func (g *Quorum) arrive(rank int, now time.Duration) {
 	}
 }
 
-// Drop says that the open step is not asked of a rank any more.
+// Drop removes rank from the open step, which then neither waits for it nor counts it.
 func (g *Quorum) Drop(rank int) {
 	x := &g.places[rank]
 	switch x.state {
@@ -124,12 +125,12 @@ func (g *Quorum) Drop(rank int) {
 	switch g.asked--; {
 	case g.here < g.quorum():
 		g.enough = -1
-	case g.enough < 0: // fewer make up a quorum now
+	case g.enough < 0: // the smaller quorum is already met
 		g.enough = g.began
 	}
 }
 
-// Ask says that somebody computes a rank's contribution from now on, be it again.
+// Ask records that a worker starts, or restarts, computing rank's contribution at now.
 func (g *Quorum) Ask(rank int, now time.Duration) {
 	since := g.step
 	if x := &g.places[rank]; x.state != absent {
@@ -141,7 +142,7 @@ func (g *Quorum) Ask(rank int, now time.Duration) {
 	g.left++
 }
 
-// Lose says that nothing will come from a rank.
+// Lose records that rank's pending contribution will never arrive.
 func (g *Quorum) Lose(rank int) {
 	if x := &g.places[rank]; x.state == coming {
 		x.state = lost
@@ -163,7 +164,7 @@ func (g *Quorum) quorum() int {
 	return g.p.Quorum
 }
 
-// Due is what becomes of the open step at now.
+// Due returns whether the open step should keep waiting, close or fail at time now.
 func (g *Quorum) Due(now time.Duration) Verdict {
 	quorum := g.quorum()
 	over := g.limit > 0 && now-g.began >= g.limit
@@ -178,7 +179,8 @@ func (g *Quorum) Due(now time.Duration) Verdict {
 	return Waits
 }
 
-// At is when the verdict changes if nobody arrives; ok is false if it does not.
+// At returns the time at which the result of [Quorum.Due] changes if no further contribution arrives. ok is false if no
+// deadline or grace period is running.
 func (g *Quorum) At() (at time.Duration, ok bool) {
 	if g.limit > 0 {
 		at, ok = g.began+g.limit, true
@@ -189,14 +191,14 @@ func (g *Quorum) At() (at time.Duration, ok bool) {
 	return at, ok
 }
 
-// Counts reports whether the step closes with a rank: one of the first that arrived.
+// Counts reports whether the step includes rank's contribution, that is, whether it was among the first to arrive.
 func (g *Quorum) Counts(rank int) bool {
 	x := &g.places[rank]
 	return x.state == arrived && x.arrival < g.closesWith()
 }
 
-// Settle ends the step with the ranks that were counted, whichever coordinator decided that. What others have
-// must arrive again if it is to count in the next step.
+// Settle ends the open step. counted reports which ranks it included, which another coordinator may have decided. The
+// contributions of the other ranks must arrive again to count in the next step.
 func (g *Quorum) Settle(counted func(rank int) bool) {
 	for rank := range g.places {
 		switch x := &g.places[rank]; {
@@ -209,11 +211,11 @@ func (g *Quorum) Settle(counted func(rank int) bool) {
 	g.asked, g.here, g.left = 0, 0, 0
 }
 
-// Void ends the step with nobody: a rank that came late for an earlier one still counts when it is
-// opened again.
-func (g *Quorum) Void() { g.Settle(func(int) bool { return false }) }
+// AbortStep ends the open step without counting any contribution. Stragglers from earlier steps may still count when
+// the step is opened again.
+func (g *Quorum) AbortStep() { g.Settle(func(int) bool { return false }) }
 
-// Delay moves the times by a while in which nobody could be heard.
+// Delay shifts the step's timers later by the given duration, so that an outage does not count against workers.
 func (g *Quorum) Delay(by time.Duration) {
 	g.began += by
 	if g.enough >= 0 {
@@ -224,29 +226,28 @@ func (g *Quorum) Delay(by time.Duration) {
 	}
 }
 
-// Stays reports whether a rank that the step closes without counts in the next one if it
-// is done by then: it is asked no other thing until that is known.
+// Stays reports whether rank is a straggler whose contribution misses the open step but may still count in step next.
+// Such a rank is given no new work.
 func (g *Quorum) Stays(rank int, next uint64) bool {
 	x := &g.places[rank]
 	return g.p.Late && !g.Counts(rank) && (x.state == coming || x.state == arrived) && InTime(x.asked, next, g.p.MaxLag)
 }
 
-// Asked is the step for which a rank was asked.
+// Asked returns the step for which rank's contribution was requested.
 func (g *Quorum) Asked(rank int) uint64 { return g.places[rank].asked }
 
-// Forget begins anew to learn how long contributions take: a coordinator that learns of them from a
-// record knows who came, and not when.
+// Forget discards the measured durations from which the adaptive deadline is computed. It serves a coordinator that
+// learned of arrivals from a record, which has no times.
 func (g *Quorum) Forget() { g.took = g.took[:0] }
 
-// Took is how long the contribution of a rank took, which has arrived; 0 if it has not.
+// Took returns the time that rank's contribution took to arrive, or 0 if it has not arrived.
 func (g *Quorum) Took(rank int) time.Duration { return g.places[rank].took }
 
-// recent is of how many contributions the deadline knows how long they took, least how
-// many it must know.
+// The adaptive deadline is computed from the last recent durations, and needs at least least of them.
 const recent, least = 100, 5
 
-// Limit is the longest time that the next step may take; 0: any. As soon as it knows what
-// contributions take it follows that, and is then at most the fixed deadline.
+// Limit returns the deadline for the next step; 0 means none. If Spread is set and enough durations are known, the
+// deadline adapts to them, but never exceeds the fixed deadline.
 func (g *Quorum) Limit() time.Duration {
 	if g.p.Spread <= 0 || len(g.took) < least {
 		return g.p.Deadline
@@ -263,8 +264,8 @@ func (g *Quorum) Limit() time.Duration {
 	return max(limit, time.Millisecond)
 }
 
-// LimitOf is the limit of a step that failed so many times: a deadline that follows how
-// long contributions take doubles, for they may take longer than they did.
+// LimitOf returns the deadline after try failed attempts. An adaptive deadline doubles with each attempt, up to the
+// fixed deadline, because contributions may have become slower.
 func (g *Quorum) LimitOf(try uint64) time.Duration {
 	limit := g.Limit()
 	if limit == g.p.Deadline {
@@ -281,7 +282,7 @@ func median(x []time.Duration) time.Duration {
 	return (x[(len(x)-1)/2] + x[len(x)/2]) / 2
 }
 
-// Expected is, by rank, the step for which a contribution is still expected; −1: none is.
+// Expected returns, by rank, the step for which a contribution is still expected, or −1 if none is.
 func (g *Quorum) Expected() []int64 {
 	out := make([]int64, len(g.places))
 	for rank, x := range g.places {
@@ -292,7 +293,7 @@ func (g *Quorum) Expected() []int64 {
 	return out
 }
 
-// Expect goes on from what [Quorum.Expected] said of the quorum of another process.
+// Expect restores the pending contributions that [Quorum.Expected] returned in another process.
 func (g *Quorum) Expect(expected []int64, now time.Duration) {
 	for rank, step := range expected[:min(len(expected), len(g.places))] {
 		if step >= 0 {
@@ -300,8 +301,3 @@ func (g *Quorum) Expect(expected []int64, now time.Duration) {
 		}
 	}
 }
-
-// Excuse is the former name of [Quorum.Drop].
-//
-// Deprecated: use [Quorum.Drop].
-func (g *Quorum) Excuse(rank int) { g.Drop(rank) }

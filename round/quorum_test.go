@@ -27,15 +27,15 @@ func TestQuorum(t *testing.T) {
 		at     time.Duration
 		counts []int
 	}{
-		{"all come", Patience{}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s), come(3, 4*s)}, Closes, 4 * s, []int{0, 1, 2, 3}},
-		{"one never comes", Patience{}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Waits, 0, nil},
-		{"one is lost", Patience{}, []event{come(2, 1*s), {2 * s, 0, true}}, Fails, 2 * s, nil},
-		{"enough, of more that were asked", Patience{Enough: 2}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Closes, 2 * s, []int{0, 2}},
-		{"a quorum, and time for others", Patience{Quorum: 2, Grace: 5 * s}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s), come(3, 9*s)}, Closes, 7 * s, []int{0, 1, 2}},
-		{"a quorum, and no others to wait for", Patience{Quorum: 2}, []event{come(2, 1*s), come(0, 2*s), {3 * s, 1, true}, {4 * s, 3, true}}, Closes, 4 * s, []int{0, 2}},
-		{"time is up", Patience{Quorum: 2, Deadline: 10 * s}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Closes, 10 * s, []int{0, 1, 2}},
-		{"time is up, too few are here", Patience{Quorum: 2, Deadline: 10 * s}, []event{come(2, 1*s), come(0, 11*s)}, Fails, 10 * s, nil},
-		{"too few can come", Patience{Quorum: 3, Deadline: 10 * s}, []event{{1 * s, 0, true}, {2 * s, 1, true}}, Fails, 2 * s, nil},
+		{"all come", StragglerPolicy{}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s), come(3, 4*s)}, Closes, 4 * s, []int{0, 1, 2, 3}},
+		{"one never comes", StragglerPolicy{}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Waits, 0, nil},
+		{"one is lost", StragglerPolicy{}, []event{come(2, 1*s), {2 * s, 0, true}}, Fails, 2 * s, nil},
+		{"enough, of more that were asked", StragglerPolicy{Enough: 2}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Closes, 2 * s, []int{0, 2}},
+		{"a quorum, and time for others", StragglerPolicy{Quorum: 2, Grace: 5 * s}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s), come(3, 9*s)}, Closes, 7 * s, []int{0, 1, 2}},
+		{"a quorum, and no others to wait for", StragglerPolicy{Quorum: 2}, []event{come(2, 1*s), come(0, 2*s), {3 * s, 1, true}, {4 * s, 3, true}}, Closes, 4 * s, []int{0, 2}},
+		{"time is up", StragglerPolicy{Quorum: 2, Deadline: 10 * s}, []event{come(2, 1*s), come(0, 2*s), come(1, 3*s)}, Closes, 10 * s, []int{0, 1, 2}},
+		{"time is up, too few are here", StragglerPolicy{Quorum: 2, Deadline: 10 * s}, []event{come(2, 1*s), come(0, 11*s)}, Fails, 10 * s, nil},
+		{"too few can come", StragglerPolicy{Quorum: 3, Deadline: 10 * s}, []event{{1 * s, 0, true}, {2 * s, 1, true}}, Fails, 2 * s, nil},
 	} {
 		g := NewQuorum(c.p, 5)
 		g.Begin(&ledger.Round{Clients: []int{10, 11, 12, 13}, Limit: c.p.Deadline.Milliseconds()}, 0)
@@ -78,7 +78,7 @@ func TestQuorum(t *testing.T) {
 // What is computed again by somebody else does not count meanwhile, and leaves the order
 // of the others as it was.
 func TestQuorumForgets(t *testing.T) {
-	g := NewQuorum(Patience{Enough: 2, Quorum: 2}, 3)
+	g := NewQuorum(StragglerPolicy{Enough: 2, Quorum: 2}, 3)
 	g.Begin(&ledger.Round{Clients: []int{0, 1, 2}}, 0)
 	g.Arrive(1, 1)
 	g.Ask(1, 1)
@@ -97,7 +97,7 @@ func TestQuorumForgets(t *testing.T) {
 // when too many have passed.
 func TestLate(t *testing.T) {
 	c := Cohorts{Seed: 1, Clients: 9, Places: 3}
-	g := NewQuorum(Patience{Enough: 1, Late: true, MaxLag: 2}, 3)
+	g := NewQuorum(StragglerPolicy{Enough: 1, Late: true, MaxLag: 2}, 3)
 	first := c.Opening(g, nil, 0, 0)
 	g.Begin(first, 0)
 	g.Arrive(1, 5)
@@ -130,7 +130,7 @@ func TestOpenings(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := Cohorts{Seed: rapid.Uint64().Draw(t, "seed"), Places: rapid.IntRange(1, 6).Draw(t, "places")}
 		c.Clients = c.Places + rapid.IntRange(0, 5).Draw(t, "more clients")
-		g := NewQuorum(Patience{Enough: rapid.IntRange(0, c.Places).Draw(t, "enough"), Late: rapid.Bool().Draw(t, "late"), MaxLag: 3}, c.Places)
+		g := NewQuorum(StragglerPolicy{Enough: rapid.IntRange(0, c.Places).Draw(t, "enough"), Late: rapid.Bool().Draw(t, "late"), MaxLag: 3}, c.Places)
 		var last *ledger.Round
 		step, try := uint64(0), uint64(0)
 		for now := time.Duration(0); now < 20; now++ {
@@ -162,7 +162,7 @@ func TestOpenings(t *testing.T) {
 
 // The deadline follows what contributions take.
 func TestLimit(t *testing.T) {
-	g := NewQuorum(Patience{Quorum: 1, Deadline: time.Minute, Spread: 3}, 5)
+	g := NewQuorum(StragglerPolicy{Quorum: 1, Deadline: time.Minute, Spread: 3}, 5)
 	r := &ledger.Round{Clients: []int{0, 1, 2, 3, 4}}
 	g.Begin(r, 0)
 	if g.Limit() != time.Minute {

@@ -5,10 +5,10 @@ import (
 	"tributary/ledger"
 )
 
-// streaming closes a step as soon as every rank has pushed it, and asks nobody.
+// streaming is the [Closer] that closes a step as soon as every rank has pushed it, without involving the coordinator.
 type streaming struct {
 	lockstep
-	atomic bool // sums over all chunks come before the update; else each chunk closes by itself
+	atomic bool // the update needs reductions over all chunks; otherwise each chunk closes separately
 }
 
 func (c *streaming) Traits() Traits { return Traits{Atomic: c.atomic, Lockstep: true} }
@@ -16,7 +16,8 @@ func (c *streaming) Traits() Traits { return Traits{Atomic: c.atomic, Lockstep: 
 func (c *streaming) Staged(chunk, _ int, _ uint64) { c.try(chunk) }
 func (c *streaming) Continue(s Step)               { c.try(s.Chunks.Lo) }
 
-// Decided keeps what former holders of a rank staged: the next one computes the same bits.
+// Decided does nothing. Contributions from a rank's former worker stay valid, because its successor computes identical
+// ones.
 func (c *streaming) Decided(*ledger.Decision) {}
 
 func (c *streaming) Retry() {
@@ -25,10 +26,10 @@ func (c *streaming) Retry() {
 	}
 }
 
-// try closes the complete steps of the chunks that close together with the given one, and returns these.
+// try closes every complete step of chunk, or of all chunks if they close together, and returns the chunks it covered.
 func (c *streaming) try(chunk int) layout.Range {
 	chunks, ahead := layout.Range{Lo: chunk, Hi: chunk + 1}, c.Depth
-	if c.atomic { // sums need the parameters of the step before
+	if c.atomic { // reductions need the result of the previous step
 		chunks, ahead = c.allChunks(), 1
 	}
 	for t := c.open[chunk]; t < min(c.Limit(), c.version[chunk]+ahead) && c.complete(chunks, t) && c.CanSave(t, All); t++ {
@@ -37,10 +38,10 @@ func (c *streaming) try(chunk int) layout.Range {
 	return chunks
 }
 
-// complete reports whether all ranks of the set have pushed step t: a set of ranks, never a
-// number of messages. An empty set makes no step.
+// complete reports whether every active rank has pushed step t to all the given chunks. It returns false if no rank is
+// active.
 func (c *streaming) complete(chunks layout.Range, t uint64) (some bool) {
-	for chunk := chunks.Hi - 1; chunk >= chunks.Lo; chunk-- { // the last one comes last
+	for chunk := chunks.Hi - 1; chunk >= chunks.Lo; chunk-- { // the last chunk is the most likely to be missing
 		for rank := range c.Ranks {
 			in := c.Ledger.In(rank)
 			if some = some || in; in && !c.Has(chunk, t, rank) {

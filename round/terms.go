@@ -1,41 +1,39 @@
-// Package round decides who is in a step, whom it waits for, when it closes and who counted.
-// A step of a synchronous job is a round that asks everybody.
+// Package round decides which ranks a step waits for, when it closes (commits), and which contributions it includes. A
+// step of a synchronous job is a round that asks every rank.
 //
-//   - [Closing], [Patience] and [Cohorts] are the terms of a job.
-//   - A shard runs a [Closer]: streaming.go, decided.go or async.go.
-//   - The coordinator and the federated simulation run [Members].
-//   - A worker's session asks for the [Outcome] of what it has in flight.
-//   - With fragments, a shard runs fragments.go, the coordinator [Calls], and each learner a [Pacer].
+// [Closing], [StragglerPolicy] and [Cohorts] are a job's settings. Each shard runs a [Closer]. The coordinator and the
+// federated simulation run [Members]. A worker's session looks up the [Outcome] of its in-flight contributions. In a
+// job with fragments, the coordinator runs [Calls] and each learner a [Pacer].
 //
-// The package is pure: no clock, no network. Its API may change.
+// The package uses no clock and no network.
 package round
 
 import "time"
 
-// Who says which contributions make up a step.
+// Who selects which contributions make up a step.
 type Who uint8
 
-// Whose contributions make up a step.
+// These are the ways to select a step's contributions.
 const (
-	Everybody Who = iota // those of every rank of the view
-	Decided              // those that the coordinator's decision names
-	Each                 // there are no steps: each is applied by itself
+	Everybody Who = iota // a step includes every active rank
+	Decided              // a step includes the ranks that the coordinator's decision lists
+	Each                 // each contribution is applied separately (asynchronous training)
 )
 
-// Closing says how a step closes (docs/guarantees.md, C3 and C11): who is in,
-// and whether sums over all shards must be known first. The zero value closes
-// chunk by chunk, as soon as every rank has pushed it.
+// Closing describes how a job's steps commit (docs/guarantees.md, C3 and C11): which contributions they include, and
+// whether reductions over all shards come first. With the zero value, each chunk commits as soon as every rank has
+// pushed it.
 type Closing struct {
 	Who  Who
-	Sums bool // not with Each
-	// Fragments, if not 0, is the number of parts of the model that the rounds of learners update in turn.
+	Sums bool // steps need reductions over all shards; not allowed with Each
+	// Fragments, if not 0, is the number of parts of the model that DiLoCo rounds update in turn.
 	Fragments int
 }
 
 // Atomic reports whether all chunks close together.
 func (c Closing) Atomic() bool { return c != Closing{} }
 
-// String is the name in documents and in explain.
+// String returns the name of the commit mode, as the manual and `ps explain` show it.
 func (c Closing) String() string {
 	name := [...]string{"streaming", "atomic, by decision", "asynchronous"}[c.Who]
 	switch {
@@ -47,18 +45,17 @@ func (c Closing) String() string {
 	return name
 }
 
-// Patience says for whom a step or a round waits, and how long. The zero value waits
+// StragglerPolicy specifies how many contributions a step or round waits for, and for how long. The zero value waits
 // for every rank that was asked.
-type Patience struct {
-	Enough   int           // with so many contributions it closes at once; 0: with all that were asked for
-	Quorum   int           // without so many it does not close; 0: Enough
-	Grace    time.Duration // how long it waits for more than a quorum
-	Deadline time.Duration // the longest time; 0: any
-	// Spread, if above 0, makes the deadline follow how long contributions take: their
-	// median of late plus so many times their median deviation from it.
+type StragglerPolicy struct {
+	Enough   int           // number of contributions with which the step closes at once; 0 means all
+	Quorum   int           // minimum number of contributions; 0 means Enough
+	Grace    time.Duration // extra time for stragglers once the quorum is reached
+	Deadline time.Duration // maximum duration of a step; 0 means none
+	// Spread, if above 0, makes the deadline adaptive: the median duration of recent contributions plus Spread times
+	// their median absolute deviation.
 	Spread float64
-	// Late counts contributions that come too late in the next step, if no more than
-	// MaxLag steps came between.
+	// Late lets a contribution that misses its step count in a later one, at most MaxLag steps later.
 	Late   bool
 	MaxLag uint64
 }

@@ -1,14 +1,11 @@
-// Package snapshot is the state of a job in pieces that belong to no shard.
-//
-// Its API may change.
+// Package snapshot defines the sections of a checkpoint, in a form that does not depend on the number of shards.
 package snapshot
 
 import "tributary/layout"
 
-// Section is a named piece of a snapshot. Pieces of parameters and of
-// element slots are keyed by their global range of parameters, never by shard,
-// so that a snapshot can be restored onto any number of shards. Exactly one of
-// F32, F64 and Raw is set.
+// Section is a named piece of a checkpoint. Parameters and element-wise optimizer state are keyed by their global
+// parameter range, never by shard, so that a checkpoint can be restored onto any number of shards. Exactly one of F32,
+// F64 and Raw is set.
 type Section struct {
 	// Name is "params", "slot/<slot>", "tensor/<tensor>/<slot>",
 	// "model/<slot>", "rank/<rank>" or "applied".
