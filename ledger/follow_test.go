@@ -74,7 +74,8 @@ func TestMissed(t *testing.T) {
 		{Kind: Void}, {Kind: Open, View: 3, Ranks: []Member{a}, Round: round(0, 1)}, {Kind: Close, Step: 0, Ranks: []Member{a}},
 		{Kind: Open, Step: 1, View: 4, Ranks: []Member{a}, Round: round(1, 0)}, {Kind: Close, Step: 1, Ranks: []Member{a}},
 		{Kind: Cut, Timeline: 1, Step: 2},
-		{Kind: Open, Step: 2, View: 5, Ranks: []Member{b}, Round: round(2, 0)}, {Kind: Count, Step: 2, Ranks: []Member{b}}, {Kind: View, View: 6, Ranks: []Member{a}},
+		{Kind: Open, Step: 2, View: 5, Ranks: []Member{b}, Round: round(2, 0)}, {Kind: Count, Step: 2, Ranks: []Member{b}},
+		{Kind: View, View: 6, Ranks: []Member{a}},
 		{Kind: Stop, Step: 3},
 	}
 	whole := State{Recent: 2}

@@ -176,7 +176,8 @@ func TestTimelines(t *testing.T) {
 		t.Errorf("stopped: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Begin, Timeline: 2, CutTimeline: 1, Step: 20, Paused: true})
-	if !s.Stopped || s.StopAt != 20 || s.Reason != "asked to" || s.Newest() != (CheckpointID{1, 20}) || s.Base != s.Newest() || len(s.Cuts) != 2 || !slices.Equal(s.Left, []CheckpointID{{1, 30}}) {
+	if !s.Stopped || s.StopAt != 20 || s.Reason != "asked to" || s.Newest() != (CheckpointID{1, 20}) ||
+		s.Base != s.Newest() || len(s.Cuts) != 2 || !slices.Equal(s.Left, []CheckpointID{{1, 30}}) {
 		t.Errorf("paused at an older cut: %+v", s)
 	}
 	apply(t, s, Decision{Kind: Halt, Reason: "disk full"})
@@ -229,8 +230,10 @@ func TestObsolete(t *testing.T) {
 		keep int
 		want bool
 	}{
-		{CheckpointID{2, 40}, 1, false}, {CheckpointID{2, 30}, 1, true}, {CheckpointID{2, 30}, 2, false}, {CheckpointID{2, 20}, 2, true}, {CheckpointID{2, 10}, 9, false},
-		{CheckpointID{2, 10}, 0, false}, {CheckpointID{2, 35}, 3, true}, {CheckpointID{2, 50}, 1, false}, {CheckpointID{1, 40}, 4, true}, {CheckpointID{3, 1}, 1, false},
+		{CheckpointID{2, 40}, 1, false}, {CheckpointID{2, 30}, 1, true}, {CheckpointID{2, 30}, 2, false},
+		{CheckpointID{2, 20}, 2, true}, {CheckpointID{2, 10}, 9, false},
+		{CheckpointID{2, 10}, 0, false}, {CheckpointID{2, 35}, 3, true}, {CheckpointID{2, 50}, 1, false},
+		{CheckpointID{1, 40}, 4, true}, {CheckpointID{3, 1}, 1, false},
 		{CheckpointID{1, 50}, 4, false},
 	} {
 		s := apply(t, &State{Keep: c.keep}, Decision{Kind: Begin, Timeline: 2})
@@ -251,7 +254,8 @@ func TestObsolete(t *testing.T) {
 // may begin there.
 func TestLeftBehind(t *testing.T) {
 	s := apply(t, &State{Keep: 2}, Decision{Kind: Begin, Timeline: 1},
-		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20}, Decision{Kind: Cut, Timeline: 1, Step: 30}, Decision{Kind: Finish})
+		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20},
+		Decision{Kind: Cut, Timeline: 1, Step: 30}, Decision{Kind: Finish})
 	check := func(what string, cuts, left []CheckpointID) {
 		t.Helper()
 		if !slices.Equal(s.Cuts, cuts) || !slices.Equal(s.Left, left) || s.Newest() != s.Base {

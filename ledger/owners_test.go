@@ -36,7 +36,7 @@ func TestBadOwners(t *testing.T) {
 		`{"record":1,"state":{"epochs":[1],"owners":[-1]}}`,
 		`{"record":1,"state":{"shardings":[{"shards":99999999}]}}`,
 	} {
-		if _, _, err := news([]byte(text)); !errors.Is(err, ErrDecision) {
+		if _, _, err := decodeDecisions([]byte(text)); !errors.Is(err, ErrDecision) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

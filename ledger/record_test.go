@@ -66,10 +66,12 @@ func TestMost(t *testing.T) {
 }
 
 func TestDecodeRecordRefuses(t *testing.T) {
-	for _, text := range []string{"", "[]", `{"n":1}`, `{"record":2,"state":{"n":1}}`, `{"record":1}`, `{"record":1,"state":{"n":-1}}`, `{"record":1,"state":{"n":1},"ranks":[0]}`,
+	for _, text := range []string{"", "[]", `{"n":1}`, `{"record":2,"state":{"n":1}}`, `{"record":1}`,
+		`{"record":1,"state":{"n":-1}}`, `{"record":1,"state":{"n":1},"ranks":[0]}`,
 		`{"record":1,"workers":["a"],"state":{"n":1}}`, `{"record":1,"workers":["a"],"incs":[1],"state":{"n":1,"since":[1]},"ranks":[1]}`,
 		`{"record":1,"state":{"n":1,"open":true}}`, `{"record":1,"state":{"n":1},"last":{"n":3}}`, `{"record":1,"state":{"n":1},"last":{"n":2,"kind":"open"}}`,
-		`{"record":1,"state":{"n":1,"epochs":[` + strings.Repeat("0,", MaxShards) + `0]}}`, `{"record":1,"state":{"reason":"` + strings.Repeat("x", MaxRecordBytes) + `"}}`} {
+		`{"record":1,"state":{"n":1,"epochs":[` + strings.Repeat("0,", MaxShards) + `0]}}`,
+		`{"record":1,"state":{"reason":"` + strings.Repeat("x", MaxRecordBytes) + `"}}`} {
 		if r, err := DecodeRecord([]byte(text)); !errors.Is(err, ErrDecision) {
 			t.Errorf("%.60s: %+v, %v", text, r, err)
 		}
@@ -78,7 +80,8 @@ func TestDecodeRecordRefuses(t *testing.T) {
 
 func FuzzDecodeRecord(f *testing.F) {
 	a := Member{"a", 1}
-	f.Add((&Record{State: State{N: 2, Recent: 1, View: 1, Ranks: []Member{a, {}}, Since: []uint64{1, 1}, Closed: []Closed{{1, []Member{a, {}}, nil}}}, Last: &Decision{N: 3, Kind: Close, Ranks: []Member{a, {}}}}).Encode())
+	f.Add((&Record{State: State{N: 2, Recent: 1, View: 1, Ranks: []Member{a, {}}, Since: []uint64{1, 1}, Closed: []Closed{{1, []Member{a, {}}, nil}}},
+		Last: &Decision{N: 3, Kind: Close, Ranks: []Member{a, {}}}}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeRecord(b); err == nil {
 			var g Follower

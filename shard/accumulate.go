@@ -8,49 +8,49 @@ import (
 	"tributary/optim"
 )
 
-// Where the contributions of a round do not fit into memory together, each is added to sums
-// as soon as it is decided that it counts, and forgotten. Sums are exact, so that nothing
-// depends on when that is. Few ranks have a ticket to push: those that come first in order
-// among the ones that are not counted. All shards find the same, so that each contribution
-// comes to be whole everywhere.
+// If a round's contributions do not fit into memory together, each is added to running sums and dropped as soon as a
+// decision counts it. The sums are exact, so the order of additions does not matter. Only the lowest ranks that are not
+// yet counted are admitted to push. All shards admit the same ranks, so each contribution becomes complete everywhere.
 
-// folds are the sums of the open round.
-type folds struct {
+// accumulator holds the running sums of the open round's counted contributions.
+type accumulator struct {
 	step uint64
-	sums [][]int64 // by number of the role, for all parameters of the shard
-	of   []*added  // by rank; nil: not added yet
+	sums [][]int64 // by role index, for all parameters of the shard
+	of   []*added  // by rank; nil if not added yet
 }
 
-// added is what stays of a contribution.
+// added is the metadata that remains of a contribution after its values have been accumulated.
 type added struct {
 	meta     aggregate.Meta
 	null     bool
 	member   ledger.Member
 	timeline uint64
-	crcs     []uint32 // by chunk and number of the role
+	crcs     []uint32 // by chunk and role index
 }
 
-// Sum returns the sums of the open round, where contributions are added as they count.
+// Sum returns the open round's running sums in role index ro for the shard's parameters lo to hi−1. It returns nil if
+// the job keeps contributions individually.
 func (p *pushed) Sum(ro, lo, hi int) []int64 {
 	if p.cfg.Tickets == 0 {
 		return nil
 	}
-	return p.folds.sums[ro][lo:hi]
+	return p.acc.sums[ro][lo:hi]
 }
 
-// summed reports whether rank's contribution to step t has been added.
+// summed reports whether rank's contribution to step t has been added to the running sums.
 func (g *staging) summed(rank int, t uint64) bool {
-	return g.folds.of != nil && t == g.folds.step && g.folds.of[rank] != nil
+	return g.acc.of != nil && t == g.acc.step && g.acc.of[rank] != nil
 }
 
-// sum adds rank's contribution to step t to the sums, and drops it.
+// sum adds rank's staged contribution to step t to the running sums, and releases its messages.
 func (g *staging) sum(rank int, t uint64) error {
-	f, head := &g.folds, g.head(0, t, rank)
+	f, head := &g.acc, g.head(0, t, rank)
 	if f.of == nil {
 		f.of = make([]*added, g.cfg.Ranks)
 	}
 	m := &head.msg.Header
-	x := &added{meta: metaOf(rank, t, m), null: m.Encoding == wire.Null, member: head.member, timeline: m.Timeline, crcs: make([]uint32, len(g.table)*len(g.List))}
+	x := &added{meta: metaOf(rank, t, m), null: m.Encoding == wire.Null, member: head.member, timeline: m.Timeline,
+		crcs: make([]uint32, len(g.table)*len(g.List))}
 	factor, err := aggregate.Factor(g.cfg.Agg, x.meta)
 	if err != nil {
 		return err
@@ -71,9 +71,9 @@ func (g *staging) sum(rank int, t uint64) error {
 	return nil
 }
 
-// add adds the numbers of e, times factor, to the sums of chunk ci.
+// add adds the values of e, multiplied by factor, to the running sums of chunk ci and role index ro.
 func (g *staging) add(ci, ro int, e *entry, factor float64) {
-	f, r, first := &g.folds, g.cfg.Layout.Chunk(g.cfg.Chunks.Lo+ci), g.cfg.Layout.Chunk(g.cfg.Chunks.Lo).Lo
+	f, r, first := &g.acc, g.cfg.Layout.Chunk(g.cfg.Chunks.Lo+ci), g.cfg.Layout.Chunk(g.cfg.Chunks.Lo).Lo
 	for len(f.sums) <= ro {
 		f.sums = append(f.sums, make([]int64, g.cfg.Layout.Chunk(g.cfg.Chunks.Hi-1).Hi-first))
 	}
@@ -83,15 +83,16 @@ func (g *staging) add(ci, ro int, e *entry, factor float64) {
 	}
 }
 
-// forgetSums begins anew: the step has been made, or will never be.
+// forgetSums resets the running sums, after their step has been applied or aborted.
 func (g *staging) forgetSums() {
-	clear(g.folds.of)
-	for _, x := range g.folds.sums {
+	clear(g.acc.of)
+	for _, x := range g.acc.sums {
 		clear(x)
 	}
 }
 
-// inputs appends those of chunk ci that were added, of one rank.
+// inputs appends the log inputs, one per role, that describe this accumulated contribution to a chunk. chunk is the
+// chunk's index in the job, and ci its index in the shard.
 func (f *added) inputs(to []Input, chunk, ci, rank int, roles []optim.Role) []Input {
 	for ro, role := range roles {
 		to = append(to, Input{chunk, rank, role, f.member, f.timeline, f.crcs[ci*len(roles)+ro]})

@@ -7,8 +7,8 @@ import (
 	"tributary/round"
 )
 
-// admit checks a push in the order in which a sender can make sense of the
-// answer: where it belongs, who sent it, what it looks like, what it holds.
+// admit validates a push and returns [wire.OK] or an error code with an explanation. It checks the destination, the
+// sender, the shape and the values, in that order, so that the sender gets the most useful error.
 func (s *Shard) admit(m *wire.Message) (wire.Code, string) {
 	if code := s.current(&m.Header); code != wire.OK {
 		return code, ""
@@ -30,13 +30,13 @@ func (s *Shard) admit(m *wire.Message) (wire.Code, string) {
 		return wire.ErrReadOnly, fmt.Sprintf("step %d: the job has %d steps", m.Step, s.cfg.Steps)
 	}
 	if s.isApplied(ci-s.cfg.Chunks.Lo, int(m.Rank), m.Step) {
-		return wire.OK, "" // whichever worker sends it
+		return wire.OK, "" // a duplicate is acknowledged, regardless of its sender
 	}
 	if code := s.holds(m); code != wire.OK {
 		return code, fmt.Sprintf("rank %d", m.Rank)
 	}
 	if most := max(uint64(max(s.cfg.Staleness, 0)), s.cfg.Lag); s.traits.Lockstep && !round.InTime(m.Pulled, m.Step, most) {
-		return wire.ErrBadShape, fmt.Sprintf("step %d computed on version %d, which may be %d older", m.Step, m.Pulled, most)
+		return wire.ErrBadShape, fmt.Sprintf("step %d computed on version %d, but the version may be at most %d steps older", m.Step, m.Pulled, most)
 	}
 	if s.cfg.MaxExamples > 0 && !(m.Examples <= s.cfg.MaxExamples) {
 		return wire.ErrBadShape, fmt.Sprintf("%v examples, beyond federated.max_examples, %v", m.Examples, s.cfg.MaxExamples)
@@ -52,17 +52,17 @@ func (s *Shard) admit(m *wire.Message) (wire.Code, string) {
 		return code, text
 	}
 	if len(m.Tail) != 0 || m.Examples != 0 {
-		return wire.ErrBadShape, "a null contribution has no numbers and no weight"
+		return wire.ErrBadShape, "a null contribution must have no values and no weight"
 	}
 	return wire.OK, ""
 }
 
-// outOfTurn answers a contribution to chunk ci that is part of the model already, or
-// further ahead than may be staged or has room, and reports whether m was one.
+// outOfTurn answers a push to chunk ci that must not be staged now, because it is a duplicate, is too far ahead, or
+// exceeds the flow control limits. It reports whether it answered m.
 func (s *Shard) outOfTurn(m *wire.Message, ci int) bool {
 	rank := int(m.Rank)
 	if s.isApplied(ci, rank, m.Step) {
-		// Already part of the model: acknowledge again, change nothing (C8).
+		// The step is already applied: acknowledge it again and change nothing (C8).
 		s.stats.Duplicates++
 		if s.absent[m.Rank].Has(m.Step) {
 			s.refuse(m, wire.ErrLate, fmt.Sprintf("step %d closed without rank %d", m.Step, m.Rank))
@@ -81,8 +81,8 @@ func (s *Shard) outOfTurn(m *wire.Message, ci int) bool {
 		s.refuse(m, wire.ErrAhead, fmt.Sprintf("step %d while chunk %d is at %d", m.Step, m.Chunk, due))
 		return true
 	}
-	if !s.led.Ticket(rank, 2*s.cfg.Tickets) { // its worker may know of one that is counted before this shard does
-		s.noRoom(m, fmt.Sprintf("%d others push first", s.cfg.Tickets))
+	if !s.led.Admitted(rank, 2*s.cfg.Tickets) { // the limit is doubled because the worker may see a Count decision before this shard
+		s.noRoom(m, fmt.Sprintf("%d other clients are admitted to push first", s.cfg.Tickets))
 		return true
 	}
 	if !s.traits.Atomic && !s.in.hasRoom(s.closer, ci, m.Step) {
@@ -92,10 +92,11 @@ func (s *Shard) outOfTurn(m *wire.Message, ci int) bool {
 	return false
 }
 
-// isApplied reports whether a rank's step t is part of chunk ci, or will never be.
+// isApplied reports whether chunk ci is past step t of rank: the contribution was applied, or the step closed without
+// it.
 func (s *Shard) isApplied(ci, rank int, t uint64) bool { return t < s.closer.Due(ci, rank) }
 
-// reportBad tells the coordinator of a contribution that no retry can mend.
+// reportBad notifies the coordinator of a non-finite contribution, which no retry can fix.
 func (s *Shard) reportBad(m *wire.Message, text string) {
 	h := s.header(wire.Report)
 	h.Lo, h.Hi = s.closer.Versions()
@@ -103,7 +104,7 @@ func (s *Shard) reportBad(m *wire.Message, text string) {
 	s.toCoord(h, nil)
 }
 
-// noRoom refuses a push that has to wait. Nothing of it is kept; its worker sends it again.
+// noRoom refuses a push that exceeds the flow control limits. The shard keeps nothing of it, and the worker retries.
 func (s *Shard) noRoom(m *wire.Message, why string) {
 	s.stats.NoRoom++
 	s.refuse(m, wire.ErrBusy, why)

@@ -30,16 +30,16 @@ func benchStep(b *testing.B, size int, mode round.Closing) {
 		d.N = uint64(i + 1)
 		sh.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: testJob, Seq: d.N}, d.Encode(), nil), 1)
 	}
-	tail := make([]byte, 4*size/16)
+	payload := make([]byte, 4*size/16)
 	h := wire.Header{Kind: wire.Push, Job: testJob, Timeline: 1, View: 1, Epoch: testEpoch, Encoding: wire.F32, Incarnation: 1,
-		Count: uint32(size / 16), CRC: wire.Checksum(tail), Examples: 1}
+		Count: uint32(size / 16), CRC: wire.Checksum(payload), Examples: 1}
 	b.SetBytes(int64(2 * 4 * size))
 	b.ReportAllocs()
 	for b.Loop() {
 		for c := range cfg.Chunks.Hi {
 			for r := range 2 {
 				h.Chunk, h.Rank, h.Worker = uint32(c), uint32(r), workerOf(r)
-				sh.Handle(wire.NewMessage(h, tail, nil), 1)
+				sh.Handle(wire.NewMessage(h, payload, nil), 1)
 			}
 		}
 		h.Step++

@@ -35,15 +35,15 @@ func TestBeyondBound(t *testing.T) {
 			x.g[optim.Grad][c.at] = c.x
 			m := s.messages(x)[c.at/8]
 			r := cfg.Layout.Chunk(c.at / 8)
-			m.tail, m.h.Encoding = protocol.AppendPush(nil, cfg.Layout, c.at/8, cfg.Push, x.g[optim.Grad][r.Lo:r.Hi], &wire.How{Key: rng.New(1, "test")}), e
+			m.payload, m.h.Encoding = protocol.AppendPush(nil, cfg.Layout, c.at/8, cfg.Push, x.g[optim.Grad][r.Lo:r.Hi], &wire.How{Key: rng.New(1, "test")}), e
 			if e == wire.Rows {
 				var n int
-				m.tail, n = wire.AppendRuns(nil, []wire.Run{{Lo: 2, Hi: 3}, {Lo: 5, Hi: 8}}, x.g[optim.Grad][r.Lo:r.Hi])
+				m.payload, n = wire.AppendRuns(nil, []wire.Run{{Lo: 2, Hi: 3}, {Lo: 5, Hi: 8}}, x.g[optim.Grad][r.Lo:r.Hi])
 				m.h.Count = uint32(n)
 			}
-			m.h.CRC = wire.Checksum(m.tail)
+			m.h.CRC = wire.Checksum(m.payload)
 			s.acks = nil
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 			switch refused := len(s.acks) > 0 && s.acks[0].Code == wire.ErrNotFinite; {
 			case refused != (c.code == wire.ErrNotFinite):
 				t.Errorf("%v: element %d is %v: %+v", e, c.at, c.x, s.acks)

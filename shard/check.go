@@ -10,8 +10,8 @@ import (
 	"tributary/role"
 )
 
-// check says what is wrong with the numbers of a push: everything that could make an update
-// fail is found here, so that the pass over memory cannot (C16).
+// check validates the encoding, length, checksum and values of a push, and returns [wire.OK] or an error code with an
+// explanation. It catches everything that could make the update fail halfway (C16).
 func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	if !g.takes(m.Encoding, m.Role) {
 		return wire.ErrBadEncoding, fmt.Sprintf("%v is not the job's encoding", m.Encoding)
@@ -48,7 +48,7 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	return wire.OK, ""
 }
 
-// takes reports whether contributions in a role may travel so.
+// takes reports whether the job accepts encoding e for contributions in role r.
 func (g *staging) takes(e wire.Encoding, r role.Role) bool {
 	switch {
 	case r == role.Residual:
@@ -59,8 +59,8 @@ func (g *staging) takes(e wire.Encoding, r role.Role) bool {
 	return e == g.cfg.Push
 }
 
-// beyond is the first parameter of the chunk that m is for whose number the job's sums have
-// no room for; −1 if there is none. Buffers may have any. m was checked otherwise.
+// beyond returns the index, within its chunk, of the first value in m that exceeds the aggregation rule's bound, or −1.
+// Buffers are exempt. m must have passed the other checks.
 func (g *staging) beyond(m *wire.Message) int {
 	bound := g.cfg.Agg.Spec().Bound * aggregate.Traveled
 	if bound == 0 {

@@ -14,25 +14,25 @@ import (
 	"tributary/snapshot"
 )
 
-// checkpoints collects a shard's parts of checkpoints and has the driver write them.
+// checkpoints collects the shard's part of each checkpoint and passes it to the driver for writing.
 type checkpoints struct {
 	*core
 	model     *model.Model
 	states    *states
 	residuals *residuals
-	pending   []*pendingCut
-	saving    map[ledger.CutID]bool // complete here and not yet recorded by decision; true: on disk
-	complete  []Out                 // those that wait to be written
-	writing   *Out                  // the one that the driver writes, or is to write again
-	unsaved   unsaved               // why it has not yet
-	skipped   []steps               // none is taken at these versions, see heedStore
-	unstored  bool                  // decisions are not stored at present
+	pending   []*pendingCheckpoint
+	saving    map[ledger.CheckpointID]bool // collected but not yet recorded by a decision; true once on disk
+	complete  []Out                        // collected and waiting to be written
+	writing   *Out                         // the write that is in progress or will be retried
+	unsaved   unsaved                      // why that write failed
+	skipped   []steps                      // versions at which no checkpoint is taken; see observeStore
+	unstored  bool                         // the store currently cannot record decisions
 }
 
-// steps are those from lo up to and without hi.
+// steps is the range of steps from lo to hi−1.
 type steps struct{ lo, hi uint64 }
 
-// underWay is what the driver is writing, which a new timeline does not take back.
+// underWay returns the checkpoint write that the driver is performing now, or nil. A new timeline does not cancel it.
 func (s *checkpoints) underWay() *Out {
 	if s.unsaved.again != 0 {
 		return nil
@@ -40,29 +40,28 @@ func (s *checkpoints) underWay() *Out {
 	return s.writing
 }
 
-// pendingCut is a snapshot being collected: chunks are copied as they reach
-// the step, so that training does not stop (C12).
-type pendingCut struct {
+// pendingCheckpoint is a checkpoint that is being collected. Each chunk is copied when it reaches the step, so that
+// training does not stop (C12).
+type pendingCheckpoint struct {
 	step  uint64
 	got   []bool
 	left  int
 	parts []snapshot.Section
 }
 
-// cutAt reports whether a cut is taken when the job reaches version v: never
-// between two phases of an update, nor of the initial parameters.
-func (s *checkpoints) cutAt(v uint64) bool {
+// dueAt reports whether a checkpoint is taken when the job reaches version v. None is taken of the initial parameters
+// or between the phases of an update.
+func (s *checkpoints) dueAt(v uint64) bool {
 	if v == 0 || v%s.phases != 0 {
 		return false
 	}
 	return v == s.cfg.Steps || s.led.Stopped && v == s.led.StopAt || s.cfg.CutEvery > 0 && v%s.cfg.CutEvery == 0 && !s.skips(v)
 }
 
-// heedStore takes no further cuts, but for the last one, while no decision can record
-// them: they would fill the disk. The chunks of a cut all reach its version after each
-// other, and have to agree: what some may have begun is finished by all, and what some
-// may have left out by none.
-func (s *checkpoints) heedStore(unstored bool) {
+// observeStore suspends periodic checkpoints while the store cannot record decisions (unstored is true), because they
+// would fill the disk, and resumes them afterwards. Chunks reach a version at different times, so a change only affects
+// versions that no chunk has reached yet.
+func (s *checkpoints) observeStore(unstored bool) {
 	if unstored == s.unstored {
 		return
 	}
@@ -80,18 +79,18 @@ func (s *checkpoints) skips(v uint64) bool {
 	return slices.ContainsFunc(s.skipped, func(x steps) bool { return x.lo <= v && v < x.hi })
 }
 
-// capture copies chunk ci if its version is one at which a cut is taken.
+// capture copies chunk ci into a pending checkpoint if one is due at the chunk's version, and finishes the checkpoint
+// after its last chunk.
 func (s *checkpoints) capture(ci int) {
 	v, level := s.closer.Level(ci)
-	if !level || s.phase != running || !s.cutAt(v) || s.saved(v) {
+	if !level || s.phase != running || !s.dueAt(v) || s.saved(v) {
 		return
 	}
-	// With staleness, chunks may be at different steps, so several cuts may be
-	// under way.
-	i := slices.IndexFunc(s.pending, func(c *pendingCut) bool { return c.step == v })
+	// With staleness, chunks may be at different steps, so several checkpoints may be pending.
+	i := slices.IndexFunc(s.pending, func(c *pendingCheckpoint) bool { return c.step == v })
 	if i < 0 {
 		i = len(s.pending)
-		s.pending = append(s.pending, &pendingCut{step: v, got: make([]bool, s.cfg.Chunks.Len()), left: s.cfg.Chunks.Len()})
+		s.pending = append(s.pending, &pendingCheckpoint{step: v, got: make([]bool, s.cfg.Chunks.Len()), left: s.cfg.Chunks.Len()})
 	}
 	c := s.pending[i]
 	if c.got[ci] {
@@ -106,31 +105,32 @@ func (s *checkpoints) capture(ci int) {
 	}
 }
 
-// saved reports whether a cut at v needs no (further) saving in this timeline.
+// saved reports whether the checkpoint at version v has already been collected in this timeline, or is the one that the
+// timeline started from.
 func (s *checkpoints) saved(v uint64) bool {
-	id := ledger.CutID{Timeline: s.led.Timeline, Step: v}
+	id := ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}
 	if _, ok := s.saving[id]; ok {
 		return true
 	}
 	return slices.Contains(s.led.Cuts, id) || s.led.Base.Step == v && s.led.Base.Timeline != 0
 }
 
-func (s *checkpoints) copyChunk(c *pendingCut, ci int) {
+func (s *checkpoints) copyChunk(c *pendingCheckpoint, ci int) {
 	n := len(c.parts)
 	c.parts = s.model.AppendChunk(c.parts, ci, c.step)
 	s.checkFinite(c.step, c.parts[n:])
 	c.parts = s.residuals.appendTo(c.parts, ci, c.step)
 }
 
-// checkFinite halts the job if what belongs to version v is worth nothing in a checkpoint.
+// checkFinite halts the job if the checkpoint sections of version v contain a NaN or an infinity.
 func (s *checkpoints) checkFinite(v uint64, parts []snapshot.Section) {
 	if name, at := model.NonFinite(parts); at >= 0 && s.failure == "" {
 		s.stop(fmt.Sprintf("step %d made %q non-finite, in shard %d at %d", v/s.phases, name, s.cfg.ID, at))
 	}
 }
 
-// finish hands the finished snapshot to the driver.
-func (s *checkpoints) finish(c *pendingCut) {
+// finish adds the state that belongs to no chunk to a fully collected checkpoint, and queues it for writing.
+func (s *checkpoints) finish(c *pendingCheckpoint) {
 	v, parts, copied := c.step, c.parts, len(c.parts)
 	parts = s.model.AppendWhole(parts, v)
 	parts = s.states.appendTo(parts, v)
@@ -141,13 +141,13 @@ func (s *checkpoints) finish(c *pendingCut) {
 	if s.failure != "" {
 		return
 	}
-	id := ledger.CutID{Timeline: s.led.Timeline, Step: v}
+	id := ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}
 	s.saving[id] = false
-	s.complete = append(s.complete, Out{Kind: SaveCut, Cut: id, Sections: parts})
+	s.complete = append(s.complete, Out{Kind: SaveCheckpoint, Cut: id, Sections: parts})
 	s.writeNext()
 }
 
-// writeNext hands the oldest complete cut to the driver, one at a time.
+// writeNext passes the oldest queued checkpoint to the driver, unless a write is already in progress.
 func (s *checkpoints) writeNext() {
 	if s.writing == nil && len(s.complete) > 0 {
 		next := s.complete[0]
@@ -157,11 +157,10 @@ func (s *checkpoints) writeNext() {
 	}
 }
 
-// hasRoom reports whether a step that leads to version v may be taken. One cut is
-// written and one waits, be it complete or not; a slow disk then holds back the
-// step before the next one, for each takes as much memory as the shard.
+// hasRoom reports whether the checkpoint queue allows the step that produces version v. Each checkpoint takes as much
+// memory as the shard, so at most two may be in progress. A slow disk blocks the step that would start a third.
 func (s *checkpoints) hasRoom(v uint64) bool {
-	if !s.cutAt(v) || s.saved(v) || slices.ContainsFunc(s.pending, func(c *pendingCut) bool { return c.step == v }) {
+	if !s.dueAt(v) || s.saved(v) || slices.ContainsFunc(s.pending, func(c *pendingCheckpoint) bool { return c.step == v }) {
 		return true
 	}
 	under := len(s.pending) + len(s.complete)
@@ -171,16 +170,16 @@ func (s *checkpoints) hasRoom(v uint64) bool {
 	return under < 2
 }
 
-// unsaved is why a cut is not written yet.
+// unsaved describes a failed checkpoint write.
 type unsaved struct {
 	why   string
-	again time.Duration // when to try again; 0: trying
+	again time.Duration // time of the next attempt; 0 while one is in progress
 }
 
-// resaveEvery is how long a shard waits before it tries again to write a cut.
+// resaveEvery is the delay before a shard retries a failed checkpoint write.
 const resaveEvery = time.Second
 
-// resave tries again to write a cut when it is time.
+// resave retries a failed checkpoint write once its delay has passed.
 func (s *checkpoints) resave(now time.Duration) {
 	if u := &s.unsaved; u.again != 0 && now >= u.again {
 		u.again = 0
@@ -188,25 +187,26 @@ func (s *checkpoints) resave(now time.Duration) {
 	}
 }
 
-// recorded forgets what newer cuts have overtaken on its way.
+// recorded handles the decision that records the checkpoint at step. It stops tracking written checkpoints up to that
+// step, and drops rank states that are no longer needed.
 func (s *checkpoints) recorded(step uint64) {
-	maps.DeleteFunc(s.saving, func(id ledger.CutID, done bool) bool { return done && id.Step <= step })
+	maps.DeleteFunc(s.saving, func(id ledger.CheckpointID, done bool) bool { return done && id.Step <= step })
 	s.states.forget()
 }
 
-// savedCuts are the cuts written here but not yet recorded, in a fixed order.
-func (s *checkpoints) savedCuts() []ledger.CutID {
-	var ids []ledger.CutID
+// unrecorded returns the checkpoints that this shard has written but no decision has recorded yet, ordered by step.
+func (s *checkpoints) unrecorded() []ledger.CheckpointID {
+	var ids []ledger.CheckpointID
 	for id, done := range s.saving {
 		if done {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortFunc(ids, func(a, b ledger.CutID) int { return cmp.Compare(a.Step, b.Step) })
+	slices.SortFunc(ids, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
 	return ids
 }
 
-func (s *checkpoints) sendSaved(id ledger.CutID) {
+func (s *checkpoints) sendSaved(id ledger.CheckpointID) {
 	h := s.header(wire.Saved)
 	h.Timeline, h.Step = id.Timeline, id.Step
 	s.toCoord(h, nil)

@@ -1,26 +1,26 @@
 package shard
 
-// In jobs with rounds a state belongs to a client and not to the place that it takes in
-// a round. It changes with a round that counts the client: until then both are kept.
+// In a federated job, an opaque state belongs to a client, not to the rank that the client fills in a round. The state
+// changes only when a round that counts the client is applied. Until then the shard keeps the old and the new state.
 
-// clientState is what a client has after a round.
+// clientState is a federated client's opaque state after a round.
 type clientState struct {
 	client int
 	state  []byte
 }
 
-// keeper is the shard that keeps the state which belongs to rank.
+// keeper returns the index of the shard that stores the opaque state of rank.
 func (s *states) keeper(rank int) int { return s.led.State.Keeper(rank, s.cfg.Shards) }
 
-// count sets aside the state of a client with which step t closes: by the time it is applied the
-// next round may have begun.
+// count sets aside the new state of the client at rank when step t closes with its update. It cannot wait until the
+// step is applied, because the next round may have given the rank to another client by then.
 func (s *states) count(rank int, t uint64) {
 	if x, ok := s.byRank[stateKey{rank, t + 1}]; ok && s.cfg.Clients > 0 && s.keeper(rank) == s.cfg.ID {
 		s.counted = append(s.counted, clientState{s.led.Round.Client(rank), x})
 	}
 }
 
-// promote makes what was set aside the clients' states.
+// promote makes the states that count has set aside the current states of their clients.
 func (s *states) promote() {
 	for _, x := range s.counted {
 		s.clients[x.client] = x.state

@@ -8,17 +8,29 @@ import (
 	"tributary/ledger"
 )
 
-// A question for the state of a rank that there is not gets an answer, as does one for a
-// rank that the view leaves out.
-func TestStateOfNobody(t *testing.T) {
+// A request for the state of a rank that does not exist, or that the round leaves out, gets an error
+// as its answer, and so does a state that is sent for such a rank.
+func TestStateOfUnknownRank(t *testing.T) {
 	cfg := sgdJob(t, 2, 3)
 	cfg.Closing, cfg.RankState, cfg.Clients = byDecision, true, 5
 	s := newStory(t, cfg, 1)
 	for _, ranks := range []int{2, 1} {
-		s.decide(ledger.Decision{Kind: ledger.Open, View: s.shards[0].led.View + 1, Ranks: make([]ledger.Member, ranks), Round: &ledger.Round{Clients: []int{3}}})
+		s.decide(ledger.Decision{Kind: ledger.Open, View: s.shards[0].led.View + 1, Ranks: make([]ledger.Member, ranks),
+			Round: &ledger.Round{Clients: []int{3}}})
 		for _, rank := range []uint32{1, 2, math.MaxUint32} {
-			for _, kind := range []wire.Kind{wire.AskState, wire.State} {
-				s.send(0, wire.Header{Kind: kind, Job: testJob, Timeline: 1, Epoch: testEpoch, Rank: rank, Worker: "w0"}, nil)
+			refusal := wire.ErrBadShape
+			if rank < uint32(cfg.Ranks) {
+				refusal = wire.ErrStaleView
+			}
+			for _, c := range []struct {
+				sent, answer wire.Kind
+				code         wire.Code
+			}{{wire.AskState, wire.State, wire.ErrGone}, {wire.State, wire.Ack, refusal}} {
+				s.acks = nil
+				s.send(0, wire.Header{Kind: c.sent, Job: testJob, Timeline: 1, Epoch: testEpoch, Rank: rank, Worker: "w0"}, nil)
+				if h := s.last(); len(s.acks) != 1 || h.Kind != c.answer || h.Code != c.code || h.Rank != rank {
+					t.Errorf("%v for rank %d of %d: got %+v, want one %v with code %v", c.sent, rank, ranks, s.acks, c.answer, c.code)
+				}
 			}
 		}
 	}
@@ -40,7 +52,7 @@ func TestStateStays(t *testing.T) {
 	}
 	s.at(3)
 	want := string(stateOf(1, 1))
-	for _, p := range s.cuts[ledger.CutID{Timeline: 1, Step: 3}] {
+	for _, p := range s.checkpoints[ledger.CheckpointID{Timeline: 1, Step: 3}] {
 		if p.Name == "rank/1" && string(p.Raw) == want {
 			want = ""
 		}

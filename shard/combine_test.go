@@ -129,7 +129,8 @@ func (r *allWays) Combine(k *aggregate.Step, s *aggregate.Span[float32]) {
 
 func TestAllWays(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		checkBitIdentical(t, drawRule(t, rapid.SampledFrom([]string{"sgd", "adamw", "lamb", "sophia_g", "sam", "muon", "momo", sumsSpec.Name}).Draw(t, "rule")), newAllWays(0))
+		checkBitIdentical(t, drawRule(t, rapid.SampledFrom([]string{"sgd", "adamw", "lamb", "sophia_g", "sam", "muon", "momo", sumsSpec.Name}).Draw(t,
+			"rule")), newAllWays(0))
 	})
 }
 
@@ -148,7 +149,7 @@ func TestWrongSolutions(t *testing.T) {
 		is := m.to == 1 && m.h.Kind == wire.Partial && m.h.Pass == 1
 		if is {
 			lost = m
-			lost.tail = slices.Clone(m.tail)
+			lost.payload = slices.Clone(m.payload)
 		}
 		return is
 	}
@@ -161,11 +162,11 @@ func TestWrongSolutions(t *testing.T) {
 	copy(numbers, []float64{0, 1}) // all weight on the first
 	forge := func(change func(h *wire.Header, x []float64) []float64) {
 		h := lost.h
-		tail := wire.Bytes64(change(&h, slices.Clone(numbers)))
+		payload := wire.Bytes64(change(&h, slices.Clone(numbers)))
 		if h.CRC == lost.h.CRC {
-			h.CRC = wire.Checksum(tail)
+			h.CRC = wire.Checksum(payload)
 		}
-		s.send(1, h, tail)
+		s.send(1, h, payload)
 	}
 	for name, change := range map[string]func(h *wire.Header, x []float64) []float64{
 		"from a shard that does not solve": func(h *wire.Header, x []float64) []float64 { h.Shard, h.Epoch = 2, testEpoch+2; return x },
@@ -210,8 +211,8 @@ func TestHalfNull(t *testing.T) {
 		if m.to == 1 {
 			m = null[i]
 		}
-		s.send(m.to, m.h, m.tail)
+		s.send(m.to, m.h, m.payload)
 	}
 	s.settle()
-	s.heard(wire.ErrHalted, "step 0: shard 1 has numbers of other ranks than shard 0")
+	s.heard(wire.ErrHalted, "step 0: shard 1 has gradients from different ranks than shard 0")
 }

@@ -8,7 +8,7 @@ import (
 	"tributary/shard/model"
 )
 
-// commits sends learners the results of rounds.
+// commits sends DiLoCo learners the parameter changes that each round produces.
 type commits struct {
 	*core
 	model   *model.Model
@@ -16,24 +16,24 @@ type commits struct {
 	scratch []float32
 }
 
-// committed is what commits keeps for a chunk.
+// committed holds a chunk's recent commits and the learners that wait for its next one.
 type committed struct {
-	tails   [protocol.KeptCommits][]byte // the last differences, by the version that they made
-	waiting []string                     // learners that have asked for the next one
+	payloads [protocol.KeptCommits][]byte // recent encoded differences, indexed by the version they produced
+	waiting  []string                     // learners that have requested the next commit
 }
 
 func (c *commits) version(ci int) uint64 {
 	return c.cfg.VersionAt((c.cfg.Chunks.Lo+ci)%c.cfg.Closing.Fragments, c.closer.Version(ci))
 }
 
-// publish makes the commit of round t, which was just applied.
+// publish encodes the parameter changes of round t, which was just applied, and sends them to the waiting learners.
 func (c *commits) publish(t uint64) {
 	for chunk := c.cfg.FirstChunk(t, c.cfg.Chunks.Lo); chunk < c.cfg.Chunks.Hi; chunk += c.cfg.Closing.Fragments {
 		ci := chunk - c.cfg.Chunks.Lo
 		x, v := &c.chunks[ci], c.version(ci)
 		if c.cfg.Pull != wire.F32 {
-			tail := &x.tails[v%protocol.KeptCommits]
-			*tail = c.cfg.AppendCommit((*tail)[:0], chunk, t, c.model.Params(ci, 0), c.model.Shared(ci), c.scratch)
+			payload := &x.payloads[v%protocol.KeptCommits]
+			*payload = c.cfg.AppendCommit((*payload)[:0], chunk, t, c.model.Params(ci, 0), c.model.Shared(ci), c.scratch)
 		}
 		for _, learner := range x.waiting {
 			c.send(learner, ci, v)
@@ -42,7 +42,8 @@ func (c *commits) publish(t uint64) {
 	}
 }
 
-// asked answers AskCommit, now or after the next round of the chunk.
+// asked handles a learner's AskCommit request. It replies at once if the requested version exists, and otherwise after
+// the chunk's next round.
 func (c *commits) asked(m *wire.Message) {
 	c.stats.Pulls++
 	ci := int(m.Chunk) - c.cfg.Chunks.Lo
@@ -62,13 +63,14 @@ func (c *commits) asked(m *wire.Message) {
 	}
 }
 
-// send sends the difference that made version v of a chunk or, without that, the newest shared copy.
+// send sends a learner the difference that produced version v of chunk ci. If that difference is not available, it
+// sends the chunk's latest shared parameters instead.
 func (c *commits) send(learner string, ci int, v uint64) {
-	newest, e, tail := c.version(ci), c.cfg.Pull, c.chunks[ci].tails[v%protocol.KeptCommits]
-	if v == 0 || newest-v >= protocol.KeptCommits || tail == nil {
-		v, e, tail = newest, wire.F32, wire.Bytes32(c.model.Shared(ci))
+	newest, e, payload := c.version(ci), c.cfg.Pull, c.chunks[ci].payloads[v%protocol.KeptCommits]
+	if v == 0 || newest-v >= protocol.KeptCommits || payload == nil {
+		v, e, payload = newest, wire.F32, wire.Bytes32(c.model.Shared(ci))
 	}
 	h := c.header(wire.Commit)
-	h.Chunk, h.Step, h.Encoding, h.CRC = uint32(c.cfg.Chunks.Lo+ci), v, e, wire.Checksum(tail)
-	c.toWorker(learner, h, tail)
+	h.Chunk, h.Step, h.Encoding, h.CRC = uint32(c.cfg.Chunks.Lo+ci), v, e, wire.Checksum(payload)
+	c.toWorker(learner, h, payload)
 }

@@ -10,40 +10,40 @@ import (
 	"tributary/round"
 )
 
-// core is what all parts of a shard share: the job, its decisions, how far its steps are, and
-// what the present call has to send.
+// core is the state that all components of a shard share: the configuration, the ledger, the progress of steps, and the
+// outputs of the current call.
 type core struct {
 	cfg     Config
 	spec    *optim.Spec
 	phases  uint64
 	led     ledger.Follower
 	phase   phase
-	failure string // why the shard stopped itself; "" while well
+	failure string // why the shard halted itself; empty while it is healthy
 	closer  round.Closer
 	traits  round.Traits     // of closer
 	absent  []round.Absences // by rank
 	promise promise
 
-	now       time.Duration // of the present call
+	now       time.Duration // time of the current call
 	outs      []Out
 	reportDue bool
 	stats     Stats
 }
 
-// depth is how many steps may be staged at once.
+// depth returns the number of steps that may be staged at once.
 func (c *core) depth() int { return max(c.cfg.Staleness, 0) + 1 }
 
-// active reports whether the shard takes steps.
+// active reports whether the shard is running and has not failed.
 func (c *core) active() bool { return c.phase == running && c.failure == "" }
 
-// retry closes what was held back, if it can close now.
+// retry closes any steps that were blocked and can close now.
 func (c *core) retry() {
 	if c.active() {
 		c.closer.Retry()
 	}
 }
 
-// limit is the first step that must not close.
+// limit returns the first step that must not close, because the job ends or stops there or the shard promised so.
 func (c *core) limit() uint64 {
 	lim := min(c.cfg.Steps, c.promise.step)
 	if c.led.Stopped {
@@ -55,10 +55,11 @@ func (c *core) limit() uint64 {
 	return lim
 }
 
-// all are the chunks of this shard.
+// all returns the range of all the shard's chunks, in shard-relative indexes.
 func (c *core) all() layout.Range { return layout.Range{Hi: c.cfg.Chunks.Len()} }
 
-// current checks that h belongs to this job, owner and timeline.
+// current returns [wire.OK] if h addresses this job, shard, owner and timeline and the shard is running. Otherwise it
+// returns the error code for the mismatch.
 func (c *core) current(h *wire.Header) wire.Code {
 	switch {
 	case h.Job != c.cfg.Job:
@@ -79,14 +80,14 @@ func (c *core) current(h *wire.Header) wire.Code {
 	return wire.OK
 }
 
-// holds checks that the sender serves the rank in the current view.
+// holds returns [wire.OK] if the sender of m serves m.Rank in the current rank assignment, and otherwise an error code.
 func (c *core) holds(m *wire.Message) wire.Code {
 	member, ok := c.led.Member(int(m.Rank))
 	switch {
 	case ok && c.led.In(int(m.Rank)) && member.Worker == m.Worker && member.Incarnation == m.Incarnation:
 		if c.traits.Named && m.View < c.led.Since[m.Rank] {
-			// From before the rank went elsewhere and came back: what it pushes
-			// now may be computed anew, and may not be mixed with this (C8).
+			// The worker sent this before it lost the rank and got it back. It may since have recomputed the
+			// contribution, and the two must not be mixed (C8).
 			return wire.ErrStaleView
 		}
 		return wire.OK
@@ -102,24 +103,25 @@ func (c *core) holds(m *wire.Message) wire.Code {
 }
 
 func (c *core) header(k wire.Kind) wire.Header {
-	return wire.Header{Kind: k, Job: c.cfg.Job, Submission: c.cfg.Submission, Timeline: c.led.Timeline, Shard: uint32(c.cfg.ID), Epoch: c.cfg.Epoch, View: c.led.View}
+	return wire.Header{Kind: k, Job: c.cfg.Job, Submission: c.cfg.Submission, Timeline: c.led.Timeline,
+		Shard: uint32(c.cfg.ID), Epoch: c.cfg.Epoch, View: c.led.View}
 }
 
-func (c *core) toWorker(w string, h wire.Header, tail []byte) {
-	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: w, H: h, Tail: tail})
-	c.stats.BytesOut += uint64(len(tail))
+func (c *core) toWorker(w string, h wire.Header, payload []byte) {
+	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: w, H: h, Tail: payload})
+	c.stats.BytesOut += uint64(len(payload))
 }
 
-func (c *core) toCoord(h wire.Header, tail []byte) {
-	c.outs = append(c.outs, Out{Kind: ToCoord, H: h, Tail: tail})
+func (c *core) toCoord(h wire.Header, payload []byte) {
+	c.outs = append(c.outs, Out{Kind: ToCoord, H: h, Tail: payload})
 }
 
-func (c *core) toShard(k int, h wire.Header, tail []byte) {
-	c.outs = append(c.outs, Out{Kind: ToShard, Shard: k, H: h, Tail: tail})
-	c.stats.BytesOut += uint64(len(tail))
+func (c *core) toShard(k int, h wire.Header, payload []byte) {
+	c.outs = append(c.outs, Out{Kind: ToShard, Shard: k, H: h, Tail: payload})
+	c.stats.BytesOut += uint64(len(payload))
 }
 
-// refuse answers m with an error; the model is untouched.
+// refuse replies to m with an error code and text. It does not change the model.
 func (c *core) refuse(m *wire.Message, code wire.Code, text string) {
 	h := c.header(wire.Ack)
 	h.Rank, h.Step, h.Chunk, h.Role, h.Point, h.Code, h.Text = m.Rank, m.Step, m.Chunk, m.Role, m.Point, code, text
@@ -130,18 +132,18 @@ func (c *core) refuse(m *wire.Message, code wire.Code, text string) {
 	}
 	if code == wire.ErrAhead {
 		c.led.NoteMissing()
-		c.askNews()
+		c.fetchDecisions()
 	}
 	h.Known = c.led.N
 	c.stats.Refused++
 	c.toWorker(m.Worker, h, nil)
 }
 
-// askAgain is how long the answer to a question for decisions may take.
+// askAgain is how long a shard waits before it repeats a request for decisions.
 const askAgain = 50 * time.Millisecond
 
-// askNews asks for the decisions that are missing, if any are.
-func (c *core) askNews() {
+// fetchDecisions asks the coordinator for the decisions that the shard is missing, if any.
+func (c *core) fetchDecisions() {
 	if n := c.led.Ask(c.now, askAgain); n > 0 {
 		h := c.header(wire.AskNews)
 		h.Seq = n
@@ -149,7 +151,7 @@ func (c *core) askNews() {
 	}
 }
 
-// stop lets no further step close and says why.
+// stop marks the shard as failed, so that no further step closes, and reports the reason to the coordinator.
 func (c *core) stop(why string) {
 	c.failure = why
 	h := c.header(wire.Report)
@@ -158,23 +160,25 @@ func (c *core) stop(why string) {
 	c.toCoord(h, nil)
 }
 
-// numbers is the message that carries x as version v of chunk ci.
+// numbers returns the header and payload of a message that carries x as version v of chunk ci, in float32. sum selects
+// whether the header includes a checksum.
 func (c *core) numbers(ci int, v uint64, x []float32, sum bool) (wire.Header, []byte) {
 	return c.carrying(ci, v, wire.F32, wire.Bytes32(x), sum)
 }
 
-func (c *core) carrying(ci int, v uint64, e wire.Encoding, tail []byte, sum bool) (wire.Header, []byte) {
+func (c *core) carrying(ci int, v uint64, e wire.Encoding, payload []byte, sum bool) (wire.Header, []byte) {
 	h := c.header(wire.Params)
 	h.Chunk, h.Step, h.Encoding = uint32(c.cfg.Chunks.Lo+ci), v, e
 	h.Count = uint32(c.cfg.Layout.Chunk(c.cfg.Chunks.Lo + ci).Len())
 	if sum {
-		h.CRC = wire.Checksum(tail)
+		h.CRC = wire.Checksum(payload)
 	}
 	h.Chunks = uint32(c.cfg.Layout.Chunks())
-	return h, tail
+	return h, payload
 }
 
-// ranks are those that a rank, or [round.All], stands for.
+// ranks returns the half-open range of ranks that rank denotes: all of them for [round.All], and otherwise just that
+// one.
 func (c *core) ranks(rank int) (lo, hi int) {
 	if rank == round.All {
 		return 0, c.cfg.Ranks

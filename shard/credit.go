@@ -2,25 +2,22 @@ package shard
 
 import "tributary/round"
 
-// What contributions take in a shard's memory is bounded before any of them comes
-// (C14): each rank has, for each step that may be staged, room for Config.Window
-// chunks, and no rank can use up another's. A worker learns its share with every
-// acknowledgement and keeps to it. The shard does not rely on that.
+// Flow control bounds the memory of staged contributions (C14). For each step that may be staged, each rank has room
+// for Config.Window chunks, and no rank can use another's. Every acknowledgement carries this credit to the worker, but
+// the shard enforces the limit itself.
 //
-// Where chunks are applied as they come, the room is that of the first Window chunks
-// that still lack the step. A worker sends its chunks in ascending order, so one that
-// keeps to its share never meets this bound, not even when it goes on with what
-// another one has begun; and what fills the room is what the next updates need. Where
-// a step closes as a whole, all of it is staged, which the job's memory was reckoned
-// for, and windows bound only what is on its way.
+// If chunks are applied individually, the room belongs to the first Window chunks that have not taken the step. Workers
+// send chunks in ascending order, so a worker that respects its credit is never refused, even when it continues another
+// worker's step, and the staged chunks are always those that the next updates need. If a step closes atomically, all of
+// it is staged, as the memory budget assumes, and the window bounds only the chunks in flight.
 
-// front is where the chunks begin that still lack a step.
+// front caches the first chunk that has not yet taken a step.
 type front struct {
 	step  uint64
 	chunk int
 }
 
-// hasRoom reports whether there is room for a contribution to step t of chunk ci.
+// hasRoom reports whether the flow control window admits a contribution to step t of chunk ci.
 func (g *staging) hasRoom(at round.Closer, ci int, t uint64) bool {
 	if g.cfg.Window == 0 {
 		return true

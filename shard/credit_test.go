@@ -24,7 +24,8 @@ func TestCredit(t *testing.T) {
 		before := sh.Stats().NoRoom
 		s.push(zero)
 		if got := sh.Stats(); got.Staged != share || got.NoRoom-before != uint64(chunks-cfg.Window) || len(s.acks) != chunks-cfg.Window {
-			t.Errorf("step %d: %d bytes staged, want %d; %d of %d chunks had no room, and %d answers", step, got.Staged, share, got.NoRoom-before, chunks, len(s.acks))
+			t.Errorf("step %d: %d bytes staged, want %d; %d of %d chunks had no room, and %d answers", step, got.Staged,
+				share, got.NoRoom-before, chunks, len(s.acks))
 		}
 		for _, h := range s.acks {
 			if h.Code != wire.ErrBusy || h.Credit != uint32(cfg.Window) || h.RetryMillis == 0 || int(h.Chunk) < cfg.Window {
@@ -37,7 +38,7 @@ func TestCredit(t *testing.T) {
 		slices.Reverse(last)
 		for range chunks {
 			for _, m := range last {
-				s.send(m.to, m.h, m.tail)
+				s.send(m.to, m.h, m.payload)
 				if got := sh.Stats().Staged; got > 2*share {
 					t.Fatalf("%d bytes staged, two ranks may have %d", got, 2*share)
 				}

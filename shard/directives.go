@@ -5,8 +5,8 @@ import (
 	"tributary/shard/model"
 )
 
-// addDirectives merges what a contribution says about its step into d; first marks the lowest rank of the step. That rank's
-// learning rates count, and a tensor is unused if it is unused in every contribution.
+// addDirectives merges the learning rates and unused tensors in the push header h into d. first marks the step's lowest
+// rank, whose learning rates apply. A tensor is unused only if it is unused in every contribution.
 func addDirectives(d *model.Directives, h *wire.Header, first bool) {
 	if first {
 		d.Rates, d.Unused = h.Rates.Append(d.Rates[:0]), append(d.Unused[:0], h.Unused...)
@@ -18,7 +18,7 @@ func addDirectives(d *model.Directives, h *wire.Header, first bool) {
 	}
 }
 
-// checkDirectives says what is wrong with the directives of a push, or returns "".
+// checkDirectives validates the learning rates and unused tensors in a push header. It returns an error text, or "".
 func (s *Shard) checkDirectives(h *wire.Header) string {
 	switch {
 	case !h.Rates.Valid():

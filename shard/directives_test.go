@@ -15,7 +15,7 @@ func (s *story) stepWith(t uint64, edit func(h *wire.Header)) {
 	for rank := range s.cfg.Ranks {
 		for _, m := range s.messages(s.contribute(rank, t)) {
 			edit(&m.h)
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 		}
 	}
 	s.settle()

@@ -13,23 +13,23 @@ import (
 	"tributary/snapshot"
 )
 
-// CutLoaded restores the shard from the sections of its base cut. Sections may
-// cover more than this shard; all of what it needs must be there.
-func (s *Shard) CutLoaded(id ledger.CutID, parts []snapshot.Section, now time.Duration) []Out {
+// CheckpointLoaded restores the shard from the sections of checkpoint id, which the driver has read for a
+// [LoadCheckpoint] output. The sections must cover the shard and may cover more.
+func (s *Shard) CheckpointLoaded(id ledger.CheckpointID, parts []snapshot.Section, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
 	if s.phase != loading || id != s.led.Base {
 		return s.outs
 	}
 	if err := s.restore(id, parts); err != nil {
-		return s.CutUnread(id, true, err, now)
+		return s.CheckpointNotLoaded(id, true, err, now)
 	}
 	s.reportDue = true
 	s.readers.answerEarly()
 	return s.settle()
 }
 
-// Needed returns those sections of a checkpoint's file that the shard restores from. A driver
-// that reads the files of another number of shards keeps no others.
+// Needed filters a checkpoint file's sections, in place, down to those that this shard restores from. It saves memory
+// when the driver reads files that were written by a different number of shards.
 func (c *Config) Needed(sections []snapshot.Section) []snapshot.Section {
 	lo, hi := c.Layout.Chunk(c.Chunks.Lo).Lo, c.Layout.Chunk(c.Chunks.Hi-1).Hi
 	return slices.DeleteFunc(sections, func(s snapshot.Section) bool {
@@ -41,12 +41,12 @@ func (c *Config) Needed(sections []snapshot.Section) []snapshot.Section {
 	})
 }
 
-func (s *Shard) restore(id ledger.CutID, parts []snapshot.Section) error {
+func (s *Shard) restore(id ledger.CheckpointID, parts []snapshot.Section) error {
 	v := id.Step
-	if !s.traits.Lockstep { // the only version has no number in the model
+	if !s.traits.Lockstep { // an asynchronous model has a single, unnumbered version
 		v = 0
 	}
-	if err := s.model.Restore(v, id == (ledger.CutID{}), s.cfg.Initial, parts); err != nil {
+	if err := s.model.Restore(v, id == (ledger.CheckpointID{}), s.cfg.Initial, parts); err != nil {
 		return err
 	}
 	var counters []float64
@@ -67,38 +67,37 @@ func (s *Shard) restore(id ledger.CutID, parts []snapshot.Section) error {
 		}
 	}
 	if !s.closer.Restore(id.Step, counters) {
-		return errors.New("section \"applied\" is not whole")
+		return errors.New("section \"applied\" is incomplete")
 	}
 	s.run(v)
 	return nil
 }
 
-// loadError is why a shard has not loaded its base cut yet.
+// loadError describes why a shard could not load the checkpoint that its timeline starts from.
 type loadError struct {
 	why     string
-	damaged bool          // for good: the coordinator chooses another
-	again   time.Duration // else, when to try again; 0: trying
+	damaged bool          // the failure is permanent, and the coordinator chooses another checkpoint
+	again   time.Duration // otherwise the time of the next attempt; 0 while one is in progress
 }
 
-// CutUnread tells the shard that the driver could not read its base cut. A
-// damaged one is given up by the coordinator; for any other the shard waits: a
-// disk may be away, and the cut on it is whole.
-func (s *Shard) CutUnread(id ledger.CutID, damaged bool, err error, now time.Duration) []Out {
+// CheckpointNotLoaded notifies the shard that the driver could not read checkpoint id. If the checkpoint is damaged,
+// the coordinator abandons it. Otherwise the shard retries, because the disk may only be temporarily unavailable.
+func (s *Shard) CheckpointNotLoaded(id ledger.CheckpointID, damaged bool, err error, now time.Duration) []Out {
 	s.outs = s.outs[:0]
-	if s.phase == loading && id == s.led.Base { // else the next timeline begins elsewhere already
+	if s.phase == loading && id == s.led.Base { // otherwise a newer timeline no longer needs this checkpoint
 		s.loadErr = loadError{err.Error(), damaged, now + rereadEvery}
 		s.sendUnread()
 	}
 	return s.outs
 }
 
-// reread tells the coordinator why the shard does not go on, and tries again when
-// it is time.
+// reread reports to the coordinator that the shard is still loading its checkpoint, and retries a failed read once its
+// delay has passed.
 func (s *Shard) reread(now time.Duration) {
 	s.sendUnread()
 	if u := &s.loadErr; !u.damaged && u.again != 0 && now >= u.again {
 		u.again = 0
-		s.outs = append(s.outs, Out{Kind: LoadCut, Cut: s.led.Base})
+		s.outs = append(s.outs, Out{Kind: LoadCheckpoint, Cut: s.led.Base})
 	}
 }
 
@@ -112,15 +111,14 @@ func (s *Shard) sendUnread() {
 	s.toCoord(h, nil)
 }
 
-// Start hands a new shard the decisions so far, the last timeline of which names it.
+// Start initializes a new shard from the ledger state led, whose current timeline must list the shard as an owner.
 func (s *Shard) Start(led *ledger.State, now time.Duration) []Out {
 	rec := ledger.Record{State: *led}
 	return s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: s.cfg.Job, Seq: led.N}, rec.Encode(), nil), now)
 }
 
-// Reopen makes a new shard the owner of its part of a job that has finished, as led says,
-// under the epoch of the owner before. It loads the last cut, which is the model, in place
-// of the one that the timeline began with.
+// Reopen initializes a new shard to serve the model of a finished job, whose ledger state is led. The shard uses the
+// previous owner's fencing token, and loads the final checkpoint instead of the one that the timeline started from.
 func (s *Shard) Reopen(led *ledger.State, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
 	s.led.State = *led
@@ -129,40 +127,39 @@ func (s *Shard) Reopen(led *ledger.State, now time.Duration) []Out {
 	return s.outs
 }
 
-// Needed reports whether the shard has more to do than to hand out the model of a finished
-// job, which is in its last cut.
+// Needed reports whether the shard must stay in memory. It returns false once the shard only serves the model of a
+// finished job, which can be reloaded from the final checkpoint.
 func (s *Shard) Needed() bool {
-	return !s.led.Finished || s.led.Halted || s.phase != running || s.failure != "" || s.cuts.writing != nil
+	return !s.led.Finished || s.led.Halted || s.phase != running || s.failure != "" || s.checkpoints.writing != nil
 }
 
-// rereadEvery is how long a shard waits before it tries again to read its base
-// cut.
+// rereadEvery is the delay before a shard retries a failed checkpoint read.
 const rereadEvery = time.Second
 
-// CutSaved tells the shard that the driver finished a SaveCut.
-func (s *Shard) CutSaved(id ledger.CutID, now time.Duration) []Out {
+// CheckpointSaved notifies the shard that the driver has written checkpoint id for a [SaveCheckpoint] output.
+func (s *Shard) CheckpointSaved(id ledger.CheckpointID, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
-	s.cuts.writing, s.cuts.unsaved = nil, unsaved{}
-	if id.Timeline == s.led.Timeline && id.Step > s.led.Newest().Step { // else it ended, or went on, while the cut was written
-		s.cuts.saving[id] = true
-		s.cuts.sendSaved(id)
+	s.checkpoints.writing, s.checkpoints.unsaved = nil, unsaved{}
+	if id.Timeline == s.led.Timeline && id.Step > s.led.Newest().Step { // otherwise the write is already outdated
+		s.checkpoints.saving[id] = true
+		s.checkpoints.sendSaved(id)
 	}
-	s.cuts.writeNext()
+	s.checkpoints.writeNext()
 	s.retry()
 	return s.settle()
 }
 
-// CutNotSaved tells the shard that the driver could not write a cut: the disk may be full,
-// or away. It tries again, and the job goes on as far as it does with a slow disk: work that
-// is lost at the next crash must not grow without end.
-func (s *Shard) CutNotSaved(id ledger.CutID, err error) []Out {
+// CheckpointNotSaved notifies the shard that the driver could not write checkpoint id, for example because the disk is
+// full. The shard retries. As with a slow disk, training continues only until the checkpoint queue is full, which
+// bounds the work that a crash can lose.
+func (s *Shard) CheckpointNotSaved(id ledger.CheckpointID, err error) []Out {
 	s.outs = s.outs[:0]
-	if id.Timeline != s.led.Timeline || s.cuts.writing == nil { // nobody wants it any more
-		s.cuts.writing = nil
-		s.cuts.writeNext()
+	if id.Timeline != s.led.Timeline || s.checkpoints.writing == nil { // the checkpoint is no longer needed
+		s.checkpoints.writing = nil
+		s.checkpoints.writeNext()
 		return s.outs
 	}
-	s.cuts.unsaved = unsaved{fmt.Sprintf("cannot save the checkpoint at step %d: %v", id.Step/s.phases, err), s.now + resaveEvery}
+	s.checkpoints.unsaved = unsaved{fmt.Sprintf("cannot save the checkpoint at step %d: %v", id.Step/s.phases, err), s.now + resaveEvery}
 	s.reportDue = true
 	return s.outs
 }

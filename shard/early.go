@@ -6,18 +6,19 @@ import (
 	"tributary/comm/wire"
 )
 
-// A worker's message can overtake the decision that gave the worker its rank or its ticket: the decision reaches the shard through the
-// broker, and the message may come directly. In a federated job this can happen in every round. The shard keeps such a
-// message until it has the decision, because a refused one is sent again only after timeouts.retry.
+// A worker's message can overtake the decision that assigned its rank or admitted its push, because the decision
+// travels through the broker and the message may come directly. In a federated job this can happen in every round. The
+// shard buffers such a message until the decision arrives, because a refused message is resent only after
+// timeouts.retry.
 
-// earlyFor is how long a message waits for its decision at most.
+// earlyFor is the longest time that the shard buffers a message while the decision it depends on is missing.
 const earlyFor = time.Second
 
-// early are the messages that wait for a decision, in the order of their arrival.
+// early buffers the messages that depend on a decision which the shard has not received yet, in order of arrival.
 type early struct {
 	messages []*wire.Message
-	tails    int           // how many of them have one
-	since    time.Duration // when the first came
+	payloads int           // number of messages that have a payload
+	since    time.Duration // arrival time of the first message
 }
 
 // isEarly reports whether m relies on a decision that the shard lacks.
@@ -25,10 +26,11 @@ func (s *Shard) isEarly(m *wire.Message) bool {
 	if m.Known <= s.led.N || m.Worker == "" || m.Timeline != s.led.Timeline || s.phase != running {
 		return false
 	}
-	return m.View > s.led.View || m.Kind == wire.Push && m.Rank < uint32(s.cfg.Ranks) && !s.led.Ticket(int(m.Rank), 2*s.cfg.Tickets)
+	return m.View > s.led.View || m.Kind == wire.Push && m.Rank < uint32(s.cfg.Ranks) && !s.led.Admitted(int(m.Rank), 2*s.cfg.Tickets)
 }
 
-// keepEarly reports whether m is early and now waits for its decision.
+// keepEarly buffers m if it depends on a decision that the shard lacks and the buffer has room. It reports whether it
+// did.
 func (s *Shard) keepEarly(m *wire.Message) bool {
 	if !s.isEarly(m) {
 		return false
@@ -37,19 +39,20 @@ func (s *Shard) keepEarly(m *wire.Message) bool {
 	if s.cfg.Tickets > 0 {
 		ranks = min(ranks, s.cfg.Tickets)
 	}
-	if len(e.messages) >= maxParked || len(m.Tail) > 0 && e.tails >= ranks*(s.cfg.Window*len(s.spec.AllRoles())+1) { // all windows, and states
+	if len(e.messages) >= maxParked || len(m.Tail) > 0 && e.payloads >= ranks*(s.cfg.Window*len(s.spec.AllRoles())+1) { // every rank's window, plus its state
 		return false
 	}
 	if len(e.messages) == 0 {
 		e.since = s.now
 	}
-	e.messages, e.tails = append(e.messages, m), e.tails+min(1, len(m.Tail))
+	e.messages, e.payloads = append(e.messages, m), e.payloads+min(1, len(m.Tail))
 	s.led.NoteMissing()
-	s.askNews()
+	s.fetchDecisions()
 	return true
 }
 
-// handleEarly handles the messages whose decision has come. Those that have waited too long are answered as they are.
+// handleEarly handles the buffered messages whose decision has arrived, and those that have waited for longer than
+// earlyFor.
 func (s *Shard) handleEarly() {
 	was := s.early
 	s.early = early{}

@@ -11,7 +11,7 @@ import (
 func (s *story) pushEarly() {
 	e := s.messages(s.contribute(0, 0))[0]
 	e.h.View, e.h.Known, e.h.Worker = e.h.View+1, s.n+1, "newcomer"
-	s.send(e.to, e.h, e.tail)
+	s.send(e.to, e.h, e.payload)
 }
 
 func TestPushWaitsForItsView(t *testing.T) {

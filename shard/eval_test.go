@@ -39,7 +39,8 @@ func (s *story) pulled(point optim.Point, v uint64) ([]float32, wire.Code) {
 				}
 				return nil, a.Code
 			}
-			if a := o[0].H; a.Kind != wire.Params || a.Point != point || v != protocol.Latest && a.Step != v || a.Seq != 9 || wire.Checksum(o[0].Tail) != a.CRC {
+			if a := o[0].H; a.Kind != wire.Params || a.Point != point || v != protocol.Latest && a.Step != v || a.Seq != 9 ||
+				wire.Checksum(o[0].Tail) != a.CRC {
 				s.t.Errorf("pull of version %d answered with %+v", v, a)
 			}
 			x = append(x, viewFloat32(append([]byte(nil), o[0].Tail...))...)
@@ -113,7 +114,8 @@ func TestEvalRefused(t *testing.T) {
 	s = newStory(t, sgdJob(t, 1, 4), 2)
 	s.step(0)
 	h := wire.Header{Kind: wire.Pull, Job: testJob, Worker: "w0", Timeline: 1, Epoch: testEpoch, Step: 1, Point: optim.Eval}
-	if o := s.shards[0].Handle(wire.NewMessage(h, nil, nil), 0); len(o) != 1 || o[0].H.Kind != wire.Params || string(o[0].Tail) != s.params[place{0, 1}] && s.params[place{0, 1}] != "" {
+	if o := s.shards[0].Handle(wire.NewMessage(h, nil, nil), 0); len(o) != 1 || o[0].H.Kind != wire.Params ||
+		string(o[0].Tail) != s.params[place{0, 1}] && s.params[place{0, 1}] != "" {
 		t.Errorf("parameters asked for as the point of evaluation: %+v", o)
 	}
 }

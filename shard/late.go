@@ -10,31 +10,30 @@ import (
 )
 
 const (
-	lateOver  = 10   // seconds in which lateness is judged
-	lateLeast = 0.01 // of them, that the coordinator hears of
-	lateMost  = 8    // ranks that it hears of, the latest first
+	lateOver  = 10   // length in seconds of the window over which straggler time is measured
+	lateLeast = 0.01 // smallest share of that window that is reported
+	lateMost  = 8    // maximum number of ranks in a report, slowest first
 )
 
-// lateness adds up, by rank, the time in which a step lacked nothing but what the rank's
-// worker owes: all others were ready. It looks at the one chunk that is behind all others.
+// lateness measures straggler time: for each rank, how long a step waited for that rank's worker alone while all other
+// workers were ready. It watches only the slowest chunk.
 type lateness struct {
 	*core
 	in     *staging
 	total  []time.Duration
-	recent [][lateOver]float32 // seconds, by the second in which they were lost
-	second int64               // the present one
-	told   bool                // the coordinator heard last that somebody is late
+	recent [][lateOver]float32 // by rank: seconds of straggler time in each recent second
+	second int64               // the current second
+	told   bool                // the last report named a straggler
 
-	fresh bool // what follows is right
-	chunk int  // the first that has not taken step
+	fresh bool // the fields below are up to date
+	chunk int  // the first chunk that has not taken step
 	step  uint64
-	lack  [2]int // ranks of two workers that it lacks; −1: there is no such
+	lack  [2]int // blocking ranks of two different workers; −1 where there is none
 	since time.Duration
 }
 
-// count takes note of the time that passed since the last call, then of whom the
-// shard lacks now. Only a contribution that was lacking, or a new step, makes it look at
-// all ranks again.
+// count charges the time since the last call to the straggler, if there was exactly one, and then updates which ranks
+// block the step. It rescans the ranks only after a blocking contribution has arrived or the step has changed.
 func (l *lateness) count() {
 	if l.phase != running || !l.traits.Lockstep || l.failure != "" {
 		l.fresh = false
@@ -54,12 +53,12 @@ func (l *lateness) count() {
 	case !l.fresh || l.step != step:
 		l.lack, l.fresh = l.lacks(0), true
 	case !l.stillLacks(l.lack[0]) || !l.stillLacks(l.lack[1]):
-		l.lack = l.lacks(max(l.lack[0], 0)) // nothing was lacking of those before
+		l.lack = l.lacks(max(l.lack[0], 0)) // lower ranks were not blocking
 	}
 }
 
-// findBehind moves on to the chunk that is behind all others. Where chunks close together
-// that is the last one, which workers send last.
+// findBehind sets l.chunk and l.step to the slowest chunk and its step. If chunks close together, it picks the last
+// chunk, which workers send last.
 func (l *lateness) findBehind() {
 	if !l.fresh {
 		l.chunk = l.slowest()
@@ -78,17 +77,17 @@ func (l *lateness) findBehind() {
 	}
 }
 
-// owes reports whether the chunk that is behind lacks something of rank that others wait
-// for: with staleness they go on until they are so many steps ahead.
-func (l *lateness) owes(rank int) bool {
+// blocking reports whether the slowest chunk is missing a contribution of rank that other workers must wait for. With
+// staleness, they wait only once they are the maximum number of steps ahead.
+func (l *lateness) blocking(rank int) bool {
 	last := min(l.step+uint64(l.depth()), l.limit()) - 1
 	return l.led.In(rank) && !l.in.has(l.chunk, last, rank)
 }
 
-func (l *lateness) stillLacks(rank int) bool { return rank < 0 || l.owes(rank) }
+func (l *lateness) stillLacks(rank int) bool { return rank < 0 || l.blocking(rank) }
 
-// lacks finds ranks of two workers that owe something, from a rank on. A worker is alone
-// only if there is another one.
+// lacks returns up to two blocking ranks of different workers, searching from rank from on, with −1 for each that is
+// missing. A job's only worker is never reported.
 func (l *lateness) lacks(from int) [2]int {
 	if l.step >= l.limit() {
 		return [2]int{-1, -1}
@@ -97,7 +96,7 @@ func (l *lateness) lacks(from int) [2]int {
 	worker := func(rank int) string { m, _ := l.led.Member(rank); return m.Worker }
 	for rank := from; rank < l.cfg.Ranks; rank++ {
 		switch {
-		case !l.owes(rank):
+		case !l.blocking(rank):
 		case first < 0:
 			first = rank
 		case worker(rank) != worker(first):
@@ -113,8 +112,8 @@ func (l *lateness) lacks(from int) [2]int {
 	return [2]int{first, -1}
 }
 
-// tell tells the coordinator every second who was late in the last ten, until nobody
-// is.
+// tell reports the stragglers of the last ten seconds to the coordinator, once per second. After one empty report it
+// stays silent until there is a straggler again.
 func (l *lateness) tell() {
 	l.count()
 	second := int64(l.now / time.Second)
@@ -144,16 +143,16 @@ func (l *lateness) tell() {
 	}
 	l.told = len(all) > 0
 	slices.SortStableFunc(all, func(a, b late) int { return cmp.Compare(b.share, a.share) })
-	var tail []float64
+	var payload []float64
 	for _, x := range all[:min(len(all), lateMost)] {
-		tail = append(tail, float64(x.rank), x.share)
+		payload = append(payload, float64(x.rank), x.share)
 	}
 	h := l.header(wire.Awaited)
-	h.Count = uint32(len(tail))
-	l.toCoord(h, wire.Bytes64(tail))
+	h.Count = uint32(len(payload))
+	l.toCoord(h, wire.Bytes64(payload))
 }
 
-// awaited are the seconds in which only a rank's worker was missing, by rank.
+// awaited returns, by rank, the total seconds for which steps waited for that rank's worker alone.
 func (l *lateness) awaited() []float64 {
 	var out []float64
 	for _, d := range l.total {

@@ -76,7 +76,7 @@ func TestLateWorker(t *testing.T) {
 		for _, r := range ranks {
 			for _, e := range s.messages(s.contribute(r, 0)) {
 				e.h.Worker, e.h.View = worker, 2
-				s.send(e.to, e.h, e.tail)
+				s.send(e.to, e.h, e.payload)
 			}
 		}
 	}

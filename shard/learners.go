@@ -5,13 +5,13 @@ import (
 	"tributary/ledger"
 )
 
-// learners are the parts of a shard that only a job with fragments has.
+// learners holds the components that a shard has only in a job with fragments (DiLoCo).
 type learners struct {
 	updates updates
 	commits commits
 }
 
-// newLearners returns nil for any other job.
+// newLearners returns the shard's DiLoCo components, or nil if the job has no fragments.
 func (s *Shard) newLearners() *learners {
 	if s.cfg.Closing.Fragments == 0 {
 		return nil
@@ -22,7 +22,8 @@ func (s *Shard) newLearners() *learners {
 	}
 }
 
-// handle takes m over if it is a learner's, and reports whether it was.
+// handle processes m and takes ownership of it if it is a kind of message that learners send. It reports whether it
+// did.
 func (l *learners) handle(m *wire.Message) bool {
 	switch m.Kind {
 	case wire.Push, wire.Journal:
@@ -41,7 +42,7 @@ func (l *learners) handle(m *wire.Message) bool {
 	return true
 }
 
-// close releases all messages. l may be nil.
+// close releases the messages of all pending updates. l may be nil.
 func (l *learners) close() {
 	if l == nil {
 		return
@@ -51,7 +52,7 @@ func (l *learners) close() {
 	}
 }
 
-// learnerSite is such a shard as its closer sees it.
+// learnerSite implements [round.Shard] for a shard of a job with fragments.
 type learnerSite struct{ site }
 
 func (s learnerSite) Report(_ int, t uint64) { s.learners.updates.report(t) }

@@ -10,22 +10,22 @@ import (
 	"tributary/protocol"
 )
 
-// pieceLen is how many values of a list travel in one message: 1 MiB of them.
+// pieceLen is the default number of partial sums per message, which makes 1 MiB.
 const pieceLen = 1 << 17
 
-// list are the values that the blocks of one shard contribute to the reductions
-// of one stage, as far as its holder counts them: of a reduction over the model
-// all, of others those of the tensors of which the holder has a part.
+// list holds the partial sums, block by block, that one shard contributes to one stage of a reduction across shards. A
+// received list has only the values that the receiver needs: all of them for reductions over the model, and otherwise
+// those of the tensors that the receiver holds a part of.
 type list struct {
 	stage
-	of   ranks // whose contributions it sums
+	of   ranks // the ranks whose contributions were summed
 	x    []float64
-	got  []bool // by piece; nil: all are here
-	left int    // pieces that are not
-	next int    // first piece that was not asked for, nor sent unasked
+	got  []bool // by piece: whether it has arrived; nil for a complete local list
+	left int    // number of missing pieces
+	next int    // first piece that is neither requested nor sent automatically
 }
 
-// ranks names a set of ranks: how many there are, and a checksum of which.
+// ranks is a fingerprint of a set of ranks: their number and a hash.
 type ranks struct {
 	n      int
 	digest uint64
@@ -39,8 +39,8 @@ func ranksOf(k *aggregate.Step) ranks {
 	return ranks{len(k.Rows), h}
 }
 
-// counted are the parts of shard from's whole list that shard to counts, and how
-// many values they have.
+// counted returns the ranges of shard from's list of partial sums that shard to needs for pass, and their total length.
+// shards holds the chunk range of each shard.
 func counted(l *layout.Layout, shards []layout.Range, pass *optim.Pass, from, to int) (parts []layout.Range, n int) {
 	at := 0
 	protocol.EachBlock(l, shards[from], func(b layout.Block, t *layout.Tensor) {
@@ -68,7 +68,7 @@ func holds(l *layout.Layout, chunks layout.Range, t *layout.Tensor) bool {
 	return t.Offset < l.Chunk(chunks.Hi-1).Hi && t.Offset+t.Len > l.Chunk(chunks.Lo).Lo
 }
 
-// pieces is in how many messages n values travel: one says that there are none.
+// pieces returns the number of messages needed to send n partial sums. An empty list takes one message.
 func (c *Config) pieces(n int) int { return max(1, (n+c.piece()-1)/c.piece()) }
 
 func (c *Config) piece() int {
@@ -78,12 +78,13 @@ func (c *Config) piece() int {
 	return pieceLen
 }
 
-// ahead is how many pieces of a list are sent before the receiver asks for more:
-// all shards together may have 64 MiB on their way to one, as workers do.
+// ahead returns the number of pieces of a list that a shard sends before the receiver asks for more. It limits the data
+// in flight from all shards to one receiver to 64 MiB, as for workers.
 func (c *Config) ahead() int { return max(1, min(8, 64/max(1, c.Shards-1))) }
 
-// take copies the piece that begins with value lo. It reports whether it was new.
-func (l *list) take(cfg *Config, lo uint64, count int, tail []byte) bool {
+// take copies a received piece of count values into the list at offset lo. It reports whether the piece was valid and
+// new.
+func (l *list) take(cfg *Config, lo uint64, count int, payload []byte) bool {
 	size := cfg.piece()
 	if lo > uint64(len(l.x)) || int(lo)%size != 0 || count != min(size, len(l.x)-int(lo)) {
 		return false
@@ -92,12 +93,12 @@ func (l *list) take(cfg *Config, lo uint64, count int, tail []byte) bool {
 	if i >= len(l.got) || l.got[i] {
 		return false
 	}
-	switch x := l.x[lo : int(lo)+count]; len(tail) {
+	switch x := l.x[lo : int(lo)+count]; len(payload) {
 	case 8 * count:
-		wire.CopyFloat64s(x, tail)
+		wire.CopyFloat64s(x, payload)
 	case 4 * count:
 		narrow := make([]float32, count)
-		wire.CopyFloat32s(narrow, tail)
+		wire.CopyFloat32s(narrow, payload)
 		for i, v := range narrow {
 			x[i] = float64(v)
 		}
@@ -109,9 +110,8 @@ func (l *list) take(cfg *Config, lo uint64, count int, tail []byte) bool {
 	return true
 }
 
-// cut copies those values of x, of which only parts count, that make up the piece
-// which begins with value lo.
-func cut(x []float64, parts []layout.Range, lo, n int) []float64 {
+// pieceOf returns a copy of n values, starting at offset lo, from the concatenation of the given parts of x.
+func pieceOf(x []float64, parts []layout.Range, lo, n int) []float64 {
 	piece := make([]float64, 0, n)
 	for _, r := range parts {
 		if lo >= r.Len() {
@@ -126,8 +126,8 @@ func cut(x []float64, parts []layout.Range, lo, n int) []float64 {
 	return piece
 }
 
-// packed is a piece as it travels: in half the bytes if float32 holds all of it,
-// as it does what rules gather.
+// packed encodes x as a message payload. It uses float32 if that is lossless, as it is for values that rules gather,
+// and float64 otherwise.
 func packed(x []float64) []byte {
 	if slices.ContainsFunc(x, func(v float64) bool { return float64(float32(v)) != v }) {
 		return wire.Bytes64(x)

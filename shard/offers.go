@@ -10,13 +10,13 @@ import (
 	"tributary/ledger"
 )
 
-// offers are the whole contributions that the coordinator must learn of, where it decides who
-// counts. They are repeated until their step closes.
+// offers reports fully received contributions to the coordinator, in jobs where the coordinator chooses the
+// contributors of each step. It repeats each report until the step closes.
 type offers struct {
 	*core
 	in    *staging
 	log   *Log
-	entry map[offer]uint64 // number + 1 of its entry in the log
+	entry map[offer]uint64 // number of the offer's log entry, plus 1
 }
 
 type offer struct {
@@ -26,19 +26,21 @@ type offer struct {
 }
 
 func (m offer) compare(o offer) int {
-	return cmp.Or(cmp.Compare(m.step, o.step), cmp.Compare(m.rank, o.rank), strings.Compare(m.member.Worker, o.member.Worker), cmp.Compare(m.member.Incarnation, o.member.Incarnation))
+	return cmp.Or(cmp.Compare(m.step, o.step), cmp.Compare(m.rank, o.rank), strings.Compare(m.member.Worker, o.member.Worker),
+		cmp.Compare(m.member.Incarnation, o.member.Incarnation))
 }
 
 func (s *offers) of(rank int, t uint64) offer { return offer{rank, t, s.in.head(0, t, rank).member} }
 
-// add logs an offer, which is sent when it is confirmed.
+// add logs that rank's contribution to step t is complete. The coordinator is notified once the entry is confirmed.
 func (s *offers) add(rank int, t uint64) {
 	if m := s.of(rank, t); s.entry[m] == 0 {
 		s.entry[m] = s.log.propose(Staged, t, s.all(), rank) + 1
 	}
 }
 
-// confirmed sends the offer of an entry, unless a view has dropped it meanwhile.
+// confirmed reports the contribution in the confirmed log entry e to the coordinator, unless a new rank assignment has
+// dropped it.
 func (s *offers) confirmed(e *Entry) {
 	if m := s.of(e.Rank, e.Step); s.entry[m] == e.N+1 {
 		s.send(m)
@@ -60,7 +62,7 @@ func (s *offers) drop(which func(offer) bool) {
 func (s *offers) send(m offer) {
 	e := s.in.head(0, m.step, m.rank)
 	if e.msg == nil || e.step != m.step || e.member != m.member {
-		return // it has been dropped, or counted
+		return // the contribution was dropped or already counted
 	}
 	h := s.header(wire.Staged)
 	h.Rank, h.Step, h.Worker, h.Incarnation = uint32(m.rank), m.step, m.member.Worker, m.member.Incarnation

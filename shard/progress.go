@@ -6,15 +6,15 @@ import (
 	"tributary/comm/wire"
 )
 
-// askedPush says how much of a contribution has arrived: for each chunk, in one
-// bitmap whether the shard holds it, and in a second one whether it is applied.
+// askedPush answers a worker's query about how much of a contribution has arrived. The reply has two bitmaps with a bit
+// per chunk: whether the shard has received the chunk, and whether it has applied it.
 func (s *Shard) askedPush(m *wire.Message) {
 	code := s.current(&m.Header)
 	switch {
 	case code != wire.OK:
 	case m.Rank >= uint32(s.cfg.Ranks):
 		code = wire.ErrBadShape
-	case m.View > s.led.View: // with the next view the shard may drop what it holds of the rank
+	case m.View > s.led.View: // the missing rank assignment may drop what is staged for the rank
 		code = wire.ErrAhead
 	case s.absent[m.Rank].Has(m.Step):
 		code = wire.ErrLate
@@ -39,8 +39,8 @@ func (s *Shard) askedPush(m *wire.Message) {
 	s.toWorker(m.Worker, h, bits)
 }
 
-// where answers which step of a rank this shard needs next, so that a worker
-// that took the rank over knows where to go on.
+// where answers a worker's query for the next step that this shard needs from a rank, so that a worker that takes over
+// the rank knows where to resume.
 func (s *Shard) where(m *wire.Message) {
 	if code := s.current(&m.Header); code != wire.OK {
 		s.refuse(m, code, "")
@@ -51,7 +51,7 @@ func (s *Shard) where(m *wire.Message) {
 		return
 	}
 	if m.View > s.led.View {
-		// With the next view the shard may drop what it holds of the rank.
+		// The missing rank assignment may drop what is staged for the rank.
 		s.refuse(m, wire.ErrAhead, "")
 		return
 	}
@@ -62,9 +62,9 @@ func (s *Shard) where(m *wire.Message) {
 	s.toWorker(m.Worker, h, nil)
 }
 
-// needs is the first step for which some chunk lacks rank's contribution, or
-// this shard the state that the rank has after it: a worker that has died with the
-// only copy of a state cannot be asked for it, so the step is computed again.
+// needs returns the first step for which the shard lacks part of rank's contribution, or the rank's opaque state after
+// that step. A missing state counts because it may have been lost with its worker, and then the step must be
+// recomputed.
 func (s *Shard) needs(rank int) uint64 {
 	if !s.traits.Lockstep {
 		return s.closer.Due(0, rank)

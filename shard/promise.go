@@ -5,35 +5,36 @@ import (
 	"tributary/protocol"
 )
 
-// promise is the shard's word to the coordinator to close no step from step on. Only
-// a question with a higher number than n changes it: a late copy of an earlier one
-// would bind for ever.
+// promise is the shard's commitment to the coordinator not to close any step at or after step. Only a request with a
+// number above n changes it, so that a delayed copy of an old request cannot block the shard forever.
 type promise struct {
-	n     uint64 // number of the newest question
-	asked uint64 // what it asked for
-	step  uint64 // what was promised
+	n     uint64 // number of the latest request
+	asked uint64 // step that the request asked for
+	step  uint64 // step that was promised
 }
 
-// hold promises not to close steps ≥ Step, or says from which step on it can.
-// What an earlier promise held back goes on as far as the new one allows. A coordinator that knows
-// fewer decisions than this shard has been replaced, or asked before the stop was decided:
-// nobody would take back what is promised to it.
+// hold handles the coordinator's request not to close steps at or after m.Step. The shard promises this unless such a
+// step has already closed, and replies with its first open step. A new promise replaces the old one, which may unblock
+// steps.
+//
+// hold ignores a coordinator that knows fewer decisions than the shard. That coordinator was replaced, or asked before
+// the stop was decided, so the promise would never be released.
 func (s *Shard) hold(m *wire.Message) {
 	if s.phase != running || m.Job != s.cfg.Job || m.Timeline != s.led.Timeline || m.Known < s.led.N {
 		return
 	}
 	if m.Known > s.led.N && m.Step > s.promise.step {
-		// The stop for which the promise was made may be decided, and not known here.
+		// The shard may have missed the Stop decision for which the promise was made.
 		s.led.NoteExists(m.Known)
-		s.askNews()
+		s.fetchDecisions()
 		return
 	}
 	if m.Seq == s.promise.n && m.Step != s.promise.asked {
-		// Two coordinators, one after the other, gave the same number to two questions.
-		// The answer must be no promise to either: a higher number makes it ask again.
+		// Two successive coordinators used the same number for different requests. A reply with a higher number
+		// promises nothing to either, and makes the coordinator ask again.
 		s.promise.n, s.promise.asked = m.Seq+1, protocol.Latest
 	}
-	if m.Seq < s.promise.n { // asked late, or by a coordinator that does not know what was promised
+	if m.Seq < s.promise.n { // the request is delayed, or its coordinator does not know of the promise
 		s.sendHeld(s.promise.step)
 		return
 	}
@@ -47,8 +48,8 @@ func (s *Shard) hold(m *wire.Message) {
 	s.retry()
 }
 
-// sendHeld says from which step on this shard can promise that none closes, and the
-// number of the newest question.
+// sendHeld sends the coordinator a Held message for step, with the number of the latest hold request and the shard's
+// first open step.
 func (s *Shard) sendHeld(step uint64) {
 	h := s.header(wire.Held)
 	h.Seq, h.Step, h.Free = s.promise.n, step, s.closer.FirstOpen()

@@ -6,14 +6,14 @@ import (
 	"tributary/comm/wire"
 )
 
-// publish hands out chunk ci at its newest version: to everyone when the job
-// broadcasts, else to the workers that asked.
+// publish sends the newest version of chunk ci to all workers if the job broadcasts. Otherwise it answers the waiting
+// pulls whose version now exists.
 func (s *readers) publish(ci int) {
 	c, newest := &s.chunks[ci], s.closer.Version(ci)
 	if s.cfg.Broadcast {
-		h, tail := s.params(ci, newest, true, true)
-		s.outs = append(s.outs, Out{Kind: ToWorkers, H: h, Tail: tail, Stays: true})
-		s.stats.BytesOut += uint64(len(tail))
+		h, payload := s.params(ci, newest, true, true)
+		s.outs = append(s.outs, Out{Kind: ToWorkers, H: h, Tail: payload, Stays: true})
+		s.stats.BytesOut += uint64(len(payload))
 		c.parked = c.parked[:0]
 		return
 	}
@@ -30,28 +30,29 @@ func (s *readers) publish(ci int) {
 	c.parked = rest
 }
 
-// handOut sends the version of chunk ci that a worker asked for.
+// handOut answers pull p with the requested version of chunk ci.
 func (s *readers) handOut(ci int, p parked) {
 	stays := p.works && s.traits.Lockstep
-	h, tail := s.params(ci, p.version, p.works, stays)
+	h, payload := s.params(ci, p.version, p.works, stays)
 	h.Seq = p.seq
-	s.toWorker(p.worker, h, tail)
+	s.toWorker(p.worker, h, payload)
 	s.outs[len(s.outs)-1].Stays = stays
 }
 
-// params is the message that carries version v of chunk ci: as the job says to workers that
-// compute on it, else to the last bit. Where it stays as it is its checksum can be left to
-// the connection.
+// params returns the header and payload of a message with version v of chunk ci. If the receiver trains on the values
+// (works), they use the job's pull encoding, and otherwise float32. If the payload's memory stays unchanged (stays),
+// the checksum may be left to the connection.
 func (s *readers) params(ci int, v uint64, works, stays bool) (wire.Header, []byte) {
 	sum := !stays || !s.cfg.Unsummed
 	if works && s.cfg.Pull != wire.F32 {
-		tail, bad := s.model.Encoded(ci, v, s.cfg.Pull)
+		payload, bad := s.model.Encoded(ci, v, s.cfg.Pull)
 		if bad >= 0 && s.failure == "" {
 			i := s.cfg.Layout.Chunk(s.cfg.Chunks.Lo+ci).Lo + bad
 			t := s.cfg.Layout.Find(i)
-			s.stop(fmt.Sprintf("parameter %d of tensor %q is %v, more than %v can carry: encoding.pull must be bf16 or f32", i-t.Offset, t.Name, s.model.Params(ci, v)[bad], s.cfg.Pull))
+			s.stop(fmt.Sprintf("parameter %d of tensor %q is %v, more than %v can carry: encoding.pull must be bf16 or f32",
+				i-t.Offset, t.Name, s.model.Params(ci, v)[bad], s.cfg.Pull))
 		}
-		return s.carrying(ci, v, s.cfg.Pull, tail, sum)
+		return s.carrying(ci, v, s.cfg.Pull, payload, sum)
 	}
 	return s.numbers(ci, v, s.model.Params(ci, v), sum)
 }

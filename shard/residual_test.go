@@ -19,10 +19,10 @@ func TestResidualsComeBack(t *testing.T) {
 	for step := range uint64(5) {
 		first.step(step)
 	}
-	id := ledger.CutID{Timeline: 1, Step: 4}
+	id := ledger.CheckpointID{Timeline: 1, Step: 4}
 	for _, shards := range []int{1, 2, 7} {
 		s := newStory(t, cfg, shards)
-		s.cuts, s.saved, s.closed = map[ledger.CutID][]snapshot.Section{id: first.cuts[id]}, map[ledger.CutID]int{}, 4
+		s.checkpoints, s.saved, s.closed = map[ledger.CheckpointID][]snapshot.Section{id: first.checkpoints[id]}, map[ledger.CheckpointID]int{}, 4
 		s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 4, Epochs: s.epochs()})
 		ask := func(k, ci, rank int, step uint64) *Out {
 			sh := s.shards[k]
@@ -75,13 +75,13 @@ func TestStepWaitsForResiduals(t *testing.T) {
 				continue
 			}
 			m.h.Resets = uint64(r)
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 		}
 	}
 	s.settle()
 	s.at(0)
 	for _, m := range late {
-		s.send(m.to, m.h, m.tail)
+		s.send(m.to, m.h, m.payload)
 	}
 	s.settle()
 	s.at(1)

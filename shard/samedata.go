@@ -10,8 +10,8 @@ import (
 	"tributary/protocol"
 )
 
-// sameData finds ranks that read the same data: their contributions to this shard have the same
-// checksums in two consecutive steps, and are not zero. The coordinator warns if all shards agree.
+// sameData detects ranks that read the same data: their contributions to this shard are nonzero and have the same
+// checksums in two consecutive steps. The coordinator warns if all shards agree.
 type sameData struct {
 	*core
 	in     *staging
@@ -20,11 +20,11 @@ type sameData struct {
 	first  map[uint64]int // the lowest rank with a digest; kept to reuse its memory
 	blocks []layout.Block
 
-	previous string // what the last step showed
-	found    string // what the last two steps showed: a pair, protocol.AllZero, or nothing
+	previous string // the finding of the last step
+	found    string // the finding that the last two steps share: a pair, protocol.AllZero, or ""
 }
 
-// stepDigests describes the contributions to the chunks that have taken one step.
+// stepDigests holds a digest of each rank's contribution to one step, over the chunks that have taken the step so far.
 type stepDigests struct {
 	chunks int
 	ranks  []rankDigest
@@ -44,8 +44,8 @@ func newSameData(c *core, in *staging) *sameData {
 	return d
 }
 
-// observe takes the contributions to step t of some chunks while they are still staged. It
-// reports whether there is a new finding, which the coordinator should get at once.
+// observe adds the contributions to step t of the given chunks to the digests; they must still be staged. It reports
+// whether there is a new finding, which the coordinator should get at once.
 func (d *sameData) observe(t uint64, chunks layout.Range) bool {
 	if d.cfg.Ranks < 2 || d.cfg.Clients > 0 { // the clients of a federated job have their own data
 		return false
@@ -102,7 +102,8 @@ func (d *sameData) nonzero(ci int, e *entry) bool {
 
 func isNonzero(x float32) bool { return x != 0 }
 
-// finding names the first two ranks of a step that have the same digest and are not zero.
+// finding returns a label such as "ranks 0 and 1" for the first two nonzero contributions with equal digests. It
+// returns [protocol.AllZero] if there are several contributions and all are zero, and "" otherwise.
 func (d *sameData) finding(ranks []rankDigest) string {
 	clear(d.first)
 	zero := 0
@@ -114,7 +115,7 @@ func (d *sameData) finding(ranks []rankDigest) string {
 			zero++
 		case !seen:
 			d.first[r.digest] = rank
-		case d.cfg.Closing.Fragments > 0: // a learner's place differs from round to round
+		case d.cfg.Closing.Fragments > 0: // a learner's rank differs from round to round
 			return fmt.Sprintf("learners %s and %s", min(ranks[other].worker, r.worker), max(ranks[other].worker, r.worker))
 		default:
 			return fmt.Sprintf("ranks %d and %d", other, rank)

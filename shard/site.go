@@ -7,7 +7,7 @@ import (
 	"tributary/round"
 )
 
-// site is a shard as its closer sees it: a [round.Shard].
+// site implements [round.Shard], the interface through which the closer controls the shard.
 type site struct{ *Shard }
 
 func (s site) Has(ci int, t uint64, rank int) bool { return s.in.has(ci, t, rank) }
@@ -17,7 +17,7 @@ func (s site) Report(rank int, t uint64)           { s.offers.add(rank, t) }
 func (s site) Commit(step round.Step)              { s.commit(step) }
 
 func (s site) CanSave(t uint64, rank int) bool {
-	return s.cuts.hasRoom(t+1) && s.states.ready(rank, t+1)
+	return s.checkpoints.hasRoom(t+1) && s.states.ready(rank, t+1)
 }
 
 func (s site) Select(t uint64, members []ledger.Member) {
@@ -42,27 +42,29 @@ func (s site) Select(t uint64, members []ledger.Member) {
 	s.accumulate(t, members)
 }
 
-// DropFormer sees to it that a contribution is all of one incarnation or nothing (C8).
+// DropFormer drops the contributions to open steps, and their offers and states, that came from a rank's former worker.
+// This ensures that all chunks of a contribution come from one process (C8).
 func (s site) DropFormer() {
 	s.in.each(func(ci, rank int, e *entry) {
 		if !s.closer.Closed(ci, rank, e.step) && !(s.serves(rank, e.member) && e.msg.View >= s.led.Since[rank]) {
 			e.drop()
 		}
 	})
-	anew := func(rank int) bool { return s.led.Since[rank] > s.viewed }
-	s.offers.drop(func(m offer) bool { return !s.serves(m.rank, m.member) || anew(m.rank) })
+	reassigned := func(rank int) bool { return s.led.Since[rank] > s.viewed }
+	s.offers.drop(func(m offer) bool { return !s.serves(m.rank, m.member) || reassigned(m.rank) })
 	if s.traits.Named {
-		s.states.dropFormer(anew)
+		s.states.dropFormer(reassigned)
 	}
 }
 
-// serves reports whether member holds rank in the present view.
+// serves reports whether member is the worker of rank in the current rank assignment, and the rank is active.
 func (s *Shard) serves(rank int, member ledger.Member) bool {
 	m, ok := s.led.Member(rank)
 	return ok && m == member && s.led.In(rank)
 }
 
-// accumulate adds what members pushed to step t. This shard reported all of it.
+// accumulate adds the contributions of members to step t to the running sums, in jobs with an admission limit. The
+// shard has already reported them as complete.
 func (s *Shard) accumulate(t uint64, members []ledger.Member) {
 	if s.cfg.Tickets == 0 || !s.active() || t != s.closer.FirstOpen() {
 		return
@@ -74,5 +76,5 @@ func (s *Shard) accumulate(t uint64, members []ledger.Member) {
 			}
 		}
 	}
-	s.retry() // others have a ticket now
+	s.retry() // further ranks are admitted now
 }

@@ -12,13 +12,14 @@ import (
 	"tributary/snapshot"
 )
 
-// states are the opaque states of the ranks, or clients, that a shard keeps.
+// states stores the opaque states that workers send for their ranks or federated clients, so that another worker can
+// take over and checkpoints can include them.
 type states struct {
 	*core
 	byRank  map[stateKey][]byte
-	asks    []stateAsk     // by rank: the last question for its state
-	clients map[int][]byte // after the last round that each was counted in
-	counted []clientState  // of the round that closes
+	asks    []stateAsk     // by rank: the last request for its state
+	clients map[int][]byte // each client's state after the last round that counted it
+	counted []clientState  // new states from the round that is closing
 }
 
 type stateKey struct {
@@ -30,14 +31,15 @@ func newStates(c *core) *states {
 	return &states{core: c, byRank: map[stateKey][]byte{}, asks: make([]stateAsk, c.cfg.Ranks), clients: map[int][]byte{}}
 }
 
-// keep stores the opaque state that a rank has before it computes a step.
+// keep handles a State message. It validates and stores the opaque state that a rank has before it computes step
+// m.Step.
 func (s *states) keep(m *wire.Message) {
 	code := s.current(&m.Header)
 	switch {
 	case code != wire.OK:
 	case m.Rank >= uint32(s.cfg.Ranks):
 		code = wire.ErrBadShape
-	case s.cfg.Clients > 0 && m.View > s.led.View: // the client that takes the rank is not known here yet
+	case s.cfg.Clients > 0 && m.View > s.led.View: // the shard does not know the rank's client yet
 		code = wire.ErrAhead
 	case s.moved(m):
 		code = wire.ErrStaleView
@@ -61,10 +63,10 @@ func (s *states) keep(m *wire.Message) {
 		return
 	}
 	if m.Step < lo || m.Step > 0 && s.absent[m.Rank].Has(m.Step-1) {
-		return // nobody needs it any more, or it belongs to a contribution that did not count
+		return // the state is outdated, or belongs to a contribution that did not count
 	}
 	if c, ok := s.led.Counts(int(m.Rank)); ok && c.By != (ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}) {
-		return // the round counts what another worker made of the client
+		return // the round counts another worker's result for this client
 	}
 	state, ok := s.meant(m)
 	if !ok {
@@ -76,8 +78,8 @@ func (s *states) keep(m *wire.Message) {
 	s.retry()
 }
 
-// meant returns the state that m carries or, if it says "as before", that of the step before.
-// That may be another than the worker means: the step may have closed without the rank.
+// meant returns the state that m carries or, if m carries only a fingerprint, the rank's state from the previous step.
+// ok is false if the fingerprint does not match, as can happen after a step closed without the rank.
 func (s *states) meant(m *wire.Message) (state []byte, ok bool) {
 	if m.Count == 0 {
 		return slices.Clone(m.Tail), true
@@ -86,11 +88,9 @@ func (s *states) meant(m *wire.Message) (state []byte, ok bool) {
 	return before, protocol.IdentifyState(before) == protocol.StateID{Count: m.Count, CRC: m.CRC, Seq: m.Seq}
 }
 
-// stateSteps are the first and the last step before which rank's state may still be
-// needed: a cut takes those of the version that all chunks have reached, and a worker that
-// takes the rank over computes a step that some chunk lacks, here or on a shard that
-// is as far behind as workers allow. So a shard keeps few states of a rank, however
-// many steps the job has.
+// stateSteps returns the first and last step for which rank's state may still be needed, by a checkpoint or by a worker
+// that takes over the rank. That worker may have to recompute a step for the slowest shard. The range bounds the number
+// of states kept per rank.
 func (s *states) stateSteps(rank int) (lo, hi uint64) {
 	depth := uint64(s.depth())
 	if lo, hi = s.closer.Steps(); !s.traits.Lockstep {
@@ -99,11 +99,10 @@ func (s *states) stateSteps(rank int) (lo, hi uint64) {
 	return lo - min(lo, depth), hi + depth
 }
 
-// leave lets a rank with whose contribution step t does not close have the state
-// after it that it had before.
+// leave carries rank's state over unchanged from step t to step t+1, because step t closed without the rank.
 func (s *states) leave(rank int, t uint64) {
 	if s.cfg.Clients > 0 {
-		return // their states are kept by client
+		return // federated states are stored by client
 	}
 	if x, ok := s.byRank[stateKey{rank, t}]; ok {
 		s.byRank[stateKey{rank, t + 1}] = x
@@ -112,8 +111,8 @@ func (s *states) leave(rank int, t uint64) {
 	}
 }
 
-// give answers a worker that took a rank over with the rank's state at a
-// step. By then steps may have closed without it.
+// give answers the request of a worker that has taken over a rank for the rank's state at step m.Step. It skips steps
+// that have since closed without the rank.
 func (s *states) give(m *wire.Message) {
 	code, step := s.current(&m.Header), m.Step
 	if m.Rank < uint32(s.cfg.Ranks) {
@@ -121,7 +120,7 @@ func (s *states) give(m *wire.Message) {
 	}
 	b, ok := s.byRank[stateKey{int(m.Rank), step}]
 	if s.cfg.Clients > 0 {
-		b, ok = s.clients[s.led.Round.Client(int(m.Rank))], true // without one no round has counted the client yet
+		b, ok = s.clients[s.led.Round.Client(int(m.Rank))], true // nil if no round has counted the client yet
 		if lo, _ := s.closer.Versions(); code == wire.OK && (m.View > s.led.View || m.Step > lo) {
 			code = wire.ErrAhead
 		} else if s.moved(m) {
@@ -136,12 +135,12 @@ func (s *states) give(m *wire.Message) {
 	s.toWorker(m.Worker, h, b)
 }
 
-// moved reports whether another client has taken the rank since m was sent, or nobody has it.
+// moved reports whether, in a federated job, m's rank has been reassigned or left unused since m was sent.
 func (s *states) moved(m *wire.Message) bool {
 	return s.cfg.Clients > 0 && (uint64(m.Rank) >= uint64(len(s.led.Since)) || m.View < s.led.Since[m.Rank])
 }
 
-// forget drops states that neither a cut nor a worker can still need.
+// forget drops the states that no checkpoint or worker can still need.
 func (s *states) forget() {
 	lo, _ := s.stateSteps(0)
 	for k := range s.byRank {
@@ -151,9 +150,8 @@ func (s *states) forget() {
 	}
 }
 
-// ready reports whether the state that a rank, or all, have at version v is here. States are
-// required at every step, not only at checkpoints, so that a worker that takes a rank over can
-// continue exactly where it stands.
+// ready reports whether the state of rank (or of [round.All] ranks) at version v has arrived. States are required at
+// every step, not only at checkpoints, so that a worker that takes over a rank can continue exactly.
 func (s *states) ready(rank int, v uint64) bool {
 	for rank, end := s.ranks(rank); s.cfg.RankState && rank < end; rank++ {
 		if s.led.In(rank) && !s.has(rank, v) {
@@ -163,8 +161,8 @@ func (s *states) ready(rank int, v uint64) bool {
 	return true
 }
 
-// has reports whether this shard keeps the state of rank at version v, or
-// need not.
+// has reports whether this shard has the state of rank at version v. It also returns true if the shard is not
+// responsible for that state.
 func (s *states) has(rank int, v uint64) bool {
 	if !s.cfg.RankState || s.keeper(rank) != s.cfg.ID {
 		return true
@@ -173,15 +171,15 @@ func (s *states) has(rank int, v uint64) bool {
 	return ok
 }
 
-// stateAsk is a question for a state of up to 1 MiB.
+// stateAsk records the last request for a rank's state. Requests are rate limited because a state can be 1 MiB.
 type stateAsk struct {
 	version  uint64
 	of       ledger.Member
 	at, wait time.Duration
 }
 
-// mayAsk reports whether it is time to ask a worker for a rank's state (again): what was
-// asked for may be under way. Waits double up to 16 times the first one.
+// mayAsk reports whether the shard may now request rank's state at version v from the worker of, and records the
+// request if so. The delay between repeated requests doubles, up to 16 times askAfter.
 func (s *states) mayAsk(rank int, v uint64, of ledger.Member) bool {
 	a := &s.asks[rank]
 	if a.wait == 0 || a.version != v || a.of != of {
@@ -195,7 +193,7 @@ func (s *states) mayAsk(rank int, v uint64, of ledger.Member) bool {
 	return true
 }
 
-// ask asks for a rank's state at version v, if it is missing.
+// ask requests rank's state at version v from its worker, if it is missing and was not requested recently.
 func (s *states) ask(rank int, v uint64) {
 	if m, ok := s.led.Member(rank); ok && !s.ready(rank, v) && s.mayAsk(rank, v, m) {
 		h := s.header(wire.AskState)
@@ -204,7 +202,7 @@ func (s *states) ask(rank int, v uint64) {
 	}
 }
 
-// askAll asks for the states that ranks lack for their next step.
+// askAll requests every missing rank state that the next step needs.
 func (s *states) askAll() {
 	ci := s.slowest()
 	for rank := range s.cfg.Ranks {
@@ -212,18 +210,18 @@ func (s *states) askAll() {
 	}
 }
 
-// dropFormer drops what former holders sent of ranks that were assigned anew. States before the
-// open step belong to what counted.
-func (s *states) dropFormer(anew func(rank int) bool) {
+// dropFormer drops the uncommitted states of ranks that are unassigned or were just reassigned. It keeps the states
+// that belong to counted contributions.
+func (s *states) dropFormer(reassigned func(rank int) bool) {
 	open := s.closer.FirstOpen()
 	maps.DeleteFunc(s.byRank, func(k stateKey, _ []byte) bool {
 		_, counts := s.led.Counts(k.rank)
 		_, served := s.led.Member(k.rank)
-		return (s.cfg.Clients > 0 || k.step > open) && !counts && (!served || anew(k.rank))
+		return (s.cfg.Clients > 0 || k.step > open) && !counts && (!served || reassigned(k.rank))
 	})
 }
 
-// appendTo adds the states at version v to a checkpoint.
+// appendTo appends the rank states at version v, and all client states, to parts as checkpoint sections.
 func (s *states) appendTo(parts []snapshot.Section, v uint64) []snapshot.Section {
 	for rank := range s.cfg.Ranks {
 		if b, ok := s.byRank[stateKey{rank, v}]; ok && s.cfg.Clients == 0 {

@@ -20,7 +20,7 @@ func (s *story) beacon(why string) {
 // While no decision can be stored no further cut is taken but the last one. A cut
 // that some chunk has begun is completed, and one that some chunk has left out is not
 // begun.
-func TestCutsWithoutStore(t *testing.T) {
+func TestCheckpointsWithoutStore(t *testing.T) {
 	cfg := sgdJob(t, 1, 10)
 	cfg.CutEvery = 2
 	s := newStory(t, cfg, 1)
@@ -31,7 +31,7 @@ func TestCutsWithoutStore(t *testing.T) {
 			if i == len(ms)/2 {
 				f()
 			}
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 		}
 		s.settle()
 	}
@@ -52,11 +52,11 @@ func TestCutsWithoutStore(t *testing.T) {
 	if slices.Sort(at); !slices.Equal(at, []uint64{2, 8, 10}) {
 		t.Errorf("cuts at %v, want 2, 8 and the last one, 10", at)
 	}
-	if n := len(s.shards[0].cuts.pending); n > 0 {
+	if n := len(s.shards[0].checkpoints.pending); n > 0 {
 		t.Errorf("%d cuts will never be complete", n)
 	}
 	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, Epochs: s.epochs()})
-	if s.shards[0].cuts.unstored || s.shards[0].cuts.skipped != nil {
+	if s.shards[0].checkpoints.unstored || s.shards[0].checkpoints.skipped != nil {
 		t.Error("a new timeline begins with cuts left out")
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"tributary/role"
 )
 
-// updates keeps what learners send for the next rounds of a job with fragments, one update for each
-// learner and fragment. An update stays until its round closes, also if its learner leaves. Then
-// those that count become the ranks of an ordinary step.
+// updates holds the updates that DiLoCo learners send for upcoming rounds, one per learner and fragment. An update
+// stays until its round closes, even if its learner leaves. The updates that count are then staged as the ranks of an
+// ordinary step.
 type updates struct {
 	*core
 	in      *staging
@@ -19,16 +19,16 @@ type updates struct {
 	bytes   int64     // reserved for them
 }
 
-// held is one update.
+// held is one learner's update for one fragment, as far as it has arrived.
 type held struct {
-	by       ledger.Member   // with the first incarnation of its process
+	by       ledger.Member   // the learner, with the first incarnation of its process
 	chunks   []*wire.Message // of the fragment in this shard
 	offer    []byte          // a [ledger.Offer]; only shard 0 gets it
-	lacks    int             // messages
+	lacks    int             // number of messages still missing
 	reported bool
 }
 
-// take keeps a Push or a Journal, or refuses it. It owns m.
+// take stores and acknowledges a learner's Push or Journal message, or refuses it. It takes ownership of m.
 func (u *updates) take(m *wire.Message) {
 	u.stats.Pushes++
 	u.stats.BytesIn += uint64(len(m.Tail))
@@ -58,7 +58,8 @@ func (u *updates) take(m *wire.Message) {
 	}
 }
 
-// admit returns the update that m is a part of.
+// admit validates m and returns the pending update that it belongs to, creating one if the memory budget allows.
+// Otherwise it returns an error code and an explanation.
 func (u *updates) admit(m *wire.Message) (*held, wire.Code, string) {
 	if code := u.current(&m.Header); code != wire.OK {
 		return nil, code, ""
@@ -83,18 +84,18 @@ func (u *updates) admit(m *wire.Message) (*held, wire.Code, string) {
 	if u.cfg.ID == 0 {
 		x.lacks++
 	}
-	// The further ahead an update is, the less of the budget it may fill. The open round is never
-	// held back: shards that admitted different learners could not close it.
+	// The further ahead an update is, the less of the budget it may fill. Updates for the open round are always
+	// admitted, because shards that admitted different learners could not close it.
 	ahead, q := m.Step-open, u.cfg.FragmentOf(m.Step)
 	if ahead > 0 && u.bytes+u.size(x) > u.cfg.DiLoCo.Room/int64(u.phases)*int64(u.phases-ahead) {
 		u.stats.NoRoom++
-		return nil, wire.ErrBusy, "memory_budget holds early updates back"
+		return nil, wire.ErrBusy, "memory_budget has no room for updates to later rounds"
 	}
 	u.pending[q], u.bytes = append(u.pending[q], x), u.bytes+u.size(x)
 	return x, wire.OK, ""
 }
 
-// check says what is wrong with a part of an update.
+// check validates a chunk or journal of a learner's update, and returns [wire.OK] or an error code with an explanation.
 func (u *updates) check(m *wire.Message) (wire.Code, string) {
 	c, q := int(m.Chunk), u.cfg.FragmentOf(m.Step)
 	switch {
@@ -115,7 +116,7 @@ func (u *updates) check(m *wire.Message) (wire.Code, string) {
 	return u.in.check(m)
 }
 
-// reject refuses m. The coordinator counts what no retry can mend.
+// reject refuses m and, if no retry can fix the error, also reports it to the coordinator.
 func (u *updates) reject(m *wire.Message, code wire.Code, why string) {
 	u.refuse(m, code, why)
 	if why != "" && !code.Retry() {
@@ -138,7 +139,7 @@ func (u *updates) find(t uint64, by ledger.Member) *held {
 	return nil
 }
 
-// report tells the coordinator of the updates for round t that have become whole.
+// report notifies the coordinator of the complete updates for round t that it has not reported yet.
 func (u *updates) report(t uint64) {
 	for _, x := range u.pending[u.cfg.FragmentOf(t)] {
 		if x.lacks == 0 && !x.reported {
@@ -150,7 +151,7 @@ func (u *updates) report(t uint64) {
 	}
 }
 
-// repeat reports again: the coordinator may not have heard.
+// repeat reports the open round's complete updates to the coordinator again, in case a report was lost.
 func (u *updates) repeat() {
 	for _, x := range u.pending[u.cfg.FragmentOf(u.closer.FirstOpen())] {
 		x.reported = false
@@ -158,7 +159,8 @@ func (u *updates) repeat() {
 	u.retry()
 }
 
-// stage makes the updates of members the ranks of step t, in their order, and drops all others.
+// stage moves the update of members[i] into the staging table as rank i of step t, and drops the fragment's other
+// updates.
 func (u *updates) stage(t uint64, members []ledger.Member) {
 	for rank, by := range members {
 		x := u.find(t, by)
@@ -167,7 +169,7 @@ func (u *updates) stage(t uint64, members []ledger.Member) {
 			return
 		}
 		for _, m := range x.chunks {
-			m.Pulled = t // to an aggregation it is not stale
+			m.Pulled = t // so that aggregation rules do not treat it as stale
 			e := u.in.at(int(m.Chunk)-u.cfg.Chunks.Lo, t, rank, 0)
 			*e = entry{msg: m, member: by, step: t}
 			u.in.view(e)

@@ -7,8 +7,7 @@ import (
 	"tributary/optim"
 )
 
-// stay makes version t+1 of chunks lo to hi−1 what the one before was: nobody
-// contributed to step t.
+// stay copies the parameters of chunks lo to hi−1 unchanged into version t+1, for a step t without contributions.
 func (m *Model) stay(lo, hi int, t uint64) {
 	src, dst := m.vers.of(t-uint64(m.PhaseOf(t))), m.vers.write(m.timeline, t+1)
 	for ci := lo; ci < hi; ci++ {
@@ -17,11 +16,10 @@ func (m *Model) stay(lo, hi int, t uint64) {
 	}
 }
 
-// carry makes the buffers of chunk ci, such as the running means of a
-// normalization, in the version behind step t. Ranks push their values in place of
-// gradients or deltas, and they become what [aggregate.Merge] makes of those; the update
-// rule never sees them. They stay where no rank pushes gradients, where ranks name
-// runs of parameters, and where half precision does not tell them from the mean.
+// carry computes the buffers of chunk ci, such as the running means of batch normalization, for the version after step
+// sc.T. Ranks push buffer values instead of gradients, and [aggregate.Merge] combines them; the update rule never sees
+// them. A buffer stays unchanged if the step carries no values, if the contributions are row-sparse, or if the change
+// is too small for bfloat16 pushes to represent.
 func (m *Model) carry(in Staged, ci int, sc *Step) {
 	ro := -1
 	if r, ok := aggregate.HasValues(m.List); ok {
@@ -48,7 +46,8 @@ func (m *Model) carry(in Staged, ci int, sc *Step) {
 	}
 }
 
-// shadowBuffers gives a shadow that moves at version v the buffers of chunk ci.
+// shadowBuffers copies the buffers of chunk ci into the rule's shadow (its lagging copy of the parameters), if the
+// shadow is updated at version v.
 func (m *Model) shadowBuffers(ci int, v uint64) {
 	if !m.spec.Shadow.Moves(v) {
 		return
@@ -61,8 +60,8 @@ func (m *Model) shadowBuffers(ci int, v uint64) {
 	}
 }
 
-// merged is what the values that the ranks pushed in role number ro become for
-// parameters r of a chunk, which are a buffer's.
+// merged returns the new values of the buffer in range r of chunk ci, by merging the values that the ranks pushed in
+// role index ro as how specifies.
 func (m *Model) merged(in Staged, how layout.Merge, ci, ro int, r layout.Range, sc *Step) []float32 {
 	out := make([]float32, r.Len())
 	if m.agg.spec.Values {

@@ -9,20 +9,20 @@ import (
 	"tributary/optim"
 )
 
-// combiner holds what the aggregation rule carries from step to step, and room for
-// the span at hand. Slots are vectors as long as the shard, [slot][rank], one where
-// a slot is not by rank. Only update and restore change slots and state.
+// combiner holds the aggregation rule's persistent state, and scratch space for the span being combined. slots is
+// indexed [slot][rank], with a single vector for a slot that is not per rank, and each vector is as long as the shard.
+// Only updates and restores change slots and state.
 type combiner struct {
 	spec  *aggregate.Spec
 	slots [][][]float32
 	state []float64
 
-	values   bool        // what is combined are values and no gradients
-	rows     [][]float32 // of the span at hand
+	values   bool        // the inputs are buffer values, not gradients
+	rows     [][]float32 // each rank's values for the current span
 	half     [][]uint16
 	span     aggregate.Span[float32]
 	old, new [][][]float32
-	unused   [][][]float32 // takes what a pass before the last makes of the slots
+	unused   [][][]float32 // receives the slot updates of passes before the last, which are discarded
 }
 
 func newCombiner(spec *aggregate.Spec, ranks, n int) combiner {
@@ -44,7 +44,7 @@ func newCombiner(spec *aggregate.Spec, ranks, n int) combiner {
 	return c
 }
 
-// start gives slots and state their first values.
+// start resets the aggregation rule's slots and state to zero.
 func (c *combiner) start() {
 	clear(c.state)
 	for _, of := range c.slots {
@@ -54,7 +54,7 @@ func (c *combiner) start() {
 	}
 }
 
-// The names of sections of a cut that hold what the aggregation carries.
+// These are the names of the checkpoint sections that hold the aggregation rule's state.
 const (
 	aggState = "aggregate/state"
 	aggSlot  = "aggregate/slot/"
@@ -67,7 +67,7 @@ func (c *combiner) section(slot, rank int) string {
 	return aggSlot + c.spec.Slots[slot].Name
 }
 
-// named is the slot vector that a section holds a part of; nil if none does.
+// named returns the slot vector that the checkpoint section with the given name belongs to, or nil if there is none.
 func (c *combiner) named(section string) []float32 {
 	for i, of := range c.slots {
 		for rank, x := range of {
@@ -79,11 +79,10 @@ func (c *combiner) named(section string) []float32 {
 	return nil
 }
 
-// zeros stand for numbers that a rank withholds of a part of the model only.
+// zeros replaces the values of a rank that pushed a null contribution for only part of the model.
 var zeros [optim.SpanLen]float32
 
-// rows are the numbers of the step's rows, in role number ro, for parameters lo to
-// hi−1 of a chunk.
+// rows returns each contributing rank's values in role index ro for the global parameters lo to hi−1 of chunk ci.
 func (m *Model) rows(in Staged, ci, ro, lo, hi int, sc *Step) [][]float32 {
 	c, at := &m.agg, m.chunk(ci).Lo
 	c.rows = c.rows[:0]
@@ -97,9 +96,9 @@ func (m *Model) rows(in Staged, ci, ro, lo, hi int, sc *Step) [][]float32 {
 	return c.rows
 }
 
-// combine overwrites g with the combination of what the ranks pushed in role number
-// ro for parameters lo to hi−1 of a chunk. It may run several times in a step;
-// slots change only when final is set.
+// combine aggregates the ranks' contributions in role index ro for the global parameters lo to hi−1 of chunk ci, and
+// writes the result to g. It may run several times per step, and updates the aggregation rule's slots only if final is
+// true.
 func (m *Model) combine(g []float32, in Staged, ci, ro, lo, hi int, sc *Step, final bool) {
 	c := &m.agg
 	if sc.Agg.Idle {
@@ -118,7 +117,7 @@ func (m *Model) combine(g []float32, in Staged, ci, ro, lo, hi int, sc *Step, fi
 	sp.At, sp.Rows, sp.Out, sp.Values = lo, m.rows(in, ci, ro, lo, hi, sc), g, c.values
 	sp.Slots, sp.Next = nil, nil
 	if ro == sc.lead {
-		sp.Slots = c.cut(c.old, lo-m.lo, hi-m.lo)
+		sp.Slots = c.slice(c.old, lo-m.lo, hi-m.lo)
 		if sp.Next = sp.Slots; !final {
 			sp.Next = c.unused
 			for _, of := range c.unused {
@@ -138,8 +137,8 @@ func (m *Model) combine(g []float32, in Staged, ci, ro, lo, hi int, sc *Step, fi
 	m.cfg.Agg.Combine(&sc.Agg, sp)
 }
 
-// cut points dst to elements lo to hi−1 of all slots.
-func (c *combiner) cut(dst [][][]float32, lo, hi int) [][][]float32 {
+// slice sets each vector in dst to elements lo to hi−1 of the corresponding aggregation slot, and returns dst.
+func (c *combiner) slice(dst [][][]float32, lo, hi int) [][][]float32 {
 	for i, of := range c.slots {
 		for r, x := range of {
 			dst[i][r] = x[lo:hi]
@@ -148,8 +147,8 @@ func (c *combiner) cut(dst [][][]float32, lo, hi int) [][][]float32 {
 	return dst
 }
 
-// weigh is combine for rules whose combination is the weighted sum. What a rank does
-// not name is nothing to add.
+// weigh writes the weighted sum of the ranks' contributions to g. It is the fast path of combine for rules that need
+// nothing else. Parameters that a sparse contribution omits count as zero.
 func (m *Model) weigh(g []float32, in Staged, ci, ro, lo, hi int, sc *Step) {
 	c, at := &m.agg, m.chunk(ci).Lo
 	if m.cfg.Push == wire.BF16 {

@@ -1,6 +1,6 @@
 package model
 
-// Directives are what the ranks say about a step beside their gradients.
+// Directives holds the per-step instructions that ranks send along with their gradients.
 type Directives struct {
 	// Rates, unless empty, replace the schedule: they are the learning rates of the default group and of the other groups.
 	Rates []float64

@@ -7,16 +7,17 @@ import (
 	"tributary/snapshot"
 )
 
-// rests reports whether step t leaves a chunk alone, because it is of another fragment.
+// rests reports whether step t skips chunk ci because the chunk belongs to another fragment.
 func (m *Model) rests(ci int, t uint64) bool {
 	p := m.cfg.Fragments
 	return p > 1 && (m.first+ci)%p != int(t%uint64(p))
 }
 
-// sharedSection has the shared copy in a checkpoint.
+// sharedSection is the name of the checkpoint section that holds the learners' shared copy of the parameters.
 const sharedSection = "shared"
 
-// Shared is the copy of a chunk that learners have. Unless commits are quantized, it is the parameters.
+// Shared returns chunk ci of the parameters as DiLoCo learners know them. They differ from the server's parameters only
+// if commits are quantized.
 func (m *Model) Shared(ci int) []float32 {
 	if !m.cfg.Shared {
 		return m.Params(ci, 0)
@@ -25,7 +26,7 @@ func (m *Model) Shared(ci int) []float32 {
 	return m.shared[r.Lo-m.lo : r.Hi-m.lo]
 }
 
-// startShared makes the shared copy equal to the parameters.
+// startShared initializes the learners' shared copy from the parameters, if the model keeps one.
 func (m *Model) startShared() {
 	if m.cfg.Shared {
 		m.shared = append(m.shared[:0], m.vers.of(0)...)
@@ -39,7 +40,8 @@ func (m *Model) appendShared(parts []snapshot.Section, ci int) []snapshot.Sectio
 	return append(parts, snapshot.Section{Name: sharedSection, Range: m.chunk(ci), F32: slices.Clone(m.Shared(ci))})
 }
 
-// restoreShared follows the parameters. The first checkpoint has no shared copy.
+// restoreShared restores the learners' shared copy from checkpoint sections, after the parameters have been restored.
+// The initial checkpoint (first) has no such copy, so the parameters are used.
 func (m *Model) restoreShared(first bool, parts []snapshot.Section) error {
 	if m.startShared(); first || !m.cfg.Shared {
 		return nil

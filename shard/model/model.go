@@ -1,8 +1,6 @@
-// Package model is a shard's part of a model: the newest versions of its parameters, the
-// optimizer state, and the pass over memory that takes a step. It reads what the ranks pushed
-// span by span through [Staged], and knows nothing of workers, decisions, the log or the time.
-//
-// Its API may change.
+// Package model holds one shard's part of a model: the latest versions of its parameters, the optimizer state, and the
+// pass over memory that performs a step. It reads the ranks' contributions span by span through [Staged], and knows
+// nothing of workers, decisions, the log or the time.
 package model
 
 import (
@@ -15,43 +13,44 @@ import (
 	"tributary/protocol"
 )
 
-// Config is what a model is made for. It is read only.
+// Config is the read-only configuration of a [Model].
 type Config struct {
 	protocol.Update
 	Layout   *layout.Layout
-	Chunks   layout.Range // that it holds
+	Chunks   layout.Range // the chunks that this shard holds
 	Seed     uint64
 	Ranks    int
-	Most     int           // contributions that a step may have, see [optim.Step.Share]
+	Most     int           // maximum number of contributions per step; see [optim.Step.Share]
 	Sums     bool          // steps need sums over all shards
-	Push     wire.Encoding // of what is staged
-	Versions int           // that are held at a time
-	Steps    int           // whose scalars are
-	Older    int           // versions before the newest that checkpoints contain
+	Push     wire.Encoding // encoding of staged contributions
+	Versions int           // number of parameter versions kept in memory
+	Steps    int           // number of steps whose scalars are kept
+	Older    int           // number of previous versions that a checkpoint includes
 	Alloc    func(n int) Memory
-	// Fragments, if above 1, take turns: a step updates every so many chunks.
+	// Fragments, if above 1, is the number of fragments that steps update in turn. Each step updates every Fragments-th
+	// chunk.
 	Fragments int
-	Shared    bool // it keeps the copy that learners have, see [Model.Shared]
+	Shared    bool // keep a separate copy of the parameters as learners know them; see [Model.Shared]
 }
 
-// Staged is what the ranks pushed for one step, as it came. Chunks are numbered in the
-// shard, ro is the number of a role in [Roles].
+// Staged gives access to the ranks' contributions to one step. Chunk indexes are relative to the shard, and ro is an
+// index into [Roles.List].
 type Staged interface {
-	// Read returns what a rank pushed for parameters lo to hi−1 of a chunk; nil if it names
-	// none of them. What came in fewer bits is decoded, into memory that belongs to the row.
-	// ok is false if the rank pushed no numbers for the chunk.
+	// Read returns rank's values for parameters lo to hi−1 of a chunk, or nil if a sparse contribution omits them.
+	// Compressed values are decoded into a scratch buffer with index row. ok is false if the rank pushed no values for
+	// the chunk.
 	Read(row, rank, chunk, ro, lo, hi int) (x []float32, ok bool)
-	// ReadHalf is Read where ranks push bfloat16.
+	// ReadHalf is like Read, but returns raw bfloat16 values, for jobs that push in that encoding.
 	ReadHalf(rank, chunk, ro, lo, hi int) []uint16
-	// Parts are the stretches, in global parameters, into which the borders of what the
-	// ranks name cut a chunk, without those that none names. Nil: each names all of it.
+	// Parts splits a chunk at the boundaries of all row-sparse contributions, and returns the global parameter ranges
+	// that some rank covers. It returns nil if all contributions are dense.
 	Parts(chunk int, rows []aggregate.Meta) []layout.Range
-	// Sum returns the sum of what the ranks pushed, for parameters lo to hi−1 of the shard;
-	// nil if their numbers are there one by one.
+	// Sum returns the accumulated fixed-point sum of the contributions for the shard's parameters lo to hi−1, or nil if
+	// contributions are kept individually.
 	Sum(ro, lo, hi int) []int64
 }
 
-// Model is the model of one shard. It is used by one goroutine.
+// Model holds the parameters and optimizer state of one shard. It must be used by only one goroutine.
 type Model struct {
 	cfg Config
 	Roles
@@ -63,7 +62,7 @@ type Model struct {
 	list      sums
 	rounded   rounded
 	shared    []float32
-	nonFinite int // parameter that the update being made turned non-finite; −1: none
+	nonFinite int // first parameter that the current update made non-finite, or −1
 }
 
 type scratch struct {
@@ -86,7 +85,8 @@ func New(cfg Config) *Model {
 	return m
 }
 
-// Start gives all of it the first values of the job: initial, if it is not nil.
+// Start initializes the parameters, the optimizer state and the aggregation state for a new job. The parameters come
+// from initial or, if it is nil, from the seed.
 func (m *Model) Start(initial []float32) {
 	m.initParams(m.cfg.Seed, initial)
 	m.initSlots(m.cfg.Seed)
@@ -94,7 +94,7 @@ func (m *Model) Start(initial []float32) {
 	m.startShared()
 }
 
-// Enter says that versions up to newest belong to a timeline.
+// Enter sets the model's timeline, and tags the stored versions up to newest with it for readers of shared memory.
 func (m *Model) Enter(timeline, newest uint64) {
 	m.timeline = timeline
 	for v := m.vers.floor; v <= newest; v++ {
@@ -102,26 +102,26 @@ func (m *Model) Enter(timeline, newest uint64) {
 	}
 }
 
-// Reset forgets all steps and versions.
+// Reset discards the scalars of all steps and invalidates all parameter versions.
 func (m *Model) Reset() {
 	clear(m.steps)
 	m.vers.clear()
 	m.rounded.forget()
 }
 
-// Range are the global parameters that it holds.
+// Range returns the range of global parameter indexes that the model holds.
 func (m *Model) Range() layout.Range { return layout.Range{Lo: m.lo, Hi: m.lo + m.n} }
 
-// chunk are the global parameters of a chunk.
+// chunk returns the global parameter range of the shard's chunk ci.
 func (m *Model) chunk(ci int) layout.Range { return m.lay.Chunk(m.first + ci) }
 
-// Has reports whether version v can be read while the newest is another.
+// Has reports whether parameter version v is still in memory, given that newest is the latest version.
 func (m *Model) Has(v, newest uint64) bool { return m.vers.has(v, newest) }
 
-// Params is version v of a chunk's parameters.
+// Params returns version v of the parameters of chunk ci, without copying them.
 func (m *Model) Params(ci int, v uint64) []float32 { return m.vers.part(v, m.chunk(ci)) }
 
-// Slot is slot i of the update rule for a chunk; nil if not every parameter has a value.
+// Slot returns optimizer state tensor i for chunk ci, or nil if that tensor does not have a value for every parameter.
 func (m *Model) Slot(i, ci int) []float32 {
 	if i >= len(m.slots) || m.slots[i].data == nil || m.slots[i].at != nil {
 		return nil
@@ -130,11 +130,12 @@ func (m *Model) Slot(i, ci int) []float32 {
 	return m.slots[i].data[r.Lo-m.lo : r.Hi-m.lo]
 }
 
-// Point returns what can be read beside the parameters, if anything can: the point of
-// evaluation, or what clients get.
+// Point returns which extra vector workers can pull besides the parameters: the evaluation parameters, or the reference
+// values that clients need. ok is false if the rule has neither.
 func (m *Model) Point() (p optim.Point, ok bool) { return m.point, m.eval >= 0 }
 
-// Reference says when that point changes, if it is a shadow that workers get; else it is nil.
+// Reference returns the update schedule of the shadow (a lagging copy of the parameters) if workers pull it as their
+// reference, and nil otherwise.
 func (m *Model) Reference() *optim.Shadowing {
 	if m.point != optim.Beside {
 		return nil
@@ -142,8 +143,9 @@ func (m *Model) Reference() *optim.Shadowing {
 	return m.spec.Shadow
 }
 
-// AppendPoint appends that of a chunk, whose newest version is v: a slot, but for buffers,
-// which only a reference has of its own.
+// AppendPoint appends chunk ci of the extra vector that [Model.Point] names to dst. The values come from the optimizer
+// state. Buffers come from the newest version v of the parameters, unless the vector is a reference with its own
+// buffers.
 func (m *Model) AppendPoint(dst []float32, ci int, v uint64) []float32 {
 	if m.Reference() != nil {
 		return append(dst, m.Slot(m.eval, ci)...)
@@ -158,31 +160,31 @@ func (m *Model) AppendPoint(dst []float32, ci int, v uint64) []float32 {
 	return dst
 }
 
-// Roles are what a rule asks of ranks.
+// Roles lists the kinds of tensor, such as gradients, that an update rule needs ranks to push.
 type Roles struct {
 	rule *optim.Spec
-	List []optim.Role // all that some step wants
+	List []optim.Role // every role that some step needs
 }
 
-// RolesOf are those of a rule.
+// RolesOf returns the roles that the update rule with the given spec needs.
 func RolesOf(spec *optim.Spec) Roles { return Roles{spec, spec.AllRoles()} }
 
-// PhaseOf is which phase of its update step t is.
+// PhaseOf returns the index of step t among the phases of its update.
 func (r *Roles) PhaseOf(t uint64) int { return int(t % uint64(len(r.rule.Phases))) }
 
-// UpdateOf is the number of the update, from 1, that step t is a phase of.
+// UpdateOf returns the number of the update that step t belongs to, counting from 1.
 func (r *Roles) UpdateOf(t uint64) uint64 { return t/uint64(len(r.rule.Phases)) + 1 }
 
-// Wants reports whether a contribution to step t carries role number ro.
+// Wants reports whether contributions to step t must include the role r.List[ro].
 func (r *Roles) Wants(t uint64, ro int) bool {
 	return slices.Contains(r.rule.Phases[r.PhaseOf(t)].Needs, r.List[ro]) ||
 		r.rule.Optional != nil && slices.Contains(r.rule.Optional(r.UpdateOf(t)), r.List[ro])
 }
 
-// Index is the number of a role, −1 if no step wants it.
+// Index returns the index of role in r.List, or −1 if no step needs it.
 func (r *Roles) Index(role optim.Role) int { return slices.Index(r.List, role) }
 
-// Lead is the number of the role that the contributions to step t are weighed by.
+// Lead returns the index of the role from which the aggregation weights of step t are computed.
 func (r *Roles) Lead(t uint64) int {
 	var wanted []optim.Role
 	for ro, role := range r.List {

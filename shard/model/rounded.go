@@ -2,36 +2,36 @@ package model
 
 import "tributary/comm/wire"
 
-// rounded are copies of the parameters as workers get them, in jobs that hand them out
-// in less than float32. Each version of a chunk is encoded once, for all its readers. A copy
-// lives as long as the version's own memory, because its sender may only borrow it.
+// rounded caches the encoded parameters in jobs whose pull encoding is smaller than float32, so that each version of a
+// chunk is encoded once for all readers. An entry lives as long as the version's own memory, because senders use it
+// without copying.
 type rounded struct {
-	tails [][][]byte // [version mod their number][chunk]
-	of    [][]uint64 // the version of each, and 1; 0: none
+	payloads [][][]byte // [version mod their number][chunk]
+	of       [][]uint64 // version of each entry, plus 1; 0 if it is empty
 }
 
-// Encoded returns version v of a chunk in fewer bits, and the first of its parameters that
-// those cannot carry: −1 if there is none.
-func (m *Model) Encoded(ci int, v uint64, e wire.Encoding) (tail []byte, bad int) {
+// Encoded returns version v of chunk ci in encoding e, and caches the result. bad is the index of the first parameter
+// that e cannot represent, or −1; it is always −1 for a cached result.
+func (m *Model) Encoded(ci int, v uint64, e wire.Encoding) (payload []byte, bad int) {
 	r := &m.rounded
-	if r.tails == nil {
+	if r.payloads == nil {
 		n := len(m.vers.ring)
-		r.tails, r.of = make([][][]byte, n), make([][]uint64, n)
+		r.payloads, r.of = make([][][]byte, n), make([][]uint64, n)
 		for i := range n {
-			r.tails[i], r.of[i] = make([][]byte, m.cfg.Chunks.Len()), make([]uint64, m.cfg.Chunks.Len())
+			r.payloads[i], r.of[i] = make([][]byte, m.cfg.Chunks.Len()), make([]uint64, m.cfg.Chunks.Len())
 		}
 	}
-	i := v % uint64(len(r.tails))
+	i := v % uint64(len(r.payloads))
 	if r.of[i][ci] == v+1 {
-		return r.tails[i][ci], -1
+		return r.payloads[i][ci], -1
 	}
 	x := m.Params(ci, v)
-	r.tails[i][ci], r.of[i][ci] = e.Append(r.tails[i][ci][:0], x, &wire.How{}), v+1
-	return r.tails[i][ci], e.FirstNonFinite(x)
+	r.payloads[i][ci], r.of[i][ci] = e.Append(r.payloads[i][ci][:0], x, &wire.How{}), v+1
+	return r.payloads[i][ci], e.FirstNonFinite(x)
 }
 
-// forget makes Encoded encode anew: after a rollback a version is another one, and the
-// only version of an asynchronous job changes in place.
+// forget invalidates the cache of encoded parameters. This is needed after a rollback, which reuses version numbers,
+// and after an asynchronous update, which changes the only version in place.
 func (r *rounded) forget() {
 	for i := range r.of {
 		clear(r.of[i])

@@ -5,18 +5,19 @@ import (
 	"tributary/optim"
 )
 
-// Step are the scalars of one step: computed once, logged, and the same on every shard.
+// Step holds the scalars of one step, such as the learning rate and the aggregation weights. They are computed once,
+// logged, and identical on every shard.
 type Step struct {
 	T     uint64         // index of the step; K.T is its update
-	Agg   aggregate.Step // whose contributions there are, and what they weigh
+	Agg   aggregate.Step // the contributing ranks and their weights
 	K     optim.Step
 	ready bool
-	lead  int // number of the role that contributions are weighed by
+	lead  int // index of the role from which the weights are computed
 
 	unusedBits []byte // see [Directives]
 }
 
-// Scalars are those of step t; nil before [Model.Begin].
+// Scalars returns the scalars of step t, or nil if [Model.Begin] has not prepared them.
 func (m *Model) Scalars(t uint64) *Step {
 	if sc := &m.steps[t%uint64(len(m.steps))]; sc.ready && sc.T == t {
 		return sc
@@ -24,13 +25,14 @@ func (m *Model) Scalars(t uint64) *Step {
 	return nil
 }
 
-// Begin readies the scalars of step t, a phase of update n, and fills them if every shard can
-// do so by itself. Where the aggregation is solved in one place, [Model.Solved] does.
+// Begin prepares and returns the scalars of step t, which is a phase of update n, from the metadata of its
+// contributions. If one shard must solve the aggregation for all, the scalars are incomplete until [Model.Solved] is
+// called.
 func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error) {
 	return m.BeginWith(t, n, contributions, Directives{})
 }
 
-// BeginWith is [Model.Begin] for a step about which the ranks gave directives. It copies them.
+// BeginWith is like [Model.Begin], but also applies the learning rates and unused tensors in d, which it copies.
 func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directives) (*Step, error) {
 	sc, before := &m.steps[t%uint64(len(m.steps))], &m.steps[(t+uint64(len(m.steps))-1)%uint64(len(m.steps))]
 	model := m.model
@@ -47,7 +49,7 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	k.Model = append(k.Model[:0], model...)
 	k.Next = append(k.Next[:0], model...)
 	sc.lead = m.Lead(t)
-	push := (n-1)*uint64(len(m.spec.Phases)) + uint64(phase) + 1 // every push is a step to the aggregation
+	push := (n-1)*uint64(len(m.spec.Phases)) + uint64(phase) + 1 // the aggregation counts every phase as a step
 	sc.Agg.Layout = m.lay
 	sc.Agg.Begin(m.agg.spec, m.cfg.Seed, push, contributions, m.agg.state)
 	if m.agg.spec.Streams() {
@@ -58,10 +60,11 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	return sc, nil
 }
 
-// Solve finds what the contributions weigh.
+// Solve runs the aggregation rule to compute the weight of each contribution in sc.
 func (m *Model) Solve(sc *Step) error { return aggregate.Solve(m.cfg.Agg, &sc.Agg) }
 
-// Solved fills what follows from the weights of the contributions.
+// Solved completes the scalars in sc once the aggregation weights are known: the loss, the number of examples and the
+// update rule's coefficients.
 func (m *Model) Solved(sc *Step) {
 	k := &sc.K
 	k.Loss, k.Examples = sc.Agg.Loss()
@@ -74,7 +77,8 @@ func (m *Model) Solved(sc *Step) {
 	m.prepare(0, sc)
 }
 
-// prepare lets the rule compute the scalars of a pass.
+// prepare lets the update rule compute its scalars for a pass. In a step without contributions, the rule's model-wide
+// state stays unchanged.
 func (m *Model) prepare(pass int, sc *Step) {
 	m.cfg.Rule.Prepare(pass, &sc.K)
 	if sc.Agg.Idle {
@@ -84,8 +88,8 @@ func (m *Model) prepare(pass int, sc *Step) {
 
 func (m *Model) passes(t uint64) []optim.Pass { return m.spec.Phases[m.PhaseOf(t)].Passes }
 
-// Keep makes the scalars of a step that was taken those that the next one follows, where
-// steps do not follow each other by number.
+// Keep stores the model-wide optimizer state that step sc produced as the input of the next step. Asynchronous jobs
+// need it, because their steps are not numbered consecutively.
 func (m *Model) Keep(sc *Step) {
 	m.model = append(m.model[:0], sc.K.Next...)
 	m.rounded.forget() // the only version has changed in place

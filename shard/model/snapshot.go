@@ -12,15 +12,16 @@ import (
 	"tributary/snapshot"
 )
 
-// AppendChunk appends copies of what a checkpoint of version v has of a chunk.
+// AppendChunk appends copies of chunk ci's parameters, optimizer state and aggregation state to parts, as sections of a
+// checkpoint at version v.
 func (m *Model) AppendChunk(parts []snapshot.Section, ci int, v uint64) []snapshot.Section {
 	r := m.chunk(ci)
 	add := func(name string, v uint64) {
 		parts = append(parts, snapshot.Section{Name: name, Range: r, F32: slices.Clone(m.vers.part(v, r))})
 	}
 	add("params", v)
-	// A job with staleness resumes from older versions too, and so does a rule
-	// that wants gradients at the previous parameters.
+	// A job with staleness also needs older versions to resume, as does a rule that takes gradients at the previous
+	// parameters.
 	for back := 1; back <= m.cfg.Older && uint64(back) <= v; back++ {
 		add(fmt.Sprintf("params-%d", back), v-uint64(back))
 	}
@@ -33,7 +34,8 @@ func (m *Model) AppendChunk(parts []snapshot.Section, ci int, v uint64) []snapsh
 	return parts
 }
 
-// AppendWhole appends what a checkpoint of version v has beside the chunks.
+// AppendWhole appends the per-model and per-tensor state of the optimizer and the aggregation rule to parts, as
+// sections of a checkpoint at version v.
 func (m *Model) AppendWhole(parts []snapshot.Section, v uint64) []snapshot.Section {
 	model := m.model
 	if v > 0 {
@@ -61,9 +63,8 @@ func (m *Model) AppendWhole(parts []snapshot.Section, v uint64) []snapshot.Secti
 	return parts
 }
 
-// NonFinite returns the first section with a number to which no update can put an end, but
-// for the parameters, which are looked at when they are made; and where it is. A checkpoint
-// with it is worth nothing.
+// NonFinite returns the name of the first section that contains a NaN or an infinity, and the value's index; at is −1
+// if there is none. It skips the parameters, which are checked during each update.
 func NonFinite(parts []snapshot.Section) (name string, at int) {
 	for i := range parts {
 		p := &parts[i]
@@ -81,14 +82,14 @@ func NonFinite(parts []snapshot.Section) (name string, at int) {
 	return "", -1
 }
 
-// Restore makes the model that of a checkpoint of version v. Sections may cover more than
-// this shard; all of what it needs must be there. Of the first one, which is not of a run,
-// what is missing begins as initial, the seed and the rule say.
+// Restore loads the model from the sections of a checkpoint at version v. The sections must cover the shard and may
+// cover more. The job's initial checkpoint (first) may omit optimizer and aggregation state, which then starts as the
+// rule specifies.
 func (m *Model) Restore(v uint64, first bool, initial []float32, parts []snapshot.Section) error {
 	m.initParams(m.cfg.Seed, initial)
 	for _, p := range parts {
 		if first && p.Name == "params" {
-			m.fill(m.vers.of(0), p) // where slots may begin
+			m.fill(m.vers.of(0), p) // some slots are initialized from the parameters
 		}
 	}
 	m.initSlots(m.cfg.Seed)
@@ -113,7 +114,7 @@ func (m *Model) Restore(v uint64, first bool, initial []float32, parts []snapsho
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		left := need[name]
 		if first && name != "params" && left == whole[name] {
-			continue // it begins as the rule says
+			continue // the section keeps the rule's initial values
 		}
 		if left != 0 {
 			return fmt.Errorf("section %q lacks %d values", name, left)
@@ -122,12 +123,12 @@ func (m *Model) Restore(v uint64, first bool, initial []float32, parts []snapsho
 	m.vers.rename(v)
 	m.restoreOlder(v, parts)
 	if h := uint64(m.spec.History()); v >= h && m.vers.floor > v-h {
-		return fmt.Errorf("section \"params-%d\" is not whole: the rule %s wants gradients there", v-m.vers.floor+1, m.spec.Name)
+		return fmt.Errorf("section \"params-%d\" is incomplete: the rule %s needs these previous parameters", v-m.vers.floor+1, m.spec.Name)
 	}
 	return m.restoreShared(first, parts)
 }
 
-// needs is how many values a checkpoint has to have of each section.
+// needs returns, by section name, the number of values that a checkpoint must provide for this shard.
 func (m *Model) needs() map[string]int {
 	need := map[string]int{"params": m.n}
 	for i, sl := range m.spec.Slots {
@@ -156,8 +157,8 @@ func (m *Model) needs() map[string]int {
 	return need
 }
 
-// restoreOlder fills the versions before v that a job with staleness still
-// hands out; what the cut lacks is gone.
+// restoreOlder restores the parameter versions before v that a job with staleness still serves. It stops at the first
+// version that the checkpoint lacks.
 func (m *Model) restoreOlder(v uint64, parts []snapshot.Section) {
 	m.vers.floor = v
 	for back := 1; back <= m.cfg.Older && uint64(back) <= v; back++ {
@@ -198,6 +199,6 @@ func (m *Model) restoreSlots(need map[string]int, p snapshot.Section) {
 	}
 }
 
-// Fill copies the part of p that lies in this shard into dst, a value for each of its
-// parameters, and returns its length.
+// Fill copies the values of section p that lie in this shard into dst, which has one element per parameter of the
+// shard. It returns the number of values copied.
 func (m *Model) Fill(dst []float32, p snapshot.Section) int { return m.fill(dst, p) }

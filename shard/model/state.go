@@ -8,23 +8,23 @@ import (
 	"tributary/snapshot"
 )
 
-// state is what steps change: the versions of the parameters, and the slots of
-// the update rule per element, tensor and model. Only updates and restoring write it.
+// state holds the parameter versions and the optimizer's per-element, per-tensor and per-model state (its slots). Only
+// updates and restores write it.
 type state struct {
 	lay   *layout.Layout
 	spec  *optim.Spec
-	first int         // chunk of the job with which it begins
+	first int         // job-wide index of the shard's first chunk
 	lo    int         // first global parameter
 	n     int         // parameters held
-	eval  int         // slot of the point of evaluation, or of what clients get beside the parameters; −1: none
-	point optim.Point // which of the two
+	eval  int         // index of the slot with the evaluation parameters or the clients' reference values, or −1
+	point optim.Point // which of the two that slot holds
 	vers  versions
 	slots []elements // of the rule, in Spec order
 	tens  []tensorState
-	model []float64 // model slots of a job start, then in the scalars of steps
+	model []float64 // per-model slots at the start; later values are in each step's scalars
 }
 
-// newState allocates the state of some chunks.
+// newState allocates the parameter versions and the optimizer state for the given chunks.
 func newState(l *layout.Layout, chunks layout.Range, spec *optim.Spec, versions int, alloc func(n int) Memory) state {
 	s := state{lay: l, spec: spec, first: chunks.Lo, lo: l.Chunk(chunks.Lo).Lo}
 	s.n = l.Chunk(chunks.Hi-1).Hi - s.lo
@@ -39,16 +39,15 @@ func newState(l *layout.Layout, chunks layout.Range, spec *optim.Spec, versions 
 	return s
 }
 
-// elements is one slot of the rule with a value per parameter. A slot that only
-// some tensors have takes memory for those alone: at[tensor] is then where the
-// tensor's part begins in data, or −1; a nil at means that every parameter of
-// the shard has a value, in order. The zero value is a slot without elements.
+// elements is an optimizer slot with one value per parameter. If only some tensors have the slot, at[tensor] is the
+// offset of the tensor's values in data, or −1. If at is nil, data covers every parameter of the shard in order. The
+// zero value is a slot without elements.
 type elements struct {
 	data []float32
 	at   []int
 }
 
-// makeSlots allocates the slots of the rule.
+// makeSlots allocates the update rule's per-element state.
 func (s *state) makeSlots() {
 	s.slots = make([]elements, len(s.spec.Slots))
 	for i := range s.slots {
@@ -73,13 +72,13 @@ func (s *state) makeSlots() {
 	}
 }
 
-// part is the range of t's parameters in this shard, empty if there are none.
+// part returns the global range of t's parameters in this shard; lo is at least hi if there are none.
 func (s *state) part(t *layout.Tensor) (lo, hi int) {
 	return max(t.Offset, s.lo), min(t.Offset+t.Len, s.lo+s.n)
 }
 
-// span are the values of slot i for parameters lo to hi−1 of a tensor; nil if
-// the tensor has none.
+// span returns the values of optimizer slot i for the global parameters lo to hi−1 of a tensor, or nil if the tensor
+// does not have that slot.
 func (s *state) span(i, tensor, lo, hi int) []float32 {
 	e := &s.slots[i]
 	switch {
@@ -95,7 +94,7 @@ func (s *state) span(i, tensor, lo, hi int) []float32 {
 	return e.data[at : at+hi-lo]
 }
 
-// copySlots appends copies of all slots of chunk ci, for a cut.
+// copySlots appends copies of chunk ci's per-element optimizer state to parts, as checkpoint sections.
 func (s *state) copySlots(parts []snapshot.Section, ci int) []snapshot.Section {
 	chunk := s.first + ci
 	r := s.lay.Chunk(chunk)
@@ -114,7 +113,7 @@ func (s *state) copySlots(parts []snapshot.Section, ci int) []snapshot.Section {
 	return parts
 }
 
-// fillSlot copies the part of p that slot i has here and returns its length.
+// fillSlot copies the values of section p that lie in this shard into optimizer slot i, and returns their number.
 func (s *state) fillSlot(i int, p snapshot.Section) (n int) {
 	e := &s.slots[i]
 	if e.at == nil {
@@ -152,7 +151,7 @@ func (s *state) initTensors() {
 	}
 }
 
-// initParams fills the parameters with their start: initial, if it is not nil.
+// initParams sets the initial parameters from initial or, if it is nil, from the seed.
 func (s *state) initParams(seed uint64, initial []float32) {
 	if initial == nil {
 		s.lay.InitParams(seed, layout.Range{Lo: s.lo, Hi: s.lo + s.n}, s.vers.of(0))
@@ -161,7 +160,8 @@ func (s *state) initParams(seed uint64, initial []float32) {
 	}
 }
 
-// initSlots fills the slots with their start, which may be the parameters.
+// initSlots sets all optimizer slots to their initial values. Some slots copy the parameters, so those must be set
+// first.
 func (s *state) initSlots(seed uint64) {
 	s.model = s.model[:0]
 	for i := range s.spec.Slots {
@@ -178,8 +178,8 @@ func (s *state) initSlots(seed uint64) {
 	}
 }
 
-// initSlot fills slot i of a tensor with its start; nil means that the tensor
-// has none.
+// initSlot sets optimizer slot i of a tensor to the initial values that sl specifies. sl is nil if the tensor does not
+// have the slot.
 func (s *state) initSlot(seed uint64, i, tensor int, sl *optim.Slot) {
 	ts := &s.tens[tensor]
 	lo, hi := s.part(ts.Info)
@@ -200,7 +200,7 @@ func (s *state) initSlot(seed uint64, i, tensor int, sl *optim.Slot) {
 	}
 }
 
-// fill copies the part of p that lies in this shard and returns its length.
+// fill copies the values of section p that lie in this shard into dst, and returns their number.
 func (s *state) fill(dst []float32, p snapshot.Section) int {
 	lo, hi := max(p.Lo, s.lo), min(p.Hi, s.lo+s.n)
 	if lo >= hi || len(p.F32) != p.Len() {
@@ -209,7 +209,7 @@ func (s *state) fill(dst []float32, p snapshot.Section) int {
 	return copy(dst[lo-s.lo:hi-s.lo], p.F32[lo-p.Lo:hi-p.Lo])
 }
 
-// tensorSection names the section of a tensor's slot.
+// tensorSection returns the name of the checkpoint section for a per-tensor optimizer slot.
 func (s *state) tensorSection(tensor, slot int) string {
 	return "tensor/" + s.tens[tensor].Info.Name + "/" + s.spec.Slots[slot].Name
 }

@@ -9,15 +9,15 @@ import (
 	"tributary/protocol"
 )
 
-// sums is the list being built of what blocks contribute to the reductions of a pass.
+// sums builds the list of per-block partial sums for the reductions of one pass.
 type sums struct {
 	all    []float64
-	block  [][]float64 // of the present block, by reduction
+	block  [][]float64 // the current block's values, by reduction
 	gather [][]float32
 }
 
-// PassSums returns what each block contributes to the reductions of pass n of the update
-// rule, in order.
+// PassSums runs pass n of the update rule over the shard, and returns each block's partial sums for the pass's
+// reductions, in block order.
 func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 	pass := &m.passes(sc.T)[n]
 	m.list.all = []float64{}
@@ -38,7 +38,7 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 				return
 			}
 			sp.Sums = m.list.block
-			sp.Gathered = m.list.cutGather(len(sp.W))
+			sp.Gathered = m.list.sliceGather(len(sp.W))
 			sp.Scratch = m.spanScratch(sp.At+t.Offset, len(sp.W))
 			m.cfg.Rule.Apply(n, &sc.K, sp)
 			m.list.keepGathered(pass, sp.At+t.Offset-b.Lo, len(sp.W))
@@ -47,8 +47,8 @@ func (m *Model) PassSums(in Staged, sc *Step, n int) []float64 {
 	return m.list.all
 }
 
-// RowSums is PassSums for pass n of the aggregation, in which blocks contribute as pass says.
-// It sees the contributions one by one, in the role that they are weighed by.
+// RowSums returns each block's partial sums for pass n of the aggregation rule, whose reductions pass describes. Unlike
+// [Model.PassSums], it reads each rank's contribution separately, in the role that determines the weights.
 func (m *Model) RowSums(in Staged, sc *Step, n int, pass *optim.Pass) []float64 {
 	l, c := &m.list, &m.agg
 	l.all = []float64{}
@@ -60,24 +60,24 @@ func (m *Model) RowSums(in Staged, sc *Step, n int, pass *optim.Pass) []float64 
 		for lo := b.Lo; lo < b.Hi && len(l.block) > 0 && sc.Agg.Complete(c.spec); lo += optim.SpanLen {
 			hi := min(lo+optim.SpanLen, b.Hi)
 			c.span.At, c.span.Rows, c.span.Out, c.span.Next = lo, m.rows(in, b.Lo/m.lay.ChunkLen-m.first, sc.lead, lo, hi, sc), nil, nil
-			c.span.Slots = c.cut(c.old, lo-m.lo, hi-m.lo)
+			c.span.Slots = c.slice(c.old, lo-m.lo, hi-m.lo)
 			aggregate.AddSums(m.cfg.Agg, n, &sc.Agg, &c.span, l.block[0])
 		}
 	})
 	return l.all
 }
 
-// BeginSums makes room for the sums of step t.
+// BeginSums allocates the per-tensor storage for the results of step t's reductions.
 func (m *Model) BeginSums(t uint64) {
 	for i := range m.tens {
 		m.tens[i].Reduced = make([][][]float64, len(m.passes(t)))
 	}
 }
 
-// Holds reports whether some of a tensor's parameters are here.
+// Holds reports whether the shard holds any of a tensor's parameters.
 func (m *Model) Holds(tensor int) bool { return m.tens[tensor].Info != nil }
 
-// Reduce takes the sums over all shards of pass n, and readies the next one.
+// Reduce stores the totals of pass n over all shards, and prepares the scalars of the next pass.
 func (m *Model) Reduce(sc *Step, n int, totals *optim.Totals) {
 	sc.K.Reduced[n] = totals.Model()
 	for i := range m.tens {
@@ -89,7 +89,8 @@ func (m *Model) Reduce(sc *Step, n int, totals *optim.Totals) {
 	m.prepare(n+1, sc)
 }
 
-// prepareTensors lets the rule compute what it needs per tensor for a pass.
+// prepareTensors lets the update rule compute its per-tensor values for a pass, for each trainable tensor that the step
+// uses.
 func (m *Model) prepareTensors(pass int, sc *Step) {
 	for i := range m.tens {
 		if ts := &m.tens[i]; ts.Info != nil && !ts.Info.Buffer && !sc.unused(i) {
@@ -98,7 +99,8 @@ func (m *Model) prepareTensors(pass int, sc *Step) {
 	}
 }
 
-// spanScratch is the room of a span that lasts from pass to pass.
+// spanScratch returns the update rule's scratch vectors for n parameters from index global on. Their contents persist
+// between the passes of a step.
 func (m *Model) spanScratch(global, n int) [][]float32 {
 	w := &m.work
 	if w.scratch == nil {
@@ -126,8 +128,8 @@ func (m *Model) scratchCount() int {
 	return most
 }
 
-// cutGather takes the first n elements of the gathered values' buffers.
-func (l *sums) cutGather(n int) [][]float32 {
+// sliceGather sets the length of each buffer for gathered values to n, and returns the buffers.
+func (l *sums) sliceGather(n int) [][]float32 {
 	for i, g := range l.gather {
 		if g != nil {
 			l.gather[i] = g[:n]
@@ -136,7 +138,7 @@ func (l *sums) cutGather(n int) [][]float32 {
 	return l.gather
 }
 
-// open makes room for one block's values at the end of the list.
+// open appends and initializes the partial sums of block b, and points l.block at them.
 func (l *sums) open(pass *optim.Pass, t *layout.Tensor, b layout.Block) {
 	l.block, l.gather = l.block[:0], l.gather[:0]
 	total := 0
@@ -144,7 +146,7 @@ func (l *sums) open(pass *optim.Pass, t *layout.Tensor, b layout.Block) {
 		total += pass.Reduce[i].PartialLen(t, b)
 	}
 	at := len(l.all)
-	// Grown once per block; the block's sums alias the new tail until the next one opens.
+	// The list grows once per block, and l.block aliases its end until the next block is opened.
 	l.all = append(slices.Grow(l.all, total), make([]float64, total)...)
 	for i := range pass.Reduce {
 		rd := &pass.Reduce[i]
@@ -161,7 +163,8 @@ func (l *sums) open(pass *optim.Pass, t *layout.Tensor, b layout.Block) {
 	}
 }
 
-// keepGathered copies n gathered values, which begin at an element of the block.
+// keepGathered copies n values from the gather buffers into the current block's part of the list, starting at element
+// at.
 func (l *sums) keepGathered(pass *optim.Pass, at, n int) {
 	for i := range pass.Reduce {
 		if pass.Reduce[i].Op == optim.Gather && len(l.block[i]) > 0 {

@@ -8,9 +8,8 @@ import (
 	"tributary/optim"
 )
 
-// Update runs the last (for most rules the only) pass of the rule over chunks lo
-// to hi−1, from version t to t+1. It returns the first parameter that became non-finite; −1
-// if none did.
+// Update runs the last (for most rules the only) pass of the update rule over chunks lo to hi−1, producing version
+// sc.T+1. It returns the index of the first parameter that became non-finite, or −1.
 func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 	m.nonFinite = -1
 	if sc.Agg.Idle {
@@ -53,8 +52,8 @@ func (m *Model) Update(in Staged, sc *Step, lo, hi int) int {
 	return m.nonFinite
 }
 
-// checkSpan remembers the first parameter that an update made non-finite, while
-// the span is still in the cache.
+// checkSpan records the first parameter that the update made non-finite. It runs while the span is still in the CPU
+// cache.
 func (m *Model) checkSpan(sp *optim.Span[float32]) {
 	if m.nonFinite >= 0 {
 		return
@@ -64,8 +63,8 @@ func (m *Model) checkSpan(sp *optim.Span[float32]) {
 	}
 }
 
-// eachSpan combines the contributions to the trained parameters of a chunk span by
-// span and calls f; final says that it is for the last time in the step.
+// eachSpan aggregates the contributions to the trainable parameters of chunk ci one span at a time, and calls f for
+// each span. final marks the step's last pass, which may update the aggregation state.
 func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int, b layout.Block, sp *optim.Span[float32])) {
 	w, t := &m.work, sc.T
 	w.blocks = m.lay.Blocks(w.blocks[:0], m.first+ci)
@@ -80,7 +79,7 @@ func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int,
 		if ts.Info.Buffer {
 			continue // see carry
 		}
-		if named != nil { // what nobody names stays as it is
+		if named != nil { // parameters that no sparse contribution covers stay unchanged
 			copy(dst[b.Lo-m.lo:b.Hi-m.lo], src[b.Lo-m.lo:b.Hi-m.lo])
 		}
 		for lo := b.Lo; lo < b.Hi; {
@@ -109,11 +108,11 @@ func (m *Model) eachSpan(in Staged, ci int, sc *Step, final bool, f func(bi int,
 	}
 }
 
-// parts are what [Staged.Parts] returns.
+// parts holds the parameter ranges that sparse contributions cover, as [Staged.Parts] returns them.
 type parts []layout.Range
 
-// next is the first stretch from lo on, cut to at most a span: empty and behind
-// end if there is none before it.
+// next returns the first covered range between lo and end, truncated to the length of a span. If there is none, the
+// returned start is at least end.
 func (p parts) next(lo, end int) (int, int) {
 	i, _ := slices.BinarySearchFunc(p, lo, func(r layout.Range, lo int) int { return r.Hi - lo - 1 })
 	if i == len(p) {

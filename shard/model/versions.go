@@ -7,15 +7,15 @@ import (
 	"tributary/layout"
 )
 
-// Memory is room for one version of the parameters. Where others read it there, Tag says
-// to them which one it holds; it may be nil.
+// Memory is the storage for one version of a shard's parameters. If other processes map it, Tag identifies the version
+// that it currently holds; otherwise Tag may be nil.
 type Memory struct {
 	Data []float32
 	Tag  *atomic.Uint64
 }
 
-// versions are the newest versions of a shard's parameters, each whole. Only
-// updates write them: version v+1 from version v, so that v stays readable.
+// versions is a ring of the latest complete versions of a shard's parameters. An update writes version v+1 into
+// separate memory, so that version v stays readable.
 type versions struct {
 	lo    int      // first global parameter
 	ring  []Memory // ring[v%len(ring)] holds version v
@@ -30,25 +30,25 @@ func newVersions(lo, n, count int, alloc func(n int) Memory) versions {
 	return x
 }
 
-// of is all of version v.
+// of returns all of the shard's parameters at version v.
 func (x *versions) of(v uint64) []float32 { return x.ring[v%uint64(len(x.ring))].Data }
 
-// part is version v of global parameters r.
+// part returns the global parameter range r at version v.
 func (x *versions) part(v uint64, r layout.Range) []float32 { return x.of(v)[r.Lo-x.lo : r.Hi-x.lo] }
 
-// has reports whether version v can be read while the newest is another.
+// has reports whether version v is still in the ring, given that newest is the latest version.
 func (x *versions) has(v, newest uint64) bool {
 	return v <= newest && v+uint64(len(x.ring)) > newest && v >= x.floor
 }
 
-// rename makes what was version 0 version v.
+// rename moves the memory of version 0 to the ring position of version v.
 func (x *versions) rename(v uint64) {
 	i := v % uint64(len(x.ring))
 	x.ring[0], x.ring[i] = x.ring[i], x.ring[0]
 }
 
-// write is [versions.of] for a caller that is going to write version v of a timeline there. Workers
-// that read an older one in that memory see by its tag that it is gone.
+// write returns the memory into which the caller will write version v of a timeline. It first updates the memory's tag,
+// so that workers still reading an older version there can detect the overwrite.
 func (x *versions) write(timeline, v uint64) []float32 {
 	x.claim(timeline, v)
 	return x.of(v)
@@ -57,11 +57,11 @@ func (x *versions) write(timeline, v uint64) []float32 {
 func (x *versions) claim(timeline, v uint64) {
 	m, tag := &x.ring[v%uint64(len(x.ring))], wire.VersionTag(timeline, v)
 	if m.Tag != nil && m.Tag.Load() != tag {
-		m.Tag.Swap(tag) // unlike Store it comes before what is written next, on all processors
+		m.Tag.Swap(tag) // unlike Store, Swap is ordered before later writes on all processors
 	}
 }
 
-// clear says that no memory has a version any more.
+// clear marks every buffer in the ring as holding no version.
 func (x *versions) clear() {
 	x.floor = 0
 	for _, m := range x.ring {

@@ -68,7 +68,8 @@ func (s *story) state(rank int, step uint64) {
 	s.t.Helper()
 	k := rank % len(s.shards)
 	b, m := stateOf(rank, step), s.shards[k].led.Ranks[rank]
-	s.send(k, wire.Header{Kind: wire.State, Job: testJob, Timeline: s.shards[k].led.Timeline, View: s.shards[k].led.View, Shard: uint32(k), Epoch: s.shards[k].cfg.Epoch,
+	s.send(k, wire.Header{Kind: wire.State, Job: testJob, Timeline: s.shards[k].led.Timeline, View: s.shards[k].led.View,
+		Shard: uint32(k), Epoch: s.shards[k].cfg.Epoch,
 		Rank: uint32(rank), Step: step, Worker: m.Worker, Incarnation: m.Incarnation, CRC: wire.Checksum(b)}, b)
 	s.settle()
 }
@@ -85,7 +86,7 @@ func (s *story) version() uint64 {
 
 // A cut taken on some number of shards goes on, on any other, with the bits of
 // the run that was never interrupted.
-func TestCutOntoOtherShards(t *testing.T) {
+func TestCheckpointOntoOtherShards(t *testing.T) {
 	for name, cfg := range cutJobs(t) {
 		t.Run(name, func(t *testing.T) {
 			whole := newStory(t, cfg, 3)
@@ -97,16 +98,16 @@ func TestCutOntoOtherShards(t *testing.T) {
 				for step := range uint64(5) { // beyond the cut at 4
 					first.withStates(step)
 				}
-				id := ledger.CutID{Timeline: 1, Step: 4}
+				id := ledger.CheckpointID{Timeline: 1, Step: 4}
 				if first.saved[id] != from {
 					t.Fatalf("%d of %d shards saved the cut at step 4", first.saved[id], from)
 				}
-				if _, early := first.cuts[ledger.CutID{Timeline: 1, Step: 5}]; early {
+				if _, early := first.checkpoints[ledger.CheckpointID{Timeline: 1, Step: 5}]; early {
 					t.Errorf("a cut at step 5 in a job with one every 2")
 				}
 				for _, to := range []int{1, 2, 7} {
 					second := newStory(t, cfg, to)
-					second.cuts, second.saved = map[ledger.CutID][]snapshot.Section{id: first.cuts[id]}, map[ledger.CutID]int{}
+					second.checkpoints, second.saved = map[ledger.CheckpointID][]snapshot.Section{id: first.checkpoints[id]}, map[ledger.CheckpointID]int{}
 					second.closed = 4
 					second.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 4, Epochs: second.epochs()})
 					if v := second.version(); v != 4 {
@@ -147,7 +148,7 @@ func (s *story) asks(v uint64) {
 
 // A snapshot is of one step although training goes on while it is taken, and
 // none of it is the shard's memory.
-func TestCutIsOfOneStep(t *testing.T) {
+func TestCheckpointIsOfOneStep(t *testing.T) {
 	cfg := sgdJob(t, 1, 8)
 	cfg.CutEvery, cfg.Staleness = 2, 2
 	s := newStory(t, cfg, 1)
@@ -160,15 +161,15 @@ func TestCutIsOfOneStep(t *testing.T) {
 				late = append(late, m)
 				continue
 			}
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 		}
 	}
-	id := ledger.CutID{Timeline: 1, Step: 2}
-	if len(s.cuts[id]) != 0 {
+	id := ledger.CheckpointID{Timeline: 1, Step: 2}
+	if len(s.checkpoints[id]) != 0 {
 		t.Fatal("the cut is complete without chunk 9")
 	}
 	for _, m := range late {
-		s.send(m.to, m.h, m.tail)
+		s.send(m.to, m.h, m.payload)
 	}
 	s.at(3)
 	x.step(s.contribute(0, 0))
@@ -181,7 +182,7 @@ func TestCutIsOfOneStep(t *testing.T) {
 	}
 	check := func() {
 		got := map[string][]float32{}
-		for _, p := range s.cuts[id] {
+		for _, p := range s.checkpoints[id] {
 			if p.F32 != nil {
 				got[p.Name] = append(got[p.Name], make([]float32, max(0, p.Hi-len(got[p.Name])))...)
 				copy(got[p.Name][p.Lo:p.Hi], p.F32)
@@ -204,9 +205,9 @@ func TestRestoreLacks(t *testing.T) {
 		for step := range uint64(4) {
 			first.withStates(step)
 		}
-		id := ledger.CutID{Timeline: 1, Step: 4}
+		id := ledger.CheckpointID{Timeline: 1, Step: 4}
 		names := map[string]bool{}
-		for _, p := range first.cuts[id] {
+		for _, p := range first.checkpoints[id] {
 			names[p.Name] = true
 		}
 		for lacking := range names {
@@ -214,10 +215,12 @@ func TestRestoreLacks(t *testing.T) {
 				continue // a job goes on without
 			}
 			second := newStory(t, cfg, 1)
-			second.cuts = map[ledger.CutID][]snapshot.Section{id: slices.DeleteFunc(slices.Clone(first.cuts[id]), func(p snapshot.Section) bool { return p.Name == lacking })}
+			second.checkpoints = map[ledger.CheckpointID][]snapshot.Section{id: slices.DeleteFunc(slices.Clone(first.checkpoints[id]),
+				func(p snapshot.Section) bool { return p.Name == lacking })}
 			second.coord = nil
 			second.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 4, Epochs: second.epochs()})
-			if len(second.coord) != 1 || second.coord[0].H.Kind != wire.Report || second.coord[0].H.Code != wire.ErrGone || !strings.Contains(second.coord[0].H.Text, lacking) {
+			if len(second.coord) != 1 || second.coord[0].H.Kind != wire.Report || second.coord[0].H.Code != wire.ErrGone ||
+				!strings.Contains(second.coord[0].H.Text, lacking) {
 				t.Errorf("%s: restored without %s: %+v", name, lacking, second.coord)
 				continue
 			}
@@ -244,14 +247,14 @@ func (s *story) heard(code wire.Code, text string) {
 }
 
 // A damaged cut makes the coordinator choose another.
-func TestCutFailed(t *testing.T) {
+func TestCheckpointFailed(t *testing.T) {
 	cfg := sgdJob(t, 1, 2)
 	s := newStory(t, cfg, 2)
 	s.coord = nil
 	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 2, Epochs: s.epochs()})
 	s.heard(wire.ErrGone, `section "params" lacks 40 values`)
 	s.coord = nil
-	s.do(1, s.shards[1].CutUnread(ledger.CutID{Timeline: 1, Step: 1}, true, errors.New("old news"), s.now))
+	s.do(1, s.shards[1].CheckpointNotLoaded(ledger.CheckpointID{Timeline: 1, Step: 1}, true, errors.New("old news"), s.now))
 	if len(s.coord) != 0 {
 		t.Errorf("heard of a cut that nobody needs: %+v", s.coord)
 	}
@@ -259,24 +262,24 @@ func TestCutFailed(t *testing.T) {
 
 // A cut that cannot be written is written again until there is room. The coordinator hears
 // why, and the shard takes no more steps than with a slow disk.
-func TestCutNotSaved(t *testing.T) {
+func TestCheckpointNotSaved(t *testing.T) {
 	cfg := sgdJob(t, 1, 10)
 	cfg.CutEvery = 2
 	s := newStory(t, cfg, 1)
 	sh := s.shards[0]
-	s.keepCuts = true
+	s.keepCheckpoints = true
 	for step := range uint64(3) {
 		s.step(step)
 	}
-	id := ledger.CutID{Timeline: 1, Step: 2}
-	if sh.cuts.writing == nil || sh.cuts.writing.Cut != id {
-		t.Fatalf("being written: %+v", sh.cuts.writing)
+	id := ledger.CheckpointID{Timeline: 1, Step: 2}
+	if sh.checkpoints.writing == nil || sh.checkpoints.writing.Cut != id {
+		t.Fatalf("being written: %+v", sh.checkpoints.writing)
 	}
 	tick := func() (again int) {
 		s.now += idleEvery
 		outs := slices.Clone(sh.Tick(s.now))
 		for _, o := range outs {
-			if o.Kind == SaveCut && o.Cut == id {
+			if o.Kind == SaveCheckpoint && o.Cut == id {
 				again++
 			}
 			if o.Kind == ToCoord {
@@ -287,7 +290,7 @@ func TestCutNotSaved(t *testing.T) {
 	}
 	for range 3 {
 		s.coord = nil
-		sh.CutNotSaved(id, errors.New("disk full"))
+		sh.CheckpointNotSaved(id, errors.New("disk full"))
 		n, from := 0, s.now
 		for ; n == 0 && s.now < from+time.Minute; n = tick() {
 		}
@@ -296,30 +299,30 @@ func TestCutNotSaved(t *testing.T) {
 		}
 		s.heard(wire.OK, "cannot save the checkpoint at step 2: disk full")
 	}
-	s.do(0, sh.CutSaved(id, s.now))
+	s.do(0, sh.CheckpointSaved(id, s.now))
 	s.coord = nil
 	tick()
 	s.heard(wire.OK, "")
-	if _, ok := sh.cuts.saving[id]; !ok {
+	if _, ok := sh.checkpoints.saving[id]; !ok {
 		t.Error("the coordinator is not told that the cut is saved")
 	}
 }
 
 // A cut that cannot be read now is read later. Meanwhile the coordinator hears
 // why the shard stands still.
-func TestAwayCut(t *testing.T) {
+func TestAwayCheckpoint(t *testing.T) {
 	cfg := sgdJob(t, 1, 4)
 	cfg.CutEvery = 2
 	s := newStory(t, cfg, 1)
 	s.step(0)
 	s.step(1)
-	id, sh := ledger.CutID{Timeline: 1, Step: 2}, s.shards[0]
+	id, sh := ledger.CheckpointID{Timeline: 1, Step: 2}, s.shards[0]
 	away := errors.New("no such folder")
 	begin := ledger.Decision{N: sh.led.N + 1, Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 2, Epochs: s.epochs()}
 	sh.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: testJob, Seq: begin.N}, begin.Encode(), func() {}), s.now)
 	loads := func(outs []Out) (n int) {
 		for _, o := range outs {
-			if o.Kind == LoadCut && o.Cut == id {
+			if o.Kind == LoadCheckpoint && o.Cut == id {
 				n++
 			}
 			if o.Kind == ToCoord {
@@ -334,7 +337,7 @@ func TestAwayCut(t *testing.T) {
 	s.heard(wire.ErrBusy, "")
 	s.now += idleEvery
 	for range 3 {
-		loads(sh.CutUnread(id, false, away, s.now))
+		loads(sh.CheckpointNotLoaded(id, false, away, s.now))
 		n, from := 0, s.now
 		for ; n == 0 && s.now < from+time.Minute; s.now += idleEvery / 10 {
 			n += loads(sh.Tick(s.now))
@@ -344,7 +347,7 @@ func TestAwayCut(t *testing.T) {
 		}
 		s.heard(wire.ErrBusy, "no such folder")
 	}
-	s.do(0, sh.CutLoaded(id, s.cuts[id], s.now))
+	s.do(0, sh.CheckpointLoaded(id, s.checkpoints[id], s.now))
 	if v := s.version(); sh.phase != running || v != 2 {
 		t.Errorf("at step %d after the cut was read", v)
 	}
@@ -356,21 +359,21 @@ func TestSlowDisk(t *testing.T) {
 	for name, cfg := range cutJobs(t) {
 		cfg.CutEvery, cfg.RankState, cfg.Steps = 2, false, 12
 		s := newStory(t, cfg, 1)
-		s.keepCuts = true
-		sh, writing := s.shards[0], []ledger.CutID{}
+		s.keepCheckpoints = true
+		sh, writing := s.shards[0], []ledger.CheckpointID{}
 		for step := range uint64(12) {
 			for s.version() < step { // the disk is done with a cut
-				next := ledger.CutID{Timeline: 1, Step: uint64(2 * (len(writing) + 1))}
-				if s.cuts[next] == nil || s.cuts[ledger.CutID{Timeline: 1, Step: next.Step + 2}] != nil {
+				next := ledger.CheckpointID{Timeline: 1, Step: uint64(2 * (len(writing) + 1))}
+				if s.checkpoints[next] == nil || s.checkpoints[ledger.CheckpointID{Timeline: 1, Step: next.Step + 2}] != nil {
 					t.Fatalf("%s: at step %d of %d it does not write the cut at step %d alone", name, s.version(), step, next.Step)
 				}
-				if under := len(sh.cuts.complete) + len(sh.cuts.pending); under > 1+max(0, cfg.Staleness) {
+				if under := len(sh.checkpoints.complete) + len(sh.checkpoints.pending); under > 1+max(0, cfg.Staleness) {
 					t.Errorf("%s: %d cuts wait at step %d", name, under, step)
 				}
 				s.tick(time.Second)
 				s.heard(wire.OK, "to write the checkpoint before the next one")
 				writing = append(writing, next)
-				s.do(0, sh.CutSaved(next, s.now))
+				s.do(0, sh.CheckpointSaved(next, s.now))
 				s.settle()
 			}
 			s.step(step)
@@ -390,8 +393,8 @@ func TestWildSlot(t *testing.T) {
 	s.shards[0].model.Slot(1, 0)[5] = float32(math.Inf(1)) // a second moment: the parameter stays as it is
 	s.step(1)
 	s.heard(wire.ErrHalted, `non-finite, in shard 0 at 5`)
-	if len(s.cuts) != 0 {
-		t.Errorf("saved %v", slices.Collect(maps.Keys(s.cuts)))
+	if len(s.checkpoints) != 0 {
+		t.Errorf("saved %v", slices.Collect(maps.Keys(s.checkpoints)))
 	}
 }
 
@@ -403,7 +406,7 @@ func TestOvertaken(t *testing.T) {
 	for step := range uint64(4) {
 		s.step(step)
 	}
-	s.decide(ledger.Decision{Kind: ledger.Cut, Timeline: 1, Step: 4})
+	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Timeline: 1, Step: 4})
 	s.coord = nil
 	s.tick(idleEvery)
 	for _, o := range s.coord {
@@ -419,10 +422,10 @@ func TestSavedIsRepeated(t *testing.T) {
 	cfg := sgdJob(t, 1, 4)
 	cfg.CutEvery = 2
 	s := newStory(t, cfg, 1)
-	s.keepCuts = true
+	s.keepCheckpoints = true
 	s.step(0)
 	s.step(1)
-	id := ledger.CutID{Timeline: 1, Step: 2}
+	id := ledger.CheckpointID{Timeline: 1, Step: 2}
 	saved := func() (n int) {
 		s.coord = nil
 		s.tick(idleEvery)
@@ -436,13 +439,13 @@ func TestSavedIsRepeated(t *testing.T) {
 	if saved() != 0 {
 		t.Error("reported before it is on disk")
 	}
-	s.do(0, s.shards[0].CutSaved(id, s.now))
+	s.do(0, s.shards[0].CheckpointSaved(id, s.now))
 	for range 2 {
 		if n := saved(); n != 1 {
 			t.Errorf("reported %d times in a while, want 1", n)
 		}
 	}
-	s.decide(ledger.Decision{Kind: ledger.Cut, Timeline: 1, Step: 2})
+	s.decide(ledger.Decision{Kind: ledger.Checkpoint, Timeline: 1, Step: 2})
 	if saved() != 0 {
 		t.Error("repeated after it was recorded")
 	}
@@ -450,7 +453,7 @@ func TestSavedIsRepeated(t *testing.T) {
 	s.step(3)
 	s.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 2, Epochs: s.epochs()})
 	s.coord = nil
-	s.do(0, s.shards[0].CutSaved(ledger.CutID{Timeline: 1, Step: 4}, s.now))
+	s.do(0, s.shards[0].CheckpointSaved(ledger.CheckpointID{Timeline: 1, Step: 4}, s.now))
 	s.tick(idleEvery)
 	for _, o := range s.coord {
 		if o.H.Kind == wire.Saved {
@@ -518,7 +521,7 @@ func TestHoldAndStop(t *testing.T) {
 		if v := s.version(); v != 2 {
 			t.Errorf("%s: at step %d after the stop", name, v)
 		}
-		if id := (ledger.CutID{Timeline: 1, Step: 2}); s.saved[id] != 3 {
+		if id := (ledger.CheckpointID{Timeline: 1, Step: 2}); s.saved[id] != 3 {
 			t.Errorf("%s: %d shards saved the cut of the stop", name, s.saved[id])
 		}
 		s.step(2)
@@ -652,16 +655,16 @@ func TestHoldDuringReduction(t *testing.T) {
 }
 
 // The last cut is taken at the end even without a period, and only once.
-func TestCutAtTheEnd(t *testing.T) {
+func TestCheckpointAtTheEnd(t *testing.T) {
 	for name, cfg := range cutJobs(t) {
 		cfg.CutEvery, cfg.RankState, cfg.Steps = 0, false, 2
 		s := newStory(t, cfg, 2)
 		s.step(0)
-		if len(s.cuts) != 0 {
+		if len(s.checkpoints) != 0 {
 			t.Errorf("%s: a cut at step 1", name)
 		}
 		s.step(1)
-		if id := (ledger.CutID{Timeline: 1, Step: 2}); s.saved[id] != 2 || len(s.cuts) != 1 {
+		if id := (ledger.CheckpointID{Timeline: 1, Step: 2}); s.saved[id] != 2 || len(s.checkpoints) != 1 {
 			t.Errorf("%s: saved %v", name, s.saved)
 		}
 	}
@@ -681,7 +684,7 @@ func TestAsyncBarrier(t *testing.T) {
 	if a := s.shards[0].closer.Counters()[1:]; a[0] != 2 || a[1] != 1 {
 		t.Errorf("applied %v after the barrier, want rank 0 to go on by itself", a)
 	}
-	if id := (ledger.CutID{Timeline: 1, Step: 1}); s.saved[id] != 2 {
+	if id := (ledger.CheckpointID{Timeline: 1, Step: 1}); s.saved[id] != 2 {
 		t.Errorf("saved %v", s.saved)
 	}
 	s.balanced()

@@ -147,7 +147,7 @@ func (s *story) shuffled(t *rapid.T, null map[[2]uint64]bool) {
 			if pick(10) > 0 { // else it comes again
 				flying = slices.Delete(flying, i, i+1)
 			}
-			s.send(m.to, m.h, m.tail)
+			s.send(m.to, m.h, m.payload)
 			s.settleIn(pick)
 		default:
 			if !slices.ContainsFunc(s.shards, func(sh *Shard) bool { return sh.log.Confirmed < sh.log.Next }) {
@@ -189,7 +189,8 @@ func TestRowOverThreeShards(t *testing.T) {
 			if a, b := sh.model.AppendWhole(nil, cfg.Steps), s.shards[0].model.AppendWhole(nil, cfg.Steps); fmt.Sprint(a) != fmt.Sprint(b) {
 				t.Errorf("%s: what belongs to tensors and model on shard %d is %v, on shard 0 %v", name, k, a, b)
 			}
-			if a, b := sh.model.Scalars(cfg.Steps-1).K, s.shards[0].model.Scalars(cfg.Steps-1).K; fmt.Sprint(a.Next, a.Reduced) != fmt.Sprint(b.Next, b.Reduced) {
+			if a, b := sh.model.Scalars(cfg.Steps-1).K, s.shards[0].model.Scalars(cfg.Steps-1).K; fmt.Sprint(a.Next,
+				a.Reduced) != fmt.Sprint(b.Next, b.Reduced) {
 				t.Errorf("%s: scalars on shard %d are %+v, on shard 0 %+v", name, k, a, b)
 			}
 		}
@@ -215,7 +216,7 @@ func TestAsync(t *testing.T) {
 			ms := s.messages(c)
 			ms = append(ms, ms[rapid.IntRange(0, len(ms)-1).Draw(t, "again")])
 			for _, i := range rapid.Permutation(indices(len(ms))).Draw(t, "order") {
-				s.send(ms[i].to, ms[i].h, ms[i].tail)
+				s.send(ms[i].to, ms[i].h, ms[i].payload)
 			}
 			next[r]++
 			x.step(c)

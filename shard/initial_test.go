@@ -25,7 +25,7 @@ func TestFirstCheckpoint(t *testing.T) {
 		s := New(cfg)
 		s.hear(ledger.Decision{N: 1, Kind: ledger.View, View: 1, Ranks: members(1)}, 0)
 		outs := s.hear(ledger.Decision{N: 2, Kind: ledger.Begin, Timeline: 1, Epochs: []uint64{3}}, 0)
-		if !slices.ContainsFunc(outs, func(o Out) bool { return o.Kind == LoadCut && o.Cut == ledger.CutID{} }) {
+		if !slices.ContainsFunc(outs, func(o Out) bool { return o.Kind == LoadCheckpoint && o.Cut == ledger.CheckpointID{} }) {
 			t.Fatalf("%s: it does not load the first checkpoint", rule)
 		}
 		ask := wire.Header{Kind: wire.Pull, Job: testJob, Worker: "w0", Timeline: 1, Epoch: 3}
@@ -37,7 +37,7 @@ func TestFirstCheckpoint(t *testing.T) {
 		if rule == "adamw" { // the first slot comes with it, the second does not
 			parts = slices.Insert(parts, 0, snapshot.Section{Name: "slot/" + first.Name, Range: all, F32: given})
 		}
-		outs = s.CutLoaded(ledger.CutID{}, parts, 0)
+		outs = s.CheckpointLoaded(ledger.CheckpointID{}, parts, 0)
 		if !slices.ContainsFunc(outs, func(o Out) bool { return o.Kind == ToWorker && o.H.Kind == wire.Params && o.H.Step == 0 }) {
 			t.Errorf("%s: the early pull is not answered: %+v", rule, outs)
 		}
@@ -64,7 +64,7 @@ func TestFirstCheckpoint(t *testing.T) {
 		}
 		// What lacks parameters is damaged.
 		s.hear(ledger.Decision{N: 3, Kind: ledger.Begin, Timeline: 2, Epochs: []uint64{3}}, 0)
-		outs = s.CutLoaded(ledger.CutID{}, parts[:0], 0)
+		outs = s.CheckpointLoaded(ledger.CheckpointID{}, parts[:0], 0)
 		if !slices.ContainsFunc(outs, func(o Out) bool { return o.Kind == ToCoord && o.H.Code == wire.ErrGone }) {
 			t.Errorf("%s: it begins without parameters", rule)
 		}

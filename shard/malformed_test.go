@@ -20,7 +20,7 @@ import (
 
 // Whatever arrives, in whatever order, nothing panics, all memory comes back,
 // and what is handed out is finite.
-func TestRubbish(t *testing.T) {
+func TestMalformedMessages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := sgdJob(t, 2, 3)
 		cfg.CutEvery, cfg.RankState, cfg.NullBad = 1, rapid.Bool().Draw(t, "states"), rapid.Bool().Draw(t, "null")
@@ -35,8 +35,8 @@ func TestRubbish(t *testing.T) {
 		s.auto = false
 		for range rapid.IntRange(20, 150).Draw(t, "messages") {
 			k := rapid.IntRange(0, 1).Draw(t, "to")
-			h, tail := rubbish(t, s, k)
-			s.send(k, h, tail)
+			h, payload := rubbish(t, s, k)
+			s.send(k, h, payload)
 			if rapid.Bool().Draw(t, "settle") {
 				s.settle()
 			}
@@ -108,12 +108,12 @@ func rubbishRuns(t *rapid.T, x []float32) ([]byte, int) {
 		runs = append(runs, wire.Run{Lo: lo, Hi: hi})
 		lo = hi + rapid.IntRange(1, 5).Draw(t, "gap")
 	}
-	tail, n := wire.AppendRuns(nil, runs, x)
+	payload, n := wire.AppendRuns(nil, runs, x)
 	if rapid.IntRange(0, 10).Draw(t, "wild run") == 0 {
-		at := rapid.IntRange(0, len(tail)/4-1).Draw(t, "at") * 4
-		binary.LittleEndian.PutUint32(tail[at:], rapid.SampledFrom([]uint32{0, 1, 7, 8, 9, 1 << 31, math.MaxUint32}).Draw(t, "number"))
+		at := rapid.IntRange(0, len(payload)/4-1).Draw(t, "at") * 4
+		binary.LittleEndian.PutUint32(payload[at:], rapid.SampledFrom([]uint32{0, 1, 7, 8, 9, 1 << 31, math.MaxUint32}).Draw(t, "number"))
 	}
-	return tail, n
+	return payload, n
 }
 
 // rubbish is a message that is right in most fields and wild in some.
@@ -141,34 +141,38 @@ func rubbish(t *rapid.T, s *story, k int) (wire.Header, []byte) {
 		kind = wire.Kind(rapid.IntRange(1, int(wire.NumKinds)).Draw(t, "kind"))
 	}
 	h := wire.Header{Kind: kind, Job: testJob, Worker: m.Worker, Incarnation: near("inc", m.Incarnation),
-		Timeline: near("timeline", sh.led.Timeline), View: near("view", sh.led.View), Shard: uint32(near("shard", uint64(k))), Epoch: near("epoch", sh.cfg.Epoch),
-		Rank: uint32(near("rank", uint64(rank))), Step: near("step", step), Phase: uint8(near("phase", uint64(sh.in.PhaseOf(step)))), Pass: uint8(near("pass", uint64(sumsOf(sh).stage))),
-		Pulled: near("pulled", step), Role: role.Role(near("role", uint64(rapid.SampledFrom(roles).Draw(t, "role")))), Chunk: uint32(near("chunk", uint64(ci))), Chunks: 10,
-		Point: optim.Point(near("point", uint64(rapid.IntRange(0, 1).Draw(t, "point")))), Count: uint32(near("count", uint64(n))), Examples: 1, Hi: near("hi", 0), Seq: near("seq", sh.led.N+1)}
+		Timeline: near("timeline", sh.led.Timeline), View: near("view", sh.led.View), Shard: uint32(near("shard", uint64(k))),
+		Epoch: near("epoch", sh.cfg.Epoch),
+		Rank:  uint32(near("rank", uint64(rank))), Step: near("step", step), Phase: uint8(near("phase", uint64(sh.in.PhaseOf(step)))),
+		Pass:   uint8(near("pass", uint64(sumsOf(sh).stage))),
+		Pulled: near("pulled", step), Role: role.Role(near("role", uint64(rapid.SampledFrom(roles).Draw(t, "role")))),
+		Chunk: uint32(near("chunk", uint64(ci))), Chunks: 10,
+		Point: optim.Point(near("point", uint64(rapid.IntRange(0, 1).Draw(t, "point")))), Count: uint32(near("count", uint64(n))),
+		Examples: 1, Hi: near("hi", 0), Seq: near("seq", sh.led.N+1)}
 	wild := float32(1)
 	if rapid.IntRange(0, 20).Draw(t, "not finite") == 0 {
 		wild = rapid.SampledFrom([]float32{float32(math.NaN()), float32(math.Inf(1))}).Draw(t, "wild")
 	}
 	x := rapid.SliceOfN(rapid.SampledFrom([]float32{0, 1, -2, 3, 4, 5, 6, 7, math.MaxFloat32, wild}), n, n).Draw(t, "tail")
-	tail := wire.Bytes32(x)
+	payload := wire.Bytes32(x)
 	switch {
 	case rapid.IntRange(0, 8).Draw(t, "null") == 0:
-		h.Encoding, h.Examples, tail = wire.Null, float64(near("weight of nothing", 0)), nil
+		h.Encoding, h.Examples, payload = wire.Null, float64(near("weight of nothing", 0)), nil
 	case h.Role == role.Residual:
 	case sh.cfg.Push != wire.F32:
-		h.Encoding, tail = sh.cfg.Push, slices.Clone(protocol.AppendPush(nil, s.cfg.Layout, ci, sh.cfg.Push, x, &wire.How{Keep: 0.3}))
+		h.Encoding, payload = sh.cfg.Push, slices.Clone(protocol.AppendPush(nil, s.cfg.Layout, ci, sh.cfg.Push, x, &wire.How{Keep: 0.3}))
 		if rapid.IntRange(0, 10).Draw(t, "wild tail") == 0 {
-			tail[rapid.IntRange(0, len(tail)-1).Draw(t, "byte")] ^= 0xff
+			payload[rapid.IntRange(0, len(payload)-1).Draw(t, "byte")] ^= 0xff
 		}
 	case sh.spec.Runs && rapid.Bool().Draw(t, "sparse"):
 		var count int
-		tail, count = rubbishRuns(t, x)
+		payload, count = rubbishRuns(t, x)
 		h.Encoding, h.Count = wire.Rows, uint32(near("numbers", uint64(count)))
 	}
 	h.Encoding = wire.Encoding(near("encoding", uint64(h.Encoding)))
 	switch h.Kind {
 	case wire.News:
-		tail = rubbishDecision(t, s, sh).Encode()
+		payload = rubbishDecision(t, s, sh).Encode()
 		h.Seq = sh.led.N + 1
 	case wire.Partial:
 		h.Shard, h.Epoch = uint32(near("from", uint64(1-k))), near("its epoch", uint64(testEpoch+1-k))
@@ -182,20 +186,21 @@ func rubbish(t *rapid.T, s *story, k int) (wire.Header, []byte) {
 				n = s.cfg.Agg.Spec().SolutionLen(sumsOf(sh).of.n)
 			}
 			h.Rank, h.Count, h.At = uint32(near("to", uint64(k))), uint32(near("count", uint64(n))), near("piece", 0)
-			tail = wire.Bytes64(make([]float64, min(h.Count, 1<<12)))
+			payload = wire.Bytes64(make([]float64, min(h.Count, 1<<12)))
 		}
 	}
 	if rapid.IntRange(0, 60).Draw(t, "cut") == 0 {
-		tail = tail[:rapid.IntRange(0, len(tail)).Draw(t, "length")]
+		payload = payload[:rapid.IntRange(0, len(payload)).Draw(t, "length")]
 	}
-	tail = slices.Clone(tail)
-	h.CRC = uint32(near("crc", uint64(wire.Checksum(tail))))
-	return h, tail
+	payload = slices.Clone(payload)
+	h.CRC = uint32(near("crc", uint64(wire.Checksum(payload))))
+	return h, payload
 }
 
 func rubbishDecision(t *rapid.T, s *story, sh *Shard) *ledger.Decision {
 	d := &ledger.Decision{N: sh.led.N + 1, Timeline: sh.led.Timeline, Step: uint64(rapid.IntRange(0, 5).Draw(t, "step")), View: sh.led.View + 1,
-		Kind: rapid.SampledFrom([]ledger.Kind{ledger.Begin, ledger.View, ledger.Open, ledger.Void, ledger.Close, ledger.Cut, ledger.Stop, ledger.Finish, ledger.Halt, "other"}).Draw(t, "decision")}
+		Kind: rapid.SampledFrom([]ledger.Kind{ledger.Begin, ledger.View, ledger.Open, ledger.Abort, ledger.Close,
+			ledger.Checkpoint, ledger.Stop, ledger.Finish, ledger.Halt, "other"}).Draw(t, "decision")}
 	if d.Kind == ledger.Begin {
 		d.Timeline, d.Epochs = sh.led.Timeline+1, s.epochs()
 		if rapid.Bool().Draw(t, "from a cut") {
