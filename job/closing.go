@@ -35,7 +35,7 @@ func (c *Closing) isSet() bool { return c.Impatient() || c.Grace != 0 || c.Sprea
 // Chooses reports whether the set of contributions in a step can depend on which workers finish first. It is false if a
 // step waits for all invited ranks.
 func (s *Spec) Chooses() bool {
-	return s.Closing.Impatient() || s.IsFederated() && s.Places() > s.Federated.Trained()
+	return s.Closing.Impatient() || s.Places() > s.Federated.Trained()
 }
 
 // Places returns the number of clients that a round invites. It exceeds [Federated.Trained] if the job invites extra
@@ -54,11 +54,8 @@ func (s *Spec) Draws() bool {
 // StragglerPolicy returns s.Closing in the form that package round takes.
 func (s *Spec) StragglerPolicy() round.Patience {
 	c := &s.Closing
-	p := round.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread, Late: c.Late == LateCounts, MaxLag: c.MaxLag}
-	if s.IsFederated() {
-		p.Enough = s.Federated.Trained()
-	}
-	return p
+	return round.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread,
+		Late: c.Late == LateCounts, MaxLag: c.MaxLag, Enough: s.Federated.Trained()}
 }
 
 // Cohorts returns the sampler that selects the clients invited to each round of a federated job.
@@ -67,7 +64,7 @@ func (s *Spec) Cohorts() round.Cohorts {
 }
 
 func (s *Spec) checkClosing(c *checker, rule *optim.Spec) {
-	x, all, unit, federated := &s.Closing, s.RankCount(), "ranks", s.IsFederated()
+	x, all, unit, federated := &s.Closing, s.RankCount(), "ranks", s.Kind() == KindFederated
 	if federated {
 		all, unit = s.Federated.Trained(), "clients that a round counts"
 	}

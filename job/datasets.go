@@ -19,6 +19,8 @@ func (t dataTraits) Takes(field string) bool {
 	return field == "path" && t.NeedsPath || slices.Contains(t.Fields, field)
 }
 
+// dataSets describes the data sets of package dataset. That package reads files, so this one does not import it; a test
+// keeps the two lists equal.
 var dataSets = []dataTraits{
 	{Name: "digits"},
 	{Name: "mnist", Fields: []string{"path"}},

@@ -17,7 +17,7 @@ type Aggregate = aggregate.Config
 // Deprecated: use [Spec.Numerics].
 const Numerics = numerics
 
-// Objective is what the clients of a federated job do in a round.
+// Objective returns the local training algorithm of a federated job's clients.
 //
 // Deprecated: use [Spec.LocalWork]. The job's objective is [Spec.Loss].
 func (s *Spec) Objective() (fedopt.LocalWork, error) { return s.LocalWork() }

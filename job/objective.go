@@ -88,7 +88,7 @@ func (s *Spec) KeepsStates() bool {
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
 	}
-	return s.RankState || s.HasWorld() && !s.IsFederated() || s.KeepsClients() || s.remembers()
+	return s.RankState || s.HasWorld() && s.Kind() != KindFederated || s.KeepsClients() || s.remembers()
 }
 
 // remembers reports whether the objective, with the job's hyper-parameters, keeps values for each rank between steps.

@@ -55,7 +55,7 @@ func (s *Spec) checkWorld(c *checker, rule optim.Rule[float32], allowed bool) {
 	c.between("world.games", w.Games, 1, world.MaxCount)
 	c.between("world.steps", w.Steps, 1, world.MaxCount)
 	c.between("world.replay", w.Replay, 0, world.MaxCount)
-	federated := s.IsFederated()
+	federated := s.Kind() == KindFederated
 	if !federated {
 		c.between("world.epochs", w.Epochs, 1, maxBatch)
 	}

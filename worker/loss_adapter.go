@@ -346,7 +346,8 @@ func (c *lossAdapter) eachOwnTensor(s *train.Scored, f func(i, rows int, x slot)
 		if len(t.Shape) > 0 {
 			rows = t.Shape[0]
 		}
-		f(len(c.copies)+i, rows, slot{subslice(s.Own, lo, t.Len), subslice(s.ByOwn, lo, t.Len), subslice(s.OwnAlong, lo, t.Len), subslice(s.ByOwnAlong, lo, t.Len), t.Buffer})
+		f(len(c.copies)+i, rows, slot{subslice(s.Own, lo, t.Len), subslice(s.ByOwn, lo, t.Len),
+			subslice(s.OwnAlong, lo, t.Len), subslice(s.ByOwnAlong, lo, t.Len), t.Buffer})
 		lo += t.Len
 	}
 }

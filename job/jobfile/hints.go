@@ -52,7 +52,7 @@ func asWritten(n *yaml.Node) string {
 	return strconv.Quote(n.Value)
 }
 
-// asSection returns the hint for a user who gave the single value n where the section at path belongs.
+// asSection returns the hint for a file that has the single value n where the section at path belongs.
 func asSection(n *yaml.Node, t reflect.Type, path string) string {
 	if path == "" || n.Kind != yaml.ScalarNode {
 		return ""
@@ -68,7 +68,7 @@ func asSection(n *yaml.Node, t reflect.Type, path string) string {
 	return ": its fields are " + strings.Join(names, ", ")
 }
 
-// asList returns the hint for a user who gave a single value, such as 64, "64, 64" or (64, 64), where a list belongs.
+// asList returns the hint for a file that has a single value, such as 64, "64, 64" or (64, 64), where a list belongs.
 func asList(n *yaml.Node, t reflect.Type, path string) string {
 	if n.Kind != yaml.ScalarNode || len(n.Value) > maxProposed {
 		return ""

@@ -131,7 +131,8 @@ func byRounds(s *job.Spec) {
 }
 
 // defaultFederated holds the defaults of the section federated.
-var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, MinTrainNodes: 2, Invite: 1, MinEvaluateNodes: 2, MinAvailableNodes: 2, MaxDelta: 1e3, MaxExamples: 1 << 20,
+var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, MinTrainNodes: 2, Invite: 1, MinEvaluateNodes: 2,
+	MinAvailableNodes: 2, MaxDelta: 1e3, MaxExamples: 1 << 20,
 	Partition: job.Partition{Kind: "iid", Alpha: 0.5, Classes: 2, Shard: 20, MinSize: 1},
 	Local:     job.Local{Epochs: 1, Batch: 10, LR: 0.05, Loss: job.LossOfSteps}}
 
@@ -140,7 +141,8 @@ var DefaultSearch = search.Config{Trials: 40, By: "config", Parallel: 4, Minimis
 
 // defaultDecentralized holds the defaults of the section decentralized.
 var defaultDecentralized = func() job.Decentralized {
-	d := job.Decentralized{Topology: "ring", Nodes: 16, Edges: 0.3, Rounds: 300, Partition: defaultFederated.Partition, Local: job.Local{Epochs: 1, Batch: 16, Loss: job.LossOfSteps}}
+	d := job.Decentralized{Topology: "ring", Nodes: 16, Edges: 0.3, Rounds: 300,
+		Partition: defaultFederated.Partition, Local: job.Local{Epochs: 1, Batch: 16, Loss: job.LossOfSteps}}
 	setRule(&d, fedopt.NetworkRules[0])
 	return d
 }()

@@ -1,0 +1,14 @@
+package job
+
+import (
+	"slices"
+	"testing"
+
+	"tributary/dataset"
+)
+
+func TestEveryDataSetIsDescribed(t *testing.T) {
+	if got := dataNames(); !slices.Equal(got, dataset.Names) {
+		t.Errorf("jobs know the data sets %v, package dataset has %v", got, dataset.Names)
+	}
+}
