@@ -220,14 +220,22 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// Packages are for users, which docs/compatibility.md says, or say that they may change.
+// Every package that another module can import stays compatible. No package comment may say otherwise, and
+// docs/compatibility.md names the release and the exceptions that .ci/api uses.
 func TestPublicPackages(t *testing.T) {
-	public := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?m)^\\| \\[`([a-z/]+)`\\]").FindAllStringSubmatch(read(t, "compatibility.md"), -1) {
-		public[m[1]] = true
+	m := regexp.MustCompile(`(?s)\nrelease=(\w+)\n.*\nprivate='([^']+)'`).FindStringSubmatch(read(t, "../.ci/api"))
+	if m == nil {
+		t.Fatal(".ci/api does not set release and private")
 	}
-	comments := map[string]string{}
+	mustHave(t, "compatibility.md", "compatible with commit "+m[1])
+	private := regexp.MustCompile(`^(` + m[2] + `)$|(^|/)internal(/|$)`)
 	for path := range imports(t) {
+		if private.MatchString(path) {
+			if top, _, _ := strings.Cut(path, "/"); !strings.Contains(path, "internal") && !strings.Contains(read(t, "compatibility.md"), "`"+top+"`") {
+				mustHave(t, "compatibility.md", "`"+path+"`")
+			}
+			continue
+		}
 		names, err := filepath.Glob("../" + path + "/*.go")
 		if err != nil {
 			t.Fatal(err)
@@ -237,18 +245,23 @@ func TestPublicPackages(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if f.Name.Name != "main" && !strings.HasSuffix(name, "_test.go") && !strings.Contains(path, "internal") {
-				comments[path] += f.Doc.Text()
+			if strings.Contains(strings.Join(strings.Fields(f.Doc.Text()), " "), "API may change") {
+				t.Errorf("%s says that its API may change, but the package stays compatible with %s", name, m[1])
 			}
 		}
 	}
-	for path, text := range comments {
-		if public[path] == strings.Contains(text, "API may change") {
-			t.Errorf("package %s: either its comment says \"Its API may change.\", or docs/compatibility.md lists it among those for users", path)
+}
+
+// The manual stays short. The generated reference and the protocol do not count.
+func TestManualLength(t *testing.T) {
+	const limit = 2600
+	lines := 0
+	for page, text := range pages(t) {
+		if page == "../README.md" || !strings.Contains(page, "/") && page != "protocol.md" {
+			lines += strings.Count(text, "\n")
 		}
-		delete(public, path)
 	}
-	for path := range public {
-		t.Errorf("docs/compatibility.md lists %s, which is no package", path)
+	if lines < 1000 || lines > limit {
+		t.Errorf("the manual has %d lines, want 1000 to %d", lines, limit)
 	}
 }
