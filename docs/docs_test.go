@@ -157,7 +157,7 @@ func TestKeys(t *testing.T) {
 }
 
 func TestEndpoints(t *testing.T) {
-	found := regexp.MustCompile(`\{"(\w+)", n\.\w+\}`).FindAllStringSubmatch(read(t, "../cluster/control.go"), -1)
+	found := regexp.MustCompile(`\{"(\w+)", n\.\w+\}`).FindAllStringSubmatch(read(t, "../cluster/node/control.go"), -1)
 	if len(found) < 4 {
 		t.Fatalf("found the endpoints %q", found)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"tributary/cluster"
 	"tributary/cluster/metrics"
+	"tributary/cluster/node"
 	"tributary/watch"
 )
 
@@ -27,10 +27,10 @@ const (
 	ranksNamed = 64
 )
 
-// Source is what metrics are read from; a *[cluster.Node] is one.
+// Source is what metrics are read from; a *[node.Node] is one.
 type Source interface {
-	Parts(context.Context) []cluster.Part
-	Traffic() cluster.Traffic
+	Parts(context.Context) []node.Part
+	Traffic() node.Traffic
 }
 
 // Handler answers scrapes with the metrics of what source returns; nil stands for a node
@@ -101,7 +101,7 @@ func (s *sink) labels(m *Metric, more []string) []string {
 	return append([]string{s.job}, more...)
 }
 
-func (s *sink) part(p *cluster.Part) {
+func (s *sink) part(p *node.Part) {
 	if len(p.Shards) > 0 {
 		s.shards(p.Shards)
 		s.times(checkpointWrite, &p.Writes)
@@ -157,7 +157,7 @@ func (s *sink) status(j *watch.Status) {
 
 // shards adds up what this node's shards counted. A rank is late at all of them at once:
 // of their times the longest counts.
-func (s *sink) shards(all []cluster.ShardStats) {
+func (s *sink) shards(all []node.ShardStats) {
 	var taken, known, refused uint64
 	var late []float64
 	for _, x := range all {

@@ -1,0 +1,68 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/host"
+)
+
+// An audit wakes a job that has ended, so that its servers compare their files and replace lost copies. A server audits all
+// such jobs soon after it has started, when another server is gone, and once a day. Every hour it lists their folders,
+// which starts an audit only if a file has come or gone.
+const (
+	auditAfter   = time.Second
+	auditEvery   = 24 * time.Hour
+	relistEvery  = time.Hour
+	auditsAtOnce = 32
+)
+
+// auditEnded audits the jobs that have ended whenever that is due, until ctx ends.
+func (n *Node) auditEnded(ctx context.Context) {
+	audit, relist := time.NewTimer(auditAfter), time.NewTicker(relistEvery)
+	defer audit.Stop()
+	defer relist.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-relist.C:
+			for _, d := range n.hosts() {
+				d.saved()
+			}
+			continue
+		case <-audit.C:
+		case <-n.peerGone:
+		}
+		var running []*hostDriver
+		for _, d := range n.hosts() {
+			for len(running) >= auditsAtOnce && admin.Pause(ctx, 100*time.Millisecond) {
+				running = slices.DeleteFunc(running, func(d *hostDriver) bool { return !d.auditing() })
+			}
+			if d.call((*host.Host).Audit); d.auditing() {
+				running = append(running, d)
+			}
+		}
+		audit.Reset(auditEvery)
+	}
+}
+
+func (d *hostDriver) auditing() (busy bool) {
+	d.look(func(h *host.Host) { busy = h.Auditing() })
+	return busy && d.ctx.Err() == nil
+}
+
+// hosts are those of all jobs, with resting ones first: these may have to replace a server, and their audit takes no turn.
+func (n *Node) hosts() (all []*hostDriver) {
+	var others []*hostDriver
+	for _, r := range n.runs() {
+		if d := r.host.Load(); d != nil && d.resting.Load() {
+			all = append(all, d)
+		} else if d != nil {
+			others = append(others, d)
+		}
+	}
+	return append(all, others...)
+}

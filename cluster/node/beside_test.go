@@ -1,0 +1,89 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+	"runtime"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/coord"
+	"tributary/cluster/metrics"
+	"tributary/comm"
+	"tributary/comm/wire"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/layout"
+	"tributary/ledger"
+	"tributary/shard"
+)
+
+// slowDisk takes its time to remove cuts.
+type slowDisk struct {
+	cutStore
+	dropped chan ledger.Kept
+}
+
+func (d slowDisk) Drop(_ int, kept *ledger.Kept) error {
+	d.dropped <- *kept
+	return nil
+}
+
+// Old cuts are removed beside the shard, which goes on meanwhile.
+func TestDropBesideTheShard(t *testing.T) {
+	disk := slowDisk{dropped: make(chan ledger.Kept)}
+	d := &shardDriver{job: &jobRun{node: &Node{}, rec: &job.Record{}, log: slog.New(slog.DiscardHandler)}, store: disk}
+	g, ctx := errgroup.WithContext(t.Context())
+	outs := []shard.Out{{Kind: shard.DropCuts, Kept: ledger.Kept{Timeline: 1}}}
+	d.do(ctx, g, outs) // does not return if it waits for the disk
+	outs[0] = shard.Out{}
+	d.do(ctx, g, []shard.Out{{Kind: shard.DropCuts, Kept: ledger.Kept{Timeline: 2}}})
+	if a, b := <-disk.dropped, <-disk.dropped; a.Timeline+b.Timeline != 3 {
+		t.Errorf("dropped by %+v and %+v", a, b)
+	}
+	noError(t, g.Wait())
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// What the coordinator does all the time costs as much for thousands of workers as for
+// none: the status, which lists them, is made for those who ask.
+func TestStatusOnRequest(t *testing.T) {
+	s := job.Default()
+	s.Name, s.Model = "crowd", job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{300}}}}
+	s.Data, s.Optimizer.Rule = job.Data{Name: "none"}, "sgd"
+	pipe, err := plan.Compile(job.NewRecord(s, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	net := comm.NewMemory()
+	control := net.Connect("control")
+	defer func() { noError(t, control.Close()) }()
+	r := &jobRun{node: &Node{opts: Options{Control: control, Auth: authority.NewMemory(nil)}}, rec: job.NewRecord(s, nil), pipe: pipe, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
+	d := newCoordDriver(r, metrics.New(pipe, t.TempDir(), r.log))
+	if err := d.begin(t.Context(), &admin.Decided{}); err != nil {
+		t.Fatal(err)
+	}
+	const workers = 5000
+	for i := range uint64(workers) {
+		name := fmt.Sprint("w", i)
+		d.c.Handle(wire.NewMessage(wire.Header{Kind: wire.Join, Job: s.Name, Worker: name, Seq: i + 1}, nil, nil), d.now())
+		d.c.Enlisted(name, i+1, 1, d.now())
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range 10 {
+		d.hear(func([]coord.Out) {})
+	}
+	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 10*workers {
+		t.Errorf("10 looks at %d workers took %d bytes", workers, after.TotalAlloc-before.TotalAlloc)
+	}
+}

@@ -1,0 +1,41 @@
+package node
+
+import (
+	"fmt"
+
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+// reserveMemory accounts for one starting shard of the timeline that from has begun, and returns the function that
+// undoes it. The first shard reserves the memory of all the job's shards on this node. Coordinators place shards by
+// heartbeats, so two of them may count the same free memory: the job that starts second gets an error here, and is
+// placed again. With force the reservation cannot fail.
+func (r *jobRun) reserveMemory(from *ledger.State, force bool) (release func(), err error) {
+	n, shards, held := r.node, from.Shards(r.pipe.Shards), 0
+	for _, node := range from.Or(r.rec.Owners).Nodes() {
+		if node == n.opts.Name {
+			held++
+		}
+	}
+	one := r.pipe.Holds(1, shards)
+	setLocked := func(bytes int64) { n.holds.Add(bytes - r.holds.Swap(bytes)) }
+
+	n.reserving.Lock()
+	defer n.reserving.Unlock()
+	want := r.running + one
+	if !force {
+		want = max(want, one*int64(held))
+		if free, takes := n.memoryFor(r), r.pipe.Takes(held, shards); free > 0 && want > r.holds.Load() && takes > free {
+			return nil, fmt.Errorf("the job's shards take about %s on %s, and other jobs leave %s", plan.Rounded(takes), n.opts.Name, plan.Rounded(free))
+		}
+	}
+	r.running += one
+	setLocked(max(want, r.holds.Load()))
+	return func() {
+		n.reserving.Lock()
+		defer n.reserving.Unlock()
+		r.running -= one
+		setLocked(r.running)
+	}, nil
+}

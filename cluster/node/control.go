@@ -1,0 +1,284 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/micro"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/coord"
+	"tributary/cluster/host"
+	"tributary/comm"
+	"tributary/job"
+	"tributary/shard"
+	"tributary/watch"
+)
+
+// controlVersion is the version of the control service that NATS shows.
+const controlVersion = "0.1.0"
+
+// endpoint answers control requests of one kind.
+type endpoint struct {
+	name   string
+	answer func([]byte) (any, error)
+}
+
+func (n *Node) endpoints() []endpoint {
+	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
+		{"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
+		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
+}
+
+// Answer answers a control request within this process, like [Ask] over a connection.
+func (n *Node) Answer(what string, req []byte, out any) error {
+	for _, e := range n.endpoints() {
+		if e.name != what {
+			continue
+		}
+		v, err := e.answer(req)
+		if err != nil {
+			return admin.Refusal(err.Error())
+		}
+		b, err := json.Marshal(v)
+		if err != nil || out == nil {
+			return err
+		}
+		return json.Unmarshal(b, out)
+	}
+	return fmt.Errorf("no endpoint %s", what)
+}
+
+// Serve answers control requests (status, stop, resume, health) as a NATS micro
+// service, which the `nats` command line lists. Queue groups are disabled:
+// every node answers for itself. The service lives as long as nc.
+func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
+	svc, err := micro.AddService(nc, micro.Config{Name: "tributary", Version: controlVersion, Description: "parameter server node " + n.opts.Name,
+		Metadata: map[string]string{"node": n.opts.Name}, QueueGroupDisabled: true})
+	if err != nil {
+		return nil, fmt.Errorf("control service: %w", err)
+	}
+	all := map[string]endpoint{admin.WhereSubject: {name: "where", answer: n.whereIs}, admin.WakeSubject: {name: "wake", answer: n.wake}}
+	for _, e := range n.endpoints() {
+		all[admin.Subject(n.opts.Name)+"."+e.name] = e
+	}
+	for subject, e := range all {
+		handle := func(r micro.Request) {
+			if !n.second.Load() {
+				answer(nc, r, e.answer)
+			}
+		}
+		if err := svc.AddEndpoint(e.name, micro.HandlerFunc(handle), micro.WithEndpointSubject(subject), micro.WithEndpointQueueGroupDisabled()); err != nil {
+			return nil, fmt.Errorf("control endpoint %s: %w", e.name, err)
+		}
+	}
+	return svc, nil
+}
+
+func answer(nc *nats.Conn, r micro.Request, f func([]byte) (any, error)) {
+	v, err := f(r.Data())
+	var b []byte
+	if err == nil {
+		b, err = json.Marshal(v)
+	}
+	if err == nil {
+		err = comm.Answer(nc, r.Headers().Get, b, func(b []byte) error { return r.Respond(b) })
+	}
+	if err != nil && r.Error("400", strings.ReplaceAll(err.Error(), "\n", "; "), nil) != nil {
+		return // the asker is gone; it times out and says so
+	}
+}
+
+// run returns the job named in a request, or nil.
+func (n *Node) run(req []byte) *jobRun {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.jobs[string(req)]
+}
+
+// coordinated returns this node's coordinator of the job named in a request.
+func (n *Node) coordinated(req []byte) (*coordDriver, error) {
+	if run := n.run(req); run != nil {
+		if cd := run.coordinator(); cd != nil && !cd.candidate.Load() {
+			return cd, nil
+		}
+	}
+	return nil, fmt.Errorf("node %s %s a job %.64q", n.opts.Name, admin.NotHere, req)
+}
+
+func (n *Node) status(req []byte) (any, error) {
+	cd, err := n.coordinated(req)
+	if err != nil {
+		return nil, err
+	}
+	return cd.status(context.Background()), nil
+}
+
+// history takes the name of the job and, behind a space, a [watch.Mark] as JSON.
+func (n *Node) history(req []byte) (any, error) {
+	name, mark, _ := bytes.Cut(req, []byte(" "))
+	cd, err := n.coordinated(name)
+	if err != nil {
+		return nil, err
+	}
+	var since watch.Mark
+	if len(mark) > 0 {
+		if err := json.Unmarshal(mark, &since); err != nil {
+			return nil, fmt.Errorf("history: %w", err)
+		}
+	}
+	return cd.news(context.Background(), since)
+}
+
+func (n *Node) stop(req []byte) (any, error) {
+	return n.request(req, func(cd *coordDriver) ([]coord.Out, error) {
+		outs, ok := cd.c.RequestStop("asked to stop", cd.now())
+		if !ok {
+			return nil, errors.New("the job has ended")
+		}
+		return outs, nil
+	})
+}
+
+// resume takes the name of the job and, behind a space, where it goes on.
+func (n *Node) resume(req []byte) (any, error) {
+	name, from, _ := bytes.Cut(req, []byte(" "))
+	if cd, err := n.coordinated(name); err == nil {
+		cd.resumed.Store(true)
+	}
+	return n.request(name, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestResume(string(from), cd.now()) })
+}
+
+// rebalance answers whether the job's shards are spread over the servers that there are.
+func (n *Node) rebalance(req []byte) (any, error) {
+	var done atomic.Bool
+	_, err := n.request(req, func(cd *coordDriver) ([]coord.Out, error) {
+		outs, spread, err := cd.c.RequestRebalance(cd.now())
+		done.Store(spread)
+		return outs, err
+	})
+	return done.Load(), err
+}
+
+// reshard is resume with a number of shards behind the name of the job.
+func (n *Node) reshard(req []byte) (any, error) {
+	name, args, _ := strings.Cut(string(req), " ")
+	number, from, _ := strings.Cut(args, " ")
+	return n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
+		shards, err := strconv.Atoi(number)
+		if err != nil {
+			return nil, fmt.Errorf("%.20q is no number of shards", number)
+		}
+		if err := admin.CheckShards(cd.job.pipe, shards); err != nil {
+			return nil, err
+		}
+		return cd.c.RequestShards(shards, from, cd.now())
+	})
+}
+
+func (n *Node) whereIs(req []byte) (any, error) {
+	if r := n.run(req); r != nil {
+		return r.where(), nil
+	}
+	time.Sleep(50 * time.Millisecond) // the first answer counts: let those that know be first
+	return admin.Where{}, nil
+}
+
+func (n *Node) wake(req []byte) (any, error) {
+	if r := n.run(req); r != nil {
+		if d := r.host.Load(); d != nil {
+			d.call((*host.Host).Wake)
+		}
+	}
+	return nil, nil
+}
+
+// request runs f on the goroutine that owns the coordinator.
+func (n *Node) request(req []byte, f func(*coordDriver) ([]coord.Out, error)) (any, error) {
+	cd, err := n.coordinated(req)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	done := make(chan error, 1)
+	signal(cd.wake) // in case that the job has finished, and rests
+	cd.later(ctx, func() []coord.Out {
+		outs, err := f(cd)
+		done <- err
+		return outs
+	})
+	select {
+	case err := <-done:
+		return map[string]bool{"ok": err == nil}, err
+	case <-ctx.Done():
+		return nil, errors.New("the coordinator is busy; try again")
+	}
+}
+
+// ShardStats are the running totals of one shard.
+type ShardStats struct {
+	Shard int    `json:"shard"`
+	Node  string `json:"node"`
+	shard.Stats
+}
+
+// stats answers with the totals of this node's shards of a job.
+func (n *Node) stats(req []byte) (any, error) {
+	run := n.run(req)
+	if run == nil {
+		return nil, fmt.Errorf("node %s has no part of a job %.64q", n.opts.Name, req)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	return run.stats(ctx)
+}
+
+// Health is what a node says of itself.
+type Health struct {
+	Node      string   `json:"node"`
+	OK        bool     `json:"ok"` // both connections to the broker are up
+	Jobs      []string `json:"jobs"`
+	BytesIn   uint64   `json:"bytes_in"`
+	BytesOut  uint64   `json:"bytes_out"`
+	Dropped   uint64   `json:"dropped"`   // messages lost because this node was too slow
+	Malformed uint64   `json:"malformed"` // frames that did not decode
+}
+
+func (n *Node) health([]byte) (any, error) {
+	h := Health{Node: n.opts.Name, OK: n.opts.Data.Connected() && n.opts.Control.Connected(), Jobs: []string{}}
+	for _, r := range n.runs() {
+		if r.hasPart() {
+			h.Jobs = append(h.Jobs, r.rec.Name)
+		}
+	}
+	for _, c := range []comm.Conn{n.opts.Data, n.opts.Control} {
+		s := c.Stats()
+		h.BytesIn += s.BytesIn
+		h.BytesOut += s.BytesOut
+		h.Dropped += s.Dropped
+		h.Malformed += s.Malformed
+	}
+	return h, nil
+}
+
+// StatsOf asks every node that holds shards of a job for their totals.
+func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
+	var all []ShardStats
+	for _, node := range admin.WhereIs(ctx, nc, rec).Nodes() {
+		var part []ShardStats
+		if err := admin.Ask(ctx, nc, node, "stats", []byte(rec.Name), &part); err != nil {
+			return nil, err
+		}
+		all = append(all, part...)
+	}
+	return all, nil
+}

@@ -1,0 +1,113 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/cluster/host"
+	"tributary/cluster/roster"
+	"tributary/ledger"
+	"tributary/snapshot"
+)
+
+// listLocked has the job's folder listed, beside the host: disks take their time.
+func (d *hostDriver) listLocked() {
+	if d.relist = true; d.listing {
+		return
+	}
+	d.listing = true
+	d.work.Go(func() {
+		for d.list() && admin.Pause(d.ctx, 10*time.Millisecond) { // the shards of a server save together
+		}
+	})
+}
+
+// list removes obsolete copies and tells the host which files there are. It reports false if nobody wanted that.
+func (d *hostDriver) list() (wanted bool) {
+	var led ledger.State
+	var own []int // these shards remove their files themselves
+	d.look(func(h *host.Host) {
+		led, own, wanted = *h.Ledger(), h.Shards(), d.relist
+		d.listing, d.relist = wanted, false
+	})
+	if !wanted {
+		return false
+	}
+	var files roster.Files
+	dir, kept := d.job.folder(), led.Kept()
+	err := errors.Join(dir.DropCopies(&kept, func(k int) bool { return slices.Contains(own, k) }),
+		dir.List(func(id ledger.CutID) bool { return roster.Listed(id, &led) }, func(p ledger.Part, seal uint32) { files = files.With(roster.File{Part: p, Seal: seal}) }))
+	if err != nil {
+		d.job.log.Debug("checkpoints not listed", "err", err)
+	}
+	return d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Listed(led.Timeline, files, now) })
+}
+
+// saved hears that a shard has written a file, which another server is to copy.
+func (d *hostDriver) saved() {
+	if !d.job.node.opts.OneMachine {
+		d.call(func(*host.Host, time.Duration) []host.Out { return []host.Out{{Kind: host.List}} })
+	}
+}
+
+// fetch copies a file from another server.
+func (d *hostDriver) fetch(p ledger.Part, from string) {
+	seal, err := d.job.folder().Receive(p, func(w io.WriterAt) error { return d.files.copy(d.ctx, w, p, from) })
+	damaged := errors.Is(err, checkpoint.ErrCorrupt)
+	if err != nil {
+		err = fmt.Errorf("copy of part %d of the checkpoint at step %d from %s: %w", p.Shard, p.Cut.Step/d.job.pipe.Phases, from, err)
+	}
+	if damaged {
+		d.job.log.Error("copy refused; the next server that has one is asked", "err", err)
+	}
+	d.call(func(h *host.Host, now time.Duration) []host.Out {
+		d.relist = d.listing // a list that is under way may lack it
+		return h.Fetched(roster.File{Part: p, Seal: seal}, from, damaged, err, now)
+	})
+}
+
+// bring waits while a file is being fetched, and returns why it is not in the folder then.
+func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
+	for {
+		runs := d.call(func(h *host.Host, now time.Duration) (outs []host.Out) {
+			outs, err = h.Bring(p, now)
+			return outs
+		})
+		if runs && !errors.Is(err, host.ErrComing) {
+			return err
+		}
+		if !admin.Pause(ctx, 10*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+}
+
+// load reads a file that a shard starts from. One that is missing here, or cannot be read, is fetched first.
+func (d *hostDriver) load(ctx context.Context, store cutStore, p ledger.Part) ([]snapshot.Section, error) {
+	for again := false; ; again = true {
+		absent := d.bring(ctx, p)
+		if absent != nil && !errors.Is(absent, host.ErrNowhere) && !errors.Is(absent, host.ErrDamaged) {
+			return nil, absent
+		}
+		sections, err := store.Load(p.Shard, p.Cut)
+		d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Read(p, err, now) })
+		switch {
+		case err == nil || absent == nil && again:
+			return sections, err
+		case absent == nil:
+			d.job.log.Warn("cut not read; a copy is looked for", "shard", p.Shard, "step", p.Cut.Step, "err", err)
+		case errors.Is(err, checkpoint.ErrCorrupt):
+			return nil, err
+		case errors.Is(absent, host.ErrDamaged):
+			return nil, fmt.Errorf("%w: %w", checkpoint.ErrCorrupt, absent)
+		default:
+			return nil, fmt.Errorf("%w; %w", err, absent)
+		}
+	}
+}

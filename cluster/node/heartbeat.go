@@ -1,0 +1,158 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/roster"
+	"tributary/comm"
+	"tributary/comm/wire"
+)
+
+// A server sends one heartbeat for all its jobs. It bundles the latest state of every job that is awake; a change of
+// that state also goes out at once, on the job's own subject. Without such jobs the heartbeat is empty and rare, and
+// serves only to find out that a server is gone.
+
+const (
+	idleBeatEvery = 2 * time.Second
+	goneAfter     = 3 * idleBeatEvery
+	// staleAfter is how long a job's state is repeated if its host does not confirm it.
+	staleAfter = time.Second
+	// bundleBytes is the size at which a heartbeat continues in another message.
+	bundleBytes = 512 << 10
+)
+
+// heartbeatSubject carries the heartbeats of a node; "*" stands for all.
+func heartbeatSubject(node string) string { return admin.Subject(node) + ".heartbeat" }
+
+// outbox has what the server's next heartbeat says of each job.
+type outbox struct {
+	mu     sync.Mutex
+	latest map[*hostDriver]jobBeat // guarded by mu
+	filled chan struct{}           // it is not empty any more
+}
+
+type jobBeat struct {
+	frame []byte
+	at    time.Time
+}
+
+func (o *outbox) put(d *hostDriver, h *wire.Header, tail []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.latest) == 0 {
+		o.latest = map[*hostDriver]jobBeat{}
+		signal(o.filled)
+	}
+	o.latest[d] = jobBeat{wire.Append(nil, h, tail), time.Now()}
+}
+
+func (o *outbox) remove(d *hostDriver) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.latest, d)
+}
+
+// bundles returns the tails of the next heartbeat, which is nearly always one, and whether any job is awake.
+func (o *outbox) bundles() (tails [][]byte, awake bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var tail []byte
+	for d, b := range o.latest {
+		if time.Since(b.at) > staleAfter {
+			delete(o.latest, d)
+			continue
+		}
+		if len(tail) > 0 && len(tail)+len(b.frame) > bundleBytes {
+			tails, tail = append(tails, tail), nil
+		}
+		tail = roster.AppendToBundle(tail, b.frame)
+	}
+	return append(tails, tail), len(o.latest) > 0
+}
+
+// exchangeHeartbeats sends the server's heartbeats and receives those of all servers until ctx ends.
+func (n *Node) exchangeHeartbeats(ctx context.Context) error {
+	p := peers{self: n.opts.Name, silence: map[string]time.Duration{}}
+	sub, err := n.opts.Control.Subscribe(heartbeatSubject("*"), func(subject string, m *wire.Message) {
+		defer m.Release()
+		if m.Kind != wire.Serving || m.Worker == "" || subject != heartbeatSubject(m.Worker) {
+			return
+		}
+		if gone := p.hear(m.Worker, time.Now()); len(gone) > 0 {
+			n.opts.Logger.Debug("servers are gone; jobs at rest are checked", "servers", strings.Join(gone, ","))
+			signal(n.peerGone)
+		}
+		n.deliver(m.Worker, bytes.Clone(m.Tail))
+	})
+	if err != nil {
+		return fmt.Errorf("heartbeats of servers: %w", err)
+	}
+	defer sub.Unsubscribe()
+	h := wire.Header{Kind: wire.Serving, Job: "ctl", Worker: n.opts.Name}
+	for ctx.Err() == nil {
+		tails, awake := n.outbox.bundles()
+		for _, tail := range tails {
+			if err := n.opts.Control.Publish(heartbeatSubject(n.opts.Name), &h, tail); err != nil {
+				n.opts.Logger.Debug("not sent", "kind", h.Kind, "err", err)
+			}
+		}
+		if admin.Pause(ctx, untilNext(roster.BeatEvery)) && !awake {
+			select {
+			case <-n.outbox.filled:
+			case <-time.After(untilNext(idleBeatEvery)):
+			case <-ctx.Done():
+			}
+		}
+	}
+	return nil
+}
+
+// deliver hands the parts of a server's heartbeat to the hosts and coordinators of their jobs.
+func (n *Node) deliver(from string, bundle []byte) {
+	beats, err := roster.Unbundle(bundle)
+	if err != nil {
+		n.opts.Logger.Debug("refused", "server", from, "err", err)
+	}
+	for _, m := range beats {
+		r := n.run([]byte(m.Job))
+		if r == nil || m.Worker != from || !r.sameVersion(m) {
+			continue
+		}
+		if cd := r.coordinator(); cd != nil && cd.runs.Load() {
+			cd.heartbeat("server."+from, wire.NewMessage(m.Header, m.Tail, nil))
+		}
+		if d := r.host.Load(); d != nil {
+			d.hear(comm.ServersSubject(m.Job, from), m)
+		}
+	}
+}
+
+// peers finds servers whose heartbeats have ended. Their silence grows only when this server's own heartbeat comes back.
+type peers struct {
+	self    string
+	echoed  time.Time
+	silence map[string]time.Duration
+}
+
+// hear notes a heartbeat, and returns the servers that count as gone from now on.
+func (p *peers) hear(node string, now time.Time) (gone []string) {
+	if node != p.self {
+		p.silence[node] = 0
+		return nil
+	}
+	worked := min(now.Sub(p.echoed), idleBeatEvery)
+	p.echoed = now
+	for node := range p.silence {
+		if p.silence[node] += worked; p.silence[node] >= goneAfter {
+			delete(p.silence, node)
+			gone = append(gone, node)
+		}
+	}
+	return gone
+}

@@ -1,0 +1,260 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/host"
+	"tributary/comm"
+	"tributary/comm/wire"
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+// hostDriver gives a job's host its subscriptions, the time and the store, and runs the shards and the
+// coordinator that it asks for.
+type hostDriver struct {
+	job     *jobRun
+	ctx     context.Context // of everything that it starts
+	start   time.Time
+	work    sync.WaitGroup
+	stirred chan struct{} // ends the sleep of a job that has ended
+	files   *transfers
+	resting atomic.Bool // as the host last said
+
+	mu       sync.Mutex
+	h        *host.Host    // guarded by mu, as all below
+	shards   map[int]*task // the last of each that was started
+	coord    *task
+	listing  bool          // the folder is being listed,
+	relist   bool          // and is to be again
+	failures int           // of shards
+	woken    chan struct{} // closed when the rest ends; nil unless the job rests
+}
+
+// task is a goroutine that can be stopped. The nil task has ended.
+type task struct {
+	cancel context.CancelFunc
+	ended  chan struct{}
+}
+
+// after runs f once the task before has ended.
+func (d *hostDriver) after(before *task, f func(context.Context)) *task {
+	ctx, cancel := context.WithCancel(d.ctx)
+	t := &task{cancel, make(chan struct{})}
+	d.work.Go(func() {
+		defer close(t.ended)
+		defer cancel()
+		if before != nil {
+			<-before.ended
+		}
+		if ctx.Err() == nil {
+			f(ctx)
+		}
+	})
+	return t
+}
+
+// runHost takes part in the job until ctx ends.
+func (r *jobRun) runHost(ctx context.Context) error {
+	o, name := &r.node.opts, r.rec.Name
+	ctx, cancel := context.WithCancel(ctx)
+	d := &hostDriver{job: r, ctx: ctx, start: time.Now(), stirred: make(chan struct{}, 1), shards: map[int]*task{}, files: newTransfers(r)}
+	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners, Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true}, 0)
+	defer r.node.outbox.remove(d)
+	defer d.work.Wait()
+	defer d.look(func(*host.Host) { cancel() }) // nothing is started after that
+	if err := r.folder().CleanAll(); err != nil {
+		r.log.Warn("unfinished cuts not removed", "err", err)
+	}
+	for _, subject := range []string{comm.NewsSubject(name), comm.ServersSubject(name, "*")} {
+		sub, err := o.Control.Subscribe(subject, d.hear)
+		if err != nil {
+			return err
+		}
+		defer sub.Unsubscribe()
+	}
+	r.host.Store(d)
+	defer r.host.Store(nil)
+	for ctx.Err() == nil {
+		if err := d.tick(); err != nil {
+			return err
+		}
+		from, err := called(ctx, o.Control, comm.CoordAll(name), asksCoordinator, d.stirred)
+		if err != nil {
+			return err
+		}
+		if from != "" {
+			d.call((*host.Host).Wake)
+		}
+	}
+	return nil
+}
+
+// tick gives the host the time until it sleeps.
+func (d *hostDriver) tick() error {
+	n := d.job.node
+	sub, err := n.opts.Data.Subscribe(comm.FilesSubject(d.job.rec.Name, n.opts.Name, "*"), d.files.handle)
+	if err != nil {
+		return err
+	}
+	defer sub.Unsubscribe()
+	for asleep := false; ; {
+		d.call(func(h *host.Host, now time.Duration) []host.Out {
+			h.Offer(n.memoryFor(d.job))
+			outs := h.Tick(n.opts.Control.Connected(), now)
+			if by, is := h.Superseded(); is && n.lease.Load() > by.Process { // that one has gone again
+				outs = append(outs, h.Failed(n.nextRun(), now)...)
+			}
+			if how := n.leaving.Load(); how != stays {
+				outs = append(outs, h.Leave(how == exits, now)...)
+			}
+			d.job.measures.noteEnd(h.Ledger())
+			asleep = h.Asleep()
+			return outs
+		})
+		if asleep || !admin.Pause(d.ctx, untilNext(tickEvery)) {
+			return nil
+		}
+	}
+}
+
+var ownVersions = plan.Own().String()
+
+// sameVersion reports whether a message is not the heartbeat of a server that computes the job otherwise.
+func (r *jobRun) sameVersion(m *wire.Message) bool {
+	return m.Kind != wire.Serving || m.Text == ownVersions || plan.ReadVersions(m.Text).Check("", "", r.pipe.Federated) == nil
+}
+
+func (d *hostDriver) hear(subject string, m *wire.Message) {
+	if comm.Allowed(subject, &m.Header) != nil || !d.job.sameVersion(m) ||
+		!d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Handle(m, now) }) {
+		m.Release()
+	}
+}
+
+// look lets f see the host.
+func (d *hostDriver) look(f func(*host.Host)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f(d.h)
+}
+
+// call calls the host and performs its outputs. It reports false when the job has ended here.
+func (d *hostDriver) call(f func(*host.Host, time.Duration) []host.Out) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.ctx.Err() != nil {
+		return false
+	}
+	for _, x := range f(d.h, time.Since(d.start)) {
+		d.doLocked(x)
+	}
+	if d.noteRestLocked(); d.h.Asleep() {
+		d.job.node.outbox.remove(d)
+	} else {
+		signal(d.stirred)
+	}
+	return true
+}
+
+// signal leaves a signal in c, unless one is there.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (d *hostDriver) doLocked(x host.Out) {
+	r := d.job
+	switch x.Kind {
+	case host.ToServers:
+		x.H.Text = ownVersions
+		if r.node.outbox.put(d, &x.H, x.Tail); x.Repeats {
+			return
+		}
+		if err := r.node.opts.Control.Publish(comm.ServersSubject(r.rec.Name, x.H.Worker), &x.H, x.Tail); err != nil {
+			r.log.Debug("not sent", "kind", x.H.Kind, "err", err)
+		}
+	case host.Recall:
+		d.work.Go(d.recall)
+	case host.Journal:
+		r.note(r.journal, x.Record)
+	case host.Start, host.Reopen:
+		d.shards[x.Shard] = d.after(d.shards[x.Shard], func(ctx context.Context) { d.serve(ctx, x) })
+	case host.Stop:
+		d.shards[x.Shard].cancel()
+	case host.Lead:
+		d.coord = d.after(d.coord, func(ctx context.Context) { d.lead(ctx, x.Silent) })
+	case host.Resign:
+		d.coord.cancel()
+	case host.Rouse:
+		if cd := r.coordinator(); cd != nil {
+			cd.ask()
+			if cd.rests.Load() {
+				signal(cd.wake)
+			}
+		}
+	case host.List:
+		d.listLocked()
+	case host.Fetch:
+		d.work.Go(func() { d.fetch(x.Part, x.From) })
+	}
+}
+
+// recall reads the record. If the store does not answer, the host asks again; why a record cannot be read
+// the coordinator says.
+func (d *hostDriver) recall() {
+	r := d.job
+	ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second)
+	defer cancel()
+	s, err := r.readDecided(ctx)
+	if err != nil && !errors.Is(err, ledger.ErrDecision) {
+		r.log.Debug("decisions cannot be read now", "err", err)
+		return
+	}
+	if err == nil {
+		r.note(r.journal, s.Record)
+		r.arrived.Do(func() {
+			if r.keepArrivals(s.Sum()); s.Revision == 0 && len(r.mine) > 0 && past(s) == nil {
+				d.work.Go(func() { r.warnMixed(d.ctx) })
+			}
+		})
+	}
+	d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Recalled(s.Record, now) })
+}
+
+// serve runs a shard until it is stopped. If it fails, the server asks for a new timeline, after a
+// pause that grows.
+func (d *hostDriver) serve(ctx context.Context, x host.Out) {
+	err := d.job.serveShard(ctx, d, x.Shard, &x.Record.State, x.Kind == host.Reopen)
+	if ctx.Err() == nil && !errors.Is(err, errUnread) {
+		var again time.Duration
+		d.look(func(*host.Host) { again, d.failures = min(firstPause<<min(d.failures, 8), lastPause), d.failures+1 })
+		d.job.failed(fmt.Sprintf("shard %d", x.Shard))(err, again)
+		admin.Pause(ctx, again)
+	}
+	d.call(func(h *host.Host, now time.Duration) []host.Out {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return h.Failed(d.job.node.nextRun(), now)
+	})
+}
+
+// lead runs a coordinator until it is stopped or deposed.
+func (d *hostDriver) lead(ctx context.Context, silent time.Duration) {
+	d.job.keepCoordinator(ctx, silent)
+	d.call(func(h *host.Host, now time.Duration) []host.Out {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return h.Deposed(now)
+	})
+}

@@ -1,0 +1,173 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/metrics"
+	"tributary/comm"
+	"tributary/ledger"
+)
+
+// An orphan is a job's folder on this server for which the store has no job: the store was lost, it is
+// older than the job, or a server has halted the job because the store had an old record of it.
+
+// folders returns the names of the jobs that may have a folder here, sorted.
+func (n *Node) folders() (names []string, err error) {
+	entries, err := os.ReadDir(n.opts.Dir)
+	for _, e := range entries {
+		if name := strings.TrimSuffix(e.Name(), besideFile); !e.Type().IsRegular() && comm.ValidToken(name) == nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), err
+}
+
+// orphaned returns the label of a job's folder and reports whether the folder is an orphan.
+func (n *Node) orphaned(ctx context.Context, name string) (l label, is bool, err error) {
+	if _, err = n.opts.Auth.Get(ctx, admin.JobKey(name)); !errors.Is(err, authority.ErrNotFound) {
+		return l, false, err
+	}
+	if l = identify(n.folderOf(name), name); l.job == nil {
+		return l, false, nil
+	}
+	deleted, err := n.deleted(ctx, name, l)
+	return l, !deleted && err == nil, err
+}
+
+// reportOrphans says what to do about jobs that the store lacks.
+func (n *Node) reportOrphans(ctx context.Context) {
+	if names := n.reserveOrphans(ctx); len(names) > 0 {
+		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: ps restore", "jobs", strings.Join(names, ","))
+	}
+}
+
+// reserveOrphans reserves the names of orphans, and returns all orphans' names.
+func (n *Node) reserveOrphans(ctx context.Context) (orphans []string) {
+	names, _ := n.folders() // others say that the store or the disk is away
+	for _, name := range names {
+		l, is, err := n.orphaned(ctx, name)
+		if errors.Is(err, authority.ErrUnavailable) {
+			break
+		}
+		if !is {
+			continue
+		}
+		orphans = append(orphans, name)
+		if err := n.reserve(ctx, l); err != nil && !errors.Is(err, authority.ErrConflict) {
+			n.opts.Logger.Warn("the name of a lost job is not reserved", "job", name, "err", err)
+		}
+	}
+	return orphans
+}
+
+// reserve reserves the name of an orphan that an old store lacks, that this process saw being lost, or that was
+// interrupted. Other names stay free, for scripts that start a new broker for each run.
+func (n *Node) reserve(ctx context.Context, l label) error {
+	lost := admin.LostJob{Submission: l.job.SubmissionID()}
+	stored := metrics.ReadProgress(n.folderOf(l.job.Name))
+	switch {
+	case n.wrote(l.Revision) && stored.Timeline > 0:
+		lost.Reason = fmt.Sprintf("the store has no decision of the job, and %s has %s", n.opts.Name, describe(l.job, stored))
+		if err := n.raiseTokens(ctx, max(l.Revision, stored.Decision)); err != nil {
+			return err
+		}
+	case n.opts.LostAt == 0 && !n.interrupted(l):
+		return nil
+	}
+	_, err := n.opts.Auth.CAS(ctx, authority.Op{Key: admin.LostKey(l.job.Name), Value: lost.Encode()})
+	return err
+}
+
+// interrupted reports whether a job of a cluster had checkpoints and had not finished, as far as this node knows.
+func (n *Node) interrupted(l label) bool {
+	if n.opts.OneMachine {
+		return false
+	}
+	o, _ := n.orphan(l) // its decisions are read before anything can fail
+	return len(o.Decided.Cuts) > 0 && !o.Decided.Finished
+}
+
+// orphanPage is the size in bytes at which an answer to [admin.OrphanRequest] ends. Tests have less.
+var orphanPage = 4 << 20
+
+// orphans answers an [admin.OrphanRequest] with one page. Earlier releases send an empty request and get all orphans.
+func (n *Node) orphans(req []byte) (any, error) {
+	var q admin.OrphanRequest
+	if len(req) > 0 {
+		if err := json.Unmarshal(req, &q); err != nil {
+			return nil, fmt.Errorf("request for lost jobs: %w", err)
+		}
+	}
+	names, err := n.folders()
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	page, size := map[string]json.RawMessage{}, 0
+	for _, name := range names {
+		if !q.Wants(name) {
+			continue
+		}
+		l, is, err := n.orphaned(context.Background(), name)
+		if err != nil {
+			return nil, err
+		}
+		if !is {
+			continue
+		}
+		o, err := n.orphan(l)
+		if err == nil {
+			page[name], err = json.Marshal(o)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("job %q: %w", name, err)
+		}
+		if size += len(page[name]); size >= orphanPage && len(req) > 0 {
+			break
+		}
+	}
+	return page, nil
+}
+
+// orphan returns what the folder with a label holds.
+func (n *Node) orphan(l label) (admin.Orphan, error) {
+	o := admin.Orphan{Record: l.Record, Submitted: l.Revision}
+	o.Node, o.Revision = n.opts.Name, max(l.Revision, n.opts.LostAt)
+	r, err := newJobRun(n, l.job)
+	if err != nil {
+		return o, nil // the command finds the same, and goes on with other jobs
+	}
+	o.Reached = metrics.LastStep(r.report())
+	if decided, err := metrics.ReadRecord(r.dir, r.first()); err == nil && decided != nil {
+		o.Decided = *decided.Sum()
+	}
+	for _, m := range o.Decided.Ranks {
+		o.Revision = max(o.Revision, m.Incarnation)
+	}
+	files, err := r.folder().Files()
+	highest := map[uint64]checkpoint.File{} // by timeline that the decisions lack: of the highest shard
+	for _, f := range files {
+		if f.Left && !slices.Contains(o.Decided.Cuts, f.Cut) { // the job may have returned to it
+			continue
+		}
+		o.Files = append(o.Files, ledger.Part{Cut: f.Cut, Shard: f.Shard})
+		if t := f.Cut.Timeline; t > o.Decided.Timeline && f.Shard >= highest[t].Shard {
+			highest[t] = f
+		}
+	}
+	for t, f := range highest {
+		if f.Ends(r.pipe.Layout.P) {
+			o.Shardings = append(o.Shardings, ledger.Sharding{Timeline: t, Shards: f.Shard + 1})
+		}
+	}
+	return o, err
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/comm"
+	"tributary/ledger"
+)
+
+const (
+	maxPieces = 1 << 26 // 32 TiB
+)
+
+// arrival is the part that a request is about. Names become those of files.
+func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q admin.PartRequest, data []byte, err error) {
+	line, data, _ := bytes.Cut(req, []byte{'\n'})
+	if err := json.Unmarshal(line, &q); err != nil {
+		return a, q, nil, fmt.Errorf("part of a first checkpoint: %w", err)
+	}
+	for _, name := range []string{q.Job, q.First} {
+		if err := comm.ValidToken(name); err != nil {
+			return a, q, nil, fmt.Errorf("part of a first checkpoint: %w", err)
+		}
+	}
+	if q.Shard < 0 || q.Shard >= ledger.MaxShards || q.Piece < 0 || q.Piece >= maxPieces || q.Bytes < 0 || q.Bytes > maxPieces*checkpoint.PieceLen || len(data) > checkpoint.PieceLen {
+		return a, q, nil, fmt.Errorf("part of a first checkpoint: %s with %d bytes is out of bounds", line, len(data))
+	}
+	return checkpoint.Arrival{Dir: checkpoint.Dir{Path: n.folderOf(q.Job)}, Shard: q.Shard, Digest: q.First}, q, data, nil
+}
+
+func (n *Node) partSums(req []byte) (any, error) {
+	a, q, _, err := n.arrival(req)
+	if err != nil {
+		return nil, err
+	}
+	sums, err := a.Sums(q.Piece, admin.MaxSums)
+	return admin.PartSums{Sums: sums}, err
+}
+
+func (n *Node) partPut(req []byte) (any, error) {
+	a, q, data, err := n.arrival(req)
+	if err == nil {
+		err = a.Put(q.Piece, data)
+	}
+	return map[string]bool{"ok": err == nil}, err
+}
+
+// partWhole reports whether a job has its first checkpoint here.
+func (n *Node) partWhole(req []byte) (any, error) {
+	a, q, _, err := n.arrival(req)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	run := n.jobs[q.Job]
+	n.mu.Unlock()
+	if run != nil {
+		a.Dir = run.folder()
+	}
+	whole, err := a.Whole()
+	return admin.PartSealed{Whole: whole}, err
+}
+
+// partSeal answers within two seconds, as all endpoints do; a large part takes longer, and
+// is asked for again.
+func (n *Node) partSeal(req []byte) (any, error) {
+	a, q, _, err := n.arrival(req)
+	if err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	s := n.seals[a.Name()]
+	if s == nil {
+		s = &sealing{done: make(chan struct{})}
+		n.seals[a.Name()] = s
+		n.sealing.Go(func() {
+			s.whole, s.err = a.Seal(q.Bytes)
+			close(s.done)
+		})
+	}
+	n.mu.Unlock()
+	select {
+	case <-s.done:
+	case <-time.After(time.Second):
+		return admin.PartSealed{Busy: true}, nil
+	}
+	n.mu.Lock()
+	delete(n.seals, a.Name())
+	n.mu.Unlock()
+	return admin.PartSealed{Whole: s.whole}, s.err
+}
+
+// sealing is a part that is being compared with its seal and synced.
+type sealing struct {
+	done  chan struct{}
+	whole bool // after done, as err
+	err   error
+}

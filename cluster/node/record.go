@@ -1,0 +1,77 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/metrics"
+	"tributary/ledger"
+)
+
+// first is how the job stood before its first decision.
+func (r *jobRun) first() ledger.State {
+	return ledger.State{Keep: r.pipe.Checkpoints, Numerics: r.rec.Numerics}
+}
+
+// readDecided reads what the job has decided. It halts the job if the store has lost decisions while the job ran here.
+func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
+	known := r.journal.Last()
+	s, err := admin.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
+	if err == nil && s.Sum().N < known {
+		err = r.node.haltIfOutdated(ctx, r.rec.Name)
+	}
+	return s, err
+}
+
+// decided reads what the job has decided, waiting for the authority.
+func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
+	for told := false; ; told = true {
+		s, err := r.readDecided(ctx)
+		if err == nil || errors.Is(err, ledger.ErrDecision) || ctx.Err() != nil {
+			return s, err
+		}
+		if !told {
+			r.log.Warn("the job waits for the authority", "err", err)
+		}
+		if !admin.Pause(ctx, 500*time.Millisecond) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// convert makes a record of decisions that were stored one by one, if there are any. First all of
+// them go into decisions.jsonl: the store has only what they amount to then. A conversion that was
+// broken off is completed.
+func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
+	if from.Revision > 0 {
+		return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
+	}
+	ds, err := from.Former()
+	if err != nil || len(ds) == 0 {
+		return err
+	}
+	if err = os.MkdirAll(r.report(), 0o755); err == nil {
+		err = metrics.WriteDecisions(r.report(), ds)
+	}
+	if err == nil {
+		from.Revision, err = from.Replace(ctx, r.node.opts.Auth, r.rec.Name, from.Encode())
+	}
+	if err != nil {
+		return fmt.Errorf("convert the decisions of an earlier version: %w", err)
+	}
+	r.log.Info("decisions of an earlier version converted", "number", len(ds))
+	return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
+}
+
+// note adds what is new in a record to a journal.
+func (r *jobRun) note(j *metrics.Journal, rec *ledger.Record) {
+	if err := j.Add(rec); err != nil && !r.unnoted.Swap(true) {
+		r.log.Warn("decisions wait for the disk", "err", err)
+	} else if err == nil {
+		r.unnoted.Store(false)
+	}
+}

@@ -1,0 +1,199 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/host"
+	"tributary/cluster/metrics"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/ledger"
+	"tributary/round"
+	"tributary/shard"
+)
+
+// jobRun is this node's part of one job.
+type jobRun struct {
+	node *Node
+	rec  *job.Record
+	pipe *plan.Pipeline
+	dir  string
+	text []byte // rec as it was when the job began
+	log  *slog.Logger
+	mine []int // shards that it was submitted with here
+
+	host     atomic.Pointer[hostDriver] // nil while none runs
+	holds    atomic.Int64               // bytes that are reserved for its shards
+	running  int64                      // bytes of its shards that run; guarded by the node's reserving
+	arrived  sync.Once                  // first parameters become its checkpoint of step 0
+	journal  *metrics.Journal           // in dir
+	reported *metrics.Journal           // in report(), by the coordinator
+	unnoted  atomic.Bool                // the log says that one is not written
+
+	// Of watchJobs: the revision of the record, and how to end this.
+	stands uint64
+	cancel context.CancelFunc
+	ended  chan struct{}
+
+	reading  sync.Mutex // held while a shard reads the files of others
+	measures measures
+	mu       sync.Mutex
+	held     []*shardDriver      // shards that run; guarded by mu
+	totals   map[int]shard.Stats // shards that are at rest; guarded by mu
+	cd       *coordDriver        // guarded by mu
+}
+
+// besideFile ends the folder of a job that has the name of a file of the server's own, such
+// as "lock". No job's name has a dot.
+const besideFile = ".job"
+
+// folderOf is where this node keeps what belongs to a job.
+func (n *Node) folderOf(job string) string {
+	dir := filepath.Join(n.opts.Dir, job)
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return dir + besideFile
+	}
+	return dir
+}
+
+func newJobRun(n *Node, rec *job.Record) (*jobRun, error) {
+	pipe, err := plan.Compile(rec)
+	if err != nil {
+		return nil, err
+	}
+	text, err := rec.Origin()
+	if err != nil {
+		return nil, err
+	}
+	r := &jobRun{node: n, rec: rec, pipe: pipe, text: text, totals: map[int]shard.Stats{}, dir: n.folderOf(rec.Name), log: n.opts.Logger.With("job", rec.Name)}
+	r.journal = &metrics.Journal{Dir: r.dir}
+	if r.reported = r.journal; r.report() != r.dir {
+		r.reported = &metrics.Journal{Dir: r.report()}
+	}
+	for k, owner := range rec.Owners {
+		if owner == n.opts.Name {
+			r.mine = append(r.mine, k)
+		}
+	}
+	return r, nil
+}
+
+// report is where this job's coordinator writes what it measures.
+func (r *jobRun) report() string {
+	if r.node.opts.Report != "" {
+		return r.node.opts.Report
+	}
+	return r.dir
+}
+
+// where is where the job's parts are, as far as this node knows.
+func (r *jobRun) where() (w admin.Where) {
+	if d := r.host.Load(); d != nil {
+		d.look(func(h *host.Host) { w = admin.Where{Coordinator: h.Leader(), Owners: h.Placement().Nodes()} })
+	}
+	return w
+}
+
+// hasPart reports whether this node has shards of the job, or its coordinator.
+func (r *jobRun) hasPart() bool { return slices.Contains(r.where().Nodes(), r.node.opts.Name) }
+
+// runShard drives shard k of the timeline that from has begun. With past it only hands out the
+// model that the job finished with. With errRest come the decisions of the job, which has finished.
+func (r *jobRun) runShard(ctx context.Context, h *hostDriver, k int, from *ledger.State, past bool) (*ledger.State, error) {
+	pipe := r.pipe.On(from.Shards(r.pipe.Shards))
+	cfg := shard.ConfigOf(&pipe.Terms, &pipe.Update, k)
+	cfg.Epoch = from.Epochs[k]
+	release, err := r.reserveMemory(from, past)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	loop := newLoop[shard.Out](256)
+	cfg.Clock, cfg.Unsummed = loop.now, true
+	var mem versions
+	defer func() { mem.close() }()
+	if cfg.Closing.Who != round.Each { // an only version changes under its readers
+		cfg.Alloc = mem.alloc
+	}
+	d := &shardDriver{loop: loop, job: r, host: h, id: k, epoch: cfg.Epoch, from: from, past: past, needed: cfg.Needed, sh: shard.New(cfg), store: r.folder(), inflow: inflow{most: pipe.InFlight(k)}}
+	loop.rests = h.resting.Load
+	defer r.drives(d)()
+	if err := d.Run(ctx); !errors.Is(err, errRest) {
+		return nil, err
+	}
+	if !past {
+		r.mu.Lock()
+		r.totals[k] = d.sh.Stats()
+		r.mu.Unlock()
+	}
+	led := *d.sh.Ledger()
+	return &led, errRest
+}
+
+// stats collects the totals of the shards here, each on its own goroutine.
+func (r *jobRun) stats(ctx context.Context) ([]ShardStats, error) {
+	r.mu.Lock()
+	held := slices.Clone(r.held)
+	out := make([]ShardStats, 0, len(r.mine))
+	for _, k := range slices.Sorted(maps.Keys(r.totals)) {
+		out = append(out, ShardStats{k, r.node.opts.Name, r.totals[k]})
+	}
+	r.mu.Unlock()
+	for _, d := range held {
+		if d.past {
+			continue // it only hands out what others have trained
+		}
+		answer := make(chan shard.Stats, 1)
+		d.later(ctx, func() []shard.Out { answer <- d.sh.Stats(); return nil })
+		select {
+		case s := <-answer:
+			s.Pushes += d.inflow.refused.Load()
+			s.Waiting, s.Refused, s.NoRoom = uint64(d.inflow.bytes.Load()), s.Refused+d.inflow.refused.Load(), s.NoRoom+d.inflow.refused.Load()
+			out = append(out, ShardStats{d.id, r.node.opts.Name, s})
+		case <-ctx.Done():
+			return nil, fmt.Errorf("shard %d is busy: %w", d.id, ctx.Err())
+		}
+	}
+	return out, nil
+}
+
+// bump writes value under key whatever is there and returns the new revision:
+// an ever larger number, which is what incarnations are.
+func bump(ctx context.Context, a authority.Authority, key string, value []byte) (uint64, error) {
+	rev, why := a.CAS(ctx, authority.Op{Key: key, Value: value})
+	if why == nil {
+		return rev, nil // the first of its kind
+	}
+	for {
+		var expect uint64
+		switch e, err := a.Get(ctx, key); {
+		case err == nil:
+			expect = e.Revision
+		case !errors.Is(err, authority.ErrNotFound):
+			if !admin.Pause(ctx, 200*time.Millisecond) {
+				return 0, why
+			}
+			continue
+		}
+		if rev, err := a.CAS(ctx, authority.Op{Key: key, Value: value, Expect: expect}); err == nil {
+			return rev, nil
+		} else if ctx.Err() == nil || errors.Is(err, authority.ErrFull) {
+			why = err // which says more than that time is up
+		}
+		if !admin.Pause(ctx, 100*time.Millisecond) {
+			return 0, why
+		}
+	}
+}

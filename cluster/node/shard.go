@@ -1,0 +1,317 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/checkpoint"
+	"tributary/cluster/host"
+	"tributary/comm"
+	"tributary/comm/trace"
+	"tributary/comm/wire"
+	"tributary/ledger"
+	"tributary/shard"
+	"tributary/snapshot"
+)
+
+// cutStore keeps this node's parts of cuts: a [checkpoint.Dir].
+type cutStore interface {
+	Mark(shard int) error
+	Save(shard int, id ledger.CutID, sections []snapshot.Section) error
+	Load(shard int, id ledger.CutID) ([]snapshot.Section, error)
+	Drop(shard int, kept *ledger.Kept) error
+}
+
+// shardDriver gives one shard a goroutine, its subscriptions, its files and
+// the time.
+type shardDriver struct {
+	*loop[shard.Out]
+	job     *jobRun
+	id      int
+	epoch   uint64
+	host    *hostDriver
+	from    *ledger.State // the decisions that it starts with
+	past    bool          // it only hands out the model of a finished job
+	needed  func([]snapshot.Section) []snapshot.Section
+	stop    func(error) // ends Run with a reason
+	sh      *shard.Shard
+	store   cutStore
+	loadErr string // why the base cut could not be read, as logged
+	unsaved bool   // a cut could not be written, as logged
+	inflow  inflow
+
+	dropping sync.Mutex // held while old cuts are removed
+
+	view    uint64   // to which inboxes belong
+	inboxes []string // of the workers that serve ranks
+}
+
+// Run drives the shard until ctx ends, and waits for what was being written.
+func (d *shardDriver) Run(ctx context.Context) error {
+	o := d.job.node.opts
+	name := d.job.rec.Name
+	life, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	d.stop = end
+	g, ctx := errgroup.WithContext(life)
+	defer d.end(d.sh.Close)
+	take := func(subject string, m *wire.Message) {
+		if !d.vouched(subject, m) {
+			m.Release()
+			return
+		}
+		if m.Kind == wire.AskAddress {
+			d.host.tellAddress(d.id, d.epoch, m)
+			m.Release()
+			return
+		}
+		switch {
+		case m.Kind == wire.Pull:
+			d.ask()
+		case d.past && comm.Sender(subject) == comm.Coordinator: // if the job goes on, the host starts another
+			m.Release()
+			return
+		}
+		if !d.admit(m) {
+			return
+		}
+		o.Trace.Note(trace.Arrived, &m.Header, len(m.Tail))
+		d.put(ctx, m)
+	}
+	type source struct {
+		conn    comm.Conn
+		subject string
+	}
+	sources := []source{{o.Data, comm.ShardAll(name, d.id)}}
+	if !d.past {
+		sources = append(sources, source{o.Control, comm.NewsSubject(name)})
+	}
+	for _, s := range sources {
+		sub, err := s.conn.Subscribe(s.subject, take)
+		if err != nil {
+			return fmt.Errorf("shard %d: %w", d.id, err)
+		}
+		defer sub.Unsubscribe()
+	}
+	do := func(outs []shard.Out) { d.do(ctx, g, outs) }
+	if !d.past {
+		g.Go(func() error { return d.sayAlive(ctx) })
+		do(d.sh.Start(d.from, d.now()))
+	} else {
+		d.ask()
+		do(d.sh.Reopen(d.from, d.now()))
+	}
+	g.Go(func() error {
+		return d.run(ctx, paced{d}, do, func() {
+			if d.idle(!d.sh.Needed()) {
+				end(errRest)
+			}
+		})
+	})
+	return cmp.Or(g.Wait(), context.Cause(life))
+}
+
+// vouched reports whether a message may travel on its subject ([comm.Routes]). Any
+// other is answered, to the sender that the subject names, and dropped.
+func (d *shardDriver) vouched(subject string, m *wire.Message) bool {
+	err := comm.Allowed(subject, &m.Header)
+	if err == nil {
+		return true
+	}
+	name := d.job.rec.Name
+	d.job.log.Warn("refused", "shard", d.id, "subject", subject, "worker", m.Worker, "err", err)
+	if subject == comm.NewsSubject(name) {
+		return false
+	}
+	h := wire.Header{Kind: wire.Ack, Job: name, Shard: uint32(d.id), Rank: m.Rank, Step: m.Step, Chunk: m.Chunk, Code: wire.ErrForbidden, Text: err.Error()}
+	if err := d.job.node.opts.Data.Publish(comm.WorkerSubject(name, comm.Sender(subject)), &h, nil); err != nil {
+		d.job.log.Debug("not sent", "kind", h.Kind, "err", err)
+	}
+	return false
+}
+
+// listeners are the inboxes of the workers that serve ranks: each of them needs parameters.
+func (d *shardDriver) listeners() []string {
+	if led := d.sh.Ledger(); led.View != d.view {
+		d.view, d.inboxes = led.View, d.inboxes[:0]
+		for _, m := range led.Ranks {
+			if m.Worker != "" {
+				d.inboxes = append(d.inboxes, comm.WorkerSubject(d.job.rec.Name, m.Worker))
+			}
+		}
+		slices.Sort(d.inboxes)
+		d.inboxes = slices.Compact(d.inboxes)
+	}
+	return d.inboxes
+}
+
+// tellAddress answers a worker that asks shard k for a way without the broker, unless
+// it belongs to another submission, or is in a timeline in which the shard may be elsewhere.
+func (d *hostDriver) tellAddress(k int, epoch uint64, m *wire.Message) {
+	owns, r := false, d.job
+	if d.look(func(h *host.Host) { owns = m.Timeline <= h.Ledger().Timeline && h.Runs(k, epoch) }); !owns || m.OtherSubmission(r.pipe.Submission) {
+		return
+	}
+	o, name := &r.node.opts, r.rec.Name
+	h := wire.Header{Kind: wire.Address, Job: name, Submission: r.pipe.Submission, Shard: uint32(k), Text: o.Direct}
+	var token []byte
+	if o.Access != nil {
+		token = []byte(o.Access(name, m.Worker))
+	}
+	if err := o.Data.Publish(comm.WorkerSubject(name, m.Worker), &h, token); err != nil {
+		r.log.Debug("not sent", "shard", k, "kind", h.Kind, "err", err)
+	}
+}
+
+// do performs the shard's outputs. A message that cannot be sent is a lost
+// message; a process that misses it asks again.
+func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Out) {
+	o, name := &d.job.node.opts, d.job.rec.Name
+	var never error
+	for i := range outs {
+		x := &outs[i]
+		span := o.Trace.Begin(&x.H, len(x.Tail))
+		var err error
+		switch x.Kind {
+		case shard.ToWorker:
+			send := o.Data.Publish
+			if x.Stays {
+				send = func(subject string, h *wire.Header, tail []byte) error {
+					return comm.Share(o.Data, subject, h, tail, 1)
+				}
+			}
+			err = send(comm.WorkerSubject(name, x.Worker), &x.H, x.Tail)
+		case shard.ToWorkers:
+			err = comm.Cast(o.Data, comm.ParamsSubject(name), &x.H, x.Tail, d.listeners())
+		case shard.ToCoord:
+			if d.past { // no part of what the coordinator knows
+				continue
+			}
+			err = o.Control.Publish(comm.CoordSubject(name, comm.ShardSender(d.id)), &x.H, x.Tail)
+		case shard.ToShard:
+			err = o.Data.Publish(comm.ShardSubject(name, x.Shard, comm.ShardSender(d.id)), &x.H, x.Tail)
+		case shard.SaveCut:
+			d.save(ctx, g, x.Cut, x)
+		case shard.LoadCut:
+			d.load(ctx, g, x.Cut)
+		case shard.DropCuts:
+			d.drop(g, x.Kept)
+		}
+		span.End(trace.Sent)
+		if comm.Never(err) {
+			d.job.log.Error("can never be sent", "shard", d.id, "kind", x.H.Kind, "err", err)
+			never = err
+		} else if err != nil {
+			d.job.log.Debug("not sent", "shard", d.id, "kind", x.H.Kind, "err", err)
+		}
+	}
+	if never != nil {
+		d.do(ctx, g, d.sh.Unsendable(never))
+	}
+}
+
+// drop removes old cuts beside the running shard: large files take their time. It does no
+// harm if it is late, for it leaves alone whatever is newer than kept knows.
+func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
+	g.Go(func() error {
+		d.dropping.Lock() // two would move the same file
+		defer d.dropping.Unlock()
+		if err := d.store.Drop(d.id, &kept); err != nil {
+			d.job.log.Warn("old cuts not removed", "shard", d.id, "err", err)
+		}
+		return nil
+	})
+}
+
+// save writes a cut beside the running shard; training does not stop for it.
+func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.CutID, x *shard.Out) {
+	sections, first := x.Sections, len(d.sh.Ledger().Cuts) == 0
+	g.Go(func() error {
+		var err error
+		if first {
+			err = d.store.Mark(d.id)
+		}
+		if err == nil {
+			began := time.Now()
+			if err = d.store.Save(d.id, id, sections); err == nil {
+				d.job.measures.wrote(time.Since(began))
+				d.host.saved()
+			}
+		}
+		d.later(ctx, func() []shard.Out {
+			if err == nil {
+				d.unsaved = false
+				return d.sh.CutSaved(id, d.now())
+			}
+			if !d.unsaved {
+				d.unsaved = true
+				d.job.log.Error("cut not saved; tried again until there is room", "shard", d.id, "step", id.Step, "err", err)
+			}
+			return d.sh.CutNotSaved(id, err)
+		})
+		return nil
+	})
+}
+
+// load reads a cut. The shard asks again if that fails and the cut is not damaged;
+// the log has one line for it.
+func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CutID) {
+	led := *d.sh.Ledger()
+	g.Go(func() error {
+		sections, err := d.read(ctx, id, &led)
+		if ctx.Err() != nil {
+			return nil
+		}
+		damaged := errors.Is(err, checkpoint.ErrCorrupt)
+		d.later(ctx, func() []shard.Out {
+			if err == nil {
+				d.loadErr = ""
+				return d.sh.CutLoaded(id, sections, d.now())
+			}
+			if d.loadErr != err.Error() {
+				d.loadErr = err.Error()
+				d.job.log.Error("cut not loaded", "shard", d.id, "step", id.Step, "damaged", damaged, "err", err)
+			}
+			if d.past { // the job has to know, and to go back where it can
+				d.stop(errUnread)
+			}
+			return d.sh.CutUnread(id, damaged, err, d.now())
+		})
+		return nil
+	})
+}
+
+// read returns what the shard needs of a cut. The files of another number of shards are read one at
+// a time on this server: each is in memory whole.
+func (d *shardDriver) read(ctx context.Context, id ledger.CutID, led *ledger.State) (all []snapshot.Section, err error) {
+	parts := host.Needs(led, id, d.id, d.job.pipe.Shards)
+	if led.Parts(id, d.job.pipe.Shards) != len(led.Epochs) {
+		d.job.reading.Lock()
+		defer d.job.reading.Unlock()
+	}
+	for _, p := range parts {
+		if id == (ledger.CutID{}) {
+			if err := d.job.keepFirst(ctx, p.Shard, len(led.Cuts)+len(led.Left) == 0); err != nil {
+				return nil, err
+			}
+		}
+		var sections []snapshot.Section
+		if d.past {
+			sections, err = d.store.Load(p.Shard, id)
+		} else {
+			sections, err = d.host.load(ctx, d.store, p)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, d.needed(sections)...)
+	}
+	return all, d.store.Mark(d.id)
+}

@@ -1,0 +1,143 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/checkpoint"
+	"tributary/comm"
+	"tributary/comm/wire"
+	"tributary/ledger"
+)
+
+const (
+	piecesAtOnce = 4 // of one file
+	// A request for a piece is repeated after piecePatience, which doubles, pieceTries times in all.
+	piecePatience = time.Second
+	pieceTries    = 3
+)
+
+// transfers moves checkpoint files between servers: the one that wants a file asks for it piece by piece.
+type transfers struct {
+	job *jobRun
+
+	mu    sync.Mutex
+	waits map[uint64]chan *wire.Message // by the number of a request; guarded by mu
+	ways  map[string]*way               // by server; guarded by mu
+}
+
+func newTransfers(r *jobRun) *transfers {
+	return &transfers{job: r, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
+}
+
+// handle takes a request for a piece, or an answer.
+func (t *transfers) handle(subject string, m *wire.Message) {
+	switch {
+	case comm.Allowed(subject, &m.Header) != nil || m.Job != t.job.rec.Name || m.OtherSubmission(t.job.pipe.Submission):
+	case m.Kind == wire.AskPiece:
+		t.give(&m.Header)
+	default:
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		select {
+		case t.waits[m.Seq] <- m:
+			return
+		default:
+		}
+	}
+	m.Release()
+}
+
+var pieces = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }}
+
+func (t *transfers) give(q *wire.Header) {
+	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
+	defer pieces.Put(buf)
+	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CutID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
+	h := wire.Header{Kind: wire.Piece, Seq: q.Seq, At: q.At, Hi: uint64(size)}
+	o := &t.job.node.opts
+	if err != nil {
+		h.Code, h.Text, piece = wire.ErrGone, err.Error(), nil
+	} else if q.At == 0 {
+		h.Text = o.Direct
+	}
+	t.send(o.Data, q.Worker, h, piece)
+}
+
+func (t *transfers) send(conn comm.Conn, to string, h wire.Header, tail []byte) {
+	o := &t.job.node.opts
+	h.Job, h.Submission, h.Worker = t.job.rec.Name, t.job.pipe.Submission, o.Name
+	if err := conn.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, tail); err != nil {
+		t.job.log.Debug("not sent", "kind", h.Kind, "err", err)
+	}
+}
+
+// copy writes the file that another server has of a part.
+func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from string) error {
+	way := t.enter(from)
+	defer way.leave(ctx)
+	first, err := t.piece(ctx, way, w, p, from, 0)
+	if err != nil || first.Hi <= checkpoint.PieceLen {
+		return err
+	}
+	t.connect(ctx, way, from, first.Text)
+	g, going := errgroup.WithContext(ctx)
+	g.SetLimit(piecesAtOnce)
+	for at := uint64(checkpoint.PieceLen); at < first.Hi && going.Err() == nil; at += checkpoint.PieceLen {
+		g.Go(func() error {
+			_, err := t.piece(going, way, w, p, from, at)
+			return err
+		})
+	}
+	return cmp.Or(g.Wait(), ctx.Err())
+}
+
+// piece writes one piece and returns its header.
+func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger.Part, from string, at uint64) (h wire.Header, err error) {
+	q := wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard), At: at, Seq: rand.Uint64()}
+	answer, done := t.expect(q.Seq)
+	defer done()
+	for try := range pieceTries {
+		t.send(cmp.Or(way.direct(), t.job.node.opts.Control), from, q, nil)
+		select {
+		case m := <-answer:
+			defer m.Release()
+			if m.Code != wire.OK {
+				return h, errors.New(m.Text)
+			}
+			if m.Hi < at || uint64(len(m.Tail)) != min(m.Hi-at, checkpoint.PieceLen) {
+				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, m.Hi)
+			}
+			_, err := w.WriteAt(m.Tail, int64(at))
+			return m.Header, err
+		case <-time.After(piecePatience << try):
+		case <-ctx.Done():
+			return h, ctx.Err()
+		}
+	}
+	return h, errors.New("it does not answer")
+}
+
+// expect returns where the answer to a request comes until done is called.
+func (t *transfers) expect(request uint64) (answer chan *wire.Message, done func()) {
+	answer = make(chan *wire.Message, 1)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.waits[request] = answer
+	return answer, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.waits, request)
+		if len(answer) > 0 {
+			(<-answer).Release()
+		}
+	}
+}

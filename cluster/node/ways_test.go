@@ -1,0 +1,63 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"sync"
+	"testing"
+
+	"tributary/checkpoint"
+	"tributary/comm"
+	"tributary/comm/direct"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/ledger"
+	"tributary/snapshot"
+)
+
+// After their first pieces files come from the holder's endpoint, or through the broker if that refuses.
+func TestWayOfCopies(t *testing.T) {
+	const files, pieces = 3, 8
+	for token, wantDirect := range map[string]bool{"same": true, "other": false} {
+		broker, inside := comm.NewMemory(), comm.NewMemory()
+		e, err := direct.Listen("127.0.0.1:0", inside, direct.EndpointOptions{Credentials: direct.Credentials{Token: "same"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		var serving, fetching sync.WaitGroup
+		serving.Go(func() { noError(t, e.Run(ctx)) })
+		server := func(o Options) *transfers {
+			o.Control = broker.Connect(o.Name + " control")
+			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &job.Record{Name: "j"}, pipe: &plan.Pipeline{}, dir: t.TempDir(), text: []byte("{}"), log: slog.New(slog.DiscardHandler)})
+			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
+			noError(t, err)
+			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })
+			return x
+		}
+		dials, data := 0, broker.Connect("b")
+		a := server(Options{Name: "a", Data: direct.NewServerConn(broker.Connect("a"), inside), Direct: e.Address("")})
+		b := server(Options{Name: "b", Data: data, Dial: func(ctx context.Context, address string) (comm.Conn, error) {
+			dials++
+			return direct.Dial(ctx, address, direct.Client{Credentials: direct.Credentials{Token: token}})
+		}})
+		for k := range files {
+			p := ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 5}, Shard: k}
+			raw := bytes.Repeat([]byte{1, 2, byte(k)}, pieces*checkpoint.PieceLen/3)
+			noError(t, errors.Join(a.job.folder().Mark(k), a.job.folder().Save(k, p.Cut, []snapshot.Section{{Name: "rank/0", Raw: raw}})))
+			fetching.Go(func() {
+				_, err := b.job.folder().Receive(p, func(w io.WriterAt) error { return b.copy(ctx, w, p, "a") })
+				noError(t, err)
+			})
+		}
+		fetching.Wait()
+		if got := data.Stats().BytesIn; got < files*2*checkpoint.PieceLen != wantDirect || !wantDirect && dials != 1 || b.ways["a"].conn != nil {
+			t.Errorf("%s token: %d bytes through the broker, %d attempts to connect, way %+v", token, got, dials, b.ways["a"])
+		}
+		cancel()
+		serving.Wait()
+	}
+}
