@@ -1,15 +1,12 @@
-// Package aggregate turns the contributions of many ranks into one, the stage
-// before the update rule. Its rules are pure functions over []float32 or
-// []float64 that know no network, clock or disk.
+// Package aggregate combines the contributions (gradients or client updates) of many ranks into one, before the update
+// rule runs. Its rules are pure functions over []float32 or []float64 that use no network, clock or disk.
 //
-// A rule is solved once per step: from what is known of the contributions and,
-// if it declares passes, from sums over the whole model it finds a weight for
-// each of them ([Solver]). Most rules are done then, and the combination is the
-// weighted sum. The others combine coordinate by coordinate by themselves
-// ([Rule]). One file holds one rule, which registers itself.
+// A rule is solved once per step: it computes a weight for each contribution ([Solver]) from the contributions'
+// metadata and, if it declares passes, from sums over the whole model. For most rules the result is the weighted sum.
+// The others combine the contributions coordinate by coordinate ([Rule]). Each file holds one rule, which registers
+// itself.
 //
-// Contributions come in rank order and are summed in that order with every
-// product rounded, so the result does not depend on when they arrived
+// Contributions are summed in rank order with every product rounded, so the result does not depend on when they arrived
 // (docs/guarantees.md, C1, C18).
 package aggregate
 
@@ -20,18 +17,17 @@ import (
 	"tributary/optim"
 )
 
-// Meta is what a rule may know of a contribution beside its numbers.
+// Meta is the metadata of a contribution that an aggregation rule may use, such as its example count and loss.
 type Meta struct {
 	Rank      int
-	Examples  float64 // examples it stands for, by its contributor's word
+	Examples  float64 // the number of examples, as reported by the contributor
 	Loss      float64 // mean loss over them
 	Steps     uint64  // local steps of a federated round; 0 where there are none
 	Staleness uint64  // version at apply − version at pull
 }
 
-// Named is a rank whose vector a rule needs beside the contributions: a trusted
-// or a validation gradient. A worker serves it like any other rank, it is no
-// contribution, and a step waits for it.
+// Named identifies a rank that supplies a reference vector to the rule, such as a trusted or a validation gradient. A
+// worker serves it like any other rank and each step waits for it, but it does not count as a contribution.
 type Named struct {
 	Name string // the hyper-parameter that names the rank
 	Rank int
@@ -42,11 +38,11 @@ type Named struct {
 type Slot struct {
 	Name   string
 	ByRank bool
-	// Summed slots are rows of the matrices that passes sum. They come first.
+	// Summed makes the slot a row of the matrices that passes compute. Summed slots are listed first.
 	Summed bool
 }
 
-// Sums is what a pass adds up over the model.
+// Sums selects the quantity that a pass sums over the model, such as norms or pairwise dot products.
 type Sums uint8
 
 // The kinds of sums, over the rows of a step: contributions, named ranks, summed
@@ -63,12 +59,12 @@ const (
 type Pass struct {
 	Sums  Sums
 	Width int // of Own
-	// ByTensor adds up each tensor by itself: the totals are those of one tensor after the
-	// other, and Step.Coef ends with a scalar for each tensor and row. Not with Greatest.
+	// ByTensor sums each tensor separately. The totals are then concatenated tensor by tensor, and Step.Coef ends with
+	// one scalar per tensor and row. It cannot be combined with Greatest.
 	ByTensor bool
 }
 
-// Len is the number of values that the pass sums for so many rows.
+// Len returns the number of values that the pass sums in a step with the given number of rows (input vectors).
 func (p *Pass) Len(rows int) int {
 	switch p.Sums {
 	case Own:
@@ -79,7 +75,7 @@ func (p *Pass) Len(rows int) int {
 	return rows * (rows + 1) / 2
 }
 
-// Op is how the values of two blocks become one.
+// Op returns the operation that combines the partial values of two blocks: the maximum for Greatest, otherwise the sum.
 func (p *Pass) Op() optim.Op {
 	if p.Sums == Greatest {
 		return optim.Max
@@ -87,58 +83,59 @@ func (p *Pass) Op() optim.Op {
 	return optim.Sum
 }
 
-// Fold says how a combination can be accumulated without keeping contributions.
+// Fold describes whether and how a rule can accumulate contributions as they arrive, without storing them.
 type Fold uint8
 
-// The ways to fold.
+// These are the ways to accumulate contributions.
 const (
 	NoFold     Fold = iota
 	FoldByMeta      // the weights are known beforehand, up to a common factor: [Step.Own]
 	FoldByNorm      // and multiplied by a function of the contribution's own norm
 )
 
-// Spec is what a rule declares about itself.
+// Spec describes an aggregation rule: the sums, state and inputs that it needs.
 type Spec struct {
 	Name   string
-	By     string // what contributions weigh: one of [Bys], "" if the rule does not say
+	By     string // how contributions are weighted: one of [Bys], or "" if unspecified
 	Passes []Pass
 	Named  []Named
 	Slots  []Slot // summed ones first
 	State  int    // float64 values that the rule carries from step to step, from 0
-	// Coef is how many further scalars Combine needs for so many rows; nil: none.
+	// Coef, if set, returns the number of additional scalars that Combine needs for the given number of rows.
 	Coef func(rows int) int
 	Fold Fold
-	// Shortens says that it bounds what contributions add by itself: [Step.Reach].
+	// Shortens is true if the rule itself bounds the size of each contribution. See [Step.Reach].
 	Shortens bool
-	// Fixed says that Combine adds in fixed point, see [InFixedPoint]. It takes nil for
-	// the row of a contribution that says nothing of a span.
+	// Fixed is true if Combine adds in fixed point (see [InFixedPoint]). Combine then accepts a nil row for a
+	// contribution that has no values in the span.
 	Fixed bool
 	// Bound is the greatest magnitude that elements of contributions may have; 0: any.
 	Bound float64
 	// Draws says that Combine wants a uniform draw for every parameter.
 	Draws bool
-	// Once says that the weights need more than sums, products and quotients: then
-	// they are solved in one place even without passes or state.
+	// Once is true if the weights need operations other than sums, products and quotients. One shard then solves them
+	// for all shards, even if the rule has no passes or state.
 	Once bool
-	// Combines says that the rule does not only weigh: it combines by coordinate.
+	// Combines is true if the rule combines contributions coordinate by coordinate and not as a weighted sum.
 	Combines bool
-	// Values says that such a rule is right for values too, such as the running
-	// means of a normalization: they are then combined by it and not by the weights.
+	// Values is true if such a rule also suits buffer values, such as the running means of a normalization layer. The
+	// rule then combines them in place of the weighted mean.
 	Values bool
 }
 
-// Streams reports whether every shard can solve the rule by itself and chunk by
-// chunk: the weights follow exactly from what every chunk of a contribution says.
+// Streams reports whether every shard can apply the rule independently, chunk by chunk. This holds if the weights
+// follow exactly from the metadata that every chunk of a contribution carries.
 func (s *Spec) Streams() bool { return len(s.Passes) == 0 && s.State == 0 && !s.Once }
 
-// Early reports whether contributions can be added as they come, with [Factor]: what each
-// weighs follows from itself.
+// Early reports whether contributions can be added in arrival order, each scaled by [Factor]. This requires fixed-point
+// sums and weights that do not depend on other contributions.
 func (s *Spec) Early() bool { return s.Fixed && s.Fold == FoldByMeta && s.Streams() }
 
-// Sparse reports whether contributions may leave out parameters: those add nothing.
+// Sparse reports whether the rule accepts sparse contributions, whose omitted parameters count as zero.
 func (s *Spec) Sparse() bool { return s.Fold == FoldByMeta && !s.Combines && s.Streams() }
 
-// SlotVectors is how many vectors as long as the model the slots take.
+// SlotVectors returns the number of model-sized vectors that the rule's slots occupy in a job with the given number of
+// ranks.
 func (s *Spec) SlotVectors(ranks int) (n int) {
 	for _, sl := range s.Slots {
 		n += sl.vectors(ranks)
@@ -153,7 +150,8 @@ func (sl *Slot) vectors(ranks int) int {
 	return 1
 }
 
-// SummedVectors is how many vectors of slots are rows of the passes' matrices.
+// SummedVectors returns the number of model-sized vectors in the slots that are marked [Slot.Summed], in a job with the
+// given number of ranks.
 func (s *Spec) SummedVectors(ranks int) (n int) {
 	for _, sl := range s.Slots {
 		if sl.Summed {
@@ -163,10 +161,10 @@ func (s *Spec) SummedVectors(ranks int) (n int) {
 	return n
 }
 
-// Step is what a rule knows of a step and what it solves. [Step.Begin] fills the
-// first part.
+// Step holds the inputs of an aggregation rule for one step, and the solution that the rule computes from them.
+// [Step.Begin] fills the inputs.
 type Step struct {
-	// Layout is the model's. Whoever runs a rule with [Pass.ByTensor] sets it before Begin.
+	// Layout is the model's layout. For a rule with [Pass.ByTensor], the caller must set it before Begin.
 	Layout *layout.Layout
 
 	T     uint64    // number of this step, from 1; an update with several pushes has as many
@@ -177,9 +175,9 @@ type Step struct {
 	Sums  [][]float64
 	State []float64 // before the step
 
-	// Own is what each contribution weighs by itself, as far as it can be known without
-	// the others: Weights up to a common factor. It is its mass, and a rule that can be
-	// folded multiplies it by what it makes of that contribution's scalars and norm.
+	// Own holds the unnormalized weight of each contribution, as far as it is independent of the others: Weights up to
+	// a common factor. It starts as the contribution's mass. A rule that can accumulate multiplies it by a function of
+	// that contribution's metadata and norm.
 	Own []float64
 	// Reach is set by rules that shorten: no |element|·Own is greater than Reach times the
 	// contribution's mass.
@@ -187,7 +185,7 @@ type Step struct {
 
 	// The solution.
 	Weights []float64 // of Rows; they also weigh losses, and the other roles of a contribution
-	Coef    []float64 // what Combine needs beside
+	Coef    []float64 // additional scalars for Combine
 	Next    []float64 // the state after the step
 	Idle    bool      // the step counts, and leaves model, slots and state as they are
 }
@@ -206,8 +204,8 @@ type Solver interface {
 	Solve(k *Step)
 }
 
-// Rule is a whole rule for parameters of one precision. [New] makes it of a
-// Solver whose combination is the weighted sum of the rows.
+// Rule is a complete aggregation rule for parameters of type T: it computes the weights and combines the contributions.
+// [New] turns a plain Solver into a Rule that computes the weighted sum.
 type Rule[T optim.Float] interface {
 	Solver
 	// Combine overwrites s.Out and s.Next. It allocates nothing. It may run several
@@ -215,7 +213,7 @@ type Rule[T optim.Float] interface {
 	Combine(k *Step, s *Span[T])
 }
 
-// Summer is a rule with sums of its own.
+// Summer is implemented by rules whose passes compute custom sums over the model.
 type Summer[T optim.Float] interface {
 	// Sum adds the values of one span to sums, which has Pass.Width of them.
 	Sum(pass int, k *Step, s *Span[T], sums []float64)

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Describe says in words, a fact each, what the rule does with the contributions of
-// a job with so many ranks.
+// Describe returns short statements that explain how the rule processes the contributions of a job with the given
+// number of ranks.
 func (s *Spec) Describe(ranks int) []string {
 	facts := []string{s.describeSolving()}
 	for _, p := range s.Passes {
@@ -63,7 +63,7 @@ func (s *Spec) describeState(ranks int) string {
 	return strings.Join(parts, ", ") + " from step to step, in every checkpoint"
 }
 
-// String says how contributions can be folded.
+// String describes whether contributions can be accumulated as they arrive.
 func (f Fold) String() string {
 	return [...]string{
 		NoFold:     "no, all contributions of a step are kept until it closes",

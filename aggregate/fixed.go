@@ -40,12 +40,12 @@ func InFixedPoint[T optim.Float](r Rule[T], bound, room float64) Rule[T] {
 	return f
 }
 
-// Traveled is how much greater than [Spec.Bound] an element may be that was encoded on its
-// way: half precision rounds up by 2⁻⁹ of it.
+// Traveled is the factor by which an element may exceed [Spec.Bound] after compression. It allows for half precision,
+// which rounds up by 2⁻⁹ of the value.
 const Traveled = 1 + 1.0/128
 
-// Beyond is the first element of x whose magnitude is not within bound; −1 if there is none,
-// or if bound is 0.
+// Beyond returns the index of the first element of x whose magnitude exceeds bound or is NaN. It returns −1 if there is
+// none, or if bound is 0.
 func Beyond(x []float32, bound float64) int {
 	if bound == 0 || vec.MaxAbs(x) <= bound {
 		return -1
@@ -106,8 +106,8 @@ func (r *fixed[T]) greatest(k *Step) float64 {
 	return float64(sum * r.spec.Bound)
 }
 
-// Factor is what the elements of a contribution are multiplied by before they are rounded
-// and added by r, a rule in fixed point that knows it without the others ([Spec.Early]).
+// Factor returns the multiplier that the fixed-point rule r applies to the elements of the contribution m before it
+// rounds and adds them. r must be able to compute it without the other contributions ([Spec.Early]).
 func Factor(r Solver, m Meta) (float64, error) {
 	var k Step
 	k.Begin(r.Spec(), 0, 1, []Meta{m}, nil)

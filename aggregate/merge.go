@@ -7,8 +7,8 @@ import (
 	"tributary/optim"
 )
 
-// HasValues returns the role in which contributions with the given ones have the
-// values of buffers.
+// HasValues returns the role among roles that carries the values of buffer tensors: Grad or Delta. ok is false if roles
+// contains neither.
 func HasValues(roles []optim.Role) (role optim.Role, ok bool) {
 	for _, r := range []optim.Role{optim.Grad, optim.Delta} {
 		if slices.Contains(roles, r) {
@@ -18,11 +18,10 @@ func HasValues(roles []optim.Role) (role optim.Role, ok bool) {
 	return 0, false
 }
 
-// Merge makes out what the ranks' values of a buffer become, a row for each of k.Rows,
-// nil for one that says nothing. Rules that are right for values ([Spec.Values]) have
-// combined them into out before. The mean is that by [Step.Average], added in float64, so
-// that the mean of equal values is their value. Buffers that no rank may change are not
-// for Merge.
+// Merge combines the ranks' values of a buffer tensor into out, as how specifies. rows has one entry for each of
+// k.Rows, which is nil if that rank sent no values. Rules with [Spec.Values] have already combined them into out. The
+// mean uses the weights of [Step.Average] and is summed in float64, so the mean of equal values is exact. Merge must
+// not be called for buffers that ranks cannot change.
 func Merge[T optim.Float](how layout.Merge, spec *Spec, k *Step, rows [][]T, out []T) {
 	if how == layout.Greatest {
 		first := true

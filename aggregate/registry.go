@@ -10,32 +10,31 @@ import (
 	"tributary/optim"
 )
 
-// What contributions weigh.
+// These constants select how contributions are weighted.
 const (
 	ByUniform  = "uniform"  // all alike
-	ByExamples = "examples" // by the examples that each says it stands for
+	ByExamples = "examples" // by the reported number of examples
 )
 
-// Bys are the ways to weigh.
+// Bys lists the valid values of [Config.By], which selects how contributions are weighted.
 var Bys = []string{ByUniform, ByExamples}
 
 // Config says which rule combines the contributions of a job. The zero value is
 // the mean by examples.
 type Config struct {
 	Rule string `json:"rule" yaml:"rule"`
-	// By is one of [Bys]; empty means what the rule takes by default. Examples are
-	// the contributor's word, so robust rules weigh all alike.
+	// By is one of [Bys], or empty for the rule's default. Robust rules default to equal weights, because contributors
+	// report their own example counts.
 	By    string         `json:"by,omitempty" yaml:"by,omitempty"`
 	Hyper map[string]any `json:"hyper,omitempty" yaml:"hyper,omitempty"`
-	// Clip bounds the norm of each contribution over the whole model before the rule
-	// sees it; 0: not.
+	// Clip bounds the norm of each contribution over the whole model before the rule sees it. Zero disables clipping.
 	Clip float64 `json:"clip,omitempty" yaml:"clip,omitempty"`
 }
 
-// Name is the rule's.
+// Name returns the name of the aggregation rule, which is "mean" by default.
 func (c Config) Name() string { return cmp.Or(c.Rule, "mean") }
 
-// Weighs is what contributions weigh: By, or the rule's default.
+// Weighs returns how contributions are weighted: c.By, or the rule's default if c.By is empty.
 func (c Config) Weighs() string {
 	if d, ok := Lookup(c.Name()); ok && c.By == "" {
 		return d.By
@@ -43,7 +42,7 @@ func (c Config) Weighs() string {
 	return c.By
 }
 
-// Def defines a rule under a name.
+// Def is the definition of a named aggregation rule: its documentation, hyper-parameters and constructors.
 type Def struct {
 	Name  string
 	Doc   string // one sentence
@@ -54,19 +53,18 @@ type Def struct {
 	// against, and where it differs from the paper and from public implementations.
 	Notes  []string
 	Hypers []optim.Hyper
-	// By is the default of Config.By; empty if the rule's weights are its own
-	// affair: then By may not be set.
+	// By is the default of Config.By. It is empty if the rule computes its own weights, and Config.By must then not be
+	// set.
 	By string
-	// New makes a rule whose combination is a weighted sum, New32 and New64 one
-	// that combines by itself. They return an error for values that make no sense,
-	// or not for so many ranks.
+	// New constructs a rule that computes a weighted sum. New32 and New64 construct a rule with its own Combine. They
+	// return an error for values that are invalid, or invalid for the job's number of ranks.
 	New   func(Values) (Solver, error)
 	New32 func(Values) (Rule[float32], error)
 	New64 func(Values) (Rule[float64], error)
 	// FromClients, if set, returns the defaults of the hyper-parameters that follow from how the clients of a federated
 	// job train: their learning rate, proximal weight and momentum.
 	FromClients func(lr, mu, momentum float64) map[string]any
-	// Hidden rules work and are in no list: they serve tests.
+	// Hidden omits the rule from all lists. Hidden rules are for tests.
 	Hidden bool
 }
 
@@ -76,7 +74,7 @@ type about struct {
 	notes   []string
 }
 
-// Values are the checked hyper-parameters of a rule, and what it is made for.
+// Values holds the validated hyper-parameters of a rule, together with the job's settings that its constructor needs.
 type Values struct {
 	optim.Values
 	By    string
@@ -85,9 +83,9 @@ type Values struct {
 
 // Errors of [New]; match them with errors.Is.
 var (
-	// ErrUnknownRule: no rule has the name.
+	// ErrUnknownRule is returned if no aggregation rule has the requested name.
 	ErrUnknownRule = errors.New("unknown aggregation rule")
-	// ErrHyper: a hyper-parameter is unknown or has a value it cannot have.
+	// ErrHyper is returned if a hyper-parameter is unknown or has an invalid value.
 	ErrHyper = optim.ErrHyper
 )
 
@@ -105,10 +103,11 @@ func Register(d Def) {
 // Lookup returns the definition of a rule.
 func Lookup(name string) (Def, bool) { return registry.Lookup(name) }
 
-// Names returns the names of all rules that people choose from, in alphabetical order.
+// Names returns the names of all aggregation rules that are not hidden, in alphabetical order.
 func Names() []string { return registry.Names() }
 
-// New makes the rule of a job with so many ranks. All problems are joined.
+// New constructs the aggregation rule that c describes, for a job with the given number of ranks. The error joins all
+// problems that it finds.
 func New[T optim.Float](c Config, ranks int) (Rule[T], error) {
 	c.Rule = c.Name()
 	d, ok := Lookup(c.Rule)

@@ -9,8 +9,8 @@ import (
 	"tributary/layout"
 )
 
-// Begin readies k for step t of a job: present are the ranks that pushed
-// something, in ascending order. It says which rows the step has; State is copied.
+// Begin initializes k for step t of a job. present describes the ranks that pushed a contribution, in ascending order,
+// and determines the step's rows. state is copied.
 func (k *Step) Begin(spec *Spec, seed, t uint64, present []Meta, state []float64) {
 	k.T, k.Key = t, rng.New(seed, "aggregate").With(t)
 	k.Rows, k.Mass, k.Sums = k.Rows[:0], k.Mass[:0], k.Sums[:0]
@@ -40,8 +40,7 @@ func (s *Spec) names(rank int) bool {
 	return slices.ContainsFunc(s.Named, func(n Named) bool { return n.Rank == rank })
 }
 
-// Complete reports whether there is something to solve: a contribution, and all
-// named ranks.
+// Complete reports whether the step can be solved: it has at least one contribution and the vectors of all named ranks.
 func (k *Step) Complete(spec *Spec) bool { return k.M > 0 && len(k.Rows) == k.M+len(spec.Named) }
 
 // mass is what a contribution weighs.
@@ -122,8 +121,8 @@ func (k *Step) check(spec *Spec) error {
 	return nil
 }
 
-// Loss is the loss that the combination stands for, Σ wᵢ·lossᵢ, and Examples the
-// examples of all contributions.
+// Loss returns the loss of the aggregate, Σ wᵢ·lossᵢ with the solved weights, and the total number of examples in all
+// contributions.
 func (k *Step) Loss() (loss, examples float64) {
 	for i := range k.Rows {
 		loss += float64(k.Weights[i] * k.Rows[i].Loss)
@@ -134,8 +133,8 @@ func (k *Step) Loss() (loss, examples float64) {
 	return loss, examples
 }
 
-// MeanLoss is the mean loss of the ranks that contribute, by mass, whatever the
-// combination makes of them: the one that people are shown.
+// MeanLoss returns the mean loss of the contributing ranks, weighted by k.Mass and independent of the rule's weights.
+// This is the loss that users see.
 func (k *Step) MeanLoss() (loss float64) {
 	total := 0.0
 	for _, m := range k.Mass[:k.M] {
@@ -149,9 +148,8 @@ func (k *Step) MeanLoss() (loss float64) {
 	return loss
 }
 
-// Average is the solution as weights of a mean: for values that are no gradients,
-// such as the running means of a normalization, where nothing but a mean makes
-// sense. Where the rule gives weights below 0, or none, it is the mean by mass.
+// Average returns the weights normalized to sum to 1, for averaging buffer values such as the running means of a
+// normalization layer. If the rule produced a negative weight or only zeros, it returns the normalized k.Mass.
 func (k *Step) Average() []float64 {
 	sum, negative := 0.0, false
 	for _, w := range k.Weights {
@@ -175,11 +173,11 @@ func (k *Step) Average() []float64 {
 	return average
 }
 
-// SolutionLen is the length of [Step.Solution] for so many rows, without [Spec.TensorCoefs].
+// SolutionLen returns the length of [Step.Solution] for the given number of rows, excluding [Spec.TensorCoefs].
 func (s *Spec) SolutionLen(rows int) int { return 1 + rows + s.coefs(rows) + s.State }
 
-// Solution is what the shard that solved a step tells all others: weights, scalars and
-// next state.
+// Solution serializes the solved step (its idle flag, weights, scalars and next state) into one slice, which the
+// solving shard sends to all other shards.
 func (k *Step) Solution() []float64 {
 	x := make([]float64, 1, 1+len(k.Weights)+len(k.Coef)+len(k.Next))
 	if k.Idle {
@@ -188,8 +186,8 @@ func (k *Step) Solution() []float64 {
 	return append(append(append(x, k.Weights...), k.Coef...), k.Next...)
 }
 
-// Take makes x, a [Step.Solution] for the same rows, the solution of k. The error
-// says why it cannot be one; k is unchanged then.
+// Take loads x, a [Step.Solution] for the same rows, into k. If x is invalid, Take returns an error and leaves k
+// unchanged.
 func (k *Step) Take(spec *Spec, x []float64) error {
 	if want := spec.SolutionLen(len(k.Rows)) + spec.TensorCoefs(len(k.Rows), k.Layout); len(x) != want {
 		return fmt.Errorf("a solution of %d values for %d rows, want %d", len(x), len(k.Rows), want)

@@ -5,9 +5,9 @@ import (
 	"tributary/optim"
 )
 
-// AddSums adds what one span contributes to the given pass. The first span of a
-// block begins with the block and all but its last have optim.SpanLen
-// parameters, so that sums have the same bits however the model is cut.
+// AddSums adds the contribution of one span to the sums of the given pass. The first span of a block must start at the
+// block's start, and all but the last must have optim.SpanLen parameters, so that the sums are bitwise identical for
+// any sharding.
 func AddSums[T optim.Float](r Rule[T], pass int, k *Step, s *Span[T], sums []float64) {
 	if c, ok := r.(*clipped[T]); ok && pass > 0 {
 		c.addSums(pass, k, s, sums)

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Again returns the set with the training examples of the given indices once more, at the
-// end. Its digest names them, too.
+// Again returns a copy of s in which the training examples with the given indices are appended a second time. The
+// copy's digest also covers the indices.
 func (s *Set) Again(indices []int) *Set {
 	order := make([]int, s.Train.N, s.Train.N+len(indices))
 	for i := range order {

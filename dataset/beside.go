@@ -7,8 +7,7 @@ import (
 	"slices"
 )
 
-// Beside is what the data have of each example beside its features and class, for the
-// objectives that need it.
+// Beside is a side column: extra data for each example, besides its features and class, that some objectives need.
 type Beside struct {
 	Name  string
 	Width int       // numbers, or copies, of each example
@@ -17,7 +16,7 @@ type Beside struct {
 	Copies []float32
 }
 
-// Column returns what the examples have under that name; nil if they have nothing.
+// Column returns the side column with the given name, or nil if there is none.
 func (d *Examples) Column(name string) *Beside {
 	if i := slices.IndexFunc(d.Beside, func(b Beside) bool { return b.Name == name }); i >= 0 {
 		return &d.Beside[i]
@@ -35,8 +34,8 @@ func (d *Examples) picked(indices []int) []Beside {
 	return out
 }
 
-// Gather appends what the examples with the given indices have to dst: numbers, or features
-// of copies.
+// Gather appends the column's entries for the examples with the given indices and returns both slices. Numbers are
+// appended to numbers, and copies of examples, of dim features each, to copies.
 func (b *Beside) Gather(numbers []float64, copies []float32, dim int, indices []int) ([]float64, []float32) {
 	return rows(numbers, b.Data, b.Width, indices), rows(copies, b.Copies, b.Width*dim, indices)
 }

@@ -13,9 +13,9 @@ import (
 	"tributary/optim"
 )
 
-// What becomes of missing cells.
+// These are the values of [Source.Missing], which selects how missing cells are handled.
 const (
-	MissingError = "error" // they are an error, as without a word
+	MissingError = "error" // a missing cell is an error; this is the default
 	MissingMean  = "mean"  // they count as the mean of the column in the training part
 	MissingDrop  = "drop"  // their rows are left out
 )

@@ -2,8 +2,8 @@ package dataset
 
 import "fmt"
 
-// Counterpart is the column with copies of examples as members of another group. In a table
-// it names the column that says the group, and the copies are real rows.
+// Counterpart is the name of the side column that holds, for each example, a similar example from another group. For a
+// table, the job maps it to the column with the group, and the counterparts are real rows.
 const Counterpart = "counterpart"
 
 // maxPaired is among how many examples counterparts are looked for: each meets each.

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// NewestReading is the version of the rules by which tables are read, unless [Source.Reading] names an earlier one. Version 2 added dates,
-// indexes in any order, repeated headers, headers of numbers, and one value for all spellings of true and false. Version 1 added numbers
-// as people write them. A record without a version is of version 0, whose tables are read by version 1.
+// NewestReading is the current version of the rules for parsing tables. It applies unless [Source.Reading] selects an
+// earlier one. Version 2 added dates, indexes in any order, repeated headers, numeric headers, and one value for all
+// spellings of true and false. Version 1 added formatted numbers, such as $1,250. A job record without a version has
+// version 0, and its tables are parsed with version 1.
 const NewestReading = 2
 
 // Reading is version 1 of the rules by which tables are read.
@@ -17,13 +18,13 @@ const NewestReading = 2
 // Deprecated: Use [NewestReading], or [Summary.Reading] for the version that a table was read by.
 const Reading = 1
 
-// What a job says about decimal marks where a table does not tell.
+// These are the values of [Source.Decimal], which sets the decimal mark of an ambiguous table.
 const (
 	DecimalPoint = "point"
 	DecimalComma = "comma"
 )
 
-// Decision is how cells of a column are read where that is not obvious, and why.
+// Decision records how the ambiguous cells of a column are interpreted, with an example and the reason.
 type Decision struct {
 	Cell string `json:"cell"` // as the file has it
 	As   string `json:"as"`

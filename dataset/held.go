@@ -6,8 +6,8 @@ import (
 	"tributary/internal/rng"
 )
 
-// HoldOut returns the set as it is to be judged on without its test part: a share of the
-// training examples of each class, drawn by the seed, takes that part's place.
+// HoldOut returns a copy of s whose test part is replaced by a validation split. The split takes the given share of
+// each class out of the training examples, drawn at random with seed.
 func (s *Set) HoldOut(share float64, seed uint64) *Set {
 	quota := make([]int, s.Train.Classes)
 	for _, c := range s.Train.Y {

@@ -254,8 +254,8 @@ func wholeLabel(l *sparseLine) (string, error) {
 	return (&numerals{}).label(l.label), nil
 }
 
-// Guess reports whether a file looks like libsvm or csv. It does not look into what
-// can be read only once, like a pipe, which is csv.
+// Guess inspects a file and returns its format, "libsvm" or "csv". It returns "csv" without reading for a file that can
+// be read only once, such as a pipe.
 func Guess(path string) (string, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return "csv", nil

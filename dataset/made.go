@@ -23,8 +23,8 @@ type recipe struct {
 // recipes are those that [Names] lists.
 var recipes = []recipe{auctions, lists, returns, applicants, reviews, circle, causes, knapsacks, blank}
 
-// Made names the first data set of the program's own that has such a column, "" if none
-// has, and says whether it holds copies of examples, which a csv file cannot.
+// Made returns the name of the first built-in generated data set that has the given side column, or "" if none has it.
+// copies reports whether the column holds copies of examples, which a CSV file cannot provide.
 func Made(column string) (name string, copies bool) {
 	if column == targetDomain {
 		return "domains", true

@@ -16,13 +16,14 @@ var halves = []string{"even", "odd"}
 var blank = recipe{name: "none", dim: 1, classes: halves, n: 5120,
 	example: func(i int, _ rng.Key) ([]float64, int, [][]float64) { return []float64{0}, i % 2, nil }}
 
-// Effect says by how much a column moves another one; columns count from 0.
+// Effect is a weighted edge of a causal graph: it gives the strength with which one column influences another. Columns
+// count from 0.
 type Effect struct {
 	From, To int
 	By       float64
 }
 
-// Causes are the effects in the data set causes, each after those on its cause.
+// Causes is the true causal graph of the data set "causes". Its edges are in topological order.
 var Causes = []Effect{{5, 2, 1.2}, {5, 7, -0.8}, {3, 7, 1}, {2, 0, -1.1}, {7, 0, 0.7}, {7, 4, 1.3}, {0, 6, 0.9}, {4, 1, -0.6}}
 
 // causes are 8 columns that drive each other linearly, each with noise of deviation 1.
@@ -106,8 +107,8 @@ func (s *Set) centre(span func(feature int) float64) {
 	}
 }
 
-// FeatureNames are those of the columns, or x1, x2, … where they have none. A column of words has
-// a feature NAME=WORD for each.
+// FeatureNames returns the name of each feature: its column's name, or x1, x2, … for unnamed columns. A categorical
+// column has one feature NAME=WORD for each of its values.
 func (s *Schema) FeatureNames() (all []string) {
 	for _, c := range s.Columns {
 		for j := range c.width() {

@@ -39,10 +39,10 @@ func DecodeSchema(b []byte) (*Schema, error) {
 	return s, nil
 }
 
-// Row is what [Reader.Next] says about a row.
+// Row holds the line number and label of a row that [Reader.Next] has read.
 type Row struct {
 	Line    int    // in the file
-	Class   int    // that the row says it is; -1 if it says none, or one that training did not have
+	Class   int    // index of the row's label; -1 if it is absent or was not seen in training
 	Label   string // the class as the file has it; empty if the row says none
 	Missing string // the first column without a value that the model needs
 }
@@ -125,12 +125,11 @@ func (r *Reader) Next(x []float32) (Row, error) {
 	return row, err
 }
 
-// AtHand reports whether more of the input has come already, so that Next need not
-// wait.
+// AtHand reports whether more input is already available, so that Next need not wait for it.
 func (r *Reader) AtHand() bool { return r.buffer == nil || r.buffer.Buffered() > 0 }
 
-// Unknown is how many cells so far had a word that training did not have. Such a
-// cell is none of the words that the model knows.
+// Unknown returns the number of categorical cells read so far whose value did not occur in training. Such a cell
+// matches none of the model's categories.
 func (r *Reader) Unknown() int {
 	if r.enc == nil {
 		return 0

@@ -5,9 +5,8 @@ import (
 	"math"
 )
 
-// Schema says how a row becomes an example: which cells count, what words mean
-// and how numbers are scaled. It is made from the training part and travels with
-// the model, which is of no use without it.
+// Schema describes how a row is converted to an example: which cells are used, how categories are encoded and how
+// numbers are scaled. It is derived from the training part and saved with the model, which needs it to read new rows.
 type Schema struct {
 	Format string `json:"format"`           // csv, libsvm or images
 	Header bool   `json:"header,omitempty"` // the first line of a csv has names
@@ -24,9 +23,8 @@ type Schema struct {
 	Width     int  `json:"width,omitempty"`
 }
 
-// Column is where features come from. A column of numbers is a feature, scaled
-// so that Min to Max becomes 0 to 1, or 0 if they are equal. One of words is a
-// feature for each level, which is 1 where the cell is that word.
+// Column describes how one input column becomes features. A numeric column is one feature, scaled so that Min to Max
+// maps to 0 to 1, or to 0 if they are equal. A categorical column is one-hot encoded, with one feature per level.
 type Column struct {
 	Name   string    `json:"name,omitempty"`
 	At     int       `json:"at,omitempty"` // place in a row, counted from 0
@@ -36,7 +34,7 @@ type Column struct {
 	Mean   []float32 `json:"mean,omitempty"` // of each feature, before scaling; only if Filled
 	// Features is how many neighbours share Min and Max; 0 means 1.
 	Features int `json:"features,omitempty"`
-	// Base is taken from each number before it becomes a float32.
+	// Base is subtracted from each number before it is converted to float32.
 	Base float64 `json:"base,omitempty"`
 	// Written says how the numbers were written. It is no part of the data's digest.
 	Written *Notation `json:"written,omitempty"`
@@ -54,7 +52,7 @@ func (s *Schema) Dim() int {
 	return n
 }
 
-// Shape is that of the examples.
+// Shape returns the number of features and classes of the examples that s produces, and their image size.
 func (s *Schema) Shape() Shape {
 	return Shape{Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
 }

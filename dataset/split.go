@@ -9,8 +9,8 @@ import (
 // Split is the indices of a data set's examples in each part, ascending.
 type Split struct{ Train, Test []int }
 
-// NewSplit sets one fifth of each class, to the nearest number, aside for
-// testing. Which ones follows from the labels and the seed alone.
+// NewSplit returns a stratified split that reserves one fifth of each class, rounded to the nearest integer, for
+// testing. The choice depends only on the labels y and the seed.
 func NewSplit(y []int32, classes int, seed uint64) *Split {
 	quota := make([]int, classes)
 	for _, c := range y {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Summary says what was read of a file, and what was not.
+// Summary describes a data file as it was loaded: its rows, columns and classes, and the parts that were skipped.
 type Summary struct {
 	Path      string          `json:"path,omitempty"`
 	Format    string          `json:"format"`
@@ -20,8 +20,8 @@ type Summary struct {
 	Columns   []ColumnSummary `json:"columns,omitempty"`
 	Notes     []string        `json:"notes,omitempty"` // what was skipped, and why
 	Digest    string          `json:"digest,omitempty"`
-	// Open has the columns that can be read in two ways. Stored jobs go on with the
-	// one that they began with; a new one wants data.decimal.
+	// Open describes the columns whose numbers are ambiguous. A stored job keeps its original interpretation, and a new
+	// job must set data.decimal.
 	Open []string `json:"open,omitempty"`
 	// Numbered are the keys of [Source.Columns] whose cells are words, which get numbers from 0.
 	Numbered []string `json:"-"`
@@ -31,14 +31,14 @@ type Summary struct {
 	converted []string // notes on the text
 }
 
-// ClassSummary is a class with its examples.
+// ClassSummary holds the label of a class and its number of examples.
 type ClassSummary struct {
 	Class    int    `json:"class"`
 	Label    string `json:"label"`
 	Examples int    `json:"examples"`
 }
 
-// ColumnSummary is what became of a column.
+// ColumnSummary describes how one column of a table was interpreted, or why it was left out.
 type ColumnSummary struct {
 	Name     string   `json:"name"`
 	Kind     string   `json:"kind"`               // numbers, dates, words, label or left out; nested or text if it cannot be used
@@ -50,7 +50,7 @@ type ColumnSummary struct {
 	Decisions []Decision `json:"decisions,omitempty"`
 }
 
-// Decided lists the decisions of all columns.
+// Decided returns one line for each [Decision] on how to interpret a column's ambiguous cells.
 func (s *Summary) Decided() (out []string) {
 	for _, c := range s.Columns {
 		for _, d := range c.Decisions {
@@ -60,7 +60,8 @@ func (s *Summary) Decided() (out []string) {
 	return out
 }
 
-// Changes lists what was decided, converted or left out. Version 0 of the rules read most of it otherwise.
+// Changes returns one line for each interpretation, conversion or omission that was made while the file was read.
+// Version 0 of the parsing rules handled most of these cases differently.
 func (s *Summary) Changes() []string {
 	out := s.Decided()
 	for _, note := range s.converted {
@@ -69,7 +70,7 @@ func (s *Summary) Changes() []string {
 	return out
 }
 
-// Doubt is an error if a column can be read in two ways.
+// Doubt returns an error for every column whose numbers are ambiguous, or nil if there is none.
 func (s *Summary) Doubt() error {
 	var errs []error
 	for _, o := range s.Open {

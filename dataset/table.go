@@ -149,7 +149,7 @@ func beginning(head []byte) (rest []byte, skip int, separator rune) {
 
 var separatorNames = map[string]rune{"tab": '\t', "space": ' ', "comma": ',', "semicolon": ';'}
 
-// Separator reads the separator of a job file: one character, or its name.
+// Separator parses the CSV separator that a job file specifies: a single character, or a name such as "tab".
 func Separator(s string) (rune, error) {
 	if r, ok := separatorNames[s]; ok {
 		return r, nil

@@ -7,11 +7,11 @@ import (
 	"tributary/internal/rng"
 )
 
-// Trial changes the training part, to try out losses and optimizers under conditions that
-// the data do not have. The test part stays as it is.
+// Trial modifies the training part of a data set, for example with label noise or class imbalance, to test losses and
+// optimizers under those conditions. The test part is not changed.
 type Trial struct {
 	LabelNoise float64 // share of the examples that get a class drawn at random, right ones included
-	Tail       float64 // the last class has so many times fewer examples than it had, those before it less so; 0: as they are
+	Tail       float64 // factor by which the last class is reduced, earlier classes less; 0 keeps all
 	Keep       int     // examples that are kept, drawn at random; 0: all
 	Balance    bool    // weights make up for classes that are rarer than others
 	Only       []int   // classes that are kept; none: all

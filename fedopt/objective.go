@@ -6,7 +6,8 @@ import (
 	"tributary/optim"
 )
 
-// Method is what the server's rule asks of the clients beside descending.
+// Method identifies the correction, such as SCAFFOLD's, that the server's rule requires clients to apply during local
+// training.
 type Method uint8
 
 // The methods. All but Plain are named by an update rule.
@@ -17,22 +18,22 @@ const (
 	MimeLite
 )
 
-// LocalWork is what clients do in a round.
+// LocalWork configures the local training that clients do in a round.
 type LocalWork struct {
 	Mu       float64 // pull of local models back to the server's (FedProx)
 	Momentum float64 // of local steps, from 0 in every round
-	// Adapt is the rate of the step that a client takes before each gradient, so that
-	// the model learns to be a good start for that step: first-order MAML; 0: none.
+	// Adapt is the learning rate of the adaptation step that a client takes before each gradient (first-order MAML).
+	// Zero disables the step.
 	Adapt float64
 	// SecondOrder takes the gradient back through that step: MAML.
 	SecondOrder bool
 	// AdaptSteps is how many such steps there are before each gradient; 0 is 1.
 	AdaptSteps int
-	// Surrogate is how many steps on a cheap stand-in of the loss make up a local step; 0: it
-	// is one of descent.
+	// Surrogate is the number of steps on a cheap surrogate loss that make up one local step. If it is 0, a local step
+	// is one step of gradient descent.
 	Surrogate int
-	// LossAtStart says that a client's loss is that of the parameters it got, over all
-	// its examples, and not the mean over its steps: for rules that weigh by it.
+	// LossAtStart makes a client report the loss of the received parameters over all its examples, and not the mean
+	// over its steps. Rules that weight clients by loss need it.
 	LossAtStart bool
 
 	Method Method
@@ -42,8 +43,8 @@ type LocalWork struct {
 	ema    bool
 }
 
-// ByRule adds what the server's rule asks for. The rule's hyper-parameters are those
-// of the job; the error says what the objective cannot have beside them.
+// ByRule returns a copy of o with the client-side settings that the named server rule requires. hyper holds the rule's
+// hyper-parameters from the job. ByRule returns an error if o conflicts with the rule.
 func (o LocalWork) ByRule(rule string, hyper map[string]any) (LocalWork, error) {
 	method, ok := map[string]Method{"scaffold": Scaffold, "feddyn": FedDyn, "mime_lite": MimeLite}[rule]
 	if !ok {
@@ -73,7 +74,8 @@ func (o LocalWork) ByRule(rule string, hyper map[string]any) (LocalWork, error) 
 	return o, nil
 }
 
-// Extra is the role of the second vector that clients push.
+// Extra returns the role of the second vector that clients push besides their delta. ok is false if they push only the
+// delta.
 func (o *LocalWork) Extra() (role optim.Role, ok bool) {
 	switch o.Method {
 	case Scaffold:
@@ -84,11 +86,11 @@ func (o *LocalWork) Extra() (role optim.Role, ok bool) {
 	return 0, false
 }
 
-// Keeps reports whether clients have a state of their own, as long as the model. It
-// must be the one before the round again if the round does not count.
+// Keeps reports whether each client keeps a model-sized state between rounds. That state must be rolled back if the
+// client's update is not used in the round.
 func (o *LocalWork) Keeps() bool { return o.Method == Scaffold || o.Method == FedDyn }
 
-// WantsFull reports whether clients need all their examples at once.
+// WantsFull reports whether clients must compute the loss or gradient over all their examples.
 func (o *LocalWork) WantsFull() bool {
 	return o.LossAtStart || o.Method == MimeLite || o.Method == Scaffold && o.option == 1
 }

@@ -32,8 +32,8 @@ func (l *Layout) InitParams(seed uint64, r Range, dst []float32) {
 	}
 }
 
-// InitNoise fills dst, which holds elements from index at on of tensor t, with
-// normal noise of the given deviation for the named slot.
+// InitNoise fills dst with the initial values of the named optimizer state slot: normal noise with standard deviation
+// sigma. dst holds the elements of tensor t that start at index at.
 func InitNoise(seed uint64, t *Tensor, slot string, at int, sigma float64, dst []float32) {
 	k := rng.New(seed, "slot").WithString(slot).WithString(t.Name)
 	for j := range dst {

@@ -1,12 +1,10 @@
-// Package layout says where every parameter of a model lives.
+// Package layout describes where every parameter of a model is stored.
 //
-// A model is an ordered list of named tensors. Flattened row-major and in
-// order they form one parameter vector of length P. The vector is cut into
-// chunks of equal length (the last one may be shorter), runs of chunks form
-// shards, and a (tensor, chunk) intersection is a block: the unit of sums that
-// cross shards. The length of a chunk depends on P alone, never on the number
-// of shards or servers, so that a sum over blocks has the same bits wherever
-// the blocks live (docs/guarantees.md, C2).
+// A model is an ordered list of named tensors. Flattened row-major and in order, they form one parameter vector of
+// length P. The vector is split into chunks of equal length (the last one may be shorter), and consecutive chunks form
+// shards. The intersection of a tensor and a chunk is a block, which is the unit of sums that cross shards. The chunk
+// length depends only on P, never on the number of shards or servers, so a sum over blocks is bitwise identical
+// wherever the blocks are stored (docs/guarantees.md, C2).
 package layout
 
 import (
@@ -27,11 +25,11 @@ const (
 	maxChunks    = maxParams / MaxChunkLen
 )
 
-// InitKind says how the parameters of a tensor start.
+// InitKind selects how the parameters of a tensor are initialized.
 type InitKind string
 
-// The ways a tensor can start. Uniform draws from [-Scale, Scale), Normal has
-// standard deviation Scale, Constant is Scale everywhere.
+// These are the kinds of initialization. Uniform draws from [-Scale, Scale), Normal has standard deviation Scale, and
+// Constant sets every element to Scale.
 const (
 	Zeros    InitKind = "zeros"
 	Constant InitKind = "constant"
@@ -39,17 +37,17 @@ const (
 	Normal   InitKind = "normal"
 )
 
-// Init is the start of one tensor. The zero value means Zeros.
+// Init describes how one tensor is initialized. The zero value means Zeros.
 type Init struct {
 	Kind  InitKind `json:"kind,omitempty" yaml:"kind,omitempty"`
 	Scale float64  `json:"scale,omitempty" yaml:"scale,omitempty"`
 }
 
-// Merge says what the values that ranks have for a buffer become.
+// Merge selects how the ranks' values of a buffer (a tensor that is not trained) are combined on the server.
 type Merge string
 
-// The ways to merge. No rank's values touch the server's of Keep and Local; of Local
-// each rank goes on with its own (FedBN, arXiv:2102.07623).
+// These are the ways to merge a buffer. With Keep and Local, pushed values never change the server's copy. With Local,
+// each rank also continues with its own values (FedBN, arXiv:2102.07623).
 const (
 	Mean       Merge = ""
 	MeanNonneg Merge = "mean_nonneg" // a mean that is not below 0, such as a variance
@@ -58,7 +56,7 @@ const (
 	Local      Merge = "local"
 )
 
-// Fixed reports whether the server's values stay, whatever ranks push.
+// Fixed reports whether the server keeps its values of the buffer and ignores the values that ranks push.
 func (m Merge) Fixed() bool { return m == Keep || m == Local }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -77,19 +75,17 @@ func (m *Merge) UnmarshalText(b []byte) error {
 type Tensor struct {
 	Name  string `json:"name" yaml:"name"`
 	Shape []int  `json:"shape" yaml:"shape"`
-	// Buffer marks values that are carried along but not trained (running
-	// means, counters): update rules never touch them. Contributions have their
-	// values in place of gradients or deltas, and they become the mean of those, or
-	// what Merge says.
+	// Buffer marks a tensor that is stored but not trained, such as a running mean or a counter. Update rules never
+	// change it. Ranks push its values in place of gradients or deltas, and the server averages them or combines them
+	// as Merge specifies.
 	Buffer bool  `json:"buffer,omitempty" yaml:"buffer,omitempty"`
 	Merge  Merge `json:"merge,omitempty" yaml:"merge,omitempty"`
 	// NoDecay excludes the tensor from weight decay (biases, norms).
 	NoDecay bool `json:"no_decay,omitempty" yaml:"no_decay,omitempty"`
 	Init    Init `json:"init,omitzero" yaml:"init,omitempty"`
 
-	// Group is the group whose update rule the tensor has: 0 the default one, i
-	// the i-th of the job's optimizer.groups. Not part of a description: it
-	// follows from the patterns of the job.
+	// Group selects the tensor's update rule: 0 is the default rule, and i is the i-th entry of the job's
+	// optimizer.groups. It is not serialized, because it is derived from the job's name patterns.
 	Group int `json:"-" yaml:"-"`
 	// Offset is the index of the tensor's first element in the parameter
 	// vector; Len its number of elements. Both are set by [New].
@@ -120,7 +116,7 @@ type Block struct {
 	Range
 }
 
-// Layout is a model cut into chunks. It is immutable after [New].
+// Layout describes a model's tensors and their division into chunks. It is immutable after [New].
 type Layout struct {
 	Tensors  []Tensor
 	P        int // number of parameters
@@ -131,8 +127,8 @@ type Layout struct {
 // ErrLayout is wrapped by every error of [New].
 var ErrLayout = errors.New("bad model layout")
 
-// New checks tensors, computes their offsets and cuts the vector into chunks.
-// chunkLen 0 cuts small models into up to 32 chunks.
+// New validates tensors, computes their offsets and splits the parameter vector into chunks of chunkLen parameters. If
+// chunkLen is 0, New chooses a length that splits small models into at most 32 chunks.
 func New(tensors []Tensor, chunkLen int) (*Layout, error) {
 	if len(tensors) == 0 || len(tensors) > maxTensors {
 		return nil, fmt.Errorf("%w: %d tensors, want 1 to %d", ErrLayout, len(tensors), maxTensors)
@@ -190,8 +186,8 @@ func New(tensors []Tensor, chunkLen int) (*Layout, error) {
 	return l, nil
 }
 
-// ChunkLen is the length that cuts p parameters into chunks parts, or somewhat fewer; the
-// smallest models into fewer by far, and large ones into chunks of [MaxChunkLen].
+// ChunkLen returns the smallest power of two that splits p parameters into at most the given number of chunks. The
+// result is at least a fixed minimum and at most [MaxChunkLen], so large models get more chunks.
 func ChunkLen(p, chunks int) int {
 	n := minChunkLen
 	for n < MaxChunkLen && n*chunks < p {
@@ -209,8 +205,8 @@ func (l *Layout) Chunk(c int) Range {
 	return Range{lo, min(lo+l.ChunkLen, l.P)}
 }
 
-// Shards cuts the model's chunks into n runs as equal as possible and returns
-// the range of chunks of each. n is lowered to the number of chunks.
+// Shards splits the model's chunks into n consecutive ranges of nearly equal size, and returns each shard's range of
+// chunk indices. n is capped at the number of chunks.
 func (l *Layout) Shards(n int) []Range {
 	chunks := l.Chunks()
 	n = max(1, min(n, chunks))
@@ -234,8 +230,8 @@ func (l *Layout) Blocks(dst []Block, c int) []Block {
 	return dst
 }
 
-// Buffers are the parts of chunk c that hold buffers, one for each tensor, counted from
-// the start of the chunk.
+// Buffers returns the ranges of chunk c that hold buffer tensors, one range per tensor, relative to the start of the
+// chunk.
 func (l *Layout) Buffers(c int) (parts []Range) {
 	r := l.Chunk(c)
 	for ti := l.first[c]; ti < len(l.Tensors) && l.Tensors[ti].Offset < r.Hi; ti++ {
@@ -248,8 +244,8 @@ func (l *Layout) Buffers(c int) (parts []Range) {
 	return parts
 }
 
-// Parts are the runs of tensors that are buffers, or those that are not. Offset and Len are
-// set.
+// Parts returns the parameter ranges of the buffer tensors if buffers is true, and of the trainable tensors otherwise.
+// Adjacent ranges are joined. The tensors' Offset and Len must be set.
 func Parts(tensors []Tensor, buffers bool) (parts []Range) {
 	for i := range tensors {
 		t := &tensors[i]

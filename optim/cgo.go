@@ -43,18 +43,18 @@ func newCGO[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Competition says how workers turn the field of a game of two players into the direction that
-// they push. The zero value is that they push the field.
+// Competition configures how workers turn the gradient field of a two-player game into the direction that they push
+// (competitive gradient optimization). With the zero value they push the field unchanged.
 type Competition struct {
 	Alpha      float64
 	Iterations int
 	Tolerance  float64
 }
 
-// Compete overwrites the field (∇ₓf, −∇ᵧf) with the direction (dx, −dy); x has the first nx
-// elements. hvp overwrites out with the Hessian of f times v, in which the mixed blocks are
-// negated: that is what differentiating twice through a gradient reversal gives. Compete
-// returns the length of the residual after each iteration.
+// Compete overwrites the gradient field (∇ₓf, −∇ᵧf) of a two-player game with the competitive direction (dx, −dy),
+// which it finds iteratively. The first nx elements belong to x. hvp must overwrite out with the Hessian of f times v,
+// with the mixed blocks negated, as differentiating twice through a gradient reversal gives. Compete returns the norm
+// of the residual after each iteration.
 func Compete[T Float](c Competition, field []T, nx int, hvp func(v, out []T)) (residuals []float64) {
 	v, out, alpha := make([]T, len(field)), make([]T, len(field)), T(c.Alpha)
 	ofY := func(y []T) []T { clear(v); copy(v[nx:], y); hvp(v, out); return out[:nx] } // −B·y

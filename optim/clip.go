@@ -10,15 +10,14 @@ import (
 	"tributary/layout"
 )
 
-// ClipSpec says how gradients are bounded before an update rule sees them. A
-// bound of 0 is none. Several bounds act one after the other, in the order of
-// the fields: from one element to the whole model, so that each sees what the
-// finer ones left, and the norm over the model holds for what is applied.
+// ClipSpec configures gradient clipping before the update rule. A bound of 0 disables that kind of clipping. Several
+// bounds are applied in the order of the fields, from single elements to the whole model, so the bound on the model's
+// norm holds for the gradient that is applied.
 type ClipSpec struct {
 	// Value bounds the magnitude of every element.
 	Value float64 `json:"value" yaml:"value"`
-	// Adaptive bounds the norm of every row by Adaptive times that of the row's
-	// parameters. Vectors and single numbers are one row.
+	// Adaptive bounds the gradient norm of every row by Adaptive times the norm of the row's parameters. A vector or a
+	// scalar counts as one row.
 	Adaptive float64 `json:"adaptive" yaml:"adaptive"`
 	// TensorNorm bounds the norm of every tensor.
 	TensorNorm float64 `json:"tensor_norm" yaml:"tensor_norm"`
@@ -65,8 +64,8 @@ func (c ClipSpec) check() error {
 // Without Normalization", ICML 2021, equation 3, arXiv:2102.06171.
 func Clip[T Float](rule Rule[T], c ClipSpec) (Rule[T], error) { return ClipOnly(rule, c, nil) }
 
-// ClipOnly is [Clip] for some tensors: the others are neither bounded nor part of a norm.
-// Nil stands for all.
+// ClipOnly is like [Clip], but clips only the tensors for which only returns true. Other tensors are neither clipped
+// nor counted in a norm. If only is nil, all tensors are clipped.
 func ClipOnly[T Float](rule Rule[T], c ClipSpec, only func(*layout.Tensor) bool) (Rule[T], error) {
 	if err := c.check(); err != nil {
 		return nil, err

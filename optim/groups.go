@@ -12,8 +12,8 @@ import (
 // GroupRule is the rule of one group of tensors.
 type GroupRule[T Float] struct {
 	Rule Rule[T]
-	// LR is the group's base learning rate. The schedule is the default group's;
-	// the others follow it in proportion.
+	// LR is the group's base learning rate. All groups follow the default group's schedule, in proportion to their base
+	// rates.
 	LR float64
 }
 
@@ -21,28 +21,22 @@ type GroupRule[T Float] struct {
 // one model together.
 var ErrGroups = errors.New("rules do not go together")
 
-// Groups returns a rule that updates every tensor by the rule of its group: a
-// tensor t takes rules[t.Group], and rules[0] is that of the default group.
+// Groups returns a rule that updates every tensor with the rule of its parameter group: tensor t uses rules[t.Group],
+// and rules[0] belongs to the default group.
 //
-// Group i has the learning rate k.LR·(rules[i].LR/rules[0].LR), which is k.LR
-// itself where both base rates are equal. If the base rate of the default group
-// is 0, its schedule says nothing about the others, and their rates stay at
-// their base.
+// Group i has the learning rate k.LR·(rules[i].LR/rules[0].LR), which is exactly k.LR if both base rates are equal. If
+// the default group's base rate is 0, the other groups keep their base rates.
 //
-// Slots with values per element are united by position: a tensor has those of
-// its own rule. All others, few values in each, are laid down for all tensors;
-// tensors of other groups leave theirs as they start. Reductions stand side by
-// side in a pass, and each runs over the tensors of its group alone: the norm
-// over the model is one over the group. Passes start together, and the last
-// pass of every rule is the last of all.
+// Per-element slots are shared by position, and each tensor holds the slots of its own rule. All other slots are small
+// and are allocated for all tensors; tensors of other groups leave them at their initial values. A pass contains the
+// reductions of all rules, and each reduction covers only the tensors of its group, so a norm over the model becomes a
+// norm over the group. The rules' first passes run together, and so do their last passes.
 //
-// Workers push what any of the rules needs; each sees only what it asked for
-// itself. A composition of rules that are all the same has the bits of the one
-// rule, unless that sums over the model.
+// Workers push every role that any rule needs, and each rule sees only the roles that it requested. Groups with
+// identical rules give the same bits as the single rule, unless that rule sums over the model.
 //
-// Groups refuses, with an error that wraps [ErrGroups], rules that differ in their
-// phases, and rules that disagree on what is evaluated, on the point at which
-// workers take gradients or on the form of the Hessian's diagonal.
+// Groups returns an error that wraps [ErrGroups] if the rules differ in their phases, in the parameters that are
+// evaluated, in the point at which workers compute gradients, or in the form of the Hessian's diagonal.
 //
 // Apply and Prepare allocate nothing after the first step.
 func Groups[T Float](rules []GroupRule[T]) (Rule[T], error) {

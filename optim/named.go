@@ -6,16 +6,16 @@ import (
 	"sync"
 )
 
-// Registry holds definitions by name: those of update rules here, of aggregation rules and
-// of objectives in their packages. The zero value is empty. It is safe for concurrent use.
+// Registry maps names to definitions, such as update rules, aggregation rules or objectives. The zero value is an empty
+// registry. It is safe for concurrent use.
 type Registry[D any] struct {
 	mu    sync.RWMutex
 	defs  map[string]D
 	names []string // of those that are not hidden, in alphabetical order
 }
 
-// Add adds a definition. It panics if the name is empty or taken, or the default of a
-// hyper-parameter is none of its values: these are mistakes in the program.
+// Add registers the definition d under name. A hidden definition is omitted from [Registry.Names]. Add panics if the
+// name is empty or taken, or if the default of a hyper-parameter is invalid, because these are programming errors.
 func (r *Registry[D]) Add(name string, hidden bool, hypers []Hyper, d D) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -37,7 +37,7 @@ func (r *Registry[D]) Add(name string, hidden bool, hypers []Hyper, d D) {
 	}
 }
 
-// Lookup returns a definition.
+// Lookup returns the definition with the given name and reports whether it exists.
 func (r *Registry[D]) Lookup(name string) (D, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -45,7 +45,7 @@ func (r *Registry[D]) Lookup(name string) (D, bool) {
 	return d, ok
 }
 
-// Names returns the names of all definitions that people choose from, in alphabetical order.
+// Names returns the names of all definitions that are not hidden, in alphabetical order.
 func (r *Registry[D]) Names() []string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

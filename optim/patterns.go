@@ -2,7 +2,7 @@ package optim
 
 import "slices"
 
-// Patterns is the value of a hyper-parameter that names tensors, as [Match] reads them.
+// Patterns is a hyper-parameter value that selects tensors by name. [Match] defines the pattern syntax.
 type Patterns []string
 
 // Match reports whether one of the patterns matches a name.

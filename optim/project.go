@@ -7,9 +7,9 @@ import (
 	"tributary/internal/vec"
 )
 
-// Project returns rule with every point that it publishes projected onto a set, or rule itself
-// if there is none. A box costs nothing. A simplex or ball adds a pass, in which every shard
-// gathers the tensors that it has a part of.
+// Project wraps rule so that all parameters that it publishes are projected onto the convex set c. It returns rule
+// itself if c is zero. A box needs no extra pass. A simplex or a ball adds a pass in which every shard gathers the
+// tensors that it holds a part of.
 func Project[T Float](rule Rule[T], c Set) (Rule[T], error) {
 	if r, ok := rule.(*newton[T]); ok && !c.IsZero() { // which projects in its own norm
 		return r.within(c)

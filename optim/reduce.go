@@ -26,8 +26,8 @@ func lastDims(t *layout.Tensor) (rows, cols int) {
 	}
 }
 
-// Values is how many values a slot or reduction of class c has in tensor t:
-// 0 for Element and Model, which do not belong to tensors.
+// Values returns the number of values that a slot or reduction of class c has in tensor t. It returns 0 for Element and
+// Model, which are not stored per tensor.
 func (c Class) Values(t *layout.Tensor) int {
 	switch c {
 	case Row:
@@ -73,9 +73,8 @@ func (r *Reduction) First(t *layout.Tensor, b layout.Block) int {
 	return first
 }
 
-// PartialLen is the number of partial values that block b of tensor t
-// contributes to r: the length of its Span.Sums, or, for Gather, the number of
-// elements it hands out.
+// PartialLen returns the number of partial values that block b of tensor t contributes to r. This is the length of its
+// Span.Sums or, for Gather, the number of elements in the block.
 func (r *Reduction) PartialLen(t *layout.Tensor, b layout.Block) int {
 	if r.skips(t) {
 		return 0
@@ -101,7 +100,7 @@ func (r *Reduction) TotalLen(t *layout.Tensor) int {
 	return r.Over.Values(t) * r.width()
 }
 
-// Start sets partial or total values to where r begins: 0, or −Inf for Max.
+// Start fills x with the identity of the reduction: 0, or −Inf for Max.
 func (r *Reduction) Start(x []float64) {
 	z := 0.0
 	if r.Op == Max {
@@ -139,9 +138,8 @@ func (r *Reduction) fold(total []float64, t *layout.Tensor, b layout.Block, part
 	}
 }
 
-// Totals adds up the partial values that the blocks of a model contribute to
-// the reductions of one pass. Blocks arrive in ascending order of (chunk,
-// tensor), whichever shards they come from, because float64 addition is not
+// Totals accumulates the partial values that the blocks of a model contribute to the reductions of one pass. Blocks
+// must be added in ascending order of (chunk, tensor), regardless of their shards, because float64 addition is not
 // associative (docs/guarantees.md, C2). The zero value is not usable.
 type Totals struct {
 	l       *layout.Layout
@@ -151,9 +149,8 @@ type Totals struct {
 	end     int           // first parameter not yet added
 }
 
-// NewTotals returns empty totals of pass p. Totals of tensors outside holds
-// are dropped as they arrive, so that a shard keeps only those of the
-// tensors it holds a part of; a nil holds keeps all.
+// NewTotals returns empty totals for pass p. Per-tensor totals are kept only for the tensors for which holds returns
+// true, so that a shard stores only those of its own tensors. If holds is nil, all are kept.
 func NewTotals(p *Pass, l *layout.Layout, holds func(tensor int) bool) *Totals {
 	tt := &Totals{l: l, reduce: p.Reduce, tensors: make([][][]float64, len(l.Tensors)), model: make([][]float64, len(p.Reduce))}
 	for ri := range p.Reduce {
@@ -179,16 +176,15 @@ func NewTotals(p *Pass, l *layout.Layout, holds func(tensor int) bool) *Totals {
 	return tt
 }
 
-// Counts reports whether reduction number ri of block b is part of what is kept.
+// Counts reports whether tt keeps the total to which block b contributes in the reduction with index ri.
 func (tt *Totals) Counts(b layout.Block, ri int) bool {
 	return tt.reduce[ri].Over == Model || tt.tensors[b.Tensor] != nil
 }
 
-// Add takes the partial values of the next block, [reduction][k] as in
-// Span.Sums (for Gather the elements as float64). Where they do not count they may
-// be missing. Blocks of buffers have none and are left out. Add panics if b is not behind all earlier blocks or if the
-// number of values is wrong: values of a peer are checked before with
-// [Totals.Check].
+// Add adds the partial values of the next block b. part is indexed [reduction][k] like Span.Sums; for Gather it holds
+// the elements as float64. Values whose totals are not kept may be missing, and blocks of buffers are not added at all.
+// Add panics if b does not follow all earlier blocks or if the number of values is wrong, so validate a peer's values
+// with [Totals.Check] first.
 func (tt *Totals) Add(b layout.Block, part [][]float64) {
 	if err := tt.Check(b, part); err != nil {
 		panic("optim: " + err.Error())
@@ -208,7 +204,7 @@ func (tt *Totals) Add(b layout.Block, part [][]float64) {
 	}
 }
 
-// Check reports whether part has the shape of block b's partial values.
+// Check returns an error unless part has the shape of block b's partial values.
 func (tt *Totals) Check(b layout.Block, part [][]float64) error {
 	if len(part) != len(tt.reduce) {
 		return fmt.Errorf("partials of %d reductions, want %d", len(part), len(tt.reduce))

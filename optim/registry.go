@@ -18,7 +18,7 @@ type Hyper struct {
 	// They do not apply to the other kinds.
 	Min, Max float64
 	Doc      string
-	// Choices are the words a string may be; nil leaves the check to New32.
+	// Choices lists the allowed values of a string. If it is nil, New32 validates the value.
 	Choices []string
 }
 
@@ -40,7 +40,7 @@ const Below1 = 1 - 0x1p-53
 // inf is the Max of hyper-parameters without an upper bound.
 var inf = math.Inf(1)
 
-// Range is h's range of values in words, for documents and errors.
+// Range describes the allowed values of h in words, for documentation and error messages.
 func (h Hyper) Range() string {
 	switch h.Default.(type) {
 	case bool:
@@ -79,16 +79,16 @@ func (h Hyper) Range() string {
 // declared name is present, in the kind of its default.
 type Values map[string]any
 
-// Float returns a number. It panics if the rule declares none of that name.
+// Float returns the value of a numeric hyper-parameter. It panics if the rule declares no such number.
 func (v Values) Float(name string) float64 { return v[name].(float64) }
 
-// Int returns a whole number. It panics if the rule declares none of that name.
+// Int returns the value of an integer hyper-parameter. It panics if the rule declares no such integer.
 func (v Values) Int(name string) int { return v[name].(int) }
 
-// Bool returns a boolean. It panics if the rule declares none of that name.
+// Bool returns the value of a boolean hyper-parameter. It panics if the rule declares no such boolean.
 func (v Values) Bool(name string) bool { return v[name].(bool) }
 
-// Pair returns two numbers. It panics if the rule declares no such pair.
+// Pair returns the two numbers of a hyper-parameter such as betas. It panics if the rule declares no such pair.
 func (v Values) Pair(name string) (a, b float64) {
 	p := v[name].(Pair)
 	return p[0], p[1]
@@ -97,14 +97,14 @@ func (v Values) Pair(name string) (a, b float64) {
 // List returns a list of numbers. It panics if the rule declares none of that name.
 func (v Values) List(name string) []float64 { return v[name].(List) }
 
-// String returns a word. It panics if the rule declares none of that name.
+// String returns the value of a string hyper-parameter. It panics if the rule declares no such string.
 func (v Values) String(name string) string { return v[name].(string) }
 
 // Settings returns hyper-parameters of an inner rule, still to be checked. It
 // panics if the rule declares none of that name.
 func (v Values) Settings(name string) Settings { return v[name].(Settings) }
 
-// Def defines a rule under a name.
+// Def is the definition of a named update rule: its documentation, hyper-parameters and constructors.
 type Def struct {
 	Name  string
 	Doc   string // one sentence
@@ -118,11 +118,10 @@ type Def struct {
 	// for combinations of values that make no sense.
 	New32 func(Values) (Rule[float32], error)
 	New64 func(Values) (Rule[float64], error)
-	// Hidden rules work and are in no list: they serve simulations and tests.
+	// Hidden omits the rule from all lists. Hidden rules are for simulations and tests.
 	Hidden bool
-	// LR returns the base learning rate, which is handed to the schedule; nil
-	// means the hyper-parameter lr, or 1 where there is none: the schedule is
-	// then a multiplier.
+	// LR returns the base learning rate for the schedule. If LR is nil, the base rate is the hyper-parameter lr, or 1
+	// if there is none, which makes the schedule a multiplier.
 	LR func(Values) (float64, error)
 }
 
@@ -139,9 +138,9 @@ func (d *Def) BaseLR(v Values) (float64, error) {
 
 // Errors of this package's look-ups; match them with errors.Is.
 var (
-	// ErrUnknownRule: no rule has the name.
+	// ErrUnknownRule is returned if no update rule has the requested name.
 	ErrUnknownRule = errors.New("unknown update rule")
-	// ErrHyper: a hyper-parameter is unknown, of the wrong kind or out of range.
+	// ErrHyper is returned if a hyper-parameter is unknown, has the wrong type or is out of range.
 	ErrHyper = errors.New("bad hyper-parameter")
 )
 
@@ -190,7 +189,7 @@ func Register(d Def) {
 // Lookup returns the definition of a rule.
 func Lookup(name string) (Def, bool) { return registry.Lookup(name) }
 
-// Names returns the names of all rules that people choose from, in alphabetical order.
+// Names returns the names of all update rules that are not hidden, in alphabetical order.
 func Names() []string { return registry.Names() }
 
 // New makes the named rule. hyper may hold numbers of any Go type, booleans,
@@ -352,8 +351,8 @@ func (h Hyper) number(x any) (float64, bool) {
 	return f, f >= h.Min && f <= h.Max && !math.IsInf(f, 0)
 }
 
-// Suggest says which of the known words an unknown one was meant to be, for
-// the end of an error message.
+// Suggest returns the end of an error message about an unknown word: "did you mean" with the closest known word, or the
+// list of known words if none is close.
 func Suggest(word string, known []string) string {
 	if best := nearest(word, known); best != "" {
 		return fmt.Sprintf("did you mean %q?", best)
@@ -361,8 +360,8 @@ func Suggest(word string, known []string) string {
 	return "want one of " + strings.Join(known, ", ")
 }
 
-// NoneOf says that a word is none of those known, and which was meant if one
-// is near.
+// NoneOf returns an error text which states that word is not one of the known words, and suggests the closest one if it
+// is similar.
 func NoneOf(word string, known []string) string {
 	text := fmt.Sprintf("%q is none of %s", word, strings.Join(known, ", "))
 	if best := nearest(word, known); best != "" {

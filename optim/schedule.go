@@ -72,7 +72,7 @@ type ScheduleSpec struct {
 	Length     uint64         `json:"length,omitempty" yaml:"length,omitempty"` // of a stage, in updates; default for the last one: the rest
 }
 
-// ShortenWarmup keeps the share of a warm-up in a job of fewer steps than it was written for.
+// ShortenWarmup scales the warm-up in proportion when a job is shortened from was to now steps.
 func (s *ScheduleSpec) ShortenWarmup(was, now uint64) {
 	if now < was {
 		s.Warmup = s.Warmup * now / was

@@ -32,7 +32,7 @@ const (
 // IsZero reports whether there is no constraint.
 func (c Set) IsZero() bool { return c.Kind == "" }
 
-// String is the set as job files have it.
+// String returns the set in the notation of job files, such as "ball 0.5".
 func (c Set) String() string {
 	switch {
 	case c.Kind == Ball:
@@ -71,7 +71,7 @@ func ParseSet(text string) (Set, error) {
 // coupled reports whether the projection of an element depends on the rest of its row.
 func (c Set) coupled() bool { return c.Kind != "" && c.Kind != Box }
 
-// Project moves each row of x to the nearest point of the set. A NaN stays one.
+// Project replaces each row of x, of rowLen elements, by the nearest point of the set. NaN values remain NaN.
 func (c Set) Project(x []float64, rowLen int) {
 	for ; len(x) > 0 && !c.IsZero(); x = x[rowLen:] {
 		switch row := x[:rowLen]; c.Kind {
@@ -146,8 +146,8 @@ func normalize(x []float64, logarithms bool) {
 	}
 }
 
-// Residual is ‖z − P(z − field)‖ with the projection P onto a set: 0 where no player of a game
-// gains by moving.
+// Residual returns ‖z − P(z − field)‖, where P is the projection onto c. It is 0 at an equilibrium, where no player of
+// a game gains by changing its parameters.
 func Residual[T Float](c Set, z, field []T, rowLen int) float64 {
 	moved, sum := make([]float64, len(z)), 0.0
 	for i := range moved {

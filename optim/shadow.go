@@ -6,33 +6,33 @@ import (
 	"tributary/internal/vec"
 )
 
-// ShadowSpec asks for a second copy of the parameters that follows them: averaged weights,
-// which are evaluated, served and exported in their place, or a reference or target model,
-// which workers get beside them. The zero value is none.
+// ShadowSpec configures a shadow: a second copy of the parameters that follows them. It holds either averaged weights,
+// which are evaluated, served and exported in place of the parameters, or a reference or target model, which workers
+// receive together with the parameters. The zero value means no shadow.
 type ShadowSpec struct {
 	Rate  float64 `json:"rate" yaml:"rate"`                       // share of the difference that it moves by: 1 copies
 	Every uint64  `json:"every,omitempty" yaml:"every,omitempty"` // updates between two moves; 0: 1
-	// Reference gives it to workers ([Spec.Beside]), and the parameters are evaluated. With
-	// the rate 0 it stays at the first parameters.
+	// Reference sends the shadow to workers ([Spec.Beside]), while the parameters are evaluated. With rate 0, the
+	// shadow keeps the initial parameters.
 	Reference bool `json:"reference,omitempty" yaml:"reference,omitempty"`
-	// Extrapolate pushes the parameters on before each move, by this share of their change
-	// since the move before.
+	// Extrapolate advances the parameters before each shadow update, by this fraction of their change since the
+	// previous shadow update.
 	Extrapolate float64 `json:"extrapolate,omitempty" yaml:"extrapolate,omitempty"`
 }
 
 // IsZero reports whether there is no shadow.
 func (c ShadowSpec) IsZero() bool { return c == ShadowSpec{} }
 
-// Shadowing says where a rule keeps its shadow and when that moves. Versions count the
-// phases of updates, as the steps of the protocol do.
+// Shadowing describes which slot holds a rule's shadow (a trailing copy of the parameters) and how often it is updated.
+// Versions count the phases of updates, as the protocol's steps do.
 type Shadowing struct {
 	Slot   int    // in [Spec.Slots]
 	Period uint64 // versions between two moves; 0: it never moves
 	offset uint64 // versions before the job's first
 }
 
-// Since returns the first version at which the shadow was what it is at version v. For nil
-// it is v: other slots change in every step.
+// Since returns the last version up to v at which the shadow was updated. If s is nil, it returns v, because other
+// slots change in every step.
 func (s *Shadowing) Since(v uint64) uint64 {
 	switch {
 	case s == nil:
@@ -43,25 +43,23 @@ func (s *Shadowing) Since(v uint64) uint64 {
 	return v - min(v, (v+s.offset)%s.Period)
 }
 
-// Moves reports whether there is a shadow, and it moves in the step that makes version v.
+// Moves reports whether the rule has a shadow that is updated in the step that produces version v.
 func (s *Shadowing) Moves(v uint64) bool { return s != nil && s.Since(v) == v }
 
-// Shadow returns rule with a slot s that follows the parameters w, after every
-// so many updates:
+// Shadow wraps rule with a slot s that follows the parameters w. After every c.Every updates it computes:
 //
 //	w, h ← w + extrapolate·(w − h), w
 //	s ← (1 − rate)·s + rate·w
 //
-// The slot h exists only with extrapolation. Buffers, which no rule sees, are copied at
-// each move by whatever runs the rule. It wraps the finished rule, with its groups and
-// clipping. Apply does not allocate.
+// The slot h exists only with extrapolation. Rules never see buffers, so the caller copies them at each shadow update.
+// Shadow wraps the complete rule, including its groups and clipping. Apply does not allocate.
 //
-// Polyak and Juditsky, "Acceleration of stochastic approximation by averaging",
-// SIAM Journal on Control and Optimization 30, 1992, with weights that fall; the
-// extrapolation is that of He, Yuan and Gu, arXiv:2410.06293.
+// Polyak and Juditsky, "Acceleration of stochastic approximation by averaging", SIAM Journal on Control and
+// Optimization 30, 1992, here with decaying weights. The extrapolation follows He, Yuan and Gu, arXiv:2410.06293.
 func Shadow[T Float](rule Rule[T], c ShadowSpec) (Rule[T], error) { return ShadowAfter(rule, c, 0) }
 
-// ShadowAfter is [Shadow] for a job whose [Step.T] counts on from so many updates.
+// ShadowAfter is like [Shadow] for a job that continues earlier training, so that [Step.T] starts after the given
+// number of updates.
 func ShadowAfter[T Float](rule Rule[T], c ShadowSpec, updates uint64) (Rule[T], error) {
 	in, stays := rule.Spec(), c == ShadowSpec{Reference: true}
 	switch {

@@ -7,10 +7,9 @@ import (
 	"tributary/layout"
 )
 
-// Runner runs a rule over a whole model in one process. It is the plain twin
-// of package shard, made to be obviously right and not to be fast: it cuts
-// the model into shards that share nothing but the totals of reductions.
-// It is not safe for concurrent use.
+// Runner runs an update rule over a whole model in one process. It is the reference implementation for package shard,
+// written to be obviously correct rather than fast. It splits the model into shards that share only the totals of
+// reductions. It is not safe for concurrent use.
 type Runner[T Float] struct {
 	l      *layout.Layout
 	rule   Rule[T]
@@ -21,9 +20,8 @@ type Runner[T Float] struct {
 	span   int
 }
 
-// RunnerOptions says how a Runner cuts its work. None of it changes a bit of
-// the result; the chunk length, which belongs to the layout, does for rules
-// with reductions.
+// RunnerOptions configures how a Runner splits its work. The result is bitwise identical for any split. The layout's
+// chunk length, however, does affect rules with reductions.
 type RunnerOptions struct {
 	Shards int // parts that the model is cut into; 0 means 1
 	// Span is how many elements a rule without reductions sees at a time; 0
@@ -44,20 +42,19 @@ type part[T Float] struct {
 	scratch [][]T
 }
 
-// Input is what is pushed for one phase of a step, combined over all
-// contributions.
+// Input holds the aggregate of all contributions to one phase of a step.
 type Input[T Float] struct {
 	G              [NumRoles][]T // by role, each of length P or nil
 	LR             float64       // value of the schedule
 	Loss, Examples float64
-	Share          float64 // of all ranks, those that contributed
-	// Buffers are what tensors that are not trained become, of length P, but for those
-	// that no rank changes; nil leaves them all as they are.
+	Share          float64 // the fraction of all ranks that contributed
+	// Buffers has length P and holds the new values of the buffer tensors, except those that ranks cannot change. If it
+	// is nil, all buffers keep their values.
 	Buffers []T
-	// Null says that nobody contributed: parameters and slots stay as they are.
+	// Null is true if no rank contributed. The parameters and slots then stay unchanged.
 	Null bool
-	// Runs are the runs of parameters that the input names, ascending and
-	// apart; nil means all. Only for rules that take runs.
+	// Runs lists the parameter ranges of a sparse input, ascending and disjoint. Nil means all parameters. Only rules
+	// with [Spec.Runs] accept it.
 	Runs []layout.Range
 }
 
@@ -393,8 +390,8 @@ func (r *Runner[T]) SetSlot(name string, x []T) {
 	panic(fmt.Sprintf("optim: %s has no element slot %q", r.spec.Name, name))
 }
 
-// Point returns a copy of the parameters at a point; at Perturbed, what the
-// last phase handed out, which is the parameters again once a step is done.
+// Point returns a copy of the parameters at point p. For Perturbed it returns the output of the latest phase, which
+// equals the parameters once the step is complete.
 func (r *Runner[T]) Point(p Point) []T {
 	switch {
 	case p == Eval && r.spec.Eval != "":
@@ -417,8 +414,7 @@ func (r *Runner[T]) Point(p Point) []T {
 	return r.Params()
 }
 
-// Phase takes one phase of a step alone, phases in their order. Step does all
-// of them.
+// Phase runs a single phase of a step. The caller must run the phases in order. Step runs all of them.
 func (r *Runner[T]) Phase(phase int, in Input[T]) {
 	if phase == 0 {
 		r.k.T++

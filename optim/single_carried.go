@@ -2,10 +2,9 @@ package optim
 
 import "fmt"
 
-// Carried shows everything that the runner carries from step to step, by name, to be
-// saved or overwritten with what was: vectors of parameters and slots to vector, small
-// numbers to numbers. Order, names and lengths follow from layout, rule and number of
-// shards.
+// Carried visits all state that the runner keeps between steps, so that the caller can save it or restore it in place.
+// It calls vector for the parameters and for each slot, and numbers for each group of scalars. The order, names and
+// lengths depend only on the layout, the rule and the number of shards.
 func (r *Runner[T]) Carried(vector func(name string, x []T), numbers func(name string, x []float64)) {
 	t := []float64{float64(r.k.T)} // exact below 2^53
 	numbers("steps", t)

@@ -1,11 +1,9 @@
-// Package role names what travels between workers and shards: a pushed tensor
-// has a role, and parameters are those of a point. Messages and update rules
-// both speak of them, and neither knows the other.
-//
-// Its API may change.
+// Package role defines the labels of the vectors that workers and shards exchange. A [Role] labels a pushed tensor,
+// such as a gradient, and a [Point] labels a pulled vector, such as the training parameters. Both the wire messages and
+// the update rules use these labels, and neither imports the other.
 package role
 
-// Role says what a pushed tensor is to the rule.
+// Role identifies what a pushed tensor means to the update rule, such as a gradient or a parameter delta.
 type Role uint8
 
 // The roles a pushed tensor can have. Numbers are part of the wire format.
@@ -22,8 +20,8 @@ const (
 	NumRoles
 )
 
-// Residual is no role to a rule: with it travels, at cuts, what the encoding of a rank's
-// gradient has held back so far.
+// Residual labels a rank's error-feedback residual: the part of its gradients that compression has not sent yet. It is
+// pushed at checkpoints, and update rules never see it.
 const Residual Role = 255
 
 var roleNames = [NumRoles]string{"grad", "grad_kd", "hess_diag", "hess_grad", "grad_prev", "full_grad", "delta", "buffer", "control"}
@@ -39,18 +37,18 @@ func (r Role) String() string {
 	return "unknown role"
 }
 
-// Point is a place in parameter space that a rule hands out.
+// Point identifies one of the model-sized vectors that an update rule publishes, such as the parameters for training or
+// for evaluation.
 type Point uint8
 
 // The points of a rule. Numbers are part of the wire format.
 const (
-	Train     Point = iota // where workers take gradients
-	Eval                   // what is evaluated and served
-	Perturbed              // where workers take the gradients of a later phase (SAM)
-	Beside                 // no place: a slot that clients need beside the parameters (SCAFFOLD, Mime)
+	Train     Point = iota // the parameters at which workers compute gradients
+	Eval                   // the parameters that are evaluated and served
+	Perturbed              // the parameters for the gradients of a later phase (SAM)
+	Beside                 // a state vector that clients need besides the parameters (SCAFFOLD, Mime)
 	NumPoints
 )
 
-// Slots and the numbers above are no places either, but the optimizer state: slot i of the
-// rule, which has a value per parameter, is the point Slots + i.
+// Slots is the first point that addresses optimizer state. The rule's per-parameter slot i is the point Slots + i.
 const Slots Point = 16

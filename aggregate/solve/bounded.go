@@ -10,7 +10,8 @@ package solve
 // ones (u); moving an element over is one pivot.
 type Bounds struct{ a, inverse Matrix }
 
-// NewBounds returns the problems of a, which is kept.
+// NewBounds returns a solver for bound-constrained problems with the positive definite matrix a. It keeps a reference
+// to a.
 func NewBounds(a Matrix) *Bounds {
 	table := a.Clone()
 	for i := range table {
@@ -19,7 +20,7 @@ func NewBounds(a Matrix) *Bounds {
 	return &Bounds{a, table}
 }
 
-// Minimum returns the v for u.
+// Minimum returns the v that minimises vᵀ·a·v subject to v ≥ u.
 func (b *Bounds) Minimum(u []float64) []float64 {
 	n := len(u)
 	table := b.inverse.Clone() // all are free

@@ -1,10 +1,9 @@
 package solve
 
-// Isotonic returns the non-decreasing sequence of n values that fits best,
-// where value says what fits the elements from lo to hi−1 best if they must be
-// equal: their mean for least squares.
+// Isotonic returns the best-fitting non-decreasing sequence of n values (isotonic regression). value(lo, hi) must
+// return the best constant fit for the elements lo to hi−1, which is their mean for least squares.
 //
-// Pool adjacent violators: neighbours in the wrong order become one block.
+// It uses the pool-adjacent-violators algorithm, which merges neighbours that are in the wrong order into one block.
 func Isotonic(n int, value func(lo, hi int) float64) []float64 {
 	type block struct {
 		lo int
@@ -33,7 +32,7 @@ func Isotonic(n int, value func(lo, hi int) float64) []float64 {
 	return y
 }
 
-// Mean returns the mean of the elements lo to hi−1 of x, for [Isotonic].
+// Mean returns a function for [Isotonic] that computes the mean of the elements lo to hi−1 of x.
 func Mean(x []float64) func(lo, hi int) float64 {
 	return func(lo, hi int) float64 { return Sum(x[lo:hi]) / float64(hi-lo) }
 }

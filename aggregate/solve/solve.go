@@ -1,14 +1,10 @@
-// Package solve holds the small problems that aggregation rules come down to:
-// matrices of one row per contribution, so tens of rows, never as many as there
-// are parameters.
+// Package solve provides the small numerical solvers that aggregation rules need. Their matrices have one row per
+// contribution, so they have tens of rows and never one per parameter.
 //
-// Every function is deterministic: it rounds each product, adds from the lowest
-// index up, takes the lowest index of equals and does a bounded number of
-// steps, so that the same numbers give the same bits on every processor
-// (docs/guarantees.md, C18). Inputs are finite and are only read; results are
-// new. Matrices are symmetric unless it says otherwise.
-//
-// Its API may change.
+// Every function is deterministic: it rounds each product, adds from the lowest index up, breaks ties by the lowest
+// index and takes a bounded number of steps. The same inputs therefore give the same bits on every processor
+// (docs/guarantees.md, C18). Inputs must be finite and are not modified, and results are newly allocated. Matrices are
+// symmetric unless stated otherwise.
 package solve
 
 import "math"
@@ -44,8 +40,8 @@ func (a Matrix) Times(x []float64) []float64 {
 	return y
 }
 
-// Quad is xᵀ·a·x, at least 0: of a Gram matrix, the squared norm of the
-// combination x of its rows.
+// Quad returns the quadratic form xᵀ·a·x, clamped to at least 0. If a is the Gram matrix of some vectors, this is the
+// squared norm of their combination with the weights x.
 func (a Matrix) Quad(x []float64) float64 { return max(0, Dot(x, a.Times(x))) }
 
 // Trace is the sum of the diagonal.
@@ -75,7 +71,7 @@ func Sum(x []float64) float64 {
 	return s
 }
 
-// Argmin is the index of the lowest value, the first of equals; −1 of none.
+// Argmin returns the index of the first smallest value in x, or −1 if x is empty.
 func Argmin(x []float64) int {
 	best := -1
 	for i, v := range x {

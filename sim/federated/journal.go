@@ -230,7 +230,7 @@ func ReadRounds(dir string, each func(*watch.Round) error) error {
 	return nil
 }
 
-// Forget removes what a run in dir would go on from: it has finished.
+// Forget deletes the files that are needed to resume the run in dir. It is called when the run has finished.
 func Forget(dir string) error {
 	var errs []error
 	for _, name := range []string{stateFile, statesFile} {

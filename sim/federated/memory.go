@@ -10,16 +10,16 @@ import (
 	"tributary/worker"
 )
 
-// Memory is what a federated run holds at a time, in bytes. Neither the clients of the
-// job nor its rounds make it more.
+// Memory is an estimate of the memory that a simulated federated run needs, in bytes. It does not grow with the job's
+// total number of clients or rounds.
 type Memory struct {
 	Data   int64 // examples
-	Round  int64 // what the clients that count in a round make
+	Round  int64 // the updates of the clients that are used in a round
 	Server int64 // parameters, what the rule keeps, and what late clients still work on
 	Disk   int64 // not memory: the states of clients, if each has one
 }
 
-// MemoryOf is the memory that a task takes.
+// MemoryOf estimates the memory that a simulation of the task needs.
 func MemoryOf(task *worker.Task) (m Memory, err error) {
 	rec, err := task.Record()
 	if err != nil {
@@ -61,7 +61,7 @@ func vectors(o *fedopt.LocalWork) int {
 	return n
 }
 
-// String names the parts.
+// String lists the parts of the estimate in megabytes.
 func (m Memory) String() string {
 	mb := func(n int64) string { return fmt.Sprintf("%.3g MB", float64(n)/1e6) }
 	parts := []string{mb(m.Data) + " of examples", mb(m.Round) + " for the clients of a round", mb(m.Server) + " for the server"}

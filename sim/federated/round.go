@@ -3,8 +3,8 @@ package federated
 import "errors"
 
 var (
-	// ErrNotFinite: training left the finite numbers.
+	// ErrNotFinite is returned if training produces NaN or an infinity.
 	ErrNotFinite = errors.New("not finite")
-	// ErrDiffers: a replay came to other parameters.
+	// ErrDiffers is returned if a replay produces different parameters than the original run.
 	ErrDiffers = errors.New("the replay differs")
 )

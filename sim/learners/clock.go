@@ -1,8 +1,7 @@
-// Package learners runs a job with fragments in one process. [Run] simulates its learners in virtual
-// time, with a cluster's code for calls, early updates, quorum and grace; a [Training] follows it
-// with a model. [Replay] repeats a real run from its decisions.
-//
-// Its API may change.
+// Package learners runs a DiLoCo job, whose model is synchronized in fragments, in one process. [Run] simulates the
+// learners in virtual time, with the cluster's own code for update requests, early updates, the quorum and the grace
+// period. A [Training] trains a model along with the simulation. [Replay] reproduces a real run from its recorded
+// decisions.
 package learners
 
 import (
@@ -19,8 +18,8 @@ import (
 	"tributary/round"
 )
 
-// Result is what became of the learners' time. Goodputs are shares of the inner steps that all could
-// have made without failures.
+// Result summarizes a simulation of learners. A goodput is the fraction of useful inner steps among all steps that the
+// learners could have made without failures.
 type Result struct {
 	Took    time.Duration
 	Goodput float64
@@ -116,8 +115,8 @@ func Run(ctx context.Context, p *plan.Pipeline, spec job.Learners, train *Traini
 	return c.Result, errors.Join(c.err, ctx.Err())
 }
 
-// LongRun is [Run] without a model, and with more passes where the job has too few failures to
-// estimate goodput: after 250 of them that of a data-parallel job is uncertain by about 0.03.
+// LongRun is like [Run] without a model, but it simulates more passes if the job has too few failures to estimate
+// goodput. After 250 failures, the goodput of a data-parallel job is still uncertain by about 0.03.
 func LongRun(ctx context.Context, p *plan.Pipeline, spec job.Learners) (Result, error) {
 	const failures, mostTimes, mostSteps = 5000, 20, 5e6
 	res, err := Run(ctx, p, spec, nil)

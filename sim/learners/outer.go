@@ -11,8 +11,8 @@ import (
 	"tributary/protocol"
 )
 
-// Outer is the servers of a job with fragments in one process: the plain twin of its shards, with the
-// same bits. Each fragment is a model of its own here.
+// Outer is the outer optimizer of a DiLoCo job, in one process. It is the reference implementation for the job's
+// shards, and its results are bitwise identical to theirs. It treats each fragment as a separate model.
 type Outer struct {
 	Params []float32
 	Shared []float32 // the copy that learners have
@@ -26,7 +26,7 @@ type outerFragment struct {
 	rule *optim.Runner[float32]
 }
 
-// NewOuter starts from the given parameters.
+// NewOuter returns the outer optimizer of the job p, with first as the initial parameters.
 func NewOuter(p *plan.Pipeline, first []float32) (*Outer, error) {
 	o := &Outer{Params: slices.Clone(first), Shared: slices.Clone(first), pipe: p}
 	for q := range p.Closing.Fragments {
@@ -57,7 +57,7 @@ type Update struct {
 	Steps, Tokens uint64
 }
 
-// Commit makes round t.
+// Commit aggregates the learners' updates for round t and applies the outer optimizer to that round's fragment.
 func (o *Outer) Commit(t uint64, updates []Update) error {
 	p := o.pipe
 	cs := make([]aggregate.Contribution[float32], len(updates))
@@ -83,7 +83,7 @@ func (o *Outer) Commit(t uint64, updates []Update) error {
 	return nil
 }
 
-// Replica is the parameters of one learner, without the protocol.
+// Replica holds one learner's local copy of the parameters in a simulation, which uses no network protocol.
 type Replica struct {
 	X []float32
 
@@ -91,7 +91,7 @@ type Replica struct {
 	sent  map[int][]float32 // by chunk, since its last commit
 }
 
-// NewReplica returns one whose parameters are 0.
+// NewReplica returns a replica of the job's model with all parameters set to 0.
 func NewReplica(t *protocol.Terms) *Replica {
 	return &Replica{make([]float32, t.Layout.P), t, map[int][]float32{}}
 }
@@ -104,7 +104,7 @@ func (r *Replica) Load(fragment int, shared []float32) {
 	}
 }
 
-// Merge applies a commit of a fragment.
+// Merge merges the newly committed shared parameters of a fragment into the replica.
 func (r *Replica) Merge(fragment int, shared []float32) {
 	for c, at := range r.terms.ChunksOf(fragment) {
 		r.terms.Merge(c, r.X[at.Lo:at.Hi], shared[at.Lo:at.Hi], r.sent[c])
@@ -112,7 +112,8 @@ func (r *Replica) Merge(fragment int, shared []float32) {
 	}
 }
 
-// Send returns [Update.Grad] for round t; nil if it is not finite.
+// Send computes the learner's update for round t, as servers would decode it ([Update.Grad]). It returns nil if the
+// update is not finite.
 func (r *Replica) Send(t, run uint64, shared []float32) (grad []float32) {
 	p := r.terms
 	for c, at := range p.ChunksOf(p.FragmentOf(t)) {

@@ -8,7 +8,8 @@ import (
 	"tributary/ledger"
 )
 
-// Replay repeats a run from its decisions alone. It keeps every version, so it is for small models.
+// Replay reproduces a run from its recorded decisions alone. It keeps every version of the parameters, so it suits only
+// small models.
 type Replay struct {
 	pipe  *plan.Pipeline
 	first []float32
@@ -21,7 +22,8 @@ type Replay struct {
 	runs     map[uint64]*replayed
 }
 
-// Inner makes one inner step on x with the next batch of each stream. It has its optimizer's state.
+// Inner runs one inner optimizer step on x, with the next batch of each data stream. The function keeps the optimizer's
+// state between calls.
 type Inner func(x []float32, streams ledger.Streams)
 
 type version struct {
@@ -39,14 +41,15 @@ type replayed struct {
 	sent    map[version][]float32
 }
 
-// NewReplay starts from the job's first parameters. inner is called for each process.
+// NewReplay returns a replay that starts from the job's initial parameters first. It calls inner to create the inner
+// optimizer of each learner process.
 func NewReplay(p *plan.Pipeline, first []float32, inner func() Inner) *Replay {
 	return &Replay{pipe: p, first: first, inner: inner, rounds: map[uint64][][]Update{}, shared: map[version][]float32{},
 		journals: map[uint64][]ledger.Action{}, runs: map[uint64]*replayed{}}
 }
 
-// Follow repeats the next decisions. A journal that was too long for its update continues in a later
-// decision, which has to be among them.
+// Follow replays the next decisions of the run. If a learner's journal was too long for its update, it continues in a
+// later decision, which ds must include.
 func (r *Replay) Follow(ds ...*ledger.Decision) error {
 	for _, d := range ds {
 		for i, u := range d.Updates {
@@ -76,7 +79,7 @@ func (r *Replay) Follow(ds ...*ledger.Decision) error {
 	return nil
 }
 
-// At returns the servers as they are in a checkpoint.
+// At returns the state of the outer optimizer at the checkpoint id.
 func (r *Replay) At(id ledger.CutID) (*Outer, error) {
 	rounds := r.rounds[id.Timeline]
 	if uint64(len(rounds)) < id.Step {

@@ -14,8 +14,8 @@ import (
 // Gradient overwrites g with the gradient at x of a learner's batch, and returns its loss.
 type Gradient func(x []float32, learner int, step uint64, g []float32) (loss float64)
 
-// Training trains a model as a simulation goes. Learners use AdamW without weight decay, and keep
-// its moments over a failure. A nil Training does nothing.
+// Training trains a model during a simulation. Learners use AdamW without weight decay, and keep its moments across
+// failures. A nil Training does nothing.
 type Training struct {
 	*Outer
 	gradient Gradient
@@ -32,8 +32,8 @@ type trained struct {
 	steps uint64
 }
 
-// NewTraining starts from the given parameters. It calls passed after each pass over all fragments,
-// with the mean loss of its inner steps.
+// NewTraining returns a Training that starts from the parameters first. It calls passed after each pass over all
+// fragments, with the mean loss of the pass's inner steps.
 func NewTraining(p *plan.Pipeline, first []float32, gradient Gradient, passed func(pass uint64, loss float64, at time.Duration) error) (*Training, error) {
 	outer, err := NewOuter(p, first)
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package trial runs a synchronous job in one goroutine, without a cluster: the bits are
-// those that servers and workers compute. Experiments use it, which train hundreds of small
-// models. Its API may change.
+// Package trial runs a synchronous job in one goroutine, without a cluster. The result is bitwise identical to a
+// cluster's. Experiments use it to train hundreds of small models.
 package trial
 
 import (
@@ -9,13 +8,14 @@ import (
 	"tributary/worker"
 )
 
-// ErrNotFinite: the parameters left the finite numbers.
+// ErrNotFinite is returned if a parameter becomes NaN or infinite.
 var ErrNotFinite = worker.ErrNotFinite
 
-// Measured is how a model did on the test part after so many updates.
+// Measured holds a model's results on the test set after a given number of updates.
 type Measured = worker.Evaluated
 
-// Run is [worker.Task.Alone].
+// Run trains the task's model in the calling goroutine, without a cluster, and returns the final parameters. It calls
+// each with every evaluation.
 func Run(ctx context.Context, task *worker.Task, each func(Measured) error) ([]float32, error) {
 	return task.Alone(ctx, each)
 }
