@@ -51,3 +51,18 @@ func TestFiguresAreFound(t *testing.T) {
 		t.Errorf("found %v, want %v", slices.Sorted(maps.Keys(got)), want)
 	}
 }
+
+// The manual describes the present product. Only the pages on formats and compatibility name commits.
+func TestNoCommits(t *testing.T) {
+	commit := regexp.MustCompile(`\s([0-9a-f]{7})\b`)
+	for page, text := range pages(t) {
+		if strings.Contains(page, "/") && page != "../README.md" || page == "protocol.md" || page == "compatibility.md" {
+			continue
+		}
+		for _, m := range commit.FindAllStringSubmatch(text, -1) {
+			if strings.ContainsAny(m[1], "abcdef") && strings.ContainsAny(m[1], "0123456789") {
+				t.Errorf("%s names commit %s: link to protocol.md or compatibility.md", page, m[1])
+			}
+		}
+	}
+}
