@@ -10,11 +10,10 @@ import (
 	"tributary/comm/wire"
 )
 
-// aliveEvery is how often the owner of a shard says that it lives.
+// aliveEvery is the interval between a shard's heartbeats.
 const aliveEvery = 500 * time.Millisecond
 
-// busy is since when a loop has been at its present piece of work. The zero value
-// stands for a loop that waits.
+// busy records when a loop started its current piece of work. The zero value means that the loop is idle.
 type busy struct{ since atomic.Int64 }
 
 func (b *busy) do(now func() time.Duration, f func()) {
@@ -30,8 +29,8 @@ func (b *busy) spent(now time.Duration) time.Duration {
 	return 0
 }
 
-// sayAlive tells the coordinator that the shard lives, and for how long it has been
-// at work, while the shard's own goroutine computes or sends.
+// sayAlive sends the shard's heartbeats to the coordinator until ctx is done. It runs separately from the shard's
+// goroutine, and each heartbeat reports how long that goroutine has been busy.
 func (d *shardDriver) sayAlive(ctx context.Context) error {
 	every := time.NewTicker(aliveEvery)
 	defer every.Stop()
@@ -52,14 +51,14 @@ func (d *shardDriver) sayAlive(ctx context.Context) error {
 	}
 }
 
-// heartbeats keeps the newest heartbeat of every sender until the coordinator looks:
-// none waits behind other messages, and none makes others wait.
+// heartbeats holds the latest heartbeat of each sender until the coordinator's next tick. Heartbeats bypass the inbox,
+// so they neither wait behind other messages nor delay them.
 type heartbeats struct {
 	mu     sync.Mutex
 	newest map[string]*wire.Message // by sender; guarded by mu
 }
 
-// maxHeartbeats bounds the senders that are remembered between two looks.
+// maxHeartbeats limits the number of senders whose heartbeats are held between two ticks.
 const maxHeartbeats = 1 << 15
 
 func (s *heartbeats) take(from string, m *wire.Message) {
@@ -79,7 +78,7 @@ func (s *heartbeats) take(from string, m *wire.Message) {
 	s.newest[from] = m
 }
 
-// drain hands out what came since the last call.
+// drain removes and returns the heartbeats that arrived since the last call, by sender.
 func (s *heartbeats) drain() map[string]*wire.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"tributary/cluster/host"
 )
 
-// An audit wakes a job that has ended, so that its servers compare their files and replace lost copies. A server audits all
-// such jobs soon after it has started, when another server is gone, and once a day. Every hour it lists their folders,
-// which starts an audit only if a file has come or gone.
+// An audit wakes a job that has ended, so that its servers compare their checkpoint files and replace lost copies. A
+// server audits all such jobs soon after it starts, when another server disappears, and once a day. It also lists their
+// folders every hour, which starts an audit only if a file was added or removed.
 const (
 	auditAfter   = time.Second
 	auditEvery   = 24 * time.Hour
@@ -19,7 +19,7 @@ const (
 	auditsAtOnce = 32
 )
 
-// auditEnded audits the jobs that have ended whenever that is due, until ctx ends.
+// auditEnded periodically checks the checkpoint copies of the jobs that have ended, until ctx is done.
 func (n *Node) auditEnded(ctx context.Context) {
 	audit, relist := time.NewTimer(auditAfter), time.NewTicker(relistEvery)
 	defer audit.Stop()
@@ -54,7 +54,8 @@ func (d *hostDriver) auditing() (busy bool) {
 	return busy && d.ctx.Err() == nil
 }
 
-// hosts are those of all jobs, with resting ones first: these may have to replace a server, and their audit takes no turn.
+// hosts returns the host drivers of all jobs. Idle stopped or halted jobs come first, because they may have to replace
+// a server and their audits do not count toward auditsAtOnce.
 func (n *Node) hosts() (all []*hostDriver) {
 	var others []*hostDriver
 	for _, r := range n.runs() {

@@ -16,19 +16,21 @@ import (
 	"tributary/snapshot"
 )
 
-// listLocked has the job's folder listed, beside the host: disks take their time.
+// listLocked schedules a listing of the job's checkpoint files. The listing runs in the background, because disks can
+// be slow.
 func (d *hostDriver) listLocked() {
 	if d.relist = true; d.listing {
 		return
 	}
 	d.listing = true
 	d.work.Go(func() {
-		for d.list() && admin.Pause(d.ctx, 10*time.Millisecond) { // the shards of a server save together
+		for d.list() && admin.Pause(d.ctx, 10*time.Millisecond) { // the pause batches shards that save together
 		}
 	})
 }
 
-// list removes obsolete copies and tells the host which files there are. It reports false if nobody wanted that.
+// list deletes obsolete checkpoint copies and reports the remaining files to the host. It returns false if no listing
+// was requested or the host has stopped.
 func (d *hostDriver) list() (wanted bool) {
 	var led ledger.State
 	var own []int // these shards remove their files themselves
@@ -49,14 +51,15 @@ func (d *hostDriver) list() (wanted bool) {
 	return d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Listed(led.Timeline, files, now) })
 }
 
-// saved hears that a shard has written a file, which another server is to copy.
+// saved is called when a shard has written a checkpoint file. It schedules a listing, so that another server can copy
+// the file.
 func (d *hostDriver) saved() {
 	if !d.job.node.opts.OneMachine {
 		d.call(func(*host.Host, time.Duration) []host.Out { return []host.Out{{Kind: host.List}} })
 	}
 }
 
-// fetch copies a file from another server.
+// fetch copies the checkpoint part p from the server named from, and reports the result to the host.
 func (d *hostDriver) fetch(p ledger.Part, from string) {
 	seal, err := d.job.folder().Receive(p, func(w io.WriterAt) error { return d.files.copy(d.ctx, w, p, from) })
 	damaged := errors.Is(err, checkpoint.ErrCorrupt)
@@ -67,12 +70,13 @@ func (d *hostDriver) fetch(p ledger.Part, from string) {
 		d.job.log.Error("copy refused; the next server that has one is asked", "err", err)
 	}
 	d.call(func(h *host.Host, now time.Duration) []host.Out {
-		d.relist = d.listing // a list that is under way may lack it
+		d.relist = d.listing // a listing in progress may have missed this file
 		return h.Fetched(roster.File{Part: p, Seal: seal}, from, damaged, err, now)
 	})
 }
 
-// bring waits while a file is being fetched, and returns why it is not in the folder then.
+// bring asks the host to fetch the checkpoint part p if it is missing, and waits for the transfer. It returns nil if
+// the file is in the job's folder, and otherwise the reason.
 func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 	for {
 		runs := d.call(func(h *host.Host, now time.Duration) (outs []host.Out) {
@@ -88,7 +92,8 @@ func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 	}
 }
 
-// load reads a file that a shard starts from. One that is missing here, or cannot be read, is fetched first.
+// load reads the checkpoint part p for a starting shard. If the local file is missing or unreadable, it first fetches a
+// copy from another server.
 func (d *hostDriver) load(ctx context.Context, store cutStore, p ledger.Part) ([]snapshot.Section, error) {
 	for again := false; ; again = true {
 		absent := d.bring(ctx, p)

@@ -11,18 +11,17 @@ import (
 	"tributary/shard"
 )
 
-// inflow is what waits for a shard's goroutine. Workers that keep to their windows
-// never have more than most on its way; what exceeds it is refused before it takes a
-// place, so that neither a slow shard nor a worker that heeds no window costs more
-// memory than the job was admitted with (C14).
+// inflow counts and limits the bytes of pushes that are queued for a shard's goroutine. Workers that respect their
+// flow-control windows never exceed the limit. Excess pushes are rejected before they are queued, so neither a slow
+// shard nor a misbehaving worker can use more memory than the job was admitted with (C14).
 type inflow struct {
-	most    int64 // bytes
+	most    int64 // the limit, in bytes
 	bytes   atomic.Int64
 	refused atomic.Uint64
 }
 
-// admit reports whether a message may wait for the shard. If not it has been answered and
-// released.
+// admit reports whether m may be queued for the shard. If a push exceeds the queue's byte limit, admit replies that the
+// shard is busy, releases m and returns false.
 func (d *shardDriver) admit(m *wire.Message) bool {
 	if m.Kind != wire.Push {
 		return true
@@ -44,7 +43,7 @@ func (d *shardDriver) admit(m *wire.Message) bool {
 	return false
 }
 
-// paced is the shard as its loop drives it: a push that it takes waits no longer.
+// paced adapts a shard to its loop. It subtracts each handled push from the queued bytes, and applies [Options.Slow].
 type paced struct{ *shardDriver }
 
 // Handle implements machine.
@@ -62,7 +61,7 @@ func (p paced) Tick(now time.Duration) []shard.Out {
 	return p.slowly(func() []shard.Out { return p.sh.Tick(now) })
 }
 
-// slowly takes as long as [Options.Slow] says.
+// slowly calls work and then sleeps, so that the call takes [Options.Slow] times as long. It simulates a slow server.
 func (p paced) slowly(work func() []shard.Out) []shard.Out {
 	slow := p.job.node.opts.Slow
 	if slow <= 1 {

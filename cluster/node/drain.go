@@ -13,8 +13,8 @@ import (
 	"tributary/ledger"
 )
 
-// drain starts to move all jobs off this node, and answers with what they still need it for. It refuses if the
-// node's disk has checkpoints that no other server will copy.
+// drain handles a request to move all jobs off this node. The reply lists the jobs that still depend on the node. It
+// returns an error if the node's disk has checkpoints that no other server will copy.
 func (n *Node) drain([]byte) (any, error) {
 	if n.leaving.Load() == stays {
 		if err := n.checkCopyable(); err != nil {
@@ -63,8 +63,8 @@ func (n *Node) checkCopyable() error {
 	return nil
 }
 
-// checkCopyable returns an error if one of the files belongs to a checkpoint that the job keeps, and is not offered
-// to other servers. That is so for files in the format of the first release.
+// checkCopyable returns an error if one of the files belongs to a retained checkpoint but is not offered to other
+// servers for copying. This is the case for files in the format of the first release.
 func (r *jobRun) checkCopyable(files []checkpoint.File) error {
 	var kept []ledger.CutID
 	if d := r.host.Load(); d != nil {

@@ -14,9 +14,9 @@ import (
 	"tributary/comm/wire"
 )
 
-// A server sends one heartbeat for all its jobs. It bundles the latest state of every job that is awake; a change of
-// that state also goes out at once, on the job's own subject. Without such jobs the heartbeat is empty and rare, and
-// serves only to find out that a server is gone.
+// A server sends one heartbeat for all its jobs, which bundles the latest state of every active job. A change of that
+// state is also sent immediately on the job's own subject. Without active jobs the heartbeat is empty and infrequent,
+// and serves only to detect lost servers.
 
 const (
 	idleBeatEvery = 2 * time.Second
@@ -27,14 +27,14 @@ const (
 	bundleBytes = 512 << 10
 )
 
-// heartbeatSubject carries the heartbeats of a node; "*" stands for all.
+// heartbeatSubject returns the NATS subject of a node's heartbeats. The node "*" matches all nodes.
 func heartbeatSubject(node string) string { return admin.Subject(node) + ".heartbeat" }
 
-// outbox has what the server's next heartbeat says of each job.
+// outbox holds the latest state of each active job, for the server's next heartbeat.
 type outbox struct {
 	mu     sync.Mutex
 	latest map[*hostDriver]jobBeat // guarded by mu
-	filled chan struct{}           // it is not empty any more
+	filled chan struct{}           // signaled when latest stops being empty
 }
 
 type jobBeat struct {
@@ -58,7 +58,8 @@ func (o *outbox) remove(d *hostDriver) {
 	delete(o.latest, d)
 }
 
-// bundles returns the tails of the next heartbeat, which is nearly always one, and whether any job is awake.
+// bundles returns the payloads of the server's next heartbeat, usually just one, and reports whether any job is active.
+// It drops stale job states.
 func (o *outbox) bundles() (tails [][]byte, awake bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -113,7 +114,8 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 	return nil
 }
 
-// deliver hands the parts of a server's heartbeat to the hosts and coordinators of their jobs.
+// deliver unpacks the heartbeat of the server named from, and passes each job's part to that job's host and coordinator
+// on this node.
 func (n *Node) deliver(from string, bundle []byte) {
 	beats, err := roster.Unbundle(bundle)
 	if err != nil {
@@ -133,14 +135,16 @@ func (n *Node) deliver(from string, bundle []byte) {
 	}
 }
 
-// peers finds servers whose heartbeats have ended. Their silence grows only when this server's own heartbeat comes back.
+// peers detects servers that have stopped sending heartbeats. It counts their silence only while this server receives
+// its own heartbeats, so that a broker outage does not make them look lost.
 type peers struct {
 	self    string
 	echoed  time.Time
 	silence map[string]time.Duration
 }
 
-// hear notes a heartbeat, and returns the servers that count as gone from now on.
+// hear records a heartbeat from node, and returns the servers that have now been silent long enough to be considered
+// lost.
 func (p *peers) hear(node string, now time.Time) (gone []string) {
 	if node != p.self {
 		p.silence[node] = 0

@@ -12,8 +12,8 @@ import (
 	"tributary/job"
 )
 
-// labelFile, in a job's folder, is the job's entry in the store as this server last saw it. It
-// says which submission of the name the folder belongs to, and its record outlives a lost store.
+// labelFile is the file in a job's folder that holds a copy of the job's entry in the store. It identifies the
+// submission that the folder belongs to, and preserves the job's record if the store is lost.
 const labelFile = "submitted.json"
 
 type label struct {
@@ -22,8 +22,8 @@ type label struct {
 	job      *job.Record     // Record, decoded by identify
 }
 
-// identify returns the label of the folder of a job. If it is missing or damaged, the record comes from the
-// marks of the checkpoints. The label's job is nil if the folder names no job of this name.
+// identify returns the label of the named job's folder dir. If the label is missing or damaged, the job's record is
+// taken from the checkpoints' marker files. The label's job is nil if the folder holds no job of this name.
 func identify(dir, name string) label {
 	l := readLabel(dir)
 	if !l.decode(name) {
@@ -33,7 +33,7 @@ func identify(dir, name string) label {
 	return l
 }
 
-// decode sets l.job and reports whether the record is of a job of this name.
+// decode decodes l.Record into l.job, and reports whether it is a valid record of a job with the given name.
 func (l *label) decode(name string) bool {
 	if rec, err := job.DecodeRecord(l.Record); err == nil && rec.Name == name {
 		l.job = rec
@@ -41,7 +41,7 @@ func (l *label) decode(name string) bool {
 	return l.job != nil
 }
 
-// readLabel returns the label of a job's folder; the zero value if it has none that can be read.
+// readLabel returns the label of the job folder dir, or the zero value if the label is missing or unreadable.
 func readLabel(dir string) (l label) {
 	if b, err := os.ReadFile(filepath.Join(dir, labelFile)); err != nil || json.Unmarshal(b, &l) != nil {
 		return label{}
@@ -49,9 +49,9 @@ func readLabel(dir string) (l label) {
 	return l
 }
 
-// writeLabel labels a folder as that of the job in e.
+// writeLabel writes the job's store entry e to the label file in dir, unless the file is up to date.
 func writeLabel(dir string, e authority.Entry) error {
-	if l := readLabel(dir); l.Revision == e.Revision && bytes.Equal(l.Record, e.Value) { // an old store gives revisions again
+	if l := readLabel(dir); l.Revision == e.Revision && bytes.Equal(l.Record, e.Value) { // a restored store reuses revisions
 		return nil
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {

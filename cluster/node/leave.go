@@ -11,14 +11,14 @@ import (
 	"tributary/cluster/host"
 )
 
-// What a node is about to do.
+// These are the values of Node.leaving, which records whether the node is giving up its jobs.
 const (
 	stays  int32 = iota
-	drains       // it gives up its jobs and takes no others, until it is started again
+	drains       // the node gives up its jobs and accepts no others until it is restarted
 	exits
 )
 
-// leave has all jobs leave this node, and returns what they still need it for.
+// leave tells all jobs to move off this node, and returns the jobs that still depend on it. how is drains or exits.
 func (n *Node) leave(how int32) (left admin.Drained) {
 	if n.leaving.CompareAndSwap(stays, how) {
 		signal(n.retell)
@@ -40,9 +40,9 @@ func (n *Node) leave(how int32) (left admin.Drained) {
 	return left
 }
 
-// Leave moves the node's jobs to other servers, before [Node.Run] is ended. Where there are none, jobs stop
-// at a checkpoint and resume when a server is back. If ctx ends first, or the broker is away, the
-// error says what is left: to these jobs the end of the node is a failure.
+// Leave moves the node's jobs to other servers. Call it before canceling [Node.Run]. If there is no other server, jobs
+// stop at a checkpoint and resume when a server returns. If ctx is done first or the broker is unreachable, the error
+// lists the remaining jobs, which will see the node's exit as a failure.
 func (n *Node) Leave(ctx context.Context) error {
 	for {
 		needs := n.leave(exits).Needs

@@ -8,29 +8,31 @@ import (
 	"tributary/comm/wire"
 )
 
-// tickEvery is how often state machines get the time.
+// tickEvery is the interval between the ticks of state machines.
 const tickEvery = 50 * time.Millisecond
 
-// untilNext returns the time until the wall clock next shows a multiple of a period. Waking up costs a process more than
-// a tick or a heartbeat does, so all its machines tick together, and the heartbeats of all servers arrive together.
+// untilNext returns the time until the wall clock reaches the next multiple of period. Waking a process costs more than
+// a tick or a heartbeat does, so all its state machines tick together, and the heartbeats of all servers arrive
+// together.
 func untilNext(period time.Duration) time.Duration {
 	return period - time.Duration(time.Now().UnixNano())%period
 }
 
-// machine is what a loop drives: a shard or a coordinator, which knows no time, no
-// network and no disk.
+// machine is a state machine that a loop drives: a shard or a coordinator. It has no clock, network or disk of its own,
+// and returns its effects as outputs.
 type machine[Out any] interface {
 	Handle(m *wire.Message, now time.Duration) []Out
 	Tick(now time.Duration) []Out
 }
 
-// loop gives a state machine the time and one goroutine, which alone touches it.
+// loop is the event loop of one state machine. It delivers messages, ticks and calls on a single goroutine, the only
+// one that accesses the machine.
 type loop[Out any] struct {
 	start time.Time
 	inbox chan *wire.Message
-	calls chan func() []Out // what other goroutines want done
+	calls chan func() []Out // functions that other goroutines submit to the loop
 	busy  busy
-	asked atomic.Int64 // when somebody last wanted an answer
+	asked atomic.Int64 // the time of the last request
 	// rests, if set, reports whether the machine needs no ticks until its next message or call, or until stirred.
 	rests   func() bool
 	stirred chan struct{}
@@ -42,11 +44,11 @@ func newLoop[Out any](inbox int) *loop[Out] {
 
 func (l *loop[Out]) now() time.Duration { return time.Since(l.start) }
 
-// ask takes note that somebody wants an answer.
+// ask records that a request has just arrived, which postpones going idle.
 func (l *loop[Out]) ask() { l.asked.Store(int64(l.now())) }
 
-// idle reports whether the job is done and nobody has asked for long. It is called all the
-// time: until the job is done, that counts as a question.
+// idle reports whether the job is done and no request has arrived for restAfter. It is called on every tick, and a call
+// with done set to false restarts that period.
 func (l *loop[Out]) idle(done bool) bool {
 	if !done {
 		l.ask()
@@ -54,7 +56,7 @@ func (l *loop[Out]) idle(done bool) bool {
 	return l.now()-time.Duration(l.asked.Load()) > restAfter
 }
 
-// put waits until the inbox has room for m, or drops it when ctx ends.
+// put queues m for the state machine, blocking while the inbox is full. It releases m if ctx is done first.
 func (l *loop[Out]) put(ctx context.Context, m *wire.Message) {
 	select {
 	case l.inbox <- m:
@@ -63,7 +65,7 @@ func (l *loop[Out]) put(ctx context.Context, m *wire.Message) {
 	}
 }
 
-// later has f called on the loop's goroutine, unless ctx ends before.
+// later queues f to run on the loop's goroutine. It drops f if ctx is done first.
 func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 	select {
 	case l.calls <- f:
@@ -71,16 +73,15 @@ func (l *loop[Out]) later(ctx context.Context, f func() []Out) {
 	}
 }
 
-// run drives m until ctx ends: do performs what each call returns. early, if there is
-// one, comes before every tick. What is left in the inbox then is dropped; the process that sent
-// it asks again.
+// run drives m until ctx is done, and passes the outputs of each call to do. early, if not nil, is called before every
+// tick. Messages that remain in the inbox are dropped, and their senders retry.
 func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), early func()) error {
 	tick, stopped := time.NewTimer(untilNext(tickEvery)), false
 	defer tick.Stop()
 	restart := func() {
 		if stopped {
 			stopped = false
-			l.rests() // which brings the machine's clock up to date
+			l.rests() // called only to advance the machine's clock
 			tick.Reset(untilNext(tickEvery))
 		}
 	}
@@ -109,7 +110,8 @@ func (l *loop[Out]) run(ctx context.Context, m machine[Out], do func([]Out), ear
 	}
 }
 
-// end releases what nobody handled, after run, and then what the machine holds.
+// end releases the messages that remain in the inbox after run has returned, and then calls release to free the
+// machine's resources.
 func (l *loop[Out]) end(release func()) {
 	for len(l.inbox) > 0 {
 		(<-l.inbox).Release()

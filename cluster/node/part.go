@@ -16,7 +16,8 @@ const (
 	maxPieces = 1 << 26 // 32 TiB
 )
 
-// arrival is the part that a request is about. Names become those of files.
+// arrival parses a request about one shard's part of a job's initial checkpoint, and returns the part, the request and
+// its payload. It validates the names in the request, because they become file names.
 func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q admin.PartRequest, data []byte, err error) {
 	line, data, _ := bytes.Cut(req, []byte{'\n'})
 	if err := json.Unmarshal(line, &q); err != nil {
@@ -50,7 +51,7 @@ func (n *Node) partPut(req []byte) (any, error) {
 	return map[string]bool{"ok": err == nil}, err
 }
 
-// partWhole reports whether a job has its first checkpoint here.
+// partWhole handles a request that asks whether this node has a complete part of a job's initial checkpoint.
 func (n *Node) partWhole(req []byte) (any, error) {
 	a, q, _, err := n.arrival(req)
 	if err != nil {
@@ -66,8 +67,8 @@ func (n *Node) partWhole(req []byte) (any, error) {
 	return admin.PartSealed{Whole: whole}, err
 }
 
-// partSeal answers within two seconds, as all endpoints do; a large part takes longer, and
-// is asked for again.
+// partSeal handles a request to verify and sync an uploaded part of an initial checkpoint. If that takes more than a
+// second, it replies Busy and continues in the background, and the client repeats the request.
 func (n *Node) partSeal(req []byte) (any, error) {
 	a, q, _, err := n.arrival(req)
 	if err != nil {
@@ -95,9 +96,9 @@ func (n *Node) partSeal(req []byte) (any, error) {
 	return admin.PartSealed{Whole: s.whole}, s.err
 }
 
-// sealing is a part that is being compared with its seal and synced.
+// sealing tracks the background verification and sync of an uploaded checkpoint part.
 type sealing struct {
 	done  chan struct{}
-	whole bool // after done, as err
+	whole bool // valid once done is closed, as is err
 	err   error
 }

@@ -13,14 +13,14 @@ import (
 	"tributary/cluster/authority"
 )
 
-// takeLease takes the lease on the node's name. It ends that of a predecessor in the same folder at once, and waits for
-// any other to expire. While the store does not answer, the holder cannot renew its lease either. So that time does not
-// count, and afterwards the holder has the whole time to live to take its lease again.
+// takeLease acquires the lease on the node's name. It immediately deletes the lease of an earlier process in the same
+// folder, and waits for any other lease to expire. A holder cannot renew its lease while the store is unavailable, so
+// that time does not count, and afterwards the holder gets a full TTL to reacquire the lease.
 func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
 	const pause = 200 * time.Millisecond
 	ttl, holder := n.opts.LeaseTTL, ""
-	var held, unanswered time.Duration // for how long the store has shown a holder, and has not answered
-	var vacantFrom time.Time           // before that, a missing lease says nothing about its holder
+	var held, unanswered time.Duration // how long the store has shown a holder, and been unavailable
+	var vacantFrom time.Time           // until then, a missing lease does not prove that its holder is gone
 	for {
 		began := time.Now()
 		found, err := n.endPredecessor(ctx)
@@ -60,8 +60,8 @@ func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
 	}
 }
 
-// endPredecessor deletes the lease on the node's name if it names the lock that this process
-// holds now: its holder has ended. Otherwise it returns the holder, for people.
+// endPredecessor deletes the lease on the node's name if it names the folder lock that this process now holds, which
+// proves that the lease's holder has exited. Otherwise it returns a description of the holder for messages.
 func (n *Node) endPredecessor(ctx context.Context) (holder string, err error) {
 	e, err := n.opts.Auth.Get(ctx, admin.NodePrefix+n.opts.Name)
 	if err != nil {
@@ -75,8 +75,8 @@ func (n *Node) endPredecessor(ctx context.Context) (holder string, err error) {
 	return "", err
 }
 
-// where tells people how to find this process.
+// where returns this process's ID, host and folder, for messages.
 func (n *Node) where() string {
-	host, _ := os.Hostname() // the rest helps without it
+	host, _ := os.Hostname() // the description is useful without the host name
 	return fmt.Sprintf("pid %d on %s, folder %s", os.Getpid(), host, n.opts.Dir)
 }

@@ -14,25 +14,23 @@ import (
 	"tributary/watch"
 )
 
-// A finished job is at rest: each of its parts is a subscription and a goroutine that waits
-// for it, without files or the memory of a model. Workers and readers that ask for decisions call the
-// coordinator back. Readers call a shard back, which hands out the model of the last
-// checkpoint under its old epoch, as if it had never been away. If the job goes on,
-// all shards start anew.
+// A finished job is idle: each of its components is only a subscription and a goroutine that waits for it, with no open
+// files and no model in memory. A request for decisions from a worker or reader reactivates the coordinator. A pull
+// reactivates a shard, which serves the model of the last checkpoint under its old fencing token. If the job is
+// resumed, all shards restart.
 
-// restAfter is how long after the last question a part of a job that has ended goes to rest. Tests
-// have less time.
+// restAfter is how long after its last request a component of an ended job becomes idle. Tests lower it.
 var restAfter = 10 * time.Second
 
 var (
-	// errRest ends a part of a finished job that nobody asks for anything.
+	// errRest stops a shard or coordinator of a finished job that no longer receives requests.
 	errRest = errors.New("nobody asks for the finished job")
-	// errUnread ends a shard that cannot hand out the model: a new timeline looks for a copy.
+	// errUnread stops a shard that cannot load the model of a finished job. A new timeline then looks for a copy.
 	errUnread = errors.New("the model of the finished job cannot be read")
 )
 
-// called waits for a message that wants an answer, or for wake, and returns the sender. The
-// message is lost: all that ask ask again.
+// called waits for a message on subject for which wants returns true, and returns its sender. It returns "" if wake
+// fires first. The message itself is dropped, because all senders retry.
 func called(ctx context.Context, conn comm.Conn, subject string, wants func(*wire.Message) bool, wake <-chan struct{}) (from string, err error) {
 	who := make(chan string, 1)
 	sub, err := conn.Subscribe(subject, func(subject string, m *wire.Message) {
@@ -56,13 +54,13 @@ func called(ctx context.Context, conn comm.Conn, subject string, wants func(*wir
 	return from, ctx.Err()
 }
 
-// asksCoordinator reports whether a message calls a coordinator back. Heartbeats of workers
-// that stay connected do not.
+// asksCoordinator reports whether m is a request that reactivates an idle coordinator. Heartbeats of workers that stay
+// connected do not.
 func asksCoordinator(m *wire.Message) bool {
 	return m.Kind == wire.Join || m.Kind == wire.AskNews || m.Kind == wire.Ready
 }
 
-// past is what the decisions of a job amount to that has finished; nil for any other.
+// past returns the ledger state of a job that has finished and is not halted, and nil for any other job.
 func past(s *admin.Decided) *ledger.State {
 	if led := s.Sum(); led.Finished && !led.Halted {
 		return led
@@ -70,7 +68,8 @@ func past(s *admin.Decided) *ledger.State {
 	return nil
 }
 
-// serveShard runs shard k whenever it is needed. With past the job has finished, as from says.
+// serveShard runs shard k from the state from. Once the job has finished, it unloads the shard while it is idle and
+// reloads it when a pull arrives. past is true if the job has already finished.
 func (r *jobRun) serveShard(ctx context.Context, h *hostDriver, k int, from *ledger.State, past bool) (err error) {
 	defer func() {
 		r.mu.Lock()
@@ -79,7 +78,7 @@ func (r *jobRun) serveShard(ctx context.Context, h *hostDriver, k int, from *led
 	}()
 	epoch := from.Epochs[k]
 	asks := func(m *wire.Message) bool {
-		if m.Kind == wire.AskAddress { // readers wait for that before they ask for the model
+		if m.Kind == wire.AskAddress { // readers wait for the address before they pull
 			h.tellAddress(k, epoch, m)
 		}
 		return m.Kind == wire.Pull
@@ -96,13 +95,14 @@ func (r *jobRun) serveShard(ctx context.Context, h *hostDriver, k int, from *led
 	}
 }
 
-// coordinate runs the job's coordinator whenever it is needed.
+// coordinate runs the job's coordinator. Once the job has finished, it unloads the coordinator while it is idle and
+// restarts it when a request arrives.
 func (r *jobRun) coordinate(ctx context.Context) error {
 	for needed := false; ; {
 		d := r.coordinator()
 		from, err := r.decided(ctx)
 		if errors.Is(err, ledger.ErrDecision) {
-			d.candidate.Store(false) // which one leads is not known
+			d.candidate.Store(false) // the leader is unknown
 			if err := d.unreadable(ctx, from, err); err != nil {
 				return err
 			}
@@ -136,7 +136,7 @@ func (r *jobRun) coordinate(ctx context.Context) error {
 	}
 }
 
-// rest keeps how the job stands, and nothing else.
+// rest makes the coordinator of a finished job idle. It keeps the job's final status and frees all other state.
 func (d *coordDriver) rest(ctx context.Context, from *admin.Decided) error {
 	if err := d.begin(ctx, from); err != nil {
 		return err
@@ -149,7 +149,8 @@ func (d *coordDriver) rest(ctx context.Context, from *admin.Decided) error {
 	return nil
 }
 
-// news is what is new in the history of the job. That of a job at rest is where it was kept.
+// news returns the job's metrics and events after the mark since. For a finished, idle job it reads them from the
+// store.
 func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, error) {
 	if !d.rests.Load() {
 		return d.met.News(since), nil
@@ -165,7 +166,8 @@ func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, e
 	return h.Since(since, d.met.Source), nil
 }
 
-// noteRestLocked tells the shards here whether a stopped or halted job rests. They keep their memory meanwhile.
+// noteRestLocked publishes to this node's shards whether a stopped or halted job is idle, and wakes them when it no
+// longer is. Idle shards keep their memory.
 func (d *hostDriver) noteRestLocked() {
 	switch resting := d.h.Resting(); {
 	case resting == d.resting.Swap(resting):
@@ -177,7 +179,7 @@ func (d *hostDriver) noteRestLocked() {
 	}
 }
 
-// untilAwake waits while a stopped or halted job rests. It reports false if ctx ends first.
+// untilAwake blocks while a stopped or halted job is idle. It returns false if ctx is done first.
 func (d *hostDriver) untilAwake(ctx context.Context) bool {
 	if !d.resting.Load() {
 		return true

@@ -21,7 +21,7 @@ import (
 	"tributary/snapshot"
 )
 
-// cutStore keeps this node's parts of cuts: a [checkpoint.Dir].
+// cutStore stores the checkpoint files of this node's shards. [checkpoint.Dir] implements it.
 type cutStore interface {
 	Mark(shard int) error
 	Save(shard int, id ledger.CutID, sections []snapshot.Section) error
@@ -29,28 +29,28 @@ type cutStore interface {
 	Drop(shard int, kept *ledger.Kept) error
 }
 
-// shardDriver gives one shard a goroutine, its subscriptions, its files and
-// the time.
+// shardDriver runs one shard's state machine on a goroutine, and connects it to the network, its checkpoint files and
+// the clock.
 type shardDriver struct {
 	*loop[shard.Out]
 	job     *jobRun
 	id      int
 	epoch   uint64
 	host    *hostDriver
-	from    *ledger.State // the decisions that it starts with
-	past    bool          // it only hands out the model of a finished job
+	from    *ledger.State // the ledger state that the shard starts from
+	past    bool          // the shard only serves the model of a finished job
 	needed  func([]snapshot.Section) []snapshot.Section
 	stop    func(error) // ends Run with a reason
 	sh      *shard.Shard
 	store   cutStore
-	loadErr string // why the base cut could not be read, as logged
-	unsaved bool   // a cut could not be written, as logged
+	loadErr string // the last logged error from loading a checkpoint
+	unsaved bool   // a failure to save a checkpoint has been logged
 	inflow  inflow
 
-	dropping sync.Mutex // held while old cuts are removed
+	dropping sync.Mutex // held while old checkpoints are removed
 
-	view    uint64   // to which inboxes belong
-	inboxes []string // of the workers that serve ranks
+	view    uint64   // the rank assignment for which inboxes was computed
+	inboxes []string // subjects of the workers that serve ranks
 }
 
 // Run drives the shard until ctx ends, and waits for what was being written.
@@ -75,7 +75,7 @@ func (d *shardDriver) Run(ctx context.Context) error {
 		switch {
 		case m.Kind == wire.Pull:
 			d.ask()
-		case d.past && comm.Sender(subject) == comm.Coordinator: // if the job goes on, the host starts another
+		case d.past && comm.Sender(subject) == comm.Coordinator: // a resumed job starts a new shard
 			m.Release()
 			return
 		}
@@ -118,8 +118,8 @@ func (d *shardDriver) Run(ctx context.Context) error {
 	return cmp.Or(g.Wait(), context.Cause(life))
 }
 
-// vouched reports whether a message may travel on its subject ([comm.Routes]). Any
-// other is answered, to the sender that the subject names, and dropped.
+// vouched reports whether m is allowed on its subject ([comm.Routes]). If it is not, vouched logs it and sends an error
+// to the sender that the subject names.
 func (d *shardDriver) vouched(subject string, m *wire.Message) bool {
 	err := comm.Allowed(subject, &m.Header)
 	if err == nil {
@@ -137,7 +137,7 @@ func (d *shardDriver) vouched(subject string, m *wire.Message) bool {
 	return false
 }
 
-// listeners are the inboxes of the workers that serve ranks: each of them needs parameters.
+// listeners returns the inbox subjects of the workers that currently serve ranks, which all need new parameters.
 func (d *shardDriver) listeners() []string {
 	if led := d.sh.Ledger(); led.View != d.view {
 		d.view, d.inboxes = led.View, d.inboxes[:0]
@@ -152,8 +152,8 @@ func (d *shardDriver) listeners() []string {
 	return d.inboxes
 }
 
-// tellAddress answers a worker that asks shard k for a way without the broker, unless
-// it belongs to another submission, or is in a timeline in which the shard may be elsewhere.
+// tellAddress replies to a worker's request m with the address for a direct connection to shard k. It does not reply if
+// the worker belongs to another submission, or to a later timeline in which the shard may have moved.
 func (d *hostDriver) tellAddress(k int, epoch uint64, m *wire.Message) {
 	owns, r := false, d.job
 	if d.look(func(h *host.Host) { owns = m.Timeline <= h.Ledger().Timeline && h.Runs(k, epoch) }); !owns || m.OtherSubmission(r.pipe.Submission) {
@@ -170,8 +170,8 @@ func (d *hostDriver) tellAddress(k int, epoch uint64, m *wire.Message) {
 	}
 }
 
-// do performs the shard's outputs. A message that cannot be sent is a lost
-// message; a process that misses it asks again.
+// do performs the shard's outputs: it sends messages, and saves, loads or removes checkpoints. A message that cannot be
+// sent counts as lost, and its recipient repeats the request.
 func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Out) {
 	o, name := &d.job.node.opts, d.job.rec.Name
 	var never error
@@ -191,7 +191,7 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 		case shard.ToWorkers:
 			err = comm.Cast(o.Data, comm.ParamsSubject(name), &x.H, x.Tail, d.listeners())
 		case shard.ToCoord:
-			if d.past { // no part of what the coordinator knows
+			if d.past { // the coordinator does not know about this shard
 				continue
 			}
 			err = o.Control.Publish(comm.CoordSubject(name, comm.ShardSender(d.id)), &x.H, x.Tail)
@@ -217,11 +217,11 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 	}
 }
 
-// drop removes old cuts beside the running shard: large files take their time. It does no
-// harm if it is late, for it leaves alone whatever is newer than kept knows.
+// drop removes the shard's obsolete checkpoint files in the background, because removing large files is slow. Running
+// late is harmless, because it never touches checkpoints that are newer than kept.
 func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
 	g.Go(func() error {
-		d.dropping.Lock() // two would move the same file
+		d.dropping.Lock() // concurrent calls would move the same file
 		defer d.dropping.Unlock()
 		if err := d.store.Drop(d.id, &kept); err != nil {
 			d.job.log.Warn("old cuts not removed", "shard", d.id, "err", err)
@@ -230,7 +230,8 @@ func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
 	})
 }
 
-// save writes a cut beside the running shard; training does not stop for it.
+// save writes the shard's part of checkpoint id in the background while training continues, and reports the result to
+// the shard.
 func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.CutID, x *shard.Out) {
 	sections, first := x.Sections, len(d.sh.Ledger().Cuts) == 0
 	g.Go(func() error {
@@ -260,8 +261,8 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.Cut
 	})
 }
 
-// load reads a cut. The shard asks again if that fails and the cut is not damaged;
-// the log has one line for it.
+// load reads checkpoint id in the background and reports the result to the shard. The shard retries after a failure
+// unless the checkpoint is damaged. A repeated error is logged only once.
 func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CutID) {
 	led := *d.sh.Ledger()
 	g.Go(func() error {
@@ -279,7 +280,7 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 				d.loadErr = err.Error()
 				d.job.log.Error("cut not loaded", "shard", d.id, "step", id.Step, "damaged", damaged, "err", err)
 			}
-			if d.past { // the job has to know, and to go back where it can
+			if d.past { // the job must learn of this, and roll back if it can
 				d.stop(errUnread)
 			}
 			return d.sh.CutUnread(id, damaged, err, d.now())
@@ -288,8 +289,8 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 	})
 }
 
-// read returns what the shard needs of a cut. The files of another number of shards are read one at
-// a time on this server: each is in memory whole.
+// read returns the sections of checkpoint id that the shard needs. If the checkpoint was written with a different
+// number of shards, only one shard on this server reads at a time, because each file is loaded whole.
 func (d *shardDriver) read(ctx context.Context, id ledger.CutID, led *ledger.State) (all []snapshot.Section, err error) {
 	parts := host.Needs(led, id, d.id, d.job.pipe.Shards)
 	if led.Parts(id, d.job.pipe.Shards) != len(led.Epochs) {

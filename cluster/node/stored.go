@@ -21,21 +21,21 @@ import (
 	"tributary/snapshot"
 )
 
-// Earlier versions kept first parameters beside the authority, in the broker's store. What
-// lies there still counts: every owner copies its part, and when all have, it is deleted.
+// Earlier releases kept a job's initial parameters in the broker's store. They are still used: every shard owner copies
+// its part to disk, and when all have done so, the parameters are deleted from the store.
 
-// folder is where the job's checkpoints lie on this node.
+// folder returns the directory of the job's checkpoints on this node.
 func (r *jobRun) folder() checkpoint.Dir {
 	return checkpoint.Dir{Path: r.dir, Job: r.text, SameJob: job.SameRecord}
 }
 
-// keepFirst makes what arrived before there was the job the first checkpoint of shard k.
-// Where nothing did, it may be in the broker's store. fresh as in [checkpoint.Arrival.Keep].
+// keepFirst turns the initial parameters that were uploaded before the job was submitted into shard k's checkpoint of
+// step 0. If none were uploaded, it looks for them in the broker's store. fresh is passed to [checkpoint.Arrival.Keep].
 func (r *jobRun) keepFirst(ctx context.Context, k int, fresh bool) error {
 	a := checkpoint.Arrival{Dir: r.folder(), Shard: k, Digest: r.rec.Initial}
 	kept, err := a.Keep(fresh)
 	if kept || err != nil || !fresh && !a.Dir.Serves(k) {
-		return err // without it, reading the checkpoint says what is wrong
+		return err // if the part is missing, loading the checkpoint reports that
 	}
 	if err := r.copyStored(ctx, a); err != nil {
 		if errors.Is(err, authority.ErrNotFound) {
@@ -47,7 +47,8 @@ func (r *jobRun) keepFirst(ctx context.Context, k int, fresh bool) error {
 	return err
 }
 
-// keepArrivals is keepFirst for all that arrived here, so that other servers can copy it before the job begins.
+// keepArrivals turns all initial parameters that were uploaded to this node into the job's checkpoint of step 0, so
+// that other servers can copy them before the job starts.
 func (r *jobRun) keepArrivals(led *ledger.State) {
 	if r.rec.Initial == "" {
 		return
@@ -59,7 +60,7 @@ func (r *jobRun) keepArrivals(led *ledger.State) {
 	}
 }
 
-// copyStored copies a part from the broker's store.
+// copyStored copies one shard's initial parameters from the broker's store to the file a, and verifies their digest.
 func (r *jobRun) copyStored(ctx context.Context, a checkpoint.Arrival) error {
 	values, ok := r.node.opts.Auth.(authority.Values)
 	if !ok {
@@ -98,11 +99,11 @@ func (r *jobRun) copyStored(ctx context.Context, a checkpoint.Arrival) error {
 	})
 }
 
-// forgotten is how long a part waits for its job.
+// forgotten is how long uploaded initial parameters are kept if no job is submitted for them.
 const forgotten = time.Hour
 
-// keepFirsts looks after first parameters of jobs that have begun, or will not: it copies
-// what is in the broker's store, and removes what nobody needs.
+// keepFirsts cleans up initial parameters once a minute until ctx is done. It moves them from the broker's store to
+// disk, and removes uploads that no job needs.
 func (n *Node) keepFirsts(ctx context.Context) error {
 	for {
 		if err := n.emptyStore(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, authority.ErrUnavailable) {
@@ -117,7 +118,7 @@ func (n *Node) keepFirsts(ctx context.Context) error {
 	}
 }
 
-// removeForgotten removes parts of first checkpoints that never became a job's.
+// removeForgotten removes old uploads of initial parameters that no job is waiting to use.
 func (n *Node) removeForgotten(ctx context.Context) error {
 	all, err := checkpoint.Arrivals(n.opts.Dir, forgotten)
 	for _, a := range all {
@@ -133,8 +134,8 @@ func (n *Node) removeForgotten(ctx context.Context) error {
 	return err
 }
 
-// emptyStore copies what the shards here begin with from the broker's store, and deletes
-// what all owners have.
+// emptyStore copies the initial parameters of this node's shards from the broker's store to disk. It deletes them from
+// the store once all owners have their parts.
 func (n *Node) emptyStore(ctx context.Context) error {
 	values, ok := n.opts.Auth.(authority.StoredValues)
 	if !ok {
@@ -146,7 +147,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 	}
 	recs, err := admin.Jobs(ctx, n.opts.Auth)
 	if err != nil {
-		return err // a record that cannot be read may name them
+		return err // an unreadable job record may still refer to them
 	}
 	var errs []error
 	for _, v := range stored {
@@ -172,7 +173,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// copyParts copies the parts of this node's shards that are not here.
+// copyParts copies the missing initial parameters of this node's shards of a job from the broker's store to disk.
 func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
 	r, err := newJobRun(n, rec)
 	if err != nil {
@@ -187,7 +188,7 @@ func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
 			}
 			continue
 		}
-		if !a.Dir.Serves(k) { // another folder if the job has saved something: its disk may be away
+		if !a.Dir.Serves(k) { // if the job has checkpoints, this is the wrong folder or disk
 			if !known {
 				if recorded, err = hasCuts(ctx, n.opts.Auth, rec.Name); err != nil {
 					return err
@@ -205,15 +206,15 @@ func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
 	return nil
 }
 
-// hasCuts reports whether a job has recorded a cut.
+// hasCuts reports whether the named job has committed a checkpoint.
 func hasCuts(ctx context.Context, a authority.Authority, name string) (bool, error) {
 	s, err := admin.ReadDecided(ctx, a, name, ledger.State{})
 	led := s.Sum()
 	return len(led.Cuts)+len(led.Left) > 0, err
 }
 
-// allHave reports whether the owners of all shards have their parts. Servers of earlier
-// versions have none.
+// allHave reports whether every shard owner of the job has its part of the initial parameters on disk. Servers of
+// earlier releases never do.
 func (n *Node) allHave(ctx context.Context, rec *job.Record) bool {
 	nc := comm.Raw(n.opts.Control)
 	for k, owner := range rec.Owners {

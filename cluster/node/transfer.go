@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	piecesAtOnce = 4 // of one file
-	// A request for a piece is repeated after piecePatience, which doubles, pieceTries times in all.
+	piecesAtOnce = 4 // concurrent requests per file
+	// A request for a piece times out after piecePatience, which doubles with each of the pieceTries attempts.
 	piecePatience = time.Second
 	pieceTries    = 3
 )
 
-// transfers moves checkpoint files between servers: the one that wants a file asks for it piece by piece.
+// transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
 type transfers struct {
 	job *jobRun
 
@@ -38,7 +38,8 @@ func newTransfers(r *jobRun) *transfers {
 	return &transfers{job: r, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
 }
 
-// handle takes a request for a piece, or an answer.
+// handle serves another server's request for a piece of a checkpoint file, or passes a reply to the goroutine that
+// waits for it.
 func (t *transfers) handle(subject string, m *wire.Message) {
 	switch {
 	case comm.Allowed(subject, &m.Header) != nil || m.Job != t.job.rec.Name || m.OtherSubmission(t.job.pipe.Submission):
@@ -80,7 +81,7 @@ func (t *transfers) send(conn comm.Conn, to string, h wire.Header, tail []byte) 
 	}
 }
 
-// copy writes the file that another server has of a part.
+// copy downloads the file of the checkpoint part p from the server named from, and writes it to w.
 func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from string) error {
 	way := t.enter(from)
 	defer way.leave(ctx)
@@ -100,7 +101,8 @@ func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from
 	return cmp.Or(g.Wait(), ctx.Err())
 }
 
-// piece writes one piece and returns its header.
+// piece downloads the piece at byte offset at of the checkpoint part p, writes it to w and returns the reply's header.
+// It retries after a timeout.
 func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger.Part, from string, at uint64) (h wire.Header, err error) {
 	q := wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard), At: at, Seq: rand.Uint64()}
 	answer, done := t.expect(q.Seq)
@@ -126,7 +128,8 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 	return h, errors.New("it does not answer")
 }
 
-// expect returns where the answer to a request comes until done is called.
+// expect registers a request number and returns the channel that receives its reply. The caller must call done to
+// unregister it.
 func (t *transfers) expect(request uint64) (answer chan *wire.Message, done func()) {
 	answer = make(chan *wire.Message, 1)
 	t.mu.Lock()

@@ -9,20 +9,21 @@ import (
 	"tributary/comm"
 )
 
-// dialAgain is how long pieces come through the broker from a server that could not be reached.
+// dialAgain is how long checkpoint transfers use the broker after a direct connection to a server has failed.
 const dialAgain = time.Minute
 
-// way is how requests for pieces get to one server: over a connection to its endpoint while files
-// are fetched from there, which spares the broker and several copies in memory; else through the broker.
+// way is the route for checkpoint transfers from one server. It uses a direct connection while files are being fetched,
+// which avoids the broker and several copies in memory, and otherwise falls back to the broker.
 type way struct {
 	mu    sync.Mutex
-	users int       // files under way; guarded by mu, as all below
-	conn  comm.Conn // nil: none
+	users int       // transfers in progress; guarded by mu, as are all fields below
+	conn  comm.Conn // nil if there is no direct connection
 	sub   comm.Subscription
-	retry time.Time // no attempt to connect before
+	retry time.Time // the earliest time for another attempt to connect
 }
 
-// enter returns the way to a server, for one file until leave.
+// enter returns the route to the named server and registers one file transfer on it. The caller must call leave when
+// the transfer ends.
 func (t *transfers) enter(to string) *way {
 	t.mu.Lock()
 	w := t.ways[to]
@@ -37,7 +38,8 @@ func (t *transfers) enter(to string) *way {
 	return w
 }
 
-// connect gives the way a connection to the endpoint that the server has named, if it can.
+// connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue
+// through the broker.
 func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	o := &t.job.node.opts
 	w.mu.Lock()
@@ -51,13 +53,13 @@ func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 			w.conn = conn
 			return
 		}
-		conn.Close() // it is lost already
+		conn.Close() // the connection is already lost
 	}
 	w.retry = time.Now().Add(dialAgain)
 	t.job.log.Debug("no direct connection: the broker carries copies", "server", to, "err", err)
 }
 
-// direct returns the connection, or nil.
+// direct returns the route's direct connection, or nil if it has none or has lost it.
 func (w *way) direct() comm.Conn {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -71,7 +73,7 @@ func (w *way) leave(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.users--; w.users == 0 && w.conn != nil {
-		// The server must know before the next request, or it answers here.
+		// Flush the unsubscription before the next request, or the server would reply on this closed connection.
 		w.closeLocked(errors.Join(w.sub.Unsubscribe(), w.conn.Flush(ctx)) != nil)
 	}
 }
