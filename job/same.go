@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 )
 
-// SameRecord reports whether this program reads the same from two encoded records, numerics
-// apart: other versions of it may have written other fields. Checkpoints know their job by it.
+// SameRecord reports whether two encoded records describe the same job, as [Record.Same] defines it. Their bytes may
+// differ, because other releases write other fields. Checkpoints use it to identify their job.
 func SameRecord(a, b []byte) bool {
 	if bytes.Equal(a, b) {
 		return true
@@ -16,14 +16,14 @@ func SameRecord(a, b []byte) bool {
 	return errX == nil && errY == nil && x.Same(y)
 }
 
-// Same reports whether two records say the same, apart from numerics and the submission ID.
+// Same reports whether two records describe the same job, ignoring the numerics version and the submission ID.
 func (r *Record) Same(o *Record) bool {
 	a, errA := r.said()
 	b, errB := o.said()
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-// said is the record as JSON, alike for all ways to say the same.
+// said returns the record as canonical JSON, which is equal for records that describe the same job.
 func (r *Record) said() ([]byte, error) {
 	s := *r
 	s.FrozenTensors, s.SkipsUnused = 0, false
@@ -32,12 +32,12 @@ func (r *Record) said() ([]byte, error) {
 		s.Began = s.Began.spelled()
 	}
 	if s.Data != nil {
-		s.Data = &DataRecord{Digest: s.Data.Digest, Frozen: s.Data.Frozen} // of the rest, too
+		s.Data = &DataRecord{Digest: s.Data.Digest, Frozen: s.Data.Frozen} // the other fields follow from these
 	}
 	return json.Marshal(&s)
 }
 
-// spelled returns a copy of s that says what it may have left to a rule.
+// spelled returns a copy of s with the aggregation rule's default weighting filled in.
 func (s *Spec) spelled() *Spec {
 	c := *s
 	c.Aggregate.By = s.Aggregate.Weighs()

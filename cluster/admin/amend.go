@@ -17,11 +17,10 @@ import (
 	"tributary/watch"
 )
 
-// Amend gives a job that was submitted before the specification of rec, such as more
-// steps; see [job.Spec.GoOnAs] for what may change. It returns the steps that the
-// latest checkpoint contains and the specification before; nil if it was the same.
-// A job that had finished counts as stopped then. It must have ended; nodes that have a
-// part of it begin that anew.
+// Amend replaces the specification of a submitted job with the one in rec, for example to add steps. [job.Spec.GoOnAs]
+// lists what may change. Amend returns the step of the latest checkpoint and the previous specification, which is nil
+// if nothing changed. The job must have ended. A finished job that gets more steps counts as stopped, and the job's
+// servers restart their shares of it.
 func Amend(ctx context.Context, a authority.Authority, rec *job.Record) (made uint64, was *job.Spec, err error) {
 	stands, err := a.Get(ctx, JobKey(rec.Name))
 	if errors.Is(err, authority.ErrNotFound) {
@@ -65,18 +64,17 @@ func Amend(ctx context.Context, a authority.Authority, rec *job.Record) (made ui
 	return made, old.Spec, nil
 }
 
-// MadeLonger is why a finished job counts as stopped after [Amend], until it goes on.
+// MadeLonger is the stop reason of a finished job to which [Amend] has added steps, until the job is resumed.
 const MadeLonger = "it was made longer"
 
-// GoOn has an amended job go on, from its latest checkpoint or as [Resume] says. Its servers
-// begin their parts anew, each in its time: what a coordinator is told that was not there yet
-// may be forgotten.
+// GoOn resumes a job after [Amend] and waits until it runs. from selects the checkpoint as in [Resume]. It repeats the
+// request, because the job's servers restart at different times and a coordinator that restarts may lose it.
 func GoOn(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) error {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for asked, since := false, uint64(0); ; { // since: how many decisions there were when it was asked first
+	for asked, since := false, uint64(0); ; { // since is the decision count at the first request
 		s, err := StatusOf(ctx, nc, rec)
-		if err == nil && s.Steps == rec.Spec.StepCount() && s.Decisions > 0 { // else the new coordinator has yet to read them
+		if err == nil && s.Steps == rec.Spec.StepCount() && s.Decisions > 0 { // otherwise the new coordinator has not read them yet
 			if !s.Ended() || asked && s.State == watch.Finished && s.Decisions > since {
 				return nil
 			}

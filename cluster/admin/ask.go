@@ -15,10 +15,10 @@ import (
 	"tributary/watch"
 )
 
-// Subject is where a node answers control requests.
+// Subject returns the prefix of the NATS subjects on which a node handles control requests.
 func Subject(node string) string { return "tb.ctl." + node }
 
-// Refusal is an error that a node answered with.
+// Refusal is an error that a node sent in reply to a control request, as opposed to a failure to reach the node.
 type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
@@ -42,20 +42,20 @@ func Ask(ctx context.Context, nc *nats.Conn, node, what string, req []byte, out 
 	return nil
 }
 
-// Resume lets a job go on from its latest checkpoint or, if from is not empty, from
-// that at a step or from "start".
+// Resume asks a job's coordinator to resume the job. from is a checkpoint's step or "start". If it is empty, the job
+// resumes from its latest checkpoint.
 func Resume(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) error {
 	return Command(ctx, nc, rec, "resume", from, nil)
 }
 
-// ResumeOn is [Resume] on so many shards, 0 for as many as before, and waits until the job has begun there.
-// A coordinator that takes over meanwhile is asked again.
+// ResumeOn is like [Resume], but changes the number of shards unless shards is 0, waits until the job has restarted,
+// and returns its status. It repeats the request if another coordinator takes over meanwhile.
 func ResumeOn(ctx context.Context, nc *nats.Conn, rec *job.Record, shards int, from string) (s watch.Status, err error) {
 	what, args := "resume", from
 	if shards > 0 {
 		what, args = "reshard", fmt.Sprint(shards, " ", from)
 	}
-	var asked *watch.Status // how it stood then
+	var asked *watch.Status // the status when the request was sent
 	for {
 		var now watch.Status
 		if err := Command(ctx, nc, rec, "status", "", &now); err != nil && (asked == nil || ctx.Err() == nil) {
@@ -81,18 +81,19 @@ func ResumeOn(ctx context.Context, nc *nats.Conn, rec *job.Record, shards int, f
 	}
 }
 
-// ErrPending says that the coordinator has taken a request, and waits for something else first.
+// ErrPending is returned if the coordinator accepted a resume request but the job did not restart before the context
+// ended.
 var ErrPending = errors.New("the job has not resumed yet")
 
-// StatusOf asks the coordinator of a job how it stands.
+// StatusOf requests a job's status from its coordinator.
 func StatusOf(ctx context.Context, nc *nats.Conn, rec *job.Record) (watch.Status, error) {
 	var s watch.Status
 	err := AskCoordinator(ctx, nc, rec, "status", "", &s)
 	return s, err
 }
 
-// HistoryOf asks the coordinator of a job for what is new in its curves and events since
-// an earlier answer; the zero mark asks for all of them.
+// HistoryOf requests from a job's coordinator the metrics and events that follow the mark since, which comes from an
+// earlier reply. The zero mark requests all of them.
 func HistoryOf(ctx context.Context, nc *nats.Conn, rec *job.Record, since watch.Mark) (watch.News, error) {
 	var n watch.News
 	mark, err := json.Marshal(since)

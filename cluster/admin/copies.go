@@ -13,9 +13,9 @@ import (
 	"tributary/watch"
 )
 
-// CountCopies sets Copies, and the holders of each shard, in the statuses of jobs that have ended with a checkpoint.
-// It asks every live server what is on its disk, because servers exchange no heartbeats about such jobs. A server
-// that does not answer within a second holds nothing.
+// CountCopies fills in the number of checkpoint copies, and the servers that hold each shard's file, in the statuses of
+// jobs that have ended with a checkpoint. It queries every live server, because servers exchange no heartbeats about
+// such jobs. A server that does not reply within a second counts as holding no copy.
 func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, statuses ...*watch.Status) error {
 	wanted, parts := map[string]ledger.CutID{}, map[string]int{}
 	for _, s := range statuses {
@@ -77,7 +77,7 @@ func heldParts(ctx context.Context, nc *nats.Conn, servers []string, wanted map[
 	held := make([]map[string][]int, len(servers))
 	var wg sync.WaitGroup
 	for i, name := range servers {
-		wg.Go(func() { _ = Ask(ctx, nc, name, "held-parts", req, &held[i]) }) // without an answer it holds nothing
+		wg.Go(func() { _ = Ask(ctx, nc, name, "held-parts", req, &held[i]) }) // no reply counts as no copy
 	}
 	wg.Wait()
 	return held, nil

@@ -18,12 +18,12 @@ import (
 	"tributary/ledger"
 )
 
-// DeletedPrefix begins the keys of tombstones, which tell servers that were absent of deleted
-// jobs: files of that name from before the tombstone's revision are removed. So are those of the
-// [DeletedSubmissions], because revisions repeat in a store that was put back from a backup.
+// DeletedPrefix is the prefix of the store keys of tombstones, which inform servers that were down of deleted jobs. A
+// server removes the job's files if they are older than the tombstone's revision. It also removes the files of the
+// [DeletedSubmissions], because revisions repeat in a store that was restored from a backup.
 const DeletedPrefix = "deleted."
 
-// mostDeleted is how many submissions a tombstone names.
+// mostDeleted is the maximum number of submission IDs that a tombstone lists.
 const mostDeleted = 64
 
 // DeletedSubmissions returns the submissions that a tombstone names, the latest last.
@@ -34,8 +34,8 @@ func DeletedSubmissions(tombstone []byte) (ids []job.SubmissionID) {
 	return ids
 }
 
-// tombstone returns the value of a job's tombstone: what the previous one named, and the submissions in the job's
-// record and in its [LostKey]. Each of the values may be nil.
+// tombstone returns the new value of a deleted job's tombstone. It lists the submission IDs from the previous
+// tombstone, from the job's record and from its [LostKey]. Each argument may be nil.
 func tombstone(previous, record, lost []byte) []byte {
 	ids := append(DeletedSubmissions(previous), decodeLost(lost).Submission)
 	if rec, err := job.DecodeRecord(record); err == nil {
@@ -46,10 +46,10 @@ func tombstone(previous, record, lost []byte) []byte {
 	return value
 }
 
-// ErrRunning: the job has not finished, stopped or halted.
+// ErrRunning is returned for an attempt to delete a job that has not finished, stopped or halted.
 var ErrRunning = errors.New("is running")
 
-// Deletion deletes a job, unless it has changed since [PlanDeletion].
+// Deletion is a prepared deletion of a job. It fails if the job has changed since [PlanDeletion].
 type Deletion struct {
 	job string
 	ops []authority.Op
@@ -91,10 +91,10 @@ func PlanDeletion(ctx context.Context, a authority.Authority, job string, force 
 	return d, nil
 }
 
-// Do deletes the job. It then calls ended, which waits until no server writes for the job any
-// more, and deletes the job's other keys.
+// Do deletes the job's record from the store. It then calls ended, which must wait until no server writes for the job
+// any more, and finally deletes the job's remaining keys.
 func (d *Deletion) Do(ctx context.Context, a authority.Authority, ended func()) error {
-	if len(d.ops) == 1 { // a batch cannot say that a key is absent
+	if len(d.ops) == 1 { // a batch cannot require a key to be absent
 		if _, err := a.Get(ctx, JobKey(d.job)); err == nil {
 			return fmt.Errorf("a job %q was submitted meanwhile; nothing was deleted", d.job)
 		}
@@ -138,8 +138,8 @@ func sweep(ctx context.Context, a authority.Authority, job string) error {
 	return nil
 }
 
-// Purge waits until these servers have ended a deleted job and removed its files, or ctx ends.
-// The error names those that have not.
+// Purge waits until the given servers have stopped a deleted job and removed its files, or until ctx is done. The error
+// names the servers that did not finish.
 func Purge(ctx context.Context, nc *nats.Conn, servers []string, job string) error {
 	errs := make([]error, len(servers))
 	var all sync.WaitGroup

@@ -14,14 +14,14 @@ import (
 	"tributary/watch"
 )
 
-// Drained is the answer of a node that is being drained.
+// Drained is a node's reply to a drain request. It lists what still keeps the node from shutting down.
 type Drained struct {
 	Needs   []string `json:"needs"`             // what jobs still need the node for, as sentences
 	Jobs    []string `json:"jobs,omitempty"`    // the names of these jobs
 	Trouble string   `json:"trouble,omitempty"` // why no other server takes a copy of the node's checkpoints
 }
 
-// drainPatience is how long an obstacle that only an operator can remove may last before [Drain] fails.
+// drainPatience is how long [Drain] tolerates a problem that needs an operator before it fails.
 const drainPatience = 10 * time.Second
 
 // Drain moves all jobs and checkpoints off a node and waits for that. It calls waiting every few seconds with
@@ -67,7 +67,8 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 	}
 }
 
-// obstacle says what keeps the drain from finishing by itself, and what to do. It is empty if nothing does.
+// obstacle returns a description of the problem that keeps the drain from finishing without an operator, with advice,
+// or "" if there is none.
 func (d *Drained) obstacle(ctx context.Context, nc *nats.Conn, a authority.Authority, node string) string {
 	const again = "and drain it again"
 	if d.Trouble != "" {

@@ -26,63 +26,62 @@ import (
 	"tributary/snapshot"
 )
 
-// First is what a job begins with where its seed does not say it: the job's checkpoint of
-// step 0. [SubmitFrom] brings it to the disks of the servers that will own the shards, and
-// only then creates the job. So whatever happens to the process that submits, no job waits
-// for it, and one that submits again sends only what is missing.
+// First holds a job's initial parameters and optimizer state, when they do not follow from its seed. They become the
+// job's checkpoint of step 0. [SubmitFrom] uploads them to the disks of the shards' servers before it creates the job.
+// No job therefore waits for a submitter that has crashed, and a repeated submission sends only the missing pieces.
 type First struct {
-	// Params are the values of all parameters in the order of the model, little-endian
-	// float32: [Values], or memory that is shared. It is read twice, from the beginning to
-	// the end.
+	// Params supplies the values of all parameters in model order, as little-endian float32, for example from [Values]
+	// or from shared memory. It is read twice, sequentially.
 	Params io.ReaderAt
-	// Slots name those of the rule whose values follow in Params, each for all parameters.
-	// Others begin as the rule says.
+	// Slots names the optimizer state tensors whose values follow the parameters in Params, each with the model's
+	// length. Other slots get the rule's initial values.
 	Slots []string
 	// Sections are the optimizer state of rows, columns, tensors and the model. Every shard gets all of them.
 	Sections []snapshot.Section
-	// Ask puts requests to servers: [Over] a connection.
+	// Ask sends requests to servers. [NATSRequester] returns a suitable function.
 	Ask Asker
-	// Wait is how long servers may be silent; default 30 s. How long it takes in all does
-	// not matter.
+	// Wait is how long the upload may go without any reply from a server. The default is 30 s. The upload's total
+	// duration is not limited.
 	Wait time.Duration
-	// Waiting, if set, hears every few seconds what is under way.
+	// Waiting, if set, is called every few seconds with a progress message.
 	Waiting func(string)
 
 	made bool
-	ttl  time.Duration // of its next turn; 0: turnTTL
+	ttl  time.Duration // TTL of the next upload lease; 0 means turnTTL
 }
 
 func (f *First) wait() time.Duration { return cmp.Or(f.Wait, 30*time.Second) }
 
-// Made reports whether a job was made with these parameters, and not by another process
-// with its own.
+// Made reports whether [SubmitFrom] created the job with these parameters. It is false if another process created the
+// job first.
 func (f *First) Made() bool { return f.made }
 
-// Values are parameters in memory, for [First].
+// Values returns a reader of params as little-endian float32 bytes, for [First.Params].
 func Values(params []float32) io.ReaderAt { return bytes.NewReader(wire.Bytes32(params)) }
 
-// Asker puts a control request to a node, as [Ask] does.
+// Asker sends the control request named what to a node and decodes the reply into out, as [Ask] does.
 type Asker func(ctx context.Context, node, what string, req []byte, out any) error
 
-// Over asks over a connection.
+// Over returns a function that sends control requests to nodes over the NATS connection nc.
 func Over(nc *nats.Conn) Asker {
 	return func(ctx context.Context, node, what string, req []byte, out any) error {
 		return Ask(ctx, nc, node, what, req, out)
 	}
 }
 
-// errOlder: a server of a version that reads first parameters from the broker's store,
-// where there is no optimizer state.
+// errOlder is returned for a server of an earlier release, which reads initial parameters from the broker's store and
+// cannot take optimizer state.
 var errOlder = errors.New("the server's program is older than this one and takes no optimizer state to begin with: update it")
 
 const (
-	sendShards = 4           // at a time
-	sendPieces = 8           // in all, at most: it begins with one, and each that is answered within quickPiece adds one
-	quickPiece = time.Second // behind a long queue the broker's pings are late, and the connection counts as lost
+	sendShards = 4           // shards that are uploaded concurrently
+	sendPieces = 8           // most pieces in flight; starts at 1, and each quick reply adds 1
+	quickPiece = time.Second // a long queue would delay the broker's pings and drop the connection
 	tellEvery  = 5 * time.Second
 )
 
-// digest reads all parameters and returns what [checkpoint.Digest] does.
+// digest reads the initial parameters and optimizer state, checks that the per-parameter values are finite, and returns
+// their SHA-256 digest in the form of [checkpoint.Digest].
 func (f *First) digest(l *layout.Layout) (string, error) {
 	h := sha256.New()
 	b, x := make([]byte, 1<<20), make([]float32, 1<<18)
@@ -108,7 +107,7 @@ func (f *First) digest(l *layout.Layout) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// read fills x with the parameters from at on; b is room for their bytes.
+// read fills x with the initial values that start at element index at. b is scratch space for their bytes.
 func (f *First) read(x []float32, b []byte, at int) error {
 	if n, err := f.Params.ReadAt(b[:4*len(x)], 4*int64(at)); n < 4*len(x) {
 		return fmt.Errorf("first parameters: only %d can be read: %w", at+n/4, err)
@@ -117,13 +116,13 @@ func (f *First) read(x []float32, b []byte, at int) error {
 	return nil
 }
 
-// sending is a first checkpoint on its way.
+// sending holds the state of an upload of a job's initial checkpoint to its servers.
 type sending struct {
 	*First
-	rec  *job.Record // placed
+	rec  *job.Record // the job's record, with its placement
 	lay  *layout.Layout
-	way  chan struct{} // has an element for each piece that is under way, and for each that may not be yet
-	held atomic.Int64  // the latter
+	way  chan struct{} // semaphore with one element per piece in flight or withheld slot
+	held atomic.Int64  // the number of withheld slots
 
 	mu    sync.Mutex
 	heard time.Time // when a server last answered; guarded by mu, as all below
@@ -131,7 +130,7 @@ type sending struct {
 	sent  int64
 }
 
-// send brings every shard's part to its owner.
+// send uploads each shard's part of the initial checkpoint to the server that owns the shard.
 func (f *First) send(ctx context.Context, rec *job.Record, p *plan.Pipeline) error {
 	s := &sending{First: f, rec: rec, lay: p.Layout, way: make(chan struct{}, sendPieces), heard: time.Now(), told: time.Now()}
 	for s.held.Store(sendPieces - 1); len(s.way) < sendPieces-1; {
@@ -145,10 +144,11 @@ func (f *First) send(ctx context.Context, rec *job.Record, p *plan.Pipeline) err
 	return g.Wait()
 }
 
-// shard sends the part of shard k until its owner has all of it.
+// shard uploads shard k's part of the initial checkpoint and has the owner verify it. It makes up to three attempts if
+// the part arrives incomplete.
 func (s *sending) shard(ctx context.Context, k int, chunks layout.Range) error {
 	var why error
-	for range 3 { // a disk may lose a piece, not for ever
+	for range 3 { // a disk may lose a piece, but not every time
 		size, err := s.pieces(ctx, k, chunks)
 		if err != nil {
 			return err
@@ -160,7 +160,7 @@ func (s *sending) shard(ctx context.Context, k int, chunks layout.Range) error {
 	return why
 }
 
-// pieces sends the pieces that shard k's owner lacks and returns the length of them all.
+// pieces uploads the pieces of shard k's part that its owner lacks, and returns the size of the whole part in bytes.
 func (s *sending) pieces(ctx context.Context, k int, chunks layout.Range) (int64, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	u := &upload{s: s, ctx: ctx, g: g, shard: k}
@@ -174,7 +174,7 @@ func (s *sending) pieces(ctx context.Context, k int, chunks layout.Range) (int64
 	return u.size, err
 }
 
-// stream writes the part of some chunks.
+// stream writes the initial parameters and optimizer state of the given range of chunks to w, and closes w.
 func (s *sending) stream(w *checkpoint.Stream, chunks layout.Range) error {
 	var x []float32
 	var b []byte
@@ -204,7 +204,7 @@ func (s *sending) stream(w *checkpoint.Stream, chunks layout.Range) error {
 	return w.Close()
 }
 
-// upload cuts a stream into pieces and sends those that are missing.
+// upload is an io.Writer that splits one shard's checkpoint file into pieces, and sends those that the server lacks.
 type upload struct {
 	s     *sending
 	ctx   context.Context // of its requests
@@ -213,7 +213,7 @@ type upload struct {
 	piece []byte // being filled
 	size  int64
 	n     int      // pieces so far
-	have  []uint32 // checksums at the owner, from piece from on
+	have  []uint32 // the owner's checksums, starting at piece number from
 	from  int
 	known bool
 }
@@ -238,7 +238,7 @@ func (u *upload) Write(b []byte) (int, error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// flush sends the piece unless the owner has it.
+// flush sends the buffered piece in the background, unless the server already has a piece with the same checksum.
 func (u *upload) flush() error {
 	if len(u.piece) == 0 {
 		return u.ctx.Err()
@@ -280,7 +280,7 @@ func (u *upload) flush() error {
 
 var errNotWhole = errors.New("what arrived is not what was sent")
 
-// seal waits until the owner has the part on its disk.
+// seal asks the owner of shard k to verify and sync the uploaded part of size bytes, and waits for the result.
 func (s *sending) seal(ctx context.Context, k int, size int64) error {
 	for {
 		var r PartSealed
@@ -296,12 +296,12 @@ func (s *sending) seal(ctx context.Context, k int, size int64) error {
 	}
 }
 
-// ask puts a request to the owner of shard k again and again, until it is answered or no
-// owner has answered anything for too long.
+// ask sends an upload request to the owner of shard k. It retries until the request is answered or refused, or until no
+// server has replied for [First.Wait].
 func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, data []byte, out any) error {
 	q.Job, q.First, q.Shard = s.rec.Name, s.rec.Initial, k
 	node := s.rec.Owners[k]
-	for patience := 10 * time.Second; ; patience *= 2 { // what is on its way over a slow link must not come again and again
+	for patience := 10 * time.Second; ; patience *= 2 { // the timeout grows, so that a slow link does not cause endless resends
 		attempt, cancel := context.WithTimeout(ctx, patience)
 		err := AskPart(attempt, s.Ask, node, what, q, data, out)
 		cancel()
@@ -347,7 +347,7 @@ func (s *sending) silence() time.Duration {
 	return time.Since(s.heard)
 }
 
-// progress counts bytes that an owner has.
+// progress adds n to the count of uploaded bytes, and reports the progress if a report is due.
 func (s *sending) progress(n int) {
 	s.mu.Lock()
 	s.sent += int64(n)
@@ -356,7 +356,7 @@ func (s *sending) progress(n int) {
 	s.tell(fmt.Sprintf("sending the first parameters of job %q: %d of %d MB", s.rec.Name, sent/1e6, 4*int64(s.lay.P)*int64(1+len(s.Slots))/1e6))
 }
 
-// tell says something, unless it did a moment ago.
+// tell passes a progress message to [First.Waiting], at most once every tellEvery.
 func (s *sending) tell(text string) {
 	s.mu.Lock()
 	due := time.Since(s.told) >= tellEvery

@@ -8,24 +8,25 @@ import (
 	"tributary/job"
 )
 
-// Keys of the authority.
+// These are the prefixes of the store keys of nodes' leases and of jobs' records.
 const (
 	NodePrefix = "node."
 	JobPrefix  = "job."
 )
 
-// Keys that belong to one job.
+// JobKey returns the store key of a job's record. RecordKey, WorkerKey and HistoryKey return the keys of its decisions,
+// of one of its workers and of its history.
 func JobKey(job string) string            { return JobPrefix + job }
 func RecordKey(job string) string         { return "ledger." + job }
 func WorkerKey(job, worker string) string { return fmt.Sprintf("worker.%s.%s", job, worker) }
 func HistoryKey(job string) string        { return "history." + job }
 
-// DataKey is the key that says how the learners of one submission read their data.
+// DataKey returns the store key that records how the learners of the submission rec read their data.
 func DataKey(rec *job.Record) string { return dataPrefix(rec.Name) + rec.SubmissionID().String() }
 
 func dataPrefix(job string) string { return "data." + job + "." }
 
-// Pause waits; it reports whether ctx goes on.
+// Pause sleeps for d. It returns false if ctx is done first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

@@ -17,31 +17,30 @@ import (
 const (
 	// answerTime is how long a node has to answer a request for the status.
 	answerTime = time.Second
-	// tooOld is the age from which an answer says less than the silence after it.
+	// tooOld is the age at which a status counts as stale, so that the coordinator's silence is reported instead.
 	tooOld = 2500 * time.Millisecond
 )
 
-// Look is the eye of `ps status`, `ps up` and the live page on one job: it asks the
-// coordinator how the job stands, and says which process is silent if nobody answers. It is used by
-// one goroutine at a time.
+// Look polls a job's coordinator for its status and diagnoses what blocks the job, including which process is down if
+// the coordinator does not reply. `ps status`, `ps up` and the live page use it. It is not safe for concurrent use.
 type Look struct {
 	NATS *nats.Conn
 	Job  *job.Record
-	// Fates, if set, says what became of nodes that do not answer, as far as it is known.
+	// Fates, if set, returns what is known about unresponsive nodes, by name.
 	Fates func(ctx context.Context) map[string]Fate
 
-	last  watch.Status // as the coordinator said it last
-	heard time.Time    // when it knew that; the first question, as long as it never answered
+	last  watch.Status // the last status from the coordinator
+	heard time.Time    // when last was current, or the time of the first poll if there is none
 }
 
-// Fate is what others saw of a node, as in "is dead", and how long ago.
+// Fate describes the state of a node as its peers observed it, such as "is dead", and how long ago they did.
 type Fate struct {
 	Is  string
 	Ago time.Duration
 }
 
-// Status asks how the job stands. It answers within three seconds, whichever process is silent, with what
-// was known last; the age says how old that is.
+// Status returns the job's status within three seconds, even if a process does not respond. It then returns the last
+// known status, whose Age shows how old it is.
 func (l *Look) Status(ctx context.Context) watch.Status {
 	first := l.heard.IsZero()
 	if first {
@@ -62,8 +61,9 @@ func (l *Look) Status(ctx context.Context) watch.Status {
 	return s
 }
 
-// diagnose finds the first cause: without the broker nobody hears of anybody, and a node that
-// is gone leaves workers waiting that the coordinator, if it lives, takes for late.
+// diagnose returns the root cause of what blocks the job, or nil if nothing does. It checks the broker, then the
+// servers, then the coordinator, because a failure of an earlier one also makes later ones and the workers look late.
+// err is the error of the status request.
 func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first bool) *watch.Wait {
 	if !l.NATS.IsConnected() {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: s.Age, Text: "the broker", Hint: watch.BrokerHint}
@@ -73,7 +73,7 @@ func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first b
 		return nil
 	}
 	if w := s.WaitingFor; !old && w != nil && w.Kind == watch.ForServer && w.Command != "" {
-		return w // it has given up those that are silent, and wants another
+		return w // the coordinator has given up on the silent servers and needs a new one
 	}
 	at := WhereIs(ctx, l.NATS, l.Job)
 	if w := l.silent(ctx, s, at, old); w != nil {
@@ -89,8 +89,9 @@ func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first b
 	return s.WaitingFor
 }
 
-// silent asks the job's nodes whether they live. Of one whose process has ended the broker
-// says so at once; one that takes its time counts only if the job waits.
+// silent sends health requests to the job's nodes, and returns a Wait that names those that are down, or nil. The
+// broker reports an exited process at once. A slow node counts as down only if the job is blocked or its status is
+// stale (old).
 func (l *Look) silent(ctx context.Context, s *watch.Status, at Where, old bool) *watch.Wait {
 	limited, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()

@@ -12,13 +12,14 @@ import (
 	"tributary/job"
 )
 
-// LostKey is written by servers that have a job which the store has lost, or of which it has an old
-// record. It reserves the name, so that a restarted script does not submit a job in its place.
+// LostKey returns the store key that marks a job as lost. A server writes it if it has the job on disk but the store
+// lacks the job or has an outdated record. The key reserves the name, so that a restarted script does not submit a new
+// job in its place.
 func LostKey(job string) string { return "lost." + job }
 
 // LostJob is the value of a [LostKey]. Earlier releases wrote an empty value.
 type LostJob struct {
-	Submission job.SubmissionID `json:"submission,omitempty"` // that the server has
+	Submission job.SubmissionID `json:"submission,omitempty"` // the submission on the server's disk
 	// Reason says how the store differs from the server's disk, if the store is an old copy.
 	Reason string `json:"reason,omitempty"`
 }
@@ -36,7 +37,7 @@ func decodeLost(value []byte) (l LostJob) {
 	return l
 }
 
-// LostError says that a job waits for `ps restore`.
+// LostError reports that the store has lost a job or has an outdated copy of it, so that the job needs `ps restore`.
 type LostError struct {
 	Job string
 	LostJob
@@ -49,7 +50,7 @@ func (e *LostError) Error() string {
 	return fmt.Sprintf("job %q is halted: %s", e.Job, e.Explain())
 }
 
-// Explain says why an old store halted the job, and how to go on.
+// Explain returns a message that explains how the outdated store halted the job, and how to recover.
 func (e *LostError) Explain() string {
 	return fmt.Sprintf("the brokers' store is older than the servers' disks (%s); no checkpoint was deleted: %s", e.Reason, e.wayOut())
 }
@@ -79,11 +80,11 @@ func CheckLost(ctx context.Context, a authority.Authority, job string) error {
 	return &LostError{job, decodeLost(e.Value)}
 }
 
-// HaltOutdated halts a job whose records in the store are older than a server's folder. In one batch it
-// replaces them by a [LostKey], so all servers end their parts, and the job is restored like one of a lost store.
+// HaltOutdated halts a job whose records in the store are older than a server's folder. It atomically replaces the
+// records with a [LostKey], so that all servers stop the job and it can be restored like a job of a lost store.
 //
-// The batch fails with [authority.ErrConflict] unless entry and decided still stand. That also catches
-// a stale read from a broker that has just been elected.
+// It fails with [authority.ErrConflict] if entry or decided has changed in the store. This also catches a stale read
+// from a broker that has just been elected.
 func HaltOutdated(ctx context.Context, a authority.Authority, entry authority.Entry, decided *Decided, why LostJob) error {
 	name := strings.TrimPrefix(entry.Key, JobPrefix)
 	ops, err := decided.withdrawal(ctx, a, name)
@@ -110,11 +111,12 @@ func overwrite(ctx context.Context, a authority.Authority, key string, value []b
 	return authority.Op{Key: key, Value: value, Expect: e.Revision}, err
 }
 
-// offsetKey holds the result of [TokenOffset] in decimal. Only a store that went back has it.
+// offsetKey is the store key that holds the result of [TokenOffset] in decimal. It exists only in a store that was
+// rolled back.
 const offsetKey = "store.offset"
 
-// TokenOffset returns what is added to a revision of the store to make a fencing token. A store that was
-// put back from a backup gives the same revisions again, but tokens must keep increasing.
+// TokenOffset returns the offset that is added to a store revision to make a fencing token. A store that was restored
+// from a backup repeats revisions, but tokens must keep increasing.
 func TokenOffset(ctx context.Context, a authority.Authority) (uint64, error) {
 	offset, _, err := readOffset(ctx, a)
 	return offset, err

@@ -5,31 +5,34 @@ import (
 	"encoding/json"
 )
 
-// PartRequest is the first line of a request about a shard's part of a first checkpoint,
-// before there is such a job. Behind it come the bytes of the piece, if it brings one.
+// PartRequest is the JSON header line of a request to upload or check one shard's part of a job's initial checkpoint,
+// before the job exists. The bytes of a piece, if any, follow it.
 type PartRequest struct {
 	Job   string `json:"job"`
-	First string `json:"first"` // digest of the job's first parameters
+	First string `json:"first"` // digest of the job's initial parameters
 	Shard int    `json:"shard"`
 	Piece int    `json:"piece,omitempty"`
-	Bytes int64  `json:"bytes,omitempty"` // of all pieces
+	Bytes int64  `json:"bytes,omitempty"` // total size of the part
 }
 
-// PartSums are the checksums of the pieces that are there, from the one asked for on.
+// PartSums is a server's reply with the checksums of the checkpoint pieces that it already has, starting at the
+// requested piece.
 type PartSums struct {
 	Sums []uint32 `json:"sums"`
 }
 
-// PartSealed says whether the part is whole and on disk, or will soon be known to be.
+// PartSealed is a server's reply on whether an uploaded checkpoint part is complete and on disk (Whole), or still being
+// verified (Busy).
 type PartSealed struct {
 	Whole bool `json:"whole"`
 	Busy  bool `json:"busy,omitempty"`
 }
 
-// MaxSums is how many there are in one answer: a disk reads so many pieces in about a second.
+// MaxSums is the maximum number of checksums in one [PartSums] reply. A disk reads that many pieces in about a second.
 const MaxSums = 256
 
-// AskPart puts a request about a part to a node.
+// AskPart sends the request named what about a part of an initial checkpoint to a node, with q as its header and data
+// as its payload. It decodes the reply into out.
 func AskPart(ctx context.Context, ask Asker, node, what string, q PartRequest, data []byte, out any) error {
 	req, err := json.Marshal(q)
 	if err != nil {

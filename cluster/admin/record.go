@@ -9,27 +9,28 @@ import (
 	"tributary/ledger"
 )
 
-// The decisions of a job are one value in the coordination store, its record, which each
-// decision replaces. Up to commit adb19cc each was a value of its own. What these programs would
-// read first is a text that they refuse: without any decision they would begin the job anew.
+// The decisions of a job are stored as one value, its decision record, which each decision replaces. Programs up to
+// commit adb19cc stored each decision under its own key. A marker that they reject is kept under one of those keys,
+// because they would restart a job that seems to have no decisions.
 
-// formerKey is where decision n was stored.
+// formerKey returns the store key under which earlier releases kept a job's decision n.
 func formerKey(job string, n uint64) string { return fmt.Sprintf("log.%s.%010d", job, n) }
 
 func formerPrefix(job string) string { return "log." + job + "." }
 
-// refused is a second decision without a first one. A first one that cannot be read would stop
-// these programs, too, but `ps resume` of commit adb19cc replaces it, and begins anew.
+// refused is the marker that stops earlier releases. It is stored as decision 2, without a decision 1. An unreadable
+// decision 1 would stop them too, but `ps resume` of commit adb19cc would replace it and restart the job.
 var refused = []byte(`"The decisions of this job are in its ledger: a newer version runs it."`)
 
-// Decided is what a job has decided, as it stands in the store.
+// Decided holds a job's decision record as it was read from the store, with its revision.
 type Decided struct {
-	*ledger.Record        // nil: nothing yet
+	*ledger.Record        // nil if the job has no decisions yet
 	Revision       uint64 // of the record; 0: there is none
 	former         []authority.Entry
 }
 
-// Sum is what the decisions amount to.
+// Sum returns the ledger state that results from all of the job's decisions. It returns an empty state if s is nil or
+// has no record.
 func (s *Decided) Sum() *ledger.State {
 	if s == nil || s.Record == nil {
 		return &ledger.State{}
@@ -37,8 +38,8 @@ func (s *Decided) Sum() *ledger.State {
 	return s.Record.Sum()
 }
 
-// ReadDecided returns what a job has decided since it was as first says. With an error of kind
-// [ledger.ErrDecision] comes what stands there instead.
+// ReadDecided reads a job's decisions from the store. first is the job's state before any decision. If the error wraps
+// [ledger.ErrDecision], the stored value is corrupt, and the result still identifies it so that it can be replaced.
 func ReadDecided(ctx context.Context, a authority.Authority, job string, first ledger.State) (*Decided, error) {
 	e, err := a.Get(ctx, RecordKey(job))
 	if errors.Is(err, authority.ErrNotFound) {
@@ -55,7 +56,7 @@ func ReadDecided(ctx context.Context, a authority.Authority, job string, first l
 	return s, nil
 }
 
-// readFormer reads decisions that were stored one by one.
+// readFormer reads a job's decisions in the format of earlier releases, which used one key per decision.
 func readFormer(ctx context.Context, a authority.Authority, job string, first ledger.State) (*Decided, error) {
 	entries, err := a.List(ctx, formerPrefix(job))
 	if err != nil {
@@ -69,7 +70,8 @@ func readFormer(ctx context.Context, a authority.Authority, job string, first le
 	return s, err
 }
 
-// Former returns the decisions that were stored one by one and wait for their conversion.
+// Former returns the decisions that an earlier release stored under separate keys and that have not been migrated to a
+// record yet.
 func (s *Decided) Former() ([]*ledger.Decision, error) {
 	var ds []*ledger.Decision
 	for i, e := range s.former {
@@ -85,8 +87,9 @@ func (s *Decided) Former() ([]*ledger.Decision, error) {
 	return ds, nil
 }
 
-// Replace puts a record in the place of s. The first one comes with the text that earlier
-// programs refuse, and in the place of the first former decisions.
+// Replace writes record as the job's decision record if the stored one is still s, and returns the new revision. A
+// job's first record is written atomically with a marker that stops earlier releases, and replaces the first decisions
+// in their format.
 func (s *Decided) Replace(ctx context.Context, a authority.Authority, job string, record []byte) (revision uint64, err error) {
 	op := authority.Op{Key: RecordKey(job), Value: record, Expect: s.Revision}
 	if s.Revision > 0 {
@@ -104,7 +107,8 @@ func (s *Decided) Replace(ctx context.Context, a authority.Authority, job string
 	return a.Batch(ctx, append(ops, second, op)) // the revision of the last one
 }
 
-// DropFormer deletes the former decisions of a job that has a record.
+// DropFormer deletes the decisions that an earlier release stored under separate keys. The job must already have a
+// decision record.
 func DropFormer(ctx context.Context, a authority.Authority, job string) error {
 	entries, err := a.List(ctx, formerPrefix(job))
 	if err != nil {
@@ -125,7 +129,7 @@ func DropFormer(ctx context.Context, a authority.Authority, job string) error {
 	return nil
 }
 
-// withdrawal are the changes that delete what a job has decided.
+// withdrawal returns the store operations that delete a job's decisions.
 func (s *Decided) withdrawal(ctx context.Context, a authority.Authority, job string) ([]authority.Op, error) {
 	entries := s.former
 	var ops []authority.Op
@@ -142,7 +146,7 @@ func (s *Decided) withdrawal(ctx context.Context, a authority.Authority, job str
 	return ops, nil
 }
 
-// reopening is the change that adds d to what a job that has ended had decided.
+// reopening returns the store operation that appends the decision d to the decisions of a job that has ended.
 func (s *Decided) reopening(job string, d *ledger.Decision) authority.Op {
 	if len(s.former) > 0 { // the coordinator converts them
 		return authority.Op{Key: formerKey(job, d.N), Value: d.Encode()}

@@ -18,8 +18,8 @@ import (
 	"tributary/ledger"
 )
 
-// OrphanRequest asks a server for a page of its orphans, which come by name. The next page begins after the
-// highest name of the previous one, and an empty page is the last.
+// OrphanRequest asks a server for one page of its orphans: the jobs that are on its disk but not in the store, sorted
+// by name. The next page starts after the last name of the previous one, and an empty page ends the list.
 type OrphanRequest struct {
 	After string   `json:"after,omitempty"`
 	Jobs  []string `json:"jobs,omitempty"` // only these; empty: all
@@ -30,25 +30,25 @@ func (q *OrphanRequest) Wants(name string) bool {
 	return name > q.After && (len(q.Jobs) == 0 || slices.Contains(q.Jobs, name))
 }
 
-// Orphan is a job's folder on a server, of which the store knows nothing.
+// Orphan describes a job's folder on a server when the store has no record of that job.
 type Orphan struct {
 	restore.Holding
-	Record    json.RawMessage `json:"record"`              // of the job
-	Submitted uint64          `json:"submitted,omitempty"` // revision of that
+	Record    json.RawMessage `json:"record"`              // the job's record
+	Submitted uint64          `json:"submitted,omitempty"` // the store revision of that record
 	Reached   uint64          `json:"reached,omitempty"`   // the last step in its metrics
 }
 
-// Restoration is how one job comes back, or why it cannot.
+// Restoration is the plan to restore one lost job from the servers' disks. Err is set if the job cannot be restored.
 type Restoration struct {
 	Job     *job.Record
 	Decided *ledger.Record
-	Step    uint64 // of the checkpoint, as people count
+	Step    uint64 // the step of the checkpoint, as shown to users
 	Reached uint64 // the latest step that is known to have been made
 	Err     error
 }
 
-// PlanRestore asks all live servers for jobs that the store lacks. It returns them sorted by name,
-// and the servers. It changes nothing.
+// PlanRestore asks all live servers for the jobs that the store lacks. It returns a restoration plan for each job,
+// sorted by name, and the servers that it asked. It changes nothing.
 func PlanRestore(ctx context.Context, nc *nats.Conn, a authority.Authority) (all []Restoration, servers []string, err error) {
 	if servers, err = Nodes(ctx, a); err == nil {
 		all, err = PlanRestoreFrom(ctx, Over(nc), a, servers)
@@ -76,8 +76,8 @@ func PlanRestoreFrom(ctx context.Context, ask Asker, a authority.Authority, serv
 	return all, nil
 }
 
-// collectOrphans adds all pages of one server to orphans. Servers of earlier releases answer every request with
-// everything, so the answers are filtered here, too.
+// collectOrphans requests all pages of orphaned jobs from one server and adds them to orphans. It filters the replies,
+// because servers of earlier releases answer every request with all their orphans.
 func collectOrphans(ctx context.Context, ask Asker, node string, jobs []string, orphans map[string][]Orphan) error {
 	for q := (OrphanRequest{Jobs: jobs}); ; {
 		req, err := json.Marshal(q)
@@ -112,8 +112,8 @@ func currentToken(ctx context.Context, a authority.Authority) (uint64, error) {
 	return revision + offset, err
 }
 
-// latestSubmission returns the folders of the submission that had the name last, and its newest record.
-// Folders of other submissions are left out, however equal their settings are.
+// latestSubmission selects, among the folders of one job name, those of the most recent submission, and returns them
+// with that submission's newest record. Folders of other submissions are excluded even if their settings are equal.
 func latestSubmission(orphans []Orphan) (folders []Orphan, rec *job.Record, err error) {
 	all := make([]Submission, len(orphans))
 	for i, o := range orphans {
@@ -138,7 +138,8 @@ func latestSubmission(orphans []Orphan) (folders []Orphan, rec *job.Record, err 
 	return folders, rec, err
 }
 
-// plan restores the job that had the name last.
+// plan fills r with the record, decisions and checkpoint step from which the latest submission among orphans can be
+// restored. revision is the store's current fencing token.
 func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 	folders, rec, err := latestSubmission(orphans)
 	if err != nil {
@@ -156,7 +157,7 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 		return err
 	}
 	knows := slices.ContainsFunc(holdings, func(h restore.Holding) bool { return h.Decided.N > 0 || h.Node == rec.Coordinator })
-	if !knows && len(r.Decided.Cuts) == 0 { // it would begin anew, and remove the checkpoints of servers that return
+	if !knows && len(r.Decided.Cuts) == 0 { // it would restart, and delete the checkpoints of returning servers
 		return fmt.Errorf("%w: no live server has more of the job than its name; start %s again", restore.ErrIncomplete, rec.Coordinator)
 	}
 	r.Decided.Numerics = cmp.Or(r.Decided.Numerics, rec.Numerics)
@@ -165,7 +166,7 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 	return nil
 }
 
-// Do writes the job and its decisions in one batch, which starts it.
+// Do writes the restored job and its decisions to the store in one batch, which starts the job.
 func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	name := r.Job.Name
 	b, err := r.Job.Encode()

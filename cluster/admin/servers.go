@@ -19,18 +19,19 @@ import (
 type Server struct {
 	Name     string
 	Versions plan.Versions
-	Memory   int64 // in bytes; 0: it does not say
+	Memory   int64 // in bytes; 0 if unknown
 	Leaving  bool  // it takes no jobs
-	silent   bool  // it tells nothing, like programs up to commit b13a6a2
+	silent   bool  // its lease is empty, as in programs up to commit b13a6a2
 }
 
-// Lease is what a node tells in its lease.
+// Lease is the JSON value of a node's lease in the store, in which the node announces its versions, memory and
+// location.
 type Lease struct {
 	plan.Versions
 	Leaving bool   `json:"leaving,omitempty"`
 	Memory  int64  `json:"memory,omitempty"`
 	Lock    string `json:"lock,omitempty"`  // ID of the lock on its folder
-	Where   string `json:"where,omitempty"` // process, host and folder, for people
+	Where   string `json:"where,omitempty"` // process, host and folder, for messages
 }
 
 // Servers returns the nodes whose lease is alive, sorted by name.
@@ -60,19 +61,18 @@ func Nodes(ctx context.Context, a authority.Authority) ([]string, error) {
 	return names, err
 }
 
-// Errors of [Able].
+// These errors are returned by [EligibleServers].
 var (
-	// ErrTooFewNodes: fewer parameter servers are alive than the job wants.
+	// ErrTooFewNodes means that fewer parameter servers are alive than the job needs.
 	ErrTooFewNodes = errors.New("too few parameter servers")
-	// ErrVersion: there would be enough if all ran the version of this program.
+	// ErrVersion means that enough servers are alive, but too few have a version that is compatible with this program.
 	ErrVersion = errors.New("another version")
-	// ErrMemory: there would be enough if all had the memory for their part of the job.
+	// ErrMemory means that enough servers are alive, but too few have the memory for their share of the job.
 	ErrMemory = errors.New("too little memory")
 )
 
-// Able returns the names of the live nodes that can run a job of which each server takes so
-// many bytes, sorted. They are at least need; otherwise the error is [ErrTooFewNodes],
-// [ErrVersion] or [ErrMemory].
+// Able returns the sorted names of the live nodes that have a compatible version for the job s and at least the given
+// bytes of memory. If there are fewer than need, the error wraps [ErrTooFewNodes], [ErrVersion] or [ErrMemory].
 func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, bytes int64) ([]string, error) {
 	servers, err := Servers(ctx, a)
 	if err != nil {
@@ -106,9 +106,9 @@ func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, byt
 	return nil, fmt.Errorf("%w: it wants %d, %s; start more with `ps serve`, or set `servers`", ErrTooFewNodes, need, alive)
 }
 
-// CheckFirst returns an error of kind [ErrVersion] if a live node runs the first release, commit
-// 84be7ef, which takes no job of this program. Its lease looks like that of b13a6a2, but it
-// cannot be asked for the history of a job.
+// CheckFirst returns an error that wraps [ErrVersion] if a live node runs the first release, commit 84be7ef, which
+// cannot run this program's jobs. That release has the same lease as b13a6a2, and is recognized by its missing history
+// endpoint.
 func CheckFirst(ctx context.Context, nc *nats.Conn, a authority.Authority, s *job.Spec) error {
 	servers, err := Servers(ctx, a)
 	for _, x := range servers {

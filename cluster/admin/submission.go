@@ -6,8 +6,8 @@ import (
 	"tributary/job"
 )
 
-// Submission is a copy of a job's record, in the store or in a server's folder, with what tells it from
-// other submissions of the name.
+// Submission is a copy of a job's record, from the store or from a server's folder, with the numbers that distinguish
+// it from other submissions of the same name.
 type Submission struct {
 	Record   *job.Record
 	Revision uint64 // at which the store had the record; 0: unknown
@@ -38,7 +38,7 @@ func (s Submission) Compare(o Submission) int {
 	return order
 }
 
-// restored reports whether the decisions have numbers that only a restored job gets.
+// restored reports whether the job was restored with `ps restore`, which shows in its very large decision numbers.
 func (s Submission) restored() bool {
 	const timeAsRevision = 1e12 // revisions begin at the time in milliseconds
 	return s.Decision >= timeAsRevision

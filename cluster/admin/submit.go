@@ -1,8 +1,5 @@
-// Package admin is what programs that are no server ask of a cluster: they submit, amend and
-// resume jobs, and see how these and the servers stand. Workers that make their own job carry
-// it, so it needs no server's code.
-//
-// Its API may change.
+// Package admin is the administrative client of a cluster. It submits, amends, resumes, restores and deletes jobs, and
+// queries the status of jobs and servers. Workers that submit their own job link it, so it imports no server code.
 package admin
 
 import (
@@ -21,25 +18,24 @@ import (
 	"tributary/ledger"
 )
 
-// Errors of jobs in the authority.
+// These errors concern the jobs in the store.
 var (
-	// ErrExists: another job of the name was submitted before.
+	// ErrExists is returned if a different job with the same name was submitted before.
 	ErrExists = errors.New("another job of this name exists")
-	// ErrNoJob: no job of the name was submitted.
+	// ErrNoJob is returned if the store has no job with the given name.
 	ErrNoJob = errors.New("no such job")
 )
 
-// Submit places a job's shards on the live nodes and creates its record, which
-// starts it. Submitting the same job again changes nothing and returns the
-// record that stands. The name of a job that
-// was stopped or halted before it began is free.
+// Submit places a job's shards on the live nodes and writes its record to the store, which starts the job. Submitting
+// the same job again changes nothing and returns the stored record. A job that was stopped or halted before it began is
+// replaced.
 func Submit(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, error) {
 	return SubmitFrom(ctx, a, rec, nil)
 }
 
-// SubmitFrom is [Submit] for a job that begins with first, if it is not nil. Of several
-// processes that submit the same job one sends the parameters. The others wait for the
-// record, or for their turn.
+// SubmitFrom is like [Submit], but first uploads the initial parameters in first, unless it is nil. If several
+// processes submit the same job, one of them uploads. The others wait for the job's record, or take over if that
+// process fails.
 func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, first *First) (*job.Record, error) {
 	if _, err := plan.CompileAlone(rec); err != nil {
 		return nil, err
@@ -53,7 +49,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		} else if !errors.Is(err, ErrNoJob) {
 			return nil, err
 		}
-		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been broken off
+		if err := sweep(ctx, a, rec.Name); err != nil { // a deletion may have been interrupted
 			return nil, err
 		}
 		placed, pipe, err := placeJob(ctx, a, rec)
@@ -76,7 +72,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 		turn.end()
 		if err != nil && errors.Is(context.Cause(turn.ctx), authority.ErrLeaseLost) {
 			first.lostTurn(ctx, a, rec.Name)
-			continue // another process may go on in its place
+			continue // another process may take over the upload
 		}
 		return made, err
 	}
@@ -96,11 +92,11 @@ func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job
 	return &placed, pipe, cmp.Or(fits(a, &placed), decides(pipe))
 }
 
-// takers are the servers that can take a job. For one that wants all it notes in rec how many: as many as
-// have the memory for their share.
+// takers returns the servers that can run the job, and its compiled pipeline. If the job does not specify a number of
+// servers, takers sets rec.Servers to the largest number that have the memory for their share.
 func takers(ctx context.Context, a authority.Authority, rec *job.Record) ([]string, *plan.Pipeline, error) {
 	if rec.Spec.Servers == 0 {
-		all, _ := Able(ctx, a, rec.Spec, 1, 0) // why there is none is said below
+		all, _ := Able(ctx, a, rec.Spec, 1, 0) // the loop below reports the error
 		rec.Servers = max(1, len(all))
 	}
 	for first := error(nil); ; rec.Servers-- {
@@ -119,7 +115,7 @@ func takers(ctx context.Context, a authority.Authority, rec *job.Record) ([]stri
 	}
 }
 
-// CheckShards returns an error if a job cannot go on with so many shards.
+// CheckShards returns an error if the job p cannot run with the given number of shards.
 func CheckShards(p *plan.Pipeline, shards int) error {
 	if err := p.CheckShards(shards); err != nil {
 		return err
@@ -127,8 +123,8 @@ func CheckShards(p *plan.Pipeline, shards int) error {
 	return decides(p.On(shards))
 }
 
-// decides returns an error if the record of a job's decisions could outgrow one message of a
-// stock NATS server: the job would stand still then.
+// decides returns an error if the job's decision record could outgrow the message limit of a stock NATS server, which
+// would block the job.
 func decides(p *plan.Pipeline) error {
 	const headers = 4 << 10
 	n := ledger.Most(p.Ranks, p.Shards, p.Recent(), p.Spec.Draws())
@@ -138,7 +134,8 @@ func decides(p *plan.Pipeline) error {
 	return fmt.Errorf("submit %q: what %d ranks on %d shards decide could take %d bytes, and a NATS server takes %d in one message: want fewer ranks, fewer shards or less staleness", p.Spec.Name, p.Ranks, p.Shards, n, ledger.MaxRecordBytes)
 }
 
-// fits says why the authority would not take a record: better before parameters are sent.
+// fits returns an error if the job's record is too large for the store. The check runs before the initial parameters
+// are uploaded.
 func fits(a authority.Authority, rec *job.Record) error {
 	limited, ok := a.(authority.Limited)
 	if !ok {
@@ -151,7 +148,8 @@ func fits(a authority.Authority, rec *job.Record) error {
 	return err
 }
 
-// create creates the record of a job that was placed, unless err says why it was not.
+// create writes the placed job's record to the store, or returns err if it is not nil. If the name is taken, it returns
+// the stored record, provided that it describes the same job as rec.
 func create(ctx context.Context, a authority.Authority, rec, placed *job.Record, err error) (*job.Record, error) {
 	if err != nil {
 		return nil, err
@@ -161,7 +159,7 @@ func create(ctx context.Context, a authority.Authority, rec, placed *job.Record,
 		return nil, err
 	}
 	if _, err := a.CAS(ctx, authority.Op{Key: JobKey(rec.Name), Value: b}); err != nil {
-		// Somebody was faster, or the answer was lost: what stands now counts.
+		// Another process was faster, or the reply was lost, so use the stored record.
 		old, gerr := Job(ctx, a, rec.Name)
 		if gerr != nil {
 			return nil, fmt.Errorf("submit %q: %w", rec.Name, err)
@@ -171,8 +169,8 @@ func create(ctx context.Context, a authority.Authority, rec, placed *job.Record,
 	return placed, nil
 }
 
-// withdraw deletes a job that was stopped before it began, if there is one, with its
-// decisions.
+// withdraw deletes the named job and its decisions if it was stopped or halted before it began. Otherwise it does
+// nothing.
 func withdraw(ctx context.Context, a authority.Authority, name string) error {
 	e, err := a.Get(ctx, JobKey(name))
 	if errors.Is(err, authority.ErrNotFound) || errors.Is(err, authority.ErrBadKey) {
@@ -199,8 +197,8 @@ func withdraw(ctx context.Context, a authority.Authority, name string) error {
 	return nil
 }
 
-// Anew has a job that was stopped or halted before it began wait for its workers as if it
-// had been submitted just now, on the same servers: a worker that joins must not hear of its end.
+// Anew resubmits a job that was stopped or halted before it began, on the same servers. The job then waits for its
+// workers like a new one, so a worker that joins is not told that it has ended.
 func Anew(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	b, err := rec.Encode()
 	if err != nil {
@@ -215,7 +213,7 @@ func Anew(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	return nil
 }
 
-// sameJob returns old if rec describes the same job, placement apart.
+// sameJob returns old if rec describes the same job apart from its placement, and an error otherwise.
 func sameJob(old, rec *job.Record) (*job.Record, error) {
 	rec = rec.Like(old)
 	if err := old.SameData(rec.Data); err != nil && reflect.DeepEqual(old.Spec, rec.Spec) {
@@ -225,7 +223,7 @@ func sameJob(old, rec *job.Record) (*job.Record, error) {
 	there.Owners, there.Coordinator, here.Owners, here.Coordinator = nil, "", nil, ""
 	there.Began, here.Began, here.Servers = nil, nil, there.Servers
 	if here.Initial == "" {
-		here.Initial = old.Initial // the values are where they were stored
+		here.Initial = old.Initial // the initial parameters were uploaded before
 	}
 	if old.Data == nil {
 		here.Data = nil // a record of an earlier version
@@ -248,8 +246,8 @@ func Job(ctx context.Context, a authority.Authority, name string) (*job.Record, 
 	return job.DecodeRecord(e.Value)
 }
 
-// Jobs returns the records of all jobs, sorted by name. A record that cannot be
-// read is left out and reported in the error, beside the others.
+// Jobs returns the records of all jobs, sorted by name. It skips unreadable records and reports them in the error,
+// while still returning the others.
 func Jobs(ctx context.Context, a authority.Authority) ([]*job.Record, error) {
 	entries, err := a.List(ctx, JobPrefix)
 	if err != nil {

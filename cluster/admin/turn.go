@@ -16,22 +16,21 @@ import (
 	"tributary/job/plan"
 )
 
-// turnTTL is how long a process that sends first parameters may be silent before another
-// goes on in its place. Over a slow link renewals wait behind the parameters, so each turn
-// that a process loses doubles it, up to longestTurnTTL.
+// turnTTL is the TTL of the lease for uploading a job's initial parameters, after which another process may take over.
+// On a slow link, renewals queue behind the upload, so each lost lease doubles the TTL, up to longestTurnTTL.
 const (
 	turnTTL        = 3 * time.Second
 	longestTurnTTL = time.Minute
 )
 
-// turn is a process's right to send the first parameters of a job.
+// turn is a held lease that gives this process the exclusive right to upload a job's initial parameters.
 type turn struct {
-	ctx context.Context // ends when the right is lost
+	ctx context.Context // canceled when the lease is lost
 	end func()
 }
 
-// turn takes the lease on a job's name. If another process has it, turn waits until that
-// one is done or gone and returns nil: then the job may exist.
+// turn acquires the lease for uploading the named job's initial parameters. If another process holds it, turn waits
+// until that process is done or gone and returns nil. The caller must then check whether the job exists.
 func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*turn, error) {
 	key := "first." + name
 	lease, err := a.Lease(ctx, key, nil, cmp.Or(f.ttl, turnTTL))
@@ -60,8 +59,8 @@ func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*
 	}
 }
 
-// lostTurn prepares the next turn. It returns when the link has carried what was under way:
-// ordinary requests would give up before.
+// lostTurn doubles the TTL for the next upload lease after one was lost. It then waits until the connection has sent
+// its queued data, because ordinary requests would time out behind it.
 func (f *First) lostTurn(ctx context.Context, a authority.Authority, name string) {
 	f.ttl = min(2*cmp.Or(f.ttl, turnTTL), longestTurnTTL)
 	ctx, cancel := context.WithTimeout(ctx, f.wait())
@@ -69,7 +68,8 @@ func (f *First) lostTurn(ctx context.Context, a authority.Authority, name string
 	a.Get(ctx, JobKey(name)) // if it fails, the next request says why
 }
 
-// hold renews a lease until end is called, which releases it.
+// hold renews the lease in the background, and returns a turn whose end function stops the renewal and releases the
+// lease.
 func hold(ctx context.Context, lease authority.Lease) *turn {
 	held, lost := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})
@@ -90,11 +90,11 @@ func hold(ctx context.Context, lease authority.Lease) *turn {
 	}}
 }
 
-// submit sends the parameters to where a job was placed, unless it exists meanwhile, and
-// notes in its record which they are.
+// submit uploads the initial parameters to the servers of the placed job, and stores their digest in its record. It
+// does nothing if the job already exists.
 func (f *First) submit(ctx context.Context, a authority.Authority, placed *job.Record, pipe *plan.Pipeline) (*job.Record, error) {
 	if _, err := Job(ctx, a, placed.Name); !errors.Is(err, ErrNoJob) {
-		return placed, err // creating it finds out whether it is the same
+		return placed, err // create checks whether it is the same job
 	}
 	digest, err := f.digest(pipe.Layout)
 	if err != nil {
@@ -114,10 +114,10 @@ func (f *First) submit(ctx context.Context, a authority.Authority, placed *job.R
 	return placed, nil
 }
 
-// StoreInitial stores params, the whole vector, in the broker's store as what the job of a record
-// begins with. It comes before [Submit].
+// StoreInitial writes params, the whole parameter vector, to the broker's store as the initial parameters of the job
+// rec. Call it before [Submit].
 //
-// Deprecated: use [SubmitFrom], which brings any number of them to the servers' disks.
+// Deprecated: use [SubmitFrom], which uploads models of any size to the servers' disks.
 func StoreInitial(ctx context.Context, a authority.Authority, rec *job.Record, params []float32) error {
 	if i := wire.FirstNonFinite(params); i >= 0 {
 		return fmt.Errorf("job %q: initial parameter %d is %v: %w", rec.Name, i, params[i], wire.ErrNotFinite)

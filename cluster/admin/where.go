@@ -15,19 +15,20 @@ import (
 	"tributary/job"
 )
 
-// Subjects on which all nodes take the name of a job.
+// All nodes listen on these subjects, for requests that contain a job's name.
 const (
-	WhereSubject = "tb.ctl.where" // they answer with [Where]
-	WakeSubject  = "tb.ctl.wake"  // its coordinator does not answer; that of a finished job is not missed otherwise
+	WhereSubject = "tb.ctl.where" // nodes reply with the job's [Where]
+	WakeSubject  = "tb.ctl.wake"  // wakes the servers of an idle job whose coordinator does not reply
 )
 
-// Where is where the parts of a job are.
+// Where names the servers that run a job's coordinator and its shards.
 type Where struct {
 	Coordinator string   `json:"coordinator"`
 	Owners      []string `json:"owners"` // by shard
 }
 
-// WhereIs asks the servers where a job is. If none can tell, it is where it was submitted to.
+// WhereIs asks the servers which of them currently run a job's coordinator and shards. If none knows, it returns the
+// placement from the job's submission.
 func WhereIs(ctx context.Context, nc *nats.Conn, rec *job.Record) Where {
 	ctx, cancel := context.WithTimeout(ctx, answerTime/2)
 	defer cancel()
@@ -39,12 +40,12 @@ func WhereIs(ctx context.Context, nc *nats.Conn, rec *job.Record) Where {
 	return w
 }
 
-// Nodes are the names of all, sorted.
+// Nodes returns the sorted, distinct names of the servers that run the job's coordinator or shards.
 func (w Where) Nodes() []string {
 	return slices.Compact(slices.Sorted(slices.Values(append([]string{w.Coordinator}, w.Owners...))))
 }
 
-// NotHere is part of the refusal of a node that does not coordinate the job.
+// NotHere is the text by which a node's error reply shows that the node does not coordinate the job.
 const NotHere = "does not (yet) coordinate"
 
 // Unreached reports whether an error says that a request did not reach the job's coordinator.
@@ -53,16 +54,18 @@ func Unreached(err error) bool {
 	return err != nil && (!errors.As(err, &refused) || strings.Contains(string(refused), NotHere))
 }
 
-// AskCoordinator puts a request about a job to the node that coordinates it now. args follow the job's name.
+// AskCoordinator sends the request named what to the job's current coordinator and decodes the reply into out. args is
+// appended to the job's name in the request.
 func AskCoordinator(ctx context.Context, nc *nats.Conn, rec *job.Record, what, args string, out any) error {
 	err := Ask(ctx, nc, WhereIs(ctx, nc, rec).Coordinator, what, []byte(strings.TrimSpace(rec.Name+" "+args)), out)
 	if Unreached(err) {
-		_ = nc.Publish(WakeSubject, []byte(rec.Name)) // else the next request does
+		_ = nc.Publish(WakeSubject, []byte(rec.Name)) // on failure, the next request tries again
 	}
 	return err
 }
 
-// Command is [AskCoordinator] until one answers, or ctx ends: the next one may be on its way.
+// Command is like [AskCoordinator], but retries until a coordinator replies or ctx is done, because a new coordinator
+// may be starting.
 func Command(ctx context.Context, nc *nats.Conn, rec *job.Record, what, args string, out any) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -74,7 +77,7 @@ func Command(ctx context.Context, nc *nats.Conn, rec *job.Record, what, args str
 	}
 }
 
-// Rebalance spreads the shards of a running job over the servers that there are, and waits for that.
+// Rebalance spreads the shards of a running job over the available servers, and waits until they have moved.
 func Rebalance(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
 	for {
 		var done bool

@@ -9,13 +9,13 @@ import (
 	"tributary/protocol"
 )
 
-// encoding is the one that a checked job file names.
+// encoding returns the wire encoding for a name from a validated job file.
 func encoding(name job.EncodingName) wire.Encoding {
 	e, _ := wire.EncodingNamed(string(name))
 	return e
 }
 
-// how is what the encoding of pushes needs beside the numbers and a key.
+// how returns the job's parameters for encoding pushes, such as the fraction that top-k keeps. It sets no random key.
 func (p *Pipeline) how() *wire.How {
 	how := &wire.How{Keep: cmp.Or(p.Spec.Encoding.Keep, job.DefaultKeep)}
 	if e := p.Spec.Estimator(); e != nil {
@@ -24,15 +24,16 @@ func (p *Pipeline) how() *wire.How {
 	return how
 }
 
-// StepBytes is what a rank pushes in a step, in all roles, and what a worker gets back.
+// StepBytes returns the bytes that one rank pushes in a step, over all roles, and the bytes of parameters that one
+// worker pulls.
 func (p *Pipeline) StepBytes() (push, pull int64) {
 	last := p.Layout.Chunk(p.Layout.Chunks() - 1).Len()
 	push = int64(p.Layout.Chunks()-1)*p.chunkBytes() + int64(encoding(p.Spec.Encoding.Push).Bytes(last, p.how())*len(p.Rule.Spec().AllRoles()))
 	return push, int64(encoding(p.Spec.Encoding.Pull).Bytes(p.Layout.P, p.how()))
 }
 
-// besideBytes is the most that travels beside the encoded numbers of a chunk: values of
-// buffers, and with the steps before checkpoints what error feedback held back.
+// besideBytes returns the most bytes that a push of one chunk carries in addition to its encoded gradient: the values
+// of buffers and, before a checkpoint, the error-feedback residual.
 func (p *Pipeline) besideBytes() (most int64) {
 	roles := int64(len(p.Rule.Spec().AllRoles()))
 	for ci := range p.Layout.Chunks() {
@@ -44,7 +45,7 @@ func (p *Pipeline) besideBytes() (most int64) {
 	return most
 }
 
-// encodings says what travels in each direction, what that costs and what it does to the
+// encodings describes, for [Pipeline.Explain], the encodings of pushes and pulls, their sizes and their effect on the
 // result.
 func (p *Pipeline) encodings() string {
 	e := p.Spec.Encoding

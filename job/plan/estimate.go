@@ -8,21 +8,21 @@ import (
 	"tributary/job"
 )
 
-// perSecond is how many products of a parameter and an example a core makes in a second, about.
+// perSecond is roughly how many parameter-example products one core computes per second.
 const perSecond = 2e9
 
-// longest is how long a job may take losses on one core before it is refused.
+// longest is the longest estimated run time that is accepted for a job that estimates gradients from losses.
 const longest = 7 * 24 * time.Hour
 
-// losses is how many losses a rank takes in a step, and how long the job takes for all of them,
-// about, if each rank has a core.
+// losses returns how many loss evaluations a rank needs per step with the gradient estimator e, and the job's
+// approximate total time if each rank has its own core.
 func (p *Pipeline) losses(e *estimate.Method) (n int, all time.Duration) {
 	n = e.Losses(p.Layout.P, p.Ranks)
 	seconds := float64(n) * float64(p.Steps) * float64(p.Layout.P) * float64(p.Spec.Batch) / perSecond
 	return n, time.Duration(min(seconds, 1e9) * float64(time.Second)).Round(time.Second)
 }
 
-// checkEstimate refuses a job that would take losses for weeks.
+// checkEstimate returns an error if the job's gradient estimator would need more than a week for its loss evaluations.
 func (p *Pipeline) checkEstimate() error {
 	e := p.Spec.Estimator()
 	if e == nil || p.Spec.OwnWorkers() || p.Spec.IsFederated() {
@@ -35,7 +35,7 @@ func (p *Pipeline) checkEstimate() error {
 	return nil
 }
 
-// estimate says where gradients come from.
+// estimate describes the gradient estimator e and its cost, for [Pipeline.Explain].
 func (p *Pipeline) estimate(e *estimate.Method) string {
 	d, _ := estimate.Lookup(e.Name)
 	s := e.Name + ": " + d.Doc

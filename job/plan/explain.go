@@ -11,9 +11,8 @@ import (
 	"tributary/round"
 )
 
-// Explain says in words how the job runs: the compiled pipeline, how a step
-// closes, the passes of its rule, its bound on memory, the level at which a
-// push is acknowledged, and what is reproducible bit for bit and why not (C3).
+// Explain returns a description of how the job runs: its pipeline, how a step commits, the passes of its rule, its
+// memory bound, when a push is acknowledged, and whether the result is bitwise reproducible (C3).
 func (p *Pipeline) Explain() string {
 	var b strings.Builder
 	row := func(name, format string, args ...any) {
@@ -35,7 +34,7 @@ func (p *Pipeline) Explain() string {
 	} else {
 		row("job", "%s: %d steps, %d ranks served by %d workers at the start", s.Name, p.Steps/p.Phases, p.Ranks, s.Workers)
 	}
-	if s.IsFederated() && s.Model.Kind != "tensors" { // whose workers do as they like
+	if s.IsFederated() && s.Model.Kind != "tensors" { // the job does not define how such workers train
 		row("clients", "%s", p.clients())
 	}
 	row("model", "%d parameters in %d tensors, cut into %d chunks of %d, in %d shards on %d servers", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen, p.Shards, p.Servers)
@@ -82,7 +81,7 @@ func (p *Pipeline) ExplainAlone() string {
 	return b.String()
 }
 
-// clients says what the clients of a federated job have and do.
+// clients describes how a federated job's data is partitioned and how its clients train locally.
 func (p *Pipeline) clients() string {
 	f := &p.Spec.Federated
 	parts := map[string]string{"iid": "like cards", "classes": fmt.Sprintf("in %d pieces of one class each", f.Partition.Classes),
@@ -106,7 +105,8 @@ func (p *Pipeline) clients() string {
 		parts[f.Partition.Kind], f.Local.Epochs, f.Local.Batch, f.Local.LR, f.Local.Schedule.Describe(), more)
 }
 
-// Path says what becomes of a contribution, from its bytes to new parameters.
+// Path returns a one-line description of the stages that a contribution passes through, from decoding to the
+// publication of new parameters.
 func (p *Pipeline) Path() string {
 	s := p.Spec
 	bad := "stop the job if not"
@@ -153,7 +153,7 @@ func (p *Pipeline) closing() string {
 	return p.Closing.String() + ": " + who
 }
 
-// patience says for whom a step waits, and how long.
+// patience describes the job's straggler policy: how many contributions a step waits for, and for how long.
 func (p *Pipeline) patience() string {
 	x := p.Spec.Patience()
 	s := fmt.Sprintf("it waits for %d contributions", cmp.Or(x.Enough, p.Ranks))
@@ -234,7 +234,7 @@ func (p *Pipeline) passes() string {
 	return strings.Join(lines, "\n")
 }
 
-// pushed says what a contribution carries and what it may be computed at.
+// pushed describes what a contribution contains and at which parameters workers compute it.
 func (p *Pipeline) pushed() string {
 	spec := p.Rule.Spec()
 	var lines []string
@@ -281,7 +281,7 @@ func (p *Pipeline) pushed() string {
 	return strings.Join(lines, "\n")
 }
 
-// optionalStep is a step that no period singles out.
+// optionalStep returns a typical step number, in which a rule requests none of its periodic extra roles.
 func optionalStep(*optim.Spec) uint64 { return 2 }
 
 func (p *Pipeline) handedOut() string {
@@ -316,7 +316,8 @@ func (p *Pipeline) onLoss() string {
 	return "reassign: others take over the ranks of a lost worker and compute the open step again"
 }
 
-// reproducible lists what fixes the bits of the result and what does not.
+// reproducible returns the lines that state whether, and under which conditions, the job's result is bitwise
+// reproducible.
 func (p *Pipeline) reproducible() []string {
 	s := p.Spec
 	var why []string
@@ -345,8 +346,7 @@ func (p *Pipeline) reproducible() []string {
 		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")
 }
 
-// Tensors lists the model's tensors, one per line, with the shards they lie in
-// and how the optimizer tells them apart.
+// Tensors returns a table of the model's tensors, one per line, with their shapes, shards and optimizer settings.
 func (p *Pipeline) Tensors() string {
 	var b strings.Builder
 	shards := p.Layout.Shards(p.Shards)

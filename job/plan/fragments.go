@@ -9,8 +9,8 @@ import (
 	"tributary/round"
 )
 
-// divide gives a job its fragments. The rounds of a pass are the phases of one update, so
-// checkpoints and stops fall between passes.
+// divide configures a DiLoCo job, whose model is synchronized in fragments. The rounds of one pass over all fragments
+// are the phases of one update, so checkpoints and stops occur only between passes.
 func (p *Pipeline) divide() error {
 	d := &p.Spec.DiLoCo
 	if n := p.Layout.Chunks(); d.Fragments > n {
@@ -22,7 +22,8 @@ func (p *Pipeline) divide() error {
 	return nil
 }
 
-// budgetFragments admits a job that has room for one update. Early updates share what is left.
+// budgetFragments computes the memory of a DiLoCo job, and returns an error if the budget has no room for one learner's
+// update. The rest of the budget is used for updates that arrive early.
 func (p *Pipeline) budgetFragments() error {
 	p.Window = p.window()
 	m, shards := p.memoryOf(), int64(p.perServer())

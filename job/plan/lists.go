@@ -7,13 +7,13 @@ import (
 	"tributary/protocol"
 )
 
-// listBytes bounds the memory that the lists and totals of a job's sums take on the
-// shard that needs most.
+// listBytes returns an upper bound on the bytes that any one shard needs for the partial sums and totals of the job's
+// reductions.
 func listBytes(l *layout.Layout, shards int, rule *optim.Spec, agg *aggregate.Spec, ranks int) int64 {
 	ranges := l.Shards(shards)
 	blocks, most := 0, int64(0)
 	protocol.EachBlock(l, layout.Range{Hi: l.Chunks()}, func(layout.Block, *layout.Tensor) { blocks++ })
-	for _, p := range agg.Passes { // the solver has all lists of a step and its own of two
+	for _, p := range agg.Passes { // the solving shard keeps all lists of one step, and its own of two
 		most = max(most, 8*2*int64(blocks)*int64(p.Len(ranks+agg.SummedVectors(ranks))))
 	}
 	for _, ph := range rule.Phases {
@@ -26,8 +26,8 @@ func listBytes(l *layout.Layout, shards int, rule *optim.Spec, agg *aggregate.Sp
 			}
 		}
 		for k := range ranges {
-			// Its own lists of two steps, since others may ask for them; all lists of
-			// a stage and, of a shard that is ahead, of the next.
+			// A shard keeps its own lists for two steps, because others may request them. It also keeps all lists of
+			// the current stage, and of the next stage from shards that are ahead.
 			most = max(most, 8*(2*own[k]+2*need[k]+totals[k]))
 		}
 	}
@@ -36,8 +36,8 @@ func listBytes(l *layout.Layout, shards int, rule *optim.Spec, agg *aggregate.Sp
 
 type listLen struct{ own, counted, totals int64 }
 
-// listLens is, for each shard, how many values its list in a pass has, how many it
-// counts of all lists, and what they add up to.
+// listLens returns three sizes for each shard in a pass: the number of partial sums that it produces, the number that
+// it needs from all shards, and the number of totals that it keeps.
 func listLens(l *layout.Layout, shards []layout.Range, pass *optim.Pass) []listLen {
 	out := make([]listLen, len(shards))
 	if len(pass.Reduce) == 0 {

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// inFlight is what all ranks together may have in flight to one server:
-	// well below what a broker queues for a connection before it cuts it off.
+	// inFlight limits the bytes that all ranks together may have in flight to one server. It is well below the backlog
+	// at which a broker drops a connection.
 	inFlight   = 64 << 20
 	maxCredits = 8
-	// maxQueue is how many messages all ranks may have on their way to one shard,
-	// unless each has only one: half of what a subscription queues.
+	// maxQueue limits the messages that all ranks together may have in flight to one shard, although each rank may
+	// always have one. It is half of a subscription's queue.
 	maxQueue = 2048
 	bytesF32 = 4
 )
 
-// Memory is what one server may have to hold of a job, in bytes, beside what every
-// job has: two versions of the parameters and the state of the optimizer.
+// Memory is an upper bound on the bytes that one server holds for a job, by purpose. It excludes what every job needs:
+// two versions of the parameters and the optimizer state.
 type Memory struct {
-	Staged int64 // contributions
-	Tables int64 // where they are kept: an entry for each chunk, step, rank and role
-	Older  int64 // further versions of the parameters, which staleness and some rules want
-	Slots  int64 // vectors that the aggregation keeps
-	Sums   int64 // what its shards add up with others, as far as the rule reduces
-	Copies int64 // of the parameters as they are handed out, if rounded
-	Held   int64 // what error feedback held back, on its way into a checkpoint
-	States int64 // of clients
-	Added  int64 // sums of the contributions that count already
+	Staged int64 // contributions that wait to be applied
+	Tables int64 // their index, with an entry per chunk, step, rank and role
+	Older  int64 // additional parameter versions, for staleness and some rules
+	Slots  int64 // state vectors of the aggregation rule
+	Sums   int64 // partial sums that shards exchange for reductions
+	Copies int64 // reduced-precision copies of the parameters for workers
+	Held   int64 // error-feedback residuals that wait for a checkpoint
+	States int64 // the states of federated clients
+	Added  int64 // running sums of the accepted contributions
 }
 
-// Sum is all of it; a sum that exceeds 64 bits is the largest number.
+// Sum returns the total of all parts in bytes, or math.MaxInt64 if it overflows.
 func (m *Memory) Sum() int64 {
 	n := int64(0)
 	for _, x := range []int64{m.Staged, m.Tables, m.Older, m.Slots, m.Sums, m.Copies, m.Held, m.States, m.Added} {
@@ -49,7 +49,7 @@ func (m *Memory) Sum() int64 {
 	return n
 }
 
-// String names the parts that there are.
+// String lists the sizes of the parts for messages, and omits optional parts that are zero.
 func (m *Memory) String() string {
 	parts := []string{fmt.Sprintf("%v of contributions", job.Bytes(m.Staged)), fmt.Sprintf("%v of tables for them", job.Bytes(m.Tables))}
 	if m.Older > 0 {
@@ -76,8 +76,7 @@ func (m *Memory) String() string {
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }
 
-// product is that of its factors, or the largest number if it exceeds 64 bits:
-// beyond every budget.
+// product multiplies its factors. On overflow it returns math.MaxInt64, which exceeds every budget.
 func product(factors ...int64) int64 {
 	n := int64(1)
 	for _, f := range factors {
@@ -111,21 +110,21 @@ func (p *Pipeline) memoryOf() Memory {
 	if p.Spec.Encoding.Feedback() {
 		m.Held = product(int64(p.Ranks), whole, 2*bytesF32) // staged, and copied
 	}
-	if p.Spec.KeepsClients() { // of all, and what a round makes of those of its own
+	if p.Spec.KeepsClients() { // the states of all clients, and the new states of one round
 		m.States = product(int64(p.Spec.Federated.Clients+p.Ranks), int64(p.Layout.P), bytesF32) / int64(p.Servers)
 	}
 	return m
 }
 
-// Early reports whether contributions can be added as they come: what each weighs is known, and
-// none carries values that are not trained, which are merged in other ways.
+// Early reports whether servers can accumulate the job's contributions in arrival order. This requires weights that are
+// known in advance, and no buffer tensors whose values must be merged.
 func (p *Pipeline) Early() bool {
 	return p.Agg.Spec().Early() && !slices.ContainsFunc(p.Layout.Tensors, func(t layout.Tensor) bool { return t.Buffer && !t.Merge.Fixed() })
 }
 
-// addEarly lets as many clients push at a time as there is memory for twice over, beside the
-// sums that the others are in: as many again may come before a shard has heard that the first
-// ones count. There is a ticket at least, be it beyond the budget.
+// addEarly makes servers accumulate client updates as they arrive, and limits how many clients may push at once to fit
+// the memory budget. It reserves room for twice that number, because new pushes may arrive before a shard learns that
+// earlier ones were accepted. At least one client is always admitted, even beyond the budget.
 func (p *Pipeline) addEarly() {
 	m, one := &p.Memory, p.Memory.Staged/int64(p.Ranks)
 	m.Added = product(int64(p.perServer()), int64(p.chunksPerShard()), int64(p.Layout.ChunkLen), int64(len(p.Rule.Spec().AllRoles())), 8)
@@ -137,8 +136,8 @@ func (p *Pipeline) addEarly() {
 // perServer is the largest number of shards that one server gets.
 func (p *Pipeline) perServer() int { return (p.Shards + p.Servers - 1) / p.Servers }
 
-// depth is how many steps of a rank may be under way. Each has a window of its
-// own: if they shared one, a step could wait for credit that only it returns.
+// depth returns how many steps of one rank may be in flight. Each step has its own flow-control window, because with a
+// shared window a step could wait for credit that only its own completion returns.
 func (p *Pipeline) depth() int64 { return int64(max(p.Spec.Staleness, 0) + 1) }
 
 // chunkBytes is the size of a full chunk in all roles that are pushed.
@@ -146,8 +145,8 @@ func (p *Pipeline) chunkBytes() int64 {
 	return int64(encoding(p.Spec.Encoding.Push).Bytes(p.Layout.ChunkLen, p.how())) * int64(len(p.Rule.Spec().AllRoles()))
 }
 
-// stagedBytes is the most memory that a full chunk takes, in all roles, while
-// it is staged: runs of single parameters take more than all numbers do.
+// stagedBytes returns the most bytes that a full chunk occupies, over all roles, while it waits on a shard. Sparse
+// pushes can need more than dense ones.
 func (p *Pipeline) stagedBytes() int64 {
 	if !p.Dense {
 		return int64(p.Layout.ChunkLen) * protocol.RowsBytes
@@ -155,8 +154,8 @@ func (p *Pipeline) stagedBytes() int64 {
 	return p.chunkBytes()
 }
 
-// window is the job's, or as many chunks as keep what is in flight to a server
-// below inFlight, or half of the job's budget if that is less.
+// window returns the flow-control window: how many chunks of one rank and step may be in flight to a shard. Unless the
+// job sets it, it keeps the bytes in flight to a server below inFlight and below half of the job's memory budget.
 func (p *Pipeline) window() int {
 	if p.Spec.Window > 0 {
 		return p.Spec.Window
@@ -166,8 +165,8 @@ func (p *Pipeline) window() int {
 	return int(max(1, min(n, maxCredits, maxQueue/senders)))
 }
 
-// InFlight is the most memory that contributions take which are on their way to shard
-// k, if workers keep to their windows.
+// InFlight returns the most bytes of contributions that can be in flight to shard k if workers respect their
+// flow-control windows.
 func (p *Pipeline) InFlight(k int) int64 {
 	return product(int64(p.Ranks), p.depth(), int64(min(p.Window, p.Layout.Shards(p.Shards)[k].Len())), p.stagedBytes()+p.besideBytes())
 }

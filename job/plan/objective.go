@@ -7,7 +7,8 @@ import (
 	"tributary/objective"
 )
 
-// objective says what a job minimises, what that needs and what it costs.
+// objective returns the lines that describe the job's loss function, its requirements and its cost, for
+// [Pipeline.Explain].
 func (p *Pipeline) objective() []string {
 	l, err := objective.New(p.Spec.Loss)
 	if err != nil {
@@ -52,7 +53,7 @@ func (p *Pipeline) objective() []string {
 	return lines
 }
 
-// rollouts says what is sampled, and how long it is kept.
+// rollouts describes how much experience a reinforcement-learning job samples from its environment, and how often.
 func (p *Pipeline) rollouts() string {
 	s := p.Spec
 	source, err := s.NewSource()
