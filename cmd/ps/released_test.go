@@ -11,6 +11,8 @@ import (
 	"github.com/alecthomas/kong"
 
 	"tributary/cluster/prom"
+	"tributary/cmd/internal/ctl"
+	"tributary/cmd/internal/jobflags"
 	"tributary/job/plan"
 	"tributary/worker"
 )
@@ -28,7 +30,7 @@ func releasedFiles(t *testing.T, pattern string) []string {
 
 func TestReleasedJobFiles(t *testing.T) {
 	for _, name := range releasedFiles(t, "*.yaml") {
-		s, err := (&jobFlags{File: name}).load()
+		s, err := (&jobflags.Flags{File: name}).Load()
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -102,7 +104,7 @@ func jsonFields(t reflect.Type, before string, all map[string]bool) {
 
 func TestReleasedStatus(t *testing.T) {
 	fields := map[string]bool{}
-	jsonFields(reflect.TypeFor[oldStatus](), "", fields)
+	jsonFields(reflect.TypeFor[ctl.StatusJSON](), "", fields)
 	for _, name := range releasedFiles(t, "status-fields.txt") {
 		text, err := os.ReadFile(name)
 		if err != nil {

@@ -1,0 +1,119 @@
+package attach
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+
+	"tributary/cluster/authority"
+	"tributary/job/jobfile"
+)
+
+// socket is a parent who has said all he will say.
+type socket struct {
+	io.Reader
+	bytes.Buffer
+}
+
+func (s *socket) Read(b []byte) (int, error) { return s.Reader.Read(b) }
+
+// talk returns the answers to some lines where there is no cluster.
+func talk(t testing.TB, lines string) (out []reply, err error) {
+	s := &socket{Reader: strings.NewReader(lines)}
+	err = Serve(context.Background(), Options{Socket: s, Logger: slog.New(slog.DiscardHandler),
+		Authority: func(context.Context) (authority.Authority, error) { return nil, errors.New("no authority") }})
+	for d := json.NewDecoder(&s.Buffer); ; {
+		var r struct{ Error, Kind string }
+		if d.Decode(&r) != nil {
+			return out, err
+		}
+		out = append(out, reply{Error: r.Error, Kind: r.Kind})
+	}
+}
+
+func TestServeRefuses(t *testing.T) {
+	got, err := talk(t, "{}\n[1]\nnot JSON\n{\"op\":\"push\",\"rank\":-1}\n{\"op\":\"open\",\"job\":{\"nme\":\"x\"}}\n{\"op\":\"open\",\"job\":{}}\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"before open", "cannot unmarshal", "invalid character", "before open", "nme", "no authority"} {
+		if i >= len(got) || !strings.Contains(got[i].Error, want) {
+			t.Errorf("answer %d: %+v, want something about %q", i, got, want)
+		}
+	}
+	if _, err := talk(t, strings.Repeat("x", maxLine+1)); err == nil {
+		t.Error("an endless line was read")
+	}
+}
+
+// The Python package and this program are changed together.
+func TestProtocolOfPackage(t *testing.T) {
+	text, err := os.ReadFile("../../../python/tributary/worker.py")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := fmt.Sprintf("\nPROTOCOL = %d\n", protocol); !strings.Contains(string(text), want) {
+		t.Errorf("python/tributary/worker.py lacks %q", want)
+	}
+}
+
+func FuzzServe(f *testing.F) {
+	f.Add(`{"op":"open","job":{"name":"x","model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]},"data":{"name":"none"}},"worker":"w","values":true}`)
+	f.Add(`{"op":"push","rank":1e99,"state":"AA=="}`)
+	f.Fuzz(func(t *testing.T, line string) { talk(t, line+"\n") })
+}
+
+func TestSameJob(t *testing.T) {
+	const a = `{"name":"x","steps":5,"optimizer":{"rule":"sgd","hyper":{"lr":1}},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`
+	for b, want := range map[string]string{
+		a:                                       "",
+		strings.Replace(a, `"steps":5,`, "", 1): "", // what is not named is the job's
+		strings.Replace(a, `"steps":5`, `"steps":6`, 1): "steps is 5 there and 6 here",
+		strings.Replace(a, `[2]`, `[3]`, 1):             "tensor w has shape [2] there and [3] here",
+		strings.Replace(a, `"lr":1`, `"lr":2`, 1):       "optimizer.hyper.lr is 1 there and 2 here",
+		strings.Replace(a, `,"hyper":{"lr":1}`, "", 1):  `optimizer.hyper is {"lr":1} there and not given here`,
+	} {
+		named := json.RawMessage(b)
+		there, err1 := jobfile.Parse([]byte(a))
+		here, err2 := jobfile.Parse(named)
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		err := sameJob(there, here, named)
+		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || !errors.Is(err, errOther)) {
+			t.Errorf("%s: %v, want %q", b, err, want)
+		}
+	}
+}
+
+// With fragments rda is by tensor in a new job; the same script joins a stored job in which it is not.
+func TestSameJobWithRDA(t *testing.T) {
+	named := json.RawMessage(`{"diloco":{},"aggregate":{"rule":"rda"},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`)
+	here, err := jobfile.Parse(named)
+	if err != nil || here.Aggregate.Hyper["by_tensor"] != true {
+		t.Fatalf("%+v, %v: want by_tensor", here, err)
+	}
+	stored := *here
+	stored.Aggregate.Hyper = nil
+	if err := errors.Join(sameJob(here, here, named), sameJob(&stored, here, named)); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestCompiled: a job whose tensors have the names of torch.compile is that of a parent
+// who has the model's own.
+func TestCompiled(t *testing.T) {
+	const named = `{"name":"x","optimizer":{"groups":[{"match":["a.w"],"hyper":{"lr":1}}]},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"a.w","shape":[2]},{"name":"b","shape":[2]}]}}`
+	there, err1 := jobfile.Parse([]byte(strings.ReplaceAll(named, "a.w", "a._orig_mod.w")))
+	here, err2 := jobfile.Parse([]byte(named))
+	if err := errors.Join(err1, err2, sameJob(there, here, json.RawMessage(named))); err != nil {
+		t.Error(err)
+	}
+}

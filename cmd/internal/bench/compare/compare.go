@@ -1,0 +1,224 @@
+// Package compare implements the command bench compare, which runs variants of federated jobs and compares their
+// results.
+package compare
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/rundir"
+	"tributary/job"
+)
+
+// Cmd compares variants of federated and of synchronous jobs, each with the rates that suit it.
+type Cmd struct {
+	File string   `arg:"" help:"What to compare (YAML), as examples/federated/results.yaml says it." placeholder:"FILE.yaml"`
+	Only []string `help:"Only the comparisons of these names." placeholder:"NAME"`
+	Keep string   `help:"File with the curves of runs: those that it has are not run again." type:"path" placeholder:"FILE"`
+	Out  string   `help:"Folder for the pictures; none without it." type:"path" placeholder:"DIR"`
+}
+
+// comparison is one table. Every variant runs at each point of its grid with the seed tune,
+// and at the best of them with the others.
+type comparison struct {
+	Name     string
+	Title    string
+	Job      string   // file, beside the one that says so; empty: the built-in job
+	Set      []string // assignments for all variants
+	Tune     uint64
+	Seeds    []uint64 // without a gap, as ps simulate --seeds has them
+	Target   float64  // accuracy at which a run ends; 0: none
+	Variants []variant
+
+	rounds bool // the jobs are federated
+}
+
+type variant struct {
+	Name string
+	Set  []string
+	Grid map[string][]string // values of fields
+
+	best  []string // assignments of the best point
+	tuned []*curve // all points
+	runs  []*curve // of Seeds
+}
+
+// Run prints a table for each comparison, in Markdown.
+func (c *Cmd) Run(ctx context.Context) error {
+	all, err := readComparisons(c.File)
+	if err != nil {
+		return err
+	}
+	for _, name := range c.Only {
+		if !slices.ContainsFunc(all, func(x comparison) bool { return x.Name == name }) {
+			return fmt.Errorf("--only %s: %s has no such comparison", name, c.File)
+		}
+	}
+	runs, err := openKept(c.Keep)
+	if err != nil {
+		return err
+	}
+	for i := range all {
+		x := &all[i]
+		if len(c.Only) > 0 && !slices.Contains(c.Only, x.Name) {
+			continue
+		}
+		if err := errors.Join(x.run(ctx, runs), ctx.Err()); err != nil {
+			return errors.Join(fmt.Errorf("%s: %w", x.Name, err), runs.close())
+		}
+		x.print()
+		if c.Out != "" {
+			if err := x.draw(filepath.Join(c.Out, strings.TrimSuffix(filepath.Base(filepath.Dir(c.File)), "s")+"-"+x.Name+".png")); err != nil {
+				return errors.Join(err, runs.close())
+			}
+		}
+	}
+	fmt.Fprintf(os.Stderr, "%d runs, %d of them kept from before; %.1f minutes of processor time\n", runs.made+runs.found, runs.found, proc.CPUTime().Minutes())
+	return runs.close()
+}
+
+func readComparisons(file string) ([]comparison, error) {
+	text, err := cli.ReadSettings(file)
+	if err != nil {
+		return nil, err
+	}
+	var all []comparison
+	dec := yaml.NewDecoder(bytes.NewReader(text))
+	dec.KnownFields(true)
+	if err := dec.Decode(&all); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	for i := range all {
+		x := &all[i]
+		if why := x.problem(); why != "" {
+			return nil, fmt.Errorf("%s: %s: want %s", file, x.Name, why)
+		}
+		if x.Job = rundir.ExpandHome(x.Job); x.Job != "" && !filepath.IsAbs(x.Job) {
+			x.Job = filepath.Join(filepath.Dir(file), x.Job)
+		}
+	}
+	return all, nil
+}
+
+// problem is what the comparison lacks; empty if nothing.
+func (x *comparison) problem() string {
+	bad := len(x.Seeds) < 2 || slices.Contains(x.Seeds, x.Tune)
+	for i, seed := range x.Seeds {
+		bad = bad || seed != x.Seeds[0]+uint64(i)
+	}
+	switch {
+	case bad:
+		return "seeds that follow each other, two or more, and another one to tune with"
+	case len(x.Variants) == 0:
+		return "variants"
+	}
+	fields := x.fields()
+	for i := range x.Variants {
+		v := &x.Variants[i]
+		if !slices.Equal(slices.Sorted(maps.Keys(v.Grid)), fields) {
+			return fmt.Sprintf("a grid of %s for %s, as the first variant has", strings.Join(fields, ", "), v.Name)
+		}
+		for _, field := range fields {
+			if len(v.Grid[field]) == 0 {
+				return fmt.Sprintf("values of %s for %s", field, v.Name)
+			}
+		}
+	}
+	return ""
+}
+
+// fields are those that are tuned.
+func (x *comparison) fields() []string { return slices.Sorted(maps.Keys(x.Variants[0].Grid)) }
+
+// run tunes all variants and then measures them.
+func (x *comparison) run(ctx context.Context, runs *kept) error {
+	var specs []*job.Spec
+	var grids [][][]string
+	for i := range x.Variants {
+		v := &x.Variants[i]
+		grid := points(v.Grid)
+		grids = append(grids, grid)
+		if v.best = grid[0]; len(grid) == 1 {
+			continue // nothing to choose
+		}
+		for _, p := range grid {
+			s, err := x.spec(v, p, x.Tune)
+			if err != nil {
+				return err
+			}
+			specs = append(specs, s)
+		}
+	}
+	tuned, err := runs.all(ctx, specs, x.Target)
+	if err != nil {
+		return err
+	}
+	for i := range x.Variants {
+		v := &x.Variants[i]
+		if len(grids[i]) == 1 {
+			continue
+		}
+		v.tuned, tuned = tuned[:len(grids[i])], tuned[len(grids[i]):]
+		best := 0
+		for k, r := range v.tuned {
+			if r.before(v.tuned[best], x.Target) {
+				best = k
+			}
+		}
+		v.best = grids[i][best]
+	}
+	for _, seed := range x.Seeds {
+		specs = specs[:0]
+		for i := range x.Variants {
+			v := &x.Variants[i]
+			s, err := x.spec(v, v.best, seed)
+			if err != nil {
+				return err
+			}
+			specs, x.rounds = append(specs, s), s.IsFederated()
+		}
+		rs, err := runs.all(ctx, specs, x.Target)
+		if err != nil {
+			return err
+		}
+		for i, r := range rs {
+			x.Variants[i].runs = append(x.Variants[i].runs, r)
+		}
+	}
+	return nil
+}
+
+// points are the assignments of every point of a grid; one without any if it is empty.
+func points(grid map[string][]string) [][]string {
+	all := [][]string{nil}
+	for _, field := range slices.Sorted(maps.Keys(grid)) {
+		var more [][]string
+		for _, p := range all {
+			for _, value := range grid[field] {
+				more = append(more, append(slices.Clone(p), field+"="+value))
+			}
+		}
+		all = more
+	}
+	return all
+}
+
+func (x *comparison) sets(v *variant, point []string) []string {
+	return slices.Concat(x.Set, v.Set, point)
+}
+
+func (x *comparison) spec(v *variant, point []string, seed uint64) (*job.Spec, error) {
+	return (&jobflags.Flags{File: x.Job, Set: append(x.sets(v, point), fmt.Sprint("seed=", seed))}).Load()
+}

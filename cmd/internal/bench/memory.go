@@ -1,0 +1,112 @@
+package bench
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// sample is what was seen of some processes together at a moment.
+type sample struct {
+	at time.Duration
+	n  int
+}
+
+// procWatch samples a number of processes, on Linux.
+type procWatch struct {
+	of    func(pid int) int // 0 if the process is gone, or the system another one
+	start time.Time
+	stop  chan struct{}
+	work  sync.WaitGroup
+	all   []sample // of the goroutine until end
+}
+
+func (m *procWatch) begin(pids []int) {
+	m.start, m.stop = time.Now(), make(chan struct{})
+	m.work.Go(func() {
+		tick := time.NewTicker(100 * time.Millisecond)
+		defer tick.Stop()
+		for more := true; more; {
+			select {
+			case <-m.stop:
+				more = false // but for a last look
+			case <-tick.C:
+			}
+			s := sample{at: time.Since(m.start)}
+			for _, pid := range pids {
+				s.n += m.of(pid)
+			}
+			if s.n > 0 {
+				m.all = append(m.all, s)
+			}
+		}
+	})
+}
+
+func (m *procWatch) end() []sample {
+	if m.stop != nil {
+		close(m.stop)
+		m.work.Wait()
+	}
+	return m.all
+}
+
+// grown is by how much what only grows did from one moment to another, as a straight line
+// from sample to sample has it; ok is false if it was not watched all the time.
+func (m *procWatch) grown(from, to time.Time) (n float64, ok bool) {
+	at := func(t time.Time) (float64, bool) {
+		for i, b := range m.all {
+			if i > 0 && b.at >= t.Sub(m.start) {
+				a := m.all[i-1]
+				part := float64(t.Sub(m.start)-a.at) / float64(b.at-a.at)
+				return float64(a.n) + part*float64(b.n-a.n), part >= 0
+			}
+		}
+		return 0, false
+	}
+	a, okA := at(from)
+	b, okB := at(to)
+	return b - a, okA && okB
+}
+
+// resident is the memory of a process in MB.
+func resident(pid int) int {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0
+	}
+	for line := range strings.Lines(string(b)) {
+		if f := strings.Fields(line); len(f) == 3 && f[0] == "VmRSS:" {
+			kb, err := strconv.Atoi(f[1])
+			if err != nil {
+				return 0
+			}
+			return kb * 1024 / 1e6
+		}
+	}
+	return 0
+}
+
+// worked is the processor time of a process in ms.
+func worked(pid int) int {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0
+	}
+	f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:])) // a name may hold anything
+	if len(f) < 13 {
+		return 0
+	}
+	user, err := strconv.Atoi(f[11])
+	if err != nil {
+		return 0
+	}
+	system, err := strconv.Atoi(f[12])
+	if err != nil {
+		return 0
+	}
+	return 10 * (user + system) // Linux counts hundredths of a second for everybody
+}

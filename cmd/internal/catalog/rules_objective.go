@@ -1,0 +1,95 @@
+package catalog
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"tributary/objective"
+)
+
+// objectiveInfo is what can be said about an objective.
+type objectiveInfo struct {
+	Name    string      `json:"name"`
+	Doc     string      `json:"doc"`
+	From    string      `json:"from"`
+	Formula string      `json:"formula"`
+	Notes   []string    `json:"notes,omitempty"`
+	Columns []string    `json:"columns,omitempty"`
+	Classes int         `json:"classes,omitempty"`
+	Library bool        `json:"library,omitempty"` // it is for workers of one's own
+	Hypers  []hyperInfo `json:"hypers"`
+	section string      // of the job file
+}
+
+// printObjectives lists the objectives, or explains the named one.
+func (c *RulesCmd) printObjectives(w io.Writer) error {
+	describe := func(name string) (described, error) {
+		x := describeObjective(name)
+		return &x, nil
+	}
+	return c.list(w, objective.Names(), objective.ErrUnknown, describe, "A job file names one as objective: NAME. Without one the loss is cross-entropy. More on one: ps rules --objective NAME")
+}
+
+func describeObjective(name string) objectiveInfo {
+	d, _ := objective.Lookup(name)
+	x := objectiveInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, Columns: d.Columns, Classes: d.Classes, Library: d.Library, Hypers: []hyperInfo{}, section: "objective"}
+	for _, h := range d.Hypers {
+		x.Hypers = append(x.Hypers, hyperInfo{h.Name, h.Default, h.Range(), h.Doc})
+	}
+	return x
+}
+
+// needs says what data the objective wants.
+func (x *objectiveInfo) needs() string {
+	var out []string
+	if x.Classes > 0 {
+		out = append(out, fmt.Sprintf("%d classes", x.Classes))
+	}
+	if len(x.Columns) > 0 {
+		out = append(out, "columns "+strings.Join(x.Columns, ", "))
+	}
+	if x.Library {
+		out = append(out, "a worker of your own, in Go")
+	}
+	return strings.Join(out, "; ")
+}
+
+// entry prints the objective in the list of all.
+func (x *objectiveInfo) entry(w io.Writer) {
+	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
+	var facts []string
+	for _, h := range x.Hypers {
+		facts = append(facts, h.Name+" "+text(h.Default))
+	}
+	if n := x.needs(); n != "" {
+		facts = append(facts, "needs "+n)
+	}
+	if len(facts) > 0 {
+		fmt.Fprintf(w, "    %s\n", strings.Join(facts, ", "))
+	}
+}
+
+// page prints all there is to say about the objective.
+func (x *objectiveInfo) page(w io.Writer) error {
+	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
+	if x.From != "" {
+		fmt.Fprintf(w, "from %s\n", x.From)
+	}
+	if n := x.needs(); n != "" {
+		fmt.Fprintf(w, "needs %s\n", n)
+	}
+	fmt.Fprintf(w, "\n%s\n", wrap(x.Formula))
+	if len(x.Hypers) > 0 {
+		fmt.Fprintf(w, "\nhyper-parameters, under %s.hyper\n", x.section)
+	}
+	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	for _, h := range x.Hypers {
+		fmt.Fprintf(tw, "  %s\t%s\t%s (%s)\n", h.Name, text(h.Default), h.Doc, h.Range)
+	}
+	if err := tw.Flush(); err != nil {
+		return err
+	}
+	return notes(w, "to know", x.Notes)
+}

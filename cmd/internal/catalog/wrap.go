@@ -1,0 +1,54 @@
+package catalog
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+)
+
+// lineLen is how long lines of running text become in a terminal.
+const lineLen = 90
+
+// wrap breaks the long lines of a text. Lines that begin with a blank stay as they are:
+// they are formulas.
+func wrap(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if strings.HasPrefix(line, " ") {
+			continue
+		}
+		var b strings.Builder
+		n := 0
+		for word := range strings.FieldsSeq(line) {
+			length := utf8.RuneCountInString(word)
+			switch {
+			case n == 0:
+			case n+1+length > lineLen:
+				b.WriteByte('\n')
+				n = 0
+			default:
+				b.WriteByte(' ')
+				n++
+			}
+			b.WriteString(word)
+			n += length
+		}
+		lines[i] = b.String()
+	}
+	return strings.Join(lines, "\n")
+}
+
+// notes prints a list below a heading, or nothing if it is empty.
+func notes(w io.Writer, heading string, list []string) error {
+	if len(list) == 0 {
+		return nil
+	}
+	fmt.Fprintf(w, "\n%s\n", heading)
+	for _, n := range list {
+		if _, err := fmt.Fprintf(w, "* %s\n", strings.ReplaceAll(wrap(n), "\n", "\n  ")); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package ctl
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+)
+
+// confirmFlags are those of a command that asks before it changes a cluster.
+type confirmFlags struct {
+	Yes bool `short:"y" help:"Do not ask."`
+	follow.ClusterFlags
+}
+
+// confirm returns nil if the user agrees.
+func (c *confirmFlags) confirm(ctx context.Context, question string) error {
+	if c.Yes {
+		return nil
+	}
+	fmt.Fprintf(os.Stderr, "%s [y/N] ", question)
+	answer := make(chan string, 1)
+	go func() { // until a line is read, or the process ends
+		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+		if err != nil {
+			fmt.Fprintln(os.Stderr)
+		}
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case a := <-answer:
+		if a != "y" && a != "yes" {
+			return errors.New("nothing was changed: answer y, or add --yes")
+		}
+		return nil
+	}
+}
+
+// DeleteCmd deletes a job.
+type DeleteCmd struct {
+	Job   string `arg:"" help:"Name of the job."`
+	Force bool   `help:"Delete it even if it cannot stop, or if only servers' folders have it."`
+	confirmFlags
+}
+
+// Run deletes the job and waits until the live servers have removed its files.
+func (c *DeleteCmd) Run(ctx context.Context) error {
+	var d *admin.Deletion
+	var unknown bool
+	err := c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) (err error) {
+		if _, err = follow.LoadJob(ctx, a, c.Job); err != nil && !c.Force {
+			return err
+		}
+		unknown = errors.Is(err, admin.ErrNoJob)
+		d, err = admin.PlanDeletion(ctx, a, c.Job, c.Force)
+		return err
+	})
+	if err == nil {
+		err = c.confirm(ctx, fmt.Sprintf("Delete job %q with its model, checkpoints and metrics on all servers?", c.Job))
+	}
+	if err != nil {
+		return err
+	}
+	c.Timeout = max(c.Timeout, 30*time.Second)
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		servers, err := admin.Nodes(ctx, a)
+		if err != nil {
+			return err
+		}
+		err = d.Do(ctx, a, func() {
+			ctx, cancel := context.WithTimeout(ctx, c.Timeout/3)
+			defer cancel()
+			if err := admin.Purge(ctx, link.NATS(), servers, c.Job); err != nil {
+				fmt.Fprintln(os.Stderr, err)
+			}
+		})
+		if err == nil && unknown {
+			fmt.Fprintf(cli.Out, "the store has no job %q; any folder of that name is deleted, on absent servers when they return\n", c.Job)
+		} else if err == nil {
+			fmt.Fprintf(cli.Out, "job %q is deleted; absent servers remove its files when they return\n", c.Job)
+		}
+		return err
+	})
+}

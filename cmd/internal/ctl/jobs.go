@@ -1,0 +1,84 @@
+// Package ctl implements the commands that operate on the jobs and servers of a cluster, such as submit, status, stop
+// and drain.
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"text/tabwriter"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/watch"
+)
+
+// JobsCmd lists jobs.
+type JobsCmd struct {
+	follow.ClusterFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+// Run lists the jobs with how they stand.
+func (c *JobsCmd) Run(ctx context.Context) error {
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		recs, err := admin.Jobs(ctx, a)
+		if recs == nil && err != nil {
+			return err
+		}
+		all := make([]watch.Status, len(recs))
+		var g errgroup.Group // side by side: one that is silent takes seconds
+		g.SetLimit(64)
+		for i, r := range recs {
+			g.Go(func() error { all[i] = follow.NewPoller(link, r).Status(ctx); return nil })
+		}
+		g.Wait() // none fails
+		each := make([]*watch.Status, len(all))
+		for i := range all {
+			each[i] = &all[i]
+		}
+		err = errors.Join(err, admin.CountCopies(ctx, link.NATS(), a, each...))
+		if c.JSON {
+			told := make([]StatusJSON, len(all))
+			for i, s := range all {
+				told[i] = statusJSON(s)
+			}
+			return errors.Join(err, json.NewEncoder(cli.Out).Encode(told))
+		}
+		lost, lerr := admin.Lost(ctx, a)
+		if err = errors.Join(err, lerr); len(lost) > 0 {
+			defer fmt.Fprintf(cli.Out, "lost with the brokers' store: %s; continue with: ps restore\n", watch.List(lost))
+		} else if len(all) == 0 {
+			fmt.Fprintln(cli.Out, "no jobs; submit one with: ps submit JOB.yaml")
+		}
+		if len(all) == 0 {
+			return err
+		}
+		w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
+		fmt.Fprintln(w, "JOB\tSTATE\tSTEP\tWORKERS\tCOORDINATOR\tCOPIES\tWAITING FOR")
+		for i := range all {
+			s := &all[i]
+			fmt.Fprintf(w, "%s\t%s\t%d/%d\t%d\t%s\t%s\t%s\n", s.Job, s.State, s.Step, s.Steps, s.Live(), cmp.Or(s.Coordinator, recs[i].Coordinator), copiesCell(s), s.WaitingFor)
+		}
+		return errors.Join(err, w.Flush())
+	})
+}
+
+// copiesCell says how many live servers hold the checkpoint of a job that has ended, with a warning below two.
+func copiesCell(s *watch.Status) string {
+	switch {
+	case s.Copies == nil:
+		return "-"
+	case *s.Copies == 0:
+		return "0 (missing)"
+	case *s.Copies == 1:
+		return "1 (at risk)"
+	}
+	return fmt.Sprint(*s.Copies)
+}

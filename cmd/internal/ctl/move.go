@@ -1,0 +1,88 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/watch"
+)
+
+// moveTime is how long commands wait at least for shards to move.
+const moveTime = 5 * time.Minute
+
+// DrainCmd empties a server.
+type DrainCmd struct {
+	Node string `arg:"" help:"Name of the server."`
+	follow.ClusterFlags
+}
+
+// Run waits until no job needs the server.
+func (c *DrainCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, moveTime)
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		if err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting); err != nil {
+			return fmt.Errorf("drain: %w", err)
+		}
+		fmt.Fprintf(cli.Out, "%s is drained and can be stopped; it takes shards again after a restart\n", c.Node)
+		return nil
+	})
+}
+
+// RebalanceCmd spreads a job anew.
+type RebalanceCmd struct {
+	Job string `arg:"" help:"Name of the job."`
+	follow.ClusterFlags
+}
+
+// Run waits until the shards have moved.
+func (c *RebalanceCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, moveTime)
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := follow.LoadJob(ctx, a, c.Job)
+		if err != nil {
+			return err
+		}
+		var s watch.Status
+		before := admin.WhereIs(ctx, link.NATS(), rec).Owners
+		if err = admin.Rebalance(ctx, link.NATS(), rec); err == nil {
+			err = admin.Command(ctx, link.NATS(), rec, "status", "", &s)
+		}
+		if err != nil {
+			return fmt.Errorf("rebalance: %w", err)
+		}
+		switch {
+		case !slices.EqualFunc(before, s.Shards, func(node string, x watch.Shard) bool { return node == x.Node }):
+			fmt.Fprintf(cli.Out, "job %q has moved: %s\n", c.Job, shardsBy(&s))
+		case rec.Spec.Servers > 0:
+			fmt.Fprintf(cli.Out, "job %q is balanced already: %s; its job file says servers: %d\n", c.Job, shardsBy(&s), rec.Spec.Servers)
+		default:
+			fmt.Fprintf(cli.Out, "job %q is balanced already: %s\n", c.Job, shardsBy(&s))
+		}
+		return nil
+	})
+}
+
+// shardsBy says how many shards each server has.
+func shardsBy(s *watch.Status) string {
+	var each []string
+	for _, n := range s.Nodes {
+		if len(n.Shards) > 0 {
+			each = append(each, fmt.Sprintf("%d on %s", len(n.Shards), n.Name))
+		}
+	}
+	return fmt.Sprintf("%s, %s", shardCount(len(s.Shards)), strings.Join(each, ", "))
+}
+
+func shardCount(n int) string {
+	if n == 1 {
+		return "1 shard"
+	}
+	return fmt.Sprintf("%d shards", n)
+}

@@ -1,0 +1,159 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/gossip"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/job"
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// NodesCmd lists the cluster's processes.
+type NodesCmd struct {
+	follow.ClusterFlags
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+// listed is a process and what the job records say that it hosts.
+type listed struct {
+	gossip.Node
+	Shards      map[string][]int `json:"shards"`      // by job
+	Coordinates []string         `json:"coordinates"` // jobs
+	Leaving     bool             `json:"leaving,omitempty"`
+}
+
+// Run prints the list, also when the broker is away: then without the shards. Without
+// gossip it is that of the parameter servers that the broker knows.
+func (c *NodesCmd) Run(ctx context.Context) error {
+	seen, err := c.Guest(cli.Log{Level: "error"}.New())
+	if err != nil {
+		return err
+	}
+	var nodes []gossip.Node
+	if seen != nil {
+		if nodes, err = seen.Nodes(ctx); err != nil {
+			return err
+		}
+		c.Seen, c.Wait = seen, 0
+	}
+	recs, servers, err := c.records(ctx)
+	if seen == nil {
+		if err != nil {
+			return err
+		}
+		nodes = leased(servers, recs)
+	}
+	all := make([]listed, len(nodes))
+	for i, n := range nodes {
+		all[i] = hosted(n, recs)
+		all[i].Leaving = slices.ContainsFunc(servers, func(s admin.Server) bool { return s.Name == n.Name && s.Leaving })
+	}
+	if c.JSON {
+		return errors.Join(err, json.NewEncoder(os.Stdout).Encode(all))
+	}
+	if len(all) == 0 {
+		fmt.Fprintln(cli.Out, "no parameter servers; start one with: ps serve", c.At())
+		return nil
+	}
+	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "NODE\tROLE\tADDRESS\tSTATE\tHOSTS")
+	for _, n := range all {
+		address, state := "-", n.State
+		if n.Addr.IsValid() {
+			address, state = n.Addr.String(), fmt.Sprintf("%s for %s", n.State, watch.Span(n.Seconds))
+		}
+		if n.Leaving {
+			state += ", leaving"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", n.Name, n.Role, address, state, n.hosts())
+	}
+	return errors.Join(w.Flush(), err)
+}
+
+// records are the jobs and the live servers, as the broker knows them.
+func (c *NodesCmd) records(ctx context.Context) (recs []*job.Record, servers []admin.Server, err error) {
+	if c.Seen != nil { // the list is there: a broker that is away keeps nobody waiting
+		limited, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		ctx = limited
+	}
+	err = c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
+		var rerr, serr error
+		recs, rerr = admin.Jobs(ctx, a)
+		for _, r := range recs { // where they are now
+			if s, err := admin.ReadDecided(ctx, a, r.Name, ledger.State{}); err == nil {
+				r.Owners, r.Coordinator = s.Sum().Or(r.Owners).Nodes(), cmp.Or(s.Sum().Leader, r.Coordinator)
+			}
+		}
+		servers, serr = admin.Servers(ctx, a)
+		return cmp.Or(rerr, serr)
+	})
+	if err != nil && c.Seen != nil {
+		err = fmt.Errorf("what the nodes host is not known: %w", err)
+	}
+	return recs, servers, err
+}
+
+// leased are the servers that have a lease, and those that jobs wait for.
+func leased(servers []admin.Server, recs []*job.Record) []gossip.Node {
+	var all []gossip.Node
+	for _, s := range servers {
+		all = append(all, gossip.Node{Name: s.Name, Role: gossip.Server, State: gossip.Alive})
+	}
+	for _, r := range recs {
+		for _, name := range append([]string{r.Coordinator}, r.Owners...) {
+			if !slices.ContainsFunc(all, func(n gossip.Node) bool { return n.Name == name }) {
+				all = append(all, gossip.Node{Name: name, Role: gossip.Server, State: gossip.Dead})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b gossip.Node) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+func hosted(n gossip.Node, recs []*job.Record) listed {
+	l := listed{Node: n, Shards: map[string][]int{}, Coordinates: []string{}}
+	for _, r := range recs {
+		for k, owner := range r.Owners {
+			if owner == n.Name {
+				l.Shards[r.Name] = append(l.Shards[r.Name], k)
+			}
+		}
+		if r.Coordinator == n.Name {
+			l.Coordinates = append(l.Coordinates, r.Name)
+		}
+	}
+	return l
+}
+
+// hosts is what a node hosts, in words.
+func (l *listed) hosts() string {
+	var parts []string
+	for name, shards := range l.Shards {
+		text := shardCount(len(shards)) + " of " + name
+		if slices.Contains(l.Coordinates, name) {
+			text += ", which it coordinates"
+		}
+		parts = append(parts, text)
+	}
+	for _, name := range l.Coordinates {
+		if len(l.Shards[name]) == 0 {
+			parts = append(parts, "coordinates "+name)
+		}
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, "; ")
+}

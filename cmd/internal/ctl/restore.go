@@ -1,0 +1,123 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/jobflags"
+	"tributary/watch"
+)
+
+// RestoreCmd brings jobs back that were lost with the brokers' store, or halted because the store is an old copy.
+type RestoreCmd struct {
+	Jobs []string `arg:"" optional:"" name:"job" help:"Names of the jobs (default: all that servers have and the store lacks)."`
+	confirmFlags
+}
+
+// Run lists what the servers have, asks, and restores the jobs that can be.
+func (c *RestoreCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, time.Minute) // servers read their disks
+	var all []admin.Restoration
+	err := c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
+		all, err = c.find(ctx, link, a)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(all, func(r admin.Restoration) bool { return r.Err == nil }) {
+		if err = listRestorations(all); err == nil {
+			err = c.confirm(ctx, "Restore from these checkpoints?")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) (failed error) {
+		for _, r := range all {
+			if r.Err == nil {
+				r.Err = r.Do(ctx, a)
+			}
+			if r.Err != nil {
+				failed = errors.Join(failed, fmt.Errorf("job %q is not restored: %w", r.Job.Name, r.Err))
+				continue
+			}
+			fmt.Fprintf(cli.Out, "job %q is restored at %s %d\n", r.Job.Name, jobflags.StepUnit(r.Job.Spec), r.Step)
+		}
+		return failed
+	})
+}
+
+// find returns the jobs that were asked for.
+func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Authority) ([]admin.Restoration, error) {
+	servers, err := admin.Nodes(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	all, err := admin.PlanRestoreFrom(ctx, admin.Over(link.NATS()), a, servers, c.Jobs...)
+	if err != nil {
+		return nil, err
+	}
+	if len(servers) == 0 {
+		return nil, fmt.Errorf("no parameter server is alive: start them with their folders, ps serve --dir DIR %s", c.At())
+	}
+	for _, name := range c.Jobs {
+		if slices.ContainsFunc(all, func(r admin.Restoration) bool { return r.Job.Name == name }) {
+			continue
+		}
+		if _, err := admin.Job(ctx, a, name); err == nil {
+			return nil, fmt.Errorf("job %q is not lost: see ps status %[1]s", name)
+		}
+		return nil, fmt.Errorf("no job %q on %s: ps restore without a name lists what is there", name, watch.List(servers))
+	}
+	fmt.Fprintln(cli.Out, "servers asked:", strings.Join(servers, ", "))
+	if len(all) == 0 {
+		fmt.Fprintln(cli.Out, "nothing to restore: the store has all their jobs")
+	}
+	return all, nil
+}
+
+func listRestorations(all []admin.Restoration) error {
+	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(w, "JOB\tCHECKPOINT\tLOST SINCE\tTHEN")
+	for _, r := range all {
+		if r.Err != nil {
+			fmt.Fprintf(w, "%s\t-\t-\t%v\n", r.Job.Name, r.Err)
+			continue
+		}
+		unit, lost, then := jobflags.StepUnit(r.Job.Spec), "nothing known", "continues"
+		if r.Reached > r.Step {
+			lost = fmt.Sprintf("up to %s %d", unit, r.Reached)
+		}
+		switch {
+		case r.Decided.Finished:
+			lost, then = "nothing", "is finished"
+		case r.Decided.Stopped:
+			then = "stays stopped"
+		}
+		fmt.Fprintf(w, "%s\t%s %d of %d\t%s\t%s\n", r.Job.Name, unit, r.Step, r.Job.Spec.StepCount(), lost, then)
+	}
+	return w.Flush()
+}
+
+// printHalted prints the status of a job that an old store has halted. It returns any other error as it is.
+func (c *StatusCmd) printHalted(err error) error {
+	var lost *admin.LostError
+	if !errors.As(err, &lost) || lost.Reason == "" {
+		return err
+	}
+	if c.JSON {
+		return json.NewEncoder(cli.Out).Encode(statusJSON(watch.Status{Job: c.Job, State: watch.Halted, Reason: lost.Explain()}))
+	}
+	_, err = fmt.Fprintln(cli.Out, lost)
+	return err
+}

@@ -1,0 +1,199 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/coord"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
+	"tributary/internal/shell"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/job/plan"
+	"tributary/watch"
+)
+
+// ResumeCmd lets a job go on.
+type ResumeCmd struct {
+	Job    string   `arg:"" help:"Name of the job."`
+	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
+	Set    []string `help:"Change a field first; steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
+	Shards *int     `help:"Go on with this many shards; a running job moves onto them and keeps its workers." placeholder:"N"`
+	follow.ClusterFlags
+}
+
+// Run asks the coordinator to resume.
+func (c *ResumeCmd) Run(ctx context.Context) error {
+	if len(c.Set) > 0 || c.Shards != nil {
+		c.Timeout = max(c.Timeout, 30*time.Second) // servers begin their parts anew
+	}
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := follow.LoadJob(ctx, a, c.Job)
+		if err != nil {
+			return err
+		}
+		var s watch.Status
+		if err := admin.Command(ctx, link.NATS(), rec, "status", "", &s); err != nil {
+			return err
+		}
+		shards, err := c.shards(rec, &s)
+		if err != nil {
+			return fmt.Errorf("--shards %d: %w", *c.Shards, err)
+		}
+		if c.givesUp(&s) {
+			return c.giveUp(ctx, a, rec)
+		}
+		unbegun, ran := s.Timeline == 0 && s.Ended(), s.State == watch.Running
+		if len(c.Set) > 0 {
+			if rec, err = c.amend(ctx, link, a, rec); err == nil && shards > 0 {
+				s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, "")
+			}
+		} else if unbegun {
+			err = admin.Anew(ctx, a, rec)
+		} else if s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, c.From); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
+			err = errors.New(finished(&s, rec))
+		}
+		switch {
+		case errors.Is(err, admin.ErrPending):
+			fmt.Fprintf(cli.Out, "job %q waits for %s first\n", c.Job, follow.OrNothing(s.WaitingFor.String()))
+		case err != nil:
+			return err
+		case shards > 0:
+			if fmt.Fprintf(cli.Out, "job %q has %s\n", c.Job, shardsBy(&s)); ran && c.From == "" {
+				return nil
+			}
+		}
+		where := "its latest checkpoint"
+		if c.From != "" {
+			where = "step " + c.From
+		}
+		if c.From == coord.FromStart || unbegun {
+			where = "the start"
+		}
+		fmt.Fprintf(cli.Out, "job %q resumes from %s; %s\n", c.Job, where, c.WorkersHint(rec))
+		return nil
+	})
+}
+
+// shards is the number that --shards asks for, 0 without it.
+func (c *ResumeCmd) shards(rec *job.Record, s *watch.Status) (int, error) {
+	if c.Shards == nil {
+		return 0, nil
+	}
+	if s.Timeline == 0 {
+		return 0, errors.New("the job has not begun: stop it, and submit it again with --set shards=N")
+	}
+	pipe, err := plan.Compile(rec)
+	if err != nil {
+		return 0, err
+	}
+	return *c.Shards, admin.CheckShards(pipe, *c.Shards)
+}
+
+// givesUp reports whether the command only sets timeouts.replace, of a job that can neither stop nor resume: it
+// waits for a server, or has finished.
+func (c *ResumeCmd) givesUp(s *watch.Status) bool {
+	waits := !s.Ended() && s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForServer
+	return (waits || s.State == watch.Finished) && len(c.Set) == 1 && strings.HasPrefix(c.Set[0], "timeouts.replace=") && c.From == "" && c.Shards == nil
+}
+
+// giveUp changes such a job. Its servers begin their parts anew, from its latest checkpoint.
+func (c *ResumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.Record) error {
+	now, err := c.changed(ctx, a, rec)
+	if err != nil {
+		return err
+	}
+	if _, _, err := admin.Amend(ctx, a, now); err != nil {
+		return jobflags.PrefixError("--set", err)
+	}
+	fmt.Fprintf(cli.Out, "job %q has timeouts.replace %v; see ps status %[1]s\n", rec.Name, time.Duration(now.Spec.Timeouts.Replace))
+	return nil
+}
+
+// changed returns the job as --set wants it.
+func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, error) {
+	now, err := admin.Job(ctx, a, rec.Name) // a copy of its own
+	if err != nil {
+		return nil, err
+	}
+	if err := jobfile.Apply(now.Spec, c.Set...); err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(now.Spec.Validate(), rec.Spec.GoOnAs(now.Spec)); err != nil {
+		return nil, jobflags.PrefixError("--set", err)
+	}
+	return now, nil
+}
+
+// amend changes the job as --set says and has it go on.
+func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) (*job.Record, error) {
+	s, err := admin.StatusOf(ctx, link.NATS(), rec)
+	if err != nil {
+		return nil, err
+	}
+	if !s.Ended() {
+		return nil, fmt.Errorf("job %q is %s, and changes only while it stands still: ps stop %s", rec.Name, s.State, rec.Name)
+	}
+	now, err := c.changed(ctx, a, rec)
+	if err != nil {
+		return nil, err
+	}
+	if s.State == watch.Finished && c.From == "" && now.Spec.StepCount() <= s.Step {
+		if rec.Spec.IsSearch() {
+			return nil, errors.New(finished(&s, rec))
+		}
+		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, jobflags.StepUnit(rec.Spec), rec.Spec.StepsField(), 2*s.Step)
+	}
+	if s.Timeline == 0 { // it never began
+		return now, admin.Anew(ctx, a, now)
+	}
+	made, was, err := admin.Amend(ctx, a, now)
+	if err != nil {
+		return nil, jobflags.PrefixError("--set", err)
+	}
+	if was != nil && was.StepCount() != now.Spec.StepCount() {
+		pipe, err := plan.Compile(now)
+		if err != nil {
+			return nil, err
+		}
+		fmt.Fprintln(cli.Out, jobflags.DescribeLonger(was, pipe, made))
+	}
+	return now, admin.GoOn(ctx, link.NATS(), now, c.From)
+}
+
+// sayStands says how a job stands that was submitted before, unless it has yet to begin.
+func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	s, err := admin.StatusOf(ctx, link.NATS(), rec)
+	switch {
+	case err != nil || s.State == watch.Waiting:
+		return false
+	case s.State == watch.Finished:
+		fmt.Fprintln(w, finished(&s, rec))
+	case s.Ended():
+		fmt.Fprintf(w, "job %q was submitted before and is %s at step %d of %d; resume with: ps resume %s\n", rec.Name, s.State, s.Step, s.Steps, shell.Quote(rec.Name))
+	default:
+		fmt.Fprintf(w, "job %q was submitted before and is %s, at step %d of %d\n", rec.Name, s.State, s.Step, s.Steps)
+	}
+	return true
+}
+
+// finished says of a job that it has finished, and what can be done with it.
+func finished(s *watch.Status, rec *job.Record) string {
+	name := shell.Quote(rec.Name)
+	if rec.Spec.IsSearch() {
+		return fmt.Sprintf("job %q has finished. Save its trials and the best job: ps model %s. %s", rec.Name, name, jobflags.MoreTrials)
+	}
+	return fmt.Sprintf("job %q has finished after %d %ss. Save its model: ps model %s; make it longer: ps resume %s --set %s=%d; run it again: ps resume %s --from start",
+		rec.Name, s.Step, jobflags.StepUnit(rec.Spec), name, name, rec.Spec.StepsField(), 2*s.Step, name)
+}

@@ -1,0 +1,20 @@
+package ctl
+
+import (
+	"strings"
+	"testing"
+
+	"tributary/cmd/internal/follow"
+	"tributary/job"
+)
+
+// What is recommended can serve the job.
+func TestWorkersOf(t *testing.T) {
+	for kind, want := range map[string]string{"mlp": "ps worker run --job j", "tensors": "for PyTorch, its script"} {
+		s := job.Default()
+		s.Name, s.Model.Kind = "j", kind
+		if got := (&follow.ClusterFlags{}).WorkersHint(job.NewRecord(s, nil)); !strings.Contains(got, want) || strings.Contains(got, "worker run") != (kind == "mlp") {
+			t.Errorf("workers for a model of kind %s: %s", kind, got)
+		}
+	}
+}

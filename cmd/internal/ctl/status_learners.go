@@ -1,0 +1,41 @@
+package ctl
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"tributary/watch"
+)
+
+// sayLearners writes the rows of ps status for a job with fragments.
+func sayLearners(w io.Writer, learners []watch.Learner, goodput float64) {
+	if goodput > 0 {
+		fmt.Fprintf(w, "goodput\t%.0f %% of the inner steps that learners had time for have counted\n", 100*goodput)
+	}
+	for _, l := range learners {
+		fmt.Fprintf(w, "learner %s\t%.0f tokens/s, %s up, %s down; %.0f %% of its steps counted; %d rounds missed, %d invalid updates dropped\n",
+			l.Name, l.Tokens, watch.ByteRate(l.Up), watch.ByteRate(l.Down), 100*l.Counted, l.Missed, l.Dropped)
+		if l.Why != "" {
+			fmt.Fprintf(w, "\t%s\n", l.Why)
+		}
+	}
+}
+
+// rankRuns lists ranks, and long runs of them by their ends: a learner may have dozens.
+func rankRuns(ranks []int) string {
+	var words []string
+	for len(ranks) > 0 {
+		n := 1
+		for n < len(ranks) && ranks[n] == ranks[0]+n {
+			n++
+		}
+		if n > 4 {
+			words = append(words, fmt.Sprintf("%d-%d", ranks[0], ranks[n-1]))
+		} else {
+			words = append(words, strings.Trim(fmt.Sprint(ranks[:n]), "[]"))
+		}
+		ranks = ranks[n:]
+	}
+	return strings.Join(words, " ")
+}

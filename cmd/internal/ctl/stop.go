@@ -1,0 +1,34 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+)
+
+// StopCmd stops a job.
+type StopCmd struct {
+	Job string `arg:"" help:"Name of the job."`
+	follow.ClusterFlags
+}
+
+// Run asks the coordinator to stop and waits until the checkpoint is recorded.
+func (c *StopCmd) Run(ctx context.Context) error {
+	c.Timeout = max(c.Timeout, 30*time.Second)
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := follow.LoadJob(ctx, a, c.Job)
+		if err != nil {
+			return err
+		}
+		s, err := follow.StopJob(ctx, link, rec)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: ps resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
+		return nil
+	})
+}

@@ -1,0 +1,80 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/rundir"
+	"tributary/comm"
+	"tributary/job/jobfile"
+	"tributary/worker"
+)
+
+// SubmitCmd hands a job to a cluster.
+type SubmitCmd struct {
+	jobflags.Flags
+	follow.ClusterFlags
+	ForServers time.Duration `help:"How long to wait for enough parameter servers." default:"30s"`
+	Out        string        `short:"o" help:"Wait until the job has ended and save its model here, in the safetensors format; - is standard output." type:"path" placeholder:"FILE"`
+}
+
+// Run submits the job.
+func (c *SubmitCmd) Run(ctx context.Context) error {
+	spec, err := c.Load()
+	if err != nil {
+		return err
+	}
+	if c.Print {
+		return jobflags.Print(spec)
+	}
+	rec, err := worker.NewRecord(spec)
+	if err != nil {
+		return c.ExplainMissingFile(err)
+	}
+	for _, text := range jobfile.SearchWarnings(spec) {
+		fmt.Fprintln(besides(c.Out), "warning:", text)
+	}
+	c.Timeout += c.ForServers
+	if c.Out != "" || worker.GivesFirst(spec) { // it is silence that is bounded there
+		c.Timeout = follow.NoTimeout
+	}
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		old, err := admin.Job(ctx, a, rec.Name)
+		if err != nil && !errors.Is(err, admin.ErrNoJob) {
+			return err
+		}
+		if rec, err = rundir.KeepDataSettings(rec, old); err != nil {
+			return err
+		}
+		if old == nil {
+			if err := admin.CheckFirst(ctx, comm.Raw(link.Control), a, rec.Spec); err != nil {
+				return err
+			}
+		}
+		placed, err := follow.Submit(ctx, link, a, rec, c.ForServers, cli.Waiting)
+		if errors.Is(err, admin.ErrExists) && old != nil && old.Spec.StepCount() < rec.Spec.StepCount() && old.Spec.GoOnAs(rec.Like(old).Spec) == nil {
+			return fmt.Errorf("submit: job %q exists with %d %ss: make it longer with ps resume %s --set %s=%d", rec.Name, old.Spec.StepCount(), jobflags.StepUnit(old.Spec), rec.Name, rec.Spec.StepsField(), rec.Spec.StepCount())
+		}
+		if err != nil {
+			return err
+		}
+		if old == nil || !sayStands(ctx, besides(c.Out), link, placed) {
+			fmt.Fprintf(besides(c.Out), "job %q submitted: %d shards on %s; %s\n", placed.Name, len(placed.Owners), strings.Join(follow.Distinct(placed.Owners), ", "), c.WorkersHint(placed))
+		}
+		if c.Out == "" {
+			return nil
+		}
+		if err := follow.UntilEnded(ctx, link, placed, besides(c.Out)); err != nil {
+			return err
+		}
+		return takeModel(ctx, link, placed, c.Out, true)
+	})
+}

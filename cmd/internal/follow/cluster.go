@@ -1,0 +1,219 @@
+// Package follow connects a command to a cluster, submits and stops jobs, and prints their progress.
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/gossip"
+	"tributary/cmd/internal/cli"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/watch"
+	"tributary/worker"
+)
+
+const (
+	PollInterval = 100 * time.Millisecond
+	// Silence is how long a job may say nothing, or be unable to read the model it
+	// ended with, before the command gives up.
+	Silence = 5 * time.Minute
+	// Grace is how long a job without workers has to say that it halted.
+	Grace = 3 * time.Second
+	// LastTrials is how long a search that is stopped waits for the trials that run.
+	LastTrials = 2 * time.Second
+)
+
+// ClusterFlags find a cluster for a short question.
+type ClusterFlags struct {
+	cli.Broker
+	Timeout time.Duration `help:"Timeout for an answer." default:"5s"`
+}
+
+// WorkersHint says how workers for a job are started.
+func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
+	if rec.Spec.OwnWorkers() {
+		return "s" + watch.OwnWorkers[1:]
+	}
+	return fmt.Sprintf("start workers with: ps worker run --job %s %s", rec.Name, c.At())
+}
+
+// WithCluster connects, calls f and closes.
+func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, *cli.Link, authority.Authority) error) error {
+	log := cli.Log{Level: "error"}.New()
+	link, err := c.Connect(ctx, "ps command", log)
+	if err != nil {
+		return err
+	}
+	err = func() error {
+		a, err := link.Authority(ctx)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		if err = f(ctx, link, a); errors.Is(err, authority.ErrUnavailable) && link.NATS().ConnectedClusterName() != "" {
+			err = fmt.Errorf("%w; the store needs most brokers of the cluster: start them, or try again after their election", err)
+		}
+		return err
+	}()
+	return errors.Join(err, link.Close())
+}
+
+// LoadJob is the record of a job; without one the error names those that there are.
+func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Record, error) {
+	rec, err := admin.Job(ctx, a, name)
+	if !errors.Is(err, admin.ErrNoJob) {
+		return rec, err
+	}
+	if err := admin.CheckLost(ctx, a, name); err != nil {
+		return nil, err
+	}
+	all, lerr := admin.Jobs(ctx, a)
+	names := make([]string, len(all))
+	for i, r := range all {
+		names[i] = r.Name
+	}
+	if lerr != nil || len(names) == 0 {
+		return nil, fmt.Errorf("%w; ps jobs lists those that there are", err)
+	}
+	return nil, fmt.Errorf("%w: there is %s", err, watch.List(names))
+}
+
+// NoTimeout is the time limit of a command that waits for a job.
+const NoTimeout = 365 * 24 * time.Hour
+
+// UntilEnded shows how a job goes until it has ended. Servers may come and go
+// meanwhile.
+func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Writer) error {
+	show := NewProgress(true)
+	show.out = out
+	show.SetJob(rec.Spec)
+	look := NewPoller(link, rec)
+	tick := time.NewTicker(PollInterval)
+	defer tick.Stop()
+	for {
+		s := look.Status(ctx)
+		switch {
+		case s.State == "halted":
+			return fmt.Errorf("job %q halted: %s", rec.Name, s.Reason)
+		case s.Ended():
+			show.Done(&s)
+			return nil
+		}
+		show.Status(&s)
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return fmt.Errorf("job %q goes on without this command: %w", rec.Name, ctx.Err())
+		}
+	}
+}
+
+func Distinct(names []string) []string {
+	var out []string
+	seen := map[string]bool{}
+	for _, n := range names {
+		if !seen[n] {
+			seen[n] = true
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// firstOf returns the parameters of `model.init`, or those that follow from data, for a job
+// that is new; nil if its seed says with what it begins.
+func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*admin.First, error) {
+	if !worker.GivesFirst(rec.Spec) {
+		return nil, nil
+	}
+	if _, err := admin.Job(ctx, a, rec.Name); !errors.Is(err, admin.ErrNoJob) {
+		return nil, err
+	}
+	p, err := plan.Compile(rec)
+	if err != nil {
+		return nil, err
+	}
+	params, err := worker.FirstParams(rec.Spec, p.Layout)
+	if err != nil {
+		return nil, err
+	}
+	return &admin.First{Params: admin.Values(params), Ask: admin.Over(link.NATS()), Wait: patience, Waiting: onWait}, nil
+}
+
+// Submit waits until enough servers are there, and says so.
+func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*job.Record, error) {
+	first, err := firstOf(ctx, link, a, rec, patience, onWait)
+	if err != nil {
+		return nil, err
+	}
+	start, told := time.Now(), time.Duration(0)
+	for {
+		placed, err := admin.SubmitFrom(ctx, a, rec, first)
+		waited := time.Since(start)
+		if !errors.Is(err, admin.ErrTooFewNodes) || waited >= patience {
+			return placed, err
+		}
+		if waited >= told+time.Second {
+			told = waited + 4*time.Second
+			onWait(fmt.Sprintf("waiting: %v", err))
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// StopJob asks for a stop and waits until the job has ended in some way.
+func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status, error) {
+	if err := admin.Command(ctx, link.NATS(), rec, "stop", "", nil); err != nil {
+		return watch.Status{}, err
+	}
+	for {
+		var s watch.Status
+		if err := admin.Command(ctx, link.NATS(), rec, "status", "", &s); err != nil || s.Ended() {
+			return s, err
+		}
+		if s.State != watch.Stopping { // another coordinator has taken over
+			_ = admin.Command(ctx, link.NATS(), rec, "stop", "", nil) // the next status tells
+		}
+		select {
+		case <-ctx.Done():
+			return s, fmt.Errorf("job %q does not stop: it is %s at step %d, waiting for %s", rec.Name, s.State, s.Step, OrNothing(s.WaitingFor.String()))
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+func OrNothing(s string) string {
+	if s == "" {
+		return "nothing that it knows of"
+	}
+	return s
+}
+
+// NewPoller looks at one job, and knows from the gossip, if there is any, what became of nodes.
+func NewPoller(link *cli.Link, r *job.Record) *admin.Look {
+	l := &admin.Look{NATS: link.NATS(), Job: r}
+	if link.Seen != nil {
+		l.Fates = func(ctx context.Context) map[string]admin.Fate {
+			fates := map[string]admin.Fate{}
+			nodes, _ := link.Seen.Nodes(ctx) // without an answer the list is empty
+			for _, n := range nodes {
+				if n.State != gossip.Alive {
+					fates[n.Name] = admin.Fate{Is: "is " + n.State, Ago: time.Duration(n.Seconds * float64(time.Second))}
+				}
+			}
+			return fates
+		}
+	}
+	return l
+}

@@ -1,0 +1,212 @@
+package follow
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/jobflags"
+	"tributary/job"
+	"tributary/measure"
+	"tributary/watch"
+)
+
+// Progress shows a run on the terminal: a line that changes, or plain lines when
+// standard output is not one.
+type Progress struct {
+	out      io.Writer
+	fancy    bool
+	drawn    bool // a line stands there that the next one replaces
+	lastLine time.Time
+	lastStep uint64
+	waits    string
+	trouble  string // what is said of a job that goes on all the same
+	troubled time.Time
+	Unit     string    // what the job counts
+	search   *job.Spec // nil unless that are trials
+	game     bool      // whose loss says nothing
+}
+
+// A plain line comes every lineEvery while the job moves, and again when it
+// waits for somebody.
+const lineEvery = 2 * time.Second
+
+func NewProgress(plain bool) *Progress {
+	return &Progress{out: cli.Out, Unit: "step", fancy: !plain && term.IsTerminal(int(os.Stdout.Fd()))}
+}
+
+// SetJob sets what is shown of a job.
+func (p *Progress) SetJob(s *job.Spec) {
+	if p.game = s.Problem().Game; s.IsSearch() {
+		p.search, p.Unit = s, jobflags.StepUnit(s)
+	}
+}
+
+// Printf writes a line of its own.
+func (p *Progress) Printf(format string, args ...any) {
+	p.clear()
+	fmt.Fprintf(p.out, format+"\n", args...)
+}
+
+// Wait says, once, what is being waited for.
+func (p *Progress) Wait(text string) {
+	if text != p.waits {
+		p.waits = text
+		p.Printf("%s", text)
+	}
+}
+
+func (p *Progress) Status(s *watch.Status) {
+	s = p.counted(s)
+	p.verdict(s)
+	if s.Timeline == 0 {
+		return
+	}
+	if p.fancy {
+		p.draw(s)
+		return
+	}
+	if s.Step != p.lastStep && time.Since(p.lastLine) >= lineEvery {
+		p.line(s)
+	}
+}
+
+// lateAgain is how long it takes until the same trouble of a job that goes on is worth
+// another line: a worker may be late now and then.
+const lateAgain = time.Minute
+
+// verdict says once whom the job waits for, or what else is wrong.
+func (p *Progress) verdict(s *watch.Status) {
+	switch v := s.Verdict(); {
+	case p.search != nil && trying(s):
+	case v.Level == watch.Stuck && s.WaitingFor != nil:
+		p.Wait("waiting for " + s.WaitingFor.Text)
+	case v.Level == watch.Late && (v.Text != p.trouble || time.Since(p.troubled) > lateAgain):
+		p.trouble, p.troubled = v.Text, time.Now()
+		p.Printf("%s", v.Text)
+	case s.WaitingFor == nil:
+		p.waits = ""
+	}
+}
+
+// trying reports whether a search waits for a live worker, whose trial takes its time.
+func trying(s *watch.Status) bool {
+	w := s.WaitingFor
+	return s.Timeline > 0 && w != nil && w.Kind == watch.ForWorker && slices.ContainsFunc(s.Workers, func(x watch.Worker) bool {
+		return x.Alive && slices.Contains(w.Names, x.Name)
+	})
+}
+
+// counted returns the status as it is shown: that of a search counts trials, not steps.
+func (p *Progress) counted(s *watch.Status) *watch.Status {
+	if p.search == nil {
+		return s
+	}
+	c, each := *s, uint64(cmp.Or(p.search.Closing.Quorum, p.search.Search.Parallel))
+	c.Steps = uint64(p.search.Search.Trials)
+	c.Step, c.StepsPerSec = min(s.Step*each, c.Steps), s.StepsPerSec*float64(each)
+	return &c
+}
+
+func (p *Progress) line(s *watch.Status) {
+	p.lastLine, p.lastStep = time.Now(), s.Step
+	fmt.Fprintf(p.out, "%s %d/%d  %s\n", p.Unit, s.Step, s.Steps, strings.Join(p.figures(s), "  "))
+}
+
+// figures are what is measured, the most wanted first.
+func (p *Progress) figures(s *watch.Status) []string {
+	if p.search != nil {
+		best := "no result yet"
+		if all := s.Measured(); len(all) > 0 {
+			best = "best " + measure.List(all[:1])
+		}
+		return []string{best, fmt.Sprintf("%.1f trials/s", s.StepsPerSec)}
+	}
+	loss, judged := FormatMeasures(s)
+	all := []string{loss, judged, fmt.Sprintf("%.1f %ss/s", s.StepsPerSec, p.Unit)}
+	if p.game {
+		all = all[1:]
+	}
+	if s.MBPerSec > 0 { // a simulation sends nothing
+		all = append(all, fmt.Sprintf("%.1f MB/s", s.MBPerSec))
+	}
+	return all
+}
+
+// FormatMeasures gives the loss and what the model is judged by, as far as they are known.
+func FormatMeasures(s *watch.Status) (loss, judged string) {
+	loss, judged = "loss not known yet", "not evaluated yet"
+	if s.Loss != 0 {
+		loss = fmt.Sprintf("loss %.4f", s.Loss)
+	}
+	if all := s.Measured(); len(all) > 0 {
+		judged = measure.List(all[:1])
+	}
+	return loss, judged
+}
+
+// Codes of terminals: back to the start of the line, and nothing from there on.
+const wipe = "\r\x1b[K"
+
+// draw replaces the line by one that fits the terminal as wide as it is now.
+func (p *Progress) draw(s *watch.Status) {
+	width, _, err := term.GetSize(int(os.Stdout.Fd()))
+	if err != nil || width <= 0 {
+		width = 80
+	}
+	figures := p.figures(s)
+	if s.StepsPerSec > 0 && s.Steps > s.Step {
+		figures = append(figures, watch.Span(float64(s.Steps-s.Step)/s.StepsPerSec)+" left")
+	}
+	// The last column stays free: some terminals go on to the next line after it.
+	_, err = fmt.Fprint(p.out, wipe+fit(width-1, float64(s.Step)/float64(max(s.Steps, 1)), fmt.Sprintf("%s %d/%d", p.Unit, s.Step, s.Steps), figures))
+	p.drawn = err == nil
+	if err != nil {
+		p.fancy = false // the terminal is gone
+	}
+}
+
+// Columns of the bar that shows the share done.
+const (
+	leastBar = 8
+	mostBar  = 24
+)
+
+// fit puts a line together that has no more than width columns: first, a bar, and as
+// many of the figures as there is room for.
+func fit(width int, done float64, first string, figures []string) string {
+	for n := len(figures); n >= 0; n-- {
+		rest := ""
+		if n > 0 {
+			rest = "  " + strings.Join(figures[:n], "  ")
+		}
+		room := width - utf8.RuneCountInString(first+rest) - 1
+		if room >= leastBar || n == 0 && room >= 1 {
+			bar := min(room, mostBar)
+			full := int(done * float64(bar))
+			return first + " " + strings.Repeat("█", full) + strings.Repeat("░", bar-full) + rest
+		}
+	}
+	return string([]rune(first)[:max(0, min(width, utf8.RuneCountInString(first)))])
+}
+
+func (p *Progress) clear() {
+	if p.drawn {
+		fmt.Fprint(p.out, wipe)
+		p.drawn = false
+	}
+}
+
+// Done shows the last state.
+func (p *Progress) Done(s *watch.Status) {
+	p.clear()
+	p.line(p.counted(s))
+}

@@ -1,0 +1,235 @@
+// Package jobflags builds a job from a job file and from command-line flags such as --set and --data.
+package jobflags
+
+import (
+	"bytes"
+	"cmp"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/rundir"
+	"tributary/dataset"
+	"tributary/job"
+	"tributary/job/jobfile"
+)
+
+//go:embed digits.yaml
+var DigitsJob []byte
+
+// Flags choose a job and change it.
+type Flags struct {
+	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, the built-in digits job." placeholder:"JOB.yaml"`
+	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
+	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, or a CSV or libsvm file. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
+	Print bool     `help:"Print the job with all its fields and exit."`
+
+	BuiltIn []byte `kong:"-"` // BuiltIn is the job to use without a file; nil selects the digits job.
+	Saved   bool   `kong:"-"` // Saved is true if File is the job file in a run folder.
+
+	// What load has read.
+	text        []byte
+	assignments []string          // of --data and --set, with the text of each @FILE
+	Combined    *jobfile.Combined `kong:"-"`
+}
+
+// PrintOrigins prints who set what makes a federated job what it is.
+func (f *Flags) PrintOrigins() error {
+	all, err := jobfile.Origins(filepath.Base(f.File), f.text, f.assignments)
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprint(w, "\nfield\tvalue\tset by\n")
+	for _, o := range all {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", o.Path, o.Value, o.By)
+	}
+	return w.Flush()
+}
+
+// Load reads the job. All problems are reported together, with the file's name
+// before each.
+func (f *Flags) Load() (*job.Spec, error) {
+	return f.LoadChecked(func(s *job.Spec) error {
+		if err := s.Validate(); err != nil || f.Saved {
+			return err
+		}
+		return f.Combined.PrepareSearch()
+	})
+}
+
+// LoadChecked is load for a command that has more to add to the job: check takes the place of its validation.
+func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
+	text, name := DigitsJob, "built-in job"
+	if f.BuiltIn != nil {
+		text = f.BuiltIn
+	}
+	if f.File != "" {
+		var err error
+		if text, name, err = readJob(f.File); err == nil && len(bytes.TrimSpace(text)) == 0 {
+			err = fmt.Errorf("%s is empty: leave it out for the built-in job", name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("job file: %w", err)
+		}
+	}
+	f.text = text
+	parse := jobfile.Parse
+	if f.Saved {
+		parse = rundir.ParseJob
+	}
+	s, err := parse(text)
+	if err != nil {
+		return nil, PrefixError(name, err)
+	}
+	if err := f.readAssignments(s); err != nil {
+		return nil, err
+	}
+	if f.File == "" && f.BuiltIn == nil {
+		policy, err := jobfile.ForWorld(f.assignments)
+		if err != nil {
+			return nil, PrefixError(name, err)
+		}
+		s = cmp.Or(policy, s)
+	}
+	if f.File == "" || f.Saved {
+		text = nil // the user gave none of its values
+	}
+	steps := s.StepCount()
+	if f.Combined, err = jobfile.Combine(s, text, f.assignments); err != nil {
+		return nil, err
+	}
+	if builtIn, err := jobfile.Parse(DigitsJob); err == nil && text != nil {
+		f.Combined.YieldDefaults(builtIn)
+	}
+	s = f.Combined.Spec
+	tooLong := s.Optimizer.Schedule.Warmup > s.Trial().StepCount() && !f.Combined.Given("optimizer.schedule.warmup")
+	if f.File == "" && (tooLong || !f.Combined.Given("optimizer.schedule")) {
+		s.Optimizer.Schedule.ShortenWarmup(steps, s.Trial().StepCount())
+	}
+	if !f.Saved {
+		f.findFiles(s)
+		if s.Data.Name == "csv" && !f.Combined.Given("data.name") { // the content says more than the file's name
+			if format, err := dataset.Guess(s.Data.Path); err == nil { // else the reader of the file says what is wrong
+				s.Data.Name = format
+			}
+		}
+	}
+	if err := check(s); err != nil {
+		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
+	}
+	return s, nil
+}
+
+// readAssignments collects the assignments that --data and --set make to the job s.
+func (f *Flags) readAssignments(s *job.Spec) error {
+	f.assignments = nil
+	if f.Data != "" {
+		data, err := dataSets(rundir.ExpandHome(f.Data))
+		if err != nil {
+			return err
+		}
+		if f.File == "" { // the built-in job has another's name
+			data = append(data, "name="+nameFrom(f.Data))
+		}
+		if s.Data.Path != "" && data[0] != "data.name="+s.Data.Name {
+			f.assignments = []string{"data.path="} // --data replaces the file, too
+		}
+		f.assignments = append(f.assignments, data...)
+	}
+	var errs []error
+	for _, set := range f.Set {
+		value, err := fromFile(set)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--set %s: %w", set, err))
+		}
+		f.assignments = append(f.assignments, value)
+	}
+	return errors.Join(errs...)
+}
+
+// fromFile is an assignment with the text of the file that KEY=@FILE names, in YAML or JSON.
+func fromFile(set string) (string, error) {
+	key, file, ok := strings.Cut(set, "=@")
+	if !ok || strings.Contains(key, "=") {
+		return set, nil
+	}
+	b, err := cli.ReadSettings(rundir.ExpandHome(file))
+	return key + "=" + string(b), err
+}
+
+// readJob reads a file; - is standard input.
+func readJob(file string) (text []byte, name string, err error) {
+	if file != "-" {
+		text, err = cli.ReadSettings(file)
+		return text, file, err
+	}
+	text, err = io.ReadAll(io.LimitReader(os.Stdin, jobfile.MaxSpecBytes+1))
+	return text, "standard input", err
+}
+
+// dataSets are the assignments that --data stands for.
+func dataSets(data string) ([]string, error) {
+	info, err := os.Stat(data)
+	if err == nil && info.IsDir() && !slices.Contains(dataset.Names, data) {
+		return nil, fmt.Errorf("--data %s is a folder: name one file in it, or join its parts first", data)
+	}
+	if err != nil || info.IsDir() {
+		if strings.ContainsAny(data, "./") {
+			return nil, fmt.Errorf("--data %s: no such file", data)
+		}
+		return []string{"data.name=" + data}, nil
+	}
+	format, err := dataset.Guess(data)
+	if err != nil {
+		return nil, err
+	}
+	path, err := json.Marshal(data) // as YAML takes it, whatever is in the name
+	return []string{"data.name=" + format, "data.path=" + string(path)}, err
+}
+
+// nameFrom makes the name of a job from that of its data.
+func nameFrom(file string) string {
+	base, _, _ := strings.Cut(filepath.Base(file), ".")
+	name := strings.Trim(strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(base)), "-")
+	if name == "" {
+		return "data"
+	}
+	return name[:min(len(name), 40)]
+}
+
+// PrefixError puts the file's name before each problem.
+func PrefixError(file string, err error) error {
+	var ps job.Problems
+	if !errors.As(err, &ps) {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	errs := make([]error, len(ps))
+	for i, p := range ps {
+		errs[i] = fmt.Errorf("%s: %s", file, p)
+	}
+	return errors.Join(errs...)
+}
+
+// Print writes the job as a file that can be read back.
+func Print(s *job.Spec) error {
+	b, err := jobfile.Marshal(s)
+	if err != nil {
+		return err
+	}
+	_, err = os.Stdout.Write(b)
+	return err
+}

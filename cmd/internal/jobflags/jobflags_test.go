@@ -1,0 +1,50 @@
+package jobflags
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The built-in job is as short as people want it; what they say themselves stands.
+func TestShortJobs(t *testing.T) {
+	for _, c := range []struct {
+		set  []string
+		want uint64 // updates of warm-up
+		err  string
+	}{
+		{nil, 20, ""},
+		{[]string{"steps=6000"}, 20, ""},
+		{[]string{"steps=300"}, 10, ""},
+		{[]string{"steps=5"}, 0, ""},
+		{[]string{"steps=1"}, 0, ""},
+		{[]string{"steps=5", "optimizer.schedule.warmup=3"}, 3, ""},
+		{[]string{"steps=300", "optimizer={schedule: {warmup: 30}}"}, 30, ""},
+		{[]string{"steps=5", "optimizer.schedule.kind=linear"}, 0, ""},
+		{[]string{"steps=5", "optimizer.schedule.warmup=20"}, 0, "warmup: got 20, longer than the 5 updates there are"},
+	} {
+		s, err := (&Flags{Set: c.set}).Load()
+		switch {
+		case c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)), c.err == "" && err != nil:
+			t.Errorf("%v: %v, want %q", c.set, err, c.err)
+		case err == nil && s.Optimizer.Schedule.Warmup != c.want:
+			t.Errorf("%v: a warm-up of %d updates, want %d", c.set, s.Optimizer.Schedule.Warmup, c.want)
+		}
+	}
+}
+
+// KEY=@FILE is what the file says, in the place where the job is made.
+func TestSetFromFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "hyper.json")
+	if err := os.WriteFile(file, []byte(`{"lr": 0.5}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := (&Flags{Set: []string{"optimizer.hyper=@" + file}}).Load()
+	if err != nil || s.Optimizer.Hyper["lr"] != 0.5 {
+		t.Errorf("%v: %v", s, err)
+	}
+	if _, err := (&Flags{Set: []string{"optimizer.hyper=@" + file + "x"}}).Load(); err == nil || !strings.Contains(err.Error(), "no such file") {
+		t.Errorf("a file that is not there: %v", err)
+	}
+}

@@ -1,0 +1,39 @@
+package jobflags
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/job"
+)
+
+// findFiles expands ~ in the paths of a new job, and looks beside the job file for what is not in the working directory. A path that is in neither
+// place stays as it is: it may exist on the workers' machines.
+func (f *Flags) findFiles(s *job.Spec) {
+	for _, path := range rundir.PathsOf(s) {
+		if *path = rundir.ExpandHome(*path); filepath.IsAbs(*path) || rundir.Exists(*path) {
+			continue
+		}
+		if beside := filepath.Join(filepath.Dir(f.File), *path); rundir.Exists(beside) {
+			*path = beside
+		}
+	}
+}
+
+// ExplainMissingFile adds to the error about a missing file of the job the directories in which it was looked for.
+func (f *Flags) ExplainMissingFile(err error) error {
+	var missing *fs.PathError
+	if !errors.As(err, &missing) || !errors.Is(err, fs.ErrNotExist) || filepath.IsAbs(missing.Path) {
+		return err
+	}
+	here, _ := os.Getwd()
+	places := "in the working directory " + here
+	if dir, _ := filepath.Abs(filepath.Dir(f.File)); dir != here {
+		places += " and beside the job file, in " + dir
+	}
+	return fmt.Errorf("%w; looked %s", err, places)
+}

@@ -1,0 +1,310 @@
+package lab
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/rundir"
+	"tributary/curves"
+	"tributary/job"
+	"tributary/search"
+	"tributary/search/landscape"
+	"tributary/worker"
+)
+
+// finishedFlags name finished models and what they were trained on.
+type finishedFlags struct {
+	Models   []string `arg:"" help:"Model files (model.safetensors), or the folders of their runs." type:"path" name:"model"`
+	Job      string   `help:"Job file with the models' data (default: the one beside each model)." type:"existingfile" placeholder:"JOB.yaml"`
+	Examples int      `help:"Training examples that the loss is measured on." default:"2000"`
+	Cores    int      `help:"Cores to use (default: all). The result is the same."`
+}
+
+// cores is how many goroutines share so many pieces of work.
+func (f *finishedFlags) cores(pieces int) int {
+	return min(cmp.Or(max(0, f.Cores), runtime.GOMAXPROCS(0)), pieces)
+}
+
+// viewed is a model that is looked at.
+type viewed struct {
+	name   string
+	task   *worker.Task
+	around *worker.Around
+	params []float32
+}
+
+// errTable: a file is the model of a search.
+var errTable = errors.New("the table of a search")
+
+// open reads the models. All must have been trained on the same data. Tables of searches, which
+// runs/*/model.safetensors matches too, are skipped unless there is nothing else.
+func (f *finishedFlags) open() ([]*viewed, error) {
+	if f.Examples < 1 {
+		return nil, fmt.Errorf("--examples %d: want 1 or more", f.Examples)
+	}
+	var all []*viewed
+	for i, path := range f.Models {
+		if inside := filepath.Join(path, rundir.ModelFile); rundir.Exists(inside) {
+			path = inside
+		}
+		m, err := f.read(path)
+		if errors.Is(err, errTable) && (len(all) > 0 || i < len(f.Models)-1) {
+			fmt.Fprintf(os.Stderr, "skipping %s, %v\n", path, errTable)
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(all) > 0 && all[0].task.Digest != m.task.Digest {
+			return nil, fmt.Errorf("%s was trained on %s and %s on %s: one scale wants the same data for all", all[0].name, all[0].task.Train.Name, path, m.task.Train.Name)
+		}
+		all = append(all, m)
+	}
+	return all, nil
+}
+
+func (f *finishedFlags) read(path string) (*viewed, error) {
+	if info, err := os.Stat(path); err != nil {
+		return nil, err
+	} else if info.IsDir() {
+		return nil, fmt.Errorf("%s has no %s: want the folder of a run that has ended, or a model's file", path, rundir.ModelFile)
+	}
+	file := cmp.Or(f.Job, filepath.Join(filepath.Dir(path), rundir.JobFile))
+	if !rundir.Exists(file) {
+		return nil, fmt.Errorf("%s has no %s beside it, which says what it was trained on: name one with --job", path, rundir.JobFile)
+	}
+	spec, err := (&jobflags.Flags{File: file, Saved: f.Job == ""}).Load()
+	if err != nil {
+		return nil, err
+	}
+	if f.Job == "" {
+		rundir.AnchorPaths(filepath.Dir(file), spec)
+	}
+	if spec.IsSearch() {
+		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errTable)
+	}
+	spec.Model.Adapters = job.Adapters{} // a saved model has them merged
+	task, err := worker.NewTask(spec)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	m := &viewed{name: path, task: task}
+	if m.around, err = task.Around(f.Examples); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if m.params, err = m.around.Read(path); err != nil {
+		return nil, fmt.Errorf("%w; %s says what model it should be", err, file)
+	}
+	return m, nil
+}
+
+// LandscapeCmd draws the loss around finished models.
+type LandscapeCmd struct {
+	finishedFlags
+	Out       string  `short:"o" help:"Picture to write; the table goes beside it, as CSV." default:"landscape.png" type:"path"`
+	Points    int     `help:"Points along each direction." default:"51"`
+	Range     float64 `help:"How far to go each way: 1 is the length of the model's own filters." default:"1"`
+	Norm      string  `help:"What gives directions their length: filter, layer or weight." default:"filter"`
+	Path      bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
+	Seed      uint64  `help:"Seed of the directions." default:"1"`
+	OnCluster bool    `name:"cluster" help:"Submit the points as a job to a running cluster, for slow evaluations. Its workers need the model file at the same path."`
+	cli.Broker
+}
+
+// Run draws all models with the same contours.
+func (c *LandscapeCmd) Run(ctx context.Context) error {
+	switch {
+	case c.Points < 3 || c.Points > 1001:
+		return fmt.Errorf("--points %d: want 3 to 1001", c.Points)
+	case c.OnCluster && (c.Points > 100 || c.Path):
+		return errors.New("--cluster takes random directions and up to 100 --points: leave out --path, or --cluster")
+	case !(c.Range > 0 && c.Range <= 100):
+		return fmt.Errorf("--range %v: want above 0, up to 100", c.Range)
+	case !strings.HasSuffix(c.Out, ".png"):
+		return fmt.Errorf("-o %s: want a name that ends with .png", c.Out)
+	case !rundir.Exists(filepath.Dir(c.Out)):
+		return fmt.Errorf("-o %s: there is no folder %s", c.Out, filepath.Dir(c.Out))
+	}
+	all, err := c.open()
+	if err != nil {
+		return err
+	}
+	surfaces := make([]curves.Surface, len(all))
+	for i, m := range all {
+		if surfaces[i], err = c.surface(ctx, m); err != nil {
+			return cmp.Or(ctx.Err(), fmt.Errorf("%s: %w", m.name, err))
+		}
+		s := &surfaces[i]
+		s.Name = shortName(m, all)
+		fmt.Printf("%s  loss %.4f; mean at distance %v: %.4f, at %v: %.4f\n", m.name, m.around.Loss(m.params), c.Range/2, ring(s, c.Range/2), c.Range, ring(s, c.Range))
+	}
+	table := strings.TrimSuffix(c.Out, ".png") + ".csv"
+	if err := errors.Join(curves.Contours(c.Out, surfaces), saveSurfaces(table, surfaces)); err != nil {
+		return err
+	}
+	fmt.Fprintf(cli.Out, "picture  %s\ntable    %s\n", c.Out, table)
+	return nil
+}
+
+// shortName is the least of the end of a model's path that tells it from the others. That of a
+// run goes by its folder.
+func shortName(m *viewed, all []*viewed) string {
+	end := func(m *viewed, n int) string {
+		parts := strings.Split(strings.TrimSuffix(filepath.ToSlash(m.name), "/"+rundir.ModelFile), "/")
+		return strings.TrimSuffix(strings.Join(parts[max(0, len(parts)-n):], "/"), ".safetensors")
+	}
+	n := 1
+	for slices.ContainsFunc(all, func(o *viewed) bool { return end(o, n) == end(m, n) && end(o, math.MaxInt) != end(m, math.MaxInt) }) {
+		n++
+	}
+	return end(m, n)
+}
+
+// surface measures the loss of a model over two directions.
+func (c *LandscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, error) {
+	s, z := curves.Surface{}, make([]float64, c.Points*c.Points)
+	plane, err := m.around.Plane(search.Plane{Points: c.Points, Range: c.Range, Norm: c.Norm, Seed: c.Seed, Examples: c.Examples}, m.params)
+	if err != nil {
+		return s, err
+	}
+	for i := range c.Points {
+		s.Axis, s.Z = append(s.Axis, plane.At(i)), append(s.Z, z[i*c.Points:][:c.Points])
+	}
+	if s.Path, err = c.trajectory(m.name, plane); err != nil {
+		return s, err
+	}
+	if c.OnCluster {
+		return s, c.onCluster(ctx, m, plane.Plane, z)
+	}
+	return s, c.onCores(ctx, m, plane, z)
+}
+
+// trajectory places the checkpoints of a run in a plane, which --path turns to them first.
+func (c *LandscapeCmd) trajectory(model string, p *worker.Plane) (places [][2]float64, err error) {
+	path, err := passed(model, len(p.Centre))
+	if err != nil {
+		return nil, err
+	}
+	path = slices.DeleteFunc(path, func(x []float64) bool { return slices.Equal(x, p.Centre) })
+	if c.Path {
+		if len(path) < 2 {
+			return nil, fmt.Errorf("%d earlier checkpoints beside the model: --path wants two or more (checkpoint.keep)", len(path))
+		}
+		p.First, p.Second, _ = landscape.Principal(append(slices.Clip(path), p.Centre))
+		for i, l := 0, math.Sqrt(landscape.Squares(p.Centre)); i < len(p.First); i++ { // 1 is the length of the model
+			p.First[i], p.Second[i] = p.First[i]*l, p.Second[i]*l
+		}
+	}
+	for _, x := range path {
+		for i := range x {
+			x[i] -= p.Centre[i]
+		}
+		a, b := landscape.Place(x, p.First, p.Second)
+		places = append(places, [2]float64{a, b})
+	}
+	return append(places, [2]float64{}), nil
+}
+
+// onCores measures the losses z in this process, with the precision of a search's table.
+func (c *LandscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Plane, z []float64) error {
+	cores := c.cores(len(z))
+	var g errgroup.Group
+	for k := range cores {
+		g.Go(func() error {
+			around, err := m.around.Fork(m.task)
+			for i := k; i < len(z) && err == nil; i, err = i+cores, ctx.Err() {
+				if z[i] = float64(float32(around.LossAt(plane, i))); math.IsNaN(z[i]) {
+					z[i] = math.Inf(1)
+				}
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// passed are the parameters in the checkpoints of a model's run, the oldest first. A file that
+// lies elsewhere has none: those in the folders beside it are of other models.
+func passed(model string, n int) (path [][]float64, err error) {
+	dir := filepath.Dir(model)
+	if filepath.Base(model) != rundir.ModelFile || !rundir.Exists(filepath.Join(dir, rundir.LogFile)) {
+		return nil, nil
+	}
+	files, err := checkpoint.Find(dir)
+	if err != nil {
+		return nil, err
+	}
+	rundir.EachCheckpoint(files, func(fs []checkpoint.File) {
+		at, filled := make([]float64, n), 0
+		for _, f := range fs {
+			if f.Left || err != nil {
+				continue
+			}
+			sections, lerr := checkpoint.Dir{Path: filepath.Dir(f.Path)}.Load(f.Shard, f.Cut)
+			if errors.Is(lerr, os.ErrNotExist) { // a running server has just replaced it
+				continue
+			}
+			err = lerr
+			for _, x := range sections {
+				if x.Name == "params" && x.Lo < n { // what comes behind is the objective's own
+					x.F32 = x.F32[:min(x.Hi, n)-x.Lo]
+					for i, v := range x.F32 {
+						at[x.Lo+i] = float64(v)
+					}
+					filled += len(x.F32)
+				}
+			}
+		}
+		if filled == n {
+			path = append(path, at)
+		}
+	})
+	return path, err
+}
+
+// ring is the mean loss at a distance from the centre, and half a step around.
+func ring(s *curves.Surface, r float64) float64 {
+	sum, n, half := 0.0, 0, (s.Axis[1]-s.Axis[0])/2
+	for j, b := range s.Axis {
+		for i, a := range s.Axis {
+			if math.Abs(math.Hypot(a, b)-r) <= half {
+				sum += s.Z[j][i]
+				n++
+			}
+		}
+	}
+	return sum / float64(n)
+}
+
+// saveSurfaces writes a line for each point, with the loss of each model.
+func saveSurfaces(path string, all []curves.Surface) error {
+	head := []string{"first", "second"}
+	for _, s := range all {
+		head = append(head, s.Name)
+	}
+	lines := [][]string{head}
+	for j, y := range all[0].Axis {
+		for i, x := range all[0].Axis {
+			line := []string{strconv.FormatFloat(x, 'g', 6, 64), strconv.FormatFloat(y, 'g', 6, 64)}
+			for _, s := range all {
+				line = append(line, strconv.FormatFloat(s.Z[j][i], 'g', 6, 64))
+			}
+			lines = append(lines, line)
+		}
+	}
+	return rundir.SaveTable(path, lines)
+}

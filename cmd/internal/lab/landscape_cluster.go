@@ -1,0 +1,75 @@
+package lab
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"path/filepath"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/results"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/search"
+	"tributary/worker"
+)
+
+// landscapeJob is the search for the points of a landscape. Its name follows from what it asks, so
+// that the same command again continues it.
+func landscapeJob(m *viewed, grid search.Plane) (*job.Record, error) {
+	var err error
+	if grid.Model, err = filepath.Abs(m.name); err != nil {
+		return nil, err
+	}
+	grid.Digest = checkpoint.Digest(m.params)
+	s, trained := job.Default(), m.task.Spec
+	s.Model, s.Data, s.Loss, s.Seed, s.Workers, s.Search = trained.Model, trained.Data, trained.Loss, trained.Seed, 1, grid.Search()
+	s.Data.Partition, s.Loss.Ranks, s.Eval.Every = job.Partition{}, nil, 0
+	s.Name = fmt.Sprintf("landscape-%.4x", sha256.Sum256(fmt.Append(nil, grid, m.task.Digest)))
+	if err := s.Validate(); err != nil {
+		return nil, err
+	}
+	return worker.NewRecord(s)
+}
+
+// onCluster has the workers of a cluster measure the losses z.
+func (c *LandscapeCmd) onCluster(ctx context.Context, m *viewed, grid search.Plane, z []float64) error {
+	rec, err := landscapeJob(m, grid)
+	if err != nil {
+		return err
+	}
+	at := follow.ClusterFlags{Broker: c.Broker, Timeout: follow.NoTimeout}
+	return at.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		placed, err := follow.Submit(ctx, link, a, rec, 30*time.Second, cli.Waiting)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(cli.Out, "job %q has the %d points of %s; %s\n", placed.Name, len(z), m.name, at.WorkersHint(placed))
+		if err := follow.UntilEnded(ctx, link, placed, cli.Out); err != nil {
+			return err
+		}
+		p, err := plan.Compile(placed)
+		if err != nil {
+			return err
+		}
+		o, err := results.Fetch(ctx, link, p, nil)
+		if err != nil {
+			return err
+		}
+		rows := rec.Spec.Search.Table(o.Params).Rows()
+		if len(rows) < len(z) {
+			return fmt.Errorf("job %q was stopped after %d of %d points: ps resume %[1]s, then this command again", placed.Name, len(rows), len(z))
+		}
+		for i, r := range rows {
+			if z[i] = r.Measured["loss"]; r.Fault != search.Fine {
+				z[i] = math.Inf(1)
+			}
+		}
+		return nil
+	})
+}

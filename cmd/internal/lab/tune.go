@@ -1,0 +1,118 @@
+// Package lab implements the research commands tune, landscape, curvature and play.
+package lab
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/up"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/search"
+)
+
+// TuneCmd searches the settings of a job.
+type TuneCmd struct {
+	jobflags.Flags
+	Over     []string `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
+	Trials   *int     `help:"Number of trials (default: 40); at most one for each point of the search space." placeholder:"N"`
+	By       string   `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
+	Steps    uint64   `help:"Length of a trial (default: that of the job)." placeholder:"N"`
+	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss, or what the job is judged by)." placeholder:"MEASURE"`
+	Keep     []string `help:"A limit, as in --keep 'seconds < 20'; may be repeated." sep:"none" placeholder:"LIMIT"`
+	up.RunFlags
+}
+
+// Run searches, and saves the best job.
+func (c *TuneCmd) Run(ctx context.Context) error {
+	spec, err := c.search()
+	if err != nil {
+		return err
+	}
+	if c.Print {
+		return jobflags.Print(spec)
+	}
+	up := &up.Cmd{Flags: c.Flags, RunFlags: c.RunFlags}
+	u, err := up.Prepare(spec)
+	if err != nil {
+		return err
+	}
+	return u.Begin(ctx, c.Dir)
+}
+
+// search makes the search of the job.
+func (c *TuneCmd) search() (*job.Spec, error) {
+	s, err := c.LoadChecked(func(s *job.Spec) error { return s.Trial().Validate() }) // the search is not whole yet
+	if err != nil {
+		return nil, err
+	}
+	x := &s.Search
+	if !s.IsSearch() {
+		*x = jobfile.DefaultSearch
+	}
+	if len(x.Over) == 0 { // else the file is a search already
+		s.Name = results.SearchPrefix + s.Name[:min(len(s.Name), 63-len(results.SearchPrefix))]
+		if x.Minimise == jobfile.DefaultSearch.Minimise {
+			x.Minimise = s.Searched()[0]
+		}
+	}
+	var errs []error
+	for _, text := range c.Over {
+		o, err := jobfile.Over(s, text)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--over %w", err))
+		}
+		x.Over = append(x.Over[:len(x.Over):len(x.Over)], o)
+	}
+	for _, text := range c.Keep {
+		var l search.Limit
+		if err := l.UnmarshalText([]byte(text)); err != nil {
+			errs = append(errs, fmt.Errorf("--keep %w", err))
+		}
+		x.Keep = append(x.Keep[:len(x.Keep):len(x.Keep)], l)
+	}
+	if len(x.Over) == 0 {
+		errs = append(errs, errors.New("--over says what to search: try --over optimizer.hyper.lr=0.0001..1"))
+	}
+	if c.Trials != nil {
+		x.Trials = *c.Trials
+	}
+	if c.Steps != 0 {
+		x.Steps = c.Steps
+	}
+	if c.By != "" {
+		x.By = c.By
+	}
+	if x.Minimise = cmp.Or(c.Minimise, x.Minimise); c.Minimise != "" {
+		for _, m := range s.Measures() { // accuracy, too, though it is to be high
+			if m.Name == c.Minimise {
+				x.Minimise = job.Minimised(m)
+			}
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	if err := s.Validate(); err != nil {
+		return nil, jobflags.PrefixError("search", err)
+	}
+	if err := c.Combined.PrepareSearch(); err != nil {
+		return nil, jobflags.PrefixError("search", err)
+	}
+	if err := jobfile.Misspelled(s); err != nil {
+		return nil, fmt.Errorf("--over %w", err)
+	}
+	// Further trials would repeat others bit for bit. With a quorum they make up for rows that stay empty.
+	if size := x.Size(); size < float64(x.Trials) && x.Version > 0 && !x.Repeats() && !s.Closing.Impatient() {
+		if c.Trials != nil || c.Combined.Given("search.trials") {
+			fmt.Fprintf(os.Stderr, "the search space has only %.0f points: %.0f trials in place of %d\n", size, size, x.Trials)
+		}
+		x.Trials = int(size)
+	}
+	return s, nil
+}

@@ -1,0 +1,232 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/cluster"
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/serve"
+	"tributary/comm/broker"
+	"tributary/internal/shell"
+)
+
+// Names in the folder of `ps run`.
+const (
+	clusterDir      = "cluster" // has the folders of the broker and the server; --fresh deletes nothing else
+	brokerTokenFile = "token"
+	runServer       = "ps-1"
+)
+
+// runCluster is the cluster for which the scripts of `ps run` work.
+type runCluster struct {
+	access cli.Broker // how processes on this machine reach the cluster
+	link   *cli.Link
+	auth   authority.Authority
+
+	// The other fields are only set if `ps run` has started the cluster.
+	broker     *broker.Broker
+	ownClients int               // connections of this process to the broker
+	flags      string            // with which other commands reach the cluster, without secrets
+	tokenFile  string            // empty unless the token was created here
+	finished   map[string]uint64 // steps of the jobs that had finished before this run
+}
+
+// join connects to a cluster that exists. A wrong address or token is then one error, not a traceback in every process.
+func (r *runCluster) join(ctx context.Context, access cli.Broker, log *slog.Logger) (err error) {
+	r.access = access
+	if r.link, err = access.Connect(ctx, "ps run", log); err != nil {
+		return err
+	}
+	r.auth, err = r.link.Authority(ctx)
+	return err
+}
+
+func (r *runCluster) close() (err error) {
+	if r.link != nil {
+		err = r.link.Close()
+	}
+	if r.broker != nil {
+		err = errors.Join(err, r.broker.Close())
+	}
+	return err
+}
+
+// takeFolder creates and locks the run's folder, opens the log in it, and deletes its jobs for --fresh.
+func (l *launcher) takeFolder() (release func(), err error) {
+	dir := l.cmd.Dir
+	state := filepath.Join(dir, clusterDir)
+	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
+		return nil, fmt.Errorf("%s holds a run of ps up: choose another --dir", dir)
+	}
+	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) { // other errors show when it is written
+		return nil, fmt.Errorf("%s was not created by ps run: choose another --dir", state)
+	}
+	if _, err := rundir.MakeDir(dir, ""); err != nil {
+		return nil, err
+	}
+	unlock, err := rundir.Lock(dir)
+	if err != nil {
+		return nil, fmt.Errorf("%w: wait for it, or choose another --dir", err)
+	}
+	if l.cmd.Fresh && rundir.Exists(state) {
+		if err := removeAtOnce(state); err != nil {
+			return nil, errors.Join(fmt.Errorf("--fresh: %w", err), unlock())
+		}
+	}
+	log, closeLog, err := cli.LogFile(filepath.Join(dir, rundir.LogFile))
+	if err != nil {
+		return nil, errors.Join(err, unlock())
+	}
+	l.log = log
+	return func() { _, _ = closeLog(), unlock() }, nil // the process ends next
+}
+
+// removeAtOnce removes a folder so that a crash leaves all of it under its name, or nothing.
+func removeAtOnce(dir string) error {
+	trash, err := os.MkdirTemp(filepath.Dir(dir), "deleted-")
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.Rename(dir, filepath.Join(trash, "old")), os.RemoveAll(trash))
+}
+
+// startCluster starts a broker and a server in this process, and returns when the server accepts jobs.
+func (l *launcher) startCluster(ctx context.Context) error {
+	c, r := l.cmd, l.cluster
+	r.access.Token, r.access.Wait = c.Token, c.Wait
+	if c.Host != "" && c.Token == "" {
+		file, err := filepath.Abs(filepath.Join(c.Dir, brokerTokenFile))
+		if err != nil {
+			return err
+		}
+		token, err := serve.LoadOrCreateToken(file, rand.Text())
+		if err != nil {
+			return err
+		}
+		r.access.Token, r.tokenFile = cli.Secret(token), file
+	}
+	listen := cmp.Or(strings.Trim(c.Host, "[]"), "127.0.0.1")
+	port, err := l.startBroker(listen)
+	if err != nil {
+		return err
+	}
+	local, public := reachedAt(listen)
+	r.access.NATS = "nats://" + net.JoinHostPort(local, port)
+	r.flags = "--nats " + shell.Quote("nats://"+net.JoinHostPort(public, port))
+	if r.tokenFile != "" {
+		r.flags += " --token " + shell.Quote("@"+r.tokenFile)
+	} else if c.Token != "" {
+		r.flags += " --token TOKEN"
+	}
+	h := serve.Host{Broker: r.broker, Log: l.log}
+	if r.link, err = h.Connect(ctx, "ps run"); err != nil {
+		return err
+	}
+	if r.auth, err = r.link.Authority(ctx); err != nil {
+		return err
+	}
+	var node atomic.Pointer[cluster.Node]
+	l.parts.Run(runServer, false, func(ctx context.Context) error { return l.serve(ctx, h, listen, public, node.Store) })
+	for n := node.Load(); n == nil || n.Ready() != nil; n = node.Load() {
+		select {
+		case x := <-l.parts.Failed:
+			return x.Err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(2 * time.Millisecond):
+		}
+	}
+	r.ownClients = r.broker.Clients()
+	return nil
+}
+
+// startBroker starts the broker and returns its port. It prefers the port of the last run, so that the commands of other machines stay valid.
+func (l *launcher) startBroker(listen string) (port string, err error) {
+	c, r := l.cmd, l.cluster
+	o := broker.Options{Host: listen, Port: c.Port, Token: string(r.access.Token), StoreDir: filepath.Join(c.Dir, clusterDir, "broker"), Logger: l.log}
+	if last, err := os.ReadFile(filepath.Join(c.Dir, rundir.PortFile)); err == nil && c.Port == 0 {
+		if n, err := strconv.ParseUint(strings.TrimSpace(string(last)), 10, 16); err == nil {
+			o.Port = int(n)
+		}
+	}
+	if r.broker, err = broker.Start(o); errors.Is(err, broker.ErrPortInUse) && c.Port == 0 {
+		o.Port = 0
+		r.broker, err = broker.Start(o)
+	}
+	if err != nil {
+		return "", err
+	}
+	u, err := url.Parse(r.broker.URL())
+	if err != nil {
+		return "", err
+	}
+	return u.Port(), rundir.WritePort(c.Dir, u.Host)
+}
+
+// reachedAt returns the addresses at which this machine and other machines reach a listener.
+func reachedAt(listen string) (local, public string) {
+	if ip, err := netip.ParseAddr(listen); err != nil || !ip.IsUnspecified() {
+		return listen, listen
+	}
+	interfaces, _ := net.Interfaces() // without them only this machine can connect
+	for _, i := range interfaces {
+		addresses, _ := i.Addrs()
+		for _, a := range addresses {
+			if n, ok := a.(*net.IPNet); ok && i.Flags&net.FlagRunning != 0 && n.IP.IsGlobalUnicast() && n.IP.To4() != nil {
+				return "127.0.0.1", n.IP.String()
+			}
+		}
+	}
+	return "127.0.0.1", "127.0.0.1"
+}
+
+// serve runs the parameter server, with an endpoint for shared memory and direct connections.
+func (l *launcher) serve(ctx context.Context, h serve.Host, listen, public string, up func(*cluster.Node)) error {
+	link, err := h.Connect(ctx, runServer)
+	if err != nil {
+		return err
+	}
+	access := l.cluster.access
+	endpoint, _, err := link.Listen(net.JoinHostPort(listen, "0"), access, l.log)
+	if err != nil {
+		return errors.Join(err, link.Close())
+	}
+	o := cluster.Options{Name: runServer, Dir: filepath.Join(l.cmd.Dir, clusterDir, runServer), Logger: l.log.With("node", runServer),
+		Memory: cli.Memory(), OneMachine: l.cmd.Host == "",
+		Direct: endpoint.Address(public), Access: endpoint.Admit, Dial: cli.Direct{}.Dialer(link, access, runServer)}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return endpoint.Run(ctx) })
+	g.Go(func() error { return serve.RunNode(ctx, link, o, up) })
+	return errors.Join(g.Wait(), link.Close())
+}
+
+// awaitOtherMachines keeps the cluster up for a while if processes of other machines are connected: they still read the final parameters.
+func (l *launcher) awaitOtherMachines() {
+	if l.cmd.Host == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	defer time.AfterFunc(2*time.Second, func() { l.out.say("waiting up to a minute for the processes of other machines to end") }).Stop()
+	for l.cluster.broker.Clients() > l.cluster.ownClients && admin.Pause(ctx, 50*time.Millisecond) {
+	}
+}

@@ -1,0 +1,153 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/follow"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// storedJob is a job with the state that the coordination store has of it. A coordinator that has just started does not know that state yet.
+type storedJob struct {
+	rec   *job.Record
+	state ledger.State
+}
+
+// jobs returns the jobs of the scripts: all jobs of the run's own cluster, or the default job in a cluster that it has joined.
+func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
+	recs, err := admin.Jobs(ctx, l.cluster.auth)
+	if err != nil {
+		return nil, err
+	}
+	var jobs []storedJob
+	for _, rec := range recs {
+		if l.cmd.joins() && rec.Name != l.cmd.Job {
+			continue
+		}
+		pipe, err := plan.Compile(rec)
+		if err != nil {
+			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
+		}
+		decided, err := admin.ReadDecided(ctx, l.cluster.auth, rec.Name, ledger.State{Keep: pipe.Checkpoints})
+		if err != nil {
+			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
+		}
+		jobs = append(jobs, storedJob{rec, *decided.Sum()})
+	}
+	return jobs, nil
+}
+
+// trainingIsOver reports whether the scripts' jobs have finished or halted, so that a restarted process would find no work.
+func (l *launcher) trainingIsOver(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	jobs, err := l.jobs(ctx)
+	return err == nil && len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j storedJob) bool { return !j.state.Finished && !j.state.Halted })
+}
+
+// resumeJobs resumes the jobs that an earlier run in the folder has not finished.
+func (l *launcher) resumeJobs(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	jobs, err := l.jobs(ctx)
+	if err != nil {
+		return err
+	}
+	l.cluster.finished = map[string]uint64{}
+	for _, j := range jobs {
+		if j.state.Finished {
+			l.cluster.finished[j.rec.Name] = j.rec.Spec.StepCount()
+		} else if err := l.resumeJob(ctx, j); err != nil && ctx.Err() == context.Canceled {
+			return ctx.Err()
+		} else if err != nil {
+			return fmt.Errorf("job %q in %s does not resume: %w; --fresh starts over", j.rec.Name, l.cmd.Dir, err)
+		}
+	}
+	return nil
+}
+
+func (l *launcher) resumeJob(ctx context.Context, j storedJob) error {
+	nc, ended := l.cluster.link.NATS(), j.state.Stopped || j.state.Halted
+	if j.state.Timeline == 0 { // it has not begun
+		if ended {
+			return admin.Anew(ctx, l.cluster.auth, j.rec)
+		}
+		return nil
+	}
+	s, err := admin.StatusOf(ctx, nc, j.rec)
+	for ; err != nil || s.Decisions == 0; s, err = admin.StatusOf(ctx, nc, j.rec) { // until the coordinator has read the store
+		if !admin.Pause(ctx, 10*time.Millisecond) {
+			return errors.Join(err, ctx.Err())
+		}
+	}
+	l.out.say("resuming job %q from its checkpoint at step %d of %d; --fresh starts over", j.rec.Name, s.Checkpoint, s.Steps)
+	if ended { // a job that was killed resumes by itself
+		_, err = admin.ResumeOn(ctx, nc, j.rec, 0, "")
+	}
+	return err
+}
+
+// stopSynchronousJobs stops the running jobs that have no learners, and reports whether it stopped one. It leaves errors to stopJobs.
+func (l *launcher) stopSynchronousJobs(ctx context.Context) (stopped bool) {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
+	defer cancel()
+	jobs, _ := l.jobs(ctx)
+	for _, j := range jobs {
+		if j.state.Finished || j.state.Halted || j.rec.Spec.HasFragments() {
+			continue
+		}
+		var s watch.Status
+		if admin.Command(ctx, l.cluster.link.NATS(), j.rec, "status", "", &s) == nil && s.Live() > 0 {
+			_, err := follow.StopJob(ctx, l.cluster.link, j.rec)
+			stopped = stopped || err == nil
+		}
+	}
+	return stopped
+}
+
+// stopJobs stops the jobs that still run, so that no step is lost with the server, and says how each job has ended.
+func (l *launcher) stopJobs() error {
+	ctx, cancel := context.WithTimeout(context.Background(), follow.Silence)
+	defer cancel()
+	jobs, err := l.jobs(ctx)
+	for _, j := range jobs {
+		name, steps := j.rec.Name, j.rec.Spec.StepCount()
+		s := watch.Status{State: watch.Finished}
+		if !j.state.Finished {
+			var stopErr error
+			if s, stopErr = l.endJob(ctx, j.rec); stopErr != nil {
+				err = errors.Join(err, stopErr)
+				continue
+			}
+		}
+		switch {
+		case s.State == watch.Halted:
+			err = errors.Join(err, fmt.Errorf("job %q halted: %s; after fixing the cause, the same command resumes it from step %d", name, s.Reason, s.Checkpoint))
+		case l.cmd.EOF:
+		case s.State == watch.Stopped:
+			l.out.say("job %q stopped at step %d of %d, with a checkpoint; the same command resumes it", name, s.Step, s.Steps)
+		case l.cluster.finished[name] != steps: // else the script has said that it came too late
+			l.out.say("job %q finished after %d steps", name, steps)
+		}
+	}
+	return err
+}
+
+// endJob stops a job unless it has ended, which it may do at any moment.
+func (l *launcher) endJob(ctx context.Context, rec *job.Record) (watch.Status, error) {
+	s, err := follow.StopJob(ctx, l.cluster.link, rec)
+	if err != nil {
+		if now, statusErr := admin.StatusOf(ctx, l.cluster.link.NATS(), rec); statusErr == nil && now.Ended() {
+			return now, nil
+		}
+	}
+	return s, err
+}

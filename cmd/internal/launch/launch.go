@@ -1,0 +1,249 @@
+// Package launch implements the command run, which starts copies of a training script with a broker and a parameter
+// server.
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/web"
+	"tributary/cmd/internal/webcmd"
+	"tributary/internal/shell"
+)
+
+// Cmd runs copies of a training script, with a broker and a server of their own unless it is given a cluster.
+type Cmd struct {
+	Nproc       int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
+	Ranks       int      `help:"Ranks of a new job whose script does not set ranks= (default: N)." placeholder:"R"`
+	Job         string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
+	Dir         string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
+	Fresh       bool     `help:"Delete the jobs in the folder and start over." env:"-"`
+	MaxRestarts int      `help:"How often each process is restarted after a crash." default:"3"`
+	Host        string   `help:"Listen on this address for other machines, and print their command." placeholder:"ADDRESS"`
+	Port        int      `help:"Port of the broker (default: that of the last run in the folder, or a free one)." placeholder:"PORT"`
+	Web         bool     `help:"Serve a live page of the run for a browser."`
+	Python      string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
+	EOF         bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
+	Script      []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
+	webcmd.PageFlags
+	cli.Broker
+}
+
+// joins reports whether the scripts work for a cluster that exists.
+func (c *Cmd) joins() bool { return c.NATS != "" || len(c.Join) > 0 }
+
+// complete checks the flags and fills in their defaults.
+func (c *Cmd) complete() error {
+	if len(c.Script) > 0 && c.Script[0] == "--" {
+		c.Script = c.Script[1:]
+	}
+	switch {
+	case len(c.Script) == 0 && !c.EOF:
+		return errors.New("the script is missing, as in: ps run -n 4 train.py")
+	case c.Nproc < 1:
+		return fmt.Errorf("-n %d: want 1 or more processes", c.Nproc)
+	case c.Ranks < 0:
+		return fmt.Errorf("--ranks %d: want 1 or more", c.Ranks)
+	case c.MaxRestarts < 0:
+		return fmt.Errorf("--max-restarts %d: want 0 or more", c.MaxRestarts)
+	case c.joins() && c.Host != "":
+		return errors.New("--host starts a cluster, and --nats or --join (or TRIBUTARY_NATS, TRIBUTARY_JOIN) names one that exists: leave out one of them")
+	case c.joins() && c.Fresh:
+		return errors.New("--fresh does not delete jobs of the cluster that --nats or --join names: start over with ps delete JOB")
+	case c.Job != "" && c.Job != jobNameOf(c.Job):
+		return fmt.Errorf("--job %q: want up to 63 lower-case letters, digits, - and _, such as %s", c.Job, jobNameOf(c.Job))
+	}
+	if c.Job == "" && len(c.Script) > 0 {
+		c.Job = jobNameOf(strings.TrimSuffix(filepath.Base(c.Script[0]), filepath.Ext(c.Script[0])))
+	}
+	c.Ranks = cmp.Or(c.Ranks, c.Nproc)
+	c.Dir = cmp.Or(c.Dir, filepath.Join("runs", c.Job))
+	return nil
+}
+
+var notInJobName = regexp.MustCompile(`[^a-z0-9_-]+`)
+
+// jobNameOf turns any text into a valid job name.
+func jobNameOf(text string) string {
+	name := strings.TrimLeft(notInJobName.ReplaceAllString(strings.ToLower(text), "-"), "-_")
+	return cmp.Or(name[:min(len(name), 63)], "job")
+}
+
+// launcher is one `ps run` while it runs.
+type launcher struct {
+	cmd     *Cmd
+	out     *console
+	log     *slog.Logger
+	parts   *proc.Supervisor
+	cluster *runCluster
+}
+
+// Run runs the scripts until all have ended. A signal first stops the jobs of its own cluster at a checkpoint.
+func (c *Cmd) Run(ctx context.Context) (err error) {
+	if err := c.complete(); err != nil {
+		return err
+	}
+	command, err := c.command()
+	if err != nil {
+		return err
+	}
+	l := &launcher{cmd: c, out: &console{stdout: os.Stdout, stderr: os.Stderr}, log: slog.New(slog.DiscardHandler)}
+	if !c.joins() {
+		release, err := l.takeFolder()
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	life, kill := context.WithCancel(context.WithoutCancel(ctx))
+	l.parts = proc.NewSupervisor(life, l.log, 1)
+	l.cluster = &runCluster{}
+	defer func() {
+		kill()
+		err = errors.Join(err, l.parts.Wait(), l.cluster.close())
+	}()
+	if err := l.connect(ctx); err != nil {
+		return err
+	}
+	if c.Web {
+		p, err := l.servePage(life)
+		if err != nil {
+			return err
+		}
+		defer p.Close() // the page only shows the run
+	}
+	if c.EOF {
+		return l.serveParent(ctx)
+	}
+	return l.runScripts(ctx, command)
+}
+
+// connect joins the cluster that the flags name, or starts one and resumes its jobs.
+func (l *launcher) connect(ctx context.Context) error {
+	c := l.cmd
+	if c.joins() {
+		if err := l.cluster.join(ctx, c.Broker, l.log); err != nil {
+			return err
+		}
+		l.out.say("%s for the cluster at %s", processCount(c.Nproc), c.At())
+		return nil
+	}
+	if err := l.startCluster(ctx); err != nil {
+		return err
+	}
+	if !c.EOF {
+		l.out.say("%s, state in %s; to see the jobs: ps jobs %s", processCount(c.Nproc), c.Dir, l.cluster.flags)
+	}
+	if c.Host != "" {
+		l.invite()
+	}
+	return l.resumeJobs(ctx)
+}
+
+func processCount(n int) string {
+	if n == 1 {
+		return "1 process"
+	}
+	return fmt.Sprintf("%d processes", n)
+}
+
+// invite prints the command for other machines.
+func (l *launcher) invite() {
+	c := l.cmd
+	words := make([]string, len(c.Script))
+	for i, word := range c.Script {
+		words[i] = shell.Quote(word)
+	}
+	if l.cluster.tokenFile != "" {
+		l.out.say("other machines need a copy of %s", l.cluster.tokenFile)
+	}
+	l.out.say("on other machines: ps run -n %d --ranks %d --job %s %s %s", c.Nproc, c.Ranks, c.Job, l.cluster.flags, strings.Join(words, " "))
+	if c.Ranks <= c.Nproc {
+		l.out.say("they only get work if the job has more than %d ranks: set --ranks, or ranks= in the script, to the number of all processes", c.Nproc)
+	}
+}
+
+func (l *launcher) servePage(ctx context.Context) (*webcmd.Page, error) {
+	jobs, err := webcmd.ClusterSource(ctx, l.cluster.link)
+	if err != nil {
+		return nil, err
+	}
+	p, err := l.cmd.Serve(ctx, &web.Server{Cluster: jobs}, l.cluster.access.Token, l.log)
+	if err != nil {
+		return nil, err
+	}
+	p.Announce(l.out.say)
+	return p, nil
+}
+
+// serveParent serves tributary.local(), whose own process is the worker.
+func (l *launcher) serveParent(ctx context.Context) error {
+	ctx, cancel := cli.UntilEOF(ctx, true)
+	defer cancel()
+	fmt.Println(l.cluster.access.NATS)
+	select {
+	case x := <-l.parts.Failed:
+		return x.Err
+	case <-ctx.Done():
+		return l.stopJobs()
+	}
+}
+
+// exitGrace is how long scripts may take to end by themselves after their job has stopped, before they get SIGTERM.
+const exitGrace = 5 * time.Second
+
+// runScripts runs the processes until all have ended, and leaves every job of its own cluster at a checkpoint.
+func (l *launcher) runScripts(ctx context.Context, command []string) error {
+	ended := l.startScripts(ctx, command)
+	var err error
+	select {
+	case x := <-l.parts.Failed:
+		return x.Err
+	case <-ended.Done():
+		if err = context.Cause(ended); errors.Is(err, context.Canceled) {
+			err = nil
+		}
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		l.interrupt(ended)
+		err = cli.ErrStopped
+	}
+	if l.cmd.joins() {
+		return err
+	}
+	if stopErr := l.stopJobs(); stopErr != nil {
+		if errors.Is(err, cli.ErrStopped) { // which would hide the error
+			return stopErr
+		}
+		return errors.Join(err, stopErr)
+	}
+	l.awaitOtherMachines()
+	return err
+}
+
+// interrupt ends the scripts. Synchronous jobs stop first, while their workers can complete the open step; learners
+// of DiLoCo send their last updates when they get SIGTERM.
+func (l *launcher) interrupt(ended context.Context) {
+	if !l.cmd.joins() {
+		l.out.say("stopping at a checkpoint; a second Ctrl-C aborts")
+		if l.stopSynchronousJobs(ended) {
+			select {
+			case <-ended.Done():
+			case <-time.After(exitGrace):
+			}
+		}
+	}
+	l.parts.Dismiss()
+	<-ended.Done()
+}

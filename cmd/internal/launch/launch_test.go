@@ -1,0 +1,99 @@
+package launch
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/rundir"
+)
+
+func TestRunRefusesMistakes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"train.py", "up/" + rundir.JobFile, "up/" + rundir.LogFile, "mine/cluster/notes"} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, nil, 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, change := range map[string]func(*Cmd){
+		"the script is missing":     func(c *Cmd) { c.Script = nil },
+		"trian.py does not exist":   func(c *Cmd) { c.Script = []string{"trian.py"} },
+		"want 1 or more processes":  func(c *Cmd) { c.Nproc = 0 },
+		"such as my-model":          func(c *Cmd) { c.Job = "My model" },
+		"leave out one of them":     func(c *Cmd) { c.Host, c.NATS = "127.0.0.1", "nats://127.0.0.1:0" },
+		"--fresh does not delete":   func(c *Cmd) { c.Fresh, c.NATS = true, "nats://127.0.0.1:0" },
+		"name the interpreter":      func(c *Cmd) { c.Python = "./no-python" },
+		"holds a run of ps up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },
+		"was not created by ps run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
+		"--max-restarts -1: want 0": func(c *Cmd) { c.MaxRestarts = -1 },
+	} {
+		c := &Cmd{Nproc: 1, Python: self, Script: []string{"train.py"}}
+		change(c)
+		if err := c.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	if rundir.Exists("runs") || !rundir.Exists("mine/cluster/notes") {
+		t.Error("a refused command has changed files")
+	}
+}
+
+func TestJobNameOf(t *testing.T) {
+	for text, want := range map[string]string{"train": "train", "_Fine Tune.v2": "fine-tune-v2", "训练": "job", strings.Repeat("a", 70): strings.Repeat("a", 63)} {
+		if got := jobNameOf(text); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+// Scripts get the credentials of their cluster and none of another, and the user's number of threads wins.
+func TestScriptEnvironment(t *testing.T) {
+	l := &launcher{cmd: &Cmd{Nproc: 4, Ranks: 4}, cluster: &runCluster{access: cli.Broker{NATS: "nats://here", Cluster: cli.Cluster{Token: "secret"}}}}
+	env := l.environment([]string{"TRIBUTARY_CA=other.pem", "TRIBUTARY_TOKEN=other", "OMP_NUM_THREADS=7"}, 2)
+	if text := strings.Join(env, " "); strings.Contains(text, "=other") || !strings.Contains(text, "TRIBUTARY_TOKEN=secret") {
+		t.Errorf("credentials: %s", text)
+	}
+	if share := slices.Index(env, "OMP_NUM_THREADS=1"); share < 0 || share > slices.Index(env, "OMP_NUM_THREADS=7") {
+		t.Errorf("threads: %s", env)
+	}
+}
+
+func TestCopyLines(t *testing.T) {
+	long := strings.Repeat("x", longestLine)
+	for _, c := range []struct{ in, out, exception string }{
+		{"a\n\nb", "> a\n> \n> b\n", ""},
+		{"1%\r2%\r\n", "> 1%\r> 2%\r\n", ""},
+		{long + "y\n", "> " + long + "\n> y\n", ""},
+		{"Traceback (most recent call last):\n  File\nKeyError: 1\nbye\n", "> Traceback (most recent call last):\n>   File\n> KeyError: 1\n> bye\n", "KeyError: 1"},
+	} {
+		var out strings.Builder
+		if exception := new(console).copyLines(&out, "> ", strings.NewReader(c.in)); out.String() != c.out || exception != c.exception {
+			t.Errorf("%.40q: got %.80q and %q", c.in, out.String(), exception)
+		}
+	}
+}
+
+func TestFailureOf(t *testing.T) {
+	crash := errors.New("crash")
+	for _, c := range []struct {
+		ends  []scriptEnd
+		fails bool
+	}{
+		{[]scriptEnd{{}, {}}, false},
+		{[]scriptEnd{{}, {err: crash}}, false},
+		{[]scriptEnd{{}, {err: crash, afterTraining: true}}, true},
+		{[]scriptEnd{{err: crash}, {err: crash}}, true},
+	} {
+		if err := failureOf(c.ends); errors.Is(err, crash) != c.fails {
+			t.Errorf("%v: got %v", c.ends, err)
+		}
+	}
+}

@@ -1,0 +1,114 @@
+package launch
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tributary/internal/shell"
+)
+
+// console writes whole lines of several processes. It ignores write errors: a closed terminal must not end the training.
+type console struct {
+	mu             sync.Mutex
+	stdout, stderr io.Writer
+}
+
+func (c *console) write(w io.Writer, line string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, _ = io.WriteString(w, line)
+}
+
+// say writes a line of the launcher itself.
+func (c *console) say(format string, args ...any) {
+	c.write(c.stderr, "tributary: "+shell.Named(fmt.Sprintf(format, args...))+"\n")
+}
+
+// longestLine is the length at which a line is broken.
+const longestLine = 1 << 20
+
+// splitLines is a [bufio.SplitFunc] that keeps the ends of lines. A carriage return ends a line too, so that progress bars show at once.
+func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	n := bytes.IndexAny(data, "\r\n") + 1
+	switch {
+	case n > 0 && bytes.HasPrefix(data[n-1:], []byte("\r\n")):
+		return n + 1, data[:n+1], nil
+	case n > 0:
+		return n, data[:n], nil
+	case len(data) > 0 && (atEOF || len(data) >= longestLine):
+		return len(data), append(bytes.Clone(data), '\n'), nil
+	}
+	return 0, nil, nil
+}
+
+// copyLines copies r to w with a prefix before each line. It returns the exception of the last Python traceback, if there is one.
+func (c *console) copyLines(w io.Writer, prefix string, r io.Reader) (exception string) {
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, 2*longestLine)
+	lines.Split(splitLines)
+	for inTraceback := false; lines.Scan(); {
+		line := lines.Text()
+		c.write(w, prefix+line)
+		if strings.HasPrefix(line, "Traceback (most recent call last):") {
+			inTraceback = true
+		} else if inTraceback && !strings.HasPrefix(line, " ") {
+			inTraceback, exception = false, strings.TrimSpace(line)
+		}
+	}
+	return exception
+}
+
+// capture is one output stream of a process on its way to the console.
+type capture struct {
+	pipe      *os.File // the process writes here
+	from      *os.File
+	exited    atomic.Bool
+	lateReads int // since the process exited
+	exception chan string
+}
+
+func (c *console) capture(w io.Writer, prefix string) (*capture, error) {
+	from, pipe, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	s := &capture{pipe: pipe, from: from, exception: make(chan string, 1)}
+	go func() { s.exception <- c.copyLines(w, prefix, s) }() // until finish
+	return s, nil
+}
+
+// A daemon that the script has started may keep the pipe open for ever. After the script's exit the pipe is
+// therefore read until it is quiet for quietAfter, at most maxLateReads times.
+const (
+	quietAfter   = time.Second
+	maxLateReads = 1000
+)
+
+func (s *capture) Read(b []byte) (int, error) {
+	if s.exited.Load() {
+		if s.lateReads++; s.lateReads > maxLateReads {
+			return 0, io.EOF
+		}
+		_ = s.from.SetReadDeadline(time.Now().Add(quietAfter)) // pipes support deadlines
+	}
+	return s.from.Read(b)
+}
+
+// finish copies what an exited process has left in the pipe, and returns the result of copyLines. s may be nil.
+func (s *capture) finish() (exception string) {
+	if s == nil {
+		return ""
+	}
+	s.pipe.Close()
+	s.exited.Store(true)
+	_ = s.from.SetReadDeadline(time.Now().Add(quietAfter)) // for a read that is under way
+	defer s.from.Close()
+	return <-s.exception
+}

@@ -1,0 +1,172 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/rundir"
+)
+
+// command returns the program and arguments that run the script.
+func (c *Cmd) command() ([]string, error) {
+	if c.EOF {
+		return nil, nil
+	}
+	script := c.Script[0]
+	info, err := os.Stat(script)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("the script %s does not exist; options come first, as in: ps run -n 4 train.py ARGUMENTS", script)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if filepath.Ext(script) != ".py" && info.Mode().IsRegular() && info.Mode()&0o111 != 0 {
+		path, err := filepath.Abs(script)
+		return append([]string{path}, c.Script[1:]...), err
+	}
+	python, err := exec.LookPath(cmp.Or(c.Python, "python3"))
+	if err != nil {
+		return nil, fmt.Errorf("%w: name the interpreter with --python", err)
+	}
+	return append([]string{python}, c.Script...), nil
+}
+
+// environment returns the variables of all scripts. Secrets travel here because every user of the machine can read arguments.
+// RANK, LOCAL_RANK and WORLD_SIZE are not set: transformers and Accelerate would start a process group.
+func (l *launcher) environment(inherited []string, cores int) []string {
+	c, access := l.cmd, l.cluster.access
+	mode := "own"
+	if c.joins() {
+		mode = "joined"
+	}
+	// Of two entries with one name, the later one counts.
+	env := []string{"OMP_NUM_THREADS=" + strconv.Itoa(max(1, cores/c.Nproc)), "PYTHONUNBUFFERED=1"}
+	if self, err := os.Executable(); err == nil && rundir.Exists(filepath.Join(filepath.Dir(self), "worker")) {
+		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
+	}
+	env = append(env, inherited...)
+	for name, value := range map[string]string{
+		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
+		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
+		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA,
+	} {
+		prefix := "TRIBUTARY_" + name + "="
+		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {
+			env = append(env, prefix+value)
+		}
+	}
+	return slices.Clip(env)
+}
+
+// scriptEnd is how one copy of the script has ended, after its restarts.
+type scriptEnd struct {
+	err error
+	// afterTraining says that the process first failed when the job was over. No other process makes up for that, as when saving the model fails.
+	afterTraining bool
+}
+
+// startScripts starts the processes. The result ends when all have ended; its cause is the run's failure, if there is one.
+func (l *launcher) startScripts(ctx context.Context, command []string) context.Context {
+	env := l.environment(os.Environ(), runtime.GOMAXPROCS(0))
+	ends := make([]scriptEnd, l.cmd.Nproc)
+	var running sync.WaitGroup
+	running.Add(len(ends))
+	for i := range ends {
+		l.parts.Run(fmt.Sprintf("process %d", i), true, func(work context.Context) error {
+			defer running.Done()
+			ends[i] = l.keepRunning(ctx, i, func() error {
+				return l.runOnce(work, i, command, append(env, "TRIBUTARY_LOCAL_RANK="+strconv.Itoa(i)))
+			})
+			return nil
+		})
+	}
+	ended, end := context.WithCancelCause(context.Background())
+	go func() { running.Wait(); end(failureOf(ends)) }() // the supervisor ends the processes
+	return ended
+}
+
+// keepRunning runs a process, and restarts it after a crash until ctx ends.
+func (l *launcher) keepRunning(ctx context.Context, index int, run func() error) scriptEnd {
+	for restarts := 0; ; restarts++ {
+		err := run()
+		if err == nil || ctx.Err() != nil {
+			return scriptEnd{}
+		}
+		if crash := new(scriptError); errors.As(err, &crash) && crash.is("JobDiffers") && !l.cmd.joins() {
+			return scriptEnd{err: fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)}
+		} else if crash.is("JobDiffers") || crash.is("Invalid") { // a restart would have the same arguments
+			return scriptEnd{err: err}
+		}
+		if l.trainingIsOver(ctx) {
+			return scriptEnd{err, restarts == 0}
+		}
+		if restarts == l.cmd.MaxRestarts {
+			l.out.say("process %d failed and is not restarted (--max-restarts %d): %v", index, restarts, err)
+			return scriptEnd{err: err}
+		}
+		l.out.say("process %d failed, restart %d of %d: %v", index, restarts+1, l.cmd.MaxRestarts, err)
+	}
+}
+
+// failureOf returns the error of a run whose processes have ended. Processes that failed during training do not count if others took over.
+func failureOf(ends []scriptEnd) error {
+	if !slices.ContainsFunc(ends, func(e scriptEnd) bool { return e.err == nil }) {
+		return fmt.Errorf("the script failed in every process; process 0: %w", ends[0].err)
+	}
+	if i := slices.IndexFunc(ends, func(e scriptEnd) bool { return e.afterTraining }); i >= 0 {
+		return fmt.Errorf("process %d failed after the job had ended: %w", i, ends[i].err)
+	}
+	return nil
+}
+
+// scriptError is the exit of a process that has printed a Python traceback.
+type scriptError struct {
+	exit      error
+	exception string // the last line of the traceback
+}
+
+func (e *scriptError) Error() string { return fmt.Sprintf("%v (%.300s)", e.exit, e.exception) }
+
+// is reports whether the exception has this class of the Python package.
+func (e *scriptError) is(class string) bool {
+	return strings.HasPrefix(e.exception, "tributary.errors."+class+":")
+}
+
+// killAfter is how long a script may take to end after SIGTERM.
+const killAfter = 15 * time.Second
+
+// runOnce runs one process until it ends or ctx does, then kills what the process has started.
+func (l *launcher) runOnce(ctx context.Context, index int, command, env []string) error {
+	group, err := proc.NewProcessGroup()
+	if err != nil {
+		return err
+	}
+	prefix := fmt.Sprintf("[%d] ", index)
+	stdout, outErr := l.out.capture(l.out.stdout, prefix)
+	stderr, errErr := l.out.capture(l.out.stderr, prefix)
+	if err = errors.Join(outErr, errErr); err == nil {
+		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+		cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = env, stdout.pipe, stderr.pipe, group.Member()
+		cmd.Cancel, cmd.WaitDelay = group.Terminate, killAfter
+		err = cmd.Run()
+	}
+	group.Kill()
+	stdout.finish()
+	if exception := stderr.finish(); err != nil && exception != "" {
+		return &scriptError{err, exception}
+	}
+	return err
+}

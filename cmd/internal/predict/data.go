@@ -1,0 +1,111 @@
+package predict
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+	"text/tabwriter"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/dataset"
+)
+
+// DataCmd says what would be read of a file.
+type DataCmd struct {
+	File      string   `arg:"" help:"CSV, JSON, Parquet or libsvm file, plain or gzipped; - is standard input." placeholder:"FILE"`
+	Format    string   `help:"csv, which is any table, or libsvm (default: as the file looks)." enum:",csv,libsvm" default:""`
+	Label     string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
+	Separator string   `help:"As data.separator." placeholder:"CHAR"`
+	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:""`
+	Missing   string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:""`
+	Ignore    []string `help:"As data.ignore: columns to leave out; may be repeated." placeholder:"PATTERN"`
+	ZeroBased string   `help:"As data.zero_based: true or false." enum:",true,false" default:""`
+	JSON      bool     `name:"json" help:"Print JSON."`
+}
+
+// Run prints the summary, also of a file that cannot be used as it is.
+func (c *DataCmd) Run() error {
+	if c.File == "-" {
+		c.File = os.Stdin.Name()
+	}
+	if c.Format == "" {
+		var err error
+		if c.Format, err = dataset.Guess(c.File); err != nil {
+			return err
+		}
+	}
+	s, err := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing, Ignore: c.Ignore, ZeroBased: c.ZeroBased}.Describe()
+	if c.JSON {
+		return cmp.Or(err, rundir.WriteJSONLine(os.Stdout, s))
+	}
+	if s.Rows > 0 {
+		if werr := printData(s); werr != nil {
+			return werr
+		}
+	}
+	return err
+}
+
+// shownColumns and shownClasses are how many a table lists.
+const (
+	shownColumns = 50
+	shownClasses = 20
+)
+
+func printData(s *dataset.Summary) error {
+	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "file\t%s: %s, %d rows\n", dataset.Printable(s.Path), s.Format, s.Rows)
+	if s.Separator != "" {
+		names := "no header"
+		if s.Header {
+			names = "the first line has the names"
+		}
+		fmt.Fprintf(w, "separator\t%s; %s\n", s.Separator, names)
+	}
+	for _, n := range append(s.Decided(), s.Notes...) {
+		fmt.Fprintf(w, "note\t%s\n", dataset.Printable(n))
+	}
+	if s.Features > 0 {
+		fmt.Fprintf(w, "examples\t%d of %d features\n", s.Examples, s.Features)
+		fmt.Fprintf(w, "digest\t%s\n", s.Digest)
+		fmt.Fprintf(w, "\nCLASS\t%s\tEXAMPLES\n", dataset.Printable(strings.ToUpper(s.Label)))
+		for _, x := range s.Classes[:min(len(s.Classes), shownClasses)] {
+			fmt.Fprintf(w, "%d\t%s\t%d\n", x.Class, dataset.Printable(x.Label), x.Examples)
+		}
+		more(w, len(s.Classes)-shownClasses)
+	}
+	if len(s.Columns) > 0 {
+		fmt.Fprintln(w, "\nCOLUMN\tREAD AS\tMISSING\tVALUES")
+		for _, x := range s.Columns[:min(len(s.Columns), shownColumns)] {
+			as := x.Kind
+			switch {
+			case x.Why != "":
+				as += ": " + x.Why
+			case x.Features > 0:
+				as = fmt.Sprintf("words: %d features", x.Features)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", dataset.Printable(x.Name), as, x.Missing, strings.Join(short(x.Values), "  "))
+		}
+		more(w, len(s.Columns)-shownColumns)
+	}
+	return w.Flush()
+}
+
+func more(w *tabwriter.Writer, n int) {
+	if n > 0 {
+		fmt.Fprintf(w, "… and %d more; --json lists all\n", n)
+	}
+}
+
+// short cuts values to what fits a table.
+func short(values []string) []string {
+	out := make([]string, len(values))
+	for i, v := range values {
+		if r := []rune(v); len(r) > 16 {
+			v = string(r[:15]) + "…"
+		}
+		out[i] = cmp.Or(dataset.Printable(v), "-")
+	}
+	return out
+}

@@ -1,0 +1,159 @@
+// Package predict implements the commands data and predict, which read the tables of users.
+package predict
+
+import (
+	"bufio"
+	"context"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/dataset"
+	"tributary/worker"
+)
+
+// Cmd applies a trained model to rows.
+type Cmd struct {
+	Model     string `arg:"" help:"Model file, as ps up, ps model and ps simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
+	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, libsvm or IDX images; - is standard input." placeholder:"FILE"`
+	Separator string `help:"Separator of a CSV file (default: detected)." placeholder:"CHAR"`
+	JSON      bool   `name:"json" help:"Print JSON lines instead of CSV."`
+}
+
+const (
+	batchRows   = 256     // classified at once at most, if so many are there
+	batchValues = 1 << 20 // in them
+)
+
+// Run prints class and probability of each row, as soon as it has come.
+func (c *Cmd) Run(ctx context.Context) error {
+	if info, err := os.Stat(c.Model); err == nil && info.IsDir() { // the folder of a run
+		c.Model = filepath.Join(c.Model, rundir.ModelFile)
+	}
+	m, err := worker.OpenClassifier(c.Model)
+	if err != nil {
+		return err
+	}
+	in := os.Stdin
+	if c.File != "-" {
+		if in, err = os.Open(c.File); err != nil {
+			return err
+		}
+		defer in.Close() // only read
+	}
+	rows, err := m.Schema.NewReader(in, c.Separator)
+	if err != nil {
+		return fmt.Errorf("%s: %w", c.File, err)
+	}
+	p := &predictions{out: bufio.NewWriter(os.Stdout), json: c.JSON, classes: m.Schema.Classes}
+	err = p.run(ctx, m, rows)
+	if err != nil {
+		err = fmt.Errorf("%s: %w", c.File, err)
+	}
+	err = errors.Join(p.out.Flush(), err)
+	for _, note := range rows.Notes {
+		fmt.Fprintln(os.Stderr, dataset.Printable(note))
+	}
+	p.sum(os.Stderr, rows.Unknown())
+	for _, warning := range rows.Warnings() {
+		fmt.Fprintln(os.Stderr, "warning:", warning)
+	}
+	return err
+}
+
+// predictions writes what a model says, and counts how often it is right.
+type predictions struct {
+	out     *bufio.Writer
+	json    bool
+	classes []string
+
+	rows   int
+	score  score
+	silent int // rows without a prediction
+	first  dataset.Row
+}
+
+func (p *predictions) run(ctx context.Context, m *worker.Classifier, rows *dataset.Reader) error {
+	if !p.json {
+		fmt.Fprintln(p.out, "class,probability")
+	}
+	dim := m.Schema.Dim()
+	most := max(1, min(batchRows, batchValues/dim))
+	x, batch := make([]float32, most*dim), make([]dataset.Row, 0, most)
+	class, probability := make([]int, most), make([]float64, most)
+	for ctx.Err() == nil {
+		n := len(batch)
+		row, err := rows.Next(x[n*dim : (n+1)*dim])
+		if err == nil {
+			batch = append(batch, row)
+		}
+		if n = len(batch); n > 0 && (err != nil || n == most || !rows.AtHand()) {
+			m.Classify(x[:n*dim], class[:n], probability[:n])
+			for i, row := range batch {
+				if werr := p.write(row, class[i], probability[i]); werr != nil {
+					return werr
+				}
+			}
+			if werr := p.out.Flush(); werr != nil {
+				return werr
+			}
+			batch = batch[:0]
+		}
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// write writes a line for the row. One that lacks a cell has no class.
+func (p *predictions) write(row dataset.Row, class int, probability float64) error {
+	p.rows++
+	name := ""
+	if row.Missing != "" {
+		if p.silent++; p.silent == 1 {
+			p.first = row
+		}
+	} else {
+		name = p.classes[class]
+		p.score.add(row, class)
+	}
+	if p.json {
+		line := struct {
+			Row         int      `json:"row"`
+			Class       *string  `json:"class"`
+			Probability *float64 `json:"probability"`
+		}{Row: p.rows}
+		if row.Missing == "" {
+			line.Class, line.Probability = &name, &probability
+		}
+		return rundir.WriteJSONLine(p.out, line)
+	}
+	cells := []string{rundir.TextCell(name), ""}
+	if row.Missing == "" {
+		cells[1] = strconv.FormatFloat(probability, 'g', 4, 64)
+	}
+	w := csv.NewWriter(p.out)
+	err := w.Write(cells)
+	w.Flush()
+	return errors.Join(err, w.Error())
+}
+
+// sum says how it went, apart from the predictions.
+func (p *predictions) sum(w io.Writer, unknown int) {
+	p.score.print(w, p.classes)
+	if p.silent > 0 {
+		fmt.Fprintf(w, "%d of %d rows have no class, for cells are missing, the first in line %d: %s; a model trained with data.missing: mean fills them\n", p.silent, p.rows, p.first.Line, p.first.Missing)
+	}
+	if unknown > 0 {
+		fmt.Fprintf(w, "%d cells have words that training did not have: they count as none of those known\n", unknown)
+	}
+}

@@ -1,0 +1,17 @@
+package rundir
+
+import (
+	"tributary/checkpoint"
+)
+
+// EachCheckpoint hands the files of one cut after the other to f.
+func EachCheckpoint(files []checkpoint.File, f func([]checkpoint.File)) {
+	for len(files) > 0 {
+		n := 1
+		for n < len(files) && files[n].Job == files[0].Job && files[n].Cut == files[0].Cut {
+			n++
+		}
+		f(files[:n])
+		files = files[n:]
+	}
+}

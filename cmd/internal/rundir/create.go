@@ -1,0 +1,116 @@
+package rundir
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"tributary/internal/shell"
+	"tributary/job"
+	"tributary/job/jobfile"
+)
+
+// Create makes the folder of a run with its job file in it, and returns its name:
+// dir or, if that is empty, the next free one. Commands that begin at the same time
+// never share one. command is what runs it.
+func Create(dir string, s *job.Spec, command string) (string, error) {
+	b, err := jobfile.Marshal(withReading(s))
+	if err != nil {
+		return "", err
+	}
+	if dir, err = MakeDir(dir, s.Name); err != nil {
+		return "", err
+	}
+	f, err := os.OpenFile(filepath.Join(dir, JobFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if errors.Is(err, fs.ErrExist) {
+		return "", fmt.Errorf("%s holds an earlier run: choose another --dir, or resume that run: %s --resume %s", dir, command, shell.Quote(dir))
+	}
+	if err != nil {
+		return "", noFolder(dir, err)
+	}
+	_, err = f.Write(b)
+	return dir, errors.Join(err, f.Close(), noteWorkdir(dir, s))
+}
+
+// PrepareUndo is called before newRun, with the same dir. It returns a function that removes, from the folder that newRun returned, what a run writes
+// before its servers start, and the folders that were made for it. It keeps everything that was there before.
+func PrepareUndo(dir string) func(made string) {
+	var written []string
+	for _, name := range []string{"broker", PortFile, LogFile, WorkdirFile, LockFile, JobFile} {
+		if dir == "" || !Exists(filepath.Join(dir, name)) {
+			written = append(written, name)
+		}
+	}
+	existing := filepath.Clean(cmp.Or(dir, "runs"))
+	for !Exists(existing) && existing != filepath.Dir(existing) {
+		existing = filepath.Dir(existing)
+	}
+	return func(made string) {
+		for _, name := range written {
+			_ = os.RemoveAll(filepath.Join(made, name)) // the error of the run is the one to report
+		}
+		for made = filepath.Clean(made); made != existing && os.Remove(made) == nil; { // only empty folders
+			made = filepath.Dir(made)
+		}
+	}
+}
+
+// MakeDir makes the folder dir or, if that is empty, runs/NAME-TIME with the first
+// free name.
+func MakeDir(dir, name string) (string, error) {
+	if dir != "" {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return "", noFolder(dir, err)
+		}
+		return dir, nil
+	}
+	base := filepath.Join("runs", name+"-"+time.Now().Format("20060102-150405"))
+	if err := os.MkdirAll(filepath.Dir(base), 0o755); err != nil {
+		return "", noFolder(base, err)
+	}
+	dir = base
+	for i := 2; ; i++ {
+		switch err := os.Mkdir(dir, 0o755); {
+		case err == nil:
+			return dir, nil
+		case !errors.Is(err, fs.ErrExist):
+			return "", noFolder(dir, err)
+		}
+		dir = fmt.Sprintf("%s-%d", base, i)
+	}
+}
+
+// noFolder says where a folder was wanted: in a container that may be a place where
+// nobody can write.
+func noFolder(dir string, err error) error {
+	var path *fs.PathError
+	if errors.As(err, &path) {
+		err = path.Err
+	}
+	if abs, aerr := filepath.Abs(dir); aerr == nil {
+		dir = abs
+	}
+	return fmt.Errorf("the run's folder %s cannot be made: %w; say with --dir where this user may write", dir, err)
+}
+
+// Lock takes the folder of a run for this process until it unlocks it or ends.
+func Lock(dir string) (unlock func() error, err error) {
+	l := flock.New(filepath.Join(dir, LockFile))
+	// A page that finds out whether somebody is at work has it for an instant.
+	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+	defer cancel()
+	switch mine, err := l.TryLockContext(ctx, 5*time.Millisecond); {
+	case err != nil && !errors.Is(err, context.DeadlineExceeded):
+		return nil, fmt.Errorf("lock the run's folder: %w", err)
+	case !mine:
+		return nil, fmt.Errorf("another process is at work in %s", dir)
+	}
+	return l.Unlock, nil
+}

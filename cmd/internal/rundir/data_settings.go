@@ -1,0 +1,40 @@
+package rundir
+
+import (
+	"tributary/dataset"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/worker"
+)
+
+// A stored job reads its table by the rules that it began with. A record has their version in its data, and the folder of a run has it in
+// data.reading of its job file.
+
+// withReading returns the job as the folder of a new run stores it.
+func withReading(s *job.Spec) *job.Spec {
+	stored := *s
+	if s.Data.Name == "csv" && s.Data.Reading == 0 {
+		stored.Data.Reading = dataset.NewestReading
+	}
+	return &stored
+}
+
+// ParseJob reads the job file of a run. Releases that did not write data.reading read tables by version 1.
+func ParseJob(file []byte) (*job.Spec, error) {
+	s, err := jobfile.ParseSaved(file)
+	if err == nil && s.Data.Name == "csv" && s.Data.Reading == 0 {
+		s.Data.Reading = 1
+	}
+	return s, err
+}
+
+// KeepDataSettings returns rec with its table read as the stored job old reads it, so that submitting the same job file again still names the
+// same job. old may be nil.
+func KeepDataSettings(rec, old *job.Record) (*job.Record, error) {
+	if old == nil || rec.Data == nil || rec.Spec.Data.Reading != 0 || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {
+		return rec, nil
+	}
+	s := *rec.Spec
+	s.Data.Reading = old.Spec.Data.Reading
+	return worker.NewRecord(&s)
+}

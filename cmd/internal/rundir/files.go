@@ -1,0 +1,45 @@
+// Package rundir writes and reads the folder of a run: its job file, lock, summary, metrics and tables.
+package rundir
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"tributary/checkpoint"
+	"tributary/cluster/metrics"
+	"tributary/watch"
+)
+
+// These are the names of the files in a run folder.
+const (
+	JobFile     = "job.yaml"          // JobFile holds the job with all its fields.
+	ModelFile   = "model.safetensors" // ModelFile holds the trained parameters.
+	CurvesFile  = "curves.png"        // CurvesFile is the plot of the loss and of the main measure.
+	SummaryFile = "summary.json"      // SummaryFile holds a [Summary], once the run has ended.
+	MetricsFile = metrics.MetricsFile // MetricsFile has one JSON object per reported value. The coordinator writes it.
+	LogFile     = "log.jsonl"         // LogFile is the log of `ps up`.
+	LockFile    = "lock"              // LockFile is locked by the process that is using the folder.
+	PortFile    = "port"              // PortFile holds the port of the run's broker, so that `ps web` can query the live job.
+
+	RoundsFile = watch.RoundsFile // RoundsFile has one JSON object per federated round.
+	StateFile  = "run.state"      // StateFile holds the state from which a simulation resumes.
+
+	ResidualFile = "residual.svg" // ResidualFile is the plot of a game's distance from equilibrium.
+	GraphFiles   = "graph"        // GraphFiles is the base name of the .csv and .png files of a causal graph.
+
+	TrialsFile   = "trials.csv"   // TrialsFile lists the trials of a hyperparameter search.
+	SettingsFile = "settings.png" // SettingsFile plots the results of the trials against their settings.
+	BestFile     = "best.yaml"    // BestFile is the job file of the best trial.
+)
+
+// Exists reports whether a file or folder exists at the given path.
+func Exists(file string) bool {
+	_, err := os.Stat(file)
+	return err == nil
+}
+
+// WritePort writes the port of the broker at url to the [PortFile] in dir.
+func WritePort(dir, url string) error {
+	return checkpoint.WriteFile(filepath.Join(dir, PortFile), []byte(url[strings.LastIndexByte(url, ':')+1:]+"\n"))
+}

@@ -1,0 +1,122 @@
+package rundir
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"tributary/watch"
+)
+
+// Metric is one line of the [MetricsFile].
+type Metric struct {
+	Seconds        float64 // Seconds is the time since the start of the run.
+	Timeline, Step uint64
+	Name           string
+	Value          float64
+}
+
+// ReadMetrics reads the metrics file at path and returns the losses and the values of the named measure, by step. If
+// a step was repeated after a rollback, its last value counts.
+func ReadMetrics(path, name string) (loss, named map[uint64]float64, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, nil, fmt.Errorf("metrics: %w", err)
+	}
+	defer f.Close() // only read
+	loss, named = map[uint64]float64{}, map[uint64]float64{}
+	for sc := bufio.NewScanner(f); sc.Scan(); {
+		if !bytes.HasSuffix(sc.Bytes(), []byte("}")) {
+			continue // the last line of a process that was killed
+		}
+		if m, ok := ParseMetric(sc.Bytes(), "loss"); ok {
+			loss[m.Step] = m.Value
+		}
+		if m, ok := ParseMetric(sc.Bytes(), name); ok {
+			named[m.Step] = m.Value
+		}
+	}
+	return loss, named, nil
+}
+
+// ParseMetric parses a line of the [MetricsFile] and reports whether it holds one of the named metrics. It accepts
+// only flat objects of numbers, which is all that the coordinator writes: encoding/json takes ten times as long, and a
+// run may have millions of lines.
+func ParseMetric(line []byte, names ...string) (m Metric, ok bool) {
+	if bytes.IndexByte(line, '\\') >= 0 { // the parts of a name with escaped quotes would be read as other fields
+		return m, false
+	}
+	for {
+		i := bytes.IndexByte(line, '"')
+		if i < 0 {
+			return m, m.Name != ""
+		}
+		line = line[i+1:]
+		if i = bytes.IndexByte(line, '"'); i < 0 || i+1 >= len(line) || line[i+1] != ':' {
+			return m, false
+		}
+		key := line[:i]
+		line = line[i+2:]
+		if i = bytes.IndexAny(line, ",}"); i < 0 {
+			return m, false // the line is truncated
+		}
+		x, err := strconv.ParseFloat(string(bytes.TrimSpace(line[:i])), 64)
+		if err != nil {
+			return m, false
+		}
+		line = line[i:]
+		switch string(key) {
+		case "t":
+			m.Seconds = x
+		case "timeline":
+			m.Timeline = whole(x)
+		case "step":
+			m.Step = whole(x)
+		default:
+			for _, name := range names {
+				if string(key) == name {
+					m.Name, m.Value = name, x
+				}
+			}
+		}
+	}
+}
+
+// whole converts x to a count. It returns 0 if x is out of range.
+func whole(x float64) uint64 {
+	if x >= 0 && x < 1<<53 {
+		return uint64(x)
+	}
+	return 0
+}
+
+// LastLine holds the fields of the last line in a file of metrics, rounds or events.
+type LastLine struct {
+	Seconds float64         `json:"t"`
+	Step    uint64          `json:"step"`
+	Round   uint64          `json:"round"`
+	Kind    watch.EventKind `json:"kind"`
+	Written time.Time       `json:"-"` // Written is the modification time of the file.
+}
+
+// ReadLastLine decodes the last complete line of file. Fields that cannot be read are zero.
+func ReadLastLine(file *os.File) (l LastLine) {
+	st, err := file.Stat()
+	if err != nil {
+		return l
+	}
+	l.Written = st.ModTime()
+	b := make([]byte, min(st.Size(), 16<<10))
+	n, _ := file.ReadAt(b, st.Size()-int64(len(b))) // a file that has shrunk returns fewer bytes
+	for _, line := range slices.Backward(bytes.Split(bytes.TrimSpace(b[:n]), []byte{'\n'})) {
+		if x := l; json.Unmarshal(line, &x) == nil {
+			return x
+		}
+	}
+	return l
+}

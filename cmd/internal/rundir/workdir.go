@@ -1,0 +1,112 @@
+package rundir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"tributary/cmd/internal/cli"
+	"tributary/job"
+)
+
+// WorkdirFile, in the folder of a run whose job has relative paths, holds the working directory in which the run began.
+const WorkdirFile = "workdir"
+
+// PathsOf returns the fields of a job that name a file or a folder and are set.
+func PathsOf(s *job.Spec) []*string {
+	all := []*string{&s.Data.Path, &s.Data.Upsample, &s.Model.Init, &s.Model.Adapters.From, &s.Distill.Teacher, &s.World.Stored, &s.Loss.Past}
+	return slices.DeleteFunc(all, func(path *string) bool { return *path == "" })
+}
+
+// relativePaths returns those of pathsOf that depend on the working directory.
+func relativePaths(s *job.Spec) []*string {
+	return slices.DeleteFunc(PathsOf(s), func(path *string) bool { return filepath.IsAbs(*path) })
+}
+
+// ExpandHome replaces ~ at the start of a path by the user's home directory, as a shell does.
+func ExpandHome(path string) string {
+	rest, ok := strings.CutPrefix(path, "~")
+	if !ok || rest != "" && !os.IsPathSeparator(rest[0]) {
+		return path
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return path
+	}
+	return filepath.Join(home, rest)
+}
+
+// noteWorkdir records the working directory in the folder of a new run, if its job depends on it.
+func noteWorkdir(dir string, s *job.Spec) error {
+	if len(relativePaths(s)) == 0 {
+		return nil
+	}
+	here, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, WorkdirFile), []byte(here+"\n"), 0o644)
+}
+
+// workdirs are the directories that the relative paths of the run in dir may count from, best first: the one in which it began, the present one, and
+// the run's folder with those above it. The last ones serve runs that were moved with their data, or that have no workdirFile.
+func workdirs(dir string) (all []string) {
+	if b, err := cli.ReadSettings(filepath.Join(dir, WorkdirFile)); err == nil {
+		all = append(all, strings.TrimSuffix(string(b), "\n"))
+	}
+	if here, err := os.Getwd(); err == nil && !slices.Contains(all, here) {
+		all = append(all, here)
+	}
+	dir, _ = filepath.Abs(dir)
+	for range 4 { // as in PROJECT/runs/NAME/seed-1
+		if !slices.Contains(all, dir) {
+			all = append(all, dir)
+		}
+		dir = filepath.Dir(dir)
+	}
+	return all
+}
+
+// workdirOf returns the first of workdirs that has most of the job's files, or "" if none has any.
+func workdirOf(dir string, s *job.Spec) (best string) {
+	most := 0
+	for _, candidate := range workdirs(dir) {
+		found := slices.DeleteFunc(relativePaths(s), func(path *string) bool { return !Exists(filepath.Join(candidate, *path)) })
+		if len(found) > most {
+			best, most = candidate, len(found)
+		}
+	}
+	return best
+}
+
+// EnterWorkdir changes to the directory that the paths of the run in dir count from, and returns the function that changes back. The job itself
+// must stay as it is, since checkpoints are matched with it.
+func EnterWorkdir(dir string, s *job.Spec) (leave func(), err error) {
+	there := workdirOf(dir, s)
+	here, _ := os.Getwd()
+	if there == "" || there == here {
+		return func() {}, nil
+	}
+	return func() { _ = os.Chdir(here) }, os.Chdir(there) // the command ends after leave
+}
+
+// AnchorPaths makes the relative paths of the run in dir absolute, for commands that only read its files.
+func AnchorPaths(dir string, s *job.Spec) {
+	there := workdirOf(dir, s)
+	for _, path := range relativePaths(s) {
+		*path = filepath.Join(there, *path)
+	}
+}
+
+// ExplainMissingFile is whereLooked for the run in dir.
+func ExplainMissingFile(dir string, err error) error {
+	var missing *fs.PathError
+	if !errors.As(err, &missing) || !errors.Is(err, fs.ErrNotExist) || filepath.IsAbs(missing.Path) {
+		return err
+	}
+	return fmt.Errorf("%w; looked in %s: put the file back, or resume where the run began", err, strings.Join(workdirs(dir), ", "))
+}

@@ -1,0 +1,54 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/cluster/gossip"
+	"tributary/cluster/prom"
+	"tributary/cmd/internal/cli"
+)
+
+// BrokerCmd is a broker by itself.
+type BrokerCmd struct {
+	Dir    string `help:"Where the broker keeps its store." default:"data/broker" type:"path"`
+	Name   string `help:"Name of this broker in the list of nodes (default: broker; in a cluster, followed by host and route port)." placeholder:"NAME"`
+	Gossip string `help:"Join the cluster's gossip, listening here." placeholder:"HOST:PORT"`
+	metricsFlags
+	listenFlags
+	routeFlags
+	cli.Cluster
+	cli.Log
+}
+
+// Run serves until ctx ends.
+func (c *BrokerCmd) Run(ctx context.Context) error {
+	log := c.New()
+	if err := c.checkRoutes(); err != nil {
+		return err
+	}
+	c.Name = cmp.Or(c.Name, c.defaultName())
+	m, err := c.Member(c.Gossip, c.Name, gossip.Broker, log)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	g, ctx := errgroup.WithContext(ctx)
+	b, err := c.start(ctx, c.options(c.Dir, c.Token, log), m, func() { g.Go(func() error { return m.Run(ctx) }) })
+	if err != nil {
+		cancel()
+		return cmp.Or(g.Wait(), err)
+	}
+	fmt.Fprintf(os.Stderr, "broker at %s\n", b.URL())
+	g.Go(func() error { return cli.ServeHealth(ctx, c.Dir, log, b.Ready) })
+	g.Go(func() error {
+		return c.metricsFlags.serve(ctx, c.Dir, []cli.Secret{c.Token, c.Password}, func() prom.Source { return brokerSource{b} }, b.Ready, log)
+	})
+	return errors.Join(g.Wait(), b.Close())
+}

@@ -1,0 +1,45 @@
+package serve
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"tributary/cmd/internal/cli"
+	"tributary/comm"
+	"tributary/comm/broker"
+	"tributary/comm/direct"
+)
+
+// Host is where processes of this run find the broker.
+type Host struct {
+	Url     string
+	Token   cli.Secret
+	Broker  *broker.Broker
+	Tensors *comm.Memory // carries them where all share this process; else nil
+	Log     *slog.Logger
+}
+
+// Connect connects within this process where the broker is here, else over TCP.
+func (h Host) Connect(ctx context.Context, name string) (*cli.Link, error) {
+	if h.Broker == nil {
+		return cli.Broker{NATS: h.Url, Wait: 30 * time.Second, Cluster: cli.Cluster{Token: h.Token}}.Connect(ctx, name, h.Log)
+	}
+	l := &cli.Link{}
+	for _, x := range []struct {
+		conn *comm.Conn
+		name string
+	}{{&l.Data, name + " data"}, {&l.Control, name + " control"}} {
+		nc, err := h.Broker.Connect(comm.ConnOptions(x.name)...)
+		if err != nil {
+			return nil, err
+		}
+		if *x.conn, err = comm.DialNATS(ctx, comm.Options{Conn: nc, Name: x.name, Logger: h.Log}); err != nil {
+			return nil, err
+		}
+	}
+	if h.Tensors != nil {
+		l.Data = direct.NewServerConn(l.Data, h.Tensors)
+	}
+	return l, nil
+}

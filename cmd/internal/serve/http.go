@@ -1,0 +1,94 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"tributary/cluster"
+	"tributary/cluster/prom"
+	"tributary/cmd/internal/cli"
+	"tributary/comm/broker"
+	"tributary/internal/guard"
+)
+
+// metricsFlags let Prometheus, and supervisors, ask it over HTTP.
+type metricsFlags struct {
+	Metrics string `name:"http" help:"Serve /metrics for Prometheus, /livez and /readyz here." placeholder:"HOST:PORT"`
+	cli.HTTP
+}
+
+// tokenFile has the token for read-only access, where none was set.
+const tokenFile = "http-token"
+
+// serve answers until ctx ends, if there is an address. dir is the process's folder, others
+// are the secrets that HTTP must not share, and ready is what `ps health` says.
+func (f *metricsFlags) serve(ctx context.Context, dir string, others []cli.Secret, source func() prom.Source, ready func() error, log *slog.Logger) error {
+	if f.Metrics == "" {
+		return nil
+	}
+	l, g, err := f.Listen(f.Metrics, 0, others...)
+	if err != nil {
+		return err
+	}
+	which := "the token is --http-token"
+	if f.HTTPToken == "" {
+		file := filepath.Join(dir, tokenFile)
+		if g.Token, err = LoadOrCreateToken(file, g.Token); err != nil {
+			return errors.Join(err, l.Close())
+		}
+		which = "the token is in " + file
+	}
+	fmt.Fprintf(os.Stderr, "metrics at %smetrics, for who sends the token as a bearer: %s\n", guard.Address(l, ""), which)
+	return g.Serve(ctx, l, endpoints(source, ready), log)
+}
+
+// LoadOrCreateToken is the token in a file, or else made, which is kept there: Prometheus reads it
+// from the file, also after the next start.
+func LoadOrCreateToken(file, made string) (string, error) {
+	b, err := os.ReadFile(file)
+	if was := strings.TrimSpace(string(b)); err == nil && was != "" {
+		return was, nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("token: %w", err)
+	}
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return "", fmt.Errorf("token: %w", err)
+	}
+	if err := os.WriteFile(file, []byte(made+"\n"), 0o600); err != nil {
+		return "", fmt.Errorf("token: %w", err)
+	}
+	return made, nil
+}
+
+func endpoints(source func() prom.Source, ready func() error) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/metrics", prom.Handler(source))
+	mux.HandleFunc("/livez", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })
+	mux.HandleFunc("/readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if err := ready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		io.WriteString(w, "ok\n")
+	})
+	return mux
+}
+
+// brokerSource is a broker as a source of metrics: it has no jobs.
+type brokerSource struct{ b *broker.Broker }
+
+func (s brokerSource) Parts(context.Context) []cluster.Part { return nil }
+
+func (s brokerSource) Traffic() cluster.Traffic {
+	in, out := s.b.Traffic()
+	return cluster.Traffic{In: in, Out: out}
+}

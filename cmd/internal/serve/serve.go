@@ -1,0 +1,208 @@
+// Package serve implements the commands that run the processes of a cluster: serve, broker, keys and health.
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"tributary/cluster"
+	"tributary/cluster/authority"
+	"tributary/cluster/gossip"
+	"tributary/cluster/prom"
+	"tributary/cmd/internal/cli"
+	"tributary/comm/broker"
+	"tributary/job"
+)
+
+// Cmd is one parameter server.
+type Cmd struct {
+	Name         string        `help:"Name of this node, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
+	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
+	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path"`
+	Embed        bool          `help:"Run a broker in this process, too."`
+	LeaseTTL     time.Duration `help:"Silence after which this server gets no new jobs, and its name is free." default:"3s"`
+	LeaveTimeout time.Duration `help:"On SIGTERM or Ctrl-C, longest time for moving jobs to other servers, or stopping them at a checkpoint; 0 ends at once." default:"15s"`
+	Capacity     job.Bytes     `help:"Memory for shards, as in 8GiB (default: the limit of this process)." placeholder:"BYTES"`
+	OneMachine   bool          `help:"All servers share a disk and end together." hidden:""`
+	Gossip       string        `help:"Join the cluster's gossip, listening here; --join then finds the broker." placeholder:"HOST:PORT"`
+	DirectAt     string        `help:"Address for direct connections from workers, unless --direct is off." default:"127.0.0.1:0" placeholder:"HOST:PORT"`
+	EOF          bool          `name:"until-eof" help:"Stop when standard input ends." hidden:""`
+	Slow         int           `help:"Slow shards down by this factor, for tests." default:"1" hidden:""`
+	metricsFlags
+	listenFlags
+	cli.Trace
+	cli.Direct
+	cli.Broker
+	cli.Log
+}
+
+// Run serves until ctx ends and its jobs have left. The membership comes first, because it finds the
+// broker, and leaves first, so that others know at once.
+func (c *Cmd) Run(ctx context.Context) error {
+	log := c.New()
+	var node atomic.Pointer[cluster.Node]
+	asked := ctx
+	ctx, cancel := cli.UntilEOF(context.WithoutCancel(asked), c.EOF)
+	defer cancel()
+	defer context.AfterFunc(asked, func() {
+		c.leave(node.Load(), log)
+		cancel()
+	})()
+	var err error
+	if c.Name, err = cli.KeptName(c.Dir, c.Name, "ps", log); err != nil {
+		return err
+	}
+	m, err := c.Member(c.Gossip, c.Name, gossip.Server, log)
+	if err != nil {
+		return err
+	}
+	if c.Embed {
+		b, err := broker.Start(c.options(filepath.Join(c.Dir, "broker"), c.Token, log))
+		if err != nil {
+			return err
+		}
+		defer b.Close()
+		c.NATS = b.URL()
+		if err := announce(m, b.URL()); err != nil {
+			return err
+		}
+		fmt.Fprintf(os.Stderr, "broker at %s\n", b.URL())
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	if m != nil {
+		c.Seen = m
+		g.Go(func() error { return m.Run(ctx) })
+	}
+	ready := func() error {
+		if n := node.Load(); n != nil {
+			return n.Ready()
+		}
+		return fmt.Errorf("node %s waits for the broker", c.Name)
+	}
+	g.Go(func() error { return cli.ServeHealth(ctx, c.Dir, log, ready) })
+	g.Go(func() error {
+		return c.metricsFlags.serve(ctx, c.Dir, []cli.Secret{c.Token, c.Password}, func() prom.Source {
+			if n := node.Load(); n != nil {
+				return n
+			}
+			return nil
+		}, ready, log)
+	})
+	g.Go(func() error {
+		defer cancel()
+		link, err := c.Broker.Connect(ctx, c.Name, log)
+		if err != nil {
+			return err
+		}
+		notes, err := c.Trace.Open()
+		if err != nil {
+			return errors.Join(err, link.Close())
+		}
+		o := cluster.Options{Name: c.Name, Dir: c.Dir, Report: c.Report, Logger: log, LeaseTTL: c.LeaseTTL, Slow: c.Slow, Memory: cmp.Or(int64(c.Capacity), cli.Memory()), OneMachine: c.OneMachine, Trace: notes}
+		o.Wait = c.Wait
+		if c.Direct.Direct != "off" {
+			e, address, err := link.Listen(c.DirectAt, c.Broker, log)
+			if err != nil {
+				return errors.Join(err, link.Close())
+			}
+			o.Direct, o.Access, o.Dial = address, e.Admit, c.Direct.Dialer(link, c.Broker, c.Name)
+			g.Go(func() error { return e.Run(ctx) })
+		}
+		err = RunNode(ctx, link, o, func(n *cluster.Node) {
+			node.Store(n)
+			fmt.Fprintf(os.Stderr, "parameter server %s is up, broker %s\n", c.Name, c.At())
+		})
+		return errors.Join(err, link.Close(), notes.Close())
+	})
+	return g.Wait()
+}
+
+// leave moves the jobs of a node, which may be nil, to other servers.
+func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) {
+	if n == nil || c.LeaveTimeout <= 0 || c.OneMachine {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.LeaveTimeout)
+	defer cancel()
+	slow := time.AfterFunc(time.Second, func() {
+		fmt.Fprintf(os.Stderr, "%s waits up to %v (--leave-timeout) for its jobs to reach a checkpoint and move\n", c.Name, c.LeaveTimeout)
+	})
+	defer slow.Stop()
+	if err := n.Leave(ctx); err != nil {
+		log.Warn("jobs resume from their latest checkpoint", "err", err)
+	}
+}
+
+// RunNode runs a node on a link until ctx ends. up is called when it takes
+// part: once more whenever the store was lost, and a new node takes its place.
+func RunNode(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cluster.Node)) error {
+	for {
+		err := serveStore(ctx, link, o, up)
+		if !errors.Is(err, authority.ErrStoreLost) {
+			return err
+		}
+		o.Logger.Error("the brokers' store is lost; checkpoints stay on this disk for ps restore")
+		if o.LostAt, err = link.Reopen(ctx, o.Logger); err != nil {
+			return err
+		}
+	}
+}
+
+// serveStore is serveNode for as long as the link's store lasts.
+func serveStore(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cluster.Node)) error {
+	auth, err := link.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	o.Data, o.Control, o.Auth = link.Data, link.Control, auth
+	n, err := cluster.NewNode(o)
+	if err != nil {
+		return err
+	}
+	svc, err := n.Serve(link.NATS())
+	if err != nil {
+		return err
+	}
+	defer svc.Stop() // fails only when the connection has ended
+	up(n)
+	return n.Run(ctx)
+}
+
+// listenFlags say where a broker listens.
+type listenFlags struct {
+	Host     string     `help:"Address the broker listens on." default:"127.0.0.1"`
+	Port     int        `help:"Port the broker listens on; 0 takes a free one." default:"4222"`
+	User     string     `help:"User that clients of the broker must name." env:"TRIBUTARY_BROKER_USER"` // deploy/ has a TRIBUTARY_USER
+	Password cli.Secret `help:"The user's password, or @FILE."`
+}
+
+func (l listenFlags) options(dir string, token cli.Secret, log *slog.Logger) broker.Options {
+	return broker.Options{Host: l.Host, Port: l.Port, User: l.User, Password: string(l.Password), Token: string(token), StoreDir: dir, Logger: log}
+}
+
+// announce has a member tell the others where the broker is; m may be nil.
+func announce(m *gossip.Member, at string) error {
+	u, err := url.Parse(at)
+	if err != nil || m == nil {
+		return err
+	}
+	host := u.Hostname()
+	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
+		host = ""
+	} else if (host == "localhost" || err == nil && ip.IsLoopback()) && !m.Local() {
+		return fmt.Errorf("other machines are told of the broker at %s and cannot reach it; add --host 0.0.0.0, or gossip on 127.0.0.1, too", u.Host)
+	}
+	return m.Announce(net.JoinHostPort(host, u.Port()))
+}

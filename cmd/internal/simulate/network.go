@@ -1,0 +1,36 @@
+package simulate
+
+import (
+	"fmt"
+
+	"tributary/watch"
+)
+
+// announceNetwork says, before nodes without a server begin, who hears whom and
+// how fast that makes them agree.
+func (r *simulated) announceNetwork() {
+	d := &r.spec.Decentralized
+	rule, top, err := r.spec.NewNetwork()
+	if err != nil {
+		return // cannot be: the job was checked
+	}
+	drawn := ""
+	if top.Draw > 0 {
+		drawn = fmt.Sprintf(", draw %d of seed %d", top.Draw, r.spec.Seed)
+	}
+	gap := top.Gap()
+	least, most := r.sizes()
+	fmt.Printf("%s: %d nodes without a server, %d to %d of %d examples of %s each\n", d.Rule, d.Nodes, least, most, r.task.Train.N, r.spec.Data.Name)
+	fmt.Printf("topology %s%s: up to %d neighbours, spectral gap %.4f: averaging alone takes %.3g %% off the distance between nodes in a round\n", d.Topology, drawn, top.Degree(), gap, 100*gap)
+	if rule.Falls() && rule.Noise == 0 && most <= d.Local.Batch {
+		fmt.Println("note: every batch is all a node has, so gradients have no noise, and a saddle may hold them: decentralized.noise=0.01 adds some")
+	}
+}
+
+// noteApart keeps for the curves how far nodes are apart.
+func (r *simulated) noteApart(x *watch.Round) {
+	r.curves[0].Distance = append(r.curves[0].Distance, x.Distance)
+	if m := &r.curves[1]; x.Worst > 0 {
+		m.AccSteps, m.Acc = append(m.AccSteps, float64(x.Round)), append(m.Acc, x.Worst)
+	}
+}

@@ -1,0 +1,313 @@
+// Package simulate implements the commands simulate and faults, which run whole jobs in one process.
+package simulate
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/curves"
+	"tributary/internal/shell"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/layout"
+	"tributary/sim/federated"
+	"tributary/watch"
+	"tributary/worker"
+)
+
+//go:embed federated.yaml
+var federatedJob []byte
+
+// compared are the strategies of the built-in example.
+var compared = []string{"FedAvg", "FedYogi"}
+
+// Cmd runs a federated or decentralised job in this process.
+type Cmd struct {
+	File   string   `arg:"" optional:"" help:"Job file (YAML) with a section federated, decentralized or learners; without one, a built-in job with two strategies." placeholder:"JOB.yaml"`
+	Set    []string `help:"Change a field, as in --set strategy=FedAdam; may be repeated." sep:"none" placeholder:"KEY=VALUE"`
+	Dir    string   `help:"Folder for what the run writes (default: runs/NAME-TIME)." type:"path"`
+	Seeds  int      `help:"Run the job with this many seeds and summarise the results." default:"1"`
+	Resume string   `help:"Resume the run in this folder; the result is that of an uninterrupted run." type:"path" placeholder:"FOLDER"`
+	Replay string   `help:"Replay the participants of each round from this decisions.jsonl, and compare the parameters with those of the run that wrote it." type:"path" placeholder:"FILE"`
+	Cores  int      `help:"Clients trained in parallel; does not change the result (default: all cores)."`
+	Plain  bool     `help:"Plain lines instead of a progress bar, also on a terminal."`
+}
+
+// simulated is one run of the command.
+type simulated struct {
+	name   string // of the strategy or rule, or of its folder if there are several runs
+	spec   *job.Spec
+	task   *worker.Task // while it runs
+	dir    string
+	curves []curves.Measured // the model's, and the worst node's
+	became map[string]int    // how many that rounds asked came to each outcome
+	clock  float64           // seconds that clients took until the newest round closed
+	rundir.Summary
+}
+
+// Run simulates the job, or both built-in ones. A signal ends it after a round,
+// with everything saved until then.
+func (c *Cmd) Run(ctx context.Context) error {
+	runs, err := c.runs()
+	if err != nil {
+		return err
+	}
+	if c.Resume != "" {
+		leave, err := rundir.EnterWorkdir(runs[0].dir, runs[0].spec)
+		if err != nil {
+			return err
+		}
+		defer leave()
+	}
+	if c.Cores <= 0 {
+		c.Cores = runtime.GOMAXPROCS(0)
+	}
+	cut := false // by a signal
+	for i, r := range runs {
+		if err := c.simulate(ctx, r); err != nil {
+			return fmt.Errorf("%s: %w", r.name, err)
+		}
+		if cut = r.State != watch.Finished; cut {
+			if runs = runs[:i+1]; r.Digest == "" {
+				runs = runs[:i]
+			}
+			break
+		}
+	}
+	if len(runs) == 0 {
+		fmt.Println("stopped before the first round ended; nothing to save")
+		return cli.ErrStopped
+	}
+	if err := c.sumUp(runs); err != nil {
+		return err
+	}
+	if cut && runs[0].spec.IsFederated() {
+		fmt.Fprintf(cli.Out, "go on          ps simulate --resume %s\n", shell.Quote(c.Dir))
+	}
+	if c.Replay != "" && !cut {
+		if err := sayReplayed(c.Replay); err != nil {
+			return err
+		}
+	}
+	for _, r := range runs {
+		if len(runs) > 1 {
+			fmt.Printf("digest         %s  %s\n", r.Digest, r.name)
+		} else {
+			fmt.Printf("digest         %s\n", r.Digest)
+		}
+	}
+	if cut {
+		return cli.ErrStopped
+	}
+	return nil
+}
+
+// sayReplayed says what the parameters of a replay that has ended were held against.
+func sayReplayed(file string) error {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	if bytes.Contains(text, []byte(`"digest":`)) {
+		fmt.Println("replay         the same parameters after every round")
+	} else {
+		fmt.Println("replay         the file has no digests, as that of a cluster: compare this one with that of its model")
+	}
+	return nil
+}
+
+// simulate runs one job and saves what came out. It leaves the digest empty if ctx ended
+// before the first round did.
+func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
+	if r.State == watch.Finished { // before it was resumed
+		fmt.Printf("%s has finished after %d rounds%s\n", r.name, r.Step, results.MeasuresClause(r.AllMeasures()))
+		return federated.ReadRounds(r.dir, func(x *watch.Round) error { r.note(x); return nil })
+	}
+	unlock, err := rundir.Lock(r.dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	if r.task == nil {
+		if r.task, err = worker.NewTask(r.spec); err != nil {
+			return rundir.ExplainMissingFile(r.dir, err)
+		}
+	}
+	defer func() { r.task = nil }() // with its data
+	if r.spec.HasFragments() {
+		return c.simulateLearners(ctx, r)
+	}
+	if err := r.announce(); err != nil {
+		return err
+	}
+	show, begin, first := follow.NewProgress(c.Plain), time.Now(), uint64(0)
+	show.Unit = "round"
+	status := watch.Status{Job: r.spec.Name, State: watch.Running, Timeline: 1, Steps: r.spec.StepCount()}
+	var last watch.Round
+	before := func(x *watch.Round) error {
+		last, first = *x, x.Round
+		r.note(x)
+		return nil
+	}
+	o := federated.Options{Cores: c.Cores, Dir: r.dir, Resume: c.Resume != "", Before: before, Replay: c.Replay}
+	o.Otherwise = func(made uint64, was int) {
+		fmt.Printf("numerics       version %d from round %d on, %d before: other bits than with either alone\n", r.spec.Numerics(), made+1, was)
+	}
+	l, w, err := federated.Run(ctx, r.task, o, func(x *watch.Round) error {
+		last = *x
+		r.note(x)
+		status.Step, status.Loss, status.StepsPerSec = x.Round, x.Loss, float64(x.Round-first)/time.Since(begin).Seconds()
+		if all := x.Measured(); len(all) > 0 {
+			status.Measures = all
+		}
+		show.Status(&status)
+		return nil
+	})
+	if stopped := ctx.Err() != nil && errors.Is(err, ctx.Err()); err != nil && !stopped {
+		return err
+	}
+	if last.Round == 0 {
+		return nil
+	}
+	show.Done(&status)
+	return r.save(l, w, &last, time.Since(begin))
+}
+
+// announce says, before a run begins, what it trains on, with whom and how, and what memory
+// that takes.
+func (r *simulated) announce() error {
+	s := r.spec
+	for _, decided := range r.task.Summary.Changes() {
+		fmt.Printf("data           %s\n", decided)
+	}
+	for _, text := range r.task.Warnings() {
+		fmt.Printf("warning        %s\n", text)
+	}
+	if s.IsDecentralized() {
+		r.announceNetwork()
+		return nil
+	}
+	rec, err := r.task.Record()
+	if err != nil {
+		return err
+	}
+	pipe, err := plan.CompileAlone(rec)
+	if err != nil {
+		return err
+	}
+	memory, err := federated.MemoryOf(r.task)
+	if err != nil {
+		return err
+	}
+	f := &s.Federated
+	least, most := r.sizes()
+	who := fmt.Sprintf("%d of them", f.Trained())
+	if s.Places() > f.Trained() {
+		who = fmt.Sprintf("%d of them asked and %d counted", s.Places(), f.Trained())
+	}
+	have := fmt.Sprintf("%d to %d of %d examples of %s", least, most, r.task.Train.N, s.Data.Name)
+	if w := r.task.World; w != nil {
+		have = fmt.Sprintf("rollouts of %d %s of %s", w.Units, w.Unit, s.World.Name)
+	}
+	fmt.Printf("%s: %d clients with %s, %s in each of %d rounds\n", r.name, f.Clients, have, who, f.Rounds)
+	fmt.Printf("pipeline       %s\nmemory         %v\n", pipe.Path(), memory)
+	return nil
+}
+
+// sizes are the fewest and the most examples that a client or node has.
+func (r *simulated) sizes() (least, most int) {
+	least = len(r.task.Parts[0])
+	for _, p := range r.task.Parts {
+		least, most = min(least, len(p)), max(most, len(p))
+	}
+	return least, most
+}
+
+// note keeps a round for the curves.
+func (r *simulated) note(x *watch.Round) {
+	t, m := float64(x.Round), &r.curves[0]
+	m.Steps, m.Loss = append(m.Steps, t), append(m.Loss, x.Loss)
+	if all := x.Measured(); len(all) > 0 {
+		m.Of, m.AccSteps, m.Acc = all[0].Title, append(m.AccSteps, t), append(m.Acc, all[0].Value)
+	}
+	if x.Apart != nil {
+		r.noteApart(x)
+	}
+	if r.became == nil {
+		r.became = map[string]int{}
+	}
+	for _, d := range x.Clients {
+		r.became[d.Outcome]++
+	}
+	r.clock = x.Time
+}
+
+// sayClients says what became of the clients that rounds asked, if they took time.
+func (r *simulated) sayClients() {
+	if r.clock == 0 || len(r.became) == 0 {
+		return
+	}
+	text := fmt.Sprintf("%d counted", r.became[watch.Counted])
+	for _, o := range []string{watch.Failed, watch.TooLate, watch.NotFinite} {
+		if n := r.became[o]; n > 0 {
+			text += fmt.Sprintf(", %d %s", n, o)
+		}
+	}
+	fmt.Printf("clients        %s; the rounds would have taken %s\n", text, watch.Span(r.clock))
+}
+
+func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took time.Duration) error {
+	measures, err := r.task.Outcome(w)
+	if err != nil {
+		return err
+	}
+	model := filepath.Join(r.dir, rundir.ModelFile)
+	rec, err := r.task.Record()
+	if err == nil {
+		err = results.SaveModel(model, l, w, rec)
+	}
+	if err != nil {
+		return err
+	}
+	state := watch.Finished
+	if last.Round < r.spec.StepCount() {
+		state = watch.Stopped
+	}
+	r.Summary = rundir.Summary{
+		Job: r.spec.Name, State: state, Step: last.Round, Steps: r.spec.StepCount(),
+		Timeline: 1, Numerics: r.spec.Numerics(), Digest: checkpoint.Digest(w), Measures: measures,
+		Classified: rundir.ClassifierMeasures(measures), Seconds: took.Seconds(), Parameters: l.P, Seed: r.spec.Seed,
+	}
+	if err := rundir.SaveJSON(filepath.Join(r.dir, rundir.SummaryFile), r.Summary); err != nil {
+		return err
+	}
+	if state == watch.Finished {
+		if err := federated.Forget(r.dir); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("%s after %d of %d rounds in %.1f s\n", state, last.Round, r.spec.StepCount(), took.Seconds())
+	fmt.Println(results.MeasuresLine(measures, r.task.Tried()))
+	if last.Apart != nil {
+		fmt.Printf("worst node     %.2f %% (consensus distance %.4f)\n", 100*last.Worst, last.Distance)
+	}
+	if last.Judged != nil {
+		fmt.Printf("of clients     %.2f %% (loss %.4f, %d clients on examples of their own)\n", 100*last.ClientAccuracy, last.ClientLoss, last.Judges)
+	}
+	r.sayClients()
+	fmt.Printf("model          %s\n", model)
+	fmt.Printf("rounds         %s\n", filepath.Join(r.dir, watch.RoundsFile))
+	return nil
+}

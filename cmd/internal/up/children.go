@@ -1,0 +1,90 @@
+package up
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"tributary/cluster"
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/serve"
+	"tributary/worker"
+)
+
+func (u *Runner) startServer(c *proc.Supervisor, h serve.Host, name string) {
+	dir := filepath.Join(u.dir, name)
+	if u.cmd.Processes {
+		c.Run(name, false, func(ctx context.Context) error {
+			return child(ctx, h, u.dir, name, "serve", "--name", name, "--dir", dir, "--report", u.dir, "--one-machine", "--until-eof", "--log-format", "json")
+		})
+		return
+	}
+	c.Run(name, false, func(ctx context.Context) error {
+		link, err := h.Connect(ctx, name)
+		if err != nil {
+			return err
+		}
+		err = serve.RunNode(ctx, link, cluster.Options{Name: name, Dir: dir, Report: u.dir, OneMachine: true, Logger: c.Log.With("node", name)}, func(*cluster.Node) {})
+		return errors.Join(err, link.Close())
+	})
+}
+
+func (u *Runner) startWorker(c *proc.Supervisor, h serve.Host, name string) {
+	if u.cmd.Processes {
+		c.Run(name, true, func(ctx context.Context) error {
+			return child(ctx, h, u.dir, name, "worker", "run", "--name", name, "--job", u.spec.Name, "--replace", "--until-eof", "--log-format", "json")
+		})
+		return
+	}
+	c.Run(name, true, func(ctx context.Context) error {
+		link, err := h.Connect(ctx, name)
+		if err != nil {
+			return err
+		}
+		log := c.Log.With("worker", name)
+		res, err := worker.Run(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: u.spec.Name, Name: name, Replace: true, Loaded: u.task.Set, Logger: log})
+		log.Info("worker ended", "how", res.Ended, "pushed", res.Pushed, "wire", res.Wire)
+		return errors.Join(err, link.Close())
+	})
+}
+
+// child runs this program again with other arguments. Its output goes to a
+// file of its name. It ends when its standard input does, which is when ctx
+// ends, or when this process dies in whatever way. It finds the broker in its
+// environment: the address may hold a password, and everybody on the machine can
+// read the arguments.
+func child(ctx context.Context, h serve.Host, dir, name string, args ...string) error {
+	self, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("find this program: %w", err)
+	}
+	out, err := os.OpenFile(filepath.Join(dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer out.Close() // written by the child
+	cmd := exec.Command(self, args...)
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Env = append(os.Environ(), "TRIBUTARY_NATS="+h.Url, "TRIBUTARY_TOKEN="+string(h.Token))
+	cmd.SysProcAttr = proc.OwnGroup() // a terminal's Ctrl-C is for this process alone
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	stop := context.AfterFunc(ctx, func() {
+		stdin.Close()
+		time.AfterFunc(15*time.Second, func() { cmd.Process.Kill() }) // if it does not end by itself; fails harmlessly when it has
+	})
+	defer stop()
+	if err := cmd.Wait(); err != nil {
+		return fmt.Errorf("%w; see %s", err, out.Name())
+	}
+	return nil
+}

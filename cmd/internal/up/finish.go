@@ -1,0 +1,57 @@
+package up
+
+import (
+	"errors"
+	"path/filepath"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/curves"
+	"tributary/measure"
+	"tributary/watch"
+	"tributary/worker"
+)
+
+// curvatures draws the largest eigenvalue of a run with eval.curvature beside 2/rate.
+func (u *Runner) curvatures(o *results.Model) error {
+	if !u.spec.Eval.Curvature {
+		return nil
+	}
+	var panels []curves.Panel
+	for _, m := range []measure.Measure{measure.Sharpness, measure.GradientNorm} {
+		byStep, err := u.reported(m)
+		if err != nil {
+			return err
+		}
+		byStep[o.Step], _ = measure.Find(o.Measures, m.Name)
+		x, y := o.Series(byStep)
+		panels = append(panels, curves.Panel{Label: m.Title, Log: true, Lines: []curves.Line{{X: x, Y: y}}})
+	}
+	limit := curves.Line{Name: "2/rate", X: panels[0].Lines[0].X}
+	for _, step := range limit.X {
+		limit.Y = append(limit.Y, 2/u.pipe.LR(max(1, uint64(step))))
+	}
+	panels[0].Lines = append(panels[0].Lines, limit)
+	path := filepath.Join(u.dir, "curvature.svg")
+	u.show.Printf("curvature      %s", path)
+	return curves.Chart(path, "updates", false, panels...)
+}
+
+// searched reports how a search ended, with its files saved.
+func (u *Runner) searched(s *watch.Status, o *results.Model, took time.Duration) error {
+	u.show.Printf("%s after %.1f s", s.State, took.Seconds())
+	best, err := results.SaveSearch(u.dir+string(filepath.Separator), u.task, o.Params, u.show.Printf)
+	if s.State == watch.Stopped {
+		u.show.Printf("resume with    %s", u.again())
+	}
+	if best == nil {
+		return err
+	}
+	o.Measures, u.result = worker.JudgedAs(u.spec, best), o
+	u.log.Info("ended", "state", s.State, "best", best.Number, "took", took)
+	u.show.Printf("digest         %s", checkpoint.Digest(o.Params))
+	return errors.Join(err, results.SaveModel(filepath.Join(u.dir, rundir.ModelFile), u.pipe.Layout, o.Params, u.rec),
+		o.SaveSummary(filepath.Join(u.dir, rundir.SummaryFile), s, took))
+}

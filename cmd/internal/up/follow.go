@@ -1,0 +1,151 @@
+package up
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/internal/shell"
+	"tributary/watch"
+)
+
+// follow shows how the job goes until it has ended, then saves its model. When
+// ctx ends it stops the job first.
+func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
+	begin := time.Now()
+	tick := time.NewTicker(follow.PollInterval)
+	defer tick.Stop()
+	lost := 0                 // workers that ended with an error
+	var idle <-chan time.Time // from when all have
+	look := follow.NewPoller(u.link, u.rec)
+	for {
+		s := look.Status(context.WithoutCancel(ctx)) // a signal must not end the question
+		u.show.Status(&s)
+		if s.Age > follow.Silence.Seconds() {
+			return fmt.Errorf("gave up after %v: waiting for %s", follow.Silence, s.WaitingFor)
+		}
+		if s.Ended() {
+			return u.ended(&s, time.Since(begin))
+		}
+		select {
+		case <-tick.C:
+		case x := <-parts.Failed:
+			u.show.Printf("%v", x.Err)
+			if x.Worker {
+				lost++ // its ranks move to the others
+			}
+			if lost == u.spec.Workers && idle == nil {
+				idle = time.After(follow.Grace)
+			}
+		case <-idle:
+			return fmt.Errorf("all workers ended with an error; the latest checkpoint is at step %d: after fixing the cause, resume with: %s", s.Checkpoint, u.again())
+		case <-ctx.Done():
+			if u.spec.IsSearch() { // whose step may take hours: without workers it stops where it stands
+				defer time.AfterFunc(follow.LastTrials, parts.Dismiss).Stop()
+			}
+			return u.stop(&s, begin)
+		}
+	}
+}
+
+// again is the command that goes on with this run.
+func (u *Runner) again() string { return "ps up --resume " + shell.Quote(u.dir) }
+
+// status asks within this run's own life: a signal must not end the question.
+func (u *Runner) status() (watch.Status, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	return admin.StatusOf(ctx, u.link.NATS(), u.rec)
+}
+
+// stop stops the job with a checkpoint and saves its model.
+func (u *Runner) stop(s *watch.Status, begin time.Time) error {
+	if s.Timeline == 0 {
+		return context.Canceled
+	}
+	u.show.Printf("stopping at the next step; a second Ctrl-C aborts")
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	end, err := follow.StopJob(ctx, u.link, u.rec)
+	if err != nil {
+		return fmt.Errorf("%w; the latest checkpoint is at step %d: go on from there with: %s", err, s.Checkpoint, u.again())
+	}
+	if err := u.ended(&end, time.Since(begin)); err != nil || end.State != "stopped" {
+		return err
+	}
+	return cli.ErrStopped
+}
+
+// model reads the model of the job, which has ended. Its last checkpoint may be on a
+// disk that is away: then it says so and waits.
+func (u *Runner) model() (*results.Model, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), follow.Silence)
+	defer cancel()
+	var o *results.Model
+	done := make(chan error, 1)
+	go func() { // ends with ctx at the latest, and is waited for
+		var err error
+		o, err = results.Fetch(ctx, u.link, u.pipe, u.task)
+		done <- err
+	}()
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-done:
+			return o, err
+		case <-tick.C:
+			if s, err := u.status(); err == nil && s.WaitingFor != nil {
+				u.show.Wait("waiting for " + s.WaitingFor.String())
+			}
+		}
+	}
+}
+
+// ended reports how the job ended, with the model saved.
+func (u *Runner) ended(s *watch.Status, took time.Duration) error {
+	u.show.Done(s)
+	if s.State == "halted" {
+		return errors.Join(fmt.Errorf("the job halted: %s; its latest checkpoint is at step %d: after fixing the cause, resume with: %s", s.Reason, s.Checkpoint, u.again()), u.ranAway())
+	}
+	o, err := u.model()
+	if err != nil {
+		return err
+	}
+	if u.spec.IsSearch() {
+		return u.searched(s, o, took)
+	}
+	metrics, model := filepath.Join(u.dir, rundir.MetricsFile), filepath.Join(u.dir, rundir.ModelFile)
+	err = results.SaveModel(model, u.pipe.Layout, o.Params, u.rec)
+	err = errors.Join(err, o.SaveCurves(filepath.Join(u.dir, rundir.CurvesFile), metrics), o.SaveSummary(filepath.Join(u.dir, rundir.SummaryFile), s, took))
+	if err != nil {
+		return err
+	}
+	u.result = o
+	u.log.Info("ended", "state", s.State, "step", o.Step, o.Measures[0].Name, o.Measures[0].Value, "took", took)
+	u.show.Printf("%s after %d of %d %ss in %.1f s", s.State, o.Step, s.Steps, u.show.Unit, took.Seconds())
+	u.show.Printf("%s", results.MeasuresLine(o.Measures, u.task.Tried()))
+	if err := errors.Join(u.solved(o), u.curvatures(o)); err != nil {
+		return err
+	}
+	u.show.Printf("model          %s", model)
+	u.show.Printf("metrics        %s", metrics)
+	if u.spec.IsFederated() {
+		u.show.Printf("rounds         %s", filepath.Join(u.dir, watch.RoundsFile))
+	}
+	u.show.Printf("curves         %s", filepath.Join(u.dir, rundir.CurvesFile))
+	u.show.Printf("digest         %s", checkpoint.Digest(o.Params))
+	if s.State == "stopped" {
+		u.show.Printf("resume with    %s", u.again())
+	}
+	return nil
+}

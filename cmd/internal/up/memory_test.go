@@ -1,0 +1,31 @@
+package up
+
+import (
+	"strings"
+	"testing"
+
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/layout"
+)
+
+// A job that does not fit is refused before it starts; where fewer workers would do, they
+// are proposed.
+func TestFits(t *testing.T) {
+	s := job.Default()
+	s.Name, s.Workers, s.Ranks, s.Servers = "large", 64, 64, 1
+	p, err := plan.Compile(job.NewRecord(s, []layout.Tensor{{Name: "w", Shape: []int{250e6}}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		have  int64
+		want  string
+		fewer bool
+	}{{0, "", false}, {200e9, "", false}, {90e9, "there are 90 GB here", true}, {24e9, "there are 24 GB here", false}} {
+		switch err := fits(p, false, c.have); {
+		case c.want == "" && err != nil, c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "--set workers=1") != c.fewer):
+			t.Errorf("with %d bytes: %v, want %q", c.have, err, c.want)
+		}
+	}
+}

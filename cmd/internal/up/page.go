@@ -1,0 +1,34 @@
+package up
+
+import (
+	"context"
+	"path/filepath"
+
+	"tributary/cmd/internal/web"
+	"tributary/cmd/internal/webcmd"
+	"tributary/internal/shell"
+)
+
+// watched calls f with the run's page open, if one is wanted, and tells its viewers how
+// that ended.
+func (u *Runner) watched(ctx context.Context, f func() error) error {
+	if !u.cmd.Web {
+		return f()
+	}
+	c, err := webcmd.ClusterSource(ctx, u.link)
+	if err != nil {
+		return err
+	}
+	s := &web.Server{Folders: []string{filepath.Dir(u.dir)}, Home: u.dir, Cluster: c, Dial: webcmd.DialRun(ctx, u.log)}
+	p, err := u.cmd.Serve(ctx, s, u.cmd.Token, u.log)
+	if err != nil {
+		return err
+	}
+	p.Announce(u.show.Printf)
+	err = f()
+	if perr := p.Close(); perr != nil {
+		u.log.Warn("page", "err", perr)
+	}
+	u.show.Printf("look again     ps web %s", shell.Quote(u.dir))
+	return err
+}

@@ -1,0 +1,156 @@
+package up
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster"
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cluster/coord"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/internal/shell"
+	"tributary/job/jobfile"
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// restoreOutdated restores the job of a run if the run's store is older than its checkpoints, as in a folder that
+// was copied during the run. No server of the run is up.
+func (u *Runner) restoreOutdated(ctx context.Context, a authority.Authority) error {
+	folders := map[string]string{}
+	for i := range u.pipe.Servers {
+		name := fmt.Sprintf("ps-%d", i+1)
+		folders[name] = filepath.Join(u.dir, name)
+	}
+	r, err := cluster.RestoreOutdated(ctx, a, u.rec.Name, folders)
+	if r != nil && err == nil {
+		u.show.Printf("the run's store was lost, or older than its checkpoints: the job is restored at %s %d", jobflags.StepUnit(r.Job.Spec), r.Step)
+	}
+	return err
+}
+
+// resume goes on with the run in a folder. One that has finished stays as it is,
+// unless it is made longer.
+func (c *Cmd) resume(ctx context.Context) error {
+	if c.File != "" || c.Data != "" || c.Dir != "" || c.Seeds > 1 {
+		return errors.New("--resume takes the job from its folder: leave out the job file, --data, --dir and --seeds")
+	}
+	if rundir.Exists(filepath.Join(c.Resume, watch.RoundsFile)) && !rundir.Exists(filepath.Join(c.Resume, rundir.LogFile)) {
+		return fmt.Errorf("--resume: %s is a simulation: resume with ps simulate --resume %s", c.Resume, shell.Quote(c.Resume))
+	}
+	file := filepath.Join(c.Resume, rundir.JobFile)
+	was, err := (&jobflags.Flags{File: file, Saved: true}).Load()
+	if err != nil {
+		return err
+	}
+	spec, err := (&jobflags.Flags{File: file, Saved: true, Set: c.Set}).Load()
+	if err != nil {
+		return err
+	}
+	if c.Print {
+		return jobflags.Print(spec)
+	}
+	if err := was.GoOnAs(spec); err != nil {
+		return jobflags.PrefixError("--resume", err)
+	}
+	if s := rundir.ReadSummary(c.Resume); c.From == "" && s.State == "finished" && s.Step == spec.StepCount() {
+		if spec.IsSearch() {
+			fmt.Printf("%s has finished: its trials are in %s. %s\n", c.Resume, rundir.TrialsFile, jobflags.MoreTrials)
+			return nil
+		}
+		fmt.Printf("%s has finished after %d steps%s\n", c.Resume, s.Step, results.MeasuresClause(s.AllMeasures()))
+		fmt.Fprintf(cli.Out, "make it longer  ps up --resume %s --set %s=%d\n", shell.Quote(c.Resume), spec.StepsField(), 2*s.Step)
+		return nil
+	}
+	if c.Resume, err = filepath.Abs(c.Resume); err != nil {
+		return err
+	}
+	leave, err := rundir.EnterWorkdir(c.Resume, spec)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	u, err := c.Prepare(spec)
+	if err != nil {
+		return err
+	}
+	u.dir = c.Resume
+	return u.whole(ctx)
+}
+
+// amend brings the job's record in line with the job file and --set, while no
+// server of the run is up.
+func (u *Runner) amend(ctx context.Context, auth authority.Authority) error {
+	made, was, err := admin.Amend(ctx, auth, u.rec)
+	if errors.Is(err, admin.ErrNoJob) { // it ended before it was submitted
+		return nil
+	}
+	if err != nil || was == nil {
+		return err
+	}
+	b, err := jobfile.Marshal(u.spec)
+	if err == nil {
+		err = checkpoint.WriteFile(filepath.Join(u.dir, rundir.JobFile), b)
+	}
+	if err != nil {
+		return err
+	}
+	if n := u.spec.StepCount(); n != was.StepCount() {
+		u.show.Printf("%s", jobflags.DescribeLonger(was, u.pipe, made))
+	}
+	return nil
+}
+
+// awaitsStart reports whether the run ended before its job began, which then needs nothing but
+// its workers. The store knows: a coordinator says the same until it has read the decisions.
+func (u *Runner) awaitsStart(ctx context.Context, auth authority.Authority) (bool, error) {
+	decided, err := admin.ReadDecided(ctx, auth, u.rec.Name, ledger.State{Keep: u.pipe.Checkpoints})
+	if err != nil {
+		return false, err
+	}
+	led := decided.Sum()
+	if led.Timeline > 0 || led.Stopped || led.Halted {
+		return false, nil
+	}
+	if from := u.cmd.From; from != "" && from != coord.FromStart {
+		return false, fmt.Errorf("--from %s: the run has not begun, and has no checkpoint: leave it out", from)
+	}
+	return true, nil
+}
+
+// goOn resumes a job that was stopped, or any from where --from says. One that was
+// killed continues by itself.
+func (u *Runner) goOn(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	from := u.cmd.From
+	for asked, since := false, uint64(0); ; { // since: how many decisions there were when it was asked
+		s, err := admin.StatusOf(ctx, u.link.NATS(), u.rec)
+		switch {
+		case err != nil:
+		case (s.State == "running" || s.State == "finished") && (from == "" || asked && s.Decisions > since):
+			return nil
+		case asked && s.State == "halted" && s.Decisions > since:
+			return fmt.Errorf("resume: the job halted: %s", s.Reason)
+		case !asked && (s.Ended() || from != "" && s.Timeline > 0):
+			if err := admin.Resume(ctx, u.link.NATS(), u.rec, from); err != nil {
+				return fmt.Errorf("resume: %w", err)
+			}
+			asked, since = true, s.Decisions
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("resume: the job does not go on: %s", follow.OrNothing(s.WaitingFor.String()))
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}

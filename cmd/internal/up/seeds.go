@@ -1,0 +1,57 @@
+package up
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/curves"
+	"tributary/job"
+)
+
+// repeat runs the job for as many seeds, one after the other, each in a folder of
+// its own, and sums them up in one picture. A signal ends the run under way and sums
+// up those before it.
+func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
+	if c.NATS != "" {
+		return errors.New("--seeds runs jobs of one name, each with a broker of its own: leave out --nats and TRIBUTARY_NATS")
+	}
+	if c.Web {
+		return errors.New("--web shows a single run: leave it out, and look at all of them with ps web, also while they train")
+	}
+	dir := ""
+	var all results.SeedStats
+	var measured []curves.Measured
+	var stopped error
+	for i := range c.Seeds {
+		s := *spec
+		s.Seed += uint64(i)
+		u, err := c.Prepare(&s)
+		if err != nil {
+			return err
+		}
+		if dir == "" { // now that the job is known to be right
+			if dir, err = rundir.MakeDir(c.Dir, spec.Name); err != nil {
+				return err
+			}
+		}
+		u.show.Printf("seed %d (%d of %d)", s.Seed, i+1, c.Seeds)
+		if stopped = u.Begin(ctx, filepath.Join(dir, fmt.Sprintf("seed-%d", s.Seed))); stopped != nil {
+			break
+		}
+		m, err := u.result.Curves(filepath.Join(u.dir, rundir.MetricsFile))
+		if err != nil {
+			return err
+		}
+		m.Name = fmt.Sprintf("seed %d", s.Seed)
+		measured = append(measured, m)
+		all.Add(s.Seed, u.result.Measures)
+	}
+	if len(all.Seeds) < 2 {
+		return stopped
+	}
+	return errors.Join(all.Save(dir, "updates", measured), stopped)
+}

@@ -1,0 +1,326 @@
+// Package up implements the command up, which runs a whole job on one machine.
+package up
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/proc"
+	"tributary/cmd/internal/results"
+	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/serve"
+	"tributary/cmd/internal/webcmd"
+	"tributary/comm"
+	"tributary/comm/broker"
+	"tributary/job"
+	"tributary/job/jobfile"
+	"tributary/job/plan"
+	"tributary/worker"
+)
+
+// Cmd runs a whole job on this machine.
+type Cmd struct {
+	jobflags.Flags
+	RunFlags
+	Resume string `help:"Resume the run in this folder; --set steps=N makes it longer." type:"existingdir" placeholder:"DIR"`
+	From   string `help:"With --resume: return to the checkpoint at this step, or to the start." placeholder:"STEP|start"`
+	Seeds  int    `help:"Run the job this many times with different seeds, and print mean and spread." default:"1" placeholder:"N"`
+}
+
+// RunFlags say how a job runs on this machine.
+type RunFlags struct {
+	Dir       string     `help:"Folder for everything the run writes (default: runs/NAME-TIME)." type:"path"`
+	Processes bool       `help:"Run every server and worker as a separate process."`
+	NATS      string     `name:"nats" help:"Use this NATS broker instead of an embedded one; it must have JetStream." placeholder:"URL"`
+	Token     cli.Secret `help:"Token of the broker at --nats, or @FILE." placeholder:"TOKEN"`
+	Plain     bool       `help:"Plain lines instead of a progress bar, also on a terminal."`
+	Web       bool       `help:"Serve a live page of the run for a browser."`
+	webcmd.PageFlags
+}
+
+// Run trains until the job has ended; a signal stops it with a checkpoint.
+func (c *Cmd) Run(ctx context.Context) error {
+	if c.Resume != "" {
+		return c.resume(ctx)
+	}
+	if c.From != "" {
+		return errors.New("--from says where an earlier run goes on: name its folder with --resume")
+	}
+	spec, err := c.Load()
+	if err != nil {
+		return err
+	}
+	if c.Print {
+		return jobflags.Print(spec)
+	}
+	if c.Seeds > 1 {
+		return c.repeat(ctx, spec)
+	}
+	u, err := c.Prepare(spec)
+	if err != nil {
+		return err
+	}
+	return u.Begin(ctx, c.Dir)
+}
+
+// Begin runs a new job in the folder dir. If the run fails before its first server starts, as it does for a wrong --nats, it leaves nothing behind,
+// so that the corrected command can use the same folder.
+func (u *Runner) Begin(ctx context.Context, dir string) (err error) {
+	undo := rundir.PrepareUndo(dir)
+	if u.dir, err = rundir.Create(dir, u.spec, "ps up"); err != nil {
+		return err
+	}
+	if err = u.whole(ctx); err != nil && !u.started && !errors.Is(err, cli.ErrStopped) {
+		undo(u.dir)
+	}
+	return err
+}
+
+// Prepare finds out whether a job can run, before anything is written.
+func (c *Cmd) Prepare(spec *job.Spec) (*Runner, error) {
+	if c.Web {
+		l, _, err := c.Listen(c.Page, webcmd.ExtraPorts, c.Token)
+		if err != nil {
+			return nil, err
+		}
+		if err := l.Close(); err != nil {
+			return nil, err
+		}
+	}
+	u, err := c.compile(spec)
+	if c.Resume != "" {
+		return u, rundir.ExplainMissingFile(c.Resume, err)
+	}
+	return u, c.ExplainMissingFile(err)
+}
+
+// compile reads the job's data and plans its run.
+func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
+	task, err := worker.NewTask(spec)
+	if err != nil {
+		return nil, err
+	}
+	if c.Resume == "" {
+		if err := task.CheckData(); err != nil {
+			return nil, err
+		}
+	}
+	if err := task.CheckTeacher(); err != nil {
+		return nil, err
+	}
+	rec, err := task.Record()
+	if err != nil {
+		return nil, err
+	}
+	pipe, err := plan.Compile(rec)
+	if err != nil {
+		return nil, jobflags.PrefixError("job", err)
+	}
+	if err := fits(pipe, c.Processes, cli.Memory()); err != nil {
+		return nil, err
+	}
+	u := &Runner{cmd: c, spec: spec, task: task, rec: rec, pipe: pipe, show: follow.NewProgress(c.Plain)}
+	u.show.Unit = jobflags.StepUnit(spec)
+	u.show.SetJob(spec)
+	return u, nil
+}
+
+// fits refuses a job that takes more memory than there is, in bytes; 0: unknown.
+func fits(p *plan.Pipeline, processes bool, have int64) error {
+	need := p.Together(processes)
+	if have == 0 || need <= have {
+		return nil
+	}
+	s := *p.Spec
+	text := fmt.Sprintf("the job takes about %s of memory (%d parameters, servers: %d, workers: %d), and there are %s here: want ", plan.Rounded(need), p.Layout.P, p.Servers, s.Workers, plan.Rounded(have))
+	fewer := *p
+	if fewer.Spec, s.Workers = &s, 1; fewer.Together(processes) <= have {
+		text += "fewer workers, which serve the same ranks (--set workers=1"
+		if s.Ranks == 0 && !s.IsFederated() { // there would be fewer ranks, too
+			text += fmt.Sprintf(" --set ranks=%d", p.Ranks)
+		}
+		text += "), "
+	}
+	return errors.New(text + "a smaller model, or a cluster of several machines")
+}
+
+// Runner is one run.
+type Runner struct {
+	cmd    *Cmd
+	spec   *job.Spec
+	task   *worker.Task
+	rec    *job.Record
+	pipe   *plan.Pipeline
+	dir    string
+	log    *slog.Logger
+	show   *follow.Progress
+	broker *broker.Broker // nil with --nats
+	link   *cli.Link      // of this command itself
+	result *results.Model // once the job has ended
+
+	started bool // its servers were started
+}
+
+// whole runs the job in its folder, which is this process's alone meanwhile.
+func (u *Runner) whole(ctx context.Context) error {
+	unlock, err := rundir.Lock(u.dir)
+	if err != nil {
+		return err
+	}
+	log, closeLog, err := cli.LogFile(filepath.Join(u.dir, rundir.LogFile))
+	if err != nil {
+		return errors.Join(err, unlock())
+	}
+	u.log = log
+	u.announce()
+	return errors.Join(u.run(ctx), closeLog(), unlock())
+}
+
+// announce says what is about to happen, and logs which examples are for
+// testing.
+func (u *Runner) announce() {
+	s := u.spec
+	how := "in one process"
+	if u.cmd.Processes {
+		how = "as processes"
+	}
+	if s.IsSearch() {
+		on := ""
+		if u.task.World == nil && s.Data.Name != "none" {
+			on = fmt.Sprintf(" on %s, judged on %v %% of the %d training examples", u.task.Train.Name, 100*s.Search.Holdout, u.task.Train.N)
+		}
+		u.show.Printf("job %s: %d trials of %s%s; the next ones by %s", s.Name, s.Search.Trials, u.modelName(), on, s.Search.By)
+	} else if w := u.task.World; w != nil {
+		u.show.Printf("job %s: %s in %s (rollouts of %d %s), %s, %s, %d %ss", s.Name, u.modelName(), s.World.Name, w.Units, w.Unit, s.Loss.Rule, s.Optimizer.Rule, s.StepCount(), u.show.Unit)
+	} else if s.Model.Kind == job.NoModel && s.Data.Name == "none" {
+		u.show.Printf("job %s: %s, %s, %d steps", s.Name, u.modelName(), s.Optimizer.Rule, s.Steps)
+	} else {
+		u.show.Printf("job %s: %s on %s (%d training, %d test examples), %s, %d %ss", s.Name, u.modelName(), u.task.Train.Name, u.task.Train.N, u.task.Test.N, s.Optimizer.Rule, s.StepCount(), u.show.Unit)
+	}
+	if s.Data.Path != "" {
+		u.show.Printf("%s: %s", s.Data.Path, u.task.Summary.Line())
+	}
+	u.show.Printf("%d parameters in %d shards; %d parameter servers, %d workers for %d ranks, %s", u.pipe.Layout.P, u.pipe.Shards, u.pipe.Servers, s.Workers, u.pipe.Ranks, how)
+	if text := u.pipe.Rule.Spec().Warning(u.pipe.Layout); text != "" {
+		u.show.Printf("warning: %s", text)
+	}
+	for _, text := range append(u.task.Warnings(), jobfile.SearchWarnings(s)...) {
+		u.show.Printf("warning: %s", text)
+	}
+	u.log.Info("run", "job", s.Name, "seed", s.Seed, "parameters", u.pipe.Layout.P, "shards", u.pipe.Shards)
+	if decided := u.task.Summary.Changes(); len(decided) > 0 {
+		u.log.Info("data", "decided", decided)
+	}
+	if sp := u.task.Split; sp != nil {
+		u.log.Info("split", "seed", s.Seed, "test", sp.Test, "train", sp.Train)
+	}
+}
+
+func (u *Runner) modelName() string {
+	if u.spec.Model.Kind == job.NoModel {
+		return u.spec.Loss.Rule
+	}
+	m, err := u.task.NewModel()
+	if err != nil {
+		return u.spec.Model.Kind
+	}
+	return m.Name()
+}
+
+// run starts everything, follows the job and saves its model. What it started
+// outlives ctx: a signal first stops the job in good order.
+func (u *Runner) run(ctx context.Context) error {
+	life, kill := context.WithCancel(context.WithoutCancel(ctx))
+	defer kill()
+	parts := proc.NewSupervisor(life, u.log, u.pipe.Servers+u.spec.Workers)
+	err := u.start(ctx, parts)
+	if err == nil {
+		err = u.watched(life, func() error { return u.follow(ctx, parts) })
+	}
+	kill()
+	err = errors.Join(err, parts.Wait())
+	if u.link != nil {
+		err = errors.Join(err, u.link.Close())
+	}
+	if u.broker != nil {
+		err = errors.Join(err, u.broker.Close())
+	}
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		u.show.Printf("stopped before the job began; nothing to save")
+		return cli.ErrStopped
+	}
+	return err
+}
+
+// start brings up broker, servers, the job and its workers.
+func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
+	url := u.cmd.NATS
+	if url == "" {
+		var err error
+		if u.broker, err = broker.Start(broker.Options{StoreDir: filepath.Join(u.dir, "broker"), Logger: u.log}); err != nil {
+			return err
+		}
+		url = u.broker.URL()
+		if err := rundir.WritePort(u.dir, url); err != nil {
+			return err
+		}
+	}
+	h := serve.Host{Url: url, Token: u.cmd.Token, Broker: u.broker, Log: u.log}
+	if !u.cmd.Processes && u.broker != nil {
+		h.Tensors = comm.NewMemory()
+	}
+	var err error
+	if u.link, err = h.Connect(ctx, "up"); err != nil {
+		return err
+	}
+	auth, err := u.link.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	if u.cmd.NATS != "" && u.cmd.Resume == "" {
+		// The job could land on servers that are not this run's.
+		if nodes, err := admin.Nodes(ctx, auth); err != nil || len(nodes) > 0 {
+			return errors.Join(err, fmt.Errorf("the broker at %s has servers already (%s), and ps up brings its own: submit the job to them with ps submit, or leave out --nats and TRIBUTARY_NATS",
+				comm.Redact(url), strings.Join(nodes, ", ")))
+		}
+	}
+	fresh := u.cmd.Resume == ""
+	if !fresh {
+		if err := u.restoreOutdated(ctx, auth); err != nil {
+			return err
+		}
+		if err := u.amend(ctx, auth); err != nil {
+			return err
+		}
+		if fresh, err = u.awaitsStart(ctx, auth); err != nil {
+			return err
+		}
+	}
+	u.started = true
+	for i := range u.pipe.Servers {
+		u.startServer(parts, h, fmt.Sprintf("ps-%d", i+1))
+	}
+	placed, err := follow.Submit(ctx, u.link, auth, u.rec, time.Minute, u.show.Wait)
+	if err != nil {
+		return err
+	}
+	u.rec = placed
+	if !fresh {
+		if err := u.goOn(ctx); err != nil {
+			return err
+		}
+	}
+	for i := range u.spec.Workers {
+		u.startWorker(parts, h, fmt.Sprintf("worker-%d", i+1))
+	}
+	return nil
+}

@@ -1,0 +1,224 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/internal/shell"
+	"tributary/watch"
+)
+
+// Bounds of what is read of folders that may hold anything.
+const (
+	maxRuns  = 5000
+	maxSmall = 1 << 20 // bytes of a job file or summary
+)
+
+// folder is where a run keeps its files. They are read through an [os.Root], so that no
+// name and no link leads out of the folder that was asked for.
+type folder struct {
+	id   string // names the run in addresses
+	root string // the folder that was asked for
+	dir  string // of the run within it
+}
+
+// at is the run's folder as commands take it.
+func (f *folder) at() string { return filepath.Join(f.root, filepath.FromSlash(f.dir)) }
+
+// open opens a regular file of the run.
+func (f *folder) open(name string) (*os.File, error) {
+	root, err := os.OpenRoot(f.root)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()                                                                    // the file stays open
+	file, err := root.OpenFile(path.Join(f.dir, name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe must not block
+	if err != nil {
+		return nil, err
+	}
+	if st, err := file.Stat(); err != nil || !st.Mode().IsRegular() {
+		return nil, cmp.Or(err, file.Close(), fmt.Errorf("%s is no file", name))
+	}
+	return file, nil
+}
+
+// small reads a small file whole.
+func (f *folder) small(name string) ([]byte, error) {
+	file, err := f.open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close() // only read
+	return io.ReadAll(io.LimitReader(file, maxSmall))
+}
+
+// locked reports whether a `ps up` is at work in the folder; known is false if none ever was.
+func (f *folder) locked() (locked, known bool) {
+	file, err := f.open(rundir.LockFile)
+	if err != nil {
+		return false, false
+	}
+	file.Close()
+	l := flock.New(filepath.Join(f.at(), rundir.LockFile), flock.SetFlag(os.O_RDONLY))
+	mine, err := l.TryRLock()
+	if mine {
+		l.Unlock() // and closes it
+	}
+	return err == nil && !mine, true
+}
+
+// find lists the runs in folders, the newest first: each folder may be a run, hold runs,
+// or hold folders that do, as `ps up --seeds` and `ps simulate` make them.
+func find(folders []string) []*folder {
+	var all []*folder
+	taken := map[string]bool{}
+	times := map[*folder]time.Time{}
+	note := func(id, root, dir string, t time.Time) {
+		base := id
+		for i := 2; taken[id]; i++ {
+			id = fmt.Sprintf("%s~%d", base, i)
+		}
+		taken[id] = true
+		f := &folder{id: id, root: root, dir: dir}
+		times[f] = t
+		all = append(all, f)
+	}
+	for _, name := range folders {
+		root, err := os.OpenRoot(name)
+		if err != nil {
+			continue // it may come to be
+		}
+		if t, ok := isRun(root, "."); ok {
+			abs, err := filepath.Abs(name)
+			if err != nil {
+				abs = name
+			}
+			note(filepath.Base(abs), name, ".", t)
+		} else {
+			within(root, ".", 2, func(dir string, t time.Time) bool { note(dir, name, dir, t); return len(all) < maxRuns })
+		}
+		root.Close() // only read
+	}
+	slices.SortStableFunc(all, func(a, b *folder) int {
+		return cmp.Or(times[b].Compare(times[a]), cmp.Compare(b.id, a.id))
+	})
+	return all
+}
+
+// within calls f for the runs in a folder and, deep levels down, below, until it says
+// false.
+func within(root *os.Root, dir string, deep int, f func(dir string, t time.Time) bool) bool {
+	entries, err := fs.ReadDir(root.FS(), dir)
+	if err != nil {
+		return true
+	}
+	for _, e := range entries {
+		name := path.Join(dir, e.Name())
+		if st, err := root.Stat(name); err != nil || !st.IsDir() {
+			continue
+		}
+		if t, ok := isRun(root, name); ok {
+			if !f(name, t) {
+				return false
+			}
+		} else if deep > 1 && !within(root, name, deep-1, f) {
+			return false
+		}
+	}
+	return true
+}
+
+// isRun reports whether a folder holds a run, and when that last wrote something.
+func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
+	for _, name := range []string{rundir.JobFile, rundir.MetricsFile, rundir.RoundsFile, rundir.SummaryFile} {
+		if st, err := root.Stat(path.Join(dir, name)); err == nil && st.Mode().IsRegular() {
+			if st.ModTime().After(newest) {
+				newest = st.ModTime()
+			}
+			ok = ok || name != rundir.SummaryFile
+		}
+	}
+	return newest, ok
+}
+
+// end is how a run stands by its files alone.
+type end struct {
+	rundir.Summary
+	time   time.Time // when it last wrote something
+	live   bool      // a `ps up` is at work in it
+	rounds bool      // it has no steps
+}
+
+// freshFor is how long after its last line a run whose folder has no lock, as a server's,
+// counts as going on.
+const freshFor = 15 * time.Second
+
+// end finds out how a run ended, from its summary and the last lines of its files: of one
+// that was killed, or resumed and then killed, the summary is missing or old. Over says
+// that the run has ended, though its process has not.
+func (f *folder) end(over bool) end {
+	live, known := f.locked()
+	e := end{live: live && !over}
+	if b, err := f.small(rundir.SummaryFile); err == nil {
+		e.Summary = rundir.ParseSummary(b)
+	}
+	last := f.last(rundir.MetricsFile)
+	if r := f.last(rundir.RoundsFile); r.Round > 0 {
+		last.Step, last.Written, e.rounds = r.Round, r.Written, true
+	}
+	e.time = last.Written
+	switch {
+	case e.live:
+		e.State, e.Step, e.Seconds = watch.Running, max(last.Step, e.Step), last.Seconds
+	case e.State != "" && last.Step <= e.Step:
+		if st, err := os.Stat(filepath.Join(f.at(), rundir.SummaryFile)); err == nil {
+			e.time = st.ModTime()
+		}
+	default:
+		was := f.last(watch.EventsFile)
+		e.State = killed
+		if s, ok := map[watch.EventKind]string{watch.End: watch.Finished, watch.Stop: watch.Stopped, watch.Halt: watch.Halted}[was.Kind]; ok {
+			e.State = s
+		} else if last.Written.IsZero() {
+			e.State = "empty"
+		} else if !known && time.Since(last.Written) < freshFor {
+			e.State = watch.Running
+		}
+		e.Step, e.Seconds, e.Classified, e.Measures = last.Step, last.Seconds, nil, nil
+	}
+	return e
+}
+
+// killed is the state of a run whose process ended without a word.
+const killed = "killed"
+
+// resume is the command that goes on with a run.
+func (f *folder) resume() string {
+	command := "ps up"
+	if state, err := f.open(rundir.StateFile); err == nil {
+		state.Close() // only looked for
+		command = "ps simulate"
+	}
+	return shell.Named(command + " --resume " + shell.Quote(f.at()))
+}
+
+// last reads the last complete line of the named file. The result is zero if the file is missing.
+func (f *folder) last(name string) rundir.LastLine {
+	file, err := f.open(name)
+	if err != nil {
+		return rundir.LastLine{}
+	}
+	defer file.Close() // only read
+	return rundir.ReadLastLine(file)
+}

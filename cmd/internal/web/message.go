@@ -1,0 +1,172 @@
+package web
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"tributary/internal/shell"
+	"tributary/measure"
+	"tributary/watch"
+)
+
+// message is what a page hears of a run: how it stands, and what is new.
+type message struct {
+	Run      string          `json:"run"`
+	Name     string          `json:"name"`
+	About    string          `json:"about"`
+	Unit     string          `json:"unit"` // what it counts
+	Live     bool            `json:"live"`
+	Last     bool            `json:"last"`              // nothing more will come
+	Reading  float64         `json:"reading"`           // share of its files that was read
+	Seconds  float64         `json:"seconds,omitempty"` // that it took
+	TestLoss float64         `json:"test_loss,omitempty"`
+	Judged   measure.Measure `json:"judged"` // by what the model is
+	Say      watch.Verdict   `json:"say"`
+	Status   status          `json:"status"`
+	News     watch.News      `json:"news"`
+	Rounds   *roundNews      `json:"rounds,omitempty"`
+}
+
+// status is a [watch.Status] with as many workers and nodes as a page shows: those that
+// cost most time.
+type status struct {
+	watch.Status
+	Alive      int       `json:"alive"`       // workers
+	AllWorkers int       `json:"all_workers"` // also those that are gone
+	AllNodes   int       `json:"all_nodes"`
+	Places     []*place  `json:"places,omitempty"`
+	Cut        *struct{} `json:"cut,omitempty"`    // not for people
+	Shards     *struct{} `json:"shards,omitempty"` // the nodes have them
+}
+
+// shown is how many workers and how many nodes a page draws.
+const shown = 12
+
+func trimmed(s watch.Status) status {
+	b := status{Status: s, Places: placesOf(&s), Alive: s.Live(), AllWorkers: len(s.Workers), AllNodes: len(s.Nodes)}
+	if len(s.Workers) > shown {
+		b.Workers = costliest(s.Workers, func(w watch.Worker) float64 {
+			if !w.Alive && len(w.Ranks) > 0 || s.WaitingFor != nil && slices.Contains(s.WaitingFor.Names, w.Name) {
+				return 2
+			}
+			return w.Awaited
+		})
+	}
+	if len(s.Learners) > shown {
+		b.Learners = costliest(s.Learners, func(l watch.Learner) float64 { return -l.Counted })
+	}
+	if len(s.Nodes) > shown {
+		b.Nodes = costliest(s.Nodes, func(n watch.Node) float64 { return n.Silent })
+	}
+	return b
+}
+
+func costliest[T any](all []T, cost func(T) float64) []T {
+	all = slices.Clone(all)
+	slices.SortStableFunc(all, func(a, b T) int { return cmp.Compare(cost(b), cost(a)) })
+	return all[:shown]
+}
+
+// seen is what a viewer has of a run.
+type seen struct {
+	mark   watch.Mark
+	rounds uint64
+	last   message
+	sent   time.Time
+}
+
+// calm is the time between two messages when the sentence stays as it is: a browser takes
+// more processor time to show one than the rest together.
+const calm = 900 * time.Millisecond
+
+// message says what is new to a viewer; ok is false if nothing is.
+func (r *run) message(v *seen) (m message, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.spec == nil {
+		return m, false // nobody has looked yet
+	}
+	m = message{Judged: r.spec.Measures()[0], Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id), About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
+		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status)}
+	if !m.Live {
+		m.Seconds, m.TestLoss = r.end.Seconds, r.end.Classifier().TestLoss
+	}
+	first := v.mark == watch.Mark{}
+	if m.Live && !r.over && !first && m.Say.Level == v.last.Say.Level && time.Since(v.sent) < calm {
+		return m, false
+	}
+	v.sent = time.Now()
+	m.News = r.history.Since(v.mark, r.source)
+	m.News.Events = told(m.News.Events)
+	m.Rounds = r.rounds.since(v.rounds, m.News.Whole)
+	v.mark = m.News.Next
+	if m.Rounds != nil {
+		v.rounds = r.rounds.newest
+	}
+	m.Last = r.over || !m.Live && m.Reading == 1
+	ok = first || m.Live || m.Last != v.last.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading || m.Say != v.last.Say
+	v.last = m
+	return m, ok
+}
+
+// told leaves out of events all checkpoints but the newest: a long run has hundreds.
+func told(events []watch.Event) []watch.Event {
+	newest := len(events) - 1
+	for newest >= 0 && events[newest].Kind != watch.Checkpoint {
+		newest--
+	}
+	few := []watch.Event{}
+	for i, e := range events {
+		if e.Kind != watch.Checkpoint || i == newest {
+			few = append(few, e)
+		}
+	}
+	return few
+}
+
+// unit is what the run counts.
+func (r *run) unit() string {
+	if r.spec.IsFederated() || r.spec.IsDecentralized() {
+		return "round"
+	}
+	return "step"
+}
+
+// say puts into a sentence how a run stands.
+func (r *run) say() watch.Verdict {
+	if r.live != nil {
+		return r.status.Verdict()
+	}
+	s, at := &r.status, fmt.Sprintf("%s %d", r.unit(), r.status.Step)
+	v := watch.Verdict{Level: watch.Fine}
+	switch s.State {
+	case watch.Finished, watch.Stopped:
+		v.Text = fmt.Sprintf("%s%s after %d %ss", strings.ToUpper(s.State[:1]), s.State[1:], s.Step, r.unit())
+		if all := s.Measured(); len(all) > 0 {
+			v.Text += fmt.Sprintf(", with a %s of %v", all[0].Title, all[0])
+		}
+		if s.State == watch.Stopped {
+			v.Hint, v.Command = "Go on with:", r.folder.resume()
+		}
+	case watch.Halted:
+		v = watch.Verdict{Level: watch.Stuck, Text: "Halted", Hint: "After fixing the cause, resume with:", Command: r.folder.resume()}
+		if e, ok := r.history.Newest(watch.Halt); ok {
+			v.Text = e.Text
+		}
+	case killed:
+		v = watch.Verdict{Level: watch.Late, Text: "Killed near " + at, Hint: "Its process ended without a word. Go on with:", Command: r.folder.resume()}
+	case "empty":
+		v.Text = "Nothing was measured"
+	default:
+		v.Text = "Running"
+	}
+	if r.over && s.State == killed {
+		v = watch.Verdict{Level: watch.Stuck, Text: "Ended at " + at + " without a result", Hint: "The terminal says why. Go on with:", Command: r.folder.resume()}
+	} else if r.over {
+		v.Hint, v.Command = "This page ends with the run. Look again with:", shell.Named("ps web "+shell.Quote(r.folder.at()))
+	}
+	return v
+}

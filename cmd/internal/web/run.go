@@ -1,0 +1,229 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"tributary/cmd/internal/rundir"
+	"tributary/job"
+	"tributary/measure"
+	"tributary/watch"
+)
+
+// run is one run as far as it was looked at: by its files, if there are any here, and by
+// asking the job itself while it lives. Nothing is read or asked while nobody looks.
+type run struct {
+	id     string
+	folder *folder // nil: a job of the cluster without one here
+	job    string
+	server *Server
+	users  int // guarded by the server's mu
+
+	mu         sync.Mutex // guards everything below, and is held while reading and asking
+	read       time.Time  // when that was last done
+	spec       *job.Spec
+	parameters int       // 0: not known
+	live       Cluster   // that the job runs in; nil: not known to run
+	hangUp     func()    // ends live; may be nil
+	sought     time.Time // when live was last looked for
+	source     uint64    // names the history
+	history    watch.History
+	mark       watch.Mark // what was heard of the cluster's history
+	metrics    tail
+	events     tail
+	rounds     rounds
+	end        end
+	over       bool // the server ends with this run
+	status     watch.Status
+}
+
+func newRun(s *Server, f *folder, name string) *run {
+	r := &run{server: s, folder: f, job: name, source: rand.Uint64(), metrics: tail{name: rundir.MetricsFile}, events: tail{name: watch.EventsFile}, rounds: rounds{tail: tail{name: rundir.RoundsFile}}}
+	if f == nil {
+		r.live = s.Cluster
+	}
+	return r
+}
+
+// fresh is how old what was read may be: one look serves all viewers.
+const fresh = 300 * time.Millisecond
+
+// look reads and asks, unless somebody else just has. With brief it leaves the curves.
+// With last the server ends; if the run is its home, then because that has ended.
+func (r *run) look(ctx context.Context, brief, last bool) {
+	last = last && r.folder != nil && r.server.isHome(r.folder)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if last == r.over && time.Since(r.read) < fresh {
+		return
+	}
+	r.over = last
+	if r.folder != nil {
+		r.readFolder(brief)
+	}
+	if r.live != nil {
+		r.ask(ctx, brief)
+	} else {
+		r.status = r.left()
+	}
+	r.read = time.Now()
+}
+
+func (r *run) readFolder(brief bool) {
+	if r.spec == nil {
+		r.spec = readSpec(r.folder)
+		r.job = r.spec.Name
+	}
+	r.end = r.folder.end(r.over)
+	switch {
+	case !r.end.live:
+		r.closeLocked()
+	case r.live == nil && r.server.Dial != nil && time.Since(r.sought) > time.Second:
+		r.sought = time.Now()
+		r.live, r.hangUp = r.server.Dial(r.folder.at())
+	}
+	if brief {
+		return
+	}
+	if r.metrics.read(r.folder, r.measured) {
+		r.forget()
+		r.metrics.read(r.folder, r.measured)
+	}
+	r.events.read(r.folder, func(line []byte) {
+		var e watch.Event
+		if json.Unmarshal(line, &e) == nil {
+			r.history.Note(e)
+		}
+	})
+	r.rounds.read(r.folder, r.spec, &r.history)
+}
+
+// close ends what looking at the run has begun.
+func (r *run) close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closeLocked()
+}
+
+func (r *run) closeLocked() {
+	if r.hangUp != nil {
+		r.hangUp()
+	}
+	r.live, r.hangUp = nil, nil
+}
+
+func (r *run) measured(line []byte) {
+	if m, ok := parseMetric(line, r.spec.Measures()[0].Name); ok {
+		r.history.Add(m.Name, m.Timeline, m.Step, m.Seconds, m.Value)
+	}
+}
+
+// forget begins anew with files that are others than they were.
+func (r *run) forget() {
+	r.source++
+	r.history = watch.History{}
+	r.metrics, r.events, r.rounds = tail{name: rundir.MetricsFile}, tail{name: watch.EventsFile}, rounds{tail: tail{name: rundir.RoundsFile}}
+}
+
+// ask hears from the job itself. Its curves come from there, too, unless they are here.
+func (r *run) ask(ctx context.Context, brief bool) {
+	if r.spec == nil || r.parameters == 0 {
+		recs, _ := r.live.Records(ctx) // without an answer there is no such job yet
+		i := slices.IndexFunc(recs, func(rec *job.Record) bool { return rec.Name == r.job })
+		if i < 0 {
+			r.status = watch.Status{Job: r.job, State: watch.Unknown}
+			return
+		}
+		r.spec = recs[i].Spec
+		r.parameters = count(recs[i])
+	}
+	var since *watch.Mark
+	if r.folder == nil && !brief {
+		since = &r.mark
+	}
+	status, news := r.live.Look(ctx, r.job, since)
+	r.status = status
+	if since != nil && news != nil {
+		if news.Whole {
+			r.source++
+			r.history = watch.History{}
+		}
+		r.history.Take(news)
+		r.mark = news.Next
+	}
+}
+
+// left is how a run stands by its files alone.
+func (r *run) left() watch.Status {
+	s := watch.Status{Job: cmp.Or(r.end.Job, r.job), State: r.end.State, Step: r.end.Step, Steps: max(r.spec.StepCount(), r.end.Steps),
+		Accuracy: r.end.Classifier().Accuracy, Measures: r.end.AllMeasures()}
+	if e, ok := r.history.Newest(watch.Checkpoint); ok {
+		s.Checkpoint = min(e.Step, s.Step)
+	}
+	for name, to := range map[string]*float64{"loss": &s.Loss, measure.Accuracy.Name: &s.Accuracy, "steps_per_second": &s.StepsPerSec} {
+		if x, ok := r.history.Last(name); ok && *to == 0 {
+			*to = x
+		}
+	}
+	if by := r.spec.Measures()[0]; len(s.Measures) == 0 {
+		if x, ok := r.history.Last(by.Name); ok {
+			s.Measures = []measure.Value{by.Of(x)}
+		}
+	}
+	return s
+}
+
+// readSpec reads the job of a run as far as it can be read: it may be of another version,
+// or damaged.
+func readSpec(f *folder) *job.Spec {
+	s := &job.Spec{}
+	if b, err := f.small(rundir.JobFile); err == nil {
+		if err := yaml.Unmarshal(b, s); err != nil && s.Name == "" {
+			return &job.Spec{}
+		}
+	}
+	return s
+}
+
+// count is how many parameters a job has.
+func count(r *job.Record) int {
+	n := 0
+	for _, t := range r.Tensors {
+		size := 1
+		for _, d := range t.Shape {
+			size *= d
+		}
+		n += size
+	}
+	return n
+}
+
+// about says what a job trains.
+func about(s *job.Spec, parameters int) string {
+	var parts []string
+	model := s.Model.Kind
+	for i, n := range s.Model.Hidden {
+		model += fmt.Sprintf("%c%d", " -"[min(i, 1)], n)
+	}
+	if s.Data.Name != "" {
+		model += " on " + cmp.Or(s.World.Name, s.Data.Path, s.Data.Name)
+	}
+	for _, x := range []string{model, cmp.Or(s.Strategy, s.Optimizer.Rule)} {
+		if x != "" {
+			parts = append(parts, x)
+		}
+	}
+	if parameters > 0 {
+		parts = append(parts, fmt.Sprintf("%d parameters", parameters))
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,99 @@
+package web
+
+import (
+	"bytes"
+	"io"
+	"time"
+
+	"tributary/cmd/internal/rundir"
+)
+
+const (
+	pieceBytes = 256 << 10
+	// maxLine bounds a line of a file that may hold anything; longer ones are left out.
+	maxLine = 1 << 20
+	// readFor is how long a page waits for a file: what is longer than that shows as
+	// far as it was read.
+	readFor = 150 * time.Millisecond
+)
+
+// tail reads what has been added to a file of lines since the last time.
+type tail struct {
+	name string
+	at   int64  // bytes read
+	rest []byte // of a line that has no end yet
+	skip bool   // that line is too long
+	size int64  // of the file, as last seen
+}
+
+// read hands out the new whole lines, which are valid during the call. It stops after
+// readFor and resumes from there next time. anew says that the file is another one, or was
+// cut, so that all before counts for nothing.
+func (t *tail) read(f *folder, line func([]byte)) (anew bool) {
+	file, err := f.open(t.name)
+	if err != nil {
+		anew = t.at > 0
+		*t = tail{name: t.name}
+		return anew
+	}
+	defer file.Close() // only read
+	st, err := file.Stat()
+	if err != nil {
+		return false
+	}
+	if t.size = st.Size(); t.size < t.at {
+		*t = tail{name: t.name, size: t.size}
+		anew = true
+	}
+	if t.size == t.at {
+		return anew
+	}
+	buf := make([]byte, min(pieceBytes, t.size-t.at))
+	for begin := time.Now(); t.at < t.size && time.Since(begin) < readFor; {
+		n, err := file.ReadAt(buf, t.at)
+		t.at += int64(n)
+		t.lines(buf[:n], line)
+		if err != nil && err != io.EOF || n == 0 {
+			break
+		}
+	}
+	return anew
+}
+
+// lines cuts what was read into lines.
+func (t *tail) lines(b []byte, line func([]byte)) {
+	for {
+		i := bytes.IndexByte(b, '\n')
+		if i < 0 {
+			break
+		}
+		switch {
+		case t.skip || i > maxLine:
+		case len(t.rest) > 0:
+			line(append(t.rest, b[:i]...))
+		default:
+			line(b[:i])
+		}
+		t.rest, t.skip, b = t.rest[:0], false, b[i+1:]
+	}
+	if t.skip = t.skip || len(t.rest)+len(b) > maxLine; t.skip {
+		t.rest = nil
+		return
+	}
+	t.rest = append(t.rest, b...)
+}
+
+// done is the share of the file that was read.
+func (t *tail) done() float64 {
+	if t.size == 0 {
+		return 1
+	}
+	return float64(t.at) / float64(t.size)
+}
+
+// parseMetric parses a line of the metrics file and reports whether the page plots it. The page plots the loss, the
+// speed and the job's main measure, whose name is mainMeasure.
+func parseMetric(line []byte, mainMeasure string) (rundir.Metric, bool) {
+	m, ok := rundir.ParseMetric(line, "loss", "steps_per_second", mainMeasure)
+	return m, ok && m.Step > 0
+}

@@ -1,0 +1,166 @@
+// Package webcmd implements the command web, and serves the live page of the commands up and run.
+package webcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/web"
+	"tributary/internal/guard"
+	"tributary/internal/shell"
+)
+
+// PageFlags say where a page is served, and to whom.
+type PageFlags struct {
+	Page string `name:"http" help:"Where the page is served; if that port is taken, the next free one." default:"127.0.0.1:8470" placeholder:"HOST:PORT"`
+	cli.HTTP
+}
+
+// ExtraPorts is how many ports after the wanted one are tried.
+const ExtraPorts = 50
+
+// Page is a live page while it is served.
+type Page struct {
+	*web.Server
+	address   string
+	elsewhere string // how to reach it from another machine; empty: by its address
+	stop      context.CancelFunc
+	ended     chan error
+}
+
+// Serve shows s until ctx ends or the page is closed. Its viewers must not learn the
+// broker's token.
+func (f *PageFlags) Serve(ctx context.Context, s *web.Server, broker cli.Secret, log *slog.Logger) (*Page, error) {
+	l, g, err := f.Listen(f.Page, ExtraPorts, broker)
+	if err != nil {
+		return nil, err
+	}
+	address := guard.Address(l, g.Token)
+	if f.HTTPToken != "" { // it may be printed into a log
+		address = guard.Address(l, "TOKEN") + " with that of --http-token"
+	}
+	p := &Page{Server: s, address: address, ended: make(chan error, 1)}
+	if a, ok := l.Addr().(*net.TCPAddr); ok && a.IP.IsLoopback() {
+		p.elsewhere = tunnel(a.Port)
+	}
+	ctx, p.stop = context.WithCancel(ctx)
+	go func() { p.ended <- g.Serve(ctx, l, s.Handler(), log) }() // until close
+	return p, nil
+}
+
+// tunnel is the command that brings the page to another machine.
+func tunnel(port int) string {
+	host, err := os.Hostname()
+	if err != nil {
+		host = "HOST"
+	}
+	if u, err := user.Current(); err == nil {
+		host = u.Username + "@" + host
+	}
+	return fmt.Sprintf("ssh -L %d:127.0.0.1:%d %s", port, port, shell.Quote(host))
+}
+
+// Announce says where the page is.
+func (p *Page) Announce(say func(format string, args ...any)) {
+	say("watch it at    %s", p.address)
+	if p.elsewhere != "" {
+		say("from elsewhere %s, then the same address", p.elsewhere)
+	}
+}
+
+// Close tells viewers how it ended and stops serving.
+func (p *Page) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	p.End(ctx)
+	p.stop()
+	return <-p.ended
+}
+
+// Cmd shows runs in a browser.
+type Cmd struct {
+	Folders []string `arg:"" optional:"" name:"folder" help:"Folders of runs, each one or many (default: runs)." type:"path"`
+	PageFlags
+	cli.Broker
+	cli.Log
+}
+
+// Run serves until a signal.
+func (c *Cmd) Run(ctx context.Context) error {
+	log := c.New()
+	s := &web.Server{Folders: c.Folders, Dial: DialRun(ctx, log)}
+	if len(s.Folders) == 0 {
+		s.Folders = []string{"runs"}
+	}
+	for _, name := range c.Folders {
+		if st, err := os.Stat(name); err != nil {
+			return err
+		} else if !st.IsDir() {
+			return fmt.Errorf("%s is no folder: want that of a run, or one that holds runs", name)
+		}
+	}
+	if c.NATS != "" || len(c.Join) > 0 {
+		link, err := c.Connect(ctx, "ps web", log)
+		if err != nil {
+			return err
+		}
+		defer link.Close() // only asked
+		if s.Cluster, err = ClusterSource(ctx, link); err != nil {
+			return err
+		}
+	}
+	p, err := c.Serve(ctx, s, c.Token, log)
+	if err != nil {
+		return err
+	}
+	p.Announce(func(format string, args ...any) { fmt.Printf(format+"\n", args...) })
+	return <-p.ended // with ctx, or with an error
+}
+
+// DialRun finds the job that runs in a folder. What the folder says is no more than a port
+// of this machine.
+func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, func()) {
+	return func(dir string) (web.Cluster, func()) {
+		f, err := os.Open(filepath.Join(dir, rundir.PortFile))
+		if err != nil {
+			return nil, nil
+		}
+		defer f.Close() // only read
+		b, err := io.ReadAll(io.LimitReader(f, 16))
+		port, perr := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 16)
+		if cmp.Or(err, perr) != nil {
+			return nil, nil
+		}
+		link, err := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}.Connect(ctx, "ps web", log)
+		if err != nil {
+			return nil, nil
+		}
+		c, err := ClusterSource(ctx, link)
+		if err != nil {
+			link.Close()
+			return nil, nil
+		}
+		return c, func() { link.Close() }
+	}
+}
+
+// ClusterSource lets pages ask the jobs of a cluster.
+func ClusterSource(ctx context.Context, link *cli.Link) (web.Cluster, error) {
+	a, err := link.Authority(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &asked{link: link, auth: a, eyes: map[string]*oneEye{}}, nil
+}
