@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"tributary/cluster/admin"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 )
 
 // Deprecated: these are in packages admin and metrics.

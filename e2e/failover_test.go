@@ -12,7 +12,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/watch"

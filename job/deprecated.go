@@ -3,6 +3,7 @@ package job
 import (
 	"tributary/aggregate"
 	"tributary/fedopt"
+	"tributary/protocol"
 	"tributary/round"
 )
 
@@ -15,7 +16,7 @@ type Aggregate = aggregate.Config
 // federated.
 //
 // Deprecated: use [Spec.Numerics].
-const Numerics = numerics
+const Numerics = protocol.Numerics
 
 // Objective returns the local training algorithm of a federated job's clients.
 //

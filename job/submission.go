@@ -3,17 +3,13 @@ package job
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
-	"strconv"
 	"time"
+
+	"tributary/protocol"
 )
 
-// SubmissionID identifies one submission of a job. A job that is deleted and submitted again under
-// its name gets another ID; amending, resuming and restoring a job keep it. Zero means unknown.
-//
-// IDs do not depend on the coordination store, whose revisions repeat after it was restored from a
-// backup. A later submission has a greater ID, as far as the submitters' clocks agree.
-type SubmissionID uint64
+// SubmissionID identifies one submission of a job.
+type SubmissionID = protocol.SubmissionID
 
 const (
 	randomBits  = 21 // follow the time in milliseconds
@@ -23,22 +19,6 @@ const (
 // NewSubmissionID returns the ID for a job that is submitted now. It uses the low bits of random.
 func NewSubmissionID(now time.Time, random uint64) SubmissionID {
 	return SubmissionID(uint64(now.UnixMilli())<<randomBits | random&(1<<randomBits-1) | 1)
-}
-
-// String returns the ID as 16 hexadecimal digits.
-func (id SubmissionID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
-
-// MarshalText implements [encoding.TextMarshaler].
-func (id SubmissionID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
-
-// UnmarshalText implements [encoding.TextUnmarshaler].
-func (id *SubmissionID) UnmarshalText(text []byte) error {
-	n, err := strconv.ParseUint(string(text), 16, 64)
-	if err != nil {
-		return fmt.Errorf("submission ID %.40q: want up to 16 hexadecimal digits", text)
-	}
-	*id = SubmissionID(n)
-	return nil
 }
 
 // SubmissionID returns the ID of the submission that r describes. It is never zero.

@@ -8,5 +8,5 @@ import (
 
 // Worker programs carry this, and no server.
 func TestDeps(t *testing.T) {
-	deptest.Without(t, "tributary/cluster", "tributary/cluster/coord", "tributary/shard")
+	deptest.Without(t, "tributary/cluster", "tributary/cluster/node/coord", "tributary/shard")
 }

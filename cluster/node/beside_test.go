@@ -10,8 +10,8 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/coord"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/coord"
+	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
@@ -68,7 +68,7 @@ func TestStatusOnRequest(t *testing.T) {
 	control := net.Connect("control")
 	defer func() { noError(t, control.Close()) }()
 	r := &jobRun{node: &Node{opts: Options{Control: control, Auth: authority.NewMemory(nil)}}, rec: job.NewRecord(s, nil), pipe: pipe, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
-	d := newCoordDriver(r, metrics.New(pipe, t.TempDir(), r.log))
+	d := newCoordDriver(r, metrics.New(pipe.Plan(), t.TempDir(), r.log))
 	if err := d.begin(t.Context(), &admin.Decided{}); err != nil {
 		t.Fatal(err)
 	}

@@ -3,8 +3,8 @@ package node
 import (
 	"fmt"
 
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/measure"
 )
 
 // reserveMemory accounts for one starting shard of the timeline that from has begun, and returns the function that
@@ -27,7 +27,7 @@ func (r *jobRun) reserveMemory(from *ledger.State, force bool) (release func(), 
 	if !force {
 		want = max(want, one*int64(held))
 		if free, takes := n.memoryFor(r), r.pipe.Takes(held, shards); free > 0 && want > r.holds.Load() && takes > free {
-			return nil, fmt.Errorf("the job's shards take about %s on %s, and other jobs leave %s", plan.Rounded(takes), n.opts.Name, plan.Rounded(free))
+			return nil, fmt.Errorf("the job's shards take about %s on %s, and other jobs leave %s", measure.FormatBytes(takes), n.opts.Name, measure.FormatBytes(free))
 		}
 	}
 	r.running += one

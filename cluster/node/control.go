@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go/micro"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/coord"
 	"tributary/cluster/host"
+	"tributary/cluster/node/coord"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/shard"

@@ -14,8 +14,8 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/coord"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/coord"
+	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -52,7 +52,7 @@ func newCoordDriver(r *jobRun, met *metrics.Recorder) *coordDriver {
 
 // begin makes the coordinator that goes on from the record.
 func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error) {
-	cfg := coord.ConfigOf(d.job.pipe)
+	cfg := coord.ConfigOf(d.job.pipe.Plan())
 	cfg.Nonce, cfg.Node, cfg.Owners, cfg.Submitted = rand.Uint64(), d.job.node.opts.Name, d.job.rec.Owners, d.job.rec.Numerics
 	cfg.Leader, cfg.Silent = d.job.rec.Coordinator, d.silent
 	cfg.Echo, cfg.RestAfter = true, restAfter

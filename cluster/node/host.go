@@ -12,8 +12,8 @@ import (
 	"tributary/cluster/host"
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // hostDriver gives a job's host its subscriptions, the time and the store, and runs the shards and the
@@ -124,11 +124,11 @@ func (d *hostDriver) tick() error {
 	}
 }
 
-var ownVersions = plan.Own().String()
+var ownVersions = protocol.OwnVersions().String()
 
 // sameVersion reports whether a message is not the heartbeat of a server that computes the job otherwise.
 func (r *jobRun) sameVersion(m *wire.Message) bool {
-	return m.Kind != wire.Serving || m.Text == ownVersions || plan.ReadVersions(m.Text).Check("", "", r.pipe.Federated) == nil
+	return m.Kind != wire.Serving || m.Text == ownVersions || protocol.ReadVersions(m.Text).Check("", "", r.pipe.Federated) == nil
 }
 
 func (d *hostDriver) hear(subject string, m *wire.Message) {

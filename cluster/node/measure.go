@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/ledger"
 	"tributary/watch"

@@ -25,8 +25,8 @@ import (
 	"tributary/comm"
 	"tributary/comm/trace"
 	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Options configure a node.
@@ -251,7 +251,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 
 // says is the text of this node's lease.
 func (n *Node) says() []byte {
-	b, err := json.Marshal(admin.Lease{Leaving: n.leaving.Load() != stays, Versions: plan.Own(), Memory: n.opts.Memory, Lock: n.lock, Where: n.where()})
+	b, err := json.Marshal(admin.Lease{Leaving: n.leaving.Load() != stays, Versions: protocol.OwnVersions(), Memory: n.opts.Memory, Lock: n.lock, Where: n.where()})
 	if err != nil {
 		panic(err) // numbers can be written
 	}

@@ -12,7 +12,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/ledger"
 )

@@ -9,7 +9,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -145,8 +145,8 @@ func (n *Node) inspectStore(ctx context.Context) {
 
 // wrote reports whether a revision is one of the present store, and not of a lost store before it.
 func (n *Node) wrote(revision uint64) bool {
-	store, ok := n.opts.Auth.(interface{ FirstRevision() uint64 })
-	return ok && revision > 0 && revision >= store.FirstRevision()
+	a, ok := n.opts.Auth.(interface{ FirstRevision() uint64 })
+	return ok && revision > 0 && revision >= a.FirstRevision()
 }
 
 // raiseTokens makes later fencing tokens exceed all that the store gave before it went back. Revisions begin at the

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 )
 
 // Pauses before a part of a job that failed starts again.
@@ -60,7 +60,7 @@ var errDeposed = errors.New("another server coordinates the job")
 func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 	ctx, deposed := context.WithCancel(ctx)
 	defer deposed()
-	d := newCoordDriver(r, metrics.New(r.pipe, r.report(), r.log))
+	d := newCoordDriver(r, metrics.New(r.pipe.Plan(), r.report(), r.log))
 	d.silent, d.former = silent, r.where().Coordinator
 	d.candidate.Store(true)
 	r.coordinateWith(d)
@@ -70,7 +70,7 @@ func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 		if errors.Is(err, errDeposed) {
 			deposed()
 		} else if ctx.Err() == nil {
-			met := metrics.New(r.pipe, r.report(), r.log)
+			met := metrics.New(r.pipe.Plan(), r.report(), r.log)
 			met.Waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
 			r.coordinateWith(newCoordDriver(r, met))
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/ledger"
 )
 

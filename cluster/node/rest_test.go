@@ -12,7 +12,7 @@ import (
 	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
@@ -164,8 +164,8 @@ func (r *jobRun) resting() bool {
 // ended, sends late workers home and hands out its model; none of that makes a decision. It
 // goes on when somebody wants it to, from another checkpoint or with more steps.
 func TestFinishedJobRests(t *testing.T) {
-	defer func(rest, keep time.Duration) { restAfter, metrics.KeepEvery = rest, keep }(restAfter, metrics.KeepEvery)
-	restAfter, metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond // readers ask again after 200
+	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
+	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond // readers ask again after 200
 	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
 	n, stop := h.start("ps-1")
 	h.submit("done", 7)
@@ -238,8 +238,8 @@ func TestFinishedJobRests(t *testing.T) {
 // A job at rest tells where its shards can be reached without being woken: readers wait for
 // that, and connections last no longer than they are confirmed.
 func TestRestingJobTellsAddress(t *testing.T) {
-	defer func(rest, keep time.Duration) { restAfter, metrics.KeepEvery = rest, keep }(restAfter, metrics.KeepEvery)
-	restAfter, metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
+	defer func(rest, keep time.Duration) { restAfter, *metrics.KeepEvery = rest, keep }(restAfter, *metrics.KeepEvery)
+	restAfter, *metrics.KeepEvery = 600*time.Millisecond, 100*time.Millisecond
 	h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
 	n, stop := h.start("ps-1")
 	defer func() { stop() }()

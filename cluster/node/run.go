@@ -16,7 +16,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/host"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/ledger"
 	"tributary/watch"
 )

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/cluster/admin"
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 )
 
 // mixed looks among some nodes for one that cannot compute the job together with this one, by their

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"tributary/cluster/metrics"
 	"tributary/cluster/node"
+	"tributary/cluster/node/metrics"
 	"tributary/watch"
 )
 

@@ -13,27 +13,27 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"tributary/cluster"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node"
+	"tributary/cluster/node/metrics"
 	"tributary/shard"
 	"tributary/watch"
 )
 
-type node []cluster.Part
+type source []node.Part
 
-func (n node) Parts(context.Context) []cluster.Part { return n }
-func (n node) Traffic() cluster.Traffic {
-	return cluster.Traffic{In: 1, Out: 2, Dropped: new(uint64)}
+func (n source) Parts(context.Context) []node.Part { return n }
+func (n source) Traffic() node.Traffic {
+	return node.Traffic{In: 1, Out: 2, Dropped: new(uint64)}
 }
 
 // crowded is a federated job of thousands of clients, whose names are as strange as names
 // may be, with several shards on the node.
-func crowded(name string) cluster.Part {
+func crowded(name string) node.Part {
 	s := &watch.Status{Job: name, State: watch.Running, Step: 7, Loss: 0.5, Accuracy: 0.9, WaitingFor: &watch.Wait{Kind: watch.ForWorker, Names: []string{"secret-worker"}, Seconds: 4}, Age: 1}
 	for i := range 4000 {
 		s.Workers = append(s.Workers, watch.Worker{Name: fmt.Sprint("secret-worker", i), Alive: i%2 == 0})
 	}
-	p := cluster.Part{Job: name, Status: s, Clients: metrics.Clients{Counted: 4000, Dropped: 30}}
+	p := node.Part{Job: name, Status: s, Clients: metrics.Clients{Counted: 4000, Dropped: 30}}
 	p.Rounds.N, p.Writes.N = 1, 1
 	for k := range 5 {
 		late := make([]float64, 4000)
@@ -43,7 +43,7 @@ func crowded(name string) cluster.Part {
 	return p
 }
 
-func gather(t *testing.T, n node, now time.Time) map[string][]string {
+func gather(t *testing.T, n source, now time.Time) map[string][]string {
 	t.Helper()
 	r := prometheus.NewPedanticRegistry() // it compares what comes with what was described
 	r.MustRegister(&collector{func() Source { return n }, func() time.Time { return now }})
@@ -79,7 +79,7 @@ func TestSeries(t *testing.T) {
 	now := time.Now()
 	old, older := crowded("old"), crowded("older")
 	old.Ended, older.Ended = now.Add(-4*time.Minute), now.Add(-6*time.Minute)
-	series := gather(t, node{crowded("a"), crowded("b"), old, older}, now)
+	series := gather(t, source{crowded("a"), crowded("b"), old, older}, now)
 	if jobs := slices.Sorted(maps.Keys(series)); !slices.Equal(jobs, []string{"", "a", "b", "old"}) {
 		t.Errorf("series of %q", jobs)
 	}
@@ -93,7 +93,7 @@ func TestSeries(t *testing.T) {
 
 func TestValues(t *testing.T) {
 	w := httptest.NewRecorder()
-	Handler(func() Source { return node{crowded("a")} }).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	Handler(func() Source { return source{crowded("a")} }).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, want := range []string{
 		`tributary_job_state{job_name="a",state="running"} 1`, `tributary_job_state{job_name="a",state="halted"} 0`,
 		`tributary_job_waiting_seconds{job_name="a",kind="worker"} 5`, `tributary_job_waiting_seconds{job_name="a",kind="server"} 0`,

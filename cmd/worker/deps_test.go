@@ -8,5 +8,5 @@ import (
 
 // The worker is no server.
 func TestDeps(t *testing.T) {
-	deptest.Without(t, "tributary/shard", "tributary/cluster", "tributary/cluster/coord")
+	deptest.Without(t, "tributary/shard", "tributary/cluster", "tributary/cluster/node/coord")
 }

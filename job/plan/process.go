@@ -3,18 +3,14 @@ package plan
 import (
 	"fmt"
 
+	"tributary/measure"
 	"tributary/optim"
 	"tributary/protocol"
 	"tributary/round"
 )
 
-// What processes take beside what follows from the job, as measured; garbage follows
-// from package cli, which sets the collector's pace.
 const (
-	programBytes = 32 << 20
-	garbageBytes = 64 << 20 // before the collector runs, or if that is more …
-	garbageShare = 0.2      // … this share of what lives
-	sharedPage   = 64 << 10 // chunks that are not whole pages are copied, see package shm
+	sharedPage = 64 << 10 // chunks that are not whole pages are copied, see package shm
 	// cutCopies is how many copies of a cut a server holds: one is written while the
 	// next is collected, for a part of the time.
 	cutCopies = 1.5
@@ -24,11 +20,11 @@ const (
 // data come on top. On one host they share some of it, see [Pipeline.Shared].
 func (p *Pipeline) Processes() (server, worker int64) {
 	server, worker = p.live()
-	return process(server), process(worker)
+	return protocol.ProcessBytes(server), protocol.ProcessBytes(worker)
 }
 
 // Takes estimates what a server takes that holds some of so many shards, in bytes.
-func (p *Pipeline) Takes(held, shards int) int64 { return process(p.Holds(held, shards)) }
+func (p *Pipeline) Takes(held, shards int) int64 { return protocol.ProcessBytes(p.Holds(held, shards)) }
 
 // Holds is what these shards add to a server's memory.
 func (p *Pipeline) Holds(held, shards int) int64 {
@@ -42,9 +38,9 @@ func (p *Pipeline) Together(processes bool) int64 {
 	server, worker := p.live()
 	servers, workers := int64(p.Servers), int64(p.Spec.Workers)
 	if processes {
-		return servers*process(server) + workers*(process(worker)-p.Shared())
+		return servers*protocol.ProcessBytes(server) + workers*(protocol.ProcessBytes(worker)-p.Shared())
 	}
-	return process(servers*server + workers*(worker-p.Shared()))
+	return protocol.ProcessBytes(servers*server + workers*(worker-p.Shared()))
 }
 
 // live is what lives in the memory of one server and of one worker.
@@ -74,11 +70,6 @@ func (p *Pipeline) Shared() int64 {
 		return 0
 	}
 	return int64(protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())) * int64(bytesF32*p.Layout.P)
-}
-
-// process is what a process takes in which so many bytes live.
-func process(live int64) int64 {
-	return programBytes + live + max(garbageBytes, int64(garbageShare*float64(live)))
 }
 
 // usualStaged is what a server holds of contributions if none of them names single
@@ -118,15 +109,5 @@ func (p *Pipeline) memory() string {
 		Rounded(server), Rounded(worker), near, &p.Memory, p.Spec.MemoryBudget, Rounded(int64(bytesF32*p.Layout.P*versions)), versions, Rounded(p.stateBytes()))
 }
 
-// Rounded is an amount of memory for people.
-func Rounded(n int64) string {
-	switch {
-	case n >= 10e9:
-		return fmt.Sprintf("%.0f GB", float64(n)/1e9)
-	case n >= 1e9:
-		return fmt.Sprintf("%.1f GB", float64(n)/1e9)
-	case n >= 1e6:
-		return fmt.Sprintf("%.0f MB", float64(n)/1e6)
-	}
-	return fmt.Sprintf("%.1f kB", float64(n)/1e3)
-}
+// Rounded returns a rounded amount of memory for messages, such as "1.5 GB".
+func Rounded(n int64) string { return measure.FormatBytes(n) }

@@ -3,7 +3,7 @@ package faults
 import (
 	"time"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/ledger"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/cluster/roster"
 	"tributary/ledger"
 	"tributary/watch"

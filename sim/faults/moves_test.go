@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/comm/wire"
 	"tributary/round"
 )

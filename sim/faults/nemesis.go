@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/ledger"
 )
 

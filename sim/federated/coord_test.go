@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/job"
@@ -119,7 +119,7 @@ func TestDecidesAsTheCluster(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cfg := coord.ConfigOf(pipe)
+			cfg := coord.ConfigOf(pipe.Plan())
 			cfg.Shards, cfg.WorkerTimeout, cfg.OnLoss = 1, 1000*time.Hour, job.Reassign
 			cfg.Owners = []string{"ps-1"}
 			o := &office{who: latency{task.Spec.Federated.Latency, task.Spec.Seed}, now: time.Hour, grace: time.Duration(task.Spec.Closing.Grace), told: map[int]uint64{}}

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/comm/wire"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -22,7 +22,7 @@ func TestShardRefuses(t *testing.T) {
 	for _, d := range ds {
 		s.Handle(wire.NewMessage(wire.Header{Kind: wire.News, Job: p.Job, Seq: d.N}, d.Encode(), nil), 0)
 	}
-	c := coord.New(coord.ConfigOf(p), ledger.Sum(ledger.State{}, ds), 1, 0)
+	c := coord.New(coord.ConfigOf(p.Plan()), ledger.Sum(ledger.State{}, ds), 1, 0)
 	from := func(k wire.Kind, tail []byte) *wire.Message {
 		return wire.NewMessage(wire.Header{Kind: k, Job: p.Job, Timeline: 1, Worker: "w", Incarnation: 1, Run: 1, Seq: 1, Text: plan.Own().String(), CRC: wire.Checksum(tail)}, tail, nil)
 	}

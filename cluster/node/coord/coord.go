@@ -9,8 +9,6 @@ import (
 
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
-	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/round"
@@ -25,7 +23,7 @@ type Config struct {
 	Submitted     int            // and that of the program that the job was submitted with
 	Patience      round.Patience // with contributions to a step that is closed by decision
 	Cohorts       round.Cohorts  // whom rounds ask; no Places: there are none, and steps ask every rank
-	OnLoss        job.OnLoss
+	OnLoss        protocol.OnLoss
 	Needed        []int         // ranks without which no step closes, even where others may be missing
 	WorkerTimeout time.Duration // silence after which a worker counts as lost
 	StartTimeout  time.Duration // longest wait for workers before the first step
@@ -46,22 +44,17 @@ type Config struct {
 	Takes func(held, shards int) int64
 }
 
-// ConfigOf is what the coordinator of a compiled job is made for; the driver
-// adds the nonce, the record and the names of nodes.
-func ConfigOf(p *plan.Pipeline) Config {
-	s := p.Spec
+// ConfigOf returns the configuration of a job's coordinator. The driver must still set the nonce, the record and the
+// names of the nodes.
+func ConfigOf(p *protocol.Plan) Config {
 	var needed []int
 	for _, n := range p.Agg.Spec().Named {
 		needed = append(needed, n.Rank)
 	}
-	var cohorts round.Cohorts
-	if s.Draws() {
-		cohorts = s.Cohorts()
-	}
 	return Config{
-		Terms: p.Terms, Patience: s.Patience(), Cohorts: cohorts, Workers: s.Workers, Numerics: s.Numerics(), OnLoss: s.OnLoss, Needed: needed,
-		WorkerTimeout: time.Duration(s.Timeouts.Worker), StartTimeout: time.Duration(s.Timeouts.Start), Own: s.OwnWorkers(),
-		Servers: s.Servers, Replace: time.Duration(s.Timeouts.Replace), Copies: true, Takes: p.Takes,
+		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
+		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers,
+		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes,
 	}
 }
 

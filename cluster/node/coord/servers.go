@@ -12,8 +12,8 @@ import (
 	"tributary/cluster/place"
 	"tributary/cluster/roster"
 	"tributary/comm/wire"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/measure"
 )
 
 // fromServer takes a server's heartbeat.
@@ -92,10 +92,10 @@ func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration
 	}
 	var has []string
 	for _, n := range nodes {
-		has = append(has, fmt.Sprintf("%s has %s, room for %d", n.Name, plan.Rounded(c.servers.Get(n.Name).Memory), n.Room))
+		has = append(has, fmt.Sprintf("%s has %s, room for %d", n.Name, measure.FormatBytes(c.servers.Get(n.Name).Memory), n.Room))
 	}
 	each := (shards + len(nodes) - 1) / len(nodes)
-	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, plan.Rounded(c.cfg.Takes(each, shards)), strings.Join(has, "; "))
+	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, measure.FormatBytes(c.cfg.Takes(each, shards)), strings.Join(has, "; "))
 }
 
 // overfull reports whether an owner that has yet to load its shards lacks the memory for them.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"tributary/job"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Assign maps ranks to workers. prev is the last view (entries may be empty),
@@ -16,7 +16,7 @@ import (
 // not, for no step closes without them. Without
 // orphans its cost grows with ranks plus workers, not with their product; each rank
 // that moves costs one look at every worker.
-func Assign(prev []ledger.Member, alive []ledger.Member, policy job.OnLoss, needed ...int) (ranks []ledger.Member, out []bool) {
+func Assign(prev []ledger.Member, alive []ledger.Member, policy protocol.OnLoss, needed ...int) (ranks []ledger.Member, out []bool) {
 	ranks = slices.Clone(prev)
 	alive = slices.Clone(alive)
 	slices.SortFunc(alive, func(a, b ledger.Member) int { return cmp.Compare(a.Worker, b.Worker) })
@@ -31,14 +31,14 @@ func Assign(prev []ledger.Member, alive []ledger.Member, policy job.OnLoss, need
 		case ok:
 			ranks[r] = alive[i] // maybe a newer incarnation
 			serves[i] = append(serves[i], r)
-		case m.Worker != "" && policy == job.Wait:
+		case m.Worker != "" && policy == protocol.Wait:
 			// stays with the absent worker
 		default:
 			orphans = append(orphans, r)
 		}
 	}
 	first := len(prev) > 0 && len(orphans) == len(prev)
-	if policy == job.Shrink && !first {
+	if policy == protocol.Shrink && !first {
 		is := func(r int) bool { return slices.Contains(needed, r) }
 		out = shrink(ranks, alive, serves, slices.DeleteFunc(slices.Clone(orphans), is))
 		orphans = slices.DeleteFunc(orphans, func(r int) bool { return !is(r) })

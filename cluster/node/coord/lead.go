@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // Leads reports whether the decisions name this coordinator's node. Until then it is a candidate,
@@ -30,7 +30,7 @@ func (c *Coordinator) dueLead() *ledger.Decision {
 // coordinator did. Any other worker has to join.
 func (c *Coordinator) adopt(m *wire.Message, now time.Duration) *worker {
 	named := c.ranksOf()[ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}] != nil
-	if !named || m.Worker == "" || plan.ReadVersions(m.Text).Check("", "", c.cfg.Federated) != nil {
+	if !named || m.Worker == "" || protocol.ReadVersions(m.Text).Check("", "", c.cfg.Federated) != nil {
 		return nil
 	}
 	w := &worker{name: m.Worker, nonce: m.Seq, inc: m.Incarnation, seen: now, alive: true, ready: true}

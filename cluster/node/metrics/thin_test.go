@@ -24,7 +24,7 @@ func TestMetricsFileStaysShort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := New(pipe, t.TempDir(), slog.New(slog.DiscardHandler))
+	m := New(pipe.Plan(), t.TempDir(), slog.New(slog.DiscardHandler))
 	m.Open()
 	read := func() (losses, accuracies int, text string) {
 		b, err := os.ReadFile(filepath.Join(m.dir, MetricsFile))

@@ -1221,7 +1221,7 @@ func TestConfigOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.Patience{MaxLag: 10}, Replace: 10 * time.Second, Copies: true}
-	c := ConfigOf(p)
+	c := ConfigOf(p.Plan())
 	if c.Takes = nil; !reflect.DeepEqual(c, want) || c.Job != "big" || c.Ranks != 6 || c.Shards != 1 || c.Steps != 60 || c.Phases != 2 {
 		t.Errorf("%+v, want %+v", c, want)
 	}

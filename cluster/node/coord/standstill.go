@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"tributary/job"
 	"tributary/protocol"
 	"tributary/round"
 )
@@ -57,7 +56,7 @@ func (c *Coordinator) standStill(now time.Duration) {
 // unserved reports whether the next step waits for a rank that nobody serves or is
 // going to.
 func (c *Coordinator) unserved() bool {
-	if c.cfg.OnLoss != job.Wait {
+	if c.cfg.OnLoss != protocol.Wait {
 		return !slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive })
 	}
 	for r, m := range c.led.Ranks {

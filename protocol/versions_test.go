@@ -1,4 +1,4 @@
-package plan
+package protocol
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 func TestVersions(t *testing.T) {
-	own := Own()
+	own := OwnVersions()
 	if got := ReadVersions(own.String()); got != own {
 		t.Errorf("%v reads as %v", own, got)
 	}
@@ -36,11 +36,11 @@ func TestVersions(t *testing.T) {
 }
 
 func TestVersionsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/protocol.md")
+	page, err := os.ReadFile("../docs/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := Own()
+	own := OwnVersions()
 	for name, v := range map[string][2]int{"wire": {own.Wire, silent.Wire}, "numerics": {own.Numerics, silent.Numerics}, "federated": {own.Federated, silent.Federated}} {
 		row := ""
 		for line := range strings.Lines(string(page)) {

@@ -30,7 +30,7 @@ func longHistory(tb testing.TB, closes int) (*plan.Pipeline, *Coordinator) {
 	for i, d := range ds {
 		d.N = uint64(i + 1)
 	}
-	return p, New(ConfigOf(p), ledger.Sum(ledger.State{Recent: 1}, ds), 1, time.Hour)
+	return p, New(ConfigOf(p.Plan()), ledger.Sum(ledger.State{Recent: 1}, ds), 1, time.Hour)
 }
 
 // ask has the coordinator answer a question for decisions.

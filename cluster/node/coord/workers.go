@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 type worker struct {
@@ -31,7 +31,7 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	if m.Worker == "" || m.Seq == 0 {
 		return
 	}
-	if err := plan.ReadVersions(m.Text).Check("worker "+m.Worker, "the servers", c.cfg.Federated); err != nil {
+	if err := protocol.ReadVersions(m.Text).Check("worker "+m.Worker, "the servers", c.cfg.Federated); err != nil {
 		c.note("worker %s cannot join: %v", m.Worker, err)
 		c.refuse(m, wire.ErrForbidden, 0, err.Error())
 		return
@@ -89,7 +89,7 @@ func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration
 
 func (c *Coordinator) welcome(w *worker) {
 	h := c.header(wire.Welcome)
-	h.Worker, h.Seq, h.Incarnation, h.Known, h.Text = w.name, w.nonce, w.inc, c.led.N, plan.Own().String()
+	h.Worker, h.Seq, h.Incarnation, h.Known, h.Text = w.name, w.nonce, w.inc, c.led.N, protocol.OwnVersions().String()
 	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: w.name, H: h, Tail: c.cfg.Spec})
 }
 

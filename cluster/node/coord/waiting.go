@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"tributary/job"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/watch"
 )
 
@@ -213,7 +213,7 @@ func (c *Coordinator) lives(worker string) bool {
 // its name, which nobody remembers that was made up.
 func (c *Coordinator) callBack(w *watch.Wait, names []string) {
 	lost := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == "" || c.lives(n) })
-	if c.cfg.OnLoss != job.Wait || len(lost) == 0 {
+	if c.cfg.OnLoss != protocol.Wait || len(lost) == 0 {
 		return
 	}
 	if w.Names != nil { // else none is alive, which says more

@@ -17,9 +17,9 @@ import (
 	"time"
 	"unicode"
 
-	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/measure"
+	"tributary/protocol"
 	"tributary/watch"
 )
 
@@ -74,13 +74,12 @@ const (
 )
 
 // New returns the recorder of a job whose files are in dir. It writes none before [Recorder.Open].
-func New(pipe *plan.Pipeline, dir string, log *slog.Logger) *Recorder {
-	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir, ranks: pipe.Ranks, federated: pipe.Spec.IsFederated(), draws: pipe.Spec.Draws(),
-		known: pipe.Spec.Measures(), newest: map[string]float64{}}
-	m.losing.MayRise = pipe.Spec.HasWorld()
-	push, pull := pipe.StepBytes()
-	m.pushed, m.handed = float64(push)*float64(pipe.Ranks), float64(pull)
-	m.last.Job, m.last.State, m.last.Steps = pipe.Spec.Name, watch.Waiting, pipe.Steps
+func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
+	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
+		ranks: p.Ranks, federated: p.Federated, draws: p.Clients > 0, known: p.Measures, newest: map[string]float64{}}
+	m.losing.MayRise = p.LossMayRise
+	m.pushed, m.handed = float64(p.PushBytes)*float64(p.Ranks), float64(p.PullBytes)
+	m.last.Job, m.last.State, m.last.Steps = p.Job, watch.Waiting, p.Steps
 	return m
 }
 
@@ -296,14 +295,16 @@ func (m *Recorder) News(since watch.Mark) watch.News {
 	return m.hist.Since(since, m.Source)
 }
 
-// KeepEvery is how often the history is kept at most, however dense checkpoints are.
-var KeepEvery = 5 * time.Second
+// KeepEvery points to the shortest interval between two writes of the history to the store.
+var KeepEvery = &keepEvery
+
+var keepEvery = 5 * time.Second
 
 // ToKeep returns a copy of the history if it is to be kept now, else nil.
 func (m *Recorder) ToKeep() *watch.History {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.unkept || time.Since(m.kept) < KeepEvery && (!m.now.ended || m.final) {
+	if !m.unkept || time.Since(m.kept) < *KeepEvery && (!m.now.ended || m.final) {
 		return nil
 	}
 	m.unkept, m.kept, m.final, m.keeping = false, time.Now(), m.now.ended, true

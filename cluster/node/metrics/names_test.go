@@ -22,7 +22,7 @@ func TestMetricNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, stored := range map[string]string{"step": "metric_step", "t": "metric_t", "timeline": "metric_timeline", "a\x1b\u009bb": "a\ufffd\ufffdb", "größe": "größe"} {
-		m := New(pipe, t.TempDir(), slog.New(slog.DiscardHandler))
+		m := New(pipe.Plan(), t.TempDir(), slog.New(slog.DiscardHandler))
 		m.Open()
 		m.Begins(2)
 		m.Named(7, name, -0.5)

@@ -1,0 +1,63 @@
+package protocol
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// Compiler reads job records on behalf of a server, which treats them as opaque bytes. Package job/plan implements it.
+type Compiler interface {
+	// Decode returns the parts of a record that identify and place the job.
+	Decode(record []byte) (*Job, error)
+	// Compile returns the plan of the job, or the reason why this program cannot run it.
+	Compile(record []byte) (*Plan, error)
+	// CheckShards returns an error if the job cannot continue on the given number of shards.
+	CheckShards(record []byte, shards int) error
+	// Same reports whether two records describe the same job, even if different releases wrote them.
+	Same(a, b []byte) bool
+}
+
+// Job is a job's encoded record, together with the fields that identify and place the job.
+type Job struct {
+	Name        string
+	Submission  SubmissionID // ID that the record stores; records of earlier releases have none
+	Derived     SubmissionID // ID that is derived from the record's content, for records that store none
+	Numerics    int          // numerics version of the program that submitted the job
+	Initial     string       // digest of the initial parameters; empty if they follow from the seed
+	Owners      []string     // server that each shard was submitted to
+	Coordinator string       // server of the first coordinator
+	Amended     bool         // the settings were changed after the job was submitted
+	Record      []byte       // the encoded record, which workers receive when they join
+	Origin      []byte       // the encoded record before any amendment, by which checkpoints identify their job
+}
+
+// SubmissionID returns the ID of the job's submission. It is never zero.
+func (j *Job) SubmissionID() SubmissionID {
+	if j.Submission != 0 {
+		return j.Submission
+	}
+	return j.Derived
+}
+
+// SubmissionID identifies one submission of a job. A job that is deleted and submitted again under
+// its name gets another ID; amending, resuming and restoring a job keep it. Zero means unknown.
+//
+// IDs do not depend on the coordination store, whose revisions repeat after it was restored from a
+// backup. A later submission has a greater ID, as far as the submitters' clocks agree.
+type SubmissionID uint64
+
+// String returns the ID as 16 hexadecimal digits.
+func (id SubmissionID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
+
+// MarshalText implements [encoding.TextMarshaler].
+func (id SubmissionID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (id *SubmissionID) UnmarshalText(text []byte) error {
+	n, err := strconv.ParseUint(string(text), 16, 64)
+	if err != nil {
+		return fmt.Errorf("submission ID %.40q: want up to 16 hexadecimal digits", text)
+	}
+	*id = SubmissionID(n)
+	return nil
+}

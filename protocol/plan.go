@@ -1,0 +1,58 @@
+package protocol
+
+import (
+	"time"
+
+	"tributary/measure"
+	"tributary/round"
+)
+
+// Plan is everything that a server needs in order to run a job: plain data and the update rules. It does not say how
+// workers compute their contributions, so a server runs objectives and environments that it has no code for. A plan is
+// read-only.
+type Plan struct {
+	Terms
+	Update
+
+	Numerics      int           // this program's numerics version for the job
+	Workers       int           // number of workers to wait for before the first step
+	CustomWorkers bool          // the workers are the user's own programs; only messages depend on it
+	OnLoss        OnLoss        // what happens to the ranks of a worker that fails
+	WorkerTimeout time.Duration // silence after which a worker counts as failed
+	StartTimeout  time.Duration // longest wait for workers before the first step
+	Stragglers    round.StragglerPolicy
+	Cohorts       round.Cohorts // how rounds select their clients; zero if every step uses every rank
+	MaxServers    int           // limit on the servers that hold shards; 0 means none
+	ServerTimeout time.Duration // silence after which a server is replaced; 0 means never
+
+	Measures    []measure.Measure // metrics that evaluations report, with the main one first
+	LossMayRise bool              // a rising loss is no sign of divergence, as in reinforcement learning
+
+	PushBytes   int64 // bytes that one rank pushes in a step
+	PullBytes   int64 // bytes that one worker receives in a step
+	ShardBytes  int64 // estimated memory of all shards together
+	InflowBytes int64 // limit on the bytes that wait for a shard, for each chunk in a rank's window
+}
+
+// OnLoss is the policy for the ranks of a worker that fails.
+type OnLoss string
+
+// The policies for a failed worker.
+const (
+	Reassign OnLoss = "reassign" // Other workers take over the ranks and recompute the open step.
+	Wait     OnLoss = "wait"     // The job waits until the worker is back.
+	Shrink   OnLoss = "shrink"   // Steps commit without the ranks until a worker takes them.
+)
+
+// Holds estimates how many bytes a server's memory grows by when it owns held of the job's shards.
+func (p *Plan) Holds(held, shards int) int64 { return p.ShardBytes / int64(shards) * int64(held) }
+
+// Takes estimates the memory, in bytes, of a server process that owns held of the job's shards and nothing else.
+func (p *Plan) Takes(held, shards int) int64 { return ProcessBytes(p.Holds(held, shards)) }
+
+// ProcessBytes estimates the memory of a process whose live data take the given number of bytes.
+func ProcessBytes(live int64) int64 {
+	// The program's size is measured. The other two follow from the pace that package cli sets for the garbage collector.
+	const program, minGarbage, garbageShare = 32 << 20, 64 << 20, 0.2
+	return program + live + max(minGarbage, int64(garbageShare*float64(live)))
+}
