@@ -8,13 +8,12 @@ import (
 	"tributary/comm/wire"
 )
 
-// heartbeat is what the worker's heartbeats say. The goroutine that owns the session
-// sets it, another one sends it: a gradient that waits for a slow link must not make
-// the coordinator believe that the worker is gone.
+// heartbeat holds the content of the worker's heartbeats. The session's goroutine sets it and another goroutine sends
+// it, so that a gradient on a slow link cannot delay heartbeats and make the worker look dead.
 type heartbeat struct {
 	mu    sync.Mutex
 	h     wire.Header // guarded by mu
-	ok    bool        // it is a member; guarded by mu
+	ok    bool        // the worker has joined; guarded by mu
 	every time.Duration
 }
 

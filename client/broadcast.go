@@ -8,13 +8,13 @@ import (
 	"tributary/protocol"
 )
 
-// A server sends a broadcast through the broker only if a worker that serves a rank has no direct connection. A worker
-// that served none when a version was published, such as one that sat out a federated round, may therefore have missed
-// it. It asks at once instead of waiting for its timer. The question costs no tensor if the version is on its way.
+// A server broadcasts through the broker only if a worker that serves a rank has no direct connection. A worker that
+// served no rank when a version was published, for example between federated rounds, may therefore have missed it. It
+// probes the shards at once instead of waiting for its timer. The probe transfers no tensor.
 
 const (
 	noRanks    = math.MaxUint64 // Session.servesFrom of a worker that serves no rank
-	ifMissedID = 1              // Seq of that question and of its answers
+	ifMissedID = 1              // Seq of askIfMissed's probes and of their replies
 )
 
 // askIfMissed asks each shard, once, about its first missing chunk of a version that may have been broadcast before
@@ -33,7 +33,8 @@ func (s *Session) askIfMissed(v *version) {
 	}
 }
 
-// answersIfMissed reports whether m answers askIfMissed. If its chunk is still missing, the version is pulled.
+// answersIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
+// waiting for a broadcast to pulling.
 func (s *Session) answersIfMissed(m *wire.Message, v *version) bool {
 	if s.async() || m.Seq != ifMissedID {
 		return false

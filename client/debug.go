@@ -22,8 +22,8 @@ func (s *Session) Debug() string {
 	return out
 }
 
-// Encoded are the bytes that carry the first role of a chunk of what was made for a step
-// and is under way, for a check of what arrives; nil if they are the numbers themselves.
+// Encoded returns the encoded bytes of one chunk of rank's in-flight gradient for step, so that tests can compare them
+// with what arrives. It returns nil if there is no such chunk or the job pushes plain float32 values.
 func (s *Session) Encoded(rank int, step uint64, chunk int) []byte {
 	for _, c := range s.flight {
 		if c.Rank == rank && c.first == step && !c.Null && s.plan.Push != wire.F32 && c.state[chunk] != done {

@@ -2,12 +2,12 @@ package client
 
 import "tributary/job/plan"
 
-// Plan is what a worker must know of a job to take part in it.
+// Plan is a worker's description of a job.
 //
 // Deprecated: use [plan.Worker].
 type Plan = plan.Worker
 
-// NewPlan returns what a worker must know of a compiled job.
+// NewPlan returns the worker's description of a compiled job.
 //
 // Deprecated: use [plan.Pipeline.Worker].
 func NewPlan(p *plan.Pipeline) *Plan { return p.Worker() }

@@ -11,42 +11,42 @@ import (
 	"tributary/role"
 )
 
-// destinations let connections receive parameters right where the session wants them, in place
-// of copying them there. A chunk is written by one connection at a time, and by none once the
-// session has accepted it: the application may read it then.
+// destinations lets connections receive parameters directly into the session's version buffers, which saves a copy. At
+// most one connection writes a chunk at a time. None does after the session has accepted the chunk, because the
+// application may then read it.
 type destinations struct {
 	mu         sync.Mutex
 	job        string
 	submission uint64
 	layout     *layout.Layout
 	async      bool
-	sites      []*site // of the session's versions
-	left       []*site // that were wanted for another version while something was being received there
-	reading    int     // messages in all of them
-	closed     func()  // to be called when there are none; nil: not closed
+	sites      []*site // one per version buffer of the session
+	left       []*site // sites that were replaced while a connection was still writing to them
+	reading    int     // unreleased messages in all sites
+	closed     func()  // set by close; called when reading reaches 0
 }
 
-// site is the memory of one version.
+// site is the memory that receives one version of the parameters.
 type site struct {
 	data  []float32
-	shows []bool // per chunk: it is memory of a server, which cannot be written; the session's own
+	shows []bool // per chunk: whether it maps a server's read-only memory; only the session uses it
 
 	// Guarded by mu of destinations.
 	timeline, version uint64
 	chunks            []progress
-	reading           int // messages that lie here
+	reading           int // unreleased messages whose payload is in data
 }
 
 type progress uint8
 
 const (
 	missing   progress = iota
-	receiving          // a connection writes there, or the session has not looked at it yet
+	receiving          // a connection is writing the chunk, or the session has not handled it yet
 	accepted
 )
 
-// Destination implements [comm.Destination]: it says where to receive the n bytes of a message's
-// tail, and is the one method of a session that may be called from any goroutine.
+// Destination implements [comm.Destination]. It returns the memory into which to receive a message's n-byte payload, or
+// nil. It is the only Session method that may be called from any goroutine.
 func (s *Session) Destination(h *wire.Header, n int) (dst []byte, done func()) {
 	return s.dest.find(h, n)
 }
@@ -71,8 +71,8 @@ func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 	return wire.Bytes32(x.data[r.Lo:r.Hi]), func() { d.done(x, int(h.Chunk)) }
 }
 
-// done learns that a message which lies in x is needed no more. If the session did not accept
-// it, the next copy may come there.
+// done records that the message received into a chunk of x was released. If the session did not accept the chunk,
+// another message may be received there.
 func (d *destinations) done(x *site, chunk int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,8 +86,8 @@ func (d *destinations) done(x *site, chunk int) {
 	}
 }
 
-// open makes site i that of a version, and returns it: another one if something is still being
-// received there, which nobody wants any more.
+// open prepares site i to receive the given version and returns it. If a connection is still writing an obsolete
+// version to the site, open replaces the site with another one.
 func (d *destinations) open(i int, timeline, version uint64, alloc func() []float32) *site {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,8 +116,8 @@ func newSite(data []float32, chunks int) *site {
 	return &site{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks)}
 }
 
-// accept keeps connections from writing a chunk of x from now on. here reports whether tail is
-// the chunk itself; ok is false if a connection is writing there.
+// accept stops connections from writing a chunk of x. here reports whether payload was received directly into the
+// chunk. ok is false if a connection is currently writing another copy there.
 func (d *destinations) accept(x *site, chunk int, tail []byte) (here, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -129,7 +129,7 @@ func (d *destinations) accept(x *site, chunk int, tail []byte) (here, ok bool) {
 	return here, true
 }
 
-// close has free called once nothing is being received any more.
+// close rejects further receives, and calls free once those in progress have finished.
 func (d *destinations) close(free func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"tributary/internal/vec"
 )
 
-// checkDirectives says what is wrong with the unused tensors and the learning rates of c.
+// checkDirectives validates the unused tensors and the learning rates of c.
 func (s *Session) checkDirectives(c *Contribution) error {
 	for _, i := range c.Unused {
 		if i < 0 || i >= len(s.plan.Layout.Tensors) {
@@ -25,8 +25,8 @@ func (s *Session) checkDirectives(c *Contribution) error {
 	return nil
 }
 
-// holdBack takes the residual of c's unused tensors out of e, and returns the function that puts it back. The servers may
-// skip these tensors, and would then drop what was sent of their residual.
+// holdBack zeroes the error-feedback residual e for c's unused tensors, and returns a function that adds it back. The
+// servers may skip these tensors, so any residual sent for them would be lost.
 func (s *Session) holdBack(c *contribution, e []float32) (restore func()) {
 	var parts, held [][]float32
 	for _, i := range c.Unused {

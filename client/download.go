@@ -10,21 +10,21 @@ import (
 	"tributary/role"
 )
 
-// download is one number for every parameter, on its way from all shards chunk by chunk:
-// a version of the parameters, a point of evaluation, a residual, or a model that somebody
-// reads without joining. It says what to ask for, and what to ask about.
+// download tracks the chunks of one model-sized vector that is being fetched from the shards: a version of the
+// parameters, the evaluation parameters, a residual or a model read without joining. It decides which chunks to request
+// and which to probe for.
 type download struct {
-	got   []bool // per chunk
-	asked []bool // per chunk: it was asked for and has not come
-	left  int    // chunks that have not come
-	// broadcast: chunks come without being asked for, until one is lost.
+	got   []bool // per chunk: it has arrived
+	asked []bool // per chunk: it was requested and has not arrived
+	left  int    // number of missing chunks
+	// broadcast is true while chunks are expected to arrive without requests. A lost chunk clears it.
 	broadcast bool
-	since     time.Duration // when something came, or was asked about
-	wait      time.Duration // how long nothing may come
-	turn      int           // where the next questions begin
+	since     time.Duration // time of the last arrival or probe
+	wait      time.Duration // timeout, counted from since
+	turn      int           // chunk offset at which the next probes begin
 }
 
-// start wants all chunks of a model anew.
+// start resets d so that all of the given number of chunks are missing, with a timeout of wait.
 func (d *download) start(chunks int, now, wait time.Duration) {
 	if len(d.got) != chunks {
 		d.got, d.asked = make([]bool, chunks), make([]bool, chunks)
@@ -34,8 +34,8 @@ func (d *download) start(chunks int, now, wait time.Duration) {
 	d.left, d.broadcast, d.since, d.wait = chunks, false, now, wait
 }
 
-// want asks for chunks that are neither here nor on their way, the lowest first, as long as
-// fewer than window of a shard are.
+// want calls ask for missing chunks that are not yet requested, lowest first, keeping at most window requests
+// outstanding per shard.
 func (d *download) want(shards []layout.Range, window int, ask func(shard, chunk int)) {
 	if d.left == 0 || d.broadcast {
 		return
@@ -55,15 +55,15 @@ func (d *download) want(shards []layout.Range, window int, ask func(shard, chunk
 	}
 }
 
-// have notes that a chunk came. The next may take as long as wait.
+// have records that a chunk arrived, and restarts the timeout with duration wait.
 func (d *download) have(chunk int, now, wait time.Duration) {
 	d.got[chunk], d.asked[chunk] = true, false
 	d.left--
 	d.since, d.wait = now, wait
 }
 
-// lost notes that a chunk was sent and is not here: it is asked for again, and so are others
-// that should have come by themselves.
+// lost records that a chunk was sent but did not arrive. It will be requested again, as will any other chunks that were
+// expected by broadcast.
 func (d *download) lost(chunk int) {
 	if !d.got[chunk] {
 		d.asked[chunk], d.broadcast = false, false
@@ -71,21 +71,21 @@ func (d *download) lost(chunk int) {
 }
 
 const (
-	// askAbout is how many chunks of a shard are asked about at once.
+	// askAbout is the maximum number of chunks per shard that are probed at once.
 	askAbout = 8
-	// patient, times the first wait, is how long the waits get.
+	// maxBackoff is the longest retry delay, as a multiple of the shortest.
 	patient = 16
 )
 
-// overdue asks what became of chunks that should have come, if nothing has for too long. The
-// next wait is twice as long, up to longest. Each time it begins with other chunks. An answer
-// comes the way the chunk went, so whatever is missing then was lost.
+// overdue calls ask to probe missing chunks if the timeout has expired, and reports whether it had. The timeout then
+// doubles, up to longest, and each call starts at different chunks. A reply travels the same connection as the chunk,
+// so a chunk that is still missing when the reply arrives was lost.
 func (d *download) overdue(shards []layout.Range, now, longest time.Duration, ask func(shard, chunk int, probe uint8)) bool {
 	if d.left == 0 || now-d.since < d.wait {
 		return false
 	}
 	probe := uint8(protocol.AskedFor)
-	if d.broadcast && d.wait < longest { // else whatever keeps broadcasts away may last
+	if d.broadcast && d.wait < longest { // after that, assume that broadcasts cannot reach this worker
 		probe = protocol.Broadcast
 	}
 	d.since, d.wait = now, min(2*d.wait, longest)
@@ -103,7 +103,7 @@ func (d *download) overdue(shards []layout.Range, now, longest time.Duration, as
 	return true
 }
 
-// downloads are those that a session waits for, with the pull that asks for a chunk.
+// downloads yields each download that the session is waiting for, with the Pull header that requests its chunks.
 func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 	pull := s.header(wire.Pull)
 	for i := range s.vers {
@@ -136,14 +136,14 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 	}
 }
 
-// pullChunks asks for what is missing.
+// pullChunks requests the missing chunks of all downloads, as far as the windows allow.
 func (s *Session) pullChunks() {
 	for d, h := range s.downloads {
 		d.want(s.ranges, s.plan.Window, func(shard, chunk int) { s.pull(h, shard, chunk, 0) })
 	}
 }
 
-// pull asks for a chunk, or, with probe set, what became of it.
+// pull requests a chunk from a shard. If probe is not 0, it only asks whether the chunk was already sent.
 func (s *Session) pull(h wire.Header, shard, chunk int, probe uint8) {
 	h.Chunk, h.Probe = uint32(chunk), probe
 	s.stats.Pulls++

@@ -13,9 +13,8 @@ import (
 	"tributary/role"
 )
 
-// evaluation is the fetching of one version of the point of evaluation, for
-// rules whose parameters are another one, or of what clients get beside the
-// parameters.
+// evaluation is a download of a vector other than the training parameters: the evaluation parameters, a reference model
+// or an optimizer state tensor.
 type evaluation struct {
 	download
 	used  bool
@@ -25,9 +24,9 @@ type evaluation struct {
 	err   error
 }
 
-// Evaluate asks for a point, optim.Eval or optim.Beside, at a version: the one that work was
-// handed out for, or protocol.Latest in an asynchronous job. Evaluated hands it out
-// when it has come; the caller repeats the question until then.
+// Evaluate returns the messages that request the vector named by point, such as optim.Eval, at version v. v is the
+// version of the current work, or protocol.Latest in an asynchronous job. The caller repeats the call until
+// [Session.Evaluated] returns the vector.
 func (s *Session) Evaluate(point optim.Point, v uint64, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
 	if s.plan == nil {
@@ -41,10 +40,9 @@ func (s *Session) Evaluate(point optim.Point, v uint64, now time.Duration) []Out
 	return s.outs
 }
 
-// Evaluated hands out what Evaluate asked for, once. The error is wire.ErrGone
-// when training has gone on too far for the version to be still held, or the job
-// was rewound and the application has not heard of it yet: the version that work
-// was handed out for may never come again.
+// Evaluated returns, once, the vector that Evaluate requested; ok is false until it has arrived. The error is
+// wire.ErrGone if the shards no longer hold version v, or if the job was rolled back and the application has not yet
+// been informed.
 func (s *Session) Evaluated(v uint64) (params []float32, ok bool, err error) {
 	if s.rewound {
 		return nil, true, wire.ErrGone
@@ -58,7 +56,7 @@ func (s *Session) Evaluated(v uint64) (params []float32, ok bool, err error) {
 	return params, true, err
 }
 
-// evalChunk takes one chunk of the point of evaluation.
+// evalChunk stores one received chunk of the vector that Evaluate requested.
 func (s *Session) evalChunk(m *wire.Message, ci int, r layout.Range) {
 	e := &s.eval
 	if !e.used || e.left == 0 || e.got[ci] || m.Point != e.point || m.Step != e.v && e.v != math.MaxUint64 {
@@ -69,20 +67,19 @@ func (s *Session) evalChunk(m *wire.Message, ci int, r layout.Range) {
 	s.stats.BytesIn += uint64(len(m.Tail))
 }
 
-// evalRefused learns that a shard does not hold the version (any more).
+// evalRefused fails the pending Evaluate request if m says that the shard does not hold its version.
 func (s *Session) evalRefused(m *wire.Message) {
 	if e := &s.eval; e.used && m.Point == e.point && m.Step == e.v && m.Code == wire.ErrGone {
 		e.err = m.Code
 	}
 }
 
-// EvalParams fetches the parameters to evaluate and to serve at the version that
-// work was handed out for. Most rules train them: then they are work.Params.
-// For the others it asks the shards; the error is wire.ErrGone when training has
-// gone on too far, or the job was rewound, which Pull is about to say. The former
-// cannot happen while the caller owes a contribution to work.Step, the job
-// evaluates at work.Version (`eval.every`) and that is not older than the cut that
-// the job went on from.
+// EvalParams returns the parameters to evaluate and serve at work's version. For most rules these are work.Params; for
+// the others it fetches them from the shards.
+//
+// The error is wire.ErrGone if the shards no longer hold the version, or if the job was rolled back, which the next
+// Pull reports. Shards do hold the version if the caller has not yet pushed for work.Step, the job evaluates at
+// work.Version (`eval.every`), and the version is not older than the checkpoint from which the job resumed.
 func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) {
 	plan := w.Plan()
 	if plan.Rule.Eval == "" {
@@ -95,10 +92,10 @@ func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) 
 	return w.point(ctx, optim.Eval, v)
 }
 
-// Beside fetches the slot that goes with the parameters ([optim.Spec.Beside]), at the version
-// that work was handed out for: a reference or target model (optimizer.shadow), or what the
-// clients of a round need; nil if the rule has none. A shadow is fetched only when it has
-// moved, and is read only. Errors are those of EvalParams.
+// Reference fetches the optimizer state tensor that the rule sends to workers with the parameters
+// ([optim.Spec.Beside]), at work's version: a reference or target model (optimizer.shadow), or state that federated
+// clients need. It returns nil if the rule has none. A shadow model is cached until it changes, and must not be
+// modified. The errors are the same as for [Worker.EvalParams].
 func (w *Worker) Beside(ctx context.Context, work *Work) ([]float32, error) {
 	rule := w.Plan().Rule
 	switch {
@@ -117,15 +114,14 @@ func (w *Worker) Beside(ctx context.Context, work *Work) ([]float32, error) {
 	return w.reference.data, nil
 }
 
-// reference is the shadow that a worker fetched last, and the version at which it moved.
+// reference caches the shadow model that the worker last fetched, with the version at which it last changed.
 type reference struct {
 	since uint64
 	data  []float32
 }
 
-// Slot fetches slot i of the update rule, which has a value per parameter, as it is at the
-// version that work was handed out for. It stands still while the caller owes a contribution
-// to a step that does not close without it; else the error is wire.ErrGone.
+// Slot fetches optimizer state tensor i, which has one value per parameter, at work's version. The tensor is available
+// as long as the step is still waiting for the caller's contribution; later the error is wire.ErrGone.
 func (w *Worker) Slot(ctx context.Context, work *Work, i int) ([]float32, error) {
 	return w.point(ctx, role.Slots+optim.Point(i), work.Version)
 }
@@ -154,14 +150,14 @@ func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]floa
 		what := "optimizer state"
 		switch point {
 		case optim.Eval:
-			what = "point of evaluation"
+			what = "evaluation parameters"
 		case optim.Beside:
-			what = "what workers get beside the parameters"
+			what = "reference model or client state"
 		}
 		return nil, fmt.Errorf("%s at version %d: %w", what, v, err)
 	}
 	return x, nil
 }
 
-// evalPatience bounds the wait for the point of evaluation.
+// evalTimeout limits how long a worker waits for evaluation parameters or optimizer state.
 const evalPatience = 30 * time.Second

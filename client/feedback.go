@@ -10,24 +10,24 @@ import (
 	"tributary/role"
 )
 
-// feedback is error feedback for one rank: what its encoding left out of the
-// contributions so far, e, is added to the next one, so that nothing is lost but late:
+// feedback is the error-feedback state of one rank. The residual e, which compression has dropped so far, is added to
+// the next gradient g:
 //
 //	p = g + e,  push encode(p),  e ← p − decode(encode(p))
 //
-// (Karimireddy et al., "Error Feedback Fixes SignSGD", ICML 2019, arXiv:1901.09847,
-// Algorithm 1, with the learning rate on the servers.) It belongs to the worker that serves the rank, and
-// goes to the servers at cuts alone (C12). A worker that takes the rank over between two cuts
-// begins at 0.
+// (Karimireddy et al., "Error Feedback Fixes SignSGD", ICML 2019, arXiv:1901.09847, Algorithm 1, with the learning rate
+// on the servers.) The worker that serves the rank keeps the residual and sends it to the servers only at checkpoints
+// (C12). A worker that takes over the rank between two checkpoints starts from 0.
 type feedback struct {
-	next     uint64    // the step whose contribution it belongs to
-	zeroed   bool      // it began at 0 because what was held back before is lost
-	e        []float32 // of every parameter
-	download           // of e, from the base cut
+	next     uint64    // the step to whose gradient e is added
+	zeroed   bool      // e was reset to 0 because the earlier residual is lost
+	e        []float32 // the residual, one value per parameter
+	download           // fetches e from the checkpoint that the job resumed from
 }
 
-// fed reports whether what rank r held back before its next step is known. It begins with 0
-// where nobody can know.
+// residualReady reports whether the error-feedback residual for r's next step is available, or none is needed. It
+// starts downloading the residual if the job resumed from a checkpoint at that step; otherwise a missing residual
+// starts at 0.
 func (s *Session) fed(r *rankState) bool {
 	if !s.plan.Push.Feedback() {
 		return true
@@ -43,8 +43,7 @@ func (s *Session) fed(r *rankState) bool {
 	return f.left == 0
 }
 
-// residualChunk takes a chunk of what a rank had held back at the cut from which the job
-// went on.
+// residualChunk stores one received chunk of a rank's residual from the checkpoint that the job resumed from.
 func (s *Session) residualChunk(m *wire.Message, ci int, r layout.Range) {
 	f := s.feedback[int(m.Rank)]
 	if f == nil || f.left == 0 || m.Step != f.next || f.got[ci] {
@@ -55,7 +54,7 @@ func (s *Session) residualChunk(m *wire.Message, ci int, r layout.Range) {
 	f.zeroed = f.zeroed && f.left > 0
 }
 
-// noResidual learns that a shard has none of it: then all of it begins at 0.
+// noResidual resets a rank's whole residual to 0 after a shard replied that it has none.
 func (s *Session) noResidual(m *wire.Message) {
 	if f := s.feedback[int(m.Rank)]; f != nil && f.left > 0 && m.Step == f.next {
 		clear(f.e)
@@ -63,8 +62,8 @@ func (s *Session) noResidual(m *wire.Message) {
 	}
 }
 
-// feed encodes all of a contribution and keeps what that leaves out. It cannot wait
-// until a chunk leaves: with staleness the next step's may leave before.
+// encodeWithFeedback adds the rank's residual to c, encodes all chunks, and keeps the compression error as the new
+// residual. It cannot encode lazily, because with staleness a chunk of the next step may be sent first.
 func (s *Session) feed(c *contribution) {
 	f := s.feedback[c.Rank]
 	if f.zeroed {

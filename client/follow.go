@@ -14,17 +14,16 @@ import (
 
 // Errors of [Follow].
 var (
-	// ErrNoShadow: only a shadow stands still while its job runs.
+	// ErrNoShadow means that the job has no shadow model, the only model that can be read consistently while it runs.
 	ErrNoShadow = errors.New("it has no shadow: make the job with optimizer.shadow, such as {reference: true, rate: 1, every: 100}")
-	// ErrTooFast: the shadow moved again and again while it was read.
+	// ErrTooFast means that the shadow model kept changing before it could be read completely.
 	ErrTooFast = errors.New("its shadow moves faster than it can be read: make the job with a larger optimizer.shadow.every")
 )
 
-// Follow reads the newest shadow of a job (optimizer.shadow), running or not, without joining
-// it or holding it up. All of the snapshot is of one version: Step counts the updates up to the
-// shadow's last move. have is what an earlier call returned, or nil; if it is still the newest,
-// Follow returns it after reading one chunk. final reports whether the job has ended, so that
-// no newer one will come.
+// Follow reads the latest shadow model of a job (optimizer.shadow), running or not, without joining or delaying it. The
+// snapshot is of a single version, and its Step is the number of updates at the shadow's last change. have is the
+// result of an earlier call, or nil; if it is still current, Follow returns it after reading one chunk. final reports
+// whether the job has ended, so that no newer shadow will follow.
 func Follow(ctx context.Context, data, control comm.Conn, p *plan.Pipeline, have *Snapshot) (newest *Snapshot, final bool, err error) {
 	shadow := p.Rule.Spec().Shadow
 	if shadow == nil {
@@ -45,21 +44,21 @@ func Follow(ctx context.Context, data, control comm.Conn, p *plan.Pipeline, have
 	return newest, final, nil
 }
 
-// following is what a fetcher knows of a shadow that may move while it is read.
+// following is a fetcher's state while it reads a shadow model that may change during the read.
 type following struct {
 	shadow  *optim.Shadowing
 	had     *Snapshot
-	since   uint64 // the version at which the chunks that are here moved
-	moves   int    // that made it begin anew
-	behind  int    // chunks of an older version that came since the last
+	since   uint64 // the shadow version of the chunks received so far
+	moves   int    // number of restarts because the shadow changed
+	behind  int    // outdated chunks received since the last restart
 	running bool   // the job was seen running
 }
 
-// maxMoves is how often a follower begins anew before it gives up.
+// maxMoves is the number of times that Follow restarts its read before it returns ErrTooFast.
 const maxMoves = 200
 
-// follow reports whether a chunk is of the newest shadow seen so far. If it is of a newer one,
-// all others are read again.
+// follow reports whether to store chunk m, which it does if m belongs to the latest shadow version seen so far. If m
+// has a newer version, all other chunks are read again.
 func (f *fetcher) follow(m *wire.Message) bool {
 	x := f.follows
 	switch since := x.shadow.Since(m.Step); {
@@ -70,7 +69,7 @@ func (f *fetcher) follow(m *wire.Message) bool {
 		clear(f.got)
 		x.since, x.moves, x.behind, f.left = since, x.moves+1, 0, len(f.got)
 	case since < x.since:
-		// Its shard is about to take the step. If that takes long, the chunk becomes overdue.
+		// The chunk's shard is about to apply the step. If that takes long, the timeout requests the chunk again.
 		if x.behind++; x.behind <= 4*len(f.got) {
 			f.request(int(m.Chunk), 0)
 		}

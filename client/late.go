@@ -6,13 +6,12 @@ import (
 	"tributary/comm/wire"
 )
 
-// On one host a worker reads parameters where their server has them, which writes another
-// version there once every rank has pushed on the next one (C3). A worker that stood
-// still meanwhile, whose ranks are with others, may have taken a message about a version
-// that is gone, or compute on one. The tag beside that memory tells.
+// On a single host, a worker reads parameters directly from the server's memory. The server overwrites a version once
+// every rank has pushed on the next one (C3). A worker that was paused and lost its ranks may therefore receive, or
+// compute on, an overwritten version. A version tag next to the memory reveals this.
 
-// remains reports whether the parameters that m announced were there while they were copied,
-// or, when they are shown in place, has that looked at whenever it matters.
+// remains reports whether the shared memory that m refers to still held m's version after it was copied. If the memory
+// is mapped instead (shown), remains saves its tag in v for later checks and returns true.
 func (s *Session) remains(v *version, m *wire.Message, shown bool) bool {
 	switch {
 	case m.Tag == nil:
@@ -25,9 +24,8 @@ func (s *Session) remains(v *version, m *wire.Message, shown bool) bool {
 	return true
 }
 
-// forgetGone forgets versions that servers have written over, and says whether the
-// application was computing on one of them. It asks for its work anew, and learns from the
-// shards where its ranks are.
+// forgetGone discards the versions whose shared memory a server has overwritten. It reports whether the application was
+// computing on one of them; the application must then pull its work again.
 func (s *Session) forgetGone() (lent bool) {
 	for i := range s.vers {
 		v := &s.vers[i]

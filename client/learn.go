@@ -13,8 +13,8 @@ var (
 	errLearner   = errors.New("the job has diloco.fragments: its workers are learners (Worker.Learn, or tributary.DiLoCo with fragments=)")
 )
 
-// Learn trains in a job with fragments until the job ends, ctx does or step fails. x has room for all
-// parameters and receives the newest. step makes one inner step on x, with the next batch of each
+// Learn runs the training loop of a job with fragments until the job ends, ctx ends or step fails. x has one element
+// per parameter and receives the latest model. step must run one inner optimizer step on x, with the next batch of each
 // stream. To leave without losing steps, call [Worker.Drain] afterwards.
 func (w *Worker) Learn(ctx context.Context, x []float32, step func(ledger.Streams) (tokens uint64, loss float64, err error)) error {
 	for {
@@ -32,7 +32,7 @@ func (w *Worker) Learn(ctx context.Context, x []float32, step func(ledger.Stream
 	}
 }
 
-// Drain sends all fragments of x that have new inner steps. They count in their rounds, also after
+// Drain uploads all fragments of x that have unsent inner steps. The updates count in their rounds even after
 // [Worker.Close].
 func (w *Worker) Drain(ctx context.Context, x []float32) error {
 	err := w.WithLearner(ctx, func(l *Learner) error { l.Drain(); return nil })
@@ -54,7 +54,7 @@ func (w *Worker) exchangeAll(ctx context.Context, x []float32) (ledger.Streams, 
 	}
 }
 
-// WithLearner calls f on the goroutine that owns the learner: to set its overlap, save or resume it.
+// WithLearner calls f on the goroutine that owns the learner, for example to set its overlap, save it or resume it.
 func (w *Worker) WithLearner(ctx context.Context, f func(*Learner) error) error {
 	if w.ses.learner == nil {
 		return errNoLearner
@@ -66,13 +66,13 @@ func (w *Worker) WithLearner(ctx context.Context, f func(*Learner) error) error 
 	return err
 }
 
-// Stepped is [Learner.Stepped].
+// Stepped records one inner step over the given number of tokens. See [Learner.Stepped].
 func (w *Worker) Stepped(ctx context.Context, tokens uint64, loss float64) error {
 	return w.WithLearner(ctx, func(l *Learner) error { w.send(l.Stepped(tokens, loss, w.now())); return nil })
 }
 
-// Due returns the fragments to exchange. If there are none, the next inner step may begin, on the
-// given streams. The errors are those of [Worker.Pull].
+// Due waits until there are fragments to exchange or the next inner step may begin, and returns the fragments and the
+// data streams to read. The errors are the same as for [Worker.Pull].
 func (w *Worker) Due(ctx context.Context) (due Due, err error) {
 	l := w.ses.learner
 	if l == nil {
@@ -85,7 +85,8 @@ func (w *Worker) Due(ctx context.Context) (due Due, err error) {
 	return due, errors.Join(werr, err)
 }
 
-// Exchange is [Learner.Exchange].
+// Exchange merges new commits into the given fragments of x, uploads the updates that are due, and returns the
+// fragments that it changed. See [Learner.Exchange].
 func (w *Worker) Exchange(ctx context.Context, x []float32, fragments []int) (changed []int, err error) {
 	err = w.WithLearner(ctx, func(l *Learner) (err error) {
 		var outs []Out
@@ -96,8 +97,8 @@ func (w *Worker) Exchange(ctx context.Context, x []float32, fragments []int) (ch
 	return changed, err
 }
 
-// queue hands a learner's messages to a goroutine for each connection: a full uplink must not hold
-// up inner steps. What finds no room is a lost message.
+// queue passes a learner's messages to one sender goroutine per connection, so that a full uplink does not block inner
+// steps. If a queue is full, the message is dropped and later retried.
 func (w *Worker) queue(outs []Out) {
 	if w.toShards == nil {
 		w.toShards, w.toCoord = make(chan Out, 8*maxChunks), make(chan Out, 8*maxChunks)
@@ -116,7 +117,8 @@ func (w *Worker) queue(outs []Out) {
 	}
 }
 
-// sendQueued ends with the session; that for the coordinator sends the goodbye first.
+// sendQueued publishes the messages in queue until the session ends. It then flushes the coordinator's queue, so that
+// the Leave message is sent.
 func (w *Worker) sendQueued(queue chan Out) {
 	send := func(o Out) {
 		conn, subject := w.route(&o)

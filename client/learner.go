@@ -12,16 +12,16 @@ import (
 	"tributary/round"
 )
 
-// Learner is the part of a [Session] that takes part in a job with fragments, as a pure state
-// machine. The application owns its parameters. Before its first inner step, and after telling
-// [Learner.Stepped] of each, it asks what is [Learner.Due] and lets [Learner.Exchange] work on those
-// fragments. All else happens while it computes. [Worker.Learn] does this for a Go program.
+// Learner is the pure state machine with which a [Session] takes part in a DiLoCo job with fragments. The application
+// owns its parameters. Before each inner step it calls [Learner.Due] and passes the due fragments to
+// [Learner.Exchange]; after each it calls [Learner.Stepped]. Transfers run while it computes. [Worker.Learn] implements
+// this loop.
 type Learner struct {
-	// Overlap is the number of inner steps after an update at which the learner waits for the
-	// round's commit. It is negative at first: the learner never waits.
+	// Overlap is the number of inner steps that the learner may take after sending an update before it waits for the
+	// round's commit. The default is negative, which means that it never waits.
 	Overlap int
-	// Source, unless 0, is a checksum of what the learner trains on, such as that of its first gradient.
-	// Servers warn if two learners have the same. Without it they compare the updates.
+	// Source, unless 0, is a checksum that identifies the learner's data, such as a checksum of its first gradient.
+	// Servers warn if two learners have the same one. Without it they compare the updates.
 	Source uint32
 
 	s     *Session
@@ -34,20 +34,20 @@ type Learner struct {
 	down  downlink
 
 	started  bool   // the application has all fragments, and streams
-	leaving  bool   // it sends what it has,
-	leavesAt uint64 // for the rounds before this one
-	previous Effort // before the last inner step
+	leaving  bool   // Drain was called
+	leavesAt uint64 // when leaving, only updates for earlier rounds are sent
+	previous Effort // the totals before the last inner step
 
 	pace                 protocol.Pace
-	began, resumed, told time.Duration // when training began, the inner step did, and the coordinator last heard
+	began, resumed, told time.Duration // start of training, start of the inner step, last report to the coordinator
 }
 
-// Due is what a learner has to do before its next inner step.
+// Due describes what a learner must do before its next inner step.
 type Due struct {
-	Fragments []int          // for [Learner.Exchange]
-	Wait      bool           // without fragments: it has to ask again later
-	Streams   ledger.Streams // that the next inner step reads
-	Rounds    uint64         // that have closed
+	Fragments []int          // the fragments to pass to [Learner.Exchange]
+	Wait      bool           // if Fragments is empty: do not step yet, and call Due again later
+	Streams   ledger.Streams // the data streams that the next inner step reads
+	Rounds    uint64         // the number of committed rounds
 }
 
 func newLearner(s *Session) *Learner {
@@ -63,7 +63,8 @@ func newLearner(s *Session) *Learner {
 // Learner returns the session's learner; nil before it has joined, and in a job without fragments.
 func (s *Session) Learner() *Learner { return s.learner }
 
-// restart enters a timeline. The application trains on until its fragments are replaced.
+// restart resets the learner's transfers for a new timeline. The application keeps training until its fragments are
+// replaced.
 func (l *Learner) restart() {
 	for _, u := range l.up.uploads {
 		l.pace.Lost += l.share(u.steps)
@@ -75,10 +76,10 @@ func (l *Learner) restart() {
 	l.pacer.Restart(l.s.led.Next)
 }
 
-// share is what inner steps of one fragment are of the whole model's.
+// share converts a number of inner steps on one fragment to the equivalent number on the whole model.
 func (l *Learner) share(steps uint64) float64 { return float64(steps) / float64(l.s.plan.Phases) }
 
-// handle takes a message of a shard's present owner.
+// handle processes a message from a shard's current owner.
 func (l *Learner) handle(m *wire.Message) {
 	switch {
 	case m.Kind == wire.Commit:
@@ -92,13 +93,13 @@ func (l *Learner) handle(m *wire.Message) {
 	}
 }
 
-// uploaded measures an upload that has ended, whole or not.
+// uploaded updates the upload time estimates after u has ended, completely or not.
 func (l *Learner) uploaded(u *upload) {
 	l.pacer.Uploaded(u.called, u.share())
 	l.pace.Upload = recent(l.pace.Upload, (l.s.now-u.began).Seconds()/max(u.share(), 1/float64(len(u.parts))))
 }
 
-// recent follows a time quickly when it rises, and slowly when it falls.
+// recent updates the estimate old with the sample x. The estimate rises to a larger sample at once and falls slowly.
 func recent(old, x float64) float64 { return max(x, old+(x-old)/4, 1e-9) }
 
 func (l *Learner) decided(d *ledger.Decision) {
@@ -124,7 +125,7 @@ func (l *Learner) decided(d *ledger.Decision) {
 	})
 }
 
-// advance sends what can be sent. Requests for commits go first: they are small.
+// advance sends all messages that can be sent now. Requests for commits go first, because they are small.
 func (l *Learner) advance() {
 	if l.run == 0 {
 		l.run = l.s.inc
@@ -140,7 +141,7 @@ func (l *Learner) advance() {
 	}
 }
 
-// call tells the coordinator which rounds are called, and the learner's pace.
+// call reports to the coordinator which rounds the learner considers due, and its speed statistics.
 func (l *Learner) call() {
 	s := l.s
 	l.pace.Sent, l.pace.Received, l.told = float64(s.stats.BytesOut), float64(s.stats.BytesIn), s.now
@@ -150,7 +151,8 @@ func (l *Learner) call() {
 	s.toCoord(h, l.pace.Encode())
 }
 
-// Stepped counts an inner step over so many tokens, or examples. loss may be 0.
+// Stepped records one inner step over the given number of tokens or examples, and returns the messages to send. loss
+// may be 0.
 func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out {
 	l.s.outs, l.s.now = l.s.outs[:0], now
 	l.previous = l.state.Effort
@@ -163,23 +165,23 @@ func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out 
 	return l.s.outs
 }
 
-// Drain makes all fragments with new inner steps due. The learner waits until servers have them,
-// or have taken nothing for a minute, or for the time of an upload if that is longer.
+// Drain makes all fragments with unsent inner steps due. The learner then waits until the servers have them, or until
+// uploads make no progress for a minute or the duration of an upload, whichever is longer.
 func (l *Learner) Drain() { l.leaving, l.leavesAt, l.link.moved = true, l.pacer.End(), l.s.now }
 
-// streams are the ranks that the next inner step reads, with their positions.
+// streams returns the data streams (ranks) that the next inner step reads, with their positions.
 func (l *Learner) streams() ledger.Streams {
 	return l.state.Streams.After(l.state.Steps - l.state.ReadFrom)
 }
 
-// fresh reports whether the shared copy of a fragment is newer than what the application has.
+// fresh reports whether the downloaded global copy of fragment q is newer than the application's copy.
 func (l *Learner) fresh(q int) bool {
 	v, ok := l.down.version(q)
 	f := &l.state.Fragments[q]
 	return ok && (!f.checked || f.Timeline != l.s.led.Timeline || f.Version != v)
 }
 
-// readiness is that of round t once all fresh fragments are applied.
+// readiness returns whether the learner could send an update for round t after applying all downloaded commits.
 func (l *Learner) readiness(t uint64) round.Readiness {
 	q := l.s.plan.FragmentOf(t)
 	f := &l.state.Fragments[q]
@@ -194,7 +196,7 @@ func (l *Learner) readiness(t uint64) round.Readiness {
 	return round.Trained
 }
 
-// rounds are those to send now.
+// rounds returns the rounds for which the learner should send updates now.
 func (l *Learner) rounds() []uint64 {
 	switch {
 	case !l.started:
@@ -207,7 +209,8 @@ func (l *Learner) rounds() []uint64 {
 	return l.pacer.Choose(l.readiness, l.awaitsCommit())
 }
 
-// awaitsCommit reports whether the learner has used up its overlap in a round that is called.
+// awaitsCommit reports whether the learner must wait for a commit, because it has taken Overlap inner steps since it
+// sent an update for a round that is due.
 func (l *Learner) awaitsCommit() bool {
 	for q, f := range l.state.Fragments {
 		if l.Overlap >= 0 && f.Sent && l.state.Steps-f.From.Steps >= uint64(l.Overlap) && f.Version*l.s.plan.Phases+uint64(q) < l.pacer.Called() {
@@ -217,7 +220,7 @@ func (l *Learner) awaitsCommit() bool {
 	return false
 }
 
-// Due says what has to happen before the next inner step.
+// Due returns what the application must do before its next inner step.
 func (l *Learner) Due(now time.Duration) Due {
 	var d Due
 	for q := range l.state.Fragments {
@@ -242,7 +245,7 @@ func (l *Learner) Due(now time.Duration) Due {
 	return d
 }
 
-// waiting says what keeps the learner from its next inner step, or from leaving.
+// waiting describes what blocks the learner's next inner step or its departure. It returns "" if nothing does.
 func (l *Learner) waiting() string {
 	switch led := &l.s.led; {
 	case l.leaving:
@@ -262,7 +265,7 @@ func (l *Learner) waiting() string {
 	return ""
 }
 
-// whyNoStream explains a view that gives this learner nothing.
+// whyNoStream returns a message that explains why the rank assignment gives this learner no data stream.
 func whyNoStream(view []ledger.Member) string {
 	holders := map[string]bool{}
 	for _, m := range view {
@@ -274,7 +277,8 @@ func whyNoStream(view []ledger.Member) string {
 	return fmt.Sprintf("waiting for a data stream: all %d are with other learners, and a job with more ranks takes more: ranks=%[1]d is the limit", len(view))
 }
 
-// owes reports whether a learner that leaves has an update under way, or lacks the commit before one.
+// hasPendingUpdates reports whether a draining learner is still uploading an update, or needs a commit before it can
+// send one.
 func (l *Learner) owes() bool {
 	for t := l.s.led.Next; t < min(l.leavesAt, l.pacer.End()); t++ {
 		if l.readiness(t) == round.Stale {
@@ -284,8 +288,8 @@ func (l *Learner) owes() bool {
 	return l.up.busy()
 }
 
-// Exchange applies commits to the given fragments of x, the application's parameters, and makes the
-// updates that are due of them. It touches no other fragment, and returns those that it changed.
+// Exchange merges new commits into the given fragments of x, the application's parameters, and creates the updates that
+// are due for them. It touches no other fragment. It returns the fragments that it changed and the messages to send.
 func (l *Learner) Exchange(x []float32, fragments []int, now time.Duration) (changed []int, outs []Out, err error) {
 	s := l.s
 	s.outs, s.now = s.outs[:0], now
@@ -310,11 +314,11 @@ func (l *Learner) Exchange(x []float32, fragments []int, now time.Duration) (cha
 	return changed, s.outs, s.err
 }
 
-// apply brings a fragment of x to the version of the shared copy.
+// apply merges the downloaded global copy of fragment q into x, or overwrites the fragment at the start of a timeline.
 func (l *Learner) apply(x []float32, q int) {
 	f, timeline := &l.state.Fragments[q], l.s.led.Timeline
 	v, _ := l.down.version(q)
-	if f.Timeline == timeline && f.Version == v && !f.Sent { // saved, and still current
+	if f.Timeline == timeline && f.Version == v && !f.Sent { // restored from a saved state, and still current
 		f.checked = true
 		return
 	}
@@ -341,7 +345,7 @@ func (l *Learner) apply(x []float32, q int) {
 	l.state.note(ledger.Action{Do: do, Timeline: timeline, Fragment: q, Version: v})
 }
 
-// send makes the update for round t.
+// send encodes the update for round t from the parameters x and queues it for upload.
 func (l *Learner) send(x []float32, t uint64) error {
 	p, st := l.s.plan, &l.state
 	q := p.FragmentOf(t)
@@ -352,7 +356,8 @@ func (l *Learner) send(x []float32, t uint64) error {
 	for c, r := range p.ChunksOf(q) {
 		tail, bad := p.EncodeUpdate(c, t, l.run, x[r.Lo:r.Hi], l.down.shared[r.Lo:r.Hi], l.sent[r.Lo:r.Hi])
 		if bad >= 0 {
-			return fmt.Errorf("%w: tensor %q is not finite after inner step %d; the job continues without it: lower the inner learning rate", ErrDiverged, p.Layout.Find(r.Lo+bad).Name, st.Steps)
+			return fmt.Errorf("%w: tensor %q is not finite after inner step %d; the job continues without it: lower the inner learning rate",
+				ErrDiverged, p.Layout.Find(r.Lo+bad).Name, st.Steps)
 		}
 		u.parts = append(u.parts, part{chunk: c, tail: tail, source: cmp.Or(l.Source, sourceChecksum(p.Push, x[r.Lo:r.Hi]))})
 	}
@@ -366,7 +371,7 @@ func (l *Learner) send(x []float32, t uint64) error {
 	return nil
 }
 
-// assigned are the streams that the view gives to this process, at their recorded positions.
+// assigned returns the data streams that the rank assignment gives to this process, at their recorded positions.
 func (l *Learner) assigned() (streams ledger.Streams) {
 	for r, m := range l.s.led.Ranks {
 		if m.Worker == l.s.cfg.Worker && l.run != 0 && l.run <= m.Incarnation && m.Incarnation <= l.s.topInc {
@@ -376,7 +381,7 @@ func (l *Learner) assigned() (streams ledger.Streams) {
 	return streams
 }
 
-// takeStreams makes the assigned streams those that the application reads. None goes back.
+// takeStreams switches the application to the assigned data streams. It never moves a stream's position backwards.
 func (l *Learner) takeStreams() {
 	streams, had := l.assigned(), l.streams()
 	for i, s := range streams {

@@ -8,33 +8,32 @@ import (
 	"tributary/protocol"
 )
 
-// link finds out which of a learner's requests were lost or refused. A shard answers in order, so
-// what was sent before an Echo and has no answer after it gets none. A slow link therefore never
-// carries a tensor twice.
+// link detects which of a learner's requests were lost or rejected. A shard replies in order, so a request that is
+// unanswered when a later Echo returns will never be answered. A slow link therefore never carries a tensor twice.
 type link struct {
 	s      *Session
-	seq    uint64 // of the last Echo
+	seq    uint64 // sequence number of the last Echo sent
 	shards []echoes
-	moved  time.Duration // when any last made progress
+	moved  time.Duration // when any shard last made progress
 }
 
 type echoes struct {
-	expects  bool          // an answer was outstanding since the last probe
+	expects  bool          // a reply has been outstanding since the last probe
 	answered uint64        // the newest Echo that came back
-	at, wait time.Duration // when the shard last made progress or was probed, and how long it may take
+	at, wait time.Duration // when the shard last made progress or was probed, and the timeout from then
 }
 
-// request is the number of the first Echo after a message; 0 if that was not sent.
+// request identifies a sent message by the sequence number of the first Echo after it. 0 means not sent.
 type request uint64
 
 func (k *link) restart() {
 	k.shards = slices.Repeat([]echoes{{at: k.s.now, wait: k.s.cfg.Retry}}, len(k.s.ranges))
 }
 
-// shardOf is the shard of a chunk. The one behind the last is the journal.
+// shardOf returns the shard that owns chunk. The index after the last chunk denotes the journal, which goes to shard 0.
 func (k *link) shardOf(chunk int) int { return shardOf(k.s.ranges, chunk%k.s.plan.Layout.Chunks()) }
 
-// underWay reports whether a request about a chunk may still be answered.
+// underWay reports whether request r for a chunk may still be answered. If so, it marks the shard for probing.
 func (k *link) underWay(chunk int, r request) bool {
 	e := &k.shards[k.shardOf(chunk)]
 	open := uint64(r) > e.answered
@@ -78,17 +77,17 @@ func (k *link) probe() {
 // uplink sends a learner's updates.
 type uplink struct {
 	*link
-	uploads []*upload // until their rounds close
+	uploads []*upload // kept until their rounds commit
 }
 
 type upload struct {
 	round, run, steps uint64
 	weight, loss      float64
-	actions           uint64 // that are recorded if it counts
+	actions           uint64 // number of journal actions that are recorded if the update counts
 	parts             []part // chunks, then the journal
-	left              int    // that no shard is known to have
+	left              int    // number of unacknowledged parts
 	began             time.Duration
-	called            uint64 // rounds by then
+	called            uint64 // number of rounds that were due when the upload began
 }
 
 type part struct {
@@ -106,14 +105,15 @@ func (k *uplink) busy() bool {
 }
 
 const (
-	// maxChunks bounds the chunks under way in each direction.
+	// maxChunks limits the number of chunks in flight in each direction.
 	maxChunks = 32
-	// queueSeconds is for how long those in the uplink should keep it busy: requests and heartbeats
-	// wait behind them, and they are wasted if their round closes.
+	// queueSeconds is the target transfer time of the chunks in flight on the uplink. It is short, because requests and
+	// heartbeats queue behind them, and they are wasted if their round commits first.
 	queueSeconds = 0.5
 )
 
-// advance fills the window. An upload takes so many seconds; 0: not known.
+// advance sends unsent or lost parts of uploads until the window is full. seconds is the estimated duration of one
+// upload, or 0 if unknown.
 func (k *uplink) advance(seconds float64) {
 	if len(k.uploads) == 0 {
 		return
@@ -146,7 +146,7 @@ func (k *uplink) push(u *upload, p *part) {
 	p.sent = k.send(h, p.tail)
 }
 
-// kept takes a shard's acknowledgement, and returns the upload that it completes, if any.
+// kept handles a shard's acknowledgement of a part, and returns the upload that it completes, or nil.
 func (k *uplink) kept(m *wire.Message) *upload {
 	for _, u := range k.uploads {
 		i := slices.IndexFunc(u.parts, func(p part) bool { return p.chunk == int(m.Chunk) && p.tail != nil })
@@ -161,24 +161,24 @@ func (k *uplink) kept(m *wire.Message) *upload {
 	return nil
 }
 
-// downlink keeps a learner's shared copy up to date. A fragment of it changes only when all of its
-// chunks have reached one version. Versions are stored + 1 here, so that 0 is none.
+// downlink keeps a learner's copy of the global model up to date. A fragment of the copy changes only when all of its
+// chunks have reached the same version. Versions are stored plus 1, so that 0 means none.
 type downlink struct {
 	*link
 	shared, scratch []float32
-	fragments       []uint64 // versions in shared
+	fragments       []uint64 // per fragment: its version in shared
 	chunks          []incoming
 	turn            int // the fragment that is fetched first
 
-	began time.Duration // the timeline
-	taken int           // chunks since then
+	began time.Duration // when the timeline began
+	taken int           // number of chunks received since began
 }
 
-// incoming is what has come for a chunk, and is not yet in the shared copy.
+// incoming holds the data received for a chunk that is not yet applied to the copy of the global model.
 type incoming struct {
 	version     uint64
 	values      []byte
-	differences [][]byte // after those
+	differences [][]byte // encoded deltas to add after values
 	asked       request
 }
 
@@ -200,7 +200,7 @@ func (k *downlink) behind() bool {
 	return false
 }
 
-// span are the lowest and highest version among the chunks of a fragment.
+// span returns the lowest and highest version among the chunks of fragment q.
 func (k *downlink) span(q int) (lo, hi uint64) {
 	lo = k.chunks[q].version
 	for c := range k.s.plan.ChunksOf(q) {
@@ -209,13 +209,13 @@ func (k *downlink) span(q int) (lo, hi uint64) {
 	return lo, hi
 }
 
-// modelWindow is how many chunks of a whole model to ask for at a time, if so many have come so far: those
-// of about a second. Behind a long queue the broker's pings are late, and the connection counts as lost.
+// modelWindow returns how many chunks to request at a time, given that got chunks arrived in the duration in: about one
+// second's worth, up to most. A longer queue would delay the broker's pings until the connection counts as lost.
 func modelWindow(got int, in time.Duration, most int) int {
 	return int(min(float64(most), 1+float64(got)/max(in.Seconds(), 1e-3)))
 }
 
-// advance asks for the chunks that are behind the decisions, or behind others of their fragment.
+// advance requests the chunks that are older than the last committed round or than other chunks of their fragment.
 func (k *downlink) advance() {
 	room := maxChunks
 	if slices.Contains(k.fragments, 0) {
@@ -240,7 +240,7 @@ func (k *downlink) advance() {
 	}
 }
 
-// take takes a Commit.
+// take stores the chunk in a Commit message, and applies its fragment once all of the fragment's chunks have arrived.
 func (k *downlink) take(m *wire.Message) {
 	p, c := k.s.plan, int(m.Chunk)
 	if c >= len(k.chunks) || !m.Sound() {

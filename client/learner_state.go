@@ -12,36 +12,36 @@ import (
 // ErrDiverged ends a learner whose parameters are not finite.
 var ErrDiverged = errors.New("this learner has diverged")
 
-// LearnerState is what a learner needs to resume, beside the application's parameters and inner
+// LearnerState is the state that a learner needs to resume, in addition to the application's parameters and inner
 // optimizer. It can be stored as JSON.
 type LearnerState struct {
 	Effort
 	Fragments []FragmentState `json:"fragments"`
 	Streams   ledger.Streams  `json:"streams"`
-	ReadFrom  uint64          `json:"read_from"` // the inner step at which they had those positions
-	Journal   ledger.Journal  `json:"journal"`   // what no decision is known to have recorded
-	// RecordedBy is the newest process of which a decision has recorded an update.
+	ReadFrom  uint64          `json:"read_from"` // the inner step at which Streams had these positions
+	Journal   ledger.Journal  `json:"journal"`   // actions that no decision is known to have recorded
+	// RecordedBy is the incarnation of the latest process that had an update recorded in a decision.
 	RecordedBy uint64 `json:"recorded_by"`
 }
 
-// Effort are sums over inner steps.
+// Effort holds running totals over a learner's inner steps.
 type Effort struct {
 	Steps  uint64  `json:"steps"`
 	Tokens uint64  `json:"tokens"`
 	Loss   float64 `json:"loss"`
 }
 
-// FragmentState says where a fragment of the application's parameters stands.
+// FragmentState records how one fragment of the application's parameters relates to the global model.
 type FragmentState struct {
 	Timeline uint64 `json:"timeline"`
-	Version  uint64 `json:"version"` // applied last
-	Sent     bool   `json:"sent"`    // an update relative to it was made
-	From     Effort `json:"from"`    // what the next update does not stand for
+	Version  uint64 `json:"version"` // the global version that was last applied
+	Sent     bool   `json:"sent"`    // an update relative to Version was sent
+	From     Effort `json:"from"`    // the totals from which the next update is counted
 
-	checked bool // this process has compared it with the servers'
+	checked bool // this process has compared the fragment's version with the servers'
 }
 
-// add counts a step. A loss that is not finite is left out: a gradient scaler skips such steps.
+// add adds one inner step to the totals. It ignores a non-finite loss, because a gradient scaler skips such steps.
 func (e *Effort) add(tokens uint64, loss float64) {
 	e.Steps, e.Tokens = e.Steps+1, e.Tokens+tokens
 	if math.Abs(loss) <= math.MaxFloat32 {
@@ -54,7 +54,7 @@ func (s *LearnerState) note(a ledger.Action) {
 	s.Journal.Actions = append(s.Journal.Actions, a)
 }
 
-// recorded forgets the first n actions, which a decision has.
+// recorded drops the journal's actions before index n, which a decision has recorded for the incarnation run.
 func (s *LearnerState) recorded(run, n uint64) {
 	if j := &s.Journal; n > j.First {
 		j.Actions, j.First, s.RecordedBy = j.Actions[n-j.First:], n, run
@@ -69,11 +69,11 @@ func (s LearnerState) clone() LearnerState {
 	return s
 }
 
-// State returns a copy of the learner's state. It belongs to the parameters as they are now.
+// State returns a copy of the learner's state. Save it together with the current parameters.
 func (l *Learner) State() LearnerState { return l.state.clone() }
 
-// Resume continues from a state, before the first exchange. Fragments that were committed or sent
-// since are replaced; the others keep their inner steps.
+// Resume restores a saved state. It must be called before the first exchange. Fragments that were committed or sent
+// since the save are replaced by the global model; the others keep their inner steps.
 func (l *Learner) Resume(s LearnerState) error {
 	ahead := func(f FragmentState) bool { return f.From.Steps > s.Steps || f.From.Tokens > s.Tokens }
 	switch {

@@ -5,7 +5,7 @@ import (
 	"tributary/round"
 )
 
-// client is the one that takes a rank in the newest round; without rounds it is the rank.
+// client returns the federated client that occupies rank in the latest round. In a job without rounds it returns rank.
 func (s *Session) client(rank int) int {
 	if s.plan.Clients == 0 {
 		return rank
@@ -13,17 +13,17 @@ func (s *Session) client(rank int) int {
 	return s.led.Round.Client(rank)
 }
 
-// taken reports whether there is a client in a rank's place.
+// taken reports whether a valid client occupies rank in the latest round. It is always true in a job without rounds.
 func (s *Session) taken(rank int) bool {
 	client := s.client(rank)
 	return client >= 0 && (s.plan.Clients == 0 || client < s.plan.Clients)
 }
 
-// keeper is the shard that keeps the state which belongs to a rank.
+// keeper returns the shard that stores rank's application state.
 func (s *Session) keeper(rank int) int { return s.led.State.Keeper(rank, len(s.ranges)) }
 
-// newRank begins the care for a rank. Where it stands only shards know, but for the client
-// of a round.
+// newRank returns the initial state of a newly assigned rank. Its next step must be queried from the shards, except in
+// a job with rounds, where it is the round's step.
 func (s *Session) newRank(rank int) *rankState {
 	if s.plan.Clients == 0 {
 		return &rankState{rank: rank, since: s.led.Since[rank]}
@@ -31,19 +31,19 @@ func (s *Session) newRank(rank int) *rankState {
 	return &rankState{rank: rank, since: s.led.Since[rank], known: true, next: s.led.Round.Step}
 }
 
-// asked reports whether r has something to compute at all: in a job with rounds only in the
-// open one. Where late contributions count, what it pushed last may be one to the next
-// step: parameters can come before the decision that says so.
+// asked reports whether the job currently wants a contribution from r. In a job with rounds it does so only for the
+// open round. If late contributions count, r may not run ahead of the commit decisions, because its last push may still
+// be moved to the next step.
 func (s *Session) asked(r *rankState) bool {
 	if s.plan.Clients > 0 {
-		_, counts := s.led.Counts(r.rank) // another worker did it
+		_, counts := s.led.Counts(r.rank) // another worker has already contributed
 		return s.led.Open && r.next == s.led.Round.Step && !counts
 	}
 	return s.plan.Lag == 0 || r.next <= s.closing+uint64(s.plan.Staleness)
 }
 
-// first is the lowest rank that the newest step is asked of: in a round some may still
-// be at work for an earlier one.
+// first returns the lowest rank that takes part in the latest step. It skips ranks whose clients are still working on
+// an earlier round.
 func (s *Session) first() int {
 	for rank := 0; s.plan.Clients > 0 && rank < len(s.led.Round.Clients); rank++ {
 		if !s.led.Round.Lags(rank) {
@@ -63,14 +63,14 @@ func (s *Session) servesFirst() bool {
 	return false
 }
 
-// skip leaves out steps that closed without r before it began to compute them.
+// skip advances r past steps that committed without it before it began to compute them.
 func (s *Session) skip(r *rankState) {
 	if s.plan.Shrink && r.known && !r.issued {
 		r.next = max(r.next, s.closing)
 	}
 }
 
-// counts learns whose contributions are in the open round in any case.
+// counts marks the in-flight contributions that the Count decision d includes in the open round.
 func (s *Session) counts(d *ledger.Decision) {
 	me := ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
 	for _, c := range s.flight {
@@ -78,8 +78,8 @@ func (s *Session) counts(d *ledger.Decision) {
 	}
 }
 
-// closed learns with which members a step closes. A rank that is not among them counts in the next one, or
-// not at all.
+// closed handles the decision d that commits a step. Each in-flight contribution is marked as counted, moved to the
+// next step, or marked as late.
 func (s *Session) closed(d *ledger.Decision) {
 	was := s.closing
 	s.closing = d.Step + 1
@@ -109,27 +109,26 @@ func (s *Session) closed(d *ledger.Decision) {
 	}
 }
 
-// begun reports whether the application has begun to compute a step for a rank, or has done
-// so: parameters may come before the decision that closes the step before.
+// begun reports whether the application has started or finished computing step for rank. This can happen early, because
+// parameters may arrive before the decision that commits the previous step.
 func (s *Session) begun(rank int, step uint64) bool {
 	r := s.ranks[rank]
 	return r != nil && (r.next > step || r.next == step && r.issued)
 }
 
-// stillCounts reports whether what was computed on a version counts in the step that is open
-// now, though it was meant for an earlier one.
+// stillCounts reports whether a late contribution computed on version is recent enough to count in the open step.
 func (s *Session) stillCounts(version uint64) bool {
 	return round.InTime(version, s.closing, s.plan.Lag) && s.closing < s.plan.Steps && !(s.led.Stopped && s.closing >= s.led.StopAt)
 }
 
-// Wants reports whether what rank contributes to w can still count, as far as is known: a worker that
-// computes for long asks before.
+// Wants reports whether rank's contribution to w can still count, as far as the session knows. Call it before a long
+// computation.
 func (s *Session) Wants(w *Work, rank int) bool {
 	r := s.ranks[rank]
 	return r != nil && r.issued && r.next == w.Step && (s.closing <= w.Step || s.stillCounts(w.Version))
 }
 
-// moveUp makes c a contribution to the step that is open now, to which it is pushed again.
+// moveUp reassigns the late contribution c to the open step and schedules all of its chunks to be sent again.
 func (s *Session) moveUp(c *contribution) {
 	s.buffers.move(c.Rank, c.Step, s.closing)
 	c.Step = s.closing
@@ -144,11 +143,11 @@ func (s *Session) moveUp(c *contribution) {
 	}
 }
 
-// catchUp makes c, which was computed for a step that has closed meanwhile, a contribution
-// to the one that is open now. It reports whether it still counts.
+// catchUp reassigns c to the open step if its own step has already committed and the job accepts late contributions. It
+// reports whether c can still count.
 func (s *Session) catchUp(c *Contribution) bool {
 	if s.plan.Lag == 0 || c.Step >= s.closing {
-		return true // if it is late shards say so
+		return true // the shards will report it if it is late
 	}
 	c.Step = s.closing
 	return s.stillCounts(c.Version)

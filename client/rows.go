@@ -7,11 +7,9 @@ import (
 	"tributary/layout"
 )
 
-// Rows collects the gradient of a batch that touches few rows of large tables,
-// for a row-sparse [Contribution]: rows that are named twice are added up, as
-// the rules want, and rows that are named with a zero gradient count as
-// touched. It is reused from step to step, once the contribution made of it is
-// applied; it is not safe for concurrent use.
+// Rows accumulates a row-sparse gradient, as of embedding tables, for a [Contribution]. Gradients for the same row are
+// summed, and a row that was added with a zero gradient still counts as touched. Rows can be reused once its
+// contribution is applied. It is not safe for concurrent use.
 type Rows struct {
 	l    *layout.Layout
 	grad []float32
@@ -21,8 +19,8 @@ type Rows struct {
 // NewRows returns an empty gradient for a model.
 func NewRows(l *layout.Layout) *Rows { return &Rows{l: l, grad: make([]float32, l.P)} }
 
-// Add adds g to the gradient of one row of a tensor: one index of its first
-// dimension, so of a vector row 0 is all of it. g is copied.
+// Add adds g to the gradient of one row of the named tensor. A row is one index of the first dimension; a vector has
+// the single row 0. Add does not retain g.
 func (r *Rows) Add(tensor string, row int, g []float32) error {
 	i := slices.IndexFunc(r.l.Tensors, func(t layout.Tensor) bool { return t.Name == tensor })
 	if i < 0 {
@@ -44,8 +42,8 @@ func (r *Rows) Add(tensor string, row int, g []float32) error {
 	return nil
 }
 
-// Gradient returns the numbers and the runs of parameters that were named, for
-// Contribution.Grad and Runs. Both belong to r.
+// Gradient returns the dense gradient and the sorted parameter ranges that were touched, for Contribution.Grad and
+// Contribution.Runs. r owns both slices.
 func (r *Rows) Gradient() (grad []float32, runs []layout.Range) {
 	slices.SortFunc(r.runs, func(a, b layout.Range) int { return a.Lo - b.Lo })
 	merged := r.runs[:0]
@@ -57,7 +55,7 @@ func (r *Rows) Gradient() (grad []float32, runs []layout.Range) {
 		merged = append(merged, x)
 	}
 	if r.runs = merged; merged == nil {
-		return r.grad, []layout.Range{} // nothing, not everything
+		return r.grad, []layout.Range{} // nil would mean all parameters
 	}
 	return r.grad, merged
 }

@@ -7,8 +7,8 @@ import (
 	"tributary/protocol"
 )
 
-// sourceChecksum returns the checksum of numbers that an encoding rounds at random, so that shards
-// can find ranks that push the same. It is 0 for other encodings, whose own checksum does that.
+// sourceChecksum returns the checksum of x before stochastic rounding, so that shards can detect ranks that push
+// identical gradients. It returns 0 for other encodings, where the payload's checksum serves that purpose.
 func sourceChecksum(e wire.Encoding, x []float32) uint32 {
 	if e != wire.Int8 && e != wire.Int4 {
 		return 0
@@ -16,7 +16,7 @@ func sourceChecksum(e wire.Encoding, x []float32) uint32 {
 	return wire.Checksum(wire.Bytes32(x))
 }
 
-// warnOfSameData passes on, once, the coordinator's finding that two ranks read the same data.
+// warnOfSameData warns the application, once, if the coordinator's message m says that two ranks read the same data.
 func (w *Worker) warnOfSameData(m *wire.Message) {
 	if m.Kind != wire.News || m.Same == "" || w.warnedOfSameData || w.ses.plan == nil {
 		return

@@ -9,8 +9,8 @@ import (
 	"tributary/protocol"
 )
 
-// pushState sends the state that goes with a new contribution, or says "as before" if the
-// rank's last one had the same. A shard that holds another asks for it.
+// pushState sends the rank's application state for the new contribution c. If the state is unchanged, it sends only its
+// identity; a shard that holds a different state then requests the whole.
 func (s *Session) pushState(r *rankState, c *contribution) {
 	before := r.state
 	if r.state = protocol.IdentifyState(c.State); r.state != before || len(c.State) == 0 || s.plan.Clients > 0 {
@@ -22,7 +22,7 @@ func (s *Session) pushState(r *rankState, c *contribution) {
 	s.toShard(s.keeper(c.Rank), h, nil)
 }
 
-// sendState sends the whole state.
+// sendState sends all of c's application state to the shard that stores it.
 func (s *Session) sendState(c *contribution) {
 	h := s.header(wire.State)
 	h.Rank, h.Step, h.CRC = uint32(c.Rank), c.Step+1, wire.Checksum(c.State)
@@ -40,9 +40,9 @@ type loadedState struct {
 	code wire.Code
 }
 
-// LoadState asks for the opaque state that rank had before step: in a job with rounds,
-// that of the client that takes it, while the work is at hand. Loaded hands
-// it out when it has come; the caller repeats the question until then.
+// LoadState returns the messages that request the opaque application state that rank had before step. In a job with
+// rounds this is the state of the rank's current client, and is available only while the application holds the work.
+// The caller repeats the call until [Session.Loaded] returns the state.
 func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
 	s.outs, s.now = s.outs[:0], now
 	if s.plan == nil || rank < 0 || rank >= s.plan.Ranks {
@@ -50,7 +50,7 @@ func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
 	}
 	for k := range s.loaded {
 		if k.rank == rank && k.step != step {
-			delete(s.loaded, k) // given up
+			delete(s.loaded, k) // the caller abandoned that request
 		}
 	}
 	k := stateKey{rank, step}
@@ -67,8 +67,8 @@ func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
 	return s.outs
 }
 
-// Loaded hands out the answer to LoadState, once. The error is wire.ErrGone
-// when the shard holds no such state.
+// Loaded returns, once, the state that LoadState requested; ok is false until the reply has arrived. The error is
+// wire.ErrGone if the shard holds no such state.
 func (s *Session) Loaded(rank int, step uint64) (state []byte, ok bool, err error) {
 	k := stateKey{rank, step}
 	x := s.loaded[k]
@@ -85,7 +85,7 @@ func (s *Session) Loaded(rank int, step uint64) (state []byte, ok bool, err erro
 func (s *Session) gotState(m *wire.Message) {
 	k := stateKey{int(m.Rank), m.Step}
 	if r := s.ranks[k.rank]; s.plan.Clients > 0 && (r == nil || m.View < r.since) {
-		return // of the client that had the rank before
+		return // the state belongs to the rank's previous client
 	}
 	if x, asked := s.loaded[k]; !asked || x.come || !m.Sound() || m.Code.Retry() {
 		return

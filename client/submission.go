@@ -18,15 +18,15 @@ var (
 	ErrAmended = errors.New("was changed while this worker was disconnected")
 )
 
-// resubmittedAfter is how long a process must hear only another submission before it concludes that its own was deleted.
-// One message proves nothing: a server that was paused may still send messages of a deleted job. The coordinator of a
-// live job sends a message every 200 ms.
+// resubmittedAfter is how long a process must receive messages only from another submission before it concludes that
+// its own job was deleted. One message proves nothing, because a server that was paused may still send messages of a
+// deleted job. The coordinator of a live job sends a message every 200 ms.
 const resubmittedAfter = 2 * time.Second
 
 // submissionFilter passes the messages of one submission, and detects that another one has taken the job's name.
 type submissionFilter struct {
 	id         uint64        // 0: unknown, and every message passes
-	otherSince time.Duration // when the first message of another submission came after the last one that passed; 0: none did
+	otherSince time.Duration // time of the first foreign message since the last one that passed; 0 if none
 }
 
 // pass reports whether a message may be handled. The error wraps [ErrResubmitted].
@@ -44,12 +44,12 @@ func (f *submissionFilter) pass(h *wire.Header, now time.Duration) (bool, error)
 	return false, nil
 }
 
-// accepts reports whether a message belongs to the session's submission. A session that was not configured for a
-// submission takes that of the coordinator which admits it.
+// accepts reports whether a message belongs to the session's submission. A session that was not configured with a
+// submission adopts the submission of the coordinator that admits it.
 func (s *Session) accepts(h *wire.Header) bool {
 	if s.plan == nil && s.cfg.Submission == 0 && h.Submission != 0 {
 		if h.OtherSubmission(s.submission.id) {
-			s.led = ledger.Follower{} // these decisions were those of another job
+			s.led = ledger.Follower{} // these decisions belonged to another job
 		}
 		s.submission.id = h.Submission
 	}
@@ -62,8 +62,8 @@ func (s *Session) accepts(h *wire.Header) bool {
 	return ok
 }
 
-// askIfQuiet asks for decisions when nothing has come for a while. The job that has the name now may have finished,
-// and its coordinator then answers questions but no heartbeats.
+// askIfQuiet requests decisions when no message has arrived for a while. This detects a resubmitted job that has
+// already finished, whose coordinator answers requests but not heartbeats.
 func (s *Session) askIfQuiet() {
 	if s.inc != 0 && s.now-s.quietSince >= resubmittedAfter && s.Err() == nil {
 		h := s.header(wire.AskNews)

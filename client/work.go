@@ -7,43 +7,40 @@ import (
 	"tributary/optim"
 )
 
-// Work is what a worker computes next: what Roles say, at Params, for every
-// rank in Ranks. Params and Prev are read only and valid until the next Take.
+// Work is a worker's next task: for every rank in Ranks, compute the tensors listed in Roles at the parameters Params.
+// Params and Prev are read-only and valid until the next Take or Pull.
 type Work struct {
 	// Step is the step of the protocol: one phase of an update.
 	Step    uint64
 	Version uint64
 	Params  []float32
-	// Prev are the parameters of the version before, in steps whose roles have
-	// optim.GradPrev.
+	// Prev holds the previous version of the parameters, in steps whose roles include optim.GradPrev.
 	Prev []float32
-	// Shadow is the reference or target model, for a caller that passes work on: Pull leaves
-	// it nil, and [Worker.Beside] fetches it.
+	// Shadow is the reference or target model, for a caller that passes the work on. Pull leaves it nil;
+	// [Worker.Reference] fetches it.
 	Shadow []float32
 	Ranks  []int
-	// Roles are what a contribution carries; Update is the number of the update
-	// from 1, and Phase the phase of it. Contributions to all phases of an
-	// update are taken on the same examples.
+	// Roles lists the tensors that each contribution must carry. Update is the number of the update, from 1, and Phase
+	// is the phase within it. All phases of an update use the same examples.
 	Roles  []optim.Role
 	Update uint64
 	Phase  int
-	// Gained lists those of Ranks that this worker did not compute the step
-	// before: it took them over, or the job was rewound. A worker with state
-	// of its own loads it for them.
+	// Gained lists the ranks whose previous step this worker did not compute, because it took them over or the job was
+	// rolled back. A worker that keeps state per rank must load it for these.
 	Gained []int
-	// Clients are those of a federated job that take Ranks in this round; where all
-	// clients take part in every round they are the ranks themselves.
+	// Clients lists the federated client of each rank in Ranks for this round. If all clients take part in every round,
+	// it equals Ranks.
 	Clients []int
-	// First says that the first rank that the step is asked of is among Ranks: one worker
-	// does what is to be done once, as to evaluate the model.
+	// First is true if Ranks includes the lowest rank of the step. It selects one worker for tasks that must run once,
+	// such as evaluating the model.
 	First bool
 }
 
-// Client is the client that takes one of the ranks of w.
+// Client returns the federated client that occupies rank, which must be in w.Ranks.
 func (w *Work) Client(rank int) int { return w.Clients[slices.Index(w.Ranks, rank)] }
 
-// Take returns the next work that is ready. Ranks handed out before and not
-// pushed are handed out again.
+// Take returns the next work, or false if none is ready. Ranks that it returned earlier and that were not pushed are
+// returned again.
 func (s *Session) Take(now time.Duration) (Work, bool) {
 	if s.plan == nil || s.err != nil {
 		return Work{}, false
@@ -100,7 +97,7 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 	}
 	if s.async() {
 		v := &s.vers[0]
-		// The version must have been asked for after the rank's last push.
+		// The version must have been requested after the rank's last push.
 		return v, v.used && v.left == 0 && !s.stale(v) && !s.flying(r.rank)
 	}
 	want := s.wants(r)
@@ -117,7 +114,7 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 	return best, best != nil
 }
 
-// held is version v if all of it is here, else nil.
+// held returns the buffer of version v if the version is complete, and nil otherwise.
 func (s *Session) held(v uint64) *version {
 	if x := &s.vers[v%uint64(len(s.vers))]; x.used && x.v == v && x.left == 0 {
 		return x
@@ -125,7 +122,7 @@ func (s *Session) held(v uint64) *version {
 	return nil
 }
 
-// wants is the lowest version rank r may compute its next step on.
+// wants returns the oldest parameter version on which r may compute its next step.
 func (s *Session) wants(r *rankState) uint64 {
 	n := uint64(s.plan.Staleness)
 	return r.next - min(n, r.next)
