@@ -15,26 +15,25 @@ import (
 	"tributary/ledger"
 )
 
-// PieceLen is the length of the pieces in which the first checkpoint of a job, that of
-// step 0, arrives: well below what any NATS server takes.
+// PieceLen is the size in bytes of the pieces in which a job's initial checkpoint (step 0) is uploaded. It is well
+// below the default message limit of a NATS server.
 const PieceLen = 512 << 10
 
-// Arrival is a shard's part of a first checkpoint while it arrives, before there is such
-// a job. Pieces may come in any order and again; those that are there are known by their
-// checksums, so that a sender that was interrupted sends only what is missing. Methods may be
-// called concurrently: the digest names the file, so all write the same bytes.
+// Arrival is an upload of one shard's part of the initial checkpoint, which happens before the job exists. Pieces may
+// arrive in any order and more than once. An interrupted sender compares checksums and sends only the missing pieces.
+// Methods may be called concurrently: the digest names the file, so all writers write the same bytes.
 type Arrival struct {
 	Dir    Dir
 	Shard  int
-	Digest string // of all the job's first parameters
+	Digest string // digest of all of the job's initial parameters
 }
 
-// Name is the file of a part that is not kept yet.
+// Name returns the path of the upload's temporary file, which [Arrival.Keep] renames.
 func (a Arrival) Name() string {
 	return filepath.Join(a.Dir.Path, fmt.Sprintf(".first-%s.shard-%d", a.Digest, a.Shard))
 }
 
-// Sums are the CRC-32C of the pieces that are there, beginning with piece from, at most so many.
+// Sums returns the CRC-32C checksums of up to most uploaded pieces, starting at piece number from.
 func (a Arrival) Sums(from, most int) (sums []uint32, err error) {
 	f, err := os.Open(a.Name())
 	if errors.Is(err, os.ErrNotExist) {
@@ -60,7 +59,7 @@ func (a Arrival) Sums(from, most int) (sums []uint32, err error) {
 	return sums, nil
 }
 
-// Put writes a piece.
+// Put writes b as the piece with the given number.
 func (a Arrival) Put(piece int, b []byte) error {
 	f, err := os.OpenFile(a.Name(), os.O_CREATE|os.O_WRONLY, 0o644)
 	if errors.Is(err, os.ErrNotExist) {
@@ -76,8 +75,8 @@ func (a Arrival) Put(piece int, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// Seal reports whether the part is whole now, with so many bytes. Then it survives a crash
-// of the machine.
+// Seal truncates the uploaded file to size bytes and reports whether it is complete and its checksum matches. If so, it
+// syncs the file to disk.
 func (a Arrival) Seal(size int64) (whole bool, err error) {
 	f, err := os.OpenFile(a.Name(), os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -87,7 +86,7 @@ func (a Arrival) Seal(size int64) (whole bool, err error) {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := f.Truncate(size); err != nil { // what was here may have been longer
+	if err := f.Truncate(size); err != nil { // an earlier upload may have been longer
 		return false, err
 	}
 	if v, _, err := sealed(f); err != nil || v != streamed {
@@ -99,14 +98,14 @@ func (a Arrival) Seal(size int64) (whole bool, err error) {
 	return true, syncDir(a.Dir.Path)
 }
 
-// Write writes the whole part at once.
+// Write atomically creates the complete file from the sections that write adds to the stream.
 func (a Arrival) Write(write func(*Stream) error) error {
 	if err := makeDir(a.Dir.Path); err != nil {
 		return err
 	}
 	return replace(a.Name(), func(f *os.File) error {
 		w := bufio.NewWriterSize(f, PieceLen)
-		s := NewStream(w, a.Shard, ledger.CutID{})
+		s := NewStream(w, a.Shard, ledger.CheckpointID{})
 		if err := write(s); err != nil {
 			return err
 		}
@@ -114,13 +113,13 @@ func (a Arrival) Write(write func(*Stream) error) error {
 	})
 }
 
-// Kept reports whether the part is the first checkpoint of the folder's job.
+// Kept reports whether the folder already holds this shard's part of the job's initial checkpoint.
 func (a Arrival) Kept() bool {
-	_, err := os.Stat(a.Dir.file(a.Shard, ledger.CutID{}))
+	_, err := os.Stat(a.Dir.file(a.Shard, ledger.CheckpointID{}))
 	return err == nil && a.Dir.Serves(a.Shard)
 }
 
-// Whole reports whether all of the part is here, be it kept or not.
+// Whole reports whether the upload is complete, either in its temporary file or as the job's initial checkpoint.
 func (a Arrival) Whole() (bool, error) {
 	if a.Kept() {
 		return true, nil
@@ -136,9 +135,9 @@ func (a Arrival) Whole() (bool, error) {
 	return v == streamed, errors.Join(err, f.Close())
 }
 
-// Keep makes the part, if it is whole, the first checkpoint of the folder's job, which
-// exists now. It reports whether the job has one. fresh says that the job has recorded no
-// cut yet: then the folder may become that of the shard, see [Dir.Mark].
+// Keep turns a complete upload into the initial checkpoint of the folder's job, which now exists, and reports whether
+// that checkpoint is in place. fresh means that the job has recorded no checkpoint yet; only then may Keep claim the
+// folder for the shard with [Dir.Mark].
 func (a Arrival) Keep(fresh bool) (bool, error) {
 	if whole, err := a.Whole(); !whole || err != nil || a.Kept() {
 		return whole, err
@@ -146,30 +145,30 @@ func (a Arrival) Keep(fresh bool) (bool, error) {
 	if !fresh && !a.Dir.Serves(a.Shard) {
 		return false, nil
 	}
-	if err := a.Dir.Mark(a.Shard); err != nil { // puts aside what an older job of this name left
+	if err := a.Dir.Mark(a.Shard); err != nil { // moves aside the files of an older job with this name
 		return false, err
 	}
-	if err := os.Rename(a.Name(), a.Dir.file(a.Shard, ledger.CutID{})); err != nil {
+	if err := os.Rename(a.Name(), a.Dir.file(a.Shard, ledger.CheckpointID{})); err != nil {
 		return false, err
 	}
 	return true, syncDir(a.Dir.Path)
 }
 
-// Serves reports whether the folder is that from which a shard of this job is served,
-// and not of an older job, or the one under a disk that is away.
+// Serves reports whether the folder is marked as holding the given shard of this job. It is false for the folder of an
+// older job, and for the mount point of a missing disk.
 func (d Dir) Serves(shard int) bool {
 	was, err := os.ReadFile(d.mark(shard))
 	return err == nil && d.ours(was)
 }
 
-// Remove removes the part, and the job's folder if nothing else is in it.
+// Remove deletes the upload's temporary file, and the job's folder if it is then empty.
 func (a Arrival) Remove() error {
 	err := os.Remove(a.Name())
-	os.Remove(a.Dir.Path) // fails harmlessly if there is something
+	os.Remove(a.Dir.Path) // fails harmlessly if the folder is not empty
 	return err
 }
 
-// Arrivals are the parts below a server's folder that have not changed for so long.
+// Arrivals returns the uploads below the server folder root that have not been modified for the duration quiet.
 func Arrivals(root string, quiet time.Duration) (all []Arrival, err error) {
 	jobs, err := os.ReadDir(root)
 	if errors.Is(err, os.ErrNotExist) {
@@ -189,7 +188,7 @@ func Arrivals(root string, quiet time.Duration) (all []Arrival, err error) {
 			a := Arrival{Dir: d}
 			digest, shard, _ := strings.Cut(strings.TrimPrefix(filepath.Base(path), ".first-"), ".shard-")
 			if a.Shard, err = strconv.Atoi(shard); err != nil {
-				return nil // no file of ours
+				return nil // not an upload
 			}
 			a.Digest = digest
 			all = append(all, a)

@@ -20,7 +20,7 @@ import (
 func streamOf(t testing.TB, shard int, ss []snapshot.Section) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	w := NewStream(&b, shard, ledger.CutID{})
+	w := NewStream(&b, shard, ledger.CheckpointID{})
 	for i := range ss {
 		if err := w.Add(&ss[i]); err != nil {
 			t.Fatal(err)
@@ -81,7 +81,7 @@ func TestArrival(t *testing.T) {
 		t.Errorf("%d pieces of a whole checkpoint came again", n)
 	}
 	old := serving(t, Dir{Path: d.Path, Job: []byte(`{"name":"older"}`)}, 2)
-	if err := old.Save(2, ledger.CutID{Timeline: 1, Step: 7}, ss[:1]); err != nil {
+	if err := old.Save(2, ledger.CheckpointID{Timeline: 1, Step: 7}, ss[:1]); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -89,7 +89,7 @@ func TestArrival(t *testing.T) {
 			t.Errorf("kept: %v, %v", kept, err)
 		}
 	}
-	got, err := d.Load(2, ledger.CutID{})
+	got, err := d.Load(2, ledger.CheckpointID{})
 	if err != nil || !reflect.DeepEqual(got, ss) {
 		t.Errorf("read other sections than were written: %v", err)
 	}
@@ -108,7 +108,7 @@ func TestArrival(t *testing.T) {
 		t.Error(err)
 	}
 	files, err := Find(d.Path)
-	if err != nil || len(files) != 2 || files[0].Cut != (ledger.CutID{}) || files[0].Verify() != nil {
+	if err != nil || len(files) != 2 || files[0].Cut != (ledger.CheckpointID{}) || files[0].Verify() != nil {
 		t.Errorf("found %+v, %v", files, err)
 	}
 }
@@ -148,7 +148,7 @@ func TestDamagedStream(t *testing.T) {
 	if err := os.WriteFile(file, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := readCut(file); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `section "params"`) {
+	if _, _, err := readCheckpoint(file); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `section "params"`) {
 		t.Errorf("readCut: %v", err)
 	}
 }
@@ -166,7 +166,7 @@ func FuzzStream(f *testing.F) {
 		if err := os.WriteFile(file, le.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		m, ss, err := readCut(file)
+		m, ss, err := readCheckpoint(file)
 		if err == nil && len(m.Sections) != len(ss) {
 			t.Errorf("%d sections, %+v", len(ss), m)
 		}

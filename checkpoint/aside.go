@@ -9,8 +9,8 @@ import (
 	"tributary/ledger"
 )
 
-// bringBack moves files out of left-behind if the job keeps their checkpoints again, as after
-// `resume --from`. People are told to clear that folder.
+// bringBack moves checkpoint files out of the left-behind folder if the job retains them again, as after `resume
+// --from`. Users are told that they may clear that folder.
 func (d Dir) bringBack(kept *ledger.Kept) error {
 	return Dir{Path: filepath.Join(d.Path, leftBehind)}.each(func(string) bool { return true }, func(name string) error {
 		id, shard, ok := parseName(name)
@@ -27,15 +27,15 @@ func (d Dir) bringBack(kept *ledger.Kept) error {
 	})
 }
 
-// MakeRoom moves the checkpoints of an earlier submission of the job's name, and the named files, to
-// left-behind/folder. No server reads them there. The first parameters stay, because the new submission
-// may have sent the same ones; [Dir.Mark] deals with them. It can be repeated after a crash.
+// MakeRoom moves the checkpoints of an earlier job with the same name, and the named files, to left-behind/folder,
+// where no server reads them. The initial checkpoint stays, because the new submission may have uploaded the same one;
+// [Dir.Mark] handles it. MakeRoom can be repeated after a crash.
 func (d Dir) MakeRoom(folder string, names ...string) error {
 	to := filepath.Join(d.Path, leftBehind, folder)
 	var paths []string
 	for _, in := range []string{d.Path, filepath.Join(d.Path, leftBehind)} {
 		err := Dir{Path: in}.each(func(string) bool { return true }, func(path string) error {
-			if id, _, ok := parseName(path); ok && id != (ledger.CutID{}) {
+			if id, _, ok := parseName(path); ok && id != (ledger.CheckpointID{}) {
 				paths = append(paths, path)
 			}
 			return nil
@@ -58,7 +58,7 @@ func (d Dir) MakeRoom(folder string, names ...string) error {
 	return errors.Join(d.renewMarks(), syncDir(d.Path))
 }
 
-// renewMarks writes the job's record into the marks of an earlier submission with the same settings.
+// renewMarks writes the job's record into the marker files of an earlier submission with the same settings.
 func (d Dir) renewMarks() error {
 	return d.each(isMark, func(path string) error {
 		was, err := os.ReadFile(path)
@@ -70,12 +70,12 @@ func (d Dir) renewMarks() error {
 }
 
 func isMark(name string) bool {
-	fits, _ := filepath.Match("shard-*.job", name) // the pattern is sound
+	fits, _ := filepath.Match("shard-*.job", name) // the pattern is valid
 	return fits
 }
 
-// Files returns the files of checkpoints in the folder and in its left-behind, without those of
-// shards that the folder last served for another job.
+// Files returns the checkpoint files in the folder and in its left-behind subfolder, except for shards whose marker
+// file names another job.
 func (d Dir) Files() (files []File, err error) {
 	foreign := map[int]bool{}
 	for _, in := range []string{d.Path, filepath.Join(d.Path, leftBehind)} {

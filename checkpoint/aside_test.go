@@ -11,13 +11,13 @@ import (
 
 // A checkpoint that the job returns to leaves left-behind, unless the file there is another job's.
 func TestKeptCheckpointLeavesLeftBehind(t *testing.T) {
-	id, sections := ledger.CutID{Timeline: 1, Step: 20}, []snapshot.Section{{Name: "rank/0", Raw: []byte("state")}}
+	id, sections := ledger.CheckpointID{Timeline: 1, Step: 20}, []snapshot.Section{{Name: "rank/0", Raw: []byte("state")}}
 	own := func(int) bool { return true }
 	for _, wrote := range []string{`{"seed":1}`, `{"seed":2}`} {
 		d := Dir{Path: t.TempDir(), Job: []byte(`{"seed":1}`)}
 		writer := Dir{Path: d.Path, Job: []byte(wrote)}
-		err := errors.Join(writer.Mark(0), writer.Save(0, id, sections), writer.Drop(0, &ledger.Kept{Timeline: 2, Left: []ledger.CutID{id}}), d.Mark(0),
-			d.DropCopies(&ledger.Kept{Timeline: 3, Cuts: []ledger.CutID{id}}, own))
+		err := errors.Join(writer.Mark(0), writer.Save(0, id, sections), writer.Drop(0, &ledger.Kept{Timeline: 2, Left: []ledger.CheckpointID{id}}), d.Mark(0),
+			d.DropCopies(&ledger.Kept{Timeline: 3, Cuts: []ledger.CheckpointID{id}}, own))
 		if err != nil {
 			t.Fatal(err)
 		}

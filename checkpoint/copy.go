@@ -13,17 +13,17 @@ import (
 	"tributary/ledger"
 )
 
-// A copy of a checkpoint's file on another server is the same bytes under the same name.
+// A replica of a checkpoint file on another server has the same name and the same bytes.
 
-// List calls found for the job's files of those cuts that are wanted, also of those left behind, with the
-// checksums in their seals; 0 for a file without one. It verifies none. Files of the first version do not
-// say whose they are, and are not offered.
-func (d Dir) List(wanted func(ledger.CutID) bool, found func(p ledger.Part, seal uint32)) (err error) {
+// List calls found for each of the job's files whose checkpoint wanted accepts, including those in left-behind. It
+// passes the checksum in the file's seal (trailer), or 0 if there is none, and does not verify it. Files in the legacy
+// format do not name their job and are skipped.
+func (d Dir) List(wanted func(ledger.CheckpointID) bool, found func(p ledger.Part, seal uint32)) (err error) {
 	serves := map[int]bool{}
 	for _, in := range []string{filepath.Join(d.Path, leftBehind), d.Path} {
 		err = errors.Join(err, Dir{Path: in}.each(func(string) bool { return true }, func(name string) error {
 			id, shard, ok := parseName(name)
-			if !ok || isFirst(name) || shard < 0 || shard >= ledger.MaxShards || !wanted(id) {
+			if !ok || isLegacy(name) || shard < 0 || shard >= ledger.MaxShards || !wanted(id) {
 				return nil
 			}
 			if _, known := serves[shard]; !known {
@@ -53,8 +53,8 @@ func sealOf(f *os.File) uint32 {
 	return le.Uint32(end[sealLen-4:])
 }
 
-// DropCopies is [Dir.Drop] for all the job's shards in the folder but some. For all shards, it moves
-// the files of kept checkpoints out of left-behind.
+// DropCopies applies [Dir.Drop] to each of the job's shards in the folder for which but returns false. For all shards,
+// it moves the files of retained checkpoints out of left-behind.
 func (d Dir) DropCopies(kept *ledger.Kept, but func(shard int) bool) error {
 	return errors.Join(d.bringBack(kept), d.each(func(string) bool { return true }, func(name string) error {
 		switch id, shard, ok := parseName(name); {
@@ -67,8 +67,8 @@ func (d Dir) DropCopies(kept *ledger.Kept, but func(shard int) bool) error {
 	}))
 }
 
-// ReadAt reads from a file of the job as much as b takes, and returns that with the file's length.
-// The file is named by numbers alone, so none outside the folder can be asked for.
+// ReadAt reads up to len(b) bytes at offset at of the checkpoint file p, and returns them with the file's size. p
+// consists only of numbers, so a peer cannot request a file outside the folder.
 func (d Dir) ReadAt(p ledger.Part, b []byte, at int64) (piece []byte, size int64, err error) {
 	f, err := os.Open(d.where(p.Shard, p.Cut))
 	if err != nil {
@@ -86,10 +86,11 @@ func (d Dir) ReadAt(p ledger.Part, b []byte, at int64) (piece []byte, size int64
 	return b, size, err
 }
 
-// Receive makes what fill writes the file of a part, in place of any that is there, and returns its seal.
-// If it is not whole, or of another part or job, the error wraps [ErrCorrupt] and nothing changes.
+// Receive atomically stores what fill writes as the checkpoint file p, replacing any existing one, and returns its
+// checksum. If the data is incomplete or belongs to another part or job, the error wraps [ErrCorrupt] and nothing
+// changes.
 func (d Dir) Receive(p ledger.Part, fill func(io.WriterAt) error) (seal uint32, err error) {
-	if d.marked(p.Shard) != nil || !d.Serves(p.Shard) { // the former adopts files of the first version
+	if d.marked(p.Shard) != nil || !d.Serves(p.Shard) { // marked adopts legacy files
 		if err := d.Mark(p.Shard); err != nil {
 			return 0, err
 		}
@@ -111,8 +112,8 @@ func (d Dir) Receive(p ledger.Part, fill func(io.WriterAt) error) (seal uint32, 
 	return seal, err
 }
 
-// readManifest compares a file with its seal and returns its manifest. Of a database it decodes
-// nothing else.
+// readManifest verifies the named file's checksum and returns its manifest. In a bbolt file it decodes no other
+// section.
 func readManifest(name string) (m *Manifest, err error) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -120,7 +121,7 @@ func readManifest(name string) (m *Manifest, err error) {
 	}
 	defer f.Close() // only read
 	if v, _, err := sealed(f); err != nil || v != format {
-		m, _, err = readCut(name)
+		m, _, err = readCheckpoint(name)
 		return m, err
 	}
 	err = guard(func() error {

@@ -11,7 +11,7 @@ import (
 	"tributary/snapshot"
 )
 
-var copied = ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 5}, Shard: 2}
+var copied = ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: 5}, Shard: 2}
 
 // original is the file of a part, as its server hands it out.
 func original(t testing.TB, job string, p ledger.Part) []byte {
@@ -48,7 +48,7 @@ func FuzzReceive(f *testing.F) {
 		}
 		listed := map[ledger.Part]uint32{}
 		_, lerr := d.Load(copied.Shard, copied.Cut)
-		if err := errors.Join(err, lerr, d.List(func(ledger.CutID) bool { return true }, func(p ledger.Part, seal uint32) { listed[p] = seal })); err != nil || seal == 0 || listed[copied] != seal {
+		if err := errors.Join(err, lerr, d.List(func(ledger.CheckpointID) bool { return true }, func(p ledger.Part, seal uint32) { listed[p] = seal })); err != nil || seal == 0 || listed[copied] != seal {
 			t.Errorf("%v; seal %x, listed %v", err, seal, listed)
 		}
 	})

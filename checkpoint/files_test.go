@@ -21,7 +21,7 @@ func TestClean(t *testing.T) {
 	if err := d.Clean(2); err != nil {
 		t.Errorf("without a folder: %v", err)
 	}
-	if err := serving(t, d, 2).Save(2, ledger.CutID{Timeline: 1, Step: 10}, sample()); err != nil {
+	if err := serving(t, d, 2).Save(2, ledger.CheckpointID{Timeline: 1, Step: 10}, sample()); err != nil {
 		t.Fatal(err)
 	}
 	keep := []string{"gen-1-10.shard-2.db", "shard-2.job", ".gen-1-20.shard-21.db-123", "gen-1-20.shard-2.db-1", "metrics.jsonl"}
@@ -88,7 +88,7 @@ func TestNewFoldersAreSynced(t *testing.T) {
 	defer func() { syncDir = was }()
 	root := t.TempDir()
 	d := Dir{Path: filepath.Join(root, "data", "job")}
-	if err := serving(t, d, 0).Save(0, ledger.CutID{Timeline: 1, Step: 10}, sample()); err != nil {
+	if err := serving(t, d, 0).Save(0, ledger.CheckpointID{Timeline: 1, Step: 10}, sample()); err != nil {
 		t.Fatal(err)
 	}
 	for _, dir := range []string{root, filepath.Join(root, "data"), d.Path} {
@@ -110,7 +110,7 @@ func TestNewFoldersAreSynced(t *testing.T) {
 // In a folder that is not the shard's, cuts cannot be read now, and none are
 // written there. Those of another job of its name are put aside.
 func TestMark(t *testing.T) {
-	d, id := Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}, ledger.CutID{Timeline: 1, Step: 10}
+	d, id := Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}, ledger.CheckpointID{Timeline: 1, Step: 10}
 	const want = "is not the folder that shard 0 of the job was served from: is its disk mounted"
 	if err := d.Save(0, id, sample()); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Save in an unknown folder: %v", err)
@@ -140,7 +140,7 @@ func TestMark(t *testing.T) {
 func TestLeaveBehind(t *testing.T) {
 	d, id, _ := saved(t, sample())
 	for range 2 {
-		if err := d.Drop(2, &ledger.Kept{Timeline: 2, Cuts: []ledger.CutID{{Timeline: 2, Step: 5}}, Left: []ledger.CutID{id}}); err != nil {
+		if err := d.Drop(2, &ledger.Kept{Timeline: 2, Cuts: []ledger.CheckpointID{{Timeline: 2, Step: 5}}, Left: []ledger.CheckpointID{id}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -184,7 +184,7 @@ func TestFind(t *testing.T) {
 	root := t.TempDir()
 	for _, job := range []string{"b", "a"} {
 		for _, step := range []uint64{20, 9} {
-			if err := serving(t, Dir{Path: filepath.Join(root, "ps-1", job)}, 1).Save(1, ledger.CutID{Timeline: 1, Step: step}, sample()); err != nil {
+			if err := serving(t, Dir{Path: filepath.Join(root, "ps-1", job)}, 1).Save(1, ledger.CheckpointID{Timeline: 1, Step: step}, sample()); err != nil {
 				t.Fatal(err)
 			}
 		}

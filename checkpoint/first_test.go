@@ -12,15 +12,15 @@ import (
 )
 
 // first makes a folder as the first released version left it, with two cuts of shard 2.
-func first(t *testing.T) (d Dir, old, last ledger.CutID) {
+func first(t *testing.T) (d Dir, old, last ledger.CheckpointID) {
 	t.Helper()
 	d = Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}
-	old, last = ledger.CutID{Timeline: 1, Step: 10}, ledger.CutID{Timeline: 1, Step: 20}
+	old, last = ledger.CheckpointID{Timeline: 1, Step: 10}, ledger.CheckpointID{Timeline: 1, Step: 20}
 	if err := makeDir(d.Path); err != nil {
 		t.Fatal(err)
 	}
-	for _, id := range []ledger.CutID{old, last} {
-		if err := os.WriteFile(firstFile(d.Path, 2, id), Encode(sample()), 0o600); err != nil {
+	for _, id := range []ledger.CheckpointID{old, last} {
+		if err := os.WriteFile(legacyFile(d.Path, 2, id), Encode(sample()), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -41,11 +41,11 @@ func TestFirstVersion(t *testing.T) {
 	if _, err := d.Load(1, last); err == nil {
 		t.Error("another shard was served from there, too")
 	}
-	next := ledger.CutID{Timeline: 2, Step: 30}
+	next := ledger.CheckpointID{Timeline: 2, Step: 30}
 	if err := d.Save(2, next, sample()); err != nil {
 		t.Fatal(err)
 	}
-	led := ledger.State{Timeline: 2, Keep: 2, Cuts: []ledger.CutID{last, next}}
+	led := ledger.State{Timeline: 2, Keep: 2, Cuts: []ledger.CheckpointID{last, next}}
 	kept := led.Kept()
 	if err := d.Drop(2, &kept); err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestFirstVersion(t *testing.T) {
 	if got, want := names(t, d.Path), []string{"cut-1-20.shard-2.snap", "gen-2-30.shard-2.db", "shard-2.job"}; !slices.Equal(got, want) {
 		t.Errorf("after the cut at %v was dropped there are %q, want %q", old, got, want)
 	}
-	if err := os.Truncate(firstFile(d.Path, 2, last), 50); err != nil {
+	if err := os.Truncate(legacyFile(d.Path, 2, last), 50); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.Load(2, last); !errors.Is(err, ErrCorrupt) {

@@ -59,7 +59,7 @@ func TestFullDisk(t *testing.T) {
 		want = syscall.EFBIG
 	}
 	d := serving(t, Dir{Path: filepath.Join(dir, "job")}, 0)
-	first, second := ledger.CutID{Timeline: 1, Step: 10}, ledger.CutID{Timeline: 1, Step: 20}
+	first, second := ledger.CheckpointID{Timeline: 1, Step: 10}, ledger.CheckpointID{Timeline: 1, Step: 20}
 	if err := d.Save(0, first, sample()); err != nil {
 		t.Fatal(err)
 	}

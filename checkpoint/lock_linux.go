@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// LockID identifies the lock that [Lock] took on a folder, by boot, device and inode. A process
-// that holds it knows that every other one with this ID has ended. A copied folder has another
-// ID. It is "" where the system does not tell.
+// LockID identifies the lock that [Lock] took on a folder, by boot ID, device and inode. A process that holds the lock
+// knows that every other process with this ID has exited. A copied folder has another ID. LockID returns "" if the
+// system does not provide this information.
 func LockID(dir string) string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	var s syscall.Stat_t

@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// Remove removes all checkpoints of the job, their marks and unfinished files. Other files stay:
-// a folder of the job's name may have been there before it. So do arrivals, which may be those of
-// the next job of this name.
+// Remove deletes all of the job's checkpoints, marker files and unfinished files. It keeps other files, because the
+// folder may predate the job, and keeps uploads of initial checkpoints, which may belong to the next job with this
+// name.
 func (d Dir) Remove() error {
 	ours := func(name string) bool {
 		return slices.ContainsFunc([]string{"gen-*.shard-*", ".gen-*.shard-*", "cut-*.shard-*", "shard-*.job", ".shard-*.job-*"}, func(pattern string) bool {
-			fits, _ := filepath.Match(pattern, name) // the patterns are sound
+			fits, _ := filepath.Match(pattern, name) // the patterns are valid
 			return fits
 		})
 	}

@@ -14,9 +14,8 @@ import (
 // ErrSafetensors is wrapped by the errors of [ReadSafetensors] and [ReadMetadata].
 var ErrSafetensors = errors.New("bad safetensors file")
 
-// ReadSafetensors reads the float32 parameters of a model of layout l from a
-// file in the safetensors format. Tensors are found by name; the file may hold
-// others. Its memory is that of the parameters.
+// ReadSafetensors reads the float32 parameters of a model with layout l from a safetensors file. Tensors are matched by
+// name, and extra tensors are ignored. It needs little memory beyond the result.
 func ReadSafetensors(path string, l *layout.Layout) ([]float32, error) {
 	f, r, err := openSafetensors(path)
 	if err != nil {
@@ -30,7 +29,7 @@ func ReadSafetensors(path string, l *layout.Layout) ([]float32, error) {
 	return x, nil
 }
 
-// ReadMetadata reads what a file in the safetensors format says about itself.
+// ReadMetadata returns the __metadata__ map of a safetensors file.
 func ReadMetadata(path string) (map[string]string, error) {
 	f, r, err := openSafetensors(path)
 	if err != nil {
@@ -60,7 +59,7 @@ func openSafetensors(path string) (*os.File, *io.SectionReader, error) {
 	return f, io.NewSectionReader(f, 0, n), nil
 }
 
-// splitSafetensors returns the header by name, and the numbers.
+// splitSafetensors returns the header entries of a safetensors file by name, and a reader for the tensor data.
 func splitSafetensors(r *io.SectionReader) (head map[string]json.RawMessage, data *io.SectionReader, err error) {
 	var length [8]byte
 	if _, err := r.ReadAt(length[:], 0); errors.Is(err, io.EOF) {
@@ -82,10 +81,10 @@ func splitSafetensors(r *io.SectionReader) (head map[string]json.RawMessage, dat
 	return head, io.NewSectionReader(r, 8+int64(n), r.Size()-8-int64(n)), nil
 }
 
-var errCutShort = errors.New("cut short")
+var errTruncated = errors.New("cut short")
 
-// decodeSafetensors reads all tensors of l, or says of each that does not fit
-// why.
+// decodeSafetensors reads all tensors of layout l from r. The error lists every tensor that is missing or does not
+// match.
 func decodeSafetensors(r *io.SectionReader, l *layout.Layout) ([]float32, error) {
 	head, data, err := splitSafetensors(r)
 	if err != nil {
@@ -95,7 +94,7 @@ func decodeSafetensors(r *io.SectionReader, l *layout.Layout) ([]float32, error)
 	var errs []error
 	for i := range l.Tensors {
 		t := &l.Tensors[i]
-		if err := decodeTensor(head, data, t, params[t.Offset:t.Offset+t.Len]); errors.Is(err, errCutShort) {
+		if err := decodeTensor(head, data, t, params[t.Offset:t.Offset+t.Len]); errors.Is(err, errTruncated) {
 			return nil, err
 		} else if err != nil {
 			errs = append(errs, err)
@@ -122,12 +121,12 @@ func decodeTensor(head map[string]json.RawMessage, data *io.SectionReader, t *la
 	}
 	lo, hi := e.Offsets[0], e.Offsets[1]
 	if hi > uint64(data.Size()) {
-		return fmt.Errorf("%w: tensor %q has bytes %d to %d of %d: copy the file again", errCutShort, t.Name, lo, hi, data.Size())
+		return fmt.Errorf("%w: tensor %q has bytes %d to %d of %d: copy the file again", errTruncated, t.Name, lo, hi, data.Size())
 	}
 	if lo > hi || hi-lo != uint64(4*t.Len) {
 		return fmt.Errorf("tensor %q: bytes %d to %d of %d, want %d", t.Name, lo, hi, data.Size(), 4*t.Len)
 	}
-	b, at := make([]byte, min(4*t.Len, 1<<20)), 0 // of them, the next number
+	b, at := make([]byte, min(4*t.Len, 1<<20)), 0 // at is the offset of the next value in b
 	for j := range dst {
 		if at %= len(b); at == 0 {
 			n := min(len(b), 4*(len(dst)-j))

@@ -44,13 +44,13 @@ func TestDamage(t *testing.T) {
 
 func TestDir(t *testing.T) {
 	d := serving(t, Dir{Path: filepath.Join(t.TempDir(), "job")}, 2)
-	a, b := ledger.CutID{Timeline: 1, Step: 10}, ledger.CutID{Timeline: 1, Step: 20}
-	for _, id := range []ledger.CutID{a, b} {
+	a, b := ledger.CheckpointID{Timeline: 1, Step: 10}, ledger.CheckpointID{Timeline: 1, Step: 20}
+	for _, id := range []ledger.CheckpointID{a, b} {
 		if err := d.Save(2, id, sample()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := d.Drop(2, &ledger.Kept{Timeline: 1, Cuts: []ledger.CutID{b}}); err != nil {
+	if err := d.Drop(2, &ledger.Kept{Timeline: 1, Cuts: []ledger.CheckpointID{b}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := d.Load(2, a); !errors.Is(err, os.ErrNotExist) {

@@ -13,17 +13,16 @@ import (
 	"tributary/snapshot"
 )
 
-// A cut's file may also be a stream, which is written from its beginning to its end
-// and needs memory for one section:
+// streamed is the number of the sequential checkpoint format, which needs memory for only one section at a time:
 //
 //	mark, section as in Encode; …; mark, manifest
 //	seal: its magic, streamed, and the CRC-32C of all before it
 //
-// The first checkpoint of a job arrives at its servers so. What a submitter sends is never
-// read by bbolt, which trusts its pages.
+// A job's initial checkpoint is uploaded in this format, so that bbolt, which trusts its pages, never reads a
+// submitter's data.
 const streamed = 2
 
-// Stream writes a cut as a stream.
+// Stream writes a checkpoint file sequentially, one section at a time.
 type Stream struct {
 	w   io.Writer
 	m   Manifest
@@ -31,8 +30,8 @@ type Stream struct {
 	buf []byte
 }
 
-// NewStream begins the part of a shard in a cut. It names no job.
-func NewStream(w io.Writer, shard int, id ledger.CutID) *Stream {
+// NewStream returns a Stream that writes a shard's part of checkpoint id to w. Its manifest names no job.
+func NewStream(w io.Writer, shard int, id ledger.CheckpointID) *Stream {
 	return &Stream{w: w, m: Manifest{Format: streamed, Timeline: id.Timeline, Step: id.Step, Shard: shard}}
 }
 
@@ -63,10 +62,10 @@ func (s *Stream) write(b []byte) error {
 	return err
 }
 
-// sectionHead is the longest beginning of a section that says how long it is.
+// sectionHead is the maximum size of a section's header, which includes the section's length.
 const sectionHead = 1 + 8 + 8 + 2 + maxName + 8
 
-// readStream reads the sections of a file whose seal was found whole.
+// readStream returns the sections and manifest entries of a file in the sequential format whose seal has been verified.
 func readStream(f *os.File) (all []snapshot.Section, entries []Entry, err error) {
 	n, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -100,7 +99,8 @@ func readStream(f *os.File) (all []snapshot.Section, entries []Entry, err error)
 	return all, entries, nil
 }
 
-// markedLen is the length of the section that b begins with, and of its mark.
+// markedLen returns the total length of the mark and the section at the start of b. ok is false if b is too short or
+// the length is invalid.
 func markedLen(b []byte) (n uint64, ok bool) {
 	const fixed = len(mark) + 1 + 8 + 8
 	if len(b) < fixed+2 {
@@ -111,5 +111,5 @@ func markedLen(b []byte) (n uint64, ok bool) {
 		return 0, false
 	}
 	n = le.Uint64(b[at:])
-	return uint64(at) + 8 + n + 4, n < 1<<62 // more would go round
+	return uint64(at) + 8 + n + 4, n < 1<<62 // a larger length could overflow
 }

@@ -1,6 +1,10 @@
 package client
 
-import "tributary/job/plan"
+import (
+	"context"
+
+	"tributary/job/plan"
+)
 
 // Plan is a worker's description of a job.
 //
@@ -16,3 +20,8 @@ func NewPlan(p *plan.Pipeline) *Plan { return p.Worker() }
 //
 // Deprecated: use [plan.Open].
 func OpenPlan(record []byte) (*Plan, error) { return plan.Open(record) }
+
+// Deprecated: Use [Worker.Reference].
+func (w *Worker) Beside(ctx context.Context, work *Work) ([]float32, error) {
+	return w.Reference(ctx, work)
+}

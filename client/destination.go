@@ -118,10 +118,10 @@ func newSite(data []float32, chunks int) *site {
 
 // accept stops connections from writing a chunk of x. here reports whether payload was received directly into the
 // chunk. ok is false if a connection is currently writing another copy there.
-func (d *destinations) accept(x *site, chunk int, tail []byte) (here, ok bool) {
+func (d *destinations) accept(x *site, chunk int, payload []byte) (here, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	here = len(tail) > 0 && unsafe.SliceData(tail) == (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo]))
+	here = len(payload) > 0 && unsafe.SliceData(payload) == (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo]))
 	if x.chunks[chunk] == receiving && !here {
 		return false, false
 	}

@@ -94,7 +94,7 @@ func TestReceivedTooLate(t *testing.T) {
 func TestShownIsNoDestination(t *testing.T) {
 	x := newScript(t, nil)
 	shown := true
-	x.s.cfg.Place = func(dst []float32, tail []byte) bool { wire.CopyFloat32s(dst, tail); return shown }
+	x.s.cfg.Place = func(dst []float32, payload []byte) bool { wire.CopyFloat32s(dst, payload); return shown }
 	x.member(0)
 	x.here(0)
 	x.give(0, all()...)

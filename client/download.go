@@ -74,7 +74,7 @@ const (
 	// askAbout is the maximum number of chunks per shard that are probed at once.
 	askAbout = 8
 	// maxBackoff is the longest retry delay, as a multiple of the shortest.
-	patient = 16
+	maxBackoff = 16
 )
 
 // overdue calls ask to probe missing chunks if the timeout has expired, and reports whether it had. The timeout then
@@ -126,7 +126,7 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 		}
 	}
 	for _, r := range s.sortedRanks() {
-		if s.plan.Push.Feedback() && r.known && !r.issued && r.next < s.plan.Steps && !s.fed(r) {
+		if s.plan.Push.Feedback() && r.known && !r.issued && r.next < s.plan.Steps && !s.residualReady(r) {
 			h, f := pull, s.feedback[r.rank]
 			h.Rank, h.Role, h.Step = uint32(r.rank), role.Residual, f.next
 			if !yield(&f.download, h) {

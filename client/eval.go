@@ -96,7 +96,7 @@ func (w *Worker) EvalParams(ctx context.Context, work *Work) ([]float32, error) 
 // ([optim.Spec.Beside]), at work's version: a reference or target model (optimizer.shadow), or state that federated
 // clients need. It returns nil if the rule has none. A shadow model is cached until it changes, and must not be
 // modified. The errors are the same as for [Worker.EvalParams].
-func (w *Worker) Beside(ctx context.Context, work *Work) ([]float32, error) {
+func (w *Worker) Reference(ctx context.Context, work *Work) ([]float32, error) {
 	rule := w.Plan().Rule
 	switch {
 	case rule.Beside == "":
@@ -127,7 +127,7 @@ func (w *Worker) Slot(ctx context.Context, work *Work, i int) ([]float32, error)
 }
 
 func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]float32, error) {
-	ctx, cancel := context.WithTimeout(ctx, evalPatience)
+	ctx, cancel := context.WithTimeout(ctx, evalTimeout)
 	defer cancel()
 	var x []float32
 	var err error
@@ -160,4 +160,4 @@ func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]floa
 }
 
 // evalTimeout limits how long a worker waits for evaluation parameters or optimizer state.
-const evalPatience = 30 * time.Second
+const evalTimeout = 30 * time.Second

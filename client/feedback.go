@@ -28,7 +28,7 @@ type feedback struct {
 // residualReady reports whether the error-feedback residual for r's next step is available, or none is needed. It
 // starts downloading the residual if the job resumed from a checkpoint at that step; otherwise a missing residual
 // starts at 0.
-func (s *Session) fed(r *rankState) bool {
+func (s *Session) residualReady(r *rankState) bool {
 	if !s.plan.Push.Feedback() {
 		return true
 	}
@@ -64,14 +64,14 @@ func (s *Session) noResidual(m *wire.Message) {
 
 // encodeWithFeedback adds the rank's residual to c, encodes all chunks, and keeps the compression error as the new
 // residual. It cannot encode lazily, because with staleness a chunk of the next step may be sent first.
-func (s *Session) feed(c *contribution) {
+func (s *Session) encodeWithFeedback(c *contribution) {
 	f := s.feedback[c.Rank]
 	if f.zeroed {
 		c.resets, f.zeroed = 1, false
 	}
 	f.next = c.Step + 1
 	if !c.Null {
-		c.tails[0] = f.e // until it has been encoded
+		c.tensors[0] = f.e // until it has been encoded
 		restore := s.holdBack(c, f.e)
 		var back []float32
 		for ci := range s.plan.Layout.Chunks() {
@@ -87,6 +87,6 @@ func (s *Session) feed(c *contribution) {
 	}
 	if protocol.SendsResidual(c.Step, s.plan.Steps, s.plan.CutEvery) {
 		c.roles = append(slices.Clip(c.roles), role.Residual)
-		c.tails = append(slices.Clip(c.tails), slices.Clone(f.e))
+		c.tensors = append(slices.Clip(c.tensors), slices.Clone(f.e))
 	}
 }

@@ -36,7 +36,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 		r := &rankState{rank: 0, known: true}
 		for step := range s.plan.Steps {
 			r.next = step
-			if !s.fed(r) {
+			if !s.residualReady(r) {
 				t.Fatalf("%v, step %d: what was held back is not known", e, step)
 			}
 			k := rng.New(1, "gradient").With(step)
@@ -45,8 +45,8 @@ func TestFeedbackLosesNothing(t *testing.T) {
 				g[i] = float32(k.Normal(uint64(i)))
 				sum[i] += float64(g[i])
 			}
-			c := &contribution{Contribution: Contribution{Step: step, Grad: g}, roles: []optim.Role{optim.Grad}, tails: [][]float32{g}, state: make([]chunkState, l.Chunks())}
-			s.feed(c)
+			c := &contribution{Contribution: Contribution{Step: step, Grad: g}, roles: []optim.Role{optim.Grad}, tensors: [][]float32{g}, state: make([]chunkState, l.Chunks())}
+			s.encodeWithFeedback(c)
 			if wants := (step+1)%10 == 0; len(c.roles) == 2 != wants {
 				t.Fatalf("%v, step %d: roles %v", e, step, c.roles)
 			}
@@ -79,16 +79,16 @@ func TestFeedbackAfterALoss(t *testing.T) {
 	s := feeder(t, wire.TopK, 100, 10)
 	s.plan.Window = 2
 	push := func(step uint64) uint64 {
-		c := &contribution{Contribution: Contribution{Step: step, Grad: make([]float32, s.plan.Layout.P)}, roles: []optim.Role{optim.Grad}, tails: make([][]float32, 1), state: make([]chunkState, s.plan.Layout.Chunks())}
-		s.feed(c)
+		c := &contribution{Contribution: Contribution{Step: step, Grad: make([]float32, s.plan.Layout.P)}, roles: []optim.Role{optim.Grad}, tensors: make([][]float32, 1), state: make([]chunkState, s.plan.Layout.Chunks())}
+		s.encodeWithFeedback(c)
 		return c.resets
 	}
 	r := &rankState{rank: 0, known: true, next: 7}
 	s.ranks[0] = r
-	if !s.fed(r) || push(7) != 1 {
+	if !s.residualReady(r) || push(7) != 1 {
 		t.Fatal("who takes a rank over in the middle does not begin at 0, and say so")
 	}
-	if r.next = 8; !s.fed(r) || push(8) != 0 {
+	if r.next = 8; !s.residualReady(r) || push(8) != 0 {
 		t.Fatal("a loss is counted twice")
 	}
 
@@ -112,13 +112,13 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		clear(s.feedback)
 		s.outs = nil
 		s.pullChunks()
-		if len(s.outs) != 2 || s.fed(r) { // as many as the window allows
+		if len(s.outs) != 2 || s.residualReady(r) { // as many as the window allows
 			t.Fatalf("asked %d times", len(s.outs))
 		}
 		answer(1, wire.OK)
 		s.pullChunks()
 		answer(0, wire.OK)
-		if s.fed(r) || len(s.outs) != 3 {
+		if s.residualReady(r) || len(s.outs) != 3 {
 			t.Fatalf("a part is missing, and %d were asked for", len(s.outs))
 		}
 		if gone {
@@ -126,7 +126,7 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		} else {
 			answer(2, wire.OK)
 		}
-		if !s.fed(r) {
+		if !s.residualReady(r) {
 			t.Fatal("still not known")
 		}
 		if got := s.feedback[0].e[299]; gone != (got == 0) {

@@ -30,7 +30,7 @@ type archive struct {
 	handlers map[string]func(string, *wire.Message)
 	asked    map[uint32]int
 	lose     func(h *wire.Header) bool
-	spoil    func(h *wire.Header, tail []byte)
+	spoil    func(h *wire.Header, payload []byte)
 	pulls    int
 }
 
@@ -76,9 +76,9 @@ type ended func()
 
 func (f ended) Unsubscribe() error { f(); return nil }
 
-func (a *archive) say(subject string, h wire.Header, tail []byte) {
+func (a *archive) say(subject string, h wire.Header, payload []byte) {
 	if f := a.handlers[subject]; f != nil && (a.lose == nil || !a.lose(&h)) {
-		f(subject, wire.NewMessage(h, slices.Clone(tail), nil))
+		f(subject, wire.NewMessage(h, slices.Clone(payload), nil))
 	}
 }
 
@@ -94,7 +94,7 @@ func (a *archive) Publish(subject string, h *wire.Header, _ []byte) error {
 			d := a.decided[n-1]
 			a.say(mine, wire.Header{Kind: wire.News, Job: name, Seq: n}, d.Encode())
 		}
-		a.say(comm.NewsSubject(name), wire.Header{Kind: wire.News, Job: name, Seq: uint64(len(a.decided))}, nil)
+		a.say(comm.DecisionsSubject(name), wire.Header{Kind: wire.News, Job: name, Seq: uint64(len(a.decided))}, nil)
 	case wire.Pull:
 		a.pulls++
 		a.asked[h.Chunk]++
@@ -102,13 +102,13 @@ func (a *archive) Publish(subject string, h *wire.Header, _ []byte) error {
 		if want := comm.ShardSubject(name, k, h.Worker); subject != want || int(h.Shard) != k || h.Timeline == 2 && h.Epoch != uint64(10+k) || h.Timeline == 3 && h.Epoch != uint64(20+k) {
 			return errors.New("asked " + subject + " for chunk " + strconv.Itoa(int(h.Chunk)) + ", want " + want)
 		}
-		tail := wire.Bytes32([]float32{float32(h.Chunk), 1, 2, 3})
-		p := wire.Header{Kind: wire.Params, Job: name, Timeline: a.timeline, Shard: uint32(k), Chunk: h.Chunk, Step: a.version, Count: 4, CRC: wire.Checksum(tail)}
-		tail = slices.Clone(tail)
+		payload := wire.Bytes32([]float32{float32(h.Chunk), 1, 2, 3})
+		p := wire.Header{Kind: wire.Params, Job: name, Timeline: a.timeline, Shard: uint32(k), Chunk: h.Chunk, Step: a.version, Count: 4, CRC: wire.Checksum(payload)}
+		payload = slices.Clone(payload)
 		if a.spoil != nil {
-			a.spoil(&p, tail)
+			a.spoil(&p, payload)
 		}
-		a.say(mine, p, tail)
+		a.say(mine, p, payload)
 	}
 	return nil
 }
@@ -188,10 +188,10 @@ func TestFetchOverBadNetwork(t *testing.T) {
 
 	a = newArchive(t, false).finish()
 	m := 0
-	a.spoil = func(h *wire.Header, tail []byte) {
+	a.spoil = func(h *wire.Header, payload []byte) {
 		switch m++; m % 8 {
 		case 0:
-			tail[0] ^= 1
+			payload[0] ^= 1
 		case 1:
 			h.Count = 3
 		case 2:
@@ -216,7 +216,7 @@ func TestFetchRewound(t *testing.T) {
 		if a.pulls == 20 && a.timeline == 2 && h.Kind == wire.Pull {
 			a.timeline = 3
 			a.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 3, CutTimeline: 2, Step: 7, Epochs: []uint64{20, 21, 22}})
-			a.say(comm.NewsSubject(a.pipe.Spec.Name), wire.Header{Kind: wire.News, Job: a.pipe.Spec.Name, Seq: uint64(len(a.decided))}, nil)
+			a.say(comm.DecisionsSubject(a.pipe.Spec.Name), wire.Header{Kind: wire.News, Job: a.pipe.Spec.Name, Seq: uint64(len(a.decided))}, nil)
 		}
 		return false
 	}

@@ -28,8 +28,8 @@ func (x *script) near(v uint64, tag *atomic.Uint64) {
 func TestReadLate(t *testing.T) {
 	shown := false
 	x := newScript(t, nil)
-	x.s.cfg.Place = func(dst []float32, tail []byte) bool {
-		wire.CopyFloat32s(dst, tail)
+	x.s.cfg.Place = func(dst []float32, payload []byte) bool {
+		wire.CopyFloat32s(dst, payload)
 		return shown
 	}
 	x.member(0)
@@ -84,13 +84,13 @@ func TestBuffersOfDoubt(t *testing.T) {
 	if again := push(3); again == first {
 		t.Error("a step that is computed again is written over what shards may read")
 	}
-	b.took(&Work{Step: 3, Version: 3}, false, nil)
+	b.reclaim(&Work{Step: 3, Version: 3}, false, nil)
 	third := push(3)
-	b.took(&Work{Step: 4, Version: 4}, false, []*contribution{{Contribution: Contribution{Rank: 0, Step: 3}}})
+	b.reclaim(&Work{Step: 4, Version: 4}, false, []*contribution{{Contribution: Contribution{Rank: 0, Step: 3}}})
 	if x := push(4); x == first || x == third {
 		t.Error("a buffer that is still being sent is written again")
 	}
-	b.took(&Work{Step: 5, Version: 5}, false, nil)
+	b.reclaim(&Work{Step: 5, Version: 5}, false, nil)
 	if len(b.all) != made || slices.ContainsFunc(b.all, func(x *buffer) bool { return x.use != free }) {
 		t.Errorf("%d buffers made, now %+v", made, b.all)
 	}

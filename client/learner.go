@@ -250,7 +250,7 @@ func (l *Learner) waiting() string {
 	switch led := &l.s.led; {
 	case l.leaving:
 		stalled := (l.s.now - l.link.moved).Seconds() > max(60, l.pace.Upload)
-		if l.started && !stalled && len(l.assigned()) > 0 && l.owes() {
+		if l.started && !stalled && len(l.assigned()) > 0 && l.hasPendingUpdates() {
 			return "waiting for the servers to take the last updates"
 		}
 	case led.Next >= l.s.plan.Steps || led.Stopped && led.Next >= led.StopAt:
@@ -279,7 +279,7 @@ func whyNoStream(view []ledger.Member) string {
 
 // hasPendingUpdates reports whether a draining learner is still uploading an update, or needs a commit before it can
 // send one.
-func (l *Learner) owes() bool {
+func (l *Learner) hasPendingUpdates() bool {
 	for t := l.s.led.Next; t < min(l.leavesAt, l.pacer.End()); t++ {
 		if l.readiness(t) == round.Stale {
 			return true
@@ -354,17 +354,17 @@ func (l *Learner) send(x []float32, t uint64) error {
 	u := &upload{round: t, run: l.run, steps: steps, weight: protocol.UpdateWeight(tokens, steps), loss: (st.Loss - f.From.Loss) / float64(max(steps, 1)),
 		began: l.s.now, called: l.pacer.Called()}
 	for c, r := range p.ChunksOf(q) {
-		tail, bad := p.EncodeUpdate(c, t, l.run, x[r.Lo:r.Hi], l.down.shared[r.Lo:r.Hi], l.sent[r.Lo:r.Hi])
+		payload, bad := p.EncodeUpdate(c, t, l.run, x[r.Lo:r.Hi], l.down.shared[r.Lo:r.Hi], l.sent[r.Lo:r.Hi])
 		if bad >= 0 {
 			return fmt.Errorf("%w: tensor %q is not finite after inner step %d; the job continues without it: lower the inner learning rate",
 				ErrDiverged, p.Layout.Find(r.Lo+bad).Name, st.Steps)
 		}
-		u.parts = append(u.parts, part{chunk: c, tail: tail, source: cmp.Or(l.Source, sourceChecksum(p.Push, x[r.Lo:r.Hi]))})
+		u.parts = append(u.parts, part{chunk: c, payload: payload, source: cmp.Or(l.Source, sourceChecksum(p.Push, x[r.Lo:r.Hi]))})
 	}
 	f.Sent, f.From = true, st.Effort
 	st.note(ledger.Action{Do: ledger.Send, Timeline: f.Timeline, Fragment: q, Version: f.Version, Run: l.run})
 	offer := ledger.Offer{Update: ledger.Update{Steps: steps, Tokens: tokens, Journal: st.Journal}, Streams: l.streams()}
-	u.parts = append(u.parts, part{chunk: p.Layout.Chunks(), tail: offer.Encode()})
+	u.parts = append(u.parts, part{chunk: p.Layout.Chunks(), payload: offer.Encode()})
 	u.left, u.actions = len(u.parts), offer.First+uint64(len(offer.Actions))
 	l.up.uploads = append(l.up.uploads, u)
 	l.s.stats.Pushed++

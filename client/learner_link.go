@@ -41,8 +41,8 @@ func (k *link) underWay(chunk int, r request) bool {
 	return open
 }
 
-func (k *link) send(h wire.Header, tail []byte) request {
-	k.s.toShard(k.shardOf(int(h.Chunk)), h, tail)
+func (k *link) send(h wire.Header, payload []byte) request {
+	k.s.toShard(k.shardOf(int(h.Chunk)), h, payload)
 	k.shards[k.shardOf(int(h.Chunk))].expects = true
 	return request(k.seq + 1)
 }
@@ -65,7 +65,7 @@ func (k *link) probe() {
 			e.at = k.s.now
 		} else if k.s.now-e.at >= e.wait {
 			k.seq++
-			e.at, e.wait = k.s.now, min(2*e.wait, patient*k.s.cfg.Retry)
+			e.at, e.wait = k.s.now, min(2*e.wait, maxBackoff*k.s.cfg.Retry)
 			h := k.s.header(wire.Echo)
 			h.Seq = k.seq
 			k.s.toShard(shard, h, nil)
@@ -91,9 +91,9 @@ type upload struct {
 }
 
 type part struct {
-	chunk int
-	tail  []byte // never changed; nil once the shard has it
-	sent  request
+	chunk   int
+	payload []byte // never changed; nil once the shard has it
+	sent    request
 
 	source uint32 // see [wire.Header]
 }
@@ -124,7 +124,7 @@ func (k *uplink) advance(seconds float64) {
 	}
 	for _, u := range k.uploads {
 		for i := 0; i < len(u.parts) && room > 0; i++ {
-			if p := &u.parts[i]; p.tail != nil {
+			if p := &u.parts[i]; p.payload != nil {
 				if room--; !k.underWay(p.chunk, p.sent) {
 					k.push(u, p)
 				}
@@ -135,7 +135,7 @@ func (k *uplink) advance(seconds float64) {
 
 func (k *uplink) push(u *upload, p *part) {
 	plan, h := k.s.plan, k.s.header(wire.Journal)
-	h.Step, h.Pulled, h.Run, h.Chunk, h.CRC = u.round, u.round/plan.Phases, u.run, uint32(p.chunk), wire.Checksum(p.tail)
+	h.Step, h.Pulled, h.Run, h.Chunk, h.CRC = u.round, u.round/plan.Phases, u.run, uint32(p.chunk), wire.Checksum(p.payload)
 	if p.chunk < plan.Layout.Chunks() {
 		h.Kind, h.Encoding, h.Count = wire.Push, plan.Push, uint32(plan.Layout.Chunk(p.chunk).Len())
 		h.Examples, h.Loss, h.LocalSteps, h.Source = u.weight, u.loss, u.steps, p.source
@@ -143,18 +143,18 @@ func (k *uplink) push(u *upload, p *part) {
 	if p.sent != 0 {
 		k.s.stats.Repushed++
 	}
-	p.sent = k.send(h, p.tail)
+	p.sent = k.send(h, p.payload)
 }
 
 // kept handles a shard's acknowledgement of a part, and returns the upload that it completes, or nil.
 func (k *uplink) kept(m *wire.Message) *upload {
 	for _, u := range k.uploads {
-		i := slices.IndexFunc(u.parts, func(p part) bool { return p.chunk == int(m.Chunk) && p.tail != nil })
+		i := slices.IndexFunc(u.parts, func(p part) bool { return p.chunk == int(m.Chunk) && p.payload != nil })
 		if u.round != m.Step || i < 0 {
 			continue
 		}
 		k.progressed(m.Shard)
-		if u.parts[i].tail, u.left = nil, u.left-1; u.left == 0 {
+		if u.parts[i].payload, u.left = nil, u.left-1; u.left == 0 {
 			return u
 		}
 	}
@@ -272,8 +272,8 @@ func (k *downlink) complete(q int, version uint64) {
 		if x.values != nil {
 			wire.CopyFloat32s(k.shared[r.Lo:r.Hi], x.values)
 		}
-		for _, tail := range x.differences {
-			k.s.plan.AddCommit(c, tail, k.shared[r.Lo:r.Hi], k.scratch)
+		for _, payload := range x.differences {
+			k.s.plan.AddCommit(c, payload, k.shared[r.Lo:r.Hi], k.scratch)
 		}
 		x.values, x.differences = nil, nil
 	}

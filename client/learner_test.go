@@ -26,8 +26,8 @@ func TestWhyNoStream(t *testing.T) {
 // People count the passes of a job with fragments, not its rounds.
 func TestStepsOfLearners(t *testing.T) {
 	s := &Session{plan: &plan.Worker{Rule: &optim.Spec{Phases: make([]optim.Phase, 1)}}}
-	if s.plan.Closing.Fragments = 8; s.made(24) != 3 {
-		t.Errorf("24 rounds are %d steps, want 3", s.made(24))
+	if s.plan.Closing.Fragments = 8; s.updateCount(24) != 3 {
+		t.Errorf("24 rounds are %d steps, want 3", s.updateCount(24))
 	}
 }
 
@@ -45,8 +45,8 @@ func TestJoinFollowsTheLink(t *testing.T) {
 			k.advance()
 			most = max(most, len(s.outs)-c)
 			s.now += takes
-			tail := make([]byte, 16)
-			k.take(wire.NewMessage(wire.Header{Kind: wire.Commit, Chunk: uint32(c), Encoding: wire.F32, CRC: wire.Checksum(tail)}, tail, nil))
+			payload := make([]byte, 16)
+			k.take(wire.NewMessage(wire.Header{Kind: wire.Commit, Chunk: uint32(c), Encoding: wire.F32, CRC: wire.Checksum(payload)}, payload, nil))
 		}
 		if k.behind() || most != want {
 			t.Errorf("a chunk takes %v: %d at a time, want %d; behind: %v", takes, most, want, k.behind())

@@ -72,14 +72,14 @@ func (x *script) decide(d ledger.Decision) {
 	x.hear(wire.Header{Kind: wire.News, Seq: d.N}, d.Encode())
 }
 
-func (x *script) hear(h wire.Header, tail []byte) {
+func (x *script) hear(h wire.Header, payload []byte) {
 	x.t.Helper()
 	h.Job = testJob
 	if h.Kind == wire.Welcome && h.Code == wire.OK && h.Text == "" {
 		h.Text = plan.Own().String()
 	}
 	released := 0
-	outs := x.s.Handle(wire.NewMessage(h, slices.Clone(tail), func() { released++ }), x.now)
+	outs := x.s.Handle(wire.NewMessage(h, slices.Clone(payload), func() { released++ }), x.now)
 	x.out = append(x.out, outs...)
 	checkCredit(x.t, x.s)
 	if released != 1 {
@@ -88,10 +88,10 @@ func (x *script) hear(h wire.Header, tail []byte) {
 }
 
 // fromShard is a message of the owner of a shard.
-func (x *script) fromShard(k int, h wire.Header, tail []byte) {
+func (x *script) fromShard(k int, h wire.Header, payload []byte) {
 	x.t.Helper()
 	h.Shard, h.Epoch, h.Timeline = uint32(k), uint64(10+k), x.s.led.Timeline
-	x.hear(h, tail)
+	x.hear(h, payload)
 }
 
 func (x *script) shardOf(chunk uint32) int { return int(chunk) * x.plan.Shards / 12 }
@@ -141,8 +141,8 @@ func (x *script) here(step uint64) {
 func (x *script) give(v uint64, chunks ...uint32) {
 	x.t.Helper()
 	for _, c := range chunks {
-		tail := wire.Bytes32([]float32{float32(v), float32(c), 0, 0})
-		x.fromShard(x.shardOf(c), wire.Header{Kind: wire.Params, Chunk: c, Step: v, Count: 4, CRC: wire.Checksum(tail)}, tail)
+		payload := wire.Bytes32([]float32{float32(v), float32(c), 0, 0})
+		x.fromShard(x.shardOf(c), wire.Header{Kind: wire.Params, Chunk: c, Step: v, Count: 4, CRC: wire.Checksum(payload)}, payload)
 	}
 }
 
@@ -688,8 +688,8 @@ func TestLostParams(t *testing.T) {
 		t.Errorf("asked for %v again", got)
 	}
 	// Damaged, foreign or stray chunks are no chunks.
-	tail := wire.Bytes32(make([]float32, 4))
-	good := wire.Header{Kind: wire.Params, Chunk: 1, Count: 4, CRC: wire.Checksum(tail)}
+	payload := wire.Bytes32(make([]float32, 4))
+	good := wire.Header{Kind: wire.Params, Chunk: 1, Count: 4, CRC: wire.Checksum(payload)}
 	for name, do := range map[string]func(h *wire.Header, k *int){
 		"damaged":     func(h *wire.Header, _ *int) { h.CRC++ },
 		"count":       func(h *wire.Header, _ *int) { h.Count = 3 },
@@ -699,7 +699,7 @@ func TestLostParams(t *testing.T) {
 	} {
 		h, k := good, 0
 		do(&h, &k)
-		x.fromShard(k, h, tail)
+		x.fromShard(k, h, payload)
 		if x.s.vers[0].got[1] {
 			t.Errorf("%s: taken", name)
 		}
@@ -712,7 +712,7 @@ func TestLostParams(t *testing.T) {
 		h := good
 		h.Epoch, h.Timeline = 10, 1
 		do(&h)
-		x.hear(h, tail)
+		x.hear(h, payload)
 		if x.s.vers[0].got[1] {
 			t.Errorf("%s: taken", name)
 		}
@@ -1185,8 +1185,8 @@ func TestAsyncSession(t *testing.T) {
 	}
 	give := func(hs []wire.Header) {
 		for _, h := range hs {
-			tail := wire.Bytes32(make([]float32, 4))
-			x.fromShard(int(h.Shard), wire.Header{Kind: wire.Params, Chunk: h.Chunk, Step: 3, Seq: h.Seq, Count: 4, CRC: wire.Checksum(tail)}, tail)
+			payload := wire.Bytes32(make([]float32, 4))
+			x.fromShard(int(h.Shard), wire.Header{Kind: wire.Params, Chunk: h.Chunk, Step: 3, Seq: h.Seq, Count: 4, CRC: wire.Checksum(payload)}, payload)
 		}
 	}
 	give(asked)
@@ -1264,8 +1264,8 @@ func (x *script) evaluate(v uint64) { x.out = append(x.out, x.s.Evaluate(optim.E
 func (x *script) point(v uint64, chunks ...uint32) {
 	x.t.Helper()
 	for _, c := range chunks {
-		tail := wire.Bytes32([]float32{100 + float32(v), float32(c), 0, 0})
-		x.fromShard(x.shardOf(c), wire.Header{Kind: wire.Params, Chunk: c, Step: v, Count: 4, CRC: wire.Checksum(tail), Point: optim.Eval}, tail)
+		payload := wire.Bytes32([]float32{100 + float32(v), float32(c), 0, 0})
+		x.fromShard(x.shardOf(c), wire.Header{Kind: wire.Params, Chunk: c, Step: v, Count: 4, CRC: wire.Checksum(payload), Point: optim.Eval}, payload)
 	}
 }
 

@@ -12,9 +12,9 @@ import (
 func TestStateAsBefore(t *testing.T) {
 	s, r := &Session{plan: &plan.Worker{Terms: protocol.Terms{Ranks: 1, Shards: 1}}, ranges: make([]layout.Range, 1)}, &rankState{}
 	s.led.Epochs = []uint64{1}
-	for step, x := range []struct{ state, tail string }{{"one", "one"}, {"one", ""}, {"one", ""}, {"two", "two"}, {"", ""}, {"two", "two"}} {
+	for step, x := range []struct{ state, payload string }{{"one", "one"}, {"one", ""}, {"one", ""}, {"two", "two"}, {"", ""}, {"two", "two"}} {
 		s.pushState(r, &contribution{Contribution: Contribution{Step: uint64(step), State: []byte(x.state)}})
-		if o := s.outs[step]; string(o.Tail) != x.tail || int(o.H.Count) != len(x.state)-len(x.tail) {
+		if o := s.outs[step]; string(o.Tail) != x.payload || int(o.H.Count) != len(x.state)-len(x.payload) {
 			t.Errorf("step %d: %q with the count %d", step, o.Tail, o.H.Count)
 		}
 	}

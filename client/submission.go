@@ -76,7 +76,7 @@ func (s *Session) askIfQuiet() {
 // would hold ranks for steps that it does not compute.
 func (s *Session) checkAmended(record []byte) {
 	if p, err := plan.Open(record); err == nil && p.Steps != s.plan.Steps {
-		s.abandon(fmt.Errorf("job %q %w (%d steps, was %d): restart this process", s.cfg.Job, ErrAmended, s.made(p.Steps), s.made(s.plan.Steps)))
+		s.abandon(fmt.Errorf("job %q %w (%d steps, was %d): restart this process", s.cfg.Job, ErrAmended, s.updateCount(p.Steps), s.updateCount(s.plan.Steps)))
 	}
 }
 
@@ -84,6 +84,6 @@ func (s *Session) checkAmended(record []byte) {
 func (s *Session) abandon(why error) {
 	if s.err == nil {
 		s.err, s.inc = why, 0
-		s.keep(func(*contribution) (bool, error) { return false, why })
+		s.settle(func(*contribution) (bool, error) { return false, why })
 	}
 }

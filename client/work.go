@@ -54,7 +54,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		r.issued = false
 		s.skip(r)
 		v, ok := s.ready(r)
-		if !ok || !s.fed(r) || len(w.Ranks) > 0 && (r.next != w.Step || v.v != w.Version) {
+		if !ok || !s.residualReady(r) || len(w.Ranks) > 0 && (r.next != w.Step || v.v != w.Version) {
 			continue
 		}
 		if len(w.Ranks) == 0 {
@@ -77,7 +77,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	}
 	w.First = slices.Contains(w.Ranks, s.first())
 	s.worked = true
-	s.buffers.took(&w, s.async(), s.flight)
+	s.buffers.reclaim(&w, s.async(), s.flight)
 	return w, true
 }
 

@@ -1,9 +1,8 @@
-// Package comm carries messages between processes: over NATS ([DialNATS]) or
-// inside one process ([Memory]). Delivery is at most once and in order per
-// publisher; what must not be lost is repeated by the protocols above. Package
-// commtest says what every implementation of [Conn] must do.
+// Package comm carries messages between processes over NATS ([DialNATS]), or inside one process ([Memory]). A message
+// is a header and a binary payload. Delivery is at most once and in order per publisher; higher layers retry what must
+// not be lost. Package commtest tests the contract of [Conn].
 //
-// Workers in Go use [DialNATS]; the rest of the API may change.
+// Workers in Go use [DialNATS].
 package comm
 
 import (
@@ -14,42 +13,38 @@ import (
 	"tributary/comm/wire"
 )
 
-// MaxMessageBytes bounds a message with its header. What exceeds the broker's max_payload
-// travels in parts.
+// MaxMessageBytes is the maximum size of a message, including its header. A message that exceeds the broker's
+// max_payload is sent in parts.
 const MaxMessageBytes = 8 << 20
 
-// Conn is one connection. All methods are safe for concurrent use.
+// Conn is a publish/subscribe connection to a broker. All methods are safe for concurrent use.
 type Conn interface {
-	// Publish sends one message. h and tail are only read and may be reused when
-	// it returns. While disconnected it fails with ErrDisconnected and nothing is
-	// kept: a gradient of a dead step must not arrive later. It fails with
-	// wire.ErrTooLarge above MaxMessageBytes and with what h.Check says, because
-	// no receiver would take such a message and its sender would never hear.
-	Publish(subject string, h *wire.Header, tail []byte) error
-	// Subscribe calls f for every message in order, on one goroutine per
-	// subscription. f owns the message and must Release it, now or later; it only
-	// reads Tail, which other subscriptions may share. Frames that do not decode
-	// are counted and dropped, and so is what arrives while too much is queued.
-	// Wildcards are those of NATS: * and >. A Flush makes sure that the broker
-	// knows of the subscription.
+	// Publish sends one message. h and payload may be reused when it returns. While disconnected it fails with
+	// ErrDisconnected and buffers nothing, so that an obsolete gradient cannot arrive later. It fails with
+	// wire.ErrTooLarge above MaxMessageBytes, and with the error of h.Check, because a receiver would drop such a
+	// message silently.
+	Publish(subject string, h *wire.Header, payload []byte) error
+	// Subscribe calls f for every message in order, on one goroutine per subscription. f owns the message and must
+	// Release it, now or later. It must not modify Tail, which other subscriptions may share. Malformed frames, and
+	// messages that arrive while the queue is full, are counted and dropped. The NATS wildcards * and > are supported.
+	// Call Flush to ensure that the broker has registered the subscription.
 	Subscribe(subject string, f func(subject string, m *wire.Message)) (Subscription, error)
 	// Flush waits until everything published has reached the broker, at most 10 s
 	// if ctx has no deadline.
 	Flush(ctx context.Context) error
 	Stats() Stats
 	Connected() bool
-	// Close stops subscriptions, lets handlers finish what has arrived, sends what
-	// was published, and closes. When it returns nil no handler runs any more; it
-	// gives up with an error after 10 s. It must not be called from a handler.
+	// Close stops subscriptions, lets handlers finish the messages that have arrived, flushes published messages, and
+	// closes the connection. When it returns nil, no handler is running. It gives up with an error after 10 s. It must
+	// not be called from a handler.
 	Close() error
 }
 
-// Subscription ends with Unsubscribe: no handler starts after it returned, and
-// what is queued is dropped. It does not wait for a handler that is running, so
-// a handler may call it; Conn.Close waits.
+// Subscription is an active subscription. After Unsubscribe returns, no handler starts and queued messages are dropped.
+// Unsubscribe does not wait for a running handler, so a handler may call it; Conn.Close does wait.
 type Subscription interface{ Unsubscribe() error }
 
-// Stats are a connection's running totals. Bytes are those of whole frames.
+// Stats holds a connection's cumulative counters. Byte counts include headers.
 type Stats struct {
 	MsgsIn, MsgsOut, BytesIn, BytesOut uint64
 	Dropped                            uint64 // messages lost because a subscriber was too slow
@@ -59,27 +54,27 @@ type Stats struct {
 
 // Errors of connections.
 var (
-	// ErrDisconnected: the broker is away and the connection is being restored.
-	// What was to be sent is lost; sending again later may succeed.
+	// ErrDisconnected means that the connection to the broker is down and is being restored. The message is lost;
+	// sending it again later may succeed.
 	ErrDisconnected = errors.New("not connected to the broker")
-	// ErrClosed: the connection was closed for good.
+	// ErrClosed means that the connection was closed permanently.
 	ErrClosed = errors.New("connection closed")
 )
 
-// screen looks at a tensor while it is in the cache; small tails can wait.
+// screen checksums a large payload and checks it for non-finite values while it is still in the CPU cache.
 func screen(m *wire.Message) {
 	if len(m.Tail) >= 4<<10 {
 		m.Screen()
 	}
 }
 
-// Never reports whether an error of Publish will come again however often the message
-// is sent: somebody has to hear of it.
+// Never reports whether err, an error from Publish, is permanent, so that the caller must report it instead of
+// retrying.
 func Never(err error) bool {
 	return errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrBadMessage) || errors.Is(err, wire.ErrNotFinite)
 }
 
-// checkSize refuses frames that brokers would not carry.
+// checkSize returns an error that wraps wire.ErrTooLarge if a frame of n bytes exceeds MaxMessageBytes.
 func checkSize(subject string, n int) error {
 	if n > MaxMessageBytes {
 		return fmt.Errorf("publish %s: %w: %d bytes, at most %d", subject, wire.ErrTooLarge, n, MaxMessageBytes)

@@ -8,19 +8,20 @@ import (
 	"tributary/comm/wire"
 )
 
-// Destination says where the tail of a message, n bytes, is to be received, so that nobody has
-// to copy it there; nil means anywhere. done is called once, when the message has been released
-// or what came of it is given up. Connections call it at any time, from goroutines of their own.
+// Destination returns the memory into which a connection should receive a message's n-byte payload, which saves a copy,
+// or nil for no preference. The connection calls done once, when the message is released or the receive is abandoned.
+// Connections may call a Destination at any time, from their own goroutines.
 type Destination func(h *wire.Header, n int) (dst []byte, done func())
 
-// Receiver is a [Conn] that can receive tails where they belong.
+// Receiver is a [Conn] that can receive payloads directly into memory that the subscriber chooses.
 type Receiver interface {
-	// SubscribeInto is Subscribe with a destination, which may be nil, for what matches. If it is
-	// not, f must not wait for the connection, whose goroutine it may run on.
+	// SubscribeInto is like Subscribe, but receives payloads into the memory that into returns. into may be nil. If it
+	// is not, f may run on the connection's goroutine and must not wait for the connection.
 	SubscribeInto(subject string, into Destination, f func(string, *wire.Message)) (Subscription, error)
 }
 
-// SubscribeInto subscribes on c with a destination, if c can receive there.
+// SubscribeInto subscribes f to subject on c. If c is a [Receiver], payloads are received into the memory that into
+// returns.
 func SubscribeInto(c Conn, subject string, into Destination, f func(string, *wire.Message)) (Subscription, error) {
 	if r, ok := c.(Receiver); ok {
 		return r.SubscribeInto(subject, into, f)
@@ -28,8 +29,8 @@ func SubscribeInto(c Conn, subject string, into Destination, f func(string, *wir
 	return c.Subscribe(subject, f)
 }
 
-// ReadInto begins to read a frame of n bytes: what comes before its tail, and the tail if into
-// has a place for it. Of anything else it leaves the rest to be read.
+// ReadInto reads the header of an n-byte frame into f. If into returns memory for the payload, it also reads the
+// payload there. Otherwise the caller must read the rest of the frame.
 func (f *Frame) ReadInto(from *bufio.Reader, n int, into Destination) error {
 	prefix, err := from.Peek(8)
 	if err != nil {
@@ -45,7 +46,7 @@ func (f *Frame) ReadInto(from *bufio.Reader, n int, into Destination) error {
 	}
 	m, err := wire.Decode(f.Bytes, nil)
 	if err != nil {
-		return nil // the frame's handler finds out
+		return nil // the error is reported when the frame is delivered
 	}
 	dst, done := into(&m.Header, n-head)
 	if dst == nil {

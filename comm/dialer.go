@@ -26,10 +26,10 @@ func (s *socket) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// redialer makes the sockets of one NATS connection, one after the other. It closes the previous socket, because
-// nats.go forgets those on which a server has refused the credentials.
+// redialer creates the successive sockets of one NATS connection. It closes the previous socket itself, because nats.go
+// leaks sockets on which a server rejected the credentials.
 type redialer struct {
-	find    func(context.Context) (string, error) // if set, its answer replaces the address
+	find    func(context.Context) (string, error) // if set, its result replaces the address
 	current atomic.Pointer[socket]
 	dialing atomic.Bool
 
@@ -65,7 +65,7 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 	return s, nil
 }
 
-// leave closes a socket, so that nats.go connects again, and refuses its address for a moment.
+// leave closes s, so that nats.go reconnects, and briefly blocks new connections to the same address.
 func (d *redialer) leave(s *socket) {
 	d.mu.Lock()
 	d.avoided, d.avoidUntil = s.address, time.Now().Add(dialTimeout)
@@ -79,8 +79,8 @@ func (d *redialer) avoids(address string) bool {
 	return address == d.avoided && time.Now().Before(d.avoidUntil)
 }
 
-// connecting reports whether the dialer, which may be nil, waits for a broker's greeting. nats.go holds the lock of its
-// connection meanwhile, so every call of it would block for as long as the broker is silent.
+// connecting reports whether the dialer, which may be nil, is waiting for a broker's greeting. nats.go holds its
+// connection lock meanwhile, so any call into it would block while the broker is silent.
 func (d *redialer) connecting() bool {
 	if d == nil {
 		return false

@@ -12,20 +12,19 @@ const closeTimeout = 10 * time.Second
 
 var errHandlers = errors.New("handlers did not end within 10 s of closing")
 
-// handlers tracks the running handlers of a connection, and lets new ones start until
-// it is shut. Transports alone promise less: a NATS subscription may start one
-// more handler after Unsubscribe, and a NATS connection that is cut is closed
-// while handlers still run.
+// handlers tracks a connection's running message handlers, and stops new ones from starting after shut. NATS alone
+// guarantees less: a subscription may start one more handler after Unsubscribe, and a broken connection closes while
+// handlers still run.
 type handlers struct {
 	mu      sync.Mutex
 	running int           // guarded by mu
 	idle    chan struct{} // made by shut, closed when nothing runs; guarded by mu
 }
 
-// tap stops the handlers of one subscription.
+// tap is the switch that stops new handlers of one subscription from starting.
 type tap struct{ off bool } // guarded by the mu of the connection's handlers
 
-// enter reports whether a handler may start; if so, leave must follow.
+// enter reports whether a handler of subscription t may start. If so, the caller must call leave when it finishes.
 func (g *handlers) enter(t *tap) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -65,7 +64,7 @@ func (g *handlers) shut(ctx context.Context) bool {
 	return await(ctx, idle)
 }
 
-// await reports whether done closes before ctx ends. When both have, done counts.
+// await waits for done to close or ctx to end, and reports whether done closed. If both have happened, it returns true.
 func await(ctx context.Context, done <-chan struct{}) bool {
 	select {
 	case <-done:

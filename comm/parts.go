@@ -11,20 +11,19 @@ import (
 	"tributary/comm/wire"
 )
 
-// What exceeds the largest message that a broker takes travels in parts, each behind
-// magic(2) version(1) 0 sender(u64) number(u32) at(u32) total(u32), little-endian: the
-// sender's message of a number has total bytes, of which these begin at at. Parts travel on
-// the message's own subject, in order and without others of the sender between them.
-// A receiver that lacks one drops the rest: the message is lost, as any may be.
+// A message that exceeds the broker's size limit is sent in parts. Each part starts with the little-endian header
+// magic(2) version(1) 0 sender(u64) number(u32) at(u32) total(u32): it holds the bytes from offset at of the sender's
+// message with that number and total size. Parts are sent in order on the message's subject, without other parts from
+// the sender in between. A receiver that misses one drops the whole message.
 const (
 	partMagic   = "Tp\x01\x00"
 	partHeader  = len(partMagic) + 8 + 4 + 4 + 4
-	minPart     = 256              // the least that a broker has to take
-	partCost    = 64               // what keeping a part takes beside its bytes
-	partsMaxAge = 30 * time.Second // since its last part, until the rest of a message is given up
+	minPart     = 256              // the smallest message limit that a broker may have
+	partCost    = 64               // memory overhead of storing a part
+	partsMaxAge = 30 * time.Second // an incomplete message is dropped this long after its last part
 )
 
-// isPart tells a part from a frame ([wire.Decode]) and from JSON.
+// isPart reports whether b is a part of a split message, as opposed to a frame ([wire.Decode]) or JSON.
 func isPart(b []byte) bool { return len(b) >= partHeader && string(b[:len(partMagic)]) == partMagic }
 
 // splitter sends messages in parts. It is safe for concurrent use.
@@ -35,7 +34,7 @@ type splitter struct {
 	part   []byte
 }
 
-// send calls publish for each part of a message; most is the largest that may travel.
+// send splits the message whole into parts of at most most bytes, and calls publish for each.
 func (s *splitter) send(whole []byte, most int, publish func(part []byte) error) error {
 	if most < minPart {
 		return fmt.Errorf("%w: %d bytes, the broker's max_payload is %d", wire.ErrTooLarge, len(whole), most)
@@ -62,16 +61,16 @@ func (s *splitter) send(whole []byte, most int, publish func(part []byte) error)
 	return nil
 }
 
-// joiner collects the parts that arrive on one subscription, which must be its own to keep.
-// It is used by one goroutine at a time.
+// joiner reassembles split messages from the parts that arrive on one subscription. It retains the slices that it is
+// given. It is not safe for concurrent use.
 type joiner struct {
-	longest int // bytes of a message
-	room    int // bytes of all parts that are kept
+	longest int // maximum size of a message, in bytes
+	room    int // maximum total size of stored parts, in bytes
 	open    map[uint64]*opened
 	held    int
 }
 
-// opened is the message of a sender that is not complete.
+// opened is a sender's partly received message.
 type opened struct {
 	number, total uint32
 	parts         [][]byte
@@ -80,7 +79,7 @@ type opened struct {
 	heard         time.Time
 }
 
-// add takes a part. It returns the message that the part completes, in pieces, else nil.
+// add stores one part. If that completes a message, it returns the message's pieces in order; otherwise it returns nil.
 func (j *joiner) add(part []byte, now time.Time) ([][]byte, error) {
 	field := func(i int) uint32 { return binary.LittleEndian.Uint32(part[len(partMagic)+8+4*i:]) }
 	sender, number, at, total := binary.LittleEndian.Uint64(part[len(partMagic):]), field(0), field(1), field(2)
@@ -95,7 +94,7 @@ func (j *joiner) add(part []byte, now time.Time) ([][]byte, error) {
 	}
 	if m == nil {
 		if at != 0 {
-			return nil, nil // what came before it is lost
+			return nil, nil // an earlier part was lost
 		}
 		if j.open == nil {
 			j.open = map[uint64]*opened{}
@@ -119,7 +118,7 @@ func (j *joiner) add(part []byte, now time.Time) ([][]byte, error) {
 	return nil, nil
 }
 
-// appendAll appends the pieces of a message.
+// appendAll appends all pieces to dst, growing it at most once.
 func appendAll(dst []byte, pieces [][]byte) []byte {
 	n := 0
 	for _, p := range pieces {
@@ -132,7 +131,7 @@ func appendAll(dst []byte, pieces [][]byte) []byte {
 	return dst
 }
 
-// tidy gives up what will hardly be completed: its sender may have died.
+// tidy drops incomplete messages that have received no part for partsMaxAge, because their sender has probably died.
 func (j *joiner) tidy(now time.Time) {
 	for sender, m := range j.open {
 		if now.Sub(m.heard) > partsMaxAge {
@@ -141,7 +140,7 @@ func (j *joiner) tidy(now time.Time) {
 	}
 }
 
-// oldest is the sender that was silent for longest.
+// oldest returns the sender whose incomplete message has gone longest without a new part.
 func (j *joiner) oldest() (sender uint64) {
 	var since time.Time
 	for s, m := range j.open {

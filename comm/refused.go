@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// refuses reports whether err is a server's that does not take the client's credentials.
+// refuses reports whether err means that the server rejected the client's credentials.
 func refuses(err error) bool {
 	for _, why := range []error{nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired} {
 		if errors.Is(err, why) {
@@ -18,26 +18,26 @@ func refuses(err error) bool {
 	return false
 }
 
-// refusal is what is known of a server that refuses a client it had accepted. That may pass:
-// one that starts again may not know all accounts at once. It is used by the callbacks of
-// nats.go, which come one at a time.
+// refusal tracks a server's rejections of a client that it accepted earlier. They may be temporary, because a
+// restarting server may not know all accounts at once. Only the callbacks of nats.go use it, one at a time.
 type refusal struct {
 	patience time.Duration
-	tell     func(error) // nil: try for ever
-	since    time.Time   // when it began
+	tell     func(error) // called on giving up; nil means retry indefinitely
+	since    time.Time   // when the rejections began
 	last     time.Time   // when the server last refused
 }
 
-// refusalGap is the silence after which a refusal begins anew: attempts follow each other
-// closely, unless one was accepted or the server was away.
+// refusalGap is the pause after which a rejection counts as the start of a new series. Attempts follow each other
+// closely, unless one was accepted or the server was down.
 const refusalGap = 5 * time.Second
 
-// refused hears of every attempt to connect that the server has refused.
+// refused handles a connection attempt that the server rejected. If Options.OnRefused is set and the rejections have
+// lasted for Options.Wait, it closes the connection and calls OnRefused.
 func (c *natsConn) refused(err error) {
 	r, now := &c.refusal, time.Now()
 	if now.Sub(r.last) > refusalGap {
 		r.since = now
-		if r.tell == nil { // else there is an end to it, which is told
+		if r.tell == nil { // otherwise OnRefused reports it later
 			c.log.Warn("the broker refuses this client", "url", c.url, "err", err)
 		}
 	}

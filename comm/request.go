@@ -8,14 +8,14 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// joins is the header of requests whose sender takes an answer in parts. It holds nothing.
+// joins is the NATS header with which a requester declares that it accepts a reply in parts. Its value is ignored.
 const joins = "Tributary-Joins"
 
-// maxAnswerBytes bounds an answer in parts: a status with 100,000 workers has 10 MB.
+// maxAnswerBytes is the maximum size of a reply in parts. A status with 100,000 workers has 10 MB.
 const maxAnswerBytes = 64 << 20
 
-// Request asks over nc and returns the answer, which [Answer] may have sent in parts. Where
-// nobody listens the error is nats.ErrNoResponders, at once.
+// Request sends a NATS request and returns the reply, reassembling it if [Answer] sent it in parts. If the subject has
+// no subscriber, it returns nats.ErrNoResponders at once.
 func Request(ctx context.Context, nc *nats.Conn, subject string, data []byte) (*nats.Msg, error) {
 	m := nats.NewMsg(subject)
 	m.Reply, m.Data = nc.NewInbox(), data
@@ -51,9 +51,9 @@ func Request(ctx context.Context, nc *nats.Conn, subject string, data []byte) (*
 	}
 }
 
-// Answer sends data through respond, in parts where the broker of nc takes no message as long.
-// header has the request's: a sender that cannot join parts must hear of it, which the error
-// is for.
+// Answer sends the reply data through respond, in parts if it exceeds the message limit of nc's broker. header looks up
+// the request's headers. If the requester cannot reassemble parts, Answer returns an error that the caller should send
+// instead.
 func Answer(nc *nats.Conn, header func(key string) string, data []byte, respond func([]byte) error) error {
 	most := int(nc.MaxPayload())
 	if len(data) <= most {

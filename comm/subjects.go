@@ -9,8 +9,7 @@ import (
 	"tributary/comm/wire"
 )
 
-// ValidToken says why s cannot be the name of a job, worker or node: names
-// become tokens of NATS subjects.
+// ValidToken returns an error if s is not a valid name for a job, worker or node. Names become tokens of NATS subjects.
 func ValidToken(s string) error {
 	if s == "" || len(s) > wire.MaxTokenBytes {
 		return fmt.Errorf("%q must have 1 to %d characters", s, wire.MaxTokenBytes)
@@ -26,60 +25,61 @@ func ValidToken(s string) error {
 // The subjects of a job. All tokens are names that ValidToken accepts. The
 // sender's name is a token, so that a broker can bind it to the sender's key.
 
-// ShardSubject carries everything to the owner of a shard, from a worker, another
-// shard or the coordinator.
+// ShardSubject returns the subject on which from (a worker, another shard or the coordinator) sends messages to a
+// shard's owner.
 func ShardSubject(job string, shard int, from string) string {
 	return "tb." + job + ".shard." + strconv.Itoa(shard) + "." + from
 }
 
-// ShardAll matches ShardSubject of all senders.
+// ShardAll returns the pattern that matches a shard's ShardSubject for all senders.
 func ShardAll(job string, shard int) string { return ShardSubject(job, shard, "*") }
 
-// WorkerSubject is a worker's inbox.
+// WorkerSubject returns the subject of a worker's inbox.
 func WorkerSubject(job, worker string) string { return "tb." + job + ".worker." + worker }
 
-// ParamsSubject carries parameters that are broadcast to all workers.
+// ParamsSubject returns the subject on which shards broadcast parameters to all workers.
 func ParamsSubject(job string) string { return "tb." + job + ".params" }
 
-// CoordSubject carries everything to the job's coordinator.
+// CoordSubject returns the subject on which from sends messages to the job's coordinator.
 func CoordSubject(job, from string) string { return "tb." + job + ".coord." + from }
 
-// CoordAll matches CoordSubject of all senders.
+// CoordAll returns the pattern that matches CoordSubject for all senders.
 func CoordAll(job string) string { return CoordSubject(job, "*") }
 
-// AliveSubject carries heartbeats to the job's coordinator, and nothing that they
-// could queue behind.
+// AliveSubject returns the subject on which from sends heartbeats to the job's coordinator. It carries nothing else, so
+// that heartbeats are not delayed.
 func AliveSubject(job, from string) string { return "tb." + job + ".alive." + from }
 
-// AliveAll matches AliveSubject of all senders.
+// AliveAll returns the pattern that matches AliveSubject for all senders.
 func AliveAll(job string) string { return AliveSubject(job, "*") }
 
-// ServersSubject carries a server's heartbeats to all others; "*" stands for every sender.
+// ServersSubject returns the subject on which the server from sends heartbeats to all other servers. Pass "*" to match
+// every sender.
 func ServersSubject(job, from string) string { return "tb." + job + ".servers." + from }
 
-// FilesSubject carries pieces of checkpoint files to a server, and requests for them.
+// FilesSubject returns the subject on which from sends pieces of checkpoint files, and requests for them, to the server
+// node.
 func FilesSubject(job, node, from string) string { return "tb." + job + ".files." + node + "." + from }
 
-// Sender is the last token of a ShardSubject, CoordSubject or AliveSubject: who sent the
-// message, as far as the broker vouches for it.
+// Sender returns the last token of a ShardSubject, CoordSubject or AliveSubject, which is the sender's name. It is as
+// trustworthy as the broker's permissions.
 func Sender(subject string) string { return subject[strings.LastIndexByte(subject, '.')+1:] }
 
-// The senders that are no workers. Workers cannot take these names.
+// Coordinator is the coordinator's sender name in subjects. Workers cannot use it.
 const Coordinator = "coordinator"
 
-// ShardSender is the sender of a shard's owner.
+// ShardSender returns the sender name that a shard's owner uses in subjects.
 func ShardSender(shard int) string { return "shard-" + strconv.Itoa(shard) }
 
-// ReservedWorker reports whether a name is that of another sender.
+// ReservedWorker reports whether name is reserved for the coordinator or a shard, so that no worker may use it.
 func ReservedWorker(name string) bool {
 	return name == Coordinator || strings.HasPrefix(name, "shard-")
 }
 
-// NewsSubject carries decisions.
-func NewsSubject(job string) string { return "tb." + job + ".news" }
+// DecisionsSubject returns the subject on which the coordinator broadcasts its decisions.
+func DecisionsSubject(job string) string { return "tb." + job + ".news" }
 
-// checkSubject refuses what no broker would route. Only patterns may hold
-// wildcards.
+// checkSubject returns an error if subject is not a valid NATS subject. Wildcards are allowed only if pattern is true.
 func checkSubject(subject string, pattern bool) error {
 	for rest, more := subject, true; more; {
 		var token string

@@ -8,14 +8,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// BrokerReady is where an embedded broker says why it cannot store; nothing if it can.
+// BrokerReady is the request subject on which an embedded broker replies with the reason why it cannot store data. An
+// empty reply means that it is ready.
 const BrokerReady = "tb.broker.ready"
 
-// troubleWait is how long a broker may take to say whether it can store.
+// troubleWait is the timeout of requests to BrokerReady and BrokerCount.
 const troubleWait = time.Second
 
-// BrokerTrouble asks the broker why it does not store what it is sent. Only embedded
-// ones can tell.
+// BrokerTrouble asks the broker why it cannot store data and returns the reason, or "" if it can. Only embedded brokers
+// give a specific reason.
 func BrokerTrouble(nc *nats.Conn) string {
 	switch m, err := nc.Request(BrokerReady, nil, troubleWait); {
 	case errors.Is(err, nats.ErrNoResponders):
@@ -27,15 +28,15 @@ func BrokerTrouble(nc *nats.Conn) string {
 	}
 }
 
-// BrokerCount is where an embedded broker says how many brokers its cluster has when all run.
+// BrokerCount is the request subject on which an embedded broker replies with the configured size of its cluster.
 const BrokerCount = "tb.broker.count"
 
-// Brokers asks how many brokers the cluster has; 0 if they do not tell.
+// Brokers returns the configured number of brokers in the cluster, or 0 if the broker does not report it.
 func Brokers(nc *nats.Conn) int {
 	m, err := nc.Request(BrokerCount, nil, troubleWait)
 	if err != nil {
 		return 0
 	}
-	n, _ := strconv.Atoi(string(m.Data)) // 0 for anything else
+	n, _ := strconv.Atoi(string(m.Data)) // 0 for an invalid reply
 	return n
 }

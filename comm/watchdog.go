@@ -13,14 +13,15 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// A broker that stops answering is left after probeAfter + greetingGrace, plus at most one watchEvery.
+// The connection moves away from a silent broker after probeAfter + greetingGrace, plus at most one watchEvery.
 const (
 	watchEvery    = 250 * time.Millisecond
-	pingAfter     = 750 * time.Millisecond // without a byte from the broker
+	pingAfter     = 750 * time.Millisecond // measured from the last byte received
 	probeAfter    = 1500 * time.Millisecond
 	greetingGrace = 1500 * time.Millisecond // for the current broker, after another one has greeted
 	probeTimeout  = 3 * time.Second
-	// findTries is how often Options.Find is asked for another broker. It may answer with any of them.
+	// findTries is the number of times that Options.Find is called to find a different broker. It may return any of
+	// them.
 	findTries = 8
 )
 
@@ -34,10 +35,10 @@ type watchdog struct {
 	dialer  *redialer
 	log     *slog.Logger
 	pinging atomic.Bool
-	known   atomic.Pointer[[]string] // URLs of all brokers; nats.go cannot be asked while a write blocks
+	known   atomic.Pointer[[]string] // URLs of all brokers, cached because nats.go blocks during a stalled write
 }
 
-// run watches until closed is closed.
+// run pings a quiet broker and probes it if it stays quiet, until closed is closed.
 func (w *watchdog) run(closed <-chan struct{}) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() { <-closed; cancel() }()
@@ -78,7 +79,7 @@ func (w *watchdog) noteBrokers() {
 	w.known.Store(&urls)
 }
 
-// ping makes the broker send something, unless a ping is under way.
+// ping sends a ping in the background to make the broker reply, unless one is already outstanding.
 func (w *watchdog) ping() {
 	if w.pinging.Swap(true) {
 		return
@@ -90,8 +91,8 @@ func (w *watchdog) ping() {
 	}()
 }
 
-// check probes the broker of a socket that has been quiet since a number of reads. It reports whether that broker
-// answers; if not, it marks the socket as silent, and leaves it if another broker answers.
+// check probes the broker of socket s, whose read count has stayed at reads, and reports whether the broker answers. If
+// it does not, check marks s as silent, and closes s if another broker answers.
 func (w *watchdog) check(ctx context.Context, s *socket, reads uint64) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var probes sync.WaitGroup
@@ -147,7 +148,7 @@ func (w *watchdog) check(ctx context.Context, s *socket, reads uint64) bool {
 	return false
 }
 
-// others returns the addresses of the brokers that the connection could move to. They may include that of s.
+// others returns the addresses of the brokers to which the connection could move. They may include the address of s.
 func (w *watchdog) others(ctx context.Context, s *socket) (addresses []string) {
 	if w.dialer.find != nil {
 		for i := 0; i < findTries && ctx.Err() == nil; i++ {
@@ -162,7 +163,7 @@ func (w *watchdog) others(ctx context.Context, s *socket) (addresses []string) {
 		if err != nil {
 			continue
 		}
-		hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // a broker whose name is gone is no alternative
+		hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // skip a broker whose name does not resolve
 		for _, host := range hosts {
 			addresses = append(addresses, net.JoinHostPort(host, u.Port()))
 		}

@@ -42,7 +42,7 @@ func TestReleasedByLaterVersion(t *testing.T) {
 	}
 	for file, types := range map[string]string{
 		"job/spec.go": "Spec", "job/record.go": "Record DataRecord", "ledger/ledger.go": "Decision",
-		"checkpoint/cut.go": "Manifest", "sim/federated/journal.go": "place",
+		"checkpoint/format.go": "Manifest", "sim/federated/journal.go": "place",
 	} {
 		for name := range strings.FieldsSeq(types) {
 			change(file, `type `+name+` struct \{\n`, field+" string "+tags+"\n")

@@ -1,14 +1,10 @@
 // Package broker runs a NATS server with JetStream inside this process.
 //
-// It is the zero-configuration broker of a single machine and the broker that
-// the tests use. The subjects, the messages and the code above are the same as
-// with brokers of their own; only where the server runs differs.
+// It is the zero-configuration broker for a single machine and for tests. Subjects, messages and client code are the
+// same as with an external NATS server.
 //
-// Several form a [Cluster], which replicates the store. Its limits: every message of a
-// JetStream stream is synced to disk before it is acknowledged, which suits
-// small records and not bulk data; memory and disk of the store are bounded.
-//
-// Its API may change.
+// Several brokers can form a [Cluster], which replicates the store. Every JetStream message is synced to disk before it
+// is acknowledged, which suits small records but not bulk data. The store's memory and disk use are bounded.
 package broker
 
 import (
@@ -41,8 +37,8 @@ var (
 	ErrOpenToAll = errors.New("refusing to listen beyond this machine without credentials; set a user and password or a token, or listen on 127.0.0.1")
 )
 
-// readyTimeout is how long a server that has read its store may take to listen, and the
-// time between two words about one that still reads it.
+// readyTimeout is how long the server may take to listen after reading its store. It is also the interval between log
+// lines while it is still reading.
 var readyTimeout = 5 * time.Second
 
 const (
@@ -59,10 +55,10 @@ type Options struct {
 	Port       int          // 1 to 65535; 0 or -1 takes any free port
 	StoreDir   string       // JetStream's directory, created if absent; empty: a temporary one, removed by Close
 	MaxPayload int32        // largest message in bytes; default 8 MiB, at most 64 MiB
-	MaxPending int64        // bytes queued for one slow connection before it is cut off; default 256 MiB
+	MaxPending int64        // bytes queued for one slow connection before it is closed; default 256 MiB
 	Name       string       // the server's name, shown to operators; default: a random one
 	Logger     *slog.Logger // nil discards
-	Cluster    Cluster      // needs a Name that stays
+	Cluster    Cluster      // requires a Name that is stable across restarts
 
 	// Either User and Password or Token; required unless Host is loopback.
 	User, Password string
@@ -100,7 +96,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// validate reports all problems of o, whose defaults are filled in.
+// validate returns an error that lists all problems in o. Defaults must already be filled in.
 func (o Options) validate() error {
 	errs := []error{o.Cluster.validate(o.Name)}
 	if o.Port < -1 || o.Port > 65535 {
@@ -124,8 +120,8 @@ func (o Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// loopback reports whether only this machine reaches host. A name other than
-// localhost counts as reachable: what it resolves to may change.
+// loopback reports whether host is reachable only from this machine. It is false for every name but localhost, because
+// DNS records may change.
 func loopback(host string) bool {
 	if strings.EqualFold(host, "localhost") {
 		return true
@@ -140,16 +136,16 @@ type Broker struct {
 	srv    *server.Server
 	lock   *os.File
 	remove string        // temporary store to remove at Close; empty: none
-	own    *nats.Conn    // of answer
+	own    *nats.Conn    // the connection on which answer replies
 	quit   chan struct{} // closed to end mend
-	mended chan struct{} // closed when it has
+	mended chan struct{} // closed when mend has ended
 	once   sync.Once
-	err    error // of Close
+	err    error // the result of Close
 }
 
-// Start runs a broker and returns once it accepts connections and JetStream is
-// ready. Before that it reads its store, however long that takes, and logs so. On an error nothing is left running and the store
-// is unlocked. The server installs no signal handlers.
+// Start runs a broker and returns once it accepts connections and JetStream is ready. It first reads the store, without
+// a timeout, and logs while it does. After an error nothing is left running and the store is unlocked. The server
+// installs no signal handlers.
 func Start(o Options) (*Broker, error) {
 	o = o.withDefaults()
 	addr := net.JoinHostPort(o.Host, fmt.Sprint(max(o.Port, 0)))
@@ -188,10 +184,10 @@ func Start(o Options) (*Broker, error) {
 	return b, nil
 }
 
-// waitReady starts the server and waits until it is ready or said why not.
+// waitReady starts the NATS server and waits until it is ready or has failed.
 func (b *Broker) waitReady(log *natsLogger) error {
-	// Start reads the store and then listens. A large store on a slow disk takes minutes,
-	// after a kill, too; giving up would only begin it anew.
+	// Start reads the store and then listens. A large store on a slow disk takes minutes, and a timeout would only
+	// restart the read.
 	started := make(chan struct{})
 	go func() {
 		defer close(started)
@@ -209,7 +205,7 @@ func (b *Broker) waitReady(log *natsLogger) error {
 			b.opts.Logger.Warn("the broker reads its store before it serves", "store", b.opts.StoreDir, "for", time.Since(began).Round(time.Second))
 		}
 	}
-	for end, ready := time.Now().Add(readyTimeout), false; !ready; { // routes listen in their own time
+	for end, ready := time.Now().Add(readyTimeout), false; !ready; { // cluster routes start listening asynchronously
 		ready = b.srv.ReadyForConnections(50 * time.Millisecond)
 		select {
 		case msg := <-log.fatal:
@@ -226,8 +222,7 @@ func (b *Broker) waitReady(log *natsLogger) error {
 	return nil
 }
 
-// explain turns the server's last words into an error. They are text: the
-// server hands out nothing better.
+// explain converts the NATS server's fatal log message, its only report of a failed start, into an error with advice.
 func (b *Broker) explain(msg string) error {
 	if strings.Contains(msg, "address already in use") {
 		if strings.Contains(msg, "router port") {
@@ -297,7 +292,7 @@ func (b *Broker) Ready() error {
 // Clients returns the number of open client connections, including those within this process.
 func (b *Broker) Clients() int { return b.srv.NumClients() }
 
-// Traffic are the bytes that the broker has got from all others and sent to them.
+// Traffic returns the total number of bytes that the broker has received and sent.
 func (b *Broker) Traffic() (in, out uint64) {
 	v, err := b.srv.Varz(nil)
 	if err != nil {
@@ -325,9 +320,8 @@ func (b *Broker) Connect(opts ...nats.Option) (*nats.Conn, error) {
 	return nc, nil
 }
 
-// Close stops the server, cuts its connections and waits until the store is
-// closed. What was acknowledged is on disk; messages on their way are dropped.
-// It may be called again, which returns the same error.
+// Close stops the server, closes its connections and waits until the store is closed. Acknowledged writes are on disk;
+// messages in transit are dropped. Repeated calls return the same error.
 func (b *Broker) Close() error {
 	b.once.Do(func() {
 		close(b.quit)
@@ -344,11 +338,11 @@ func (b *Broker) Close() error {
 	return b.err
 }
 
-// natsLogger hands the server's lines to slog. The server is chatty about its
-// own life, so its notices are debug here.
+// natsLogger forwards the NATS server's log to slog. The server's notices are verbose, so they are logged at debug
+// level.
 type natsLogger struct {
 	log   *slog.Logger
-	fatal chan string // the first fatal line; room for one
+	fatal chan string // receives the first fatal line; capacity 1
 	said  sync.Map    // by advice: when it was logged last
 }
 
@@ -364,7 +358,7 @@ func (l *natsLogger) Errorf(f string, a ...any)  { l.line(slog.LevelError, f, a)
 func (l *natsLogger) Debugf(string, ...any)      {}
 func (l *natsLogger) Tracef(string, ...any)      {}
 
-// Fatalf must not exit: the server then returns from Start by itself.
+// Fatalf passes the server's fatal message to Start instead of exiting the process.
 func (l *natsLogger) Fatalf(f string, a ...any) {
 	select {
 	case l.fatal <- fmt.Sprintf(f, a...):

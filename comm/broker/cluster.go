@@ -19,23 +19,23 @@ import (
 	"tributary/comm"
 )
 
-// ErrOtherCluster is wrapped by Start for a store directory that was used in another cluster, by
-// another of its brokers, or without one. The store was not touched.
+// ErrOtherCluster is wrapped by Start if the store directory belongs to another cluster, another broker of this
+// cluster, or a standalone broker. The store is not modified.
 var ErrOtherCluster = errors.New("the store of another broker")
 
-// Cluster makes a broker one of several that replicate one store, which takes writes while a
-// majority of them is connected. The zero value is a broker by itself.
+// Cluster configures a broker as one of several that replicate one store, which accepts writes while a majority is
+// connected. The zero value is a standalone broker.
 type Cluster struct {
 	Name   string   // the same on all its brokers, as are their credentials
 	Size   int      // number of brokers
-	Port   int      // where this one listens for the others
-	Routes []string // HOST:PORT of others; this one's own may be among them
+	Port   int      // the port on which this broker listens for the others
+	Routes []string // HOST:PORT of the other brokers; may include this one
 }
 
-// maxBrokers bounds a cluster: brokers beyond the third only carry messages.
+// maxBrokers is the maximum size of a cluster. Brokers beyond the third only carry messages.
 const maxBrokers = 15
 
-// validate reports all problems of the cluster of a broker of this name.
+// validate returns an error that lists all problems in c and in the broker's name.
 func (c Cluster) validate(broker string) error {
 	if c.Name == "" {
 		return nil
@@ -61,7 +61,7 @@ func (c Cluster) validate(broker string) error {
 	return errors.Join(errs...)
 }
 
-// clustered adds the cluster, if there is one, to the options of the server.
+// clustered adds o's cluster settings, if any, to the NATS server options s, and returns s.
 func (o Options) clustered(s *server.Options) *server.Options {
 	c := o.Cluster
 	if c.Name == "" {
@@ -72,7 +72,7 @@ func (o Options) clustered(s *server.Options) *server.Options {
 	s.Cluster = server.ClusterOpts{Name: c.Name, Host: o.Host, Port: c.Port, Username: user, Password: password,
 		ConnectRetries: math.MaxInt32, PingInterval: 2 * time.Second, MaxPingsOut: 3}
 	s.ReconnectErrorReports = 600 // attempts, one a second
-	// The server takes the number of routes for the size of a new cluster. It drops those to itself.
+	// The server infers a new cluster's size from the number of routes, and drops routes to itself.
 	for i := range c.Size {
 		host := net.JoinHostPort(o.Host, strconv.Itoa(c.Port))
 		if i < len(c.Routes) {
@@ -83,11 +83,11 @@ func (o Options) clustered(s *server.Options) *server.Options {
 	return s
 }
 
-// memberFile names the broker and the cluster that a store belongs to. A single broker has none.
+// memberFile is the file that records which broker and cluster a store belongs to. A standalone broker has none.
 const memberFile = "cluster"
 
-// claimStore refuses a store that is not this broker's: the server would delete what its cluster
-// does not know, or serve one replica as if it were the whole.
+// claimStore records that the store directory belongs to this broker, or returns an error if it belongs to another.
+// NATS would otherwise delete data that its cluster does not know, or serve one replica as the whole store.
 func (o Options) claimStore() error {
 	const alone = "a broker without a cluster"
 	is := alone
@@ -107,12 +107,13 @@ func (o Options) claimStore() error {
 	case was == is, was == "" && is == alone:
 		return nil
 	case was != "":
-		return fmt.Errorf("%w: %s belongs to %.160q, and this is %s; start it as before, or with an empty --dir (ps restore brings jobs to a new cluster)", ErrOtherCluster, o.StoreDir, was, is)
+		return fmt.Errorf("%w: %s belongs to %.160q, and this is %s; start it as before, or with an empty --dir (ps restore brings jobs to a new cluster)",
+			ErrOtherCluster, o.StoreDir, was, is)
 	}
 	return writeSynced(file, []byte(is+"\n"))
 }
 
-// outvoted returns an error while this broker is connected to no majority of its cluster.
+// outvoted returns an error if this broker is not connected to a majority of its cluster.
 func (b *Broker) outvoted() error {
 	c := b.opts.Cluster
 	if n := b.srv.NumRemotes() + 1; c.Name != "" && n <= c.Size/2 {
@@ -121,8 +122,7 @@ func (b *Broker) outvoted() error {
 	return nil
 }
 
-// routeAdvice says what to do about a line of the server that reports a refused route; "" for
-// other lines.
+// routeAdvice returns advice for the operator if the NATS log line reports a rejected cluster route, and "" otherwise.
 func routeAdvice(line string) string {
 	switch {
 	case !strings.Contains(line, " - rid:"):
@@ -137,8 +137,8 @@ func routeAdvice(line string) string {
 	return ""
 }
 
-// advised reports whether a line is about a refused route. The server retries every second, so
-// each kind is logged once a minute.
+// advised reports whether a NATS log line is about a rejected cluster route, and if so logs advice. The server retries
+// every second, so each piece of advice is logged once a minute.
 func (l *natsLogger) advised(line string) bool {
 	advice := routeAdvice(line)
 	if advice == "" {

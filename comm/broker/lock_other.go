@@ -4,6 +4,6 @@ package broker
 
 import "os"
 
-// lockFile does nothing: this system has no lock that ends with the process,
-// and a lock that outlives a crash would be worse than none.
+// lockFile does nothing, because this system has no lock that is released when the process exits, and a lock that
+// outlives a crash would be worse than none.
 func lockFile(*os.File) error { return nil }

@@ -16,13 +16,12 @@ import (
 
 const (
 	lookEvery = time.Second
-	// room is what must fit on the disk before the store is opened again.
+	// room is the free disk space, in bytes, that is required before the store is reopened.
 	room = 1 << 20
 )
 
-// mend looks after the store until the broker closes. The server gives a store up for
-// good after the first write that fails, for example because the disk is full; once
-// there is room again it is opened anew, which loses nothing.
+// mend reopens the store after a write failure, such as a full disk, as soon as there is space again. NATS would
+// otherwise disable the store permanently. Reopening loses no data. mend runs until the broker closes.
 func (b *Broker) mend() {
 	defer close(b.mended)
 	tick := time.NewTicker(lookEvery)
@@ -54,7 +53,7 @@ func (b *Broker) mend() {
 	}
 }
 
-// cannotStore says why the store takes no writes; nil if it does.
+// cannotStore returns the reason why the store rejects writes, or nil if it accepts them.
 func (b *Broker) cannotStore() error {
 	why := "its store is closed"
 	if b.srv.JetStreamEnabled() {
@@ -71,7 +70,7 @@ func (b *Broker) cannotStore() error {
 	return fmt.Errorf("the broker cannot store: %s (%s)", why, b.opts.StoreDir)
 }
 
-// tryDisk writes and removes a file where the store is.
+// tryDisk tests for free disk space by writing and removing a file in the store directory.
 func (b *Broker) tryDisk() error {
 	name := filepath.Join(b.opts.StoreDir, "room")
 	return errors.Join(writeSynced(name, make([]byte, room)), os.Remove(name))
@@ -94,7 +93,8 @@ func (b *Broker) reopen() error {
 		MaxMemory: maxStoreMemory, MaxStore: maxStoreDisk})
 }
 
-// answer tells clients that ask on [comm.BrokerReady] what Ready says, and answers [comm.BrokerCount].
+// answer subscribes to [comm.BrokerReady] and [comm.BrokerCount], and replies with the result of Ready and the
+// cluster's size.
 func (b *Broker) answer() error {
 	nc, err := b.Connect(nats.Name("broker"))
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// replicaTimeout bounds the questions to the store's leaders. A health check must be answered within two seconds.
+// replicaTimeout limits the requests to the store's leaders, because a health check must be answered within two
+// seconds.
 const replicaTimeout = 1500 * time.Millisecond
 
 // lacksReplica returns an error unless this broker of a cluster holds a current replica of every stream that it
@@ -46,7 +47,8 @@ func (b *Broker) lacksReplica() error {
 	return nil
 }
 
-// checkReplica returns an error if the replicas of a stream should include this broker, and do not include it as a current one.
+// checkReplica returns an error if this broker should hold a replica of the stream that c describes, and its replica is
+// missing or outdated.
 func (o Options) checkReplica(c *jetstream.ClusterInfo) error {
 	if c == nil || c.Leader == o.Name {
 		return nil
@@ -73,5 +75,6 @@ func (o Options) checkReplica(c *jetstream.ClusterInfo) error {
 		return fmt.Errorf("broker %s holds no replica of the store, which is on %s and %s; to replace one of them, start this broker with its --name and an empty --dir",
 			o.Name, c.Leader, strings.Join(all, " and "))
 	}
-	return fmt.Errorf("broker %s holds no replica of the store; to replace the absent broker, start this one with --name %s and an empty --dir", o.Name, strings.Join(absent, " or "))
+	return fmt.Errorf("broker %s holds no replica of the store; to replace the absent broker, start this one with --name %s and an empty --dir",
+		o.Name, strings.Join(absent, " or "))
 }

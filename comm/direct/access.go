@@ -9,15 +9,14 @@ import (
 	"tributary/comm"
 )
 
-// Whether a worker may connect is for the broker to judge: it alone knows all permissions and
-// who lost them. A worker that asks for an endpoint's address through the broker, and can read the
-// answer there, gets an access token with it, and keeps its connection as long as it goes on
-// asking.
+// The broker decides whether a worker may connect, because only the broker knows all permissions and revocations. A
+// worker that requests an endpoint's address through the broker, and may read the reply, receives an access token. It
+// keeps its direct connection as long as it keeps repeating that request.
 
-// member is a worker of a job, as the broker knows it by the subjects that it uses.
+// member identifies a worker of a job by the names in its subjects.
 type member struct{ job, worker string }
 
-// may reports whether a subject is one that the member has to do with at an endpoint.
+// may reports whether the member may publish to subject (publish is true) or subscribe to it (false) at an endpoint.
 func (m member) may(publish bool, subject string) bool {
 	if publish {
 		at, ok := owner(subject)
@@ -26,13 +25,13 @@ func (m member) may(publish bool, subject string) bool {
 	return subject == comm.WorkerSubject(m.job, m.worker) || subject == comm.ParamsSubject(m.job)
 }
 
-// passes are the access tokens of an endpoint.
+// passes holds the access tokens that an endpoint has issued.
 type passes struct {
-	connected func() bool // to the broker; nil: always
+	connected func() bool // reports whether the broker is connected; nil means always
 
 	mu      sync.Mutex
-	members map[member]*pass // guarded by mu, as all below
-	away    time.Time        // when the broker was last found to be away
+	members map[member]*pass // guarded by mu, like the fields below
+	away    time.Time        // when the broker was last seen to be disconnected
 	tidied  time.Time
 }
 
@@ -41,7 +40,7 @@ type pass struct {
 	heard time.Time // when the member last asked through the broker
 }
 
-// confirm notes that a member has asked through the broker, and returns its token.
+// confirm records that m has requested the address through the broker, and returns its new or renewed access token.
 func (p *passes) confirm(m member, now time.Time) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +64,7 @@ func (p *passes) confirm(m member, now time.Time) string {
 	return s.token
 }
 
-// holds reports whether a member that has shown token may be connected now.
+// holds reports whether token is m's access token and has not expired.
 func (p *passes) holds(m member, token string, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,8 +72,8 @@ func (p *passes) holds(m member, token string, now time.Time) bool {
 	return s != nil && subtle.ConstantTimeCompare([]byte(s.token), []byte(token)) == 1 && p.freshLocked(s, now)
 }
 
-// freshLocked reports whether the holder has asked lately. While the broker is away from here
-// nobody can, and afterwards everybody has the whole time again.
+// freshLocked reports whether s was renewed within routeTTL. Tokens do not expire while the broker is disconnected, or
+// for routeTTL afterwards, because they cannot be renewed meanwhile.
 func (p *passes) freshLocked(s *pass, now time.Time) bool {
 	if p.connected != nil && !p.connected() {
 		p.away = now

@@ -8,43 +8,41 @@ import (
 	"tributary/internal/shm"
 )
 
-// handover is what two ends of a connection on one host know of each other's memory.
-// A tensor in a file of [shm] is not sent: the line of its message ends with where it
-// lies, and only the header follows. Before the first message about a file comes a line
-// FILE with its number and, beside the bytes, its descriptor; DROP takes it back.
+// handover is the shared memory transport of a connection within one host. A tensor in a [shm] file is not sent: the
+// message's line ends with the tensor's location, and only the header follows. A FILE line passes a file's number and
+// descriptor before its first use, and DROP withdraws it. For example,
 //
 //	FILE 7
 //	HPUB tb.j.shard.0.w 96 1048576 7 65536
 //
-// are 96 bytes of header and a tail of 1 MiB that begins at byte 65,536 of file 7.
+// announces 96 bytes of header and a payload of 1 MiB at offset 65,536 of file 7.
 type handover struct {
 	nc   *net.UnixConn
 	in   descriptors
-	ours map[*shm.File]uint64 // numbers of the files that the peer knows; the writer's
+	ours map[*shm.File]uint64 // numbers of the files passed to the peer; used by the writer
 	last uint64
 
-	theirs map[uint64]*shm.File // the reader's
+	theirs map[uint64]*shm.File // the peer's files by number; used by the reader
 }
 
-// maxFiles is how many files a peer may hand over: a worker has one for each
-// contribution in flight, a server one for each version of a shard.
+// maxFiles is the maximum number of files that a peer may share. A worker has one per contribution in flight, and a
+// server one per version of a shard.
 const maxFiles = 1 << 14
 
 func newHandover(nc *net.UnixConn) *handover {
 	return &handover{nc: nc, in: descriptors{nc: nc}, ours: map[*shm.File]uint64{}, theirs: map[uint64]*shm.File{}}
 }
 
-// takes reports whether the tail of f can stay where it is.
+// takes reports whether f's payload can be passed through shared memory instead of the socket.
 func (h *handover) takes(f *comm.Frame) bool {
-	if h == nil || len(f.Lent) <= smallTail {
+	if h == nil || len(f.Lent) <= smallPayload {
 		return false
 	}
 	file, _ := f.File()
 	return file != nil
 }
 
-// tell hands over the files that items refer to, and takes back those that are needed
-// no more.
+// tell sends the peer the descriptors of new shared memory files that items refer to, and withdraws closed files.
 func (h *handover) tell(items []item) error {
 	for f, id := range h.ours {
 		if f.Closed() {
@@ -73,13 +71,13 @@ func (h *handover) tell(items []item) error {
 	return nil
 }
 
-// where appends the line of a message whose tail stays where it is.
+// where appends the protocol line for a message whose payload is in shared memory, including the payload's location.
 func (h *handover) where(dst []byte, line string, f *comm.Frame) []byte {
 	file, at := f.File()
 	return fmt.Appendf(dst, "H%s%d %d %d %d\r\n", line, len(f.Bytes), len(f.Lent), h.ours[file], at)
 }
 
-// take maps a file that the peer hands over.
+// take maps the file whose descriptor the peer has just sent, and registers it under id.
 func (h *handover) take(id int) error {
 	fd := h.in.take()
 	if fd < 0 || id < 0 || len(h.theirs) >= maxFiles || h.theirs[uint64(id)] != nil {
@@ -92,8 +90,7 @@ func (h *handover) take(id int) error {
 	return err
 }
 
-// drop forgets a file that the peer takes back. Messages about it that are still to be
-// read keep it.
+// drop releases the peer's file id after the peer withdrew it. Unread messages keep it mapped.
 func (h *handover) drop(id int) {
 	if f := h.theirs[uint64(id)]; f != nil {
 		delete(h.theirs, uint64(id))
@@ -101,7 +98,8 @@ func (h *handover) drop(id int) {
 	}
 }
 
-// find gives f its tail of n bytes at a position of a file of the peer.
+// find sets f's payload to the n bytes at offset at of the peer's file id. It returns false if that location is
+// invalid.
 func (h *handover) find(f *comm.Frame, n int, id uint64, at int) bool {
 	file := h.theirs[id]
 	if file == nil || n <= 0 || at < 0 || at > len(file.Bytes) || n > len(file.Bytes)-at || n > comm.MaxMessageBytes {
@@ -111,8 +109,8 @@ func (h *handover) find(f *comm.Frame, n int, id uint64, at int) bool {
 	return true
 }
 
-// endWrite forgets what was handed over, endRead what was taken; each belongs to the
-// goroutine that ends.
+// endWrite releases the files that were shared with the peer. The writer goroutine calls it when it ends, as the reader
+// calls endRead.
 func (h *handover) endWrite() {
 	if h == nil {
 		return

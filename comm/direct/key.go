@@ -10,8 +10,8 @@ import (
 	"github.com/nats-io/nkeys"
 )
 
-// Credentials are what a client must name, as it does at the broker. The zero
-// value asks for nothing.
+// Credentials are the secrets that a client must present to an endpoint, the same as at the broker. The zero value
+// requires none.
 type Credentials struct {
 	Token    string `json:"auth_token,omitempty"`
 	User     string `json:"user,omitempty"`
@@ -19,15 +19,15 @@ type Credentials struct {
 	Key      *Key   `json:"-"`
 }
 
-// Key is an NKey: its holder signs what an endpoint asks. An endpoint takes clients that have
-// the same one, but judges no JWT: [Endpoint.Admit] is for their owners.
+// Key is a NATS NKey, with which a client signs an endpoint's nonce. An endpoint accepts clients that have its own key.
+// It does not validate JWTs; clients with one use [Endpoint.Admit].
 type Key struct {
 	pair   nkeys.KeyPair
 	public string
 	jwt    string // for endpoints of earlier versions
 }
 
-// ReadKey reads the seed of an NKey, or a file of credentials, which has a JWT beside it.
+// ReadKey parses an NKey seed, or a NATS credentials file with a seed and a JWT.
 func ReadKey(file []byte) (*Key, error) {
 	pair, err := nkeys.ParseDecoratedUserNKey(file)
 	if err != nil {
@@ -49,10 +49,10 @@ func ReadKey(file []byte) (*Key, error) {
 	return k, nil
 }
 
-// hello is what a client says of itself.
+// hello is the body of a client's CONNECT line.
 type hello struct {
 	Credentials
-	Job       string `json:"job,omitempty"` // with Access
+	Job       string `json:"job,omitempty"` // Job and Worker accompany Access
 	Worker    string `json:"worker,omitempty"`
 	Access    string `json:"access,omitempty"`
 	Name      string `json:"name"`
@@ -63,7 +63,7 @@ type hello struct {
 	Signature string `json:"sig,omitempty"`
 }
 
-// sign answers an endpoint's nonce.
+// sign adds a signature of the endpoint's nonce to h, if h has a key.
 func (h *hello) sign(nonce string) error {
 	k := h.Key
 	if k == nil || nonce == "" {
@@ -80,7 +80,7 @@ func (h *hello) sign(nonce string) error {
 	return nil
 }
 
-// accepts reports whether h names c, having signed nonce if c has a key.
+// accepts reports whether h presents the credentials c, including a valid signature of nonce if c has a key.
 func (c Credentials) accepts(h *hello, nonce string) bool {
 	same := func(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 	if !same(c.Token, h.Token) || !same(c.User, h.User) || !same(c.Password, h.Password) {

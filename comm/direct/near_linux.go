@@ -10,16 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// On one host an endpoint is also reached through a socket without a file, by its
-// name. Over it both sides hand out descriptors of the memory in which their tensors
-// lie, so that the other reads them there. That takes trust: a process that shares a tensor could
-// change it after it was checked. So it is for processes of one user, which could do
-// anything to each other; all others connect over TCP, where tensors are copied first.
+// On one host, an endpoint also listens on an abstract Unix socket named by its ID. Both sides pass descriptors of
+// shared memory over it, so that the peer reads tensors in place. This requires trust, because a process could change a
+// tensor after it was validated. It is therefore limited to processes of the same user; all others connect over TCP,
+// which copies tensors.
 
-// nearAddr is the socket of an endpoint.
+// nearAddr returns the abstract Unix socket address of the endpoint with the given ID.
 func nearAddr(id string) string { return "@tributary-" + id }
 
-// listenNear opens the socket; nil where that is not possible.
+// listenNear listens on the endpoint's Unix socket. It returns nil if that fails.
 func listenNear(id string) net.Listener {
 	l, err := net.Listen("unix", nearAddr(id))
 	if err != nil {
@@ -41,7 +40,7 @@ func dialNear(ctx context.Context, id string) (net.Conn, error) {
 	return nc, nil
 }
 
-// sameUser says why the peer is not trusted with memory.
+// sameUser returns an error unless the peer of nc runs as the same user as this process.
 func sameUser(nc *net.UnixConn) error {
 	raw, err := nc.SyscallConn()
 	if err != nil {
@@ -59,15 +58,15 @@ func sameUser(nc *net.UnixConn) error {
 	return nil
 }
 
-// descriptors reads a near connection and collects the descriptors that come with the
-// bytes. One is taken for each that is announced.
+// descriptors reads from a Unix socket and queues the file descriptors that arrive with the data. Each FILE line
+// consumes one.
 type descriptors struct {
 	nc  *net.UnixConn
 	fds []int
 	oob []byte
 }
 
-// maxWaiting is how many descriptors may have come before the lines about them.
+// maxWaiting is the maximum number of descriptors that may arrive before their FILE lines.
 const maxWaiting = 64
 
 // Read implements io.Reader.
@@ -89,7 +88,7 @@ func (d *descriptors) Read(b []byte) (int, error) {
 	return max(n, 0), err
 }
 
-// take is the next descriptor, or −1.
+// take dequeues the next received file descriptor. It returns −1 if there is none.
 func (d *descriptors) take() int {
 	if len(d.fds) == 0 {
 		return -1
@@ -99,7 +98,7 @@ func (d *descriptors) take() int {
 	return fd
 }
 
-// close closes those that nobody took.
+// close closes all descriptors that are still queued.
 func (d *descriptors) close() {
 	for _, fd := range d.fds {
 		unix.Close(fd)

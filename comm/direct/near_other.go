@@ -8,7 +8,7 @@ import (
 	"net"
 )
 
-// Elsewhere processes on one host use loopback.
+// On systems other than Linux, processes on one host connect over loopback TCP.
 
 func listenNear(string) net.Listener { return nil }
 

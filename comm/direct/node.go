@@ -12,17 +12,17 @@ import (
 	"tributary/comm/wire"
 )
 
-// node is an endpoint, as a [Router] sees it: being dialled, connected or lost.
+// node is a [Router]'s state for one endpoint, which is being dialled, connected or lost.
 type node struct {
-	// access has the token of each member that was told the address; "" of endpoints that give
-	// none, but ask for credentials.
+	// access holds the token of each member that received the endpoint's address. The token is "" if the endpoint
+	// requires credentials instead.
 	access map[member]string
-	subs   *Conn // has the subscriptions; nil while it is being dialled and after it was lost
-	conn   *Conn // the same, once the endpoint knows of them
-	busy   bool  // attach runs
+	subs   *Conn // the connection with the subscriptions; nil while dialling and after a loss
+	conn   *Conn // equals subs once the endpoint has registered the subscriptions
+	busy   bool  // attach is running
 	stop   context.CancelFunc
-	retry  time.Time     // not before
-	tried  chan struct{} // closed by ended, when the first attempt to connect has
+	retry  time.Time     // earliest time of the next connection attempt
+	tried  chan struct{} // closed by ended when the first connection attempt finishes
 	ended  func()
 }
 
@@ -32,7 +32,7 @@ func newNode() *node {
 	return n
 }
 
-// takes reports whether the endpoint lets somebody here subscribe to a subject.
+// takes reports whether the endpoint allows any worker of this process to subscribe to subject.
 func (n *node) takes(subject string) bool {
 	for m, token := range n.access {
 		if token == "" || m.may(false, subject) {
@@ -57,13 +57,13 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 		return
 	}
 	r.mu.Lock()
-	n.subs = c // subscriptions to come join by themselves
+	n.subs = c // later subscriptions add themselves
 	for m := range n.access {
 		r.showLocked(n, m)
 	}
 	r.joinLocked(n)
 	r.mu.Unlock()
-	// The node must know of the subscriptions before it hears from us.
+	// The endpoint must register the subscriptions before it receives any request.
 	if err := c.Flush(ctx); err == nil {
 		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near())
 		r.mu.Lock()
@@ -87,7 +87,7 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 	}
 }
 
-// as is a client that connects to an endpoint first.
+// as returns the identity with which to dial n: the router's own, plus one member's access token if there is any.
 func (r *Router) as(n *node) Client {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,15 +100,15 @@ func (r *Router) as(n *node) Client {
 	return who
 }
 
-// showLocked shows an endpoint the token of a member.
+// showLocked presents m's access token, if it has one, to the endpoint n.
 func (r *Router) showLocked(n *node, m member) {
 	if token := n.access[m]; token != "" {
 		n.subs.show(Client{Name: r.who.Name, Job: m.job, Worker: m.worker, Access: token})
 	}
 }
 
-// joinLocked makes all subscriptions at an endpoint that it takes and does not have. An error
-// means that the connection is lost already.
+// joinLocked creates each of the router's subscriptions that endpoint n allows and does not have yet. It ignores
+// errors, which mean that the connection is already lost.
 func (r *Router) joinLocked(n *node) {
 	for _, s := range r.subs {
 		if s.direct[n.subs] != nil || !n.takes(s.subject) {
@@ -126,7 +126,7 @@ func (r *Router) Subscribe(subject string, f func(string, *wire.Message)) (comm.
 	return r.SubscribeInto(subject, nil, f)
 }
 
-// SubscribeInto implements [comm.Receiver], for what comes directly.
+// SubscribeInto implements [comm.Receiver]. into applies only to messages that arrive on direct connections.
 func (r *Router) SubscribeInto(subject string, into comm.Destination, f func(string, *wire.Message)) (comm.Subscription, error) {
 	s := &routedSub{router: r, subject: subject, into: into, direct: map[*Conn]comm.Subscription{}, handle: func(subject string, m *wire.Message) {
 		if m.Kind == wire.Address {
@@ -174,12 +174,13 @@ func (s *routedSub) Unsubscribe() error {
 	}
 	r.mu.Unlock()
 	for _, sub := range subs {
-		sub.Unsubscribe() // that of a lost connection has ended
+		sub.Unsubscribe() // fails only for a lost connection
 	}
 	return s.broker.Unsubscribe()
 }
 
-// forgetLocked ends what a member has to do with endpoints whose inbox is given up.
+// forgetLocked removes the routes and access tokens of the worker whose inbox was unsubscribed, and closes connections
+// that no other worker uses.
 func (r *Router) forgetLocked(inbox string) {
 	for at, x := range r.routes {
 		if comm.WorkerSubject(at.job, at.worker) != inbox {
@@ -188,7 +189,7 @@ func (r *Router) forgetLocked(inbox string) {
 		delete(r.routes, at)
 		if n := x.node; n != nil {
 			if delete(n.access, at.member); len(n.access) == 0 && n.busy {
-				if n.stop(); n.conn != nil { // it can be reached: the next member connects at once
+				if n.stop(); n.conn != nil { // the endpoint is reachable, so the next member may connect at once
 					maps.DeleteFunc(r.nodes, func(_ string, other *node) bool { return other == n })
 				}
 			}

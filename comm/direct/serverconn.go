@@ -8,54 +8,54 @@ import (
 	"tributary/comm/wire"
 )
 
-// ServerConn is a node's connection for tensors: to all workers at its endpoint
-// directly, to others through the broker.
+// ServerConn is a server's connection for tensors. It reaches the workers that are connected to its endpoint directly,
+// and all others through the broker.
 type ServerConn struct {
 	comm.Conn // the broker's
 	local     comm.Conn
 	port      comm.Port
 
-	msgsOut, bytesOut atomic.Uint64 // of those at the endpoint
+	msgsOut, bytesOut atomic.Uint64 // traffic sent through the endpoint
 }
 
-// NewServerConn returns one over a connection to the broker and the broker inside
-// the process that an [Endpoint] serves. Both connections close with the ServerConn.
+// NewServerConn returns a ServerConn that combines the broker connection with inside, the in-process broker that an
+// [Endpoint] serves. Closing it closes both connections.
 func NewServerConn(broker comm.Conn, inside *comm.Memory) *ServerConn {
 	return &ServerConn{Conn: broker, local: inside.Connect("direct endpoint"), port: inside.Port()}
 }
 
 // Publish implements [comm.Conn].
-func (g *ServerConn) Publish(subject string, h *wire.Header, tail []byte) error {
-	if h.Kind == wire.Address { // it carries access: the broker judges who may read it
-		return g.Conn.Publish(subject, h, tail)
+func (g *ServerConn) Publish(subject string, h *wire.Header, payload []byte) error {
+	if h.Kind == wire.Address { // it carries an access token, so the broker must authorize its reader
+		return g.Conn.Publish(subject, h, payload)
 	}
-	if n, err := g.directly(subject, h, tail, false); n > 0 || err != nil {
+	if n, err := g.directly(subject, h, payload, false); n > 0 || err != nil {
 		return err
 	}
-	return g.Conn.Publish(subject, h, tail)
+	return g.Conn.Publish(subject, h, payload)
 }
 
 // Share implements [comm.Sharer].
-func (g *ServerConn) Share(subject string, h *wire.Header, tail []byte, listeners int) error {
-	if n, err := g.directly(subject, h, tail, true); n >= listeners || err != nil {
+func (g *ServerConn) Share(subject string, h *wire.Header, payload []byte, listeners int) error {
+	if n, err := g.directly(subject, h, payload, true); n >= listeners || err != nil {
 		return err
 	}
-	return comm.Share(g.Conn, subject, h, tail, listeners)
+	return comm.Share(g.Conn, subject, h, payload, listeners)
 }
 
-// Cast implements [comm.Caster]. Counting subscriptions would not do: idle workers listen
-// to parameters, too, and may be here while one that serves a rank is not.
-func (g *ServerConn) Cast(subject string, h *wire.Header, tail []byte, inboxes []string) error {
+// Cast implements [comm.Caster]. It skips the broker only if every inbox is at the endpoint. Counting subscribers would
+// not do, because idle workers also subscribe to parameters.
+func (g *ServerConn) Cast(subject string, h *wire.Header, payload []byte, inboxes []string) error {
 	all := g.port.Listens(inboxes) // before sending: a worker that leaves meanwhile asks again
-	if _, err := g.directly(subject, h, tail, true); err != nil || all {
+	if _, err := g.directly(subject, h, payload, true); err != nil || all {
 		return err
 	}
-	return comm.Share(g.Conn, subject, h, tail, len(inboxes))
+	return comm.Share(g.Conn, subject, h, payload, len(inboxes))
 }
 
-// directly returns how many subscriptions at the endpoint took the message.
-func (g *ServerConn) directly(subject string, h *wire.Header, tail []byte, lend bool) (int, error) {
-	f, err := comm.Encode(subject, h, tail, lend)
+// directly publishes a message at the endpoint only, and returns the number of subscriptions that matched.
+func (g *ServerConn) directly(subject string, h *wire.Header, payload []byte, lend bool) (int, error) {
+	f, err := comm.Encode(subject, h, payload, lend)
 	if err != nil {
 		return 0, err
 	}
@@ -66,8 +66,8 @@ func (g *ServerConn) directly(subject string, h *wire.Header, tail []byte, lend 
 	return n, nil
 }
 
-// Subscribe implements [comm.Conn]. The handler may run on two goroutines. Questions for the
-// address count only if they come through the broker, which then lets their sender in.
+// Subscribe implements [comm.Conn]. The handler may run on two goroutines. Address requests are accepted only from the
+// broker, because that proves that the broker admits their sender.
 func (g *ServerConn) Subscribe(subject string, f func(string, *wire.Message)) (comm.Subscription, error) {
 	near, err := g.local.Subscribe(subject, func(subject string, m *wire.Message) {
 		if m.Kind == wire.AskAddress {

@@ -17,12 +17,12 @@ import (
 	"time"
 )
 
-// Where the broker is reached by TLS, endpoints are, too. A certificate that names a node's
-// addresses is seldom at hand, so an endpoint makes one of its own, and says through the
-// broker, which is trusted, which one that is: a client with its fingerprint needs no authority.
+// If the broker uses TLS, so do the endpoints. A certificate for a node's addresses is rarely available, so an endpoint
+// creates a self-signed one and publishes its fingerprint through the trusted broker. Clients pin that fingerprint and
+// need no certificate authority.
 
-// NewCertificate makes a certificate for an endpoint that clients reach at a host, this
-// machine's name or the loopback addresses.
+// NewCertificate creates a self-signed certificate for an endpoint, valid for host, localhost and the loopback
+// addresses.
 func NewCertificate(host string) (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -31,7 +31,7 @@ func NewCertificate(host string) (*tls.Certificate, error) {
 	now := time.Now()
 	c := x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()), Subject: pkix.Name{CommonName: "tributary"},
-		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(10, 0, 0), // the process's own life ends it
+		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(10, 0, 0), // the key exists only as long as the process
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 		BasicConstraintsValid: true,
@@ -53,13 +53,13 @@ func fingerprint(der []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-var errCertificate = errors.New("it has another certificate than the one it told through the broker")
+var errCertificate = errors.New("its certificate differs from the one that it announced through the broker")
 
-// pinned is how to talk to the endpoint whose certificate has a fingerprint.
+// pinned returns a TLS client configuration that accepts only the certificate with the fingerprint want.
 func pinned(want string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		InsecureSkipVerify: true, // no authority signed it; this is what tells it from others:
+		InsecureSkipVerify: true, // it is self-signed; VerifyConnection checks the fingerprint
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 || fingerprint(s.PeerCertificates[0].Raw) != want {
 				return errCertificate
@@ -69,7 +69,7 @@ func pinned(want string) *tls.Config {
 	}
 }
 
-// greeting reads an endpoint's first line and nothing behind it, where TLS may begin.
+// greeting reads an endpoint's INFO line and returns its JSON. It reads no further, because a TLS handshake may follow.
 func greeting(nc net.Conn) ([]byte, error) {
 	var line []byte
 	var b [1]byte

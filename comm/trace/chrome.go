@@ -19,8 +19,7 @@ type Process struct {
 	Events []Event
 }
 
-// Read reads a log. A last line that was cut off when its process was killed is left
-// out.
+// Read parses the events of a trace log. It ignores a last line that was truncated when its process was killed.
 func Read(r io.Reader) ([]Event, error) {
 	var all []Event
 	for d := json.NewDecoder(r); ; {
@@ -35,16 +34,17 @@ func Read(r io.Reader) ([]Event, error) {
 	}
 }
 
-// The legs of a chunk's way, in order.
-var legs = []string{"worker sends", "wire to the shard", "queue of the shard", "shard stages", "waits for other ranks", "shard updates", "shard sends", "wire to the worker", "queue of the worker", "worker takes in"}
+// legs lists the stages of a chunk's round trip from a worker to a shard and back, in order.
+var legs = []string{"worker sends", "wire to the shard", "queue of the shard", "shard stages", "waits for other ranks", "shard updates",
+	"shard sends", "wire to the worker", "queue of the worker", "worker takes in"}
 
-// Leg is one part of the way of all chunks.
+// Leg holds the durations that all chunks spent in one stage of their round trip.
 type Leg struct {
 	Name string
 	Took []int64 // nanoseconds, ascending
 }
 
-// At is the time that a fraction of the chunks stayed below.
+// At returns the given quantile of the leg's durations in nanoseconds, or 0 if there are none.
 func (l *Leg) At(fraction float64) int64 {
 	if len(l.Took) == 0 {
 		return 0
@@ -52,12 +52,12 @@ func (l *Leg) At(fraction float64) int64 {
 	return l.Took[min(len(l.Took)-1, int(fraction*float64(len(l.Took))))]
 }
 
-// Chrome writes the logs as one file in Chrome's trace event format, which
-// ui.perfetto.dev and chrome://tracing show: a row for each process with what it worked
-// on, rows for what was under way or waited between them, and an arrow along the way of
-// each chunk. It returns how long the legs of that way took.
+// Chrome writes the logs as one file in Chrome's trace event format, for ui.perfetto.dev or chrome://tracing. It has a
+// row for each process's work, rows for transfers and waits, and an arrow along each chunk's path. Chrome returns the
+// durations of each stage of that path.
 func Chrome(w io.Writer, procs []Process) ([]Leg, error) {
-	p := picture{out: bufio.NewWriter(w), took: map[string][]int64{}, sent: map[key]Event{}, came: map[key]Event{}, staged: map[key]Event{}, updated: map[key]Event{}}
+	p := picture{out: bufio.NewWriter(w), took: map[string][]int64{}, sent: map[key]Event{}, came: map[key]Event{}, staged: map[key]Event{},
+		updated: map[key]Event{}}
 	p.first = first(procs)
 	p.raw(`{"displayTimeUnit":"ms","traceEvents":[`)
 	for pid, proc := range procs {
@@ -65,7 +65,7 @@ func Chrome(w io.Writer, procs []Process) ([]Leg, error) {
 		slices.SortStableFunc(proc.Events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	}
 	p.emit(map[string]any{"ph": "M", "name": "process_name", "pid": 0, "args": map[string]any{"name": "under way and waiting"}})
-	// What each part of a way begins with is read before its end.
+	// The first pass indexes the events, so that the second can find the start of each interval.
 	for pass := range 2 {
 		for pid, proc := range procs {
 			for i := range proc.Events {
@@ -97,8 +97,8 @@ func first(procs []Process) int64 {
 	return at
 }
 
-// key names a tensor on its way: a rank's, or parameters for a process. −1 stands for
-// all.
+// key identifies a chunk in transit. Its second field is the rank for a push and the receiving process for parameters;
+// −1 means all.
 type key struct {
 	kind  wire.Kind
 	who   int
@@ -135,11 +135,10 @@ func (p *picture) emit(event map[string]any) {
 	p.raw("\n" + string(b))
 }
 
-// us are the microseconds of the format.
+// us converts a timestamp to microseconds since the first event, the unit of the trace format.
 func (p *picture) us(at int64) float64 { return float64(at-p.first) / 1e3 }
 
-// keyOf is under which an event is remembered: pushes by rank, parameters by the process
-// that gets them.
+// keyOf returns the key under which e is indexed: pushes by rank, and parameters by the receiving process.
 func keyOf(pid int, server bool, e *Event) key {
 	switch {
 	case e.Kind == wire.Push:
@@ -161,14 +160,14 @@ func (p *picture) note(pid int, proc *Process, e *Event) {
 		if proc.Server {
 			p.staged[k] = *e
 			all := key{wire.Push, -1, e.Step, e.Chunk}
-			if u, ok := p.updated[all]; !ok || u.At < e.At { // the last rank's, which closes the step
+			if u, ok := p.updated[all]; !ok || u.At < e.At { // the last rank's push commits the step
 				p.updated[all] = *e
 			}
 		}
 	}
 }
 
-// draw adds an event, and what lay between it and the one before it.
+// draw emits the trace events for e and for the transfer or wait that preceded it.
 func (p *picture) draw(pid int, proc *Process, e *Event) {
 	k := keyOf(pid, proc.Server, e)
 	label := fmt.Sprintf("rank %d, step %d, chunk %d", e.Rank, e.Step, e.Chunk)
@@ -181,10 +180,12 @@ func (p *picture) draw(pid int, proc *Process, e *Event) {
 	}
 	slice := func(name string) {
 		p.took[name] = append(p.took[name], e.Took)
-		p.emit(map[string]any{"ph": "X", "name": name, "cat": "work", "pid": pid + 1, "tid": row, "ts": p.us(e.At), "dur": float64(e.Took) / 1e3, "args": map[string]any{"what": label, "bytes": e.Bytes}})
+		p.emit(map[string]any{"ph": "X", "name": name, "cat": "work", "pid": pid + 1, "tid": row, "ts": p.us(e.At), "dur": float64(e.Took) / 1e3,
+			"args": map[string]any{"what": label, "bytes": e.Bytes}})
 	}
 	arrow := func(ph string, way key) {
-		p.emit(map[string]any{"ph": ph, "name": "way of a chunk", "cat": "way", "bp": "e", "id": fmt.Sprintf("%d.%d.%d", way.who, way.step, way.chunk), "pid": pid + 1, "tid": row, "ts": p.us(e.At) + float64(e.Took)/2e3})
+		p.emit(map[string]any{"ph": ph, "name": "way of a chunk", "cat": "way", "bp": "e",
+			"id": fmt.Sprintf("%d.%d.%d", way.who, way.step, way.chunk), "pid": pid + 1, "tid": row, "ts": p.us(e.At) + float64(e.Took)/2e3})
 	}
 	last := p.updated[key{wire.Push, -1, e.Step, e.Chunk}]
 	switch {
@@ -213,7 +214,7 @@ func (p *picture) draw(pid int, proc *Process, e *Event) {
 	}
 }
 
-// between draws the time from the end of an event to a moment, if there was any.
+// between emits the interval from the end of event from until the time to, and records its duration under name.
 func (p *picture) between(name, label string, from Event, to int64) {
 	begin := from.At + from.Took
 	if from.What == "" {
@@ -221,13 +222,14 @@ func (p *picture) between(name, label string, from Event, to int64) {
 	}
 	p.took[name] = append(p.took[name], max(0, to-begin))
 	if to <= begin {
-		return // a connection hands over what it has while the sender still sends
+		return // the receiver got the data while the sender was still sending
 	}
 	p.id++
 	for _, end := range []struct {
 		ph string
 		at int64
 	}{{"b", begin}, {"e", to}} {
-		p.emit(map[string]any{"ph": end.ph, "name": name, "cat": name, "id": p.id, "pid": 0, "tid": 0, "ts": p.us(end.at), "args": map[string]any{"what": label}})
+		p.emit(map[string]any{"ph": end.ph, "name": name, "cat": name, "id": p.id, "pid": 0, "tid": 0, "ts": p.us(end.at),
+			"args": map[string]any{"what": label}})
 	}
 }

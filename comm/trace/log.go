@@ -1,8 +1,5 @@
-// Package trace follows tensors on their way between workers and shards. Every process
-// of a benchmark keeps a [Log] of what it did with each chunk and when; [Chrome] puts
-// them together into one picture.
-//
-// Its API may change.
+// Package trace records the timing of tensors between workers and shards. Each process of a benchmark keeps a [Log] of
+// what it did with each chunk and when, and [Chrome] merges the logs into one trace.
 package trace
 
 import (
@@ -17,29 +14,28 @@ import (
 	"tributary/comm/wire"
 )
 
-// What is noted of a message.
+// These are the values of Event.What.
 const (
-	Sent    = "sent"    // made and handed to the connection
-	Arrived = "arrived" // read from the connection; it waits from here on
+	Sent    = "sent"    // encoded and passed to the connection
+	Arrived = "arrived" // read from the connection and queued
 	Handled = "handled" // a worker's session or a shard worked on it
 )
 
-// Event is one line of a log. Times are nanoseconds: of one clock, if all processes run
-// on one machine.
+// Event is one line of a log. Times are in nanoseconds, and are comparable between processes on one machine.
 type Event struct {
 	What  string    `json:"what"`
 	Kind  wire.Kind `json:"kind"`
 	Shard uint32    `json:"shard"`
 	Rank  uint32    `json:"rank"`
-	Step  uint64    `json:"step"` // that the tensor belongs to: new parameters to the step that made them
+	Step  uint64    `json:"step"` // for parameters, the step that produced them
 	Chunk uint32    `json:"chunk"`
 	Bytes int       `json:"bytes"`
 	At    int64     `json:"at"`
 	Took  int64     `json:"took,omitempty"`
 }
 
-// Log is what one process notes. A nil Log notes nothing and costs nothing. It is safe
-// for concurrent use.
+// Log records the trace events of one process in a file. A nil Log records nothing and costs nothing. It is safe for
+// concurrent use.
 type Log struct {
 	lo, hi uint64
 	start  time.Time
@@ -47,14 +43,14 @@ type Log struct {
 	mu   sync.Mutex
 	file *os.File
 	out  *bufio.Writer // guarded by mu
-	left int           // lines that may follow; guarded by mu
-	err  error         // the first; guarded by mu
+	left int           // remaining line budget; guarded by mu
+	err  error         // the first error; guarded by mu
 }
 
-// maxLines bounds a log, whatever steps it is asked for.
+// maxLines is the maximum number of events in a log.
 const maxLines = 1 << 19
 
-// Create begins a log in a file, of the steps from lo up to and without hi.
+// Create creates a log file at path that records the steps in [lo, hi).
 func Create(path string, lo, hi uint64) (*Log, error) {
 	f, err := os.Create(path)
 	if err != nil {
@@ -63,15 +59,15 @@ func Create(path string, lo, hi uint64) (*Log, error) {
 	return &Log{lo: lo, hi: hi, start: time.Now(), file: f, out: bufio.NewWriterSize(f, 1<<16), left: maxLines}, nil
 }
 
-// Span is a piece of work on a message that has begun.
+// Span measures one operation on a message, from [Log.Begin] to [Span.End].
 type Span struct {
 	log   *Log
 	event Event
 	began time.Time
 }
 
-// Begin notes when work on a message with a tensor begins. The message may be gone when
-// it ends.
+// Begin starts timing an operation on a message with a tensor of the given size. The span does not retain h. Other
+// messages, and steps outside the log's range, are not recorded.
 func (l *Log) Begin(h *wire.Header, bytes int) Span {
 	if l == nil || h.Kind != wire.Push && h.Kind != wire.Params {
 		return Span{}
@@ -83,13 +79,13 @@ func (l *Log) Begin(h *wire.Header, bytes int) Span {
 		}
 		step--
 	}
-	if step < l.lo || step > l.hi { // that after the last one has the rest written
+	if step < l.lo || step > l.hi { // step hi is not recorded, but flushes the log
 		return Span{}
 	}
 	return Span{log: l, event: Event{Kind: h.Kind, Shard: h.Shard, Rank: h.Rank, Step: step, Chunk: h.Chunk, Bytes: bytes}, began: time.Now()}
 }
 
-// End notes what was done since Begin.
+// End records an event of type what, with the time since Begin as its duration.
 func (s *Span) End(what string) {
 	if s.log != nil {
 		s.event.What, s.event.Took = what, int64(time.Since(s.began))
@@ -97,7 +93,7 @@ func (s *Span) End(what string) {
 	}
 }
 
-// Note notes what happens to a message at this moment.
+// Note records an instantaneous event of type what for the message h.
 func (l *Log) Note(what string, h *wire.Header, bytes int) {
 	if s := l.Begin(h, bytes); s.log != nil {
 		s.event.What = what
@@ -119,7 +115,7 @@ func (l *Log) write(e Event, began time.Time) {
 	}
 }
 
-// Close writes what is left.
+// Close flushes and closes the log file, and returns any write error.
 func (l *Log) Close() error {
 	if l == nil {
 		return nil

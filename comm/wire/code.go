@@ -2,17 +2,15 @@ package wire
 
 import "fmt"
 
-// Code is a frozen error number that travels in answers; zero is success. Each
-// code is also an error, so that errors.Is(err, wire.ErrStaleEpoch) works on
-// the far side.
+// Code is an error number that is sent in replies; zero is success. Code implements error, so that errors.Is(err,
+// wire.ErrStaleEpoch) works on the receiving side.
 type Code uint8
 
-// The codes. Never renumber them. Retry says whether the same message may
-// succeed later without anything else being done first.
+// These are the error codes. Never renumber them. [Code.Retry] reports which are temporary.
 const (
 	OK               Code = iota
 	ErrStaleEpoch         // the shard has a newer owner
-	ErrStaleView          // a newer view exists and gives the rank to somebody else
+	ErrStaleView          // a newer rank assignment gives the rank to another worker
 	ErrStaleInc           // a newer incarnation of the worker exists
 	ErrStaleTimeline      // the job was rolled back, restored or forked
 	ErrNotOwner           // this node does not own the shard
@@ -22,28 +20,28 @@ const (
 	ErrUnknownJob         // no such job here
 	ErrBadShape           // wrong chunk, count, rank, role or phase
 	ErrTooLarge           // exceeds a stated limit
-	ErrNotFinite          // NaN, Inf, or beyond what the job has room for
+	ErrNotFinite          // NaN, Inf, or above the job's limit
 	ErrBusy               // try again after RetryMillis
-	ErrLate               // the step has been closed without this contribution
-	ErrGone               // that version is no longer held; Lo and Hi say what is
+	ErrLate               // the step has committed without this contribution
+	ErrGone               // that version is no longer held; Lo and Hi give the range that is
 	ErrReadOnly           // the job has ended or is halted
 	ErrRoundClosed        // the round no longer takes contributions
-	ErrBadCRC             // the tail was damaged on the way
+	ErrBadCRC             // the payload was damaged in transit
 	ErrBadEncoding        // unknown or undecodable encoding
 	ErrBadMessage         // not a message of this protocol
-	ErrAhead              // the receiver has not yet learnt what the sender refers to
+	ErrAhead              // the receiver lacks a decision that the sender refers to
 	ErrHalted             // the job stopped because of an error; Text says which
 	ErrDuplicate          // already part of the model, and acknowledged once more
 	numCodes
 )
 
 var codeText = [numCodes]string{
-	"ok", "stale epoch", "stale view", "stale incarnation", "stale timeline", "not owner", "not in view",
+	"ok", "stale term", "stale rank assignment", "stale worker process", "stale timeline", "not owner", "rank not assigned",
 	"name in use", "forbidden", "unknown job", "bad shape", "too large", "not finite", "busy", "late", "gone",
 	"read only", "round closed", "bad checksum", "bad encoding", "bad message", "receiver is behind", "job halted", "duplicate",
 }
 
-// Error is the code's text.
+// Error returns the code's short description.
 func (c Code) Error() string {
 	if c < numCodes {
 		return codeText[c]
@@ -51,7 +49,7 @@ func (c Code) Error() string {
 	return fmt.Sprintf("error code %d", uint8(c))
 }
 
-// Retry reports whether sending the same message again may succeed by itself.
+// Retry reports whether c is a temporary error, so that resending the same message may succeed.
 func (c Code) Retry() bool {
 	return c == ErrBusy || c == ErrBadCRC || c == ErrAhead
 }

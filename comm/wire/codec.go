@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// The envelope: magic(2) version(1) flags(1) headerLen(u32 LE), the msgpack
-// header, zeros up to a multiple of eight, the raw tail.
+// A frame consists of magic(2) version(1) flags(1) headerLen(u32 LE), the msgpack header, zero padding to a multiple of
+// eight bytes, and the raw payload.
 const (
 	magic0, magic1 = 'T', 'b'
 	version        = 1
@@ -16,44 +16,41 @@ const (
 
 	MaxHeaderBytes = 64 << 10
 	MaxTokenBytes  = 64      // job and worker names
-	MaxTextBytes   = 4 << 10 // text of an error; longer ones are cut when sent
+	MaxTextBytes   = 4 << 10 // text of an error; longer texts are truncated when sent
 )
 
-// AppendHeader appends everything of a frame that comes before its tail, so
-// that a frame can be written without copying the tail. The tail then starts at
-// a multiple of eight bytes from the frame's start. h is only read; the only
-// allocation is dst's growth.
+// AppendHeader appends the part of a frame that precedes the payload, so that a frame can be written without copying
+// the payload. Its length is a multiple of eight bytes. h is not modified, and the only allocation is dst's growth.
 func AppendHeader(dst []byte, h *Header) []byte { return appendFrame(dst, h, nil) }
 
-// Append appends a whole frame. h and tail are only read, and dst grows at most
-// once.
-func Append(dst []byte, h *Header, tail []byte) []byte { return appendFrame(dst, h, tail) }
+// Append appends the frame for h and payload to dst, which grows at most once.
+func Append(dst []byte, h *Header, payload []byte) []byte { return appendFrame(dst, h, payload) }
 
-func appendFrame(dst []byte, h *Header, tail []byte) []byte {
+func appendFrame(dst []byte, h *Header, payload []byte) []byte {
 	e := encoders.Get().(*encoder)
 	count, fields := e.encode(h)
 	n := len(count) + len(fields)
-	dst = slices.Grow(dst, prefixLen+n+padding(n)+len(tail))
+	dst = slices.Grow(dst, prefixLen+n+padding(n)+len(payload))
 	dst = append(dst, magic0, magic1, version, 0)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(n))
 	dst = append(append(dst, count...), fields...)
 	encoders.Put(e)
 	var zeros [8]byte
 	dst = append(dst, zeros[:padding(n)]...)
-	return append(dst, tail...)
+	return append(dst, payload...)
 }
 
-// Size is the length of the frame that Append makes of h and tail.
-func Size(h *Header, tail []byte) int {
+// Size returns the length of the frame that Append produces for h and payload.
+func Size(h *Header, payload []byte) int {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
 	count, fields := e.encode(h)
 	n := len(count) + len(fields)
-	return prefixLen + n + padding(n) + len(tail)
+	return prefixLen + n + padding(n) + len(payload)
 }
 
-// HeadLen is how much of a frame comes before its tail, which its first eight bytes say; −1 if
-// they are no frame's.
+// HeadLen returns the offset of a frame's payload, given the frame's first eight bytes. It returns −1 if they do not
+// start a valid frame.
 func HeadLen(prefix []byte) int {
 	if len(prefix) < prefixLen || prefix[0] != magic0 || prefix[1] != magic1 {
 		return -1
@@ -67,27 +64,25 @@ func HeadLen(prefix []byte) int {
 
 func padding(headerLen int) int { return -headerLen & 7 }
 
-// Of these there is nothing more to say to a peer that sends rubbish.
+// These errors for malformed frames need no details, so they are allocated once.
 var (
 	errNoFrame = fmt.Errorf("%w: not a frame of this protocol", ErrBadMessage)
 	errPadding = fmt.Errorf("%w: padding is not zero", ErrBadMessage)
 )
 
-// Decode reads one frame. The message's Tail views frame in place, so frame
-// must stay as it is until release is called; release, which may be nil, is
-// called when the message is released, and not at all when Decode fails.
-// Errors wrap [ErrBadMessage], or [ErrNotFinite] for a NaN or Inf in Loss,
-// Value or Examples. The frame may come from anybody: nothing is allocated that it does
-// not pay for.
+// Decode parses one frame. The message's Tail aliases frame, so frame must not change until release is called. release,
+// which may be nil, is called when the message is released, and never if Decode fails. Errors wrap [ErrBadMessage], or
+// [ErrNotFinite] for a NaN or Inf in Loss, Value or Examples. Decode is safe on untrusted input: allocations are
+// bounded by the frame's size.
 func Decode(frame []byte, release func()) (*Message, error) {
-	head, tail, err := split(frame)
+	head, payload, err := split(frame)
 	if err != nil {
 		return nil, err
 	}
 	if err := prescan(head); err != nil {
 		return nil, err
 	}
-	m := &Message{Tail: tail, release: release}
+	m := &Message{Tail: payload, release: release}
 	d := decoders.Get().(*decoder)
 	err = d.decode(head, &m.Header)
 	decoders.Put(d)
@@ -100,13 +95,14 @@ func Decode(frame []byte, release func()) (*Message, error) {
 	return m, nil
 }
 
-// split checks the envelope and returns what it holds.
-func split(frame []byte) (head, tail []byte, err error) {
+// split validates a frame's envelope and returns its msgpack header and its payload.
+func split(frame []byte) (head, payload []byte, err error) {
 	if len(frame) < prefixLen || frame[0] != magic0 || frame[1] != magic1 {
 		return nil, nil, errNoFrame
 	}
 	if frame[2] != version || frame[3] != 0 {
-		return nil, nil, fmt.Errorf("%w: protocol version %d with flags %#x; this process speaks version %d without flags", ErrBadMessage, frame[2], frame[3], version)
+		return nil, nil, fmt.Errorf("%w: protocol version %d with flags %#x; this process speaks version %d without flags", ErrBadMessage,
+			frame[2], frame[3], version)
 	}
 	n := binary.LittleEndian.Uint32(frame[4:])
 	if n > MaxHeaderBytes || int(n)+padding(int(n)) > len(frame)-prefixLen {
@@ -121,9 +117,8 @@ func split(frame []byte) (head, tail []byte, err error) {
 	return frame[prefixLen:end], frame[end+padding(int(n)):], nil
 }
 
-// Check says why no receiver would accept h. Senders ask before they send: a
-// loss that is not a number would otherwise be dropped on the far side, where
-// its sender cannot hear of it.
+// Check returns an error if receivers would reject h. Senders call it first, because a receiver would silently drop an
+// invalid header, such as one with a NaN loss.
 func (h *Header) Check() error {
 	switch {
 	case h.Kind == 0 || h.Kind >= NumKinds:
@@ -159,8 +154,8 @@ func validToken(s string) bool {
 	return true
 }
 
-// Err is nil for a message without an error code, else an error that matches
-// the code with errors.Is and carries the sender's text.
+// Err returns nil if the message has no error code. Otherwise it returns an error that wraps the code and includes the
+// sender's text.
 func (h *Header) Err() error {
 	switch {
 	case h.Code == OK:

@@ -5,10 +5,10 @@ import (
 	"math"
 )
 
-// Rates are learning rates as they travel in a header: little-endian float64, one after the other.
+// Rates is a list of learning rates as encoded in a header: consecutive little-endian float64 values.
 type Rates string
 
-// RatesOf packs learning rates.
+// RatesOf encodes a list of learning rates for a header.
 func RatesOf(rates []float64) Rates {
 	var b []byte
 	for _, r := range rates {
@@ -17,7 +17,7 @@ func RatesOf(rates []float64) Rates {
 	return Rates(b)
 }
 
-// Append appends the rates to dst.
+// Append decodes the rates and appends them to dst.
 func (r Rates) Append(dst []float64) []float64 {
 	for ; len(r) >= 8; r = r[8:] {
 		dst = append(dst, r.first())
@@ -25,7 +25,7 @@ func (r Rates) Append(dst []float64) []float64 {
 	return dst
 }
 
-// Valid reports whether r consists of whole numbers of 8 bytes, each finite and not negative.
+// Valid reports whether r's length is a multiple of 8 bytes and every rate is finite and not negative.
 func (r Rates) Valid() bool {
 	for len(r) >= 8 && r.first() >= 0 && r.first() <= math.MaxFloat64 {
 		r = r[8:]

@@ -201,7 +201,7 @@ func TestNumbersAreDocumented(t *testing.T) {
 		fmt.Sprintf("| 0–1 | magic | `%x %x`", magic0, magic1), fmt.Sprintf("| 2 | version | %d |", version),
 		fmt.Sprintf("at most %d |", MaxHeaderBytes), fmt.Sprintf("| a header | %d KiB |", MaxHeaderBytes>>10),
 		fmt.Sprintf("| a name | %d bytes |", MaxTokenBytes), fmt.Sprintf("| an error's text | %d KiB,", MaxTextBytes>>10),
-		fmt.Sprintf("cut at %d bytes", MaxTextBytes),
+		fmt.Sprintf("truncated at %d bytes", MaxTextBytes),
 	} {
 		if !strings.Contains(string(text), s) {
 			t.Errorf("neither docs/protocol.md nor docs/reference/messages.md has %q", s)

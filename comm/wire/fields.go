@@ -12,10 +12,9 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// The header's fields are written and read by hand with the library's
-// primitives. Its reflection does the same from the tags of [Header], at four
-// times the price of encoding and with 32 allocations, and it silently cuts
-// numbers that are too large for their field; a test compares the two.
+// Header fields are encoded and decoded by hand with msgpack's primitives. The library's reflection on the tags of
+// [Header] is four times slower to encode, allocates 32 times, and silently truncates numbers that overflow their
+// field. A test compares the two.
 
 // encoder turns headers into msgpack. It is pooled and used by one goroutine
 // at a time.
@@ -31,8 +30,8 @@ var encoders = sync.Pool{New: func() any {
 	return e
 }}
 
-// encode returns a map's header, which counts the fields, and the fields. Both
-// are valid until the next call. Zero fields do not travel, except Kind.
+// encode returns h in msgpack, as the map prefix (count) and the map's entries (fields). Both are valid until the next
+// call. Zero fields are omitted, except Kind.
 func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.buf.Reset()
 	e.n = 1
@@ -68,7 +67,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.uint("d", h.Digest)
 	e.uint("lv", uint64(h.Level))
 	e.uint("er", uint64(h.Code))
-	e.string("tx", cut(h.Text))
+	e.string("tx", truncateText(h.Text))
 	e.uint("cd", uint64(h.Credit))
 	e.uint("rt", uint64(h.RetryMillis))
 	e.uint("sq", h.Seq)
@@ -115,16 +114,15 @@ func (e *encoder) string(key, v string) {
 	}
 }
 
-// must panics on an error that cannot be: all writes go to memory.
+// must panics if err is not nil, which cannot happen because all writes go to memory.
 func (e *encoder) must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// cut shortens a text to what may travel, between two characters: an error
-// whose text is too long is better told in part than not at all.
-func cut(s string) string {
+// truncateText shortens s to at most MaxTextBytes, at a character boundary, so that a long error is not rejected.
+func truncateText(s string) string {
 	if len(s) <= MaxTextBytes {
 		return s
 	}
@@ -135,14 +133,13 @@ func cut(s string) string {
 	return s[:n]
 }
 
-// decoder turns msgpack into headers. It is pooled and used by one goroutine at
-// a time. The first error sticks.
+// decoder parses msgpack headers. It is pooled and used by one goroutine at a time. It keeps the first error.
 type decoder struct {
 	head []byte
 	r    bytes.Reader
 	dec  *msgpack.Decoder
 	err  error
-	// Names repeat from message to message, so the last ones are kept.
+	// job and worker cache the last names decoded, which usually repeat.
 	job, worker string
 }
 
@@ -156,7 +153,7 @@ var decoders = sync.Pool{New: func() any {
 func (d *decoder) decode(head []byte, h *Header) error {
 	d.head, d.err = head, nil
 	d.r.Reset(head)
-	defer func() { d.head = nil; d.r.Reset(nil) }() // the frame is not ours to keep
+	defer func() { d.head = nil; d.r.Reset(nil) }() // do not retain the frame
 	d.dec.ResetReader(&d.r)
 	n, err := d.dec.DecodeMapLen()
 	d.fail(err)
@@ -287,9 +284,8 @@ func (d *decoder) fail(err error) {
 	}
 }
 
-// uint reads a number from 0 to limit. The library takes −1 for 2⁶⁴−1; some
-// encoders write small positive numbers as signed, so the sign must be looked
-// at.
+// uint reads an integer from 0 to limit. It checks the sign itself, because the library decodes −1 as 2⁶⁴−1 and some
+// encoders write small positive numbers as signed.
 func (d *decoder) uint(limit uint64) uint64 {
 	if d.r.Len() == 0 {
 		d.fail(io.ErrUnexpectedEOF)
@@ -324,13 +320,13 @@ func (d *decoder) float() float64 {
 	return v
 }
 
-// bytes views a string in the header.
+// bytes reads a string and returns it as a slice of the header, without copying.
 func (d *decoder) bytes() []byte {
 	n, err := d.dec.DecodeBytesLen()
 	d.fail(err)
 	at := len(d.head) - d.r.Len()
 	if n <= 0 || err != nil || n > len(d.head)-at {
-		return nil // prescan has seen to the length; nil travels as −1
+		return nil // prescan has checked the length; nil is encoded as −1
 	}
 	if _, err := d.r.Seek(int64(n), io.SeekCurrent); err != nil {
 		d.fail(err)
@@ -339,7 +335,8 @@ func (d *decoder) bytes() []byte {
 	return d.head[at : at+n]
 }
 
-// name reads a short string, without allocating when it is *last.
+// name reads a job or worker name. It returns the cached *last without allocating if the name is equal, and updates the
+// cache otherwise.
 func (d *decoder) name(last *string) string {
 	b := d.bytes()
 	if string(b) == *last {

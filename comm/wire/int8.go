@@ -7,18 +7,17 @@ import (
 	"tributary/internal/vec"
 )
 
-// int8s is [Int8]. Each block of 256 numbers has the scale s = max|x|/127, and x
-// travels as ⌊x/s + u⌋ with u uniform in [0, 1), so that its mean is x (as QSGD does
-// with a norm: Alistarh et al., NeurIPS 2017, arXiv:1610.02132, section 3.1). A tail is the
-// scales of all blocks, then a byte for each number.
+// int8s is the codec for [Int8]. Each block of 256 values has the scale s = max|x|/127, and x is sent as ⌊x/s + u⌋ with
+// u uniform in [0, 1), which is unbiased (as QSGD does with a norm: Alistarh et al., NeurIPS 2017, arXiv:1610.02132,
+// section 3.1). The payload is the scales of all blocks, then one byte per value.
 //
-// The error is below s, and as good as uncorrelated between numbers, ranks and steps.
+// The error is below s, and practically uncorrelated between values, ranks and steps.
 type int8s struct{}
 
 const (
-	// mostScale keeps −128 times a scale finite, whatever made the bytes.
+	// mostScale is the largest valid scale. It keeps −128 times the scale finite, even for untrusted bytes.
 	mostScale = math.MaxFloat32 / 128
-	// leastScale: a block whose numbers are all below 127 times this is one of zeros.
+	// leastScale is the smallest nonzero scale. A block with a smaller scale is encoded as zeros.
 	leastScale = 0x1p-120
 )
 
@@ -42,27 +41,28 @@ func (c int8s) encode(dst []byte, x []float32, how *How) []byte {
 	return dst
 }
 
-func (c int8s) check(tail []byte, n int) (int, error) {
-	if len(tail) != c.bytes(n, nil) {
-		return -1, errLength(tail, n)
+func (c int8s) check(payload []byte, n int) (int, error) {
+	if len(payload) != c.bytes(n, nil) {
+		return -1, errLength(payload, n)
 	}
-	return checkScales(tail, n, mostScale)
+	return checkScales(payload, n, mostScale)
 }
 
-func (int8s) decode(dst []float32, tail []byte, n, lo int) {
-	x := signed(tail[4*scaleBlocks(n):])
+func (int8s) decode(dst []float32, payload []byte, n, lo int) {
+	x := signed(payload[4*scaleBlocks(n):])
 	eachBlock(lo, lo+len(dst), func(b, from, to int) {
-		vec.Dequantize(dst[from-lo:to-lo], x[from:to], scaleOf(tail, b))
+		vec.Dequantize(dst[from-lo:to-lo], x[from:to], scaleOf(payload, b))
 	})
 }
 
-func scaleOf(tail []byte, block int) float32 { return math.Float32frombits(le.Uint32(tail[4*block:])) }
+func scaleOf(payload []byte, block int) float32 {
+	return math.Float32frombits(le.Uint32(payload[4*block:]))
+}
 
-// checkScales looks for a scale that is not a number from 0 to most, and returns the
-// first number of its block.
-func checkScales(tail []byte, n int, most float32) (int, error) {
+// checkScales returns the index of the first value of the first block whose scale is not in [0, most], or −1.
+func checkScales(payload []byte, n int, most float32) (int, error) {
 	for b := range scaleBlocks(n) {
-		if s := scaleOf(tail, b); !(s >= 0 && s <= most) {
+		if s := scaleOf(payload, b); !(s >= 0 && s <= most) {
 			return b * scaleBlock, nil
 		}
 	}

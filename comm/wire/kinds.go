@@ -1,27 +1,26 @@
 package wire
 
-// Use is what a kind of message is for and which fields of the header it has: a row of
-// docs/reference/messages.md. The fault simulation fails where something else is sent.
+// Use documents one kind of message and its header fields, as a row of docs/reference/messages.md. The fault simulation
+// fails if a message has other fields.
 type Use struct {
 	Name string
-	Way  string // who sends it to whom
-	// Fields are the keys of the fields that it may have, beside those that all messages of
-	// its sender have.
+	Way  string // sender and receiver
+	// Fields lists the keys of the header fields that the kind may have, in addition to those in [Common].
 	Fields string
-	Says   string // what it means, and what the tail is
-	Answer string // empty: none
+	Says   string // the meaning of the message and its payload
+	Answer string // the expected reply; empty if there is none
 }
 
-// Uses are those of all kinds.
+// Uses documents every kind of message, indexed by Kind.
 var Uses = [NumKinds]Use{
 	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr sc rs ru lr un",
 		"Tail: one chunk of a contribution in one role", "Ack"},
 	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn",
 		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it", ""},
 	Pull: {"Pull", "worker → shard", "c pt st sq ro rk pb",
-		"Asks for version `st` of a chunk (2⁶⁴−1: whatever there is). `ro` 255: what the encoding of `rk` had held back at the checkpoint `st` from which the job resumed. With `pb` it is a question: 1 about what was asked for before, 2 about what is broadcast", "Params; to a question Sent or Waiting; or Ack with a code"},
+		"Asks for version `st` of a chunk (2⁶⁴−1: whatever there is). `ro` 255: the error-feedback residual of `rk` at the checkpoint `st` from which the job resumed. With `pb` it is a question: 1 about what was asked for before, 2 about what is broadcast", "Params; to a question Sent or Waiting; or Ack with a code"},
 	Params: {"Params", "shard → worker, or to all workers", "c pt st sq e n cs cr ro rk",
-		"`sq` is that of the pull, 0 when broadcast. Tail: numbers, float32 unless the job hands out rounded copies", ""},
+		"`sq` is that of the pull, 0 when broadcast. Tail: numbers, float32 unless the job publishes rounded copies", ""},
 	Waiting: {"Waiting", "shard → worker, shard → coordinator", "c st sq ra",
 		"The chunk lacks ranks for step `st`. Tail: a bitmap of them, rank r at bit r mod 8 of byte r/8", ""},
 	Where: {"Where", "worker → shard", "rk sq",
@@ -37,9 +36,9 @@ var Uses = [NumKinds]Use{
 	Welcome: {"Welcome", "coordinator → worker", "wk sq in kn er tx rt",
 		"`tx` are the coordinator's versions. Tail: the job's record as JSON. With `er` it is a refusal, which `tx` explains; after `busy` ask again", ""},
 	Beat: {"Beat", "worker → coordinator", "sq kn tx",
-		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions", "none, or Welcome with `stale incarnation`: join again"},
+		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions", "none, or Welcome with `stale worker process`: join again"},
 	Leave: {"Leave", "worker → coordinator", "sq",
-		"Nobody need wait for this process. `sq` is the nonce", ""},
+		"The job need not wait for this process. `sq` is the nonce", ""},
 	News: {"News", "coordinator → all, → one", "sq er tx sm hi",
 		"Tail: the newest decision, number `sq`, or for a process that asked the [record](../protocol.md#the-authority) of all, as JSON. Without a tail it is a beacon, every 200 ms, and `tx` says why no checkpoint can be recorded. If decisions are not stored, shards take no further checkpoints; with `er` busy it is a server's disk, and they do. The last beacon before a stopped or halted job rests repeats `sq` in `hi`", ""},
 	AskNews: {"AskNews", "worker or shard → coordinator", "sq",
@@ -79,7 +78,7 @@ var Uses = [NumKinds]Use{
 	Alive: {"Alive", "shard → coordinator", "ns",
 		"Heartbeat, every 500 ms, with the time spent on the work at hand", ""},
 	Awaited: {"Awaited", "shard → coordinator", "n",
-		"Tail: float64 pairs of a rank and the share of the last ten seconds in which only its worker was missing, at most 8, the latest first. Every second, until nobody is late", ""},
+		"Tail: float64 pairs of a rank and the share of the last ten seconds in which only its worker was missing, at most 8, the latest first. Every second, until no rank is late", ""},
 	Call: {"Call", "worker → coordinator, coordinator → all, → one", "st ru",
 		"In a job with [fragments](../protocol.md#rounds-of-fragments): `st` rounds are called. A learner repeats it every five times `timeouts.retry`, with its [`Pace`](../../protocol/pace.go) as float64 in the tail", "Call, if it is new or the learner is behind"},
 	Journal: {"Journal", "worker → shard", "st pv ru c cr",
@@ -102,6 +101,5 @@ var Uses = [NumKinds]Use{
 		"Tail: the bytes from `at` on of a file that has `hi`, the first with the sender's endpoint in `tx`; or why they cannot be read", ""},
 }
 
-// Common are the keys of fields that all messages of a sender have: of a worker, a shard,
-// and the coordinator.
+// Common lists the keys of the header fields that any message from a worker, a shard or the coordinator may have.
 var Common = struct{ Worker, Shard, Coordinator string }{"k j su wk in tl vw sh ep kn", "k j su tl vw sh ep", "k j su tl vw"}

@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// What prescan answers. They are made once, so that refusing a hostile header
-// costs no memory at all.
+// These are the errors of prescan. They are allocated once, so that rejecting a hostile header allocates nothing.
 var (
 	errEmpty     = fmt.Errorf("%w: header is empty", ErrBadMessage)
 	errNoMap     = fmt.Errorf("%w: header is not a map of at most 65535 fields", ErrBadMessage)
@@ -17,11 +16,9 @@ var (
 	errTrailing  = fmt.Errorf("%w: bytes after the header's last field", ErrBadMessage)
 )
 
-// prescan walks a msgpack header before the library sees it. msgpack/v5 5.4.1
-// allocates whatever a length prefix claims; here every length must fit the
-// input, and the header must be one flat map from strings to scalars and
-// strings, which is all that a Header ever is. Nothing nests, so there is no
-// depth to bound. Unknown fields pass: newer peers may send more.
+// prescan validates a msgpack header before the library parses it, because msgpack/v5 5.4.1 allocates whatever a length
+// prefix claims. Every length must fit the input, and the header must be a flat map from strings to scalars and
+// strings. Unknown fields are accepted, because newer peers may send more.
 func prescan(b []byte) error {
 	if len(b) == 0 {
 		return errEmpty
@@ -56,7 +53,8 @@ func prescan(b []byte) error {
 	return nil
 }
 
-// mapLen reads a map's header. Maps of more than 65535 fields are refused.
+// mapLen parses the msgpack map prefix of b and returns the number of fields and the remaining bytes. It rejects maps
+// of more than 65535 fields.
 func mapLen(b []byte) (n int, rest []byte, ok bool) {
 	switch {
 	case b[0]&0xf0 == 0x80:
@@ -67,12 +65,11 @@ func mapLen(b []byte) (n int, rest []byte, ok bool) {
 	return 0, nil, false
 }
 
-// truncated is a size that fits no input.
+// truncated is a size larger than any header. The size functions return it for input that ends too early.
 const truncated = 1 << 30
 
-// stringSize is how many bytes the string at the front of b says it has, its
-// length prefix included. ok is false when there is no string of at most
-// 65535 bytes.
+// stringSize returns the declared size of the msgpack string at the start of b, including its length prefix. ok is
+// false if b does not start with a string of at most 65535 bytes.
 func stringSize(b []byte) (size int, ok bool) {
 	if len(b) == 0 {
 		return truncated, true
@@ -94,7 +91,8 @@ func stringSize(b []byte) (size int, ok bool) {
 	return 0, false
 }
 
-// valueSize is stringSize for any value that a header may hold.
+// valueSize returns the declared size of the msgpack value at the start of b. ok is false if a header may not hold that
+// type.
 func valueSize(b []byte) (size int, ok bool) {
 	if len(b) == 0 {
 		return truncated, true

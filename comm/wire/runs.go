@@ -6,14 +6,12 @@ import (
 	"slices"
 )
 
-// Run is a stretch of parameters that a row-sparse contribution names: from Lo
-// up to and without Hi, counted from the start of the chunk.
+// Run is the range [Lo, Hi) of parameters in a row-sparse contribution, relative to the start of the chunk.
 type Run struct{ Lo, Hi int }
 
-// AppendRuns appends the tail of a row-sparse push to dst: how many runs there
-// are, for each its start and length, then the values of all runs, which x, the
-// numbers of the whole chunk, holds. Runs are ascending and do not touch. It
-// returns the tail and the number of values.
+// AppendRuns appends the payload of a row-sparse push to dst: the number of runs, the start and length of each, then
+// their values, taken from the whole chunk x. Runs must be ascending and must not touch. It returns the payload and the
+// number of values.
 func AppendRuns(dst []byte, runs []Run, x []float32) ([]byte, int) {
 	n := 0
 	for _, r := range runs {
@@ -30,21 +28,20 @@ func AppendRuns(dst []byte, runs []Run, x []float32) ([]byte, int) {
 	return dst, n
 }
 
-// DecodeRuns reads what AppendRuns wrote for a chunk of n parameters: the runs
-// and the bytes of count values. It never panics; the memory it takes is a small
-// multiple of len(tail).
-func DecodeRuns(tail []byte, count uint32, n int) (runs []Run, values []byte, err error) {
-	if len(tail) < 4 {
-		return nil, nil, fmt.Errorf("%d bytes are no runs", len(tail))
+// DecodeRuns parses a payload from AppendRuns for a chunk of n parameters, and returns the runs and the bytes of their
+// count values. It never panics, and allocates at most a small multiple of len(payload).
+func DecodeRuns(payload []byte, count uint32, n int) (runs []Run, values []byte, err error) {
+	if len(payload) < 4 {
+		return nil, nil, fmt.Errorf("%d bytes are no runs", len(payload))
 	}
-	k := uint64(binary.LittleEndian.Uint32(tail))
-	if uint64(len(tail)) != 4+8*k+4*uint64(count) {
-		return nil, nil, fmt.Errorf("%d runs and %d numbers in %d bytes", k, count, len(tail))
+	k := uint64(binary.LittleEndian.Uint32(payload))
+	if uint64(len(payload)) != 4+8*k+4*uint64(count) {
+		return nil, nil, fmt.Errorf("%d runs and %d numbers in %d bytes", k, count, len(payload))
 	}
 	runs = make([]Run, 0, k)
 	end, total := -1, uint64(0)
 	for i := range k {
-		lo, length := uint64(binary.LittleEndian.Uint32(tail[4+8*i:])), uint64(binary.LittleEndian.Uint32(tail[8+8*i:]))
+		lo, length := uint64(binary.LittleEndian.Uint32(payload[4+8*i:])), uint64(binary.LittleEndian.Uint32(payload[8+8*i:]))
 		if int64(lo) <= int64(end) || length == 0 || lo+length > uint64(n) {
 			return nil, nil, fmt.Errorf("run %d, of %d from %d, is empty, touches the one before or leaves the chunk of %d", i, length, lo, n)
 		}
@@ -54,5 +51,5 @@ func DecodeRuns(tail []byte, count uint32, n int) (runs []Run, values []byte, er
 	if total != uint64(count) {
 		return nil, nil, fmt.Errorf("runs of %d parameters with %d numbers", total, count)
 	}
-	return runs, tail[4+8*k:], nil
+	return runs, payload[4+8*k:], nil
 }

@@ -8,11 +8,10 @@ import (
 	"tributary/internal/vec"
 )
 
-// signs is [Sign]: each number of a block of 256 travels as ± the mean magnitude of the
-// block (Zheng, Huang and Kwok, "Communication-Efficient Distributed Blockwise Momentum
-// SGD with Error-Feedback", NeurIPS 2019, arXiv:1905.10936, with blocks of one length). A tail
-// is the means of all blocks, then a bit for each number, 1 where it is negative; bits
-// that stand for no number are 0.
+// signs is the codec for [Sign]. Each value in a block of 256 is sent as ± the block's mean magnitude (Zheng, Huang and
+// Kwok, "Communication-Efficient Distributed Blockwise Momentum SGD with Error-Feedback", NeurIPS 2019,
+// arXiv:1905.10936, with blocks of equal length). The payload is the means of all blocks, then one bit per value, set
+// if it is negative. Padding bits are 0.
 type signs struct{}
 
 func (signs) bytes(n int, _ *How) int { return 4*scaleBlocks(n) + (n+7)/8 }
@@ -31,20 +30,20 @@ func (c signs) encode(dst []byte, x []float32, how *How) []byte {
 	return dst
 }
 
-func (c signs) check(tail []byte, n int) (int, error) {
-	if len(tail) != c.bytes(n, nil) {
-		return -1, errLength(tail, n)
+func (c signs) check(payload []byte, n int) (int, error) {
+	if len(payload) != c.bytes(n, nil) {
+		return -1, errLength(payload, n)
 	}
-	if n%8 != 0 && tail[len(tail)-1]>>(n%8) != 0 {
+	if n%8 != 0 && payload[len(payload)-1]>>(n%8) != 0 {
 		return -1, errors.New("signs of numbers that do not exist")
 	}
-	return checkScales(tail, n, math.MaxFloat32)
+	return checkScales(payload, n, math.MaxFloat32)
 }
 
-func (signs) decode(dst []float32, tail []byte, n, lo int) {
-	bits := tail[4*scaleBlocks(n):]
+func (signs) decode(dst []float32, payload []byte, n, lo int) {
+	bits := payload[4*scaleBlocks(n):]
 	eachBlock(lo, lo+len(dst), func(b, from, to int) {
-		scale := scaleOf(tail, b)
+		scale := scaleOf(payload, b)
 		for ; from < to && from%8 != 0; from++ { // up to a whole byte
 			sign := uint32(bits[from/8]>>(from%8)&1) << 31
 			dst[from-lo] = math.Float32frombits(math.Float32bits(scale) ^ sign)

@@ -2,19 +2,18 @@ package wire
 
 import "sync/atomic"
 
-// Processes on one host read tensors where they lie. A version of the parameters may be
-// written over as soon as every rank has pushed on the next one (C3), and a worker that stood still
-// meanwhile does not know that its ranks are with others. So beside the memory of a
-// version is a tag that says which one it has, and its owner changes that first.
+// Processes on one host read tensors in shared memory. A version of the parameters may be overwritten as soon as every
+// rank has pushed on the next one (C3), and a paused worker does not know that it has lost its ranks. So the memory has
+// a tag that identifies its version, and the owner changes the tag before it overwrites the data.
 
-// VersionTag is the tag of version v of a timeline. It is never 0, that of memory in which
-// nothing is to be read.
+// VersionTag returns the tag that marks shared memory as holding version v of a timeline. It is never 0, which marks
+// invalid memory.
 func VersionTag(timeline, v uint64) uint64 { return timeline<<44 ^ (v + 1) }
 
-// Holds reports whether memory held what want says for as long as the caller has read it.
+// Holds reports whether tag still equals want, which means that the shared memory was not overwritten while the caller
+// read it.
 func Holds(tag *atomic.Uint64, want uint64) bool {
-	// Some processors would look at the tag before they have read all else; none does
-	// across this.
+	// This memory fence stops the processor from loading the tag before the caller's earlier reads complete.
 	var fence atomic.Uint64
 	fence.Add(1)
 	return tag.Load() == want

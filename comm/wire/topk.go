@@ -10,11 +10,10 @@ import (
 	"tributary/internal/vec"
 )
 
-// largest is [TopK]: of a chunk's n numbers the ⌈Keep·n⌉ of greatest magnitude travel as
-// they are, of equal ones those that stand first, and all others as 0 (Lin et al.,
-// "Deep Gradient Compression", ICLR 2018, arXiv:1712.01887, without its corrections
-// for momentum, which the servers have here). A tail is the places of those numbers in the chunk,
-// ascending, then the numbers.
+// largest is the codec for [TopK]. Of a chunk's n values it sends the ⌈Keep·n⌉ of greatest magnitude exactly, breaking
+// ties by lowest index; the others decode as 0 (Lin et al., "Deep Gradient Compression", ICLR 2018, arXiv:1712.01887,
+// without its momentum corrections, because the servers hold the momentum). The payload is the ascending indexes within
+// the chunk, then the values.
 type largest struct{}
 
 func (largest) count(n int, how *How) int {
@@ -35,10 +34,9 @@ func (c largest) encode(dst []byte, x []float32, how *How) []byte {
 	return dst
 }
 
-// top returns the places of the k numbers of greatest magnitude, ascending.
+// top returns the indexes of the k values of greatest magnitude in x, in ascending order.
 func top(x []float32, k int) []uint32 {
-	// A sample says above which magnitude there are more than enough, mostly; what is
-	// sent does not depend on it.
+	// A sampled threshold usually narrows down the candidates. The result does not depend on it.
 	mask := make([]byte, (len(x)+7)/8)
 	found := 0
 	for _, least := range []float32{guess(x, k), -1} {
@@ -64,11 +62,11 @@ func top(x []float32, k int) []uint32 {
 	})
 }
 
-// magnitude is |x| as bits, which have the same order.
+// magnitude returns the bits of |x|, which sort in the same order as the magnitudes.
 func magnitude(x float32) uint32 { return math.Float32bits(x) & math.MaxInt32 }
 
-// cutoff is the k-th greatest magnitude among the numbers of x at places, and how many
-// of the k have it. It finds the bits from the upper to the lower, some at a time.
+// cutoff returns the bits of the k-th greatest magnitude among x's values at the indexes places, and how many of the
+// top k have exactly that magnitude. It uses radix selection.
 func cutoff(x []float32, places []uint32, k int) (least uint32, ties int) {
 	const width = 11
 	for shift := 2 * width; shift >= 0; shift -= width {
@@ -87,9 +85,9 @@ func cutoff(x []float32, places []uint32, k int) (least uint32, ties int) {
 	return least, k
 }
 
-// guess is a magnitude that about 2·k numbers of x exceed.
+// guess estimates, from a sample, a magnitude that about 2·k values of x exceed.
 func guess(x []float32, k int) float32 {
-	const every = 251 // prime, as the lengths of rows are not
+	const every = 251 // prime, so that it does not align with row lengths
 	sample := make([]float32, 0, len(x)/every+1)
 	for i := 0; i < len(x); i += every {
 		sample = append(sample, float32(math.Abs(float64(x[i]))))
@@ -108,32 +106,32 @@ func ones(mask []byte) (n int) {
 	return n
 }
 
-func (largest) check(tail []byte, n int) (int, error) {
-	k := len(tail) / 8
-	if len(tail)%8 != 0 || k > n || k == 0 && n > 0 {
-		return -1, errLength(tail, n)
+func (largest) check(payload []byte, n int) (int, error) {
+	k := len(payload) / 8
+	if len(payload)%8 != 0 || k > n || k == 0 && n > 0 {
+		return -1, errLength(payload, n)
 	}
 	next := uint64(0)
 	for i := range k {
-		p := uint64(le.Uint32(tail[4*i:]))
+		p := uint64(le.Uint32(payload[4*i:]))
 		if p < next || p >= uint64(n) {
 			return -1, errors.New("places are not ascending, or lie outside of the chunk")
 		}
 		next = p + 1
 	}
 	for i := range k {
-		if le.Uint32(tail[4*(k+i):])&infinite == infinite {
-			return int(le.Uint32(tail[4*i:])), nil
+		if le.Uint32(payload[4*(k+i):])&infinite == infinite {
+			return int(le.Uint32(payload[4*i:])), nil
 		}
 	}
 	return -1, nil
 }
 
-func (largest) decode(dst []float32, tail []byte, _, lo int) {
-	k := len(tail) / 8
+func (largest) decode(dst []float32, payload []byte, _, lo int) {
+	k := len(payload) / 8
 	clear(dst)
-	place := func(i int) int { return int(le.Uint32(tail[4*i:])) }
+	place := func(i int) int { return int(le.Uint32(payload[4*i:])) }
 	for i := sort.Search(k, func(i int) bool { return place(i) >= lo }); i < k && place(i) < lo+len(dst); i++ {
-		dst[place(i)-lo] = math.Float32frombits(le.Uint32(tail[4*(k+i):]))
+		dst[place(i)-lo] = math.Float32frombits(le.Uint32(payload[4*(k+i):]))
 	}
 }

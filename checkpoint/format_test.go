@@ -44,10 +44,10 @@ func serving(t testing.TB, d Dir, shard int) Dir {
 	return d
 }
 
-// saved writes sections as the cut 1.20 of shard 2 and returns the file's name.
-func saved(t testing.TB, ss []snapshot.Section) (Dir, ledger.CutID, string) {
+// saved writes sections as the checkpoint 1.20 of shard 2 and returns the file's name.
+func saved(t testing.TB, ss []snapshot.Section) (Dir, ledger.CheckpointID, string) {
 	t.Helper()
-	d, id := serving(t, Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}, 2), ledger.CutID{Timeline: 1, Step: 20}
+	d, id := serving(t, Dir{Path: filepath.Join(t.TempDir(), "job"), Job: []byte(aJob)}, 2), ledger.CheckpointID{Timeline: 1, Step: 20}
 	if err := d.Save(2, id, ss); err != nil {
 		t.Fatal(err)
 	}
@@ -146,11 +146,11 @@ func sampled(b []byte) []bool {
 
 func TestForeignFile(t *testing.T) {
 	d, id, file := saved(t, sample())
-	other := ledger.CutID{Timeline: 1, Step: 30}
+	other := ledger.CheckpointID{Timeline: 1, Step: 30}
 	if err := os.Rename(file, d.file(2, other)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.Load(2, other); err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "the cut 1.20 of shard 2 under another name") {
+	if _, err := d.Load(2, other); err == nil || errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "the checkpoint 1.20 of shard 2 under another name") {
 		t.Errorf("a renamed file: %v", err)
 	}
 	if err := os.Rename(d.file(2, other), file); err != nil {
@@ -226,7 +226,7 @@ func TestSealedNonsense(t *testing.T) {
 		if err := errors.Join(seal(f), f.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := readCut(file); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
+		if _, _, err := readCheckpoint(file); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
@@ -267,7 +267,7 @@ func FuzzCut(f *testing.F) {
 		if err := os.WriteFile(file, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := readCut(file); !errors.Is(err, ErrCorrupt) && !bytes.Equal(b, whole) {
+		if _, _, err := readCheckpoint(file); !errors.Is(err, ErrCorrupt) && !bytes.Equal(b, whole) {
 			t.Errorf("readCut: %v", err)
 		}
 	})

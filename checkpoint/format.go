@@ -21,41 +21,40 @@ import (
 	"tributary/snapshot"
 )
 
-// A cut's file is a bbolt database with a seal behind its last page:
+// A checkpoint file is a bbolt database followed by a trailer, called the seal:
 //
 //	bucket per transaction: number of a section → mark, section as in Encode
 //	seal: its magic, the format, and the CRC-32C of all before it
 //
-// The last section is the manifest. bbolt trusts its own pages: a flipped bit
-// there can end the process. So a file is compared with its seal by plain reads
-// before bbolt maps it. That finds accidents; somebody who may write to the folder
-// can seal anything.
+// The last section is the manifest. bbolt trusts its pages, and a flipped bit can crash the process, so a file is
+// verified against its seal with plain reads before bbolt maps it. This detects accidental damage only: any user that
+// can write to the folder can forge a seal.
 const (
 	format       = 1
 	mark         = "TRIBSECT"
 	sealMagic    = "TRIBCUT"
 	sealLen      = len(sealMagic) + 1 + 4 // the same in later formats
 	manifestName = "manifest"
-	// txBytes bounds what bbolt holds in memory beside the sections.
+	// txBytes limits the size of a bbolt transaction, and so the extra memory that a write needs.
 	txBytes = 16 << 20
 )
 
-// Manifest says what a cut's file holds.
+// Manifest describes the contents of a checkpoint file.
 type Manifest struct {
 	Format   int             `json:"format"`
 	Timeline uint64          `json:"timeline"`
 	Step     uint64          `json:"step"`
 	Shard    int             `json:"shard"`
-	Job      json.RawMessage `json:"job,omitempty"` // the record, with its numerics version
+	Job      json.RawMessage `json:"job,omitempty"` // the job's record, with its numerics version
 	Sections []Entry         `json:"sections"`
 }
 
-// Entry is a section in the manifest.
+// Entry describes one section of a checkpoint file in its manifest.
 type Entry struct {
 	Name  string `json:"name"`
-	Lo    int    `json:"lo,omitempty"` // parameters of the whole model
+	Lo    int    `json:"lo,omitempty"` // Lo and Hi are parameter indexes in the whole model
 	Hi    int    `json:"hi,omitempty"`
-	Bytes int    `json:"bytes"` // encoded
+	Bytes int    `json:"bytes"` // encoded size
 	CRC   uint32 `json:"crc"`
 }
 
@@ -66,8 +65,8 @@ func (e Entry) String() string {
 	return fmt.Sprintf("section %q of parameters %d to %d", e.Name, e.Lo, e.Hi)
 }
 
-// unmark reads a value of the database. Its entry says what must be in the
-// manifest.
+// unmark decodes the marked section at the start of v. It returns the section, the entry that the manifest must have
+// for it, and the remaining bytes.
 func unmark(v []byte) (s snapshot.Section, e Entry, rest []byte, err error) {
 	b, marked := bytes.CutPrefix(v, []byte(mark))
 	if !marked {
@@ -80,22 +79,22 @@ func unmark(v []byte) (s snapshot.Section, e Entry, rest []byte, err error) {
 	return s, e, rest, err
 }
 
-// entry describes s, of which b is the encoding: it ends with its checksum.
+// entry returns the manifest entry for section s, whose encoding b ends with its checksum.
 func entry(s *snapshot.Section, b []byte) Entry {
 	return Entry{s.Name, s.Lo, s.Hi, len(b), le.Uint32(b[len(b)-4:])}
 }
 
-// check reports whether the manifest is that of the cut wanted. People move files
-// and copy folders. They can put them right, too: nothing is damaged.
-func (m *Manifest) check(shard int, id ledger.CutID) error {
+// check returns an error if the manifest belongs to another shard or checkpoint. The error is not ErrCorrupt, because a
+// user has probably renamed the file and can undo that.
+func (m *Manifest) check(shard int, id ledger.CheckpointID) error {
 	if m.Shard != shard || m.Timeline != id.Timeline || m.Step != id.Step {
-		return fmt.Errorf("it is the cut %d.%d of shard %d under another name", m.Timeline, m.Step, m.Shard)
+		return fmt.Errorf("it is the checkpoint %d.%d of shard %d under another name", m.Timeline, m.Step, m.Shard)
 	}
 	return nil
 }
 
-// writeCut fills the empty file f: sections, manifest, seal. The caller syncs f.
-func writeCut(f *os.File, m *Manifest, sections []snapshot.Section) error {
+// writeCheckpoint writes the sections, the manifest and the seal to the empty file f. The caller syncs f.
+func writeCheckpoint(f *os.File, m *Manifest, sections []snapshot.Section) error {
 	if err := guard(func() error { return writeSections(f, m, sections) }); err != nil {
 		return err
 	}
@@ -120,15 +119,15 @@ func seal(f *os.File) error {
 	return err
 }
 
-// checksum is that of the first n bytes of f.
+// checksum returns the CRC-32C of the first n bytes of f.
 func checksum(f *os.File, n int64) (uint32, error) {
 	h := crc32.New(castagnoli)
 	_, err := io.Copy(h, io.NewSectionReader(f, 0, n))
 	return h.Sum32(), err
 }
 
-// blank is what bbolt writes into an empty file, and then syncs. It does neither
-// with a file that begins so, which makes a small cut twice as fast.
+// blank caches the initial pages that bbolt writes and syncs in an empty file. Writing them ourselves avoids that sync,
+// which makes saving a small checkpoint twice as fast.
 var blank atomic.Pointer[[]byte]
 
 func writeSections(f *os.File, m *Manifest, sections []snapshot.Section) error {
@@ -141,8 +140,7 @@ func writeSections(f *os.File, m *Manifest, sections []snapshot.Section) error {
 			return err
 		}
 	}
-	// Nobody reads the file before its seal is synced, so bbolt need not sync.
-	// It maps the file once if it is told its size.
+	// The file is not read before its seal is synced, so bbolt need not sync. InitialMmapSize avoids remapping.
 	db, err := bbolt.Open(f.Name(), 0o644, &bbolt.Options{NoSync: true, NoGrowSync: true, InitialMmapSize: 2 * size})
 	if err != nil {
 		return err
@@ -156,8 +154,8 @@ func writeSections(f *os.File, m *Manifest, sections []snapshot.Section) error {
 	}
 	for n := 0; n <= len(sections) && err == nil; {
 		err = db.Update(func(tx *bbolt.Tx) error {
-			// Each transaction has a bucket of its own: in a common one the last page
-			// would be written again by the next, and stale copies hide damage.
+			// Each transaction has its own bucket. In a shared bucket the next transaction would rewrite the last page,
+			// and stale copies of pages hide damage.
 			b, err := tx.CreateBucket(key(n))
 			if err != nil {
 				return err
@@ -190,8 +188,8 @@ func usedBytes(db *bbolt.DB) (n int64) {
 	return n
 }
 
-// encode returns the value of the n-th section and notes it in the manifest,
-// which is the one after the last.
+// encode returns the database value for section n and adds its entry to m. If n is len(sections), it returns the
+// encoded manifest instead.
 func (m *Manifest) encode(n int, sections []snapshot.Section) ([]byte, error) {
 	if n == len(sections) {
 		js, err := json.Marshal(m)
@@ -205,12 +203,11 @@ func (m *Manifest) encode(n int, sections []snapshot.Section) ([]byte, error) {
 
 func key(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
 
-// readCut reads a whole file. Its error wraps [ErrCorrupt] and names what is
-// lost if the file's bytes are not those that were written; any other means that
-// it cannot be read now, or not by this program.
-func readCut(name string) (*Manifest, []snapshot.Section, error) {
-	if isFirst(name) {
-		return readFirst(name)
+// readCheckpoint reads and verifies a whole checkpoint file. If the file is damaged, the error wraps [ErrCorrupt] and
+// names the lost sections. Any other error means that the file cannot be read now, or not by this version.
+func readCheckpoint(name string) (*Manifest, []snapshot.Section, error) {
+	if isLegacy(name) {
+		return readLegacy(name)
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -241,7 +238,7 @@ func readCut(name string) (*Manifest, []snapshot.Section, error) {
 	return m, all[:n], err
 }
 
-// checkSeal reads all of f and returns its format, or what is wrong with it.
+// checkSeal verifies f against the checksum in its seal and returns its format. The error describes any damage.
 func checkSeal(f *os.File) (format int, err error) {
 	format, n, err := sealed(f)
 	if err != nil {
@@ -257,8 +254,8 @@ func checkSeal(f *os.File) (format int, err error) {
 	return 0, fmt.Errorf("%w: %s", ErrCorrupt, damage(b))
 }
 
-// sealed returns the length of f, and the format that its seal names: 0 if there is
-// none, or not that of the bytes before it.
+// sealed returns the format named in f's seal, and f's length. The format is 0 if the seal is missing or its checksum
+// does not match the file.
 func sealed(f *os.File) (format int, n int64, err error) {
 	if n, err = f.Seek(0, io.SeekEnd); err != nil || n < int64(sealLen) {
 		return 0, n, err
@@ -278,7 +275,7 @@ func sealed(f *os.File) (format int, n int64, err error) {
 	return int(v[0]), n, nil
 }
 
-// checkFormat refuses what a later version of this program wrote. It is not damaged.
+// checkFormat returns an error that wraps ErrNewer if format v is newer than this program supports.
 func checkFormat(v int) error {
 	if v > streamed {
 		return fmt.Errorf("%w: its format is %d, this program reads up to %d", ErrNewer, v, streamed)
@@ -286,11 +283,11 @@ func checkFormat(v int) error {
 	return nil
 }
 
-// view reads a database, whose seal was found whole.
+// view opens f, whose seal has been verified, as a bbolt database and calls read in a read-only transaction.
 func view(f *os.File, read func(*bbolt.Tx) error) error {
-	// bbolt maps the file that was verified, whatever stands under its name now,
-	// and closes what it opened.
-	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f, nil }})
+	// bbolt must map the verified file, even if its name now refers to another one. It also closes f.
+	db, err := bbolt.Open(f.Name(), 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second,
+		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f, nil }})
 	if err != nil {
 		return err
 	}
@@ -298,7 +295,7 @@ func view(f *os.File, read func(*bbolt.Tx) error) error {
 	return db.View(read)
 }
 
-// readPages reads all its sections.
+// readPages returns all sections of the bbolt file f, with their manifest entries.
 func readPages(f *os.File) (all []snapshot.Section, entries []Entry, err error) {
 	err = view(f, func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
@@ -329,15 +326,14 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	return &m, checkFormat(m.Format)
 }
 
-// guard makes errors of bbolt's panics, and of the faults of mapped pages that
-// the disk no longer gives.
+// guard calls f and converts panics to errors: those of bbolt, and faults on mapped pages that the disk cannot read.
 func guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
 		case interface{ Addr() uintptr }:
-			err = fmt.Errorf("the disk does not give a mapped page: %v", r)
+			err = fmt.Errorf("cannot read a mapped page from the disk: %v", r)
 		default:
 			err = fmt.Errorf("%w: bbolt: %v", ErrCorrupt, r)
 		}
@@ -345,8 +341,8 @@ func guard(f func() error) (err error) {
 	return f()
 }
 
-// damage names what is lost of a file with the bytes b, which is not as it was
-// written. It finds the sections by their marks, without bbolt.
+// damage describes which sections are lost in b, the contents of a corrupt checkpoint file. It finds the intact
+// sections by their marks, without bbolt.
 func damage(b []byte) string {
 	var m *Manifest
 	whole := map[Entry]bool{}
