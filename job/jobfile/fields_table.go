@@ -81,7 +81,7 @@ var about = []Field{
 
 	{Path: "optimizer.rule", Range: "see the command rules", Meaning: "The update rule."},
 	{Path: "optimizer.hyper", Range: "those of the rule: rules NAME", Meaning: "Its hyper-parameters, such as lr, the learning rate; the others keep their defaults."},
-	{Path: "optimizer.schedule.kind", Range: "constant, step, exponential, cosine, cosine_restarts, linear, polynomial, inverse_sqrt, one_cycle, wsd, table, stages, product", Meaning: "Learning-rate schedule, relative to the rule's lr, which it never exceeds: docs/jobs.md#learning-rate-schedules."},
+	{Path: "optimizer.schedule.kind", Range: "constant, step, exponential, cosine, cosine_restarts, linear, polynomial, inverse_sqrt, one_cycle, wsd, table, stages, product", Meaning: "Learning-rate schedule, relative to the rule's lr, which it never exceeds: docs/reference/schedules.md."},
 	{Path: "optimizer.schedule.warmup", Range: "0 to steps, in updates", Meaning: "Linear warm-up to where the schedule starts."},
 	{Path: "optimizer.schedule.warmup_from", Range: "0 to 1", Meaning: "Share of that rate at which the warm-up starts."},
 	{Path: "optimizer.schedule.min", Range: "0 to lr; in a product 0 to 1, a share of lr", Meaning: "Final rate of cosine, cosine_restarts, polynomial and wsd; lower bound of step, exponential and inverse_sqrt."},
