@@ -67,9 +67,9 @@ func Amend(ctx context.Context, a authority.Authority, rec *job.Record) (made ui
 // MadeLonger is the stop reason of a finished job to which [Amend] has added steps, until the job is resumed.
 const MadeLonger = "it was made longer"
 
-// GoOn resumes a job after [Amend] and waits until it runs. from selects the checkpoint as in [Resume]. It repeats the
-// request, because the job's servers restart at different times and a coordinator that restarts may lose it.
-func GoOn(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) error {
+// Continue resumes a job after [Amend] and waits until it runs. from selects the checkpoint as in [Resume]. It repeats
+// the request, because the job's servers restart at different times and a coordinator that restarts may lose it.
+func Continue(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) error {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for asked, since := false, uint64(0); ; { // since is the decision count at the first request
@@ -85,7 +85,7 @@ func GoOn(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) erro
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("job %q was changed and does not go on yet; try again with: ps resume %s (%w)", rec.Name, rec.Name, errors.Join(err, ctx.Err()))
+			return fmt.Errorf("job %q was changed but has not resumed yet; try again with: ps resume %s (%w)", rec.Name, rec.Name, errors.Join(err, ctx.Err()))
 		}
 	}
 }

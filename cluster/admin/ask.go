@@ -75,7 +75,7 @@ func ResumeOn(ctx context.Context, nc *nats.Conn, rec *job.Record, shards int, f
 			}
 			asked = &now
 		}
-		if !Pause(ctx, 50*time.Millisecond) {
+		if !Sleep(ctx, 50*time.Millisecond) {
 			return s, ErrPending
 		}
 	}

@@ -145,7 +145,7 @@ func Purge(ctx context.Context, nc *nats.Conn, servers []string, job string) err
 	var all sync.WaitGroup
 	for i, name := range servers {
 		all.Go(func() {
-			for done := false; !done && errs[i] == nil; Pause(ctx, 20*time.Millisecond) {
+			for done := false; !done && errs[i] == nil; Sleep(ctx, 20*time.Millisecond) {
 				errs[i] = Ask(ctx, nc, name, "purge", []byte(job), &done)
 			}
 		})

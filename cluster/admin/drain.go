@@ -61,7 +61,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 			told = time.Now()
 			waiting(fmt.Sprintf("waiting for %s: %s", node, left))
 		}
-		if !Pause(ctx, 100*time.Millisecond) {
+		if !Sleep(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("%s is still being drained: %s; ps status JOB says why", node, left)
 		}
 	}

@@ -39,7 +39,7 @@ type First struct {
 	// Sections are the optimizer state of rows, columns, tensors and the model. Every shard gets all of them.
 	Sections []snapshot.Section
 	// Ask sends requests to servers. [NATSRequester] returns a suitable function.
-	Ask Asker
+	Ask Requester
 	// Wait is how long the upload may go without any reply from a server. The default is 30 s. The upload's total
 	// duration is not limited.
 	Wait time.Duration
@@ -59,11 +59,8 @@ func (f *First) Made() bool { return f.made }
 // Values returns a reader of params as little-endian float32 bytes, for [First.Params].
 func Values(params []float32) io.ReaderAt { return bytes.NewReader(wire.Bytes32(params)) }
 
-// Asker sends the control request named what to a node and decodes the reply into out, as [Ask] does.
-type Asker func(ctx context.Context, node, what string, req []byte, out any) error
-
-// Over returns a function that sends control requests to nodes over the NATS connection nc.
-func Over(nc *nats.Conn) Asker {
+// NATSRequester returns a function that sends control requests to nodes over the NATS connection nc.
+func NATSRequester(nc *nats.Conn) Requester {
 	return func(ctx context.Context, node, what string, req []byte, out any) error {
 		return Ask(ctx, nc, node, what, req, out)
 	}
@@ -71,7 +68,7 @@ func Over(nc *nats.Conn) Asker {
 
 // errOlder is returned for a server of an earlier release, which reads initial parameters from the broker's store and
 // cannot take optimizer state.
-var errOlder = errors.New("the server's program is older than this one and takes no optimizer state to begin with: update it")
+var errOlder = errors.New("the server's program is older than this one and does not accept initial optimizer state: update it")
 
 const (
 	sendShards = 4           // shards that are uploaded concurrently
@@ -96,7 +93,7 @@ func (f *First) digest(l *layout.Layout) (string, error) {
 			if at+i >= l.P {
 				what = "optimizer state"
 			}
-			return "", fmt.Errorf("first %s: tensor %q is %v at element %d: %w", what, t.Name, x[i], (at+i)%l.P-t.Offset, wire.ErrNotFinite)
+			return "", fmt.Errorf("initial %s: tensor %q is %v at element %d: %w", what, t.Name, x[i], (at+i)%l.P-t.Offset, wire.ErrNotFinite)
 		}
 		h.Write(b[:4*len(x)])
 	}
@@ -110,7 +107,7 @@ func (f *First) digest(l *layout.Layout) (string, error) {
 // read fills x with the initial values that start at element index at. b is scratch space for their bytes.
 func (f *First) read(x []float32, b []byte, at int) error {
 	if n, err := f.Params.ReadAt(b[:4*len(x)], 4*int64(at)); n < 4*len(x) {
-		return fmt.Errorf("first parameters: only %d can be read: %w", at+n/4, err)
+		return fmt.Errorf("initial parameters: only %d can be read: %w", at+n/4, err)
 	}
 	wire.CopyFloat32s(x, b[:4*len(x)])
 	return nil
@@ -278,7 +275,7 @@ func (u *upload) flush() error {
 	return u.ctx.Err()
 }
 
-var errNotWhole = errors.New("what arrived is not what was sent")
+var errNotWhole = errors.New("the uploaded data arrived incomplete or damaged")
 
 // seal asks the owner of shard k to verify and sync the uploaded part of size bytes, and waits for the result.
 func (s *sending) seal(ctx context.Context, k int, size int64) error {
@@ -291,7 +288,7 @@ func (s *sending) seal(ctx context.Context, k int, size int64) error {
 		case r.Whole:
 			return nil
 		case !r.Busy:
-			return fmt.Errorf("first parameters of shard %d on %s: %w", k, s.rec.Owners[k], errNotWhole)
+			return fmt.Errorf("initial parameters of shard %d on %s: %w", k, s.rec.Owners[k], errNotWhole)
 		}
 	}
 }
@@ -313,16 +310,16 @@ func (s *sending) ask(ctx context.Context, k int, what string, q PartRequest, da
 			return ctx.Err()
 		}
 		if refused := Refusal(""); errors.As(err, &refused) {
-			return fmt.Errorf("first parameters: %s: %w", node, err)
+			return fmt.Errorf("initial parameters: %s: %w", node, err)
 		}
 		if errors.Is(err, nats.ErrNoResponders) && s.isUp(ctx, node) {
 			return fmt.Errorf("%s: %w", node, errOlder)
 		}
 		if silent := s.silence(); silent > s.wait() {
-			return fmt.Errorf("sending the first parameters: no server has answered for %v; submitting again resumes from there: %w", silent.Round(time.Second), err)
+			return fmt.Errorf("sending the initial parameters: no server has answered for %v; submitting again resumes from there: %w", silent.Round(time.Second), err)
 		}
-		s.tell(fmt.Sprintf("waiting for server %s, which is to take the first parameters of job %q: %v", node, s.rec.Name, err))
-		if !Pause(ctx, 200*time.Millisecond) {
+		s.report(fmt.Sprintf("waiting for server %s, which is to take the initial parameters of job %q: %v", node, s.rec.Name, err))
+		if !Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -353,11 +350,11 @@ func (s *sending) progress(n int) {
 	s.sent += int64(n)
 	sent := s.sent
 	s.mu.Unlock()
-	s.tell(fmt.Sprintf("sending the first parameters of job %q: %d of %d MB", s.rec.Name, sent/1e6, 4*int64(s.lay.P)*int64(1+len(s.Slots))/1e6))
+	s.report(fmt.Sprintf("sending the initial parameters of job %q: %d of %d MB", s.rec.Name, sent/1e6, 4*int64(s.lay.P)*int64(1+len(s.Slots))/1e6))
 }
 
-// tell passes a progress message to [First.Waiting], at most once every tellEvery.
-func (s *sending) tell(text string) {
+// report passes a progress message to [First.Waiting], at most once every tellEvery.
+func (s *sending) report(text string) {
 	s.mu.Lock()
 	due := time.Since(s.told) >= tellEvery
 	if due {

@@ -26,8 +26,8 @@ func DataKey(rec *job.Record) string { return dataPrefix(rec.Name) + rec.Submiss
 
 func dataPrefix(job string) string { return "data." + job + "." }
 
-// Pause sleeps for d. It returns false if ctx is done first.
-func Pause(ctx context.Context, d time.Duration) bool {
+// Sleep sleeps for d. It returns false if ctx is done first.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true

@@ -33,7 +33,7 @@ const MaxSums = 256
 
 // AskPart sends the request named what about a part of an initial checkpoint to a node, with q as its header and data
 // as its payload. It decodes the reply into out.
-func AskPart(ctx context.Context, ask Asker, node, what string, q PartRequest, data []byte, out any) error {
+func AskPart(ctx context.Context, ask Requester, node, what string, q PartRequest, data []byte, out any) error {
 	req, err := json.Marshal(q)
 	if err != nil {
 		return err

@@ -51,13 +51,13 @@ type Restoration struct {
 // sorted by name, and the servers that it asked. It changes nothing.
 func PlanRestore(ctx context.Context, nc *nats.Conn, a authority.Authority) (all []Restoration, servers []string, err error) {
 	if servers, err = Nodes(ctx, a); err == nil {
-		all, err = PlanRestoreFrom(ctx, Over(nc), a, servers)
+		all, err = PlanRestoreFrom(ctx, NATSRequester(nc), a, servers)
 	}
 	return all, servers, err
 }
 
 // PlanRestoreFrom is [PlanRestore] with the given servers, for the named jobs or, without names, for all.
-func PlanRestoreFrom(ctx context.Context, ask Asker, a authority.Authority, servers []string, jobs ...string) (all []Restoration, err error) {
+func PlanRestoreFrom(ctx context.Context, ask Requester, a authority.Authority, servers []string, jobs ...string) (all []Restoration, err error) {
 	orphans := map[string][]Orphan{}
 	for _, node := range slices.Sorted(slices.Values(servers)) {
 		if err := collectOrphans(ctx, ask, node, jobs, orphans); err != nil {
@@ -78,7 +78,7 @@ func PlanRestoreFrom(ctx context.Context, ask Asker, a authority.Authority, serv
 
 // collectOrphans requests all pages of orphaned jobs from one server and adds them to orphans. It filters the replies,
 // because servers of earlier releases answer every request with all their orphans.
-func collectOrphans(ctx context.Context, ask Asker, node string, jobs []string, orphans map[string][]Orphan) error {
+func collectOrphans(ctx context.Context, ask Requester, node string, jobs []string, orphans map[string][]Orphan) error {
 	for q := (OrphanRequest{Jobs: jobs}); ; {
 		req, err := json.Marshal(q)
 		if err != nil {

@@ -71,9 +71,10 @@ var (
 	ErrMemory = errors.New("too little memory")
 )
 
-// Able returns the sorted names of the live nodes that have a compatible version for the job s and at least the given
-// bytes of memory. If there are fewer than need, the error wraps [ErrTooFewNodes], [ErrVersion] or [ErrMemory].
-func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, bytes int64) ([]string, error) {
+// EligibleServers returns the sorted names of the live nodes that have a compatible version for the job s and at least
+// the given bytes of memory. If there are fewer than need, the error wraps [ErrTooFewNodes], [ErrVersion] or
+// [ErrMemory].
+func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, need int, bytes int64) ([]string, error) {
 	servers, err := Servers(ctx, a)
 	if err != nil {
 		return nil, err
@@ -82,10 +83,10 @@ func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, byt
 	var able, others, small []string
 	var why plan.Versions
 	for _, x := range servers {
-		switch fits := x.Memory == 0 || bytes <= x.Memory; {
-		case x.Versions.Check("", "", s.IsFederated()) == nil && fits:
+		switch checkJobSize := x.Memory == 0 || bytes <= x.Memory; {
+		case x.Versions.Check("", "", s.IsFederated()) == nil && checkJobSize:
 			able = append(able, x.Name)
-		case !fits:
+		case !checkJobSize:
 			small = append(small, fmt.Sprintf("%s has %s", x.Name, plan.Rounded(x.Memory)))
 		case len(others) == 0 || x.Versions == why:
 			others, why = append(others, x.Name), x.Versions

@@ -82,21 +82,21 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
 	placed := *rec
 	placed.Owners, placed.Submission = nil, job.NewSubmissionID(time.Now(), rand.Uint64())
-	nodes, pipe, err := takers(ctx, a, &placed)
+	nodes, pipe, err := chooseServers(ctx, a, &placed)
 	if err != nil {
 		return nil, nil, err
 	}
 	nodes = place.Ranked(rec.Name, place.Coordinator, nodes)[:pipe.Servers]
 	placed.Owners = place.Shards(rec.Name, pipe.Shards, nodes, nil)
 	placed.Coordinator = nodes[0]
-	return &placed, pipe, cmp.Or(fits(a, &placed), decides(pipe))
+	return &placed, pipe, cmp.Or(checkJobSize(a, &placed), checkRecordSize(pipe))
 }
 
-// takers returns the servers that can run the job, and its compiled pipeline. If the job does not specify a number of
-// servers, takers sets rec.Servers to the largest number that have the memory for their share.
-func takers(ctx context.Context, a authority.Authority, rec *job.Record) ([]string, *plan.Pipeline, error) {
+// chooseServers returns the servers that can run the job, and its compiled pipeline. If the job does not specify a
+// number of servers, takers sets rec.Servers to the largest number that have the memory for their share.
+func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) ([]string, *plan.Pipeline, error) {
 	if rec.Spec.Servers == 0 {
-		all, _ := Able(ctx, a, rec.Spec, 1, 0) // the loop below reports the error
+		all, _ := EligibleServers(ctx, a, rec.Spec, 1, 0) // the loop below reports the error
 		rec.Servers = max(1, len(all))
 	}
 	for first := error(nil); ; rec.Servers-- {
@@ -105,7 +105,7 @@ func takers(ctx context.Context, a authority.Authority, rec *job.Record) ([]stri
 			return nil, nil, cmp.Or(first, err)
 		}
 		each, _ := pipe.Processes()
-		nodes, err := Able(ctx, a, rec.Spec, pipe.Servers, each)
+		nodes, err := EligibleServers(ctx, a, rec.Spec, pipe.Servers, each)
 		if err == nil {
 			return nodes, pipe, nil
 		}
@@ -120,23 +120,23 @@ func CheckShards(p *plan.Pipeline, shards int) error {
 	if err := p.CheckShards(shards); err != nil {
 		return err
 	}
-	return decides(p.On(shards))
+	return checkRecordSize(p.On(shards))
 }
 
-// decides returns an error if the job's decision record could outgrow the message limit of a stock NATS server, which
-// would block the job.
-func decides(p *plan.Pipeline) error {
+// checkRecordSize returns an error if the job's decision record could outgrow the message limit of a stock NATS server,
+// which would block the job.
+func checkRecordSize(p *plan.Pipeline) error {
 	const headers = 4 << 10
 	n := ledger.Most(p.Ranks, p.Shards, p.Recent(), p.Spec.Draws())
 	if n+headers <= ledger.MaxRecordBytes {
 		return nil
 	}
-	return fmt.Errorf("submit %q: what %d ranks on %d shards decide could take %d bytes, and a NATS server takes %d in one message: want fewer ranks, fewer shards or less staleness", p.Spec.Name, p.Ranks, p.Shards, n, ledger.MaxRecordBytes)
+	return fmt.Errorf("submit %q: the decision record of %d ranks on %d shards could take %d bytes, and a NATS server accepts %d in one message: use fewer ranks, fewer shards or less staleness", p.Spec.Name, p.Ranks, p.Shards, n, ledger.MaxRecordBytes)
 }
 
-// fits returns an error if the job's record is too large for the store. The check runs before the initial parameters
-// are uploaded.
-func fits(a authority.Authority, rec *job.Record) error {
+// checkJobSize returns an error if the job's record is too large for the store. The check runs before the initial
+// parameters are uploaded.
+func checkJobSize(a authority.Authority, rec *job.Record) error {
 	limited, ok := a.(authority.Limited)
 	if !ok {
 		return nil
@@ -197,9 +197,9 @@ func withdraw(ctx context.Context, a authority.Authority, name string) error {
 	return nil
 }
 
-// Anew resubmits a job that was stopped or halted before it began, on the same servers. The job then waits for its
+// Restart resubmits a job that was stopped or halted before it began, on the same servers. The job then waits for its
 // workers like a new one, so a worker that joins is not told that it has ended.
-func Anew(ctx context.Context, a authority.Authority, rec *job.Record) error {
+func Restart(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	b, err := rec.Encode()
 	if err != nil {
 		return err

@@ -51,9 +51,9 @@ func (f *First) turn(ctx context.Context, a authority.Authority, name string) (*
 		}
 		if time.Since(told) >= tellEvery && f.Waiting != nil {
 			told = time.Now()
-			f.Waiting(fmt.Sprintf("waiting for another process, which sends the first parameters of job %q", name))
+			f.Waiting(fmt.Sprintf("waiting for another process, which sends the initial parameters of job %q", name))
 		}
-		if !Pause(ctx, 100*time.Millisecond) {
+		if !Sleep(ctx, 100*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
@@ -75,7 +75,7 @@ func hold(ctx context.Context, lease authority.Lease) *turn {
 	renewed := make(chan struct{})
 	go func() {
 		defer close(renewed)
-		for Pause(held, turnTTL/4) {
+		for Sleep(held, turnTTL/4) {
 			if err := lease.Renew(held); errors.Is(err, authority.ErrLeaseLost) {
 				lost(err)
 			}
@@ -133,7 +133,7 @@ func StoreInitial(ctx context.Context, a authority.Authority, rec *job.Record, p
 func store(ctx context.Context, a authority.Authority, digest string, params io.Reader) error {
 	values, ok := a.(authority.Values)
 	if !ok {
-		return errors.New("this authority cannot store first parameters")
+		return errors.New("this store cannot hold initial parameters")
 	}
 	return values.PutValues(ctx, digest, params)
 }

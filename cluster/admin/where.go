@@ -71,7 +71,7 @@ func Command(ctx context.Context, nc *nats.Conn, rec *job.Record, what, args str
 		attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
 		err := AskCoordinator(attempt, nc, rec, what, args, out)
 		cancel()
-		if !Unreached(err) || !Pause(ctx, 200*time.Millisecond) {
+		if !Unreached(err) || !Sleep(ctx, 200*time.Millisecond) {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func Rebalance(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
 		if err := Command(ctx, nc, rec, "rebalance", "", &done); err != nil || done {
 			return err
 		}
-		if !Pause(ctx, 100*time.Millisecond) {
+		if !Sleep(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("job %q has not moved yet; see what it waits for: ps status %s", rec.Name, rec.Name)
 		}
 	}

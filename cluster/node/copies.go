@@ -67,7 +67,7 @@ func (d *hostDriver) fetch(p ledger.Part, from string) {
 		err = fmt.Errorf("copy of part %d of the checkpoint at step %d from %s: %w", p.Shard, p.Cut.Step/d.job.pipe.Phases, from, err)
 	}
 	if damaged {
-		d.job.log.Error("copy refused; the next server that has one is asked", "err", err)
+		d.job.log.Error("damaged checkpoint copy rejected; trying the next server that has one", "err", err)
 	}
 	d.call(func(h *host.Host, now time.Duration) []host.Out {
 		d.relist = d.listing // a listing in progress may have missed this file
@@ -106,7 +106,7 @@ func (d *hostDriver) load(ctx context.Context, store cutStore, p ledger.Part) ([
 		case err == nil || absent == nil && again:
 			return sections, err
 		case absent == nil:
-			d.job.log.Warn("cut not read; a copy is looked for", "shard", p.Shard, "step", p.Cut.Step, "err", err)
+			d.job.log.Warn("checkpoint not read; looking for a copy", "shard", p.Shard, "step", p.Cut.Step, "err", err)
 		case errors.Is(err, checkpoint.ErrCorrupt):
 			return nil, err
 		case errors.Is(absent, host.ErrDamaged):

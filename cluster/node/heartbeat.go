@@ -86,7 +86,7 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 			return
 		}
 		if gone := p.hear(m.Worker, time.Now()); len(gone) > 0 {
-			n.opts.Logger.Debug("servers are gone; jobs at rest are checked", "servers", strings.Join(gone, ","))
+			n.opts.Logger.Debug("servers are gone; checking the checkpoint copies of idle jobs", "servers", strings.Join(gone, ","))
 			signal(n.peerGone)
 		}
 		n.deliver(m.Worker, bytes.Clone(m.Tail))

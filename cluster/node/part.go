@@ -21,15 +21,15 @@ const (
 func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q admin.PartRequest, data []byte, err error) {
 	line, data, _ := bytes.Cut(req, []byte{'\n'})
 	if err := json.Unmarshal(line, &q); err != nil {
-		return a, q, nil, fmt.Errorf("part of a first checkpoint: %w", err)
+		return a, q, nil, fmt.Errorf("part of an initial checkpoint: %w", err)
 	}
 	for _, name := range []string{q.Job, q.First} {
 		if err := comm.ValidToken(name); err != nil {
-			return a, q, nil, fmt.Errorf("part of a first checkpoint: %w", err)
+			return a, q, nil, fmt.Errorf("part of an initial checkpoint: %w", err)
 		}
 	}
 	if q.Shard < 0 || q.Shard >= ledger.MaxShards || q.Piece < 0 || q.Piece >= maxPieces || q.Bytes < 0 || q.Bytes > maxPieces*checkpoint.PieceLen || len(data) > checkpoint.PieceLen {
-		return a, q, nil, fmt.Errorf("part of a first checkpoint: %s with %d bytes is out of bounds", line, len(data))
+		return a, q, nil, fmt.Errorf("part of an initial checkpoint: %s with %d bytes is out of bounds", line, len(data))
 	}
 	return checkpoint.Arrival{Dir: checkpoint.Dir{Path: n.folderOf(q.Job)}, Shard: q.Shard, Digest: q.First}, q, data, nil
 }

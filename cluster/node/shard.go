@@ -206,7 +206,7 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 		}
 		span.End(trace.Sent)
 		if comm.Never(err) {
-			d.job.log.Error("can never be sent", "shard", d.id, "kind", x.H.Kind, "err", err)
+			d.job.log.Error("message can never be sent", "shard", d.id, "kind", x.H.Kind, "err", err)
 			never = err
 		} else if err != nil {
 			d.job.log.Debug("not sent", "shard", d.id, "kind", x.H.Kind, "err", err)
@@ -224,7 +224,7 @@ func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
 		d.dropping.Lock() // concurrent calls would move the same file
 		defer d.dropping.Unlock()
 		if err := d.store.Drop(d.id, &kept); err != nil {
-			d.job.log.Warn("old cuts not removed", "shard", d.id, "err", err)
+			d.job.log.Warn("old checkpoints not removed", "shard", d.id, "err", err)
 		}
 		return nil
 	})
@@ -253,7 +253,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.Cut
 			}
 			if !d.unsaved {
 				d.unsaved = true
-				d.job.log.Error("cut not saved; tried again until there is room", "shard", d.id, "step", id.Step, "err", err)
+				d.job.log.Error("checkpoint not saved; retrying until the disk has room", "shard", d.id, "step", id.Step, "err", err)
 			}
 			return d.sh.CutNotSaved(id, err)
 		})
@@ -278,7 +278,7 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 			}
 			if d.loadErr != err.Error() {
 				d.loadErr = err.Error()
-				d.job.log.Error("cut not loaded", "shard", d.id, "step", id.Step, "damaged", damaged, "err", err)
+				d.job.log.Error("checkpoint not loaded", "shard", d.id, "step", id.Step, "damaged", damaged, "err", err)
 			}
 			if d.past { // the job must learn of this, and roll back if it can
 				d.stop(errUnread)

@@ -55,7 +55,7 @@ func (r *jobRun) keepArrivals(led *ledger.State) {
 	}
 	for _, k := range r.mine {
 		if _, err := (checkpoint.Arrival{Dir: r.folder(), Shard: k, Digest: r.rec.Initial}).Keep(len(led.Cuts)+len(led.Left) == 0); err != nil {
-			r.log.Warn("first parameters are not kept yet", "shard", k, "err", err)
+			r.log.Warn("initial parameters not saved as a checkpoint yet", "shard", k, "err", err)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func (r *jobRun) copyStored(ctx context.Context, a checkpoint.Arrival) error {
 			return err
 		}
 		if hex.EncodeToString(h.Sum(nil)) != a.Digest {
-			return errors.New("the first parameters in the broker's store are not the job's")
+			return errors.New("the initial parameters in the broker's store are not the job's")
 		}
 		return nil
 	})
@@ -107,10 +107,10 @@ const forgotten = time.Hour
 func (n *Node) keepFirsts(ctx context.Context) error {
 	for {
 		if err := n.emptyStore(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, authority.ErrUnavailable) {
-			n.opts.Logger.Warn("first parameters stay in the broker's store", "err", err)
+			n.opts.Logger.Warn("initial parameters stay in the broker's store", "err", err)
 		}
 		if err := n.removeForgotten(ctx); err != nil && ctx.Err() == nil {
-			n.opts.Logger.Warn("first parameters without a job are not removed", "err", err)
+			n.opts.Logger.Warn("initial parameters without a job are not removed", "err", err)
 		}
 		if !admin.Pause(ctx, time.Minute) {
 			return nil
@@ -168,7 +168,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 		if err := values.DeleteValues(ctx, v.Name); err != nil {
 			return errors.Join(append(errs, err)...)
 		}
-		n.opts.Logger.Info("first parameters moved from the broker's store to the servers' disks", "digest", v.Name)
+		n.opts.Logger.Info("initial parameters moved from the broker's store to the servers' disks", "digest", v.Name)
 	}
 	return errors.Join(errs...)
 }

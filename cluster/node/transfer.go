@@ -125,7 +125,7 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 			return h, ctx.Err()
 		}
 	}
-	return h, errors.New("it does not answer")
+	return h, errors.New("the server does not answer")
 }
 
 // expect registers a request number and returns the channel that receives its reply. The caller must call done to

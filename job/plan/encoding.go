@@ -53,19 +53,19 @@ func (p *Pipeline) encodings() string {
 		job.F32:   "as computed",
 		job.BF16:  "rounded to 8 bits, in the range of float32",
 		job.F16:   "rounded to 11 bits; more than 65504 is refused, and what is below 6e-8 becomes 0",
-		job.Int8:  "each 256 numbers rounded at random to 255 steps, so that the mean is right; the same bits for the same seed",
-		job.Int4:  "each 64 numbers rounded at random to 15 steps, so that the mean is right; the same bits for the same seed",
+		job.Int8:  "unbiased stochastic rounding to 255 levels, in blocks of 256; the same bits for the same seed",
+		job.Int4:  "unbiased stochastic rounding to 15 levels, in blocks of 64; the same bits for the same seed",
 		job.TopK:  fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
 		job.Seeds: fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
 		job.Sign:  "a sign each, and the mean magnitude of 256; a worker adds what that leaves out to its next push",
 	}
 	push, pull := p.StepBytes()
-	s := fmt.Sprintf("pushed in %s, %s a rank and step: %s\nhanded out in %s, %s a worker and step", e.Push, Rounded(push), what[e.Push], e.Pull, Rounded(pull))
+	s := fmt.Sprintf("pushed in %s, %s per rank and step: %s\npulled in %s, %s per worker and step", e.Push, Rounded(push), what[e.Push], e.Pull, Rounded(pull))
 	if e.Pull != job.F32 {
 		s += ": rounded copies; servers keep, update and export float32"
 	}
 	if e.Feedback() {
-		s += fmt.Sprintf("\nwhat a rank holds back, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))
+		s += fmt.Sprintf("\neach rank's residual, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))
 	}
 	return s
 }

@@ -37,7 +37,7 @@ func (p *Pipeline) Explain() string {
 	if s.IsFederated() && s.Model.Kind != "tensors" { // the job does not define how such workers train
 		row("clients", "%s", p.clients())
 	}
-	row("model", "%d parameters in %d tensors, cut into %d chunks of %d, in %d shards on %d servers", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen, p.Shards, p.Servers)
+	row("model", "%d parameters in %d tensors, split into %d chunks of %d, in %d shards on %d servers", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen, p.Shards, p.Servers)
 	if !s.Loss.IsZero() {
 		row("objective", "%s", strings.Join(p.objective(), "\n"))
 	}
@@ -84,13 +84,13 @@ func (p *Pipeline) ExplainAlone() string {
 // clients describes how a federated job's data is partitioned and how its clients train locally.
 func (p *Pipeline) clients() string {
 	f := &p.Spec.Federated
-	parts := map[string]string{"iid": "like cards", "classes": fmt.Sprintf("in %d pieces of one class each", f.Partition.Classes),
+	parts := map[string]string{"iid": "uniformly at random", "classes": fmt.Sprintf("in %d pieces of one class each", f.Partition.Classes),
 		"shards":             fmt.Sprintf("in pieces of %d, sorted by class", f.Partition.Shard),
 		"dirichlet":          fmt.Sprintf("by shares of each class from a Dirichlet distribution, alpha %v", f.Partition.Alpha),
 		"dirichlet_balanced": fmt.Sprintf("by shares of each class from a Dirichlet distribution, alpha %v, to clients of about one size", f.Partition.Alpha),
 		"dirichlet_inner":    fmt.Sprintf("to clients of one size, each with classes from a Dirichlet distribution, alpha %v", f.Partition.Alpha),
 		"linear":             "at random, to client i in proportion to i", "square": "at random, to client i in proportion to i²",
-		"exponential": "at random, to client i in proportion to eⁱ", "natural": "as the data say whose they are"}
+		"exponential": "at random, to client i in proportion to eⁱ", "natural": "by the client that the data name"}
 	more := ""
 	for _, x := range []struct {
 		on   bool
@@ -101,7 +101,7 @@ func (p *Pipeline) clients() string {
 			more += ", " + x.text
 		}
 	}
-	return fmt.Sprintf("examples dealt out %s; in a round (a step) each client trains on its own, epochs: %d, batch: %d, rate: %v, %s%s",
+	return fmt.Sprintf("examples partitioned %s; in a round (a step) each client trains on its own, epochs: %d, batch: %d, rate: %v, %s%s",
 		parts[f.Partition.Kind], f.Local.Epochs, f.Local.Batch, f.Local.LR, f.Local.Schedule.Describe(), more)
 }
 
@@ -177,9 +177,9 @@ func (p *Pipeline) patience() string {
 		s += "; not much longer than they usually take"
 	}
 	if x.Late {
-		return s + fmt.Sprintf("; who comes late counts in a later one, up to %d steps after", x.MaxLag)
+		return s + fmt.Sprintf("; a late contribution counts in a later step, up to %d steps later", x.MaxLag)
 	}
-	return s + "; who comes late does not count"
+	return s + "; late contributions are dropped"
 }
 
 func (p *Pipeline) waitsFor() string {
@@ -195,9 +195,9 @@ func (p *Pipeline) waitsFor() string {
 func (p *Pipeline) whyDecision() string {
 	switch {
 	case p.Spec.Draws():
-		return "rounds that ask some clients, or go on without the slowest"
+		return "rounds that sample clients or drop the slowest"
 	case p.Spec.Closing.Impatient():
-		return "closing, which says who is waited for"
+		return "the straggler policy in closing"
 	case p.Spec.OnLoss == job.Shrink:
 		return "on_loss: shrink"
 	}
@@ -245,7 +245,7 @@ func (p *Pipeline) pushed() string {
 		}
 		line := strings.Join(names, ", ") + " at the parameters"
 		if ph > 0 {
-			line = strings.Join(names, ", ") + " at the point that the shards hand out after the push before, same examples"
+			line = strings.Join(names, ", ") + " at the point that the shards publish after the previous push, on the same examples"
 		}
 		lines = append(lines, line)
 	}
@@ -276,7 +276,7 @@ func (p *Pipeline) pushed() string {
 		lines = append(lines, "workers get the shadow as their reference, "+when)
 	}
 	if !p.Dense {
-		lines = append(lines, "row-sparse contributions are taken: what no rank names keeps parameters and state")
+		lines = append(lines, "row-sparse contributions are taken: rows that no rank pushes keep their parameters and state")
 	}
 	return strings.Join(lines, "\n")
 }
@@ -331,13 +331,13 @@ func (p *Pipeline) reproducible() []string {
 		why = append(why, "while no worker is lost; with a loss the steps it missed lack its ranks")
 	}
 	if s.Chooses() {
-		why = append(why, "given who counts in each step, which depends on who is quick: decisions.jsonl says it")
+		why = append(why, "given the ranks that count in each step, which depend on timing and are recorded in decisions.jsonl")
 	}
 	if !s.Recompute {
 		why = append(why, "as far as workers push the same bits again after a loss (recompute: false says they may not)")
 	}
 	if s.Encoding.Feedback() {
-		why = append(why, "while no worker is lost between two checkpoints: what its ranks had held back begins anew at 0 (ef_resets in ps status)")
+		why = append(why, "while no worker is lost between two checkpoints: the residuals of its ranks restart at 0 (ef_resets in ps status)")
 	}
 	if len(why) == 0 {
 		why = append(why, "yes, bit for bit: for any number of shards, servers and workers, any order of arrival, retries and crashes")

@@ -51,7 +51,7 @@ func (p *Pipeline) explainFragments(row func(name, format string, args ...any)) 
 		quorum = fmt.Sprintf("%d learners, or all that are alive", s.Closing.Quorum)
 	}
 	row("job", "%s: %d passes over %d fragments, %d inner steps each; up to %d learners", s.Name, s.Steps, p.Phases, p.DiLoCo.Every, p.Ranks)
-	row("model", "%d parameters in %d tensors, cut into %d chunks of %d", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen)
+	row("model", "%d parameters in %d tensors, split into %d chunks of %d", l.P, len(l.Tensors), l.Chunks(), l.ChunkLen)
 	row("pipeline", "%s", p.Path())
 	row("closing", "a round needs %s, and waits for others at most until the next call", quorum)
 	row("encoding", "an update takes %s in %v, a commit %s in %v", Rounded(int64(p.FragmentBytes(0, p.Push))), p.Push, Rounded(int64(p.FragmentBytes(0, p.Pull))), p.Pull)

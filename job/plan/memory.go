@@ -65,13 +65,13 @@ func (m *Memory) String() string {
 		parts = append(parts, fmt.Sprintf("%v of rounded parameters", job.Bytes(m.Copies)))
 	}
 	if m.Held > 0 {
-		parts = append(parts, fmt.Sprintf("%v of what was held back, at checkpoints", job.Bytes(m.Held)))
+		parts = append(parts, fmt.Sprintf("%v of error-feedback residuals, at checkpoints", job.Bytes(m.Held)))
 	}
 	if m.States > 0 {
 		parts = append(parts, fmt.Sprintf("%v of clients' states", job.Bytes(m.States)))
 	}
 	if m.Added > 0 {
-		parts = append(parts, fmt.Sprintf("%v of sums of those that count", job.Bytes(m.Added)))
+		parts = append(parts, fmt.Sprintf("%v of running sums of accepted updates", job.Bytes(m.Added)))
 	}
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"tributary/job"
 	"tributary/watch"
 )
 
@@ -21,27 +20,9 @@ const (
 	tooOld = 2500 * time.Millisecond
 )
 
-// Look polls a job's coordinator for its status and diagnoses what blocks the job, including which process is down if
-// the coordinator does not reply. `ps status`, `ps up` and the live page use it. It is not safe for concurrent use.
-type Look struct {
-	NATS *nats.Conn
-	Job  *job.Record
-	// Fates, if set, returns what is known about unresponsive nodes, by name.
-	Fates func(ctx context.Context) map[string]Fate
-
-	last  watch.Status // the last status from the coordinator
-	heard time.Time    // when last was current, or the time of the first poll if there is none
-}
-
-// Fate describes the state of a node as its peers observed it, such as "is dead", and how long ago they did.
-type Fate struct {
-	Is  string
-	Ago time.Duration
-}
-
 // Status returns the job's status within three seconds, even if a process does not respond. It then returns the last
 // known status, whose Age shows how old it is.
-func (l *Look) Status(ctx context.Context) watch.Status {
+func (l *StatusPoller) Status(ctx context.Context) watch.Status {
 	first := l.heard.IsZero()
 	if first {
 		l.heard = time.Now()
@@ -64,7 +45,7 @@ func (l *Look) Status(ctx context.Context) watch.Status {
 // diagnose returns the root cause of what blocks the job, or nil if nothing does. It checks the broker, then the
 // servers, then the coordinator, because a failure of an earlier one also makes later ones and the workers look late.
 // err is the error of the status request.
-func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first bool) *watch.Wait {
+func (l *StatusPoller) diagnose(ctx context.Context, s *watch.Status, err error, first bool) *watch.Wait {
 	if !l.NATS.IsConnected() {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: s.Age, Text: "the broker", Hint: watch.BrokerHint}
 	}
@@ -82,7 +63,7 @@ func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first b
 	if old && (s.Age > tooOld.Seconds() || s.State == watch.Unknown) {
 		w := &watch.Wait{Kind: watch.ForCoordinator, Names: []string{at.Coordinator}, Seconds: s.Age, Text: "the coordinator on " + at.Coordinator}
 		if err != nil {
-			w.Hint = fmt.Sprintf("Asked how the job stands, it says: %v", err)
+			w.Hint = fmt.Sprintf("The status request failed: %v", err)
 		}
 		return w
 	}
@@ -92,7 +73,7 @@ func (l *Look) diagnose(ctx context.Context, s *watch.Status, err error, first b
 // silent sends health requests to the job's nodes, and returns a Wait that names those that are down, or nil. The
 // broker reports an exited process at once. A slow node counts as down only if the job is blocked or its status is
 // stale (old).
-func (l *Look) silent(ctx context.Context, s *watch.Status, at Where, old bool) *watch.Wait {
+func (l *StatusPoller) silent(ctx context.Context, s *watch.Status, at Where, old bool) *watch.Wait {
 	limited, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	names := at.Nodes()

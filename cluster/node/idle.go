@@ -24,7 +24,7 @@ var restAfter = 10 * time.Second
 
 var (
 	// errRest stops a shard or coordinator of a finished job that no longer receives requests.
-	errRest = errors.New("nobody asks for the finished job")
+	errRest = errors.New("the finished job is idle")
 	// errUnread stops a shard that cannot load the model of a finished job. A new timeline then looks for a copy.
 	errUnread = errors.New("the model of the finished job cannot be read")
 )
@@ -157,7 +157,7 @@ func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, e
 	}
 	e, err := d.job.node.opts.Auth.Get(ctx, admin.HistoryKey(d.job.rec.Name))
 	if err != nil {
-		return watch.News{}, fmt.Errorf("curves and events of job %q: %w", d.job.rec.Name, err)
+		return watch.News{}, fmt.Errorf("metrics and events of job %q: %w", d.job.rec.Name, err)
 	}
 	h, err := watch.DecodeHistory(e.Value)
 	if err != nil {
