@@ -7,10 +7,10 @@ import (
 	"tributary/measure"
 )
 
-// reserveMemory accounts for one starting shard of the timeline that from has begun, and returns the function that
-// undoes it. The first shard reserves the memory of all the job's shards on this node. Coordinators place shards by
-// heartbeats, so two of them may count the same free memory: the job that starts second gets an error here, and is
-// placed again. With force the reservation cannot fail.
+// reserveMemory reserves memory for a shard that starts in the timeline of from, and returns a function that releases
+// it. The first shard reserves memory for all of the job's shards on this node. Coordinators place shards based on
+// heartbeats, so two jobs may count on the same free memory. The job that starts second then gets an error and is
+// placed again. If force is true, the reservation cannot fail.
 func (r *jobRun) reserveMemory(from *ledger.State, force bool) (release func(), err error) {
 	n, shards, held := r.node, from.Shards(r.pipe.Shards), 0
 	for _, node := range from.Or(r.rec.Owners).Nodes() {

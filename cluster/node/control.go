@@ -26,7 +26,7 @@ import (
 // controlVersion is the version of the control service that NATS shows.
 const controlVersion = "0.1.0"
 
-// endpoint answers control requests of one kind.
+// endpoint is a named handler for one kind of control request.
 type endpoint struct {
 	name   string
 	answer func([]byte) (any, error)
@@ -38,7 +38,8 @@ func (n *Node) endpoints() []endpoint {
 		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
 }
 
-// Answer answers a control request within this process, like [Ask] over a connection.
+// Answer handles the control request named what in this process, without a connection, and decodes the reply into out.
+// It is the local equivalent of [admin.Ask].
 func (n *Node) Answer(what string, req []byte, out any) error {
 	for _, e := range n.endpoints() {
 		if e.name != what {
@@ -93,18 +94,19 @@ func answer(nc *nats.Conn, r micro.Request, f func([]byte) (any, error)) {
 		err = comm.Answer(nc, r.Headers().Get, b, func(b []byte) error { return r.Respond(b) })
 	}
 	if err != nil && r.Error("400", strings.ReplaceAll(err.Error(), "\n", "; "), nil) != nil {
-		return // the asker is gone; it times out and says so
+		return // the requester is unreachable and will report a timeout
 	}
 }
 
-// run returns the job named in a request, or nil.
+// run returns this node's state of the job whose name is req, or nil if the job is unknown.
 func (n *Node) run(req []byte) *jobRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.jobs[string(req)]
 }
 
-// coordinated returns this node's coordinator of the job named in a request.
+// coordinated returns the coordinator of the job whose name is req, or an error if this node does not coordinate that
+// job.
 func (n *Node) coordinated(req []byte) (*coordDriver, error) {
 	if run := n.run(req); run != nil {
 		if cd := run.coordinator(); cd != nil && !cd.candidate.Load() {
@@ -122,7 +124,8 @@ func (n *Node) status(req []byte) (any, error) {
 	return cd.status(context.Background()), nil
 }
 
-// history takes the name of the job and, behind a space, a [watch.Mark] as JSON.
+// history handles a request for a job's new metrics and events. req is the job's name, optionally followed by a space
+// and the JSON [watch.Mark] to continue from.
 func (n *Node) history(req []byte) (any, error) {
 	name, mark, _ := bytes.Cut(req, []byte(" "))
 	cd, err := n.coordinated(name)
@@ -148,7 +151,8 @@ func (n *Node) stop(req []byte) (any, error) {
 	})
 }
 
-// resume takes the name of the job and, behind a space, where it goes on.
+// resume handles a request to resume a job. req is the job's name, optionally followed by a space and the checkpoint to
+// resume from.
 func (n *Node) resume(req []byte) (any, error) {
 	name, from, _ := bytes.Cut(req, []byte(" "))
 	if cd, err := n.coordinated(name); err == nil {
@@ -157,7 +161,8 @@ func (n *Node) resume(req []byte) (any, error) {
 	return n.request(name, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestResume(string(from), cd.now()) })
 }
 
-// rebalance answers whether the job's shards are spread over the servers that there are.
+// rebalance handles a request to spread a job's shards over the available servers. The reply reports whether they are
+// evenly spread yet.
 func (n *Node) rebalance(req []byte) (any, error) {
 	var done atomic.Bool
 	_, err := n.request(req, func(cd *coordDriver) ([]coord.Out, error) {
@@ -168,14 +173,15 @@ func (n *Node) rebalance(req []byte) (any, error) {
 	return done.Load(), err
 }
 
-// reshard is resume with a number of shards behind the name of the job.
+// reshard handles a request to resume a job with a new number of shards. req holds the job's name, the number of shards
+// and optionally a checkpoint, separated by spaces.
 func (n *Node) reshard(req []byte) (any, error) {
 	name, args, _ := strings.Cut(string(req), " ")
 	number, from, _ := strings.Cut(args, " ")
 	return n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
 		shards, err := strconv.Atoi(number)
 		if err != nil {
-			return nil, fmt.Errorf("%.20q is no number of shards", number)
+			return nil, fmt.Errorf("%.20q is not a number of shards", number)
 		}
 		if err := admin.CheckShards(cd.job.pipe, shards); err != nil {
 			return nil, err
@@ -188,7 +194,7 @@ func (n *Node) whereIs(req []byte) (any, error) {
 	if r := n.run(req); r != nil {
 		return r.where(), nil
 	}
-	time.Sleep(50 * time.Millisecond) // the first answer counts: let those that know be first
+	time.Sleep(50 * time.Millisecond) // the first reply wins, so let nodes that know the job go first
 	return admin.Where{}, nil
 }
 
@@ -201,7 +207,8 @@ func (n *Node) wake(req []byte) (any, error) {
 	return nil, nil
 }
 
-// request runs f on the goroutine that owns the coordinator.
+// request runs f on the goroutine of the coordinator of the job whose name is req. It waits up to two seconds for the
+// result.
 func (n *Node) request(req []byte, f func(*coordDriver) ([]coord.Out, error)) (any, error) {
 	cd, err := n.coordinated(req)
 	if err != nil {
@@ -210,7 +217,7 @@ func (n *Node) request(req []byte, f func(*coordDriver) ([]coord.Out, error)) (a
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	done := make(chan error, 1)
-	signal(cd.wake) // in case that the job has finished, and rests
+	signal(cd.wake) // the job may have finished, which leaves its coordinator idle
 	cd.later(ctx, func() []coord.Out {
 		outs, err := f(cd)
 		done <- err
@@ -231,18 +238,18 @@ type ShardStats struct {
 	shard.Stats
 }
 
-// stats answers with the totals of this node's shards of a job.
+// stats handles a request for the statistics of this node's shards of the job whose name is req.
 func (n *Node) stats(req []byte) (any, error) {
 	run := n.run(req)
 	if run == nil {
-		return nil, fmt.Errorf("node %s has no part of a job %.64q", n.opts.Name, req)
+		return nil, fmt.Errorf("node %s does not run a job %.64q", n.opts.Name, req)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	return run.stats(ctx)
 }
 
-// Health is what a node says of itself.
+// Health is a node's reply to a health request: its connection state, jobs and message counts.
 type Health struct {
 	Node      string   `json:"node"`
 	OK        bool     `json:"ok"` // both connections to the broker are up
@@ -270,7 +277,7 @@ func (n *Node) health([]byte) (any, error) {
 	return h, nil
 }
 
-// StatsOf asks every node that holds shards of a job for their totals.
+// StatsOf requests the shard statistics of a job from every node that holds one of its shards.
 func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
 	var all []ShardStats
 	for _, node := range admin.WhereIs(ctx, nc, rec).Nodes() {

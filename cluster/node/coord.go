@@ -22,8 +22,8 @@ import (
 	"tributary/watch"
 )
 
-// coordDriver gives a job's coordinator a goroutine, the authority and the
-// time.
+// coordDriver runs a job's coordinator state machine on a goroutine and connects it to the network, the store and the
+// clock.
 type coordDriver struct {
 	*loop[coord.Out]
 	job        *jobRun
@@ -31,26 +31,26 @@ type coordDriver struct {
 	heartbeats heartbeats
 	met        *metrics.Recorder
 	runs       atomic.Bool
-	rests      atomic.Bool   // the job has finished, see rest.go
-	wake       chan struct{} // ends that
-	resumed    atomic.Bool   // somebody wants the job to go on whatever cannot be read
-	joins      chan struct{} // has room for those that are being enlisted
+	rests      atomic.Bool   // the job has finished and the coordinator is idle
+	wake       chan struct{} // wakes an idle coordinator
+	resumed    atomic.Bool   // a user asked to resume, even if the decisions are unreadable
+	joins      chan struct{} // semaphore for the workers that are being registered
 
-	candidate  atomic.Bool   // no decision names it yet
-	former     string        // the node whose place it takes,
-	silent     time.Duration // and how long that had been silent
-	versionsAt time.Duration // see askVersions
+	candidate  atomic.Bool   // no decision names this coordinator as the leader yet
+	former     string        // the node of the previous coordinator
+	silent     time.Duration // the time since the previous coordinator's last heartbeat
+	versionsAt time.Duration // when askVersions last read the servers' leases
 }
 
-// maxJoins is how many workers are enlisted at a time. If a thousand join at once, and
-// each asks the authority by itself, none has an answer in time.
+// maxJoins limits how many workers are registered concurrently. If a thousand workers joined at once and each wrote to
+// the store at the same time, all of them would time out.
 const maxJoins = 16
 
 func newCoordDriver(r *jobRun, met *metrics.Recorder) *coordDriver {
 	return &coordDriver{loop: newLoop[coord.Out](1024), job: r, met: met, wake: make(chan struct{}, 1), joins: make(chan struct{}, maxJoins)}
 }
 
-// begin makes the coordinator that goes on from the record.
+// begin creates the coordinator state machine from the stored decisions in from, and loads the job's history.
 func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error) {
 	cfg := coord.ConfigOf(d.job.pipe.Plan())
 	cfg.Nonce, cfg.Node, cfg.Owners, cfg.Submitted = rand.Uint64(), d.job.node.opts.Name, d.job.rec.Owners, d.job.rec.Numerics
@@ -71,8 +71,8 @@ func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error
 	return nil
 }
 
-// Run drives the coordinator from the record on until ctx ends, or until the job has finished
-// and nobody asks for it.
+// Run drives the coordinator, starting from the stored decisions in from. It returns when ctx is done, when another
+// coordinator takes over, or when the job has finished and no longer receives requests.
 func (d *coordDriver) Run(ctx context.Context, from *admin.Decided) error {
 	d.met.Open()
 	d.job.note(d.job.reported, from.Record)
@@ -133,11 +133,11 @@ func (d *coordDriver) Run(ctx context.Context, from *admin.Decided) error {
 	return cmp.Or(g.Wait(), context.Cause(life))
 }
 
-// statusWait is how long the coordinator has to say how the job stands, before people are
-// told what it said last.
+// statusWait is how long a status request waits for the coordinator before it returns the previous status.
 const statusWait = 200 * time.Millisecond
 
-// status is how the job stands.
+// status returns the job's current status, or the last known one if the coordinator is idle or does not respond in
+// time.
 func (d *coordDriver) status(ctx context.Context) watch.Status {
 	if d.runs.Load() {
 		ctx, cancel := context.WithTimeout(ctx, statusWait)
@@ -155,18 +155,19 @@ func (d *coordDriver) status(ctx context.Context) watch.Status {
 	}
 	s := d.met.Status()
 	if d.rests.Load() {
-		s.Age = 0 // it stands still
+		s.Age = 0 // the status of a finished job cannot be stale
 	}
 	return s
 }
 
-// heartbeat keeps a heartbeat for the next tick.
+// heartbeat stores a heartbeat for the coordinator's next tick, and restarts the ticks if they have stopped.
 func (d *coordDriver) heartbeat(from string, m *wire.Message) {
 	d.heartbeats.take(from, m)
 	signal(d.stirred)
 }
 
-// hear takes what was said before somebody may count as silent.
+// hear passes all queued messages and heartbeats to the coordinator. It runs before each tick, so that a sender with a
+// queued message is not considered silent.
 func (d *coordDriver) hear(do func([]coord.Out)) {
 	for range len(d.inbox) {
 		do(d.c.Handle(<-d.inbox, d.now()))
@@ -178,11 +179,10 @@ func (d *coordDriver) hear(do func([]coord.Out)) {
 	d.stand()
 }
 
-// workersStay is how long after its end a finished job waits for its workers, one of which
-// may still measure the model.
+// workersStay is how long a finished job waits for its workers to leave. One of them may still be evaluating the model.
 const workersStay = 5 * time.Minute
 
-// done reports whether nothing is left to do but to tell how the job ended.
+// done reports whether the coordinator has no work left except to answer requests about the finished job.
 func (d *coordDriver) done() bool {
 	if d.c.Needed() || !d.met.IsKept() {
 		return false
@@ -191,15 +191,15 @@ func (d *coordDriver) done() bool {
 	return !d.c.HasWorkers() || time.Since(ended) > workersStay
 }
 
-// stand takes note of where the job is.
+// stand copies the job's current step and state to the metrics, and records whether the job has ended.
 func (d *coordDriver) stand() {
 	step, state := d.c.Progress()
 	d.met.Progress(d.c.Ledger().Timeline, step, state)
 	d.job.measures.noteEnd(d.c.Ledger())
 }
 
-// keepHistory stores the history of the job beside its record at checkpoints, so that it
-// outlives this coordinator and its disk.
+// keepHistory writes the job's history of metrics and events to the store in the background, if it is due. That happens
+// at checkpoints, so that the history survives this coordinator and its disk.
 func (d *coordDriver) keepHistory(ctx context.Context, g *errgroup.Group) {
 	h := d.met.ToKeep()
 	if h == nil {
@@ -213,7 +213,7 @@ func (d *coordDriver) keepHistory(ctx context.Context, g *errgroup.Group) {
 			_, err = bump(ctx, d.job.node.opts.Auth, admin.HistoryKey(d.job.rec.Name), b)
 		}
 		if err != nil {
-			d.job.log.Debug("curves and events not kept; tried again soon", "err", err)
+			d.job.log.Debug("metrics and events not stored; retrying soon", "err", err)
 		}
 		d.met.WasKept(err == nil)
 		return nil
@@ -228,8 +228,8 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 		var err error
 		switch x.Kind {
 		case coord.ToWorker:
-			// Not on Data, which may know a shorter way to an earlier process of the name
-			// and would not tell the one that joins.
+			// Use Control, because Data may still have a direct connection to an earlier process with this name, and
+			// the joining worker would miss the message.
 			err = o.Control.Publish(comm.WorkerSubject(name, x.Worker), &x.H, x.Tail)
 		case coord.ToShard:
 			err = o.Control.Publish(comm.ShardSubject(name, x.Shard, comm.Coordinator), &x.H, x.Tail)
@@ -255,7 +255,7 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 			d.job.log.Info(x.Text)
 		}
 		if comm.Never(err) {
-			d.job.log.Error("can never be sent", "kind", x.H.Kind, "err", err)
+			d.job.log.Error("message can never be sent", "kind", x.H.Kind, "err", err)
 			never = err
 		} else if err != nil {
 			d.job.log.Debug("not sent", "kind", x.H.Kind, "err", err)
@@ -266,9 +266,9 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 	}
 }
 
-// propose puts the record with a new decision in the place of the one before. If somebody else
-// was first, or a time-out leaves it open, the coordinator hears what stands now. A record that
-// cannot be read ends the coordinator: nobody can go on from it.
+// propose writes the record with a new decision to the store by compare-and-swap, and reports the result to the
+// coordinator. After a conflict or a timeout it first gives the coordinator the currently stored record. It returns an
+// error, which ends the coordinator, only if that record cannot be decoded.
 func (d *coordDriver) propose(ctx context.Context, o *coord.Out) error {
 	ctx2, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -279,7 +279,7 @@ func (d *coordDriver) propose(ctx context.Context, o *coord.Out) error {
 			return rerr
 		}
 		if !errors.Is(err, authority.ErrConflict) {
-			d.job.log.Warn("decision not made; trying again", "kind", o.Decision.Kind, "err", err)
+			d.job.log.Warn("decision not stored; retrying", "kind", o.Decision.Kind, "err", err)
 			if why := d.unstored(err); why != "" {
 				d.later(ctx, func() []coord.Out { d.c.Unstored(why); return nil })
 			}
@@ -295,13 +295,14 @@ func (d *coordDriver) propose(ctx context.Context, o *coord.Out) error {
 	return nil
 }
 
-// decided takes note of a record that stands.
+// decided writes a committed decision record to the job's metrics and its decision journal.
 func (d *coordDriver) decided(rec *ledger.Record) {
 	d.met.Decided(rec.Last)
 	d.job.note(d.job.reported, rec)
 }
 
-// recall reads the record. When the authority does not answer, the coordinator asks again.
+// recall reads the job's decision record from the store and passes it to the coordinator. If the store does not
+// respond, the coordinator repeats the request.
 func (d *coordDriver) recall(ctx context.Context) error {
 	ctx2, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -322,13 +323,14 @@ func (d *coordDriver) recall(ctx context.Context) error {
 	return nil
 }
 
-// unstored says, for people, why the authority did not take a change.
+// unstored returns a user-facing explanation of why a write to the store failed with err, or "" if the cause is
+// unknown.
 func (d *coordDriver) unstored(err error) string {
 	why, nc := "", comm.Raw(d.job.node.opts.Control)
 	if nc != nil {
 		why = comm.BrokerTrouble(nc)
 	}
-	if errors.Is(err, authority.ErrFull) && !strings.Contains(why, "cannot store") { // which says more
+	if errors.Is(err, authority.ErrFull) && !strings.Contains(why, "cannot store") { // that text is more specific
 		why = "the broker's store is full"
 	}
 	return why
@@ -345,7 +347,7 @@ func (d *coordDriver) enlist(ctx context.Context, worker string, nonce uint64) {
 	defer cancel()
 	inc, err := bump(ctx2, d.job.node.opts.Auth, admin.WorkerKey(d.job.rec.Name, worker), fmt.Appendf(nil, `{"nonce":%d}`, nonce))
 	if err != nil {
-		d.job.log.Warn("worker not enlisted; it will ask again", "worker", worker, "err", err)
+		d.job.log.Warn("worker not registered; it will retry", "worker", worker, "err", err)
 		if why := d.unstored(err); why != "" {
 			d.later(ctx, func() []coord.Out { d.c.Unstored(why); return nil })
 		}

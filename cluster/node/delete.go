@@ -19,11 +19,13 @@ import (
 	"tributary/watch"
 )
 
-// textFiles are a submission's files beside its checkpoints. The label is last, so that a removal that was broken off is repeated.
+// textFiles lists the files in a job's folder other than checkpoints. The label comes last, so that an interrupted
+// removal is retried.
 var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, labelFile}
 
-// claimFolder makes a folder that of the job in e before it starts here. Files of an earlier submission of the
-// name must not be taken for its own, and an old store must not harm the files of a later one.
+// claimFolder prepares and labels the named job's folder before the job in the store entry e starts on this node. It
+// ensures that files of an earlier submission are not mistaken for this job's, and that an outdated store does not
+// damage the files of a later submission.
 func (n *Node) claimFolder(ctx context.Context, name string, e authority.Entry) error {
 	rec, err := job.DecodeRecord(e.Value)
 	if err != nil {
@@ -43,8 +45,8 @@ func (n *Node) claimFolder(ctx context.Context, name string, e authority.Entry) 
 	return nil
 }
 
-// prepareFolder removes the files of a deleted job, checks the store against the folder, and moves an
-// earlier submission that was not deleted out of the way.
+// prepareFolder removes the files of a deleted job, checks that the store is not older than the folder, and moves the
+// files of an earlier submission that was not deleted into a subfolder.
 func (n *Node) prepareFolder(ctx context.Context, rec *job.Record, e authority.Entry) error {
 	if _, err := n.removeDeleted(ctx, rec.Name); err != nil {
 		return err
@@ -54,19 +56,20 @@ func (n *Node) prepareFolder(ctx context.Context, rec *job.Record, e authority.E
 		return err
 	}
 	if c.folder.Revision == 0 && !job.SameRecord(origin(c.folder.Record), origin(rec)) {
-		return nil // without a label each mark speaks only for its shard, and checkpoint.Dir.Mark makes room
+		return nil // without a label, checkpoint.Dir.Mark moves the old files shard by shard
 	}
 	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: origin(rec), SameJob: job.SameRecord}
 	return dir.MakeRoom("submission-"+c.folder.Record.SubmissionID().String(), textFiles...)
 }
 
-// origin is [job.Record.Origin] of a record that was decoded, and can therefore be encoded.
+// origin returns [job.Record.Origin] of rec. It ignores the error, because a record that was decoded can always be
+// encoded.
 func origin(rec *job.Record) []byte {
 	text, _ := rec.Origin()
 	return text
 }
 
-// removeAllDeleted removes the files of all deleted jobs, also of those that this node missed.
+// removeAllDeleted removes the files of all deleted jobs, including jobs that were deleted while this node was down.
 func (n *Node) removeAllDeleted(ctx context.Context) {
 	tombstones, err := n.opts.Auth.List(ctx, admin.DeletedPrefix)
 	for _, e := range tombstones {
@@ -78,13 +81,14 @@ func (n *Node) removeAllDeleted(ctx context.Context) {
 	}
 }
 
-// purge answers whether a job has ended here and, if it was deleted, its files are gone.
+// purge handles a request to remove the files of the deleted job whose name is req. The reply is false while the job
+// still runs on this node.
 func (n *Node) purge(req []byte) (any, error) {
 	return n.removeDeleted(context.Background(), string(req))
 }
 
-// removeDeleted removes the files under a job's name if they are those of a deleted job. It
-// reports false while the job runs here.
+// removeDeleted removes the named job's folder if it belongs to a deleted job. ended is false if the job still runs on
+// this node.
 func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err error) {
 	if err := comm.ValidToken(job); err != nil {
 		return false, fmt.Errorf("name of a job: %w", err)
@@ -112,12 +116,12 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 	if err != nil {
 		return true, fmt.Errorf("node %s cannot remove the files of deleted job %q: %w", n.opts.Name, job, err)
 	}
-	_ = os.Remove(dir) // it stays if it has files of others
+	_ = os.Remove(dir) // fails if the folder contains unrelated files, which are kept
 	return true, nil
 }
 
-// deleted reports whether a folder with this label is that of a deleted job. In doubt it is not:
-// one without a label belongs to the job that has the name now.
+// deleted reports whether the folder with label l belongs to a deleted job of the given name. In doubt it reports
+// false: a folder without a label belongs to the job that currently has the name.
 func (n *Node) deleted(ctx context.Context, name string, l label) (bool, error) {
 	tombstone, err := n.opts.Auth.Get(ctx, admin.DeletedPrefix+name)
 	if errors.Is(err, authority.ErrNotFound) {

@@ -16,34 +16,34 @@ import (
 	"tributary/protocol"
 )
 
-// hostDriver gives a job's host its subscriptions, the time and the store, and runs the shards and the
-// coordinator that it asks for.
+// hostDriver connects a job's host state machine, which decides what this server runs for the job, to the network, the
+// clock and the store. It starts and stops the shards and the coordinator as the host directs.
 type hostDriver struct {
 	job     *jobRun
-	ctx     context.Context // of everything that it starts
+	ctx     context.Context // parent of all goroutines that the driver starts
 	start   time.Time
 	work    sync.WaitGroup
-	stirred chan struct{} // ends the sleep of a job that has ended
+	stirred chan struct{} // wakes the host of a job that has ended
 	files   *transfers
-	resting atomic.Bool // as the host last said
+	resting atomic.Bool // the host's last reported value of Resting
 
 	mu       sync.Mutex
-	h        *host.Host    // guarded by mu, as all below
-	shards   map[int]*task // the last of each that was started
+	h        *host.Host    // guarded by mu, as are all fields below
+	shards   map[int]*task // the most recently started task of each shard
 	coord    *task
-	listing  bool          // the folder is being listed,
-	relist   bool          // and is to be again
-	failures int           // of shards
-	woken    chan struct{} // closed when the rest ends; nil unless the job rests
+	listing  bool          // a listing of the folder is in progress
+	relist   bool          // another listing was requested
+	failures int           // the number of shard failures, for the backoff
+	woken    chan struct{} // closed when the job stops being idle; nil unless it is idle
 }
 
-// task is a goroutine that can be stopped. The nil task has ended.
+// task is a handle for canceling a goroutine and waiting for it. A nil task counts as ended.
 type task struct {
 	cancel context.CancelFunc
 	ended  chan struct{}
 }
 
-// after runs f once the task before has ended.
+// after starts a task that calls f once the task before has ended. before may be nil.
 func (d *hostDriver) after(before *task, f func(context.Context)) *task {
 	ctx, cancel := context.WithCancel(d.ctx)
 	t := &task{cancel, make(chan struct{})}
@@ -60,7 +60,7 @@ func (d *hostDriver) after(before *task, f func(context.Context)) *task {
 	return t
 }
 
-// runHost takes part in the job until ctx ends.
+// runHost runs the job's host state machine on this node, with its subscriptions and ticks, until ctx is done.
 func (r *jobRun) runHost(ctx context.Context) error {
 	o, name := &r.node.opts, r.rec.Name
 	ctx, cancel := context.WithCancel(ctx)
@@ -68,9 +68,9 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners, Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true}, 0)
 	defer r.node.outbox.remove(d)
 	defer d.work.Wait()
-	defer d.look(func(*host.Host) { cancel() }) // nothing is started after that
+	defer d.look(func(*host.Host) { cancel() }) // under the lock, so that no task starts afterwards
 	if err := r.folder().CleanAll(); err != nil {
-		r.log.Warn("unfinished cuts not removed", "err", err)
+		r.log.Warn("incomplete checkpoints not removed", "err", err)
 	}
 	for _, subject := range []string{comm.NewsSubject(name), comm.ServersSubject(name, "*")} {
 		sub, err := o.Control.Subscribe(subject, d.hear)
@@ -96,7 +96,8 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	return nil
 }
 
-// tick gives the host the time until it sleeps.
+// tick ticks the host periodically and serves checkpoint file requests, until the host goes to sleep or the driver
+// stops.
 func (d *hostDriver) tick() error {
 	n := d.job.node
 	sub, err := n.opts.Data.Subscribe(comm.FilesSubject(d.job.rec.Name, n.opts.Name, "*"), d.files.handle)
@@ -108,7 +109,7 @@ func (d *hostDriver) tick() error {
 		d.call(func(h *host.Host, now time.Duration) []host.Out {
 			h.Offer(n.memoryFor(d.job))
 			outs := h.Tick(n.opts.Control.Connected(), now)
-			if by, is := h.Superseded(); is && n.lease.Load() > by.Process { // that one has gone again
+			if by, is := h.Superseded(); is && n.lease.Load() > by.Process { // the superseding process has ended
 				outs = append(outs, h.Failed(n.nextRun(), now)...)
 			}
 			if how := n.leaving.Load(); how != stays {
@@ -126,7 +127,8 @@ func (d *hostDriver) tick() error {
 
 var ownVersions = protocol.OwnVersions().String()
 
-// sameVersion reports whether a message is not the heartbeat of a server that computes the job otherwise.
+// sameVersion reports false if m is the heartbeat of a server whose versions are incompatible with this server's for
+// the job, and true for all other messages.
 func (r *jobRun) sameVersion(m *wire.Message) bool {
 	return m.Kind != wire.Serving || m.Text == ownVersions || protocol.ReadVersions(m.Text).Check("", "", r.pipe.Federated) == nil
 }
@@ -138,14 +140,15 @@ func (d *hostDriver) hear(subject string, m *wire.Message) {
 	}
 }
 
-// look lets f see the host.
+// look calls f with the host state machine while holding its lock.
 func (d *hostDriver) look(f func(*host.Host)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f(d.h)
 }
 
-// call calls the host and performs its outputs. It reports false when the job has ended here.
+// call calls f with the host and the current time under the lock, and performs the outputs that f returns. It returns
+// false without calling f if the driver has stopped.
 func (d *hostDriver) call(f func(*host.Host, time.Duration) []host.Out) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -163,7 +166,7 @@ func (d *hostDriver) call(f func(*host.Host, time.Duration) []host.Out) bool {
 	return true
 }
 
-// signal leaves a signal in c, unless one is there.
+// signal sends on the buffered channel c without blocking. It does nothing if a signal is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -208,8 +211,8 @@ func (d *hostDriver) doLocked(x host.Out) {
 	}
 }
 
-// recall reads the record. If the store does not answer, the host asks again; why a record cannot be read
-// the coordinator says.
+// recall reads the job's decision record from the store and passes it to the host. If the store does not respond, the
+// host repeats the request. Reporting a corrupt record is left to the coordinator.
 func (d *hostDriver) recall() {
 	r := d.job
 	ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second)
@@ -230,8 +233,8 @@ func (d *hostDriver) recall() {
 	d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Recalled(s.Record, now) })
 }
 
-// serve runs a shard until it is stopped. If it fails, the server asks for a new timeline, after a
-// pause that grows.
+// serve runs the shard that x names until ctx is done. If the shard fails, serve waits for an exponential backoff and
+// then reports the failure to the host, which requests a new timeline.
 func (d *hostDriver) serve(ctx context.Context, x host.Out) {
 	err := d.job.serveShard(ctx, d, x.Shard, &x.Record.State, x.Kind == host.Reopen)
 	if ctx.Err() == nil && !errors.Is(err, errUnread) {
@@ -248,7 +251,8 @@ func (d *hostDriver) serve(ctx context.Context, x host.Out) {
 	})
 }
 
-// lead runs a coordinator until it is stopped or deposed.
+// lead runs the job's coordinator on this node until ctx is done or another coordinator takes over, which it reports to
+// the host.
 func (d *hostDriver) lead(ctx context.Context, silent time.Duration) {
 	d.job.keepCoordinator(ctx, silent)
 	d.call(func(h *host.Host, now time.Duration) []host.Out {

@@ -12,18 +12,19 @@ import (
 	"tributary/watch"
 )
 
-// Part is what a node can tell of a job that it has a part of.
+// Part holds a node's measurements of a job for which it runs shards or the coordinator.
 type Part struct {
 	Job     string
-	Ended   time.Time       // zero while the job goes on
+	Ended   time.Time       // zero while the job is running
 	Status  *watch.Status   // nil unless the job is coordinated here
-	Shards  []ShardStats    // of this node; none that does not answer in time
-	Writes  metrics.Times   // of checkpoints of these shards
-	Rounds  metrics.Times   // of a federated job that is coordinated here
-	Clients metrics.Clients // of those rounds
+	Shards  []ShardStats    // this node's shards; empty if one does not respond in time
+	Writes  metrics.Times   // durations of these shards' checkpoint writes
+	Rounds  metrics.Times   // round durations of a federated job that is coordinated here
+	Clients metrics.Clients // client counts of those rounds
 }
 
-// Parts says how the jobs of this node stand, by name. Shards are asked side by side.
+// Parts returns the measurements of every job with a shard or coordinator on this node, sorted by name. It queries the
+// jobs concurrently.
 func (n *Node) Parts(ctx context.Context) []Part {
 	runs := slices.DeleteFunc(n.runs(), func(r *jobRun) bool { return !r.hasPart() })
 	parts := make([]Part, len(runs))
@@ -37,7 +38,7 @@ func (n *Node) Parts(ctx context.Context) []Part {
 
 func (r *jobRun) part(ctx context.Context) Part {
 	p := Part{Job: r.rec.Name}
-	p.Shards, _ = r.stats(ctx) // one that is busy is left out, as it would be if it were dead
+	p.Shards, _ = r.stats(ctx) // busy shards are omitted, as dead ones would be
 	if cd := r.coordinator(); cd != nil && !cd.candidate.Load() {
 		s := cd.status(ctx)
 		p.Status = &s
@@ -47,14 +48,15 @@ func (r *jobRun) part(ctx context.Context) Part {
 	return p
 }
 
-// measures are what a job's parts on this node say of it beside their statistics.
+// measures records when a job ended and how long its checkpoint writes took on this node.
 type measures struct {
 	mu     sync.Mutex
-	ended  time.Time // guarded by mu, as everything below
+	ended  time.Time // guarded by mu, as are all fields below
 	writes metrics.Times
 }
 
-// noteEnd takes note of when the job ended, and that it goes on again.
+// noteEnd records the current time when led first shows that the job has finished, halted or stopped. It clears the
+// time when the job runs again.
 func (m *measures) noteEnd(led *ledger.State) {
 	over := led.Finished || led.Halted || led.AtStop() && !led.Moving
 	m.mu.Lock()
@@ -78,13 +80,14 @@ func (m *measures) read() (ended time.Time, writes metrics.Times) {
 	return m.ended, m.writes
 }
 
-// Traffic is what a process and others sent each other.
+// Traffic counts the bytes that a process has received and sent, and the messages that it has dropped.
 type Traffic struct {
 	In, Out uint64  // bytes
 	Dropped *uint64 // messages lost because it was too slow; nil where that is not known
 }
 
-// Traffic is that of both connections, and of workers that come without the broker.
+// Traffic returns the node's total traffic on its data and control connections, including direct connections from
+// workers.
 func (n *Node) Traffic() Traffic {
 	var t Traffic
 	t.Dropped = new(uint64)

@@ -32,55 +32,54 @@ import (
 // Options configure a node.
 type Options struct {
 	Name string // unique among the nodes; letters, digits, - and _
-	Dir  string // where this node keeps cuts and metrics
+	Dir  string // where this node stores checkpoints and metrics
 	// Data carries tensors, Control everything small, so that a heartbeat never
 	// queues behind a gradient.
 	Data, Control comm.Conn
-	// Direct is where workers reach Data without the broker, as
-	// [direct.Endpoint.Address] says it; "" if nowhere.
+	// Direct is the address at which workers reach Data without the broker ([direct.Endpoint.Address]), or "" if there
+	// is none.
 	Direct string
-	// Access returns what lets a worker in there, [direct.Endpoint.Admit]; nil if nothing does
-	// but credentials. It is called when the worker asks for the address through the broker.
+	// Access returns the token that admits a worker to the Direct address ([direct.Endpoint.Admit]). It is called when
+	// the worker requests the address through the broker. If Access is nil, workers need credentials.
 	Access func(job, worker string) (token string)
-	// Dial connects to the Direct of another server, for copies of checkpoints; nil: the broker carries them.
+	// Dial connects to another server's Direct address to copy checkpoints. If it is nil, copies go through the broker.
 	Dial     func(ctx context.Context, address string) (comm.Conn, error)
 	Auth     authority.Authority
 	Logger   *slog.Logger
 	LeaseTTL time.Duration // default 3 s
-	// Report is where the coordinators on this node write what they measure:
-	// metrics.jsonl and decisions.jsonl. Default: Dir/<job>.
+	// Report is the directory in which this node's coordinators write metrics.jsonl and decisions.jsonl. The default is
+	// Dir/<job>.
 	Report string
-	// Slow, if above 1, makes every piece of a shard's work take so many times as
-	// long: to see what others do then.
+	// Slow, if above 1, slows all work of the node's shards by this factor, to simulate a straggler.
 	Slow int
 	// Memory is what this process may use, in bytes, for the placement of jobs; 0: unknown.
 	Memory int64
-	// OneMachine says that all servers share a disk and end together, as in `ps up`: checkpoints
-	// have one copy, and nothing moves.
+	// OneMachine is true if all servers share a disk and exit together, as in `ps up`. Checkpoints then have one copy,
+	// and shards never move.
 	OneMachine bool
-	// LostAt is the highest revision of a store that this process has seen being lost; 0: none was.
+	// LostAt is the highest revision of a store that was lost while this process ran, or 0 if none was lost.
 	LostAt uint64
-	// Wait is how long the node waits at its start for a store that does not answer; default: four times LeaseTTL.
+	// Wait is how long a starting node waits for an unresponsive store. The default is four times LeaseTTL.
 	Wait time.Duration
-	// Trace, if set, notes what happens to tensors here.
+	// Trace, if set, records when this node receives, handles and sends tensors.
 	Trace *trace.Log
 }
 
 // Node is one parameter-server process.
 type Node struct {
 	opts Options
-	held atomic.Bool // the lease
+	held atomic.Bool // whether the node holds its lease
 	mu   sync.Mutex
 	jobs map[string]*jobRun // guarded by mu
 
-	lock   string      // ID of the lock on its folder
-	second atomic.Bool // another process has the lease, and answers for this name
+	lock   string      // ID of the lock on the node's folder
+	second atomic.Bool // another process holds the lease and answers for this name
 
-	lease   atomic.Uint64 // revision at which it was last taken
-	retell  chan struct{} // its text has changed
+	lease   atomic.Uint64 // fencing token from the last acquisition of the lease
+	retell  chan struct{} // signaled when the lease's value must be updated
 	started atomic.Uint64 // counts the starts of jobs here
 	leaving atomic.Int32  // stays, drains or exits
-	holds   atomic.Int64  // bytes of all shards that run
+	holds   atomic.Int64  // bytes that are reserved for all shards on this node
 
 	reserving sync.Mutex // held while a job's share of holds changes
 	removing  sync.Mutex // held while files of a deleted job are removed; before mu
@@ -93,7 +92,8 @@ type Node struct {
 	sealing sync.WaitGroup
 }
 
-// Ready returns nil while the node serves, else why it does not.
+// Ready returns nil if the node is connected and holds its lease, and otherwise an error that explains why it is not
+// ready.
 func (n *Node) Ready() error {
 	switch {
 	case !n.opts.Data.Connected() || !n.opts.Control.Connected():
@@ -119,7 +119,7 @@ func NewNode(o Options) (*Node, error) {
 		jobs: map[string]*jobRun{}, seals: map[string]*sealing{}}, nil
 }
 
-// Run takes the node's lease, then takes part in every job until ctx ends.
+// Run locks the node's folder, acquires its lease, and then runs this node's share of every job until ctx is done.
 func (n *Node) Run(ctx context.Context) error {
 	unlock, err := checkpoint.Lock(n.opts.Dir)
 	if err != nil {
@@ -152,8 +152,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// keepLease renews the lease. When it is lost (the broker was away for longer
-// than its time) a new one is taken; what the node owns is guarded by epochs. It returns the last one.
+// keepLease renews the node's lease until ctx is done, and returns the last lease. If the lease expires during a broker
+// outage, it acquires a new one. That is safe because fencing tokens protect the node's shards.
 func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.Lease {
 	t := time.NewTicker(n.opts.LeaseTTL / 3)
 	defer t.Stop()
@@ -162,7 +162,7 @@ func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.L
 		case <-ctx.Done():
 			return lease
 		case <-n.retell:
-			_ = lease.Release(ctx) // else it keeps its text, and jobs that are placed here move
+			_ = lease.Release(ctx) // on failure the old value stays, and jobs placed here move away
 		case <-t.C:
 		}
 		err := lease.Renew(ctx)
@@ -181,7 +181,8 @@ func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.L
 	}
 }
 
-// watchJobs starts this node's part of every job in the authority.
+// watchJobs watches the jobs in the store, and starts, restarts or stops this node's share of each job as its entry
+// changes.
 func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 	entries, err := n.opts.Auth.Watch(ctx, admin.JobPrefix)
 	for errors.Is(err, authority.ErrUnavailable) && admin.Pause(ctx, 200*time.Millisecond) {
@@ -194,7 +195,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 	audit := sync.OnceFunc(func() { g.Go(func() error { n.auditEnded(ctx); return nil }) })
 	for e := range entries {
 		name, ok := strings.CutPrefix(e.Key, admin.JobPrefix)
-		if !ok { // the marker
+		if !ok { // the marker that follows the initial entries
 			n.removeAllDeleted(ctx)
 			n.reportOrphans(ctx)
 			audit()
@@ -204,9 +205,9 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 		old := n.jobs[name]
 		n.mu.Unlock()
 		if old != nil && !e.Deleted && old.stands == e.Revision {
-			continue // seen again
+			continue // the entry has not changed
 		}
-		if old != nil { // it was withdrawn, and its name may be another job's now
+		if old != nil { // the job was removed or replaced
 			old.cancel()
 			<-old.ended
 			n.mu.Lock()
@@ -249,21 +250,23 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 	return nil
 }
 
-// says is the text of this node's lease.
+// says returns the JSON value of this node's lease, which announces its versions, memory and location, and whether it
+// is leaving.
 func (n *Node) says() []byte {
 	b, err := json.Marshal(admin.Lease{Leaving: n.leaving.Load() != stays, Versions: protocol.OwnVersions(), Memory: n.opts.Memory, Lock: n.lock, Where: n.where()})
 	if err != nil {
-		panic(err) // numbers can be written
+		panic(err) // this struct can always be encoded
 	}
 	return b
 }
 
-// nextRun names this process for a job whose part here starts, or starts anew.
+// nextRun returns a new identity for this server, to be used when its share of a job starts or restarts.
 func (n *Node) nextRun() ledger.Server {
 	return ledger.Server{Node: n.opts.Name, Process: n.lease.Load(), Run: n.started.Add(1)}
 }
 
-// memoryFor is how many bytes the shards of other jobs leave to one; 0: unknown.
+// memoryFor returns the bytes of this node's memory that are available to the job r after the reservations of other
+// jobs. It returns 0 if no limit applies.
 func (n *Node) memoryFor(r *jobRun) int64 {
 	if n.opts.Memory == 0 || n.opts.OneMachine {
 		return 0
@@ -271,7 +274,7 @@ func (n *Node) memoryFor(r *jobRun) int64 {
 	return max(1, n.opts.Memory-n.holds.Load()+r.holds.Load())
 }
 
-// runs are the jobs, by name.
+// runs returns the jobs on this node, sorted by name.
 func (n *Node) runs() []*jobRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -44,16 +44,18 @@ func (n *Node) orphaned(ctx context.Context, name string) (l label, is bool, err
 	return l, !deleted && err == nil, err
 }
 
-// reportOrphans says what to do about jobs that the store lacks.
+// reportOrphans reserves the names of the jobs that have a folder here but are missing from the store, and logs how to
+// restore them.
 func (n *Node) reportOrphans(ctx context.Context) {
 	if names := n.reserveOrphans(ctx); len(names) > 0 {
 		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: ps restore", "jobs", strings.Join(names, ","))
 	}
 }
 
-// reserveOrphans reserves the names of orphans, and returns all orphans' names.
+// reserveOrphans returns the names of all jobs that have a folder here but are missing from the store. It reserves
+// these names where necessary, so that new jobs cannot take them.
 func (n *Node) reserveOrphans(ctx context.Context) (orphans []string) {
-	names, _ := n.folders() // others say that the store or the disk is away
+	names, _ := n.folders() // an unavailable disk is reported elsewhere
 	for _, name := range names {
 		l, is, err := n.orphaned(ctx, name)
 		if errors.Is(err, authority.ErrUnavailable) {
@@ -70,8 +72,9 @@ func (n *Node) reserveOrphans(ctx context.Context) (orphans []string) {
 	return orphans
 }
 
-// reserve reserves the name of an orphan that an old store lacks, that this process saw being lost, or that was
-// interrupted. Other names stay free, for scripts that start a new broker for each run.
+// reserve marks the name of the orphaned job with label l as lost in the store, so that a new job cannot take it. It
+// does so if the store is outdated, if this process saw the store being lost, or if the job was interrupted. Other
+// names stay free, for scripts that start a new broker for each run.
 func (n *Node) reserve(ctx context.Context, l label) error {
 	lost := admin.LostJob{Submission: l.job.SubmissionID()}
 	stored := metrics.ReadProgress(n.folderOf(l.job.Name))
@@ -88,16 +91,17 @@ func (n *Node) reserve(ctx context.Context, l label) error {
 	return err
 }
 
-// interrupted reports whether a job of a cluster had checkpoints and had not finished, as far as this node knows.
+// interrupted reports whether this node's folder shows that the cluster job with label l had checkpoints and had not
+// finished.
 func (n *Node) interrupted(l label) bool {
 	if n.opts.OneMachine {
 		return false
 	}
-	o, _ := n.orphan(l) // its decisions are read before anything can fail
+	o, _ := n.orphan(l) // the decisions are valid even after an error
 	return len(o.Decided.Cuts) > 0 && !o.Decided.Finished
 }
 
-// orphanPage is the size in bytes at which an answer to [admin.OrphanRequest] ends. Tests have less.
+// orphanPage is the size in bytes at which a reply to an [admin.OrphanRequest] ends its page. Tests lower it.
 var orphanPage = 4 << 20
 
 // orphans answers an [admin.OrphanRequest] with one page. Earlier releases send an empty request and get all orphans.
@@ -138,13 +142,13 @@ func (n *Node) orphans(req []byte) (any, error) {
 	return page, nil
 }
 
-// orphan returns what the folder with a label holds.
+// orphan describes the folder of the orphaned job with label l: its record, decisions and checkpoint files.
 func (n *Node) orphan(l label) (admin.Orphan, error) {
 	o := admin.Orphan{Record: l.Record, Submitted: l.Revision}
 	o.Node, o.Revision = n.opts.Name, max(l.Revision, n.opts.LostAt)
 	r, err := newJobRun(n, l.job)
 	if err != nil {
-		return o, nil // the command finds the same, and goes on with other jobs
+		return o, nil // ps restore gets the same error and continues with other jobs
 	}
 	o.Reached = metrics.LastStep(r.report())
 	if decided, err := metrics.ReadRecord(r.dir, r.first()); err == nil && decided != nil {
@@ -154,7 +158,7 @@ func (n *Node) orphan(l label) (admin.Orphan, error) {
 		o.Revision = max(o.Revision, m.Incarnation)
 	}
 	files, err := r.folder().Files()
-	highest := map[uint64]checkpoint.File{} // by timeline that the decisions lack: of the highest shard
+	highest := map[uint64]checkpoint.File{} // for each undecided timeline, the highest shard's file
 	for _, f := range files {
 		if f.Left && !slices.Contains(o.Decided.Cuts, f.Cut) { // the job may have returned to it
 			continue

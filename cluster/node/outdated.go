@@ -15,20 +15,22 @@ import (
 	"tributary/ledger"
 )
 
-// A server trusts its disk more than the store, which may have been put back from a backup. Before it takes
-// part in a job it compares the two. If the store is older, the server leaves its folder as it is and halts the job.
+// A server trusts its disk more than the store, which may have been restored from a backup. It compares the two before
+// it joins a job. If the store is older, the server leaves its folder unchanged and halts the job.
 
 // errOutdated is wrapped by the error of a job that does not run here because the store is older than the disk.
 var errOutdated = errors.New("the brokers' store is older than this server's disk")
 
-// comparison is a job's folder and the store's records of that name.
+// comparison holds the state of a job according to its local folder and according to the store, to find out which is
+// newer.
 type comparison struct {
 	folder, store admin.Submission // folder.Record is nil if the folder names no job
 	stored        ledger.Progress  // in the folder
 	decided       *admin.Decided   // nil if the store's record cannot be read
 }
 
-// compare reads the folder before the store, so a healthy store has at least what the folder has.
+// compare reads the job's state from its local folder and from the store. It reads the folder first, so that a healthy
+// store never appears older.
 func (n *Node) compare(ctx context.Context, rec *job.Record, e authority.Entry) (*comparison, error) {
 	dir := n.folderOf(rec.Name)
 	l := identify(dir, rec.Name)
@@ -49,7 +51,8 @@ func (n *Node) compare(ctx context.Context, rec *job.Record, e authority.Entry) 
 // replaced reports whether the folder has an earlier submission than the store.
 func (c *comparison) replaced() bool { return c.folder.Record != nil && c.folder.Compare(c.store) < 0 }
 
-// outdated says how the store is older than the folder on a node; "" if it is not.
+// outdated returns a description of how the store is older than the job's folder on the named node, or "" if it is not
+// older.
 func (c *comparison) outdated(node string) string {
 	if c.decided == nil || c.stored.Timeline == 0 || c.replaced() { // without a timeline there is no checkpoint to lose
 		return ""
@@ -65,7 +68,7 @@ func (c *comparison) outdated(node string) string {
 	return ""
 }
 
-// describe puts a job's progress into words.
+// describe formats a job's progress for messages: its last decision and the step of its latest checkpoint.
 func describe(rec *job.Record, p ledger.Progress) string {
 	pipe, err := plan.Compile(rec)
 	if err != nil || p.Step == 0 {
@@ -105,7 +108,8 @@ func (n *Node) checkStore(ctx context.Context, rec *job.Record, e authority.Entr
 	}
 }
 
-// haltIfOutdated is checkStore for the job that has a name in the store now, if there is one.
+// haltIfOutdated halts the named job if the store's record of it is older than this node's folder, and then returns an
+// error. It does nothing if the store has no such job.
 func (n *Node) haltIfOutdated(ctx context.Context, name string) error {
 	e, err := n.opts.Auth.Get(ctx, admin.JobKey(name))
 	if errors.Is(err, authority.ErrNotFound) {
@@ -125,16 +129,17 @@ func (n *Node) haltIfOutdated(ctx context.Context, name string) error {
 	return err
 }
 
-// inspectStore halts the jobs of which the store has old records, and reserves the names of those that it lacks.
-// A node calls it before it takes its lease, so `ps restore` and `ps submit` see the result once the node is alive.
+// inspectStore halts the jobs whose records in the store are older than this node's folders, and reserves the names of
+// jobs that the store lacks. A node calls it before it acquires its lease, so that `ps restore` and `ps submit` see the
+// result as soon as the node is alive.
 func (n *Node) inspectStore(ctx context.Context) {
-	names, _ := n.folders() // others say that the disk is away
+	names, _ := n.folders() // an unavailable disk is reported elsewhere
 	for _, name := range names {
 		if err := n.haltIfOutdated(ctx, name); errors.Is(err, authority.ErrUnavailable) {
 			break // claimFolder checks again
 		}
 	}
-	if n.wrote(n.opts.LostAt) { // this process saw the store go back
+	if n.wrote(n.opts.LostAt) { // this process saw the store being rolled back
 		if err := n.raiseTokens(ctx, 0); err != nil {
 			n.opts.Logger.Warn("fencing tokens may repeat", "err", err)
 		}
@@ -143,26 +148,29 @@ func (n *Node) inspectStore(ctx context.Context) {
 	n.readTokenOffset(ctx)
 }
 
-// wrote reports whether a revision is one of the present store, and not of a lost store before it.
+// wrote reports whether revision was issued by the current store, and not by an earlier store that was lost.
 func (n *Node) wrote(revision uint64) bool {
 	a, ok := n.opts.Auth.(interface{ FirstRevision() uint64 })
 	return ok && revision > 0 && revision >= a.FirstRevision()
 }
 
-// raiseTokens makes later fencing tokens exceed all that the store gave before it went back. Revisions begin at the
-// time in milliseconds and grow more slowly, so the time exceeds them. known is a number that this server has seen.
+// raiseTokens makes future fencing tokens exceed all that the store issued before it was rolled back. Revisions start
+// at the time in milliseconds and grow more slowly, so the current time exceeds them. known is the highest revision or
+// token that this server has seen.
 func (n *Node) raiseTokens(ctx context.Context, known uint64) error {
 	return admin.RaiseTokens(ctx, n.opts.Auth, max(uint64(time.Now().UnixMilli()), known, n.opts.LostAt))
 }
 
-// readTokenOffset updates what [Node.token] adds. If the store does not answer, the next job that starts reads it again.
+// readTokenOffset reads from the store the offset that [Node.token] adds to revisions. If the store does not respond,
+// the next job that starts reads it again.
 func (n *Node) readTokenOffset(ctx context.Context) {
 	if offset, err := admin.TokenOffset(ctx, n.opts.Auth); err == nil {
 		n.tokenOffset.Store(offset)
 	}
 }
 
-// token makes a fencing token of a revision of the store. Zero, which means none, stays zero.
+// token converts a store revision to a fencing token by adding the token offset. Zero, which means no token, stays
+// zero.
 func (n *Node) token(revision uint64) uint64 {
 	if revision == 0 {
 		return 0
@@ -188,7 +196,7 @@ func RestoreOutdated(ctx context.Context, a authority.Authority, name string, fo
 	if _, err := admin.Job(ctx, a, name); !errors.Is(err, admin.ErrNoJob) {
 		return nil, err
 	}
-	if err := admin.RaiseTokens(ctx, a, uint64(time.Now().UnixMilli())); err != nil { // no server's lease tells the store's revision
+	if err := admin.RaiseTokens(ctx, a, uint64(time.Now().UnixMilli())); err != nil { // there is no lease to show the store's revision
 		return nil, err
 	}
 	ask := func(_ context.Context, server, what string, req []byte, out any) error {

@@ -11,17 +11,17 @@ import (
 	"tributary/cluster/node/metrics"
 )
 
-// Pauses before a part of a job that failed starts again.
+// These are the first and the longest backoff before a failed component of a job restarts.
 const (
 	firstPause = 200 * time.Millisecond
 	lastPause  = 30 * time.Second
 )
 
-var errEnded = errors.New("it ended for no reason")
+var errEnded = errors.New("it ended unexpectedly")
 
-// keepUp runs one part of a job, its host or its coordinator, until ctx ends. When it
-// fails it starts again after a pause, which grows as long as it fails soon. Others
-// go on meanwhile. failed hears why, and after which pause it starts again.
+// keepUp runs part, a job's host or coordinator, until ctx is done. Whenever part returns, keepUp calls failed with the
+// error and the backoff, and restarts part after that backoff. The backoff doubles as long as part keeps failing
+// quickly.
 func keepUp(ctx context.Context, part func(context.Context) error, failed func(why error, again time.Duration)) {
 	for again := firstPause; ; again = min(2*again, lastPause) {
 		began := time.Now()
@@ -42,21 +42,21 @@ func keepUp(ctx context.Context, part func(context.Context) error, failed func(w
 	}
 }
 
-// Run takes part in the job until ctx ends.
+// Run runs this node's share of the job until ctx is done, and restarts it after failures.
 func (r *jobRun) Run(ctx context.Context) { keepUp(ctx, r.runHost, r.failed("host")) }
 
-// failed logs why a part of the job failed.
+// failed returns a callback that logs the failure of the named component of the job and the delay before its restart.
 func (r *jobRun) failed(part string) func(why error, again time.Duration) {
 	return func(why error, again time.Duration) {
-		r.log.Error("a part of the job failed", "part", part, "again in", again, "err", why)
+		r.log.Error("a component of the job failed", "part", part, "again in", again, "err", why)
 	}
 }
 
 // errDeposed ends a coordinator because another one leads.
 var errDeposed = errors.New("another server coordinates the job")
 
-// keepCoordinator runs a coordinator until ctx ends or another one leads. The server of the one before has been
-// silent for so long.
+// keepCoordinator runs the job's coordinator, restarting it after failures, until ctx is done or another coordinator
+// takes over. silent is the time since the last heartbeat of the previous coordinator's server.
 func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 	ctx, deposed := context.WithCancel(ctx)
 	defer deposed()
@@ -71,28 +71,28 @@ func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 			deposed()
 		} else if ctx.Err() == nil {
 			met := metrics.New(r.pipe.Plan(), r.report(), r.log)
-			met.Waits(fmt.Sprintf("the coordinator, which failed and starts again: %v", err))
+			met.Waits(fmt.Sprintf("the coordinator, which failed and is restarting: %v", err))
 			r.coordinateWith(newCoordDriver(r, met))
 		}
 		return err
 	}, r.failed("coordinator"))
 }
 
-// coordinator is the present one of the job, or nil if it is not on this node.
+// coordinator returns the job's current coordinator driver, or nil if the coordinator is not on this node.
 func (r *jobRun) coordinator() *coordDriver {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.cd
 }
 
-// coordinateWith makes d the present one.
+// coordinateWith sets the job's current coordinator driver to d, which may be nil.
 func (r *jobRun) coordinateWith(d *coordDriver) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cd = d
 }
 
-// drives keeps d among the shards that run here until the returned function is called.
+// drives adds d to the job's running shards on this node, and returns a function that removes it.
 func (r *jobRun) drives(d *shardDriver) (ended func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,12 +12,13 @@ import (
 	"tributary/ledger"
 )
 
-// first is how the job stood before its first decision.
+// first returns the job's ledger state before its first decision.
 func (r *jobRun) first() ledger.State {
 	return ledger.State{Keep: r.pipe.Checkpoints, Numerics: r.rec.Numerics}
 }
 
-// readDecided reads what the job has decided. It halts the job if the store has lost decisions while the job ran here.
+// readDecided reads the job's decision record from the store. It halts the job if the store has lost decisions while
+// the job ran on this node.
 func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
 	known := r.journal.Last()
 	s, err := admin.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
@@ -27,7 +28,7 @@ func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
 	return s, err
 }
 
-// decided reads what the job has decided, waiting for the authority.
+// decided reads the job's decision record, and retries until the store responds or ctx is done.
 func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
 	for told := false; ; told = true {
 		s, err := r.readDecided(ctx)
@@ -35,7 +36,7 @@ func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
 			return s, err
 		}
 		if !told {
-			r.log.Warn("the job waits for the authority", "err", err)
+			r.log.Warn("the job is waiting for the store", "err", err)
 		}
 		if !admin.Pause(ctx, 500*time.Millisecond) {
 			return nil, ctx.Err()
@@ -43,9 +44,9 @@ func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
 	}
 }
 
-// convert makes a record of decisions that were stored one by one, if there are any. First all of
-// them go into decisions.jsonl: the store has only what they amount to then. A conversion that was
-// broken off is completed.
+// convert migrates decisions that an earlier release stored one by one into a single record. It first writes all of
+// them to decisions.jsonl, because the record keeps only the resulting state. It also completes an interrupted
+// migration.
 func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
 	if from.Revision > 0 {
 		return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
@@ -67,10 +68,10 @@ func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
 	return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
 }
 
-// note adds what is new in a record to a journal.
+// note appends the new decisions in rec to the journal file j. It logs only the first of consecutive write failures.
 func (r *jobRun) note(j *metrics.Journal, rec *ledger.Record) {
 	if err := j.Add(rec); err != nil && !r.unnoted.Swap(true) {
-		r.log.Warn("decisions wait for the disk", "err", err)
+		r.log.Warn("decisions not written to disk yet", "err", err)
 	} else if err == nil {
 		r.unnoted.Store(false)
 	}

@@ -24,7 +24,7 @@ import (
 	"tributary/shard"
 )
 
-// jobRun is this node's part of one job.
+// jobRun holds this node's state of one job: its record, its folder, and the shards and coordinator that run here.
 type jobRun struct {
 	node *Node
 	rec  *job.Record
@@ -32,34 +32,35 @@ type jobRun struct {
 	dir  string
 	text []byte // rec as it was when the job began
 	log  *slog.Logger
-	mine []int // shards that it was submitted with here
+	mine []int // the shards that were assigned to this node at submission
 
 	host     atomic.Pointer[hostDriver] // nil while none runs
 	holds    atomic.Int64               // bytes that are reserved for its shards
-	running  int64                      // bytes of its shards that run; guarded by the node's reserving
-	arrived  sync.Once                  // first parameters become its checkpoint of step 0
+	running  int64                      // bytes of its running shards; guarded by Node.reserving
+	arrived  sync.Once                  // turns the initial parameters into the checkpoint of step 0
 	journal  *metrics.Journal           // in dir
 	reported *metrics.Journal           // in report(), by the coordinator
-	unnoted  atomic.Bool                // the log says that one is not written
+	unnoted  atomic.Bool                // a failure to write a journal has been logged
 
-	// Of watchJobs: the revision of the record, and how to end this.
+	// These fields belong to watchJobs: the revision of the job's record, and the means to stop the job and wait for
+	// it.
 	stands uint64
 	cancel context.CancelFunc
 	ended  chan struct{}
 
-	reading  sync.Mutex // held while a shard reads the files of others
+	reading  sync.Mutex // held while a shard reads checkpoint files after resharding
 	measures measures
 	mu       sync.Mutex
 	held     []*shardDriver      // shards that run; guarded by mu
-	totals   map[int]shard.Stats // shards that are at rest; guarded by mu
+	totals   map[int]shard.Stats // statistics of idle shards; guarded by mu
 	cd       *coordDriver        // guarded by mu
 }
 
-// besideFile ends the folder of a job that has the name of a file of the server's own, such
-// as "lock". No job's name has a dot.
+// besideFile is the suffix of a job's folder if the job's name collides with one of the server's own files, such as
+// "lock". Job names cannot contain a dot.
 const besideFile = ".job"
 
-// folderOf is where this node keeps what belongs to a job.
+// folderOf returns the directory in which this node stores the named job's files.
 func (n *Node) folderOf(job string) string {
 	dir := filepath.Join(n.opts.Dir, job)
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
@@ -90,7 +91,7 @@ func newJobRun(n *Node, rec *job.Record) (*jobRun, error) {
 	return r, nil
 }
 
-// report is where this job's coordinator writes what it measures.
+// report returns the directory in which the job's coordinator writes its metrics.
 func (r *jobRun) report() string {
 	if r.node.opts.Report != "" {
 		return r.node.opts.Report
@@ -98,7 +99,7 @@ func (r *jobRun) report() string {
 	return r.dir
 }
 
-// where is where the job's parts are, as far as this node knows.
+// where returns the servers that run the job's coordinator and shards, as far as this node knows.
 func (r *jobRun) where() (w admin.Where) {
 	if d := r.host.Load(); d != nil {
 		d.look(func(h *host.Host) { w = admin.Where{Coordinator: h.Leader(), Owners: h.Placement().Nodes()} })
@@ -106,11 +107,12 @@ func (r *jobRun) where() (w admin.Where) {
 	return w
 }
 
-// hasPart reports whether this node has shards of the job, or its coordinator.
+// hasPart reports whether this node runs a shard or the coordinator of the job.
 func (r *jobRun) hasPart() bool { return slices.Contains(r.where().Nodes(), r.node.opts.Name) }
 
-// runShard drives shard k of the timeline that from has begun. With past it only hands out the
-// model that the job finished with. With errRest come the decisions of the job, which has finished.
+// runShard creates shard k in the timeline of the state from, and runs it until it stops. If past is true, the shard
+// only serves the finished job's final model. When the shard becomes idle, runShard returns the job's final ledger
+// state and errRest.
 func (r *jobRun) runShard(ctx context.Context, h *hostDriver, k int, from *ledger.State, past bool) (*ledger.State, error) {
 	pipe := r.pipe.On(from.Shards(r.pipe.Shards))
 	cfg := shard.ConfigOf(&pipe.Terms, &pipe.Update, k)
@@ -124,7 +126,7 @@ func (r *jobRun) runShard(ctx context.Context, h *hostDriver, k int, from *ledge
 	cfg.Clock, cfg.Unsummed = loop.now, true
 	var mem versions
 	defer func() { mem.close() }()
-	if cfg.Closing.Who != round.Each { // an only version changes under its readers
+	if cfg.Closing.Who != round.Each { // a single version is updated in place, so it cannot be shared
 		cfg.Alloc = mem.alloc
 	}
 	d := &shardDriver{loop: loop, job: r, host: h, id: k, epoch: cfg.Epoch, from: from, past: past, needed: cfg.Needed, sh: shard.New(cfg), store: r.folder(), inflow: inflow{most: pipe.InFlight(k)}}
@@ -142,7 +144,8 @@ func (r *jobRun) runShard(ctx context.Context, h *hostDriver, k int, from *ledge
 	return &led, errRest
 }
 
-// stats collects the totals of the shards here, each on its own goroutine.
+// stats returns the statistics of the job's shards on this node. It reads each running shard's statistics on that
+// shard's goroutine.
 func (r *jobRun) stats(ctx context.Context) ([]ShardStats, error) {
 	r.mu.Lock()
 	held := slices.Clone(r.held)
@@ -153,7 +156,7 @@ func (r *jobRun) stats(ctx context.Context) ([]ShardStats, error) {
 	r.mu.Unlock()
 	for _, d := range held {
 		if d.past {
-			continue // it only hands out what others have trained
+			continue // it only serves a finished model
 		}
 		answer := make(chan shard.Stats, 1)
 		d.later(ctx, func() []shard.Out { answer <- d.sh.Stats(); return nil })
@@ -169,12 +172,12 @@ func (r *jobRun) stats(ctx context.Context) ([]ShardStats, error) {
 	return out, nil
 }
 
-// bump writes value under key whatever is there and returns the new revision:
-// an ever larger number, which is what incarnations are.
+// bump overwrites key in the store with value, retrying until ctx is done, and returns the new revision. Revisions
+// always increase, so they can identify successive processes.
 func bump(ctx context.Context, a authority.Authority, key string, value []byte) (uint64, error) {
 	rev, why := a.CAS(ctx, authority.Op{Key: key, Value: value})
 	if why == nil {
-		return rev, nil // the first of its kind
+		return rev, nil // the key did not exist
 	}
 	for {
 		var expect uint64
@@ -190,7 +193,7 @@ func bump(ctx context.Context, a authority.Authority, key string, value []byte) 
 		if rev, err := a.CAS(ctx, authority.Op{Key: key, Value: value, Expect: expect}); err == nil {
 			return rev, nil
 		} else if ctx.Err() == nil || errors.Is(err, authority.ErrFull) {
-			why = err // which says more than that time is up
+			why = err // more informative than a timeout
 		}
 		if !admin.Pause(ctx, 100*time.Millisecond) {
 			return 0, why

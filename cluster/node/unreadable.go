@@ -12,13 +12,14 @@ import (
 	"tributary/watch"
 )
 
-// unreadable waits because the record of a job cannot be read, without which nobody can go on: it
-// is read again now and then, and given up when people resume the job.
+// unreadable handles a decision record that cannot be decoded, which blocks the job. It shows the problem in the job's
+// status and waits, so that the caller can read the record again. If a user resumes the job meanwhile, it rebuilds the
+// record from the local journal.
 func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why error) error {
 	name := d.job.rec.Name
-	d.job.log.Error("the coordinator waits for decisions that it can read", "err", why)
+	d.job.log.Error("the coordinator cannot read the job's decisions and is waiting", "err", why)
 	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
-		Hint: "If a newer version wrote it, run that version. Else go on without it, from the latest checkpoint:", Command: "ps resume " + name})
+		Hint: "If a newer version wrote it, run that version. Otherwise discard the record and resume from the latest checkpoint:", Command: "ps resume " + name})
 	select {
 	case <-d.wake:
 		if d.resumed.Swap(false) {
@@ -30,15 +31,16 @@ func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why e
 	return ctx.Err()
 }
 
-// giveUp makes the record anew from decisions.jsonl. The job has halted then, and can be resumed.
-// The file may lack the newest decision, which may have begun a timeline: the next one is another.
+// giveUp replaces the job's unreadable decision record with one that is rebuilt from decisions.jsonl. The job is then
+// halted and can be resumed. The file may lack the latest decision, which may have started a timeline, so one timeline
+// number is skipped.
 func (r *jobRun) giveUp(ctx context.Context, from *admin.Decided, why error) error {
 	rec, err := metrics.ReadRecord(r.dir, r.first())
 	if err == nil && rec == nil {
 		err = errors.New("there are none")
 	}
 	if err != nil {
-		return fmt.Errorf("the job cannot go on: %w, and its decisions in %s cannot be read either: %w; submit it under another name", why, r.dir, err)
+		return fmt.Errorf("the job cannot continue: %w, and its decisions in %s cannot be read either: %w; submit it under another name", why, r.dir, err)
 	}
 	halt := &ledger.Decision{Kind: ledger.Halt, Reason: why.Error()}
 	if begun := rec.Sum().Timeline; begun > 0 {

@@ -12,12 +12,12 @@ import (
 	"tributary/cluster/node/coord"
 )
 
-// mixed looks among some nodes for one that cannot compute the job together with this one, by their
-// leases. One without a lease is silent, or will soon have one.
+// mixed returns the first of the given nodes whose lease shows versions that are incompatible with this node's for the
+// job, and the reason. It ignores nodes without a lease.
 func (r *jobRun) mixed(ctx context.Context, nodes []string) (server string, why error) {
 	servers, err := admin.Servers(ctx, r.node.opts.Auth)
 	if err != nil {
-		return "", nil // nor can a decision be stored
+		return "", nil // without the store, no decision can be made anyway
 	}
 	for _, s := range servers {
 		if slices.Contains(nodes, s.Name) {
@@ -29,9 +29,9 @@ func (r *jobRun) mixed(ctx context.Context, nodes []string) (server string, why 
 	return "", nil
 }
 
-// mayLead reports whether this coordinator is the job's, or may propose that. It does not take the place of
-// another one than its host has missed, nor of a live one of another version, whose servers would lose
-// their job.
+// mayLead reports whether this node is the job's coordinator or may propose to become it. It may replace only the
+// coordinator that its host found silent. It never replaces a live coordinator of an incompatible version, whose
+// servers would lose the job.
 func (d *coordDriver) mayLead(ctx context.Context, from *admin.Decided) bool {
 	leader := cmp.Or(from.Sum().Leader, d.job.rec.Coordinator)
 	if d.candidate.Store(leader != d.job.node.opts.Name); !d.candidate.Load() {
@@ -41,14 +41,16 @@ func (d *coordDriver) mayLead(ctx context.Context, from *admin.Decided) bool {
 	return leader == d.former && why == nil
 }
 
-// warnMixed logs if the job's first coordinator has another version, with which this server takes no part.
+// warnMixed logs a warning if the job's initial coordinator has an incompatible version, which keeps this server out of
+// the job.
 func (r *jobRun) warnMixed(ctx context.Context) {
 	if _, why := r.mixed(ctx, []string{r.rec.Coordinator}); why != nil {
-		r.log.Warn("the job's shards wait here", "err", why)
+		r.log.Warn("the job's shards cannot start on this server", "err", why)
 	}
 }
 
-// askVersions finds out, once a second, whether owners are unheard because they have another version.
+// askVersions checks, at most once a second, whether silent shard owners run an incompatible version, and reports such
+// an owner to the coordinator.
 func (d *coordDriver) askVersions(ctx context.Context, g *errgroup.Group) {
 	unheard := d.c.Unheard(d.now())
 	if len(unheard) == 0 || d.now()-d.versionsAt < time.Second {

@@ -11,29 +11,31 @@ import (
 
 const (
 	sharedPage = 64 << 10 // chunks that are not whole pages are copied, see package shm
-	// cutCopies is how many copies of a cut a server holds: one is written while the
-	// next is collected, for a part of the time.
+	// cutCopies is the average number of checkpoint copies in a server's memory. For part of the time, one is written
+	// while the next is collected.
 	cutCopies = 1.5
 )
 
-// Processes estimates what one server and one worker will take, in bytes; a worker's
-// data come on top. On one host they share some of it, see [Pipeline.Shared].
+// Processes estimates the memory of one server process and of one worker process, in bytes, excluding the worker's
+// training data. On the same host they share some of it; see [Pipeline.Shared].
 func (p *Pipeline) Processes() (server, worker int64) {
 	server, worker = p.live()
 	return protocol.ProcessBytes(server), protocol.ProcessBytes(worker)
 }
 
-// Takes estimates what a server takes that holds some of so many shards, in bytes.
+// Takes estimates the total memory, in bytes, of a server process that runs held of the job's shards, when the job has
+// shards shards in all.
 func (p *Pipeline) Takes(held, shards int) int64 { return protocol.ProcessBytes(p.Holds(held, shards)) }
 
-// Holds is what these shards add to a server's memory.
+// Holds estimates the bytes that held of the job's shards add to a server's memory, excluding the overhead of the
+// process. shards is the job's total number of shards.
 func (p *Pipeline) Holds(held, shards int) int64 {
 	server, _ := p.live()
 	return server * int64(p.Servers) / int64(shards) * int64(held)
 }
 
-// Together estimates what all servers and workers take on one machine, in one process or
-// each in its own.
+// Together estimates the total memory, in bytes, of all the job's servers and workers on one machine. They run as
+// separate processes if processes is true, and in a single process otherwise.
 func (p *Pipeline) Together(processes bool) int64 {
 	server, worker := p.live()
 	servers, workers := int64(p.Servers), int64(p.Spec.Workers)
@@ -43,7 +45,7 @@ func (p *Pipeline) Together(processes bool) int64 {
 	return protocol.ProcessBytes(servers*server + workers*(worker-p.Shared()))
 }
 
-// live is what lives in the memory of one server and of one worker.
+// live estimates the bytes of live data in one server and in one worker, excluding garbage and program code.
 func (p *Pipeline) live() (server, worker int64) {
 	s, servers := p.Spec, int64(p.Servers)
 	params := int64(bytesF32 * p.Layout.P)
@@ -55,16 +57,15 @@ func (p *Pipeline) live() (server, worker int64) {
 	// A worker has as many versions as a server, and by rank and role a gradient for
 	// every step that may be under way.
 	roles := int64(len(p.Rule.Spec().AllRoles()))
-	if s.Encoding.Feedback() { // what each rank holds back
+	if s.Encoding.Feedback() { // each rank's residual
 		roles++
 	}
 	worker = (versions+ranks*roles*p.depth())*params + min(params, inFlight)
 	return server, worker
 }
 
-// Shared is how much of a worker's memory is the servers' if it runs on their host: the
-// versions of the parameters, which it maps in whole pages. What it pushes is in turn
-// memory that the servers need not have.
+// Shared returns the bytes of a worker's memory that it shares with the servers if it runs on their host. These are the
+// parameter versions, which it maps in whole pages. The servers in turn need no copy of what the worker pushes.
 func (p *Pipeline) Shared() int64 {
 	if p.Closing.Who == round.Each || p.Layout.ChunkLen*bytesF32%sharedPage != 0 {
 		return 0
@@ -72,14 +73,14 @@ func (p *Pipeline) Shared() int64 {
 	return int64(protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())) * int64(bytesF32*p.Layout.P)
 }
 
-// usualStaged is what a server holds of contributions if none of them names single
-// parameters, for which [Memory.Staged] has to leave room.
+// usualStaged returns the bytes of contributions that a server holds if all pushes are dense. [Memory.Staged] is
+// larger, because it allows for sparse pushes.
 func (p *Pipeline) usualStaged() int64 {
 	whole := int64(p.Ranks) * p.depth() * int64(p.Layout.P) * p.chunkBytes() / int64(p.Layout.ChunkLen) / int64(p.Servers)
 	return min(whole, p.Memory.Staged/p.stagedBytes()*p.chunkBytes())
 }
 
-// stateBytes is the state of the optimizer over all servers.
+// stateBytes returns the size of the per-parameter optimizer state on all servers together.
 func (p *Pipeline) stateBytes() int64 {
 	state := 0 // elements
 	for i := range p.Rule.Spec().Slots {
