@@ -71,7 +71,7 @@ func TestFirstCause(t *testing.T) {
 		var err error
 		news, err = admin.HistoryOf(ctx, r.nats, r.rec, watch.Mark{})
 		return err == nil && slices.ContainsFunc(news.Events, func(e watch.Event) bool {
-			return e.Kind == watch.Rollback && strings.Contains(e.Text, r.rec.Coordinator+" began anew")
+			return e.Kind == watch.Rollback && strings.Contains(e.Text, r.rec.Coordinator+" restarted")
 		})
 	})
 	if news.Events[0].Kind != watch.Start {

@@ -33,7 +33,7 @@ func TestBrowserUp(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	p := start(t, "up", "ps", "up", "--web", "--dir", dir, "--set", "steps=100000")
 	b.open(p.address())
-	b.reads(sentence, "^Nobody is waited for", patience)
+	b.reads(sentence, "^Nothing is blocking the job", patience)
 	b.reads(`document.querySelector('.chart output').value`, `^[0-9.]+$`, within)
 	b.reads("document.title", "^[0-9]+\u202f% digits$", within)
 	if at := b.eval("location.href"); regexp.MustCompile("token").MatchString(at) {
@@ -65,9 +65,9 @@ func TestBrowserUp(t *testing.T) {
 	// Another ps finds the run in its folder, while it lives and after.
 	other := start(t, "web", "ps", "web", dir).address()
 	b.open(other)
-	b.reads("document.getElementById('link').innerText + ' ' + ("+sentence+")", "^live Nobody is waited for", patience)
+	b.reads("document.getElementById('link').innerText + ' ' + ("+sentence+")", "^live Nothing is blocking the job", patience)
 	b.open(p.address())
-	b.reads(sentence, "^Nobody is waited for", patience)
+	b.reads(sentence, "^Nothing is blocking the job", patience)
 	p.signal(syscall.SIGKILL)
 	b.reads(sentence, "^No connection for [0-9] s", within)
 	b.shot("gone")
@@ -116,14 +116,14 @@ func TestBrowserCluster(t *testing.T) {
 	r.workers()
 	web := start(t, "web", "ps", "web", "--nats", r.url)
 	b.open(web.address())
-	fine := func() { t.Helper(); b.reads(sentence, "^Nobody is waited for", patience) }
+	fine := func() { t.Helper(); b.reads(sentence, "^Nothing is blocking the job", patience) }
 	fine()
 	r.atStep(100)
 	b.reads("document.body.innerText", `\(coordinator\)\s+[0-9], [0-9]\s+0, 1, 2, 3`, patience)
 	b.shot("cluster-job")
 
 	stop := slow(r.procs["w3"])
-	b.reads(sentence, "^w3 holds the others up\nAll others were ready and waited for it in [0-9]+ % of the last 10 seconds", 3*within)
+	b.reads(sentence, "^w3 is slowing the job down\nAll other workers waited for it during [0-9]+ % of the last 10 seconds", 3*within)
 	b.shot("slow-worker")
 	stop()
 

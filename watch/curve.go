@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// MaxStretches is how many stretches a curve has at most. Only that of the training loss
-// is drawn wide; the others have a quarter of them.
+// MaxStretches is the maximum number of buckets ([Stretch]) in the training loss curve, which is plotted widest. Other
+// curves have at most a quarter as many.
 const MaxStretches = 1024
 
 func most(name string) int {
@@ -20,21 +20,21 @@ func most(name string) int {
 	return MaxStretches / 4
 }
 
-// Stretch is what a figure was over the steps From, From+1, … of a curve: as many as
-// the curve is wide.
+// Stretch is one bucket of a curve. It summarizes a metric's values over consecutive steps, starting at From; the
+// curve's width is the number of steps.
 type Stretch struct {
 	From uint64  // a multiple of the curve's width
-	T    float64 // when its last value came, in seconds that the job's coordinators have been at work
-	N    uint64  // values
+	T    float64 // when its last value arrived, in seconds of the job's running time
+	N    uint64  // number of values
 	Min  float64
 	Max  float64
 	Mean float64
 
-	change uint64 // of the history, by which it last changed
+	change uint64 // the history's change counter when the bucket last changed
 }
 
-// MarshalJSON writes [From, T, N, Min, Max, Mean], with the digits that a chart shows:
-// a page gets thousands of them.
+// MarshalJSON encodes s compactly as [From, T, N, Min, Max, Mean], with only the precision that a chart needs, because
+// a web page receives thousands of buckets.
 func (s Stretch) MarshalJSON() ([]byte, error) {
 	b := strconv.AppendUint([]byte{'['}, s.From, 10)
 	b = strconv.AppendFloat(append(b, ','), s.T, 'f', 1, 64)
@@ -64,8 +64,8 @@ func (s *Stretch) UnmarshalJSON(b []byte) error {
 	return errors.Join(errs[:]...)
 }
 
-// take adds n values whose least, greatest and mean are known.
-func (s *Stretch) take(o Stretch) {
+// merge adds the values that bucket o summarizes to s.
+func (s *Stretch) merge(o Stretch) {
 	s.Min, s.Max = min(s.Min, o.Min), max(s.Max, o.Max)
 	s.T = max(s.T, o.T)
 	s.N += o.N
@@ -73,23 +73,24 @@ func (s *Stretch) take(o Stretch) {
 	s.Mean = s.Mean*(1-w) + o.Mean*w // no sum that could overflow
 }
 
-// curve is a figure over steps, in memory that does not grow with them.
+// curve is a metric's values over steps, downsampled into a bounded number of buckets.
 type curve struct {
-	Width     uint64    `json:"width"` // steps of a stretch, a power of two
+	Width     uint64    `json:"width"` // steps per bucket, a power of two
 	Stretches []Stretch `json:"stretches"`
-	cut       uint64    // the last change that took stretches away
+	truncated uint64    // the history's change counter when buckets were last removed
 }
 
 func (c *curve) find(step uint64) (int, bool) {
 	return slices.BinarySearchFunc(c.Stretches, step&^(c.Width-1), func(s Stretch, from uint64) int { return cmp.Compare(s.From, from) })
 }
 
-// add takes a value, and joins stretches as long as there are more than most.
+// add records the value x at a step and time t, and then halves the resolution until the curve has no more than most
+// buckets.
 func (c *curve) add(step uint64, t, x float64, change uint64, most int) {
 	i, there := c.find(step)
 	one := Stretch{From: step &^ (c.Width - 1), T: t, N: 1, Min: x, Max: x, Mean: x}
 	if there {
-		c.Stretches[i].take(one)
+		c.Stretches[i].merge(one)
 	} else {
 		c.Stretches = slices.Insert(c.Stretches, i, one)
 	}
@@ -99,7 +100,7 @@ func (c *curve) add(step uint64, t, x float64, change uint64, most int) {
 	}
 }
 
-// join makes one of any two neighbours.
+// join halves the curve's resolution by doubling its width and merging adjacent buckets.
 func (c *curve) join(change uint64) {
 	c.Width *= 2
 	joined := c.Stretches[:0]
@@ -107,7 +108,7 @@ func (c *curve) join(change uint64) {
 		s.From &^= c.Width - 1
 		s.change = change
 		if n := len(joined); n > 0 && joined[n-1].From == s.From {
-			joined[n-1].take(s)
+			joined[n-1].merge(s)
 		} else {
 			joined = append(joined, s)
 		}
@@ -115,21 +116,22 @@ func (c *curve) join(change uint64) {
 	c.Stretches = joined
 }
 
-// cutFrom forgets step and all after it. What was joined cannot be parted again: a
-// stretch that holds both sides goes, so that a loss that blew up does not stay for ever.
-func (c *curve) cutFrom(step, change uint64) {
+// truncate removes the values at step and after it. A bucket that spans step cannot be split, so it is removed
+// entirely; otherwise a diverged loss would stay in the curve forever.
+func (c *curve) truncate(step, change uint64) {
 	if i, _ := c.find(step); i < len(c.Stretches) {
-		c.Stretches, c.cut = c.Stretches[:i], change
+		c.Stretches, c.truncated = c.Stretches[:i], change
 	}
 }
 
-// since is what has changed after a change.
+// since returns a patch with the buckets that changed after the given value of the change counter, and reports whether
+// the curve changed.
 func (c *curve) since(change uint64) (p Patch, any bool) {
 	i := slices.IndexFunc(c.Stretches, func(s Stretch) bool { return s.change > change })
 	if i < 0 {
 		i = len(c.Stretches)
 	}
-	if i == len(c.Stretches) && c.cut <= change {
+	if i == len(c.Stretches) && c.truncated <= change {
 		return p, false
 	}
 	if i > 0 {
@@ -139,7 +141,8 @@ func (c *curve) since(change uint64) (p Patch, any bool) {
 	return p, true
 }
 
-// valid reports whether a curve that was read can be one.
+// valid reports whether a decoded curve is well formed: its width is a power of two, and its buckets are non-empty,
+// aligned, sorted and not too many.
 func (c *curve) valid() bool {
 	if c == nil || c.Width == 0 || c.Width&(c.Width-1) != 0 || len(c.Stretches) > MaxStretches {
 		return false

@@ -2,30 +2,30 @@ package watch
 
 import "time"
 
-// EventKind says what happened.
+// EventKind is the type of an [Event].
 type EventKind string
 
-// What may happen to a job.
+// The kinds of events.
 const (
-	Start      EventKind = "start"      // the first step may be made
-	Checkpoint EventKind = "checkpoint" // one was recorded
+	Start      EventKind = "start"      // the job is ready for its first step
+	Checkpoint EventKind = "checkpoint" // a checkpoint was recorded
 	Moved      EventKind = "move"       // ranks, shards or the coordinator went to another process
-	Silent     EventKind = "silent"     // a server is not heard any more
-	Back       EventKind = "back"       // it is again
-	Rollback   EventKind = "rollback"   // all went back to a checkpoint
+	Silent     EventKind = "silent"     // a server's heartbeats stopped
+	Back       EventKind = "back"       // a server's heartbeats resumed
+	Rollback   EventKind = "rollback"   // the job rolled back to a checkpoint
 	Stop       EventKind = "stop"
 	Halt       EventKind = "halt"
-	End        EventKind = "end" // finished
+	End        EventKind = "end" // the job finished
 )
 
 // Event is something that happened to a job: a line of [EventsFile].
 type Event struct {
 	Time time.Time `json:"time"`
-	Step uint64    `json:"step"` // updates made by then
+	Step uint64    `json:"step"` // number of updates completed at that time
 	Kind EventKind `json:"kind"`
-	Text string    `json:"text"` // for people; names in it are as others chose them
+	Text string    `json:"text"` // for display; may contain untrusted names
 
-	change uint64 // of the history, that brought it
+	change uint64 // the history's change counter when the event was added
 }
 
 // EventsFile is the name of the file of events in a run's folder.

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// Bounds of a history, whatever a job reports and however long it runs.
+// These limits bound a history's size, regardless of what a job reports and how long it runs.
 const (
 	MaxCurves = 8
 	MaxEvents = 256
@@ -20,9 +20,9 @@ const (
 	maxText   = 512 // bytes of an event's text
 )
 
-// History is what became of a job so far: curves by name (loss, accuracy,
-// steps_per_second and what workers report) and the newest events. It is bounded, and
-// answers what is new since it was last asked. The zero value is empty.
+// History holds a job's metric curves by name (loss, accuracy, steps_per_second and those that workers report) and its
+// latest events. Its size is bounded, and clients can poll it for changes with [History.Since]. The zero value is
+// empty.
 type History struct {
 	timeline uint64
 	changes  uint64
@@ -30,23 +30,23 @@ type History struct {
 	events   []Event
 }
 
-// Mark says what the asker has already; the zero value stands for nothing.
+// Mark is a client's cursor in a [History]: it identifies the changes that the client already has. The zero value
+// requests everything.
 type Mark struct {
-	Source  uint64 `json:"source"` // names the history that answered: another one begins anew
+	Source  uint64 `json:"source"` // identifies the history; a different history returns everything
 	Changes uint64 `json:"changes"`
 }
 
-// News is what is new in a history.
+// News holds the changes of a [History] since a [Mark].
 type News struct {
-	Next    Mark    `json:"next"`    // to ask with next time
-	Whole   bool    `json:"whole"`   // forget all you had: this is everything
-	Patches []Patch `json:"patches"` // by name of the curve
+	Next    Mark    `json:"next"`    // the cursor for the next request
+	Whole   bool    `json:"whole"`   // this is the complete history, and the client must discard its copy
+	Patches []Patch `json:"patches"` // sorted by curve name
 	Events  []Event `json:"events"`  // the oldest first
 }
 
-// Patch is the one message about a curve: all it has from step From on is replaced by
-// Stretches, each as wide as Width. To begin, to catch up, and to go back after a
-// rollback are the same.
+// Patch updates a client's copy of a curve: everything from step From on is replaced by Stretches, each of which spans
+// Width steps. The same message serves for the initial load, for catching up and for rollbacks.
 type Patch struct {
 	Curve     string    `json:"curve"`
 	From      uint64    `json:"from"`
@@ -54,9 +54,9 @@ type Patch struct {
 	Stretches []Stretch `json:"stretches"`
 }
 
-// Add takes the value that a figure had at a step, t seconds after the job began. The
-// first one of a new timeline, which begins at a checkpoint, ends all curves there.
-// What is not finite is left out, as are long names and more than [MaxCurves].
+// Add records the value x of the named metric at a step, t seconds after the job began. The first value of a new
+// timeline, which starts at a checkpoint, truncates all curves at that step. Add ignores values that are not finite,
+// names that are too long, and curves beyond [MaxCurves].
 func (h *History) Add(name string, timeline, step uint64, t, x float64) {
 	if !finite(x) || !finite(t) || timeline < h.timeline || len(name) > maxName {
 		return
@@ -65,7 +65,7 @@ func (h *History) Add(name string, timeline, step uint64, t, x float64) {
 	if timeline > h.timeline {
 		h.timeline = timeline
 		for _, c := range h.curves {
-			c.cutFrom(step, h.changes)
+			c.truncate(step, h.changes)
 		}
 	}
 	c := h.curves[name]
@@ -82,8 +82,8 @@ func (h *History) Add(name string, timeline, step uint64, t, x float64) {
 	c.add(step, t, x, h.changes, most(name))
 }
 
-// Note takes an event. When there are too many the oldest checkpoint goes first, for
-// that is what most of them are.
+// Note appends an event. Beyond [MaxEvents] it drops the oldest checkpoint event, since those are the most common, or
+// else the oldest event.
 func (h *History) Note(e Event) {
 	h.changes++
 	e.change = h.changes
@@ -97,7 +97,8 @@ func (h *History) Note(e Event) {
 	}
 }
 
-// Since is what is new after a mark of this history, which source names.
+// Since returns the changes after the cursor m. source identifies this history; if m comes from another one, Since
+// returns everything.
 func (h *History) Since(m Mark, source uint64) News {
 	n := News{Next: Mark{source, h.changes}, Patches: []Patch{}, Events: []Event{}}
 	if m.Source != source || m.Changes > h.changes {
@@ -117,7 +118,7 @@ func (h *History) Since(m Mark, source uint64) News {
 	return n
 }
 
-// Clone returns a copy that shares nothing.
+// Clone returns a deep copy of h.
 func (h *History) Clone() *History {
 	c := *h
 	c.curves, c.events = maps.Clone(h.curves), slices.Clone(h.events)
@@ -129,18 +130,18 @@ func (h *History) Clone() *History {
 	return &c
 }
 
-// stored is a history as it is kept.
+// stored is the serialized form of a [History].
 type stored struct {
 	Timeline uint64            `json:"timeline"`
 	Curves   map[string]*curve `json:"curves"`
 	Events   []Event           `json:"events"`
 }
 
-// MaxStored bounds what [History.Encode] returns.
+// MaxStored is the maximum size in bytes of the result of [History.Encode].
 const MaxStored = 64 << 10
 
-// Encode returns the history in at most [MaxStored] bytes: its widest curves are joined,
-// and its oldest events dropped, until it fits. The history itself stays as it is.
+// Encode serializes the history into at most [MaxStored] bytes. It downsamples the longest curves and drops the oldest
+// events until the result fits. It does not modify h.
 func (h *History) Encode() ([]byte, error) {
 	h = h.Clone()
 	s := stored{Timeline: h.timeline, Curves: h.curves, Events: h.events}
@@ -167,7 +168,7 @@ func (h *History) Encode() ([]byte, error) {
 	}
 }
 
-// DecodeHistory reads what Encode wrote, in memory that is bounded whatever b holds.
+// DecodeHistory parses the output of [History.Encode]. Its memory use is bounded for any input.
 func DecodeHistory(b []byte) (*History, error) {
 	var s stored
 	z, err := gzip.NewReader(bytes.NewReader(b))
@@ -183,7 +184,7 @@ func DecodeHistory(b []byte) (*History, error) {
 	h := &History{timeline: s.Timeline, curves: s.Curves, changes: 1}
 	for name, c := range s.Curves {
 		if !c.valid() {
-			return nil, fmt.Errorf("history: curve %q is none", name)
+			return nil, fmt.Errorf("history: curve %q is malformed", name)
 		}
 		for i := range c.Stretches {
 			c.Stretches[i].change = 1
@@ -195,7 +196,7 @@ func DecodeHistory(b []byte) (*History, error) {
 	return h, nil
 }
 
-// Seconds is when its newest value came.
+// Seconds returns the time of the newest value in any curve, in seconds since the job began.
 func (h *History) Seconds() (t float64) {
 	for _, c := range h.curves {
 		if n := len(c.Stretches); n > 0 {

@@ -243,13 +243,13 @@ func TestVerdict(t *testing.T) {
 		level Level
 		text  string
 	}{
-		{Status{State: Running}, Fine, "Nobody is waited for"},
+		{Status{State: Running}, Fine, "Nothing is blocking the job"},
 		{Status{State: Finished}, Fine, "The job has finished"},
-		{Status{State: Running, WaitingFor: &Wait{Text: "ps-2", Seconds: 0.4}}, Fine, "Nobody"},
+		{Status{State: Running, WaitingFor: &Wait{Text: "ps-2", Seconds: 0.4}}, Fine, "Nothing"},
 		{Status{State: Running, WaitingFor: &Wait{Text: "ps-2", Seconds: 9.2}, Slow: &Slow{Worker: "worker-3"}}, Stuck, "Waiting for ps-2, for 9 s now"},
-		{Status{State: Running, WaitingFor: &Wait{Kind: ForWorker, Names: []string{"worker-3"}, Text: "worker-3", Seconds: 2}, Slow: &Slow{Worker: "worker-3"}}, Late, "worker-3 holds"},
+		{Status{State: Running, WaitingFor: &Wait{Kind: ForWorker, Names: []string{"worker-3"}, Text: "worker-3", Seconds: 2}, Slow: &Slow{Worker: "worker-3"}}, Late, "worker-3 is slowing"},
 		{Status{State: Running, WaitingFor: &Wait{Kind: ForWorker, Names: []string{"worker-3"}, Text: "worker-3", Seconds: 7}, Slow: &Slow{Worker: "worker-3"}}, Stuck, "Waiting for worker-3, for 7 s"},
-		{Status{State: Running, Slow: &Slow{Worker: "worker-3", Share: 0.4}}, Late, "worker-3 holds the others up"},
+		{Status{State: Running, Slow: &Slow{Worker: "worker-3", Share: 0.4}}, Late, "worker-3 is slowing the job down"},
 		{Status{State: Running, BadLoss: &BadLoss{7, "The loss"}, Slow: &Slow{}}, Late, "The loss"},
 		{Status{State: Halted, Reason: "no", Job: "j"}, Stuck, "Halted: no"},
 	} {

@@ -3,25 +3,26 @@ package watch
 import "fmt"
 
 const (
-	lossOver  = 20   // losses that a mean is taken over: single batches say little
-	badTimes  = 3    // the best mean, and the loss is bad
-	converged = 0.01 // of the first mean: below it, multiples of next to nothing mean nothing
+	lossOver  = 20   // number of losses in the moving average; single batches are too noisy
+	badTimes  = 3    // a loss above this multiple of the best average is bad
+	converged = 0.01 // a loss below this fraction of the first average is never bad
 )
 
-// Loss watches a job's training loss. The zero value is ready.
+// Loss detects a training loss that diverges or is not finite. The zero value is ready to use.
 type Loss struct {
-	// MayRise says that only a loss that is not finite is bad: that of a policy grows with its returns.
+	// MayRise is true if only a loss that is not finite counts as bad. A policy's loss, for example, grows with its
+	// returns.
 	MayRise bool
 
 	recent      [lossOver]float64
-	n           int     // of recent that are filled, or more
-	first, best float64 // mean; 0: not known yet
-	since       uint64  // first of the steps that were above the limit without a break; 0: the last was not
-	infinite    bool    // the last one was not finite
+	n           int     // number of losses added; may exceed len(recent)
+	first, best float64 // the first and the lowest moving average; 0: not known yet
+	since       uint64  // first step of the current run of losses above the limit; 0: the last loss was within it
+	infinite    bool    // the last loss was not finite
 	bad         *BadLoss
 }
 
-// Add takes the loss of a step. Steps count from 1.
+// Add records the loss x of a step. Steps count from 1.
 func (l *Loss) Add(step uint64, x float64) {
 	if !finite(x) {
 		if !l.infinite {
@@ -50,7 +51,7 @@ func (l *Loss) Add(step uint64, x float64) {
 
 func (l *Loss) diagnose(step uint64, x, mean float64) {
 	limit := max(badTimes*l.best, converged*l.first)
-	if l.MayRise || l.best <= 0 { // such a loss has no multiples
+	if l.MayRise || l.best <= 0 { // multiples are meaningless for such a loss
 		l.bad = nil
 		return
 	}
@@ -71,9 +72,8 @@ func (l *Loss) diagnose(step uint64, x, mean float64) {
 	}
 }
 
-// Bad says what is wrong with the loss now; nil: nothing.
+// Bad returns the current problem with the loss, or nil if there is none.
 func (l *Loss) Bad() *BadLoss { return l.bad }
 
-// Back forgets what was wrong, for the job went back to a checkpoint. What its best was
-// stays.
+// Back clears the recent losses and any problem after a rollback to a checkpoint. It keeps the best average.
 func (l *Loss) Back() { l.n, l.since, l.infinite, l.bad = 0, 0, false, nil }

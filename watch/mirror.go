@@ -2,8 +2,8 @@ package watch
 
 import "slices"
 
-// Take brings a history up to date with news of another one, which may be in another
-// process. After news that are whole it must be empty.
+// Take applies the changes n from another history, which may be in another process, so that h mirrors it. If n.Whole is
+// set, h must be empty.
 func (h *History) Take(n *News) {
 	h.changes++
 	for _, p := range n.Patches {
@@ -25,13 +25,13 @@ func (h *History) Take(n *News) {
 	}
 }
 
-// replace takes a patch, if the result can be a curve.
+// replace applies the patch p to the curve, unless the result would be invalid.
 func (c *curve) replace(p Patch, change uint64) {
 	i := slices.IndexFunc(c.Stretches, func(s Stretch) bool { return s.From >= p.From })
 	if i < 0 {
 		i = len(c.Stretches)
 	}
-	made := curve{Width: p.Width, Stretches: slices.Concat(c.Stretches[:i], p.Stretches), cut: change}
+	made := curve{Width: p.Width, Stretches: slices.Concat(c.Stretches[:i], p.Stretches), truncated: change}
 	for j := i; j < len(made.Stretches); j++ {
 		made.Stretches[j].change = change
 	}
@@ -40,7 +40,8 @@ func (c *curve) replace(p Patch, change uint64) {
 	}
 }
 
-// Last is the newest value of a curve, as the mean of its last stretch.
+// Last returns the latest value of the named curve, which is the mean of its last bucket. ok is false if the curve has
+// no values.
 func (h *History) Last(name string) (x float64, ok bool) {
 	if c := h.curves[name]; c != nil && len(c.Stretches) > 0 {
 		return c.Stretches[len(c.Stretches)-1].Mean, true
@@ -48,7 +49,7 @@ func (h *History) Last(name string) (x float64, ok bool) {
 	return 0, false
 }
 
-// Newest is the newest event of a kind.
+// Newest returns the latest event of kind k, and reports whether there is one.
 func (h *History) Newest(k EventKind) (e Event, ok bool) {
 	for _, e := range slices.Backward(h.events) {
 		if e.Kind == k {

@@ -8,42 +8,47 @@ const RoundsFile = "rounds.jsonl"
 // Round is a round of a federated job: a line of [RoundsFile].
 type Round struct {
 	Round    uint64  `json:"round"`           // from 1
-	Voids    uint64  `json:"voids,omitempty"` // times that it was opened before, without result
-	Time     float64 `json:"time,omitempty"`  // when it closed, in seconds that clients took
+	Voids    uint64  `json:"voids,omitempty"` // number of earlier attempts that were aborted
+	Time     float64 `json:"time,omitempty"`  // when it closed, in seconds of client time
 	Clients  []Drawn `json:"clients"`
-	Loss     float64 `json:"loss"`                // of the clients that counted, by weight
+	Loss     float64 `json:"loss"`                // weighted mean over the clients that counted
 	Accuracy float64 `json:"accuracy,omitempty"`  // on the test examples; absent if not measured
 	TestLoss float64 `json:"test_loss,omitempty"` // absent also if it is not finite
-	// Measures take the place of these two for a policy.
+	// Measures replace Accuracy and TestLoss when the model is a policy.
 	Measures []measure.Value `json:"measures,omitempty"`
 	*Judged                  // nil unless clients evaluate the model
-	*Apart                   // nil with a server
+	*Apart                   // nil unless the job is decentralized
 }
 
-// Measured are the figures of the model, first what it is judged by; none if it was not evaluated.
+// Measured returns the model's evaluation metrics after the round, the primary metric first. It returns none if the
+// model was not evaluated.
 func (r *Round) Measured() []measure.Value {
 	return (&Status{Measures: r.Measures, Accuracy: r.Accuracy}).Measured()
 }
 
-// Judged is what clients make of the model after a round, on examples of their own and
-// weighed by them.
+// Judged is the result of evaluating the model on the clients' own examples after a round, weighted by their numbers of
+// examples. It is also named [ClientEval].
 type Judged struct {
-	Judges         int     `json:"judges"` // how many clients
+	Judges         int     `json:"judges"` // number of clients that evaluated
 	ClientAccuracy float64 `json:"client_accuracy"`
 	ClientLoss     float64 `json:"client_loss,omitempty"` // absent if it is not finite
 }
 
-// Apart says how far nodes without a server are apart. The other figures of the [Round]
-// are then those of their mean model.
+// ClientEval is the result of evaluating the model on the clients' own examples. It is an alias because [Round] embeds
+// the struct under its released name, Judged.
+type ClientEval = Judged
+
+// Apart describes how much the nodes' models differ in decentralized training. The other metrics of the [Round] then
+// refer to their mean model.
 type Apart struct {
 	Distance float64 `json:"consensus_distance"`
-	Worst    float64 `json:"worst_accuracy,omitempty"` // of all nodes
+	Worst    float64 `json:"worst_accuracy,omitempty"` // the lowest accuracy of any node
 }
 
-// Drawn is a client that a round asked.
+// Drawn describes a client that was sampled for a round, and its outcome.
 type Drawn struct {
 	Client   int     `json:"client"`
-	Asked    uint64  `json:"asked,omitempty"` // the round that asked it, if that was an earlier one
+	Asked    uint64  `json:"asked,omitempty"` // the round that sampled it, if that was an earlier one
 	Took     float64 `json:"took,omitempty"`  // seconds, once it is done
 	Examples int     `json:"examples"`
 	Loss     float64 `json:"loss"` // 0 unless it counted
@@ -55,8 +60,8 @@ const (
 	Counted   = "counted"
 	NotFinite = "not finite"
 	TooLarge  = "too large" // beyond federated.max_delta
-	Failed    = "failed"    // nothing came of it
+	Failed    = "failed"    // the client returned no update
 	TooLate   = "too late"  // the round had closed
 	Expected  = "expected"  // the round had closed, and it may count in a later one
-	LeftOut   = "left out"  // by decisions that were replayed, which don't say why
+	LeftOut   = "left out"  // excluded by replayed decisions, which record no reason
 )

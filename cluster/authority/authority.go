@@ -1,19 +1,15 @@
-// Package authority is the compare-and-set store behind every decision: node
-// leases, shard records, job records, decisions.
+// Package authority is the cluster's coordination store: a key-value store with compare-and-set that holds node leases,
+// shard records, job records and the coordinators' decisions.
 //
-// It holds small records that can be derived again, never weights. A change
-// exists only once its compare-and-set succeeded; a value that was read
-// permits nothing (docs/guarantees.md, C4 and C7).
+// It holds small records that can be rebuilt, never model weights. A change takes effect only when its compare-and-set
+// succeeds; reading a value grants no right to act (docs/guarantees.md, C4 and C7).
 //
-// Revisions are numbers of one global order over all keys: each change gets a
-// higher one than every change before, so a key that is deleted and created
-// again never repeats a revision, and the revision of an acquisition can serve
-// as an epoch.
+// Revisions are ordered globally across all keys: every change gets a higher revision than all earlier changes. A key
+// that is deleted and created again therefore never repeats a revision, and the revision at which a lease was acquired
+// can serve as a fencing token (an epoch).
 //
-// There are two implementations with one conformance suite (authoritytest):
-// [Memory], for tests and simulation, and [JetStream], a KV bucket.
-//
-// Its API may change.
+// Two implementations share one conformance suite (authoritytest): [Memory], for tests and simulation, and [JetStream],
+// a NATS KV bucket.
 package authority
 
 import (
@@ -25,35 +21,30 @@ import (
 )
 
 var (
-	// ErrNotFound: the key does not exist, or it was deleted or has expired.
-	// Asking again is safe.
+	// ErrNotFound means that the key does not exist, was deleted or has expired. A retry is safe.
 	ErrNotFound = errors.New("key not found")
-	// ErrConflict: another revision stands than the one expected, and nothing
-	// was changed. Read again and decide anew; repeating the same call is
-	// pointless.
-	ErrConflict = errors.New("conflict: another revision stands")
-	// ErrAmbiguous: the answer was lost, so the change may have happened or
-	// may still happen. Do not repeat it blindly: read the key and compare
-	// owner and nonce. A repetition with the same Expect is harmless in itself,
-	// but then ErrConflict may be caused by one's own first attempt.
+	// ErrConflict means that the key's revision is not the expected one, and nothing was changed. The caller should
+	// read the key again; repeating the same call cannot succeed.
+	ErrConflict = errors.New("conflict: the key has another revision")
+	// ErrAmbiguous means that the reply was lost, so the change may have been applied or may still be applied. The
+	// caller should read the key and compare its owner and nonce. A retry with the same Expect is harmless, but it may
+	// get ErrConflict because of the caller's own first attempt.
 	ErrAmbiguous = errors.New("ambiguous: no answer, the change may have happened")
-	// ErrUnavailable: the store could not be asked, and nothing was changed.
-	// A retry is safe. Implementations retry by themselves until the context
-	// or their time limit ends.
-	ErrUnavailable = errors.New("the authority does not answer")
-	// ErrFull comes with ErrUnavailable when the store has no room. A retry is safe.
-	ErrFull = errors.New("the authority's store is full")
-	// ErrStoreLost: the store came back empty or is not the one that was
-	// opened. Nothing was changed; a retry does not help. What it held must be
-	// derived again, with epochs above those found in checkpoints.
-	ErrStoreLost = errors.New("the authority has lost its store")
-	// ErrLeaseLost: the lease expired, was released, or was overwritten.
-	// Nothing that it guards may be done any more; take a new one.
+	// ErrUnavailable means that the store could not be reached, and nothing was changed. A retry is safe.
+	// Implementations retry by themselves until the context ends or their time limit passes.
+	ErrUnavailable = errors.New("the coordination store does not answer")
+	// ErrFull accompanies ErrUnavailable when the store is out of space. A retry is safe.
+	ErrFull = errors.New("the coordination store is full")
+	// ErrStoreLost means that the store came back empty or is not the one that was opened. Nothing was changed, and a
+	// retry does not help. The records must be rebuilt, with epochs above those found in checkpoints.
+	ErrStoreLost = errors.New("the coordination store was lost")
+	// ErrLeaseLost means that the lease expired, was released or was overwritten. The holder must stop the work that
+	// the lease guards and acquire a new lease.
 	ErrLeaseLost = errors.New("lease lost")
-	// ErrBadKey: a key that is not made of dotted tokens, see [CheckKey].
+	// ErrBadKey means that a key is not a sequence of dot-separated tokens; see [CheckKey].
 	ErrBadKey = errors.New("bad key")
-	// ErrBadOp: an operation that can never succeed, such as a TTL under a
-	// second or a batch with one key twice. Nothing was changed.
+	// ErrBadOp means that an operation can never succeed, for example a TTL under a second or a batch that contains a
+	// key twice. Nothing was changed.
 	ErrBadOp = errors.New("bad operation")
 )
 
@@ -74,27 +65,25 @@ type Entry struct {
 	Deleted  bool // deleted or expired; Value is nil
 }
 
-// Marker reports whether e is the mark in a watch after which all entries that
-// stood at its start have been delivered. It has no key.
+// Marker reports whether e is the keyless entry that a watch delivers after all entries that existed when it started.
 func (e Entry) Marker() bool { return e.Key == "" }
 
 // Op is one compare-and-set.
 type Op struct {
 	Key    string
-	Value  []byte // not kept or changed
+	Value  []byte // the store neither retains nor modifies it
 	Expect uint64 // last revision of the key; 0: it must not exist
 	Delete bool   // delete the key; Expect is its revision, Value and TTL are empty
-	// TTL deletes the key when it has passed without another change of the
-	// key; 0 never does. At least MinTTL; stores round it up to whole seconds
-	// and may keep the key up to about a second longer, never shorter.
+	// TTL is the time after which the key is deleted unless it is changed again; 0 means never. It must be at least
+	// MinTTL. Stores round it up to whole seconds and may keep the key about a second longer, but never shorter.
 	TTL time.Duration
 }
 
 // Limited is an [Authority] that takes values of at most MaxValue bytes.
 type Limited interface{ MaxValue() int }
 
-// Authority is the store. All methods may be called concurrently and wait at
-// most until ctx ends.
+// Authority is the interface of the coordination store. All methods are safe for concurrent use and return at the
+// latest when ctx ends.
 type Authority interface {
 	// Get returns the newest revision of key, or ErrNotFound. A retry is safe.
 	Get(ctx context.Context, key string) (Entry, error)
@@ -114,42 +103,38 @@ type Authority interface {
 	// snapshot across keys. A retry is safe.
 	List(ctx context.Context, prefix string) ([]Entry, error)
 
-	// Watch delivers the entries whose key begins with prefix that exist now,
-	// in the order of their revisions, then one Marker, then each change as it
-	// happens, in the order of revisions. Deleted entries come as changes only.
+	// Watch delivers the existing entries whose key begins with prefix in revision order, then one Marker, then each
+	// later change in revision order. Deleted entries are delivered only as changes.
 	//
-	// The last revision of every key is always delivered; a key written once is
-	// therefore never missed. Of a key that is overwritten faster than the
-	// receiver or the connection keeps up, older revisions may be left out.
-	// Lost connections are repaired behind the channel, without a second
-	// Marker. A deletion found out that way carries the highest revision seen.
+	// The last revision of every key is always delivered, so a key that is written once is never missed. If a key is
+	// overwritten faster than the receiver or the connection can follow, older revisions may be skipped. The watch
+	// recovers from lost connections transparently, without a second Marker. A deletion that is discovered during
+	// recovery carries the highest revision seen.
 	//
-	// The channel is closed when ctx ends, and before that only when the store
-	// is lost for good: the receiver must treat that as an error.
+	// The channel is closed when ctx ends. It is closed earlier only if the store is permanently lost, which the
+	// receiver must treat as an error.
 	Watch(ctx context.Context, prefix string) (<-chan Entry, error)
 
-	// Lease creates key with a time to live, or fails with ErrConflict while
-	// somebody, or an earlier process of the same name, holds it. After
-	// ErrAmbiguous the lease may have been created unseen; it then expires.
+	// Lease creates key with a time to live. It fails with ErrConflict while any process holds the key, including an
+	// earlier process of the same name. After ErrAmbiguous the lease may exist without the caller knowing; it then
+	// expires.
 	Lease(ctx context.Context, key string, value []byte, ttl time.Duration) (Lease, error)
 }
 
-// Lease is a key that lives as long as it is renewed. Renew and Release must
-// not overlap; Revision may be called at any time.
+// Lease is a key that exists as long as it is renewed. Calls of Renew and Release must not overlap; Revision may be
+// called at any time.
 //
-// The holder must count the time itself, from before the call of the last
-// successful Renew: that the key still exists says nothing (C7, C17).
+// The holder must track the expiry itself, counting from before its last successful call of Renew. The existence of the
+// key does not prove that the lease is still valid (C7, C17).
 type Lease interface {
-	// Renew starts the time to live anew. ErrLeaseLost is final. After
-	// ErrAmbiguous or ErrUnavailable a retry is safe and finds out what
-	// happened: a renewal whose answer was lost does not lose the lease.
+	// Renew restarts the time to live. ErrLeaseLost is final. After ErrAmbiguous or ErrUnavailable a retry is safe and
+	// determines the outcome, so a lost reply does not lose the lease.
 	Renew(ctx context.Context) error
-	// Release deletes the key if it is still this lease's. A lease that had
-	// already expired counts as released; ErrLeaseLost says that somebody else
-	// has the key. A retry is safe.
+	// Release deletes the key if it still belongs to this lease. An expired lease counts as released; ErrLeaseLost
+	// means that another holder has the key. A retry is safe.
 	Release(ctx context.Context) error
-	// Revision is the newest revision of the key known to the holder. Right
-	// after Lease it is the acquisition's, which serves as an epoch.
+	// Revision returns the newest revision of the key that the holder knows. Right after the lease was acquired, this
+	// revision can serve as a fencing token.
 	Revision() uint64
 }
 
@@ -174,7 +159,7 @@ func notInKey(r rune) bool {
 	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_=/", r))
 }
 
-// checkPrefix accepts what some key can begin with, and "".
+// checkPrefix returns an error unless prefix is empty or can be the beginning of a valid key.
 func checkPrefix(prefix string) error {
 	if prefix == "" {
 		return nil
@@ -217,8 +202,8 @@ func checkBatch(ops []Op) error {
 	return nil
 }
 
-// roundTTL rounds up to what JetStream can express, so that a key never
-// expires before its holder expects it.
+// roundTTL rounds d up to whole seconds, the resolution of JetStream, so that a key never expires earlier than its
+// holder expects.
 func roundTTL(d time.Duration) time.Duration {
 	return (d + time.Second - 1) / time.Second * time.Second
 }

@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	// attemptLimit bounds one request; a call repeats it within its own limit.
+	// attemptLimit is the timeout of one request. A call retries requests until its own time limit.
 	attemptLimit = 2 * time.Second
-	// retryWait lies between two attempts, so that a broker that comes back is
-	// noticed at once and one that stays away costs next to nothing.
+	// retryWait is the pause between two attempts. It is short enough to notice a returning broker promptly, and long
+	// enough to make retries cheap.
 	retryWait = 25 * time.Millisecond
 )
 
 var (
-	errClosed       = errors.New("the authority was closed")
+	errClosed       = errors.New("the coordination store was closed")
 	errDisconnected = errors.New("no connection to the broker")
 )
 
-// JetStreamOptions says which bucket is opened. The zero value works.
+// JetStreamOptions configures the bucket that OpenJetStream opens. The zero value selects the defaults.
 type JetStreamOptions struct {
 	// Bucket is letters, digits, '-' and '_'; default "tributary".
 	Bucket string
@@ -39,7 +39,7 @@ type JetStreamOptions struct {
 	// Limit bounds calls whose context has no deadline; default 5 s, in a cluster 20 s.
 	Limit time.Duration
 
-	markerTTL time.Duration // how long a deletion can be seen; default 1 h
+	markerTTL time.Duration // how long a deletion marker is kept; default 1 h
 }
 
 func (o JetStreamOptions) withDefaults() JetStreamOptions {
@@ -66,56 +66,53 @@ func (o JetStreamOptions) validate() error {
 	return errors.Join(errs...)
 }
 
-// JetStream is an Authority in a KV bucket of a NATS server with JetStream,
-// version 2.12 or later. A key is a subject of the bucket's stream, its
-// revision the stream's sequence, a time to live the message's.
+// JetStream is an Authority backed by a KV bucket of a NATS server with JetStream, version 2.12 or later. A key is a
+// subject of the bucket's stream, its revision is the stream's sequence number, and its time to live is the message's
+// TTL.
 //
-// All keys begin with an id that is drawn when the bucket is created (hidden
-// from callers). A store that was lost and created anew has another id, so no
-// write can ever land in it by mistake: nobody listens on the old subjects. Its
-// first revision is the time in milliseconds, so it repeats none of the lost one's.
+// All subjects begin with a random ID that is chosen when the bucket is created and hidden from callers. A store that
+// was lost and recreated has another ID, so writes meant for the old store cannot reach it. Its first revision is the
+// time in milliseconds, so it repeats no revision of the lost store.
 //
-// Reads go to the server that leads the stream, never to a follower. What was
-// acknowledged survives a kill of the server, and a crash of the machine if
-// the server syncs always (`jetstream { sync_interval: always }`; the broker
-// of this module does).
+// Reads go to the stream's leader, never to a follower. An acknowledged write survives a kill of the server. It also
+// survives a crash of the machine if the server syncs every write (`jetstream { sync_interval: always }`), as this
+// module's broker does.
 type JetStream struct {
 	o      JetStreamOptions
 	nc     *nats.Conn
 	js     jetstream.JetStream
 	stream jetstream.Stream
-	root   string // subject of a key without the key, ends with a dot
+	root   string // prefix of every key's subject; ends with a dot
 
-	clustered bool // the server is one of several
+	clustered bool // the NATS server belongs to a cluster
 
-	seen    atomic.Uint64 // highest revision that the store has shown
-	checked atomic.Uint64 // number of reconnections after which the store was verified
+	seen    atomic.Uint64 // highest revision received from the store
+	checked atomic.Uint64 // the connection's reconnect count when the store was last verified
 
 	wentBack atomic.Pointer[error] // set by [JetStream.checkWritten]
 
-	life    context.Context // ends with Close; a context and not a channel, to end others with it
+	life    context.Context // canceled by Close; a context rather than a channel, so that other contexts can end with it
 	end     context.CancelFunc
-	mu      sync.Mutex // taken by end, and to start goroutines in watches
+	mu      sync.Mutex // held to call end, and to add goroutines to watches
 	watches sync.WaitGroup
 }
 
-// OpenJetStream opens the bucket, and creates it if it does not exist. It
-// fails when the server has no JetStream or is too old, when the bucket
-// belongs to somebody else, and with ErrUnavailable when nobody answers until
-// ctx or o.Limit ends.
+// OpenJetStream opens the bucket, creating it if it does not exist. It fails if the server has no JetStream or is too
+// old, or if another application created the bucket. It fails with ErrUnavailable if the server does not respond before
+// ctx ends or o.Limit passes.
 //
-// The connection remains the caller's. Only one that reconnects for ever
-// outlives a restart of the server; while it is away calls wait within their
-// limit. One without a reconnect buffer (nats.ReconnectBufSize(-1)) is
-// preferable: what nats.go buffers, it sends when nobody expects it any more.
+// The caller keeps ownership of the connection. To survive a restart of the server, the connection must reconnect
+// without limit; while it is down, calls wait up to their time limit. A connection without a reconnect buffer
+// (nats.ReconnectBufSize(-1)) is preferable, because nats.go sends buffered requests even after their callers have
+// given up.
 func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*JetStream, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
-		return nil, fmt.Errorf("authority: %w", err)
+		return nil, fmt.Errorf("coordination store: %w", err)
 	}
 	js, err := jetstream.New(nc)
 	if err != nil {
-		return nil, fmt.Errorf("authority: %w", err)
+		return nil, fmt.Errorf("coordination store: %w", err)
 	}
 	j := &JetStream{o: o, nc: nc, js: js, clustered: nc.ConnectedClusterName() != ""}
 	j.life, j.end = context.WithCancel(context.Background())
@@ -133,16 +130,16 @@ func OpenJetStream(ctx context.Context, nc *nats.Conn, o JetStreamOptions) (*Jet
 		return nil
 	})
 	if j.clustered && errors.Is(err, ErrUnavailable) {
-		err = fmt.Errorf("%w; the store needs most brokers of the cluster, and three when it is new: start them, or try again after their election", err)
+		err = fmt.Errorf("%w; the store needs a majority of the brokers, and three when it is new: start them, or try again after their election", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("authority: open bucket %q: %w", o.Bucket, err)
+		return nil, fmt.Errorf("coordination store: open bucket %q: %w", o.Bucket, err)
 	}
 	return j, nil
 }
 
-// Reopen opens the store that stands in the place of a lost one, and creates it if there is
-// none. An old copy of j's own store is [ErrStoreLost] still: it would repeat revisions.
+// Reopen opens the store that has replaced a lost one, creating it if there is none. If it finds an outdated copy of
+// j's own store, it fails with [ErrStoreLost], because that copy would repeat revisions.
 func (j *JetStream) Reopen(ctx context.Context) (*JetStream, error) {
 	next, err := OpenJetStream(ctx, j.nc, j.o)
 	if err == nil && next.root == j.root {
@@ -157,8 +154,8 @@ func (j *JetStream) Reopen(ctx context.Context) (*JetStream, error) {
 	return next, nil
 }
 
-// attach finds the stream or creates it. Of several that create it at the same
-// time one succeeds; the others find it on their next attempt.
+// attach looks up the bucket's stream, or creates it, and validates its configuration. If several processes create the
+// stream concurrently, one succeeds and the others find it on their next attempt.
 func (j *JetStream) attach(ctx context.Context) error {
 	prefix := "$KV." + j.o.Bucket + "."
 	s, err := j.js.Stream(ctx, j.streamName())
@@ -173,11 +170,11 @@ func (j *JetStream) attach(ctx context.Context) error {
 	}
 	cfg := s.CachedInfo().Config
 	if !cfg.AllowAtomicPublish || !cfg.AllowMsgTTL {
-		return permanent{fmt.Errorf("the bucket lacks atomic batches or times to live (server %s); use nats-server 2.12 or later and a bucket of our own", j.nc.ConnectedServerVersion())}
+		return permanent{fmt.Errorf("the bucket lacks atomic batches or times to live (server %s); use nats-server 2.12 or later and a bucket that Tributary created", j.nc.ConnectedServerVersion())}
 	}
 	if len(cfg.Subjects) != 1 || !strings.HasPrefix(cfg.Subjects[0], prefix) || !strings.HasSuffix(cfg.Subjects[0], ".>") ||
 		strings.Count(cfg.Subjects[0], ".") != 3 || cfg.MaxMsgsPerSubject != 1 {
-		return permanent{errors.New("the bucket was made by something else; choose another name")}
+		return permanent{errors.New("the bucket was created by another application; choose another name")}
 	}
 	j.stream, j.root = s, strings.TrimSuffix(cfg.Subjects[0], ">")
 	return nil
@@ -185,10 +182,9 @@ func (j *JetStream) attach(ctx context.Context) error {
 
 func (j *JetStream) streamName() string { return "KV_" + j.o.Bucket }
 
-// config is that of a KV bucket as nats.go makes it, but for two things:
-// batches are allowed, and direct reads are not, because followers answer
-// those too and may be behind. History must be 1: with more, the server
-// lengthens short times to live to that of deletion markers.
+// config returns the stream configuration for subjects below root. It differs from a KV bucket of nats.go in two ways:
+// atomic batches are allowed, and direct reads are not, because followers serve them too and may lag. The history must
+// be 1; otherwise the server extends short TTLs to the TTL of deletion markers.
 func (j *JetStream) config(root string) jetstream.StreamConfig {
 	return jetstream.StreamConfig{
 		Name: j.streamName(), Description: "tributary authority", Subjects: []string{root + ">"},
@@ -200,15 +196,14 @@ func (j *JetStream) config(root string) jetstream.StreamConfig {
 	}
 }
 
-// headerRoom is more than the headers of a record take.
+// headerRoom is the number of bytes that a message reserves for the headers of a record.
 const headerRoom = 1 << 10
 
-// MaxValue implements [Limited]: a record is one message of the broker.
+// MaxValue implements [Limited]. It returns the largest value, in bytes, that fits into one broker message.
 func (j *JetStream) MaxValue() int { return int(j.nc.MaxPayload()) - headerRoom }
 
-// Close ends the watches, whose channels are then closed, and waits for them.
-// Later calls fail with ErrUnavailable; calls on their way are not
-// interrupted. Keys, leases and the connection stay as they are.
+// Close stops all watches, closes their channels and waits for them to end. Later calls fail with ErrUnavailable; calls
+// in progress are not interrupted. Keys, leases and the connection are left unchanged.
 func (j *JetStream) Close() error {
 	j.mu.Lock()
 	j.end()
@@ -226,7 +221,7 @@ func isPermanent(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, ErrStoreLost) || errors.Is(err, ErrBadOp) || errors.As(err, new(permanent))
 }
 
-// bound gives a context without a deadline the default one.
+// bound returns a cancelable child of ctx, with the default timeout if ctx has no deadline.
 func (j *JetStream) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
@@ -238,8 +233,7 @@ func (j *JetStream) bound(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, cmp.Or(j.o.Limit, limit))
 }
 
-// retry repeats f, which must change nothing, until it succeeds or fails for
-// good, or until the limit.
+// retry calls f until it succeeds, fails permanently or the time limit passes. f must not modify the store.
 func (j *JetStream) retry(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := j.bound(ctx)
 	defer cancel()
@@ -257,7 +251,7 @@ func (j *JetStream) retry(ctx context.Context, f func(context.Context) error) er
 	}
 }
 
-// unavailable says why the last attempt failed and what ended the attempts.
+// unavailable wraps the last attempt's error (last) and the error that stopped the retries (end) in ErrUnavailable.
 func unavailable(last, end error) error {
 	if errors.Is(last, end) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, last)
@@ -265,7 +259,7 @@ func unavailable(last, end error) error {
 	return fmt.Errorf("%w: %w (%w)", ErrUnavailable, last, end)
 }
 
-// pause waits between two attempts. An error says that there must be no other.
+// pause sleeps between two attempts. It returns an error if ctx ends first, and the caller must then stop retrying.
 func pause(ctx context.Context) error {
 	t := time.NewTimer(retryWait)
 	defer t.Stop()
@@ -277,7 +271,8 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// connected fails when a request would not be sent now.
+// connected returns an error if no request can be sent now, because the store is closed or lost or the connection is
+// down.
 func (j *JetStream) connected() error {
 	if err := j.wentBack.Load(); err != nil {
 		return *err
@@ -294,16 +289,16 @@ func (j *JetStream) connected() error {
 	return nil
 }
 
-// attempt bounds one request by attemptLimit and by the connection: nats.go
-// waits on for an answer that cannot come any more.
+// attempt returns a context for one request, which ends after attemptLimit or when the connection is lost. Otherwise
+// nats.go would keep waiting for a reply that can no longer arrive.
 func (j *JetStream) attempt(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, attemptLimit)
 	ctx, stop := j.whileConnected(ctx)
 	return ctx, func() { stop(); cancel() }
 }
 
-// whileConnected returns a context that also ends when the connection is lost
-// after this call. The function frees what watches over it.
+// whileConnected returns a child of ctx that is also canceled when the connection is lost after this call. The returned
+// function stops monitoring the connection.
 func (j *JetStream) whileConnected(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	status := j.nc.StatusChanged(nats.RECONNECTING, nats.DISCONNECTED, nats.CLOSED)
@@ -320,7 +315,8 @@ func (j *JetStream) whileConnected(ctx context.Context) (context.Context, contex
 	}
 }
 
-// ready is connected, and after a reconnection it verifies the store.
+// ready returns an error unless a request can be sent now. After a reconnection it first verifies that the store is
+// still the same.
 func (j *JetStream) ready(ctx context.Context) error {
 	if err := j.connected(); err != nil {
 		return err
@@ -336,8 +332,8 @@ func (j *JetStream) ready(ctx context.Context) error {
 	return nil
 }
 
-// verify returns ErrStoreLost unless the bucket is the one that was opened and
-// holds at least what it held.
+// verify returns ErrStoreLost unless the bucket is the one that was opened and has not gone back to an earlier
+// revision.
 func (j *JetStream) verify(ctx context.Context) error {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
@@ -360,10 +356,10 @@ func (j *JetStream) verify(ctx context.Context) error {
 	return nil
 }
 
-// Seen is the highest revision that the store has shown.
+// Seen returns the highest revision that j has received from the store.
 func (j *JetStream) Seen() uint64 { return j.seen.Load() }
 
-// saw remembers a revision, by which an older copy of the store is recognized.
+// saw raises the highest seen revision to rev. That revision is used to detect an outdated copy of the store.
 func (j *JetStream) saw(rev uint64) {
 	for {
 		old := j.seen.Load()

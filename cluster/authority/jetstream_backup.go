@@ -6,9 +6,9 @@ import "fmt"
 // above all revisions of the lost one, whereas a backup of a store has the same first revision as the store.
 func (j *JetStream) FirstRevision() uint64 { return j.stream.CachedInfo().Config.FirstSeq }
 
-// checkWritten notices a store that was put back from a backup: a write got a revision that had been seen before
-// the write began. Unlike a read, a write proves that with replicas, too. The watches end, and later calls fail
-// with [ErrStoreLost].
+// checkWritten detects a store that was restored from a backup: a write got a revision that had already been seen
+// before the write began. Unlike a read, a write proves this for a replicated store too. In that case the watches end,
+// and later calls fail with [ErrStoreLost].
 func (j *JetStream) checkWritten(revision, seenBefore uint64) {
 	if revision > seenBefore {
 		return

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// mostReplicas survive the failure of one server; more only make writes slower.
-	mostReplicas = 3
-	// electionLimit bounds calls in a cluster, whose servers take up to 9 s to miss a leader,
+	// maxReplicas is the default limit on replicas. Three survive the failure of one server, and more make writes
+	// slower.
+	maxReplicas = 3
+	// electionLimit is the default timeout of calls in a cluster. Its servers take up to 9 s to detect a lost leader,
 	// and as long again after a split vote.
 	electionLimit = 20 * time.Second
 	// A watch asks the leader of a cluster for changes when a writer announces one. It also asks after a pause that
@@ -24,23 +25,24 @@ const (
 	lastPoll  = 2 * time.Second
 )
 
-// Codes of a cluster with fewer servers than replicas, and of a server without a cluster.
+// These JetStream error codes mean that the cluster has fewer servers than replicas, or that the server is not in a
+// cluster.
 const (
 	codeNoPeers      jetstream.ErrorCode = 10005
 	codeNotClustered jetstream.ErrorCode = 10074
 )
 
-// create creates the stream, by default with as many replicas as there are servers. Brokers of
-// this module tell how many they will be; of other servers those count that are there.
+// create creates the stream, by default with one replica per server, up to maxReplicas. This module's brokers announce
+// the planned size of their cluster; with other NATS servers, create tries fewer replicas until it succeeds.
 func (j *JetStream) create(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
 	if cfg.Replicas > 0 || j.nc.ConnectedClusterName() == "" {
 		return j.js.CreateStream(ctx, cfg)
 	}
 	if n := comm.Brokers(j.nc); n > 0 {
-		cfg.Replicas = min(n, mostReplicas)
+		cfg.Replicas = min(n, maxReplicas)
 		return j.js.CreateStream(ctx, cfg)
 	}
-	for cfg.Replicas = mostReplicas; ; cfg.Replicas-- {
+	for cfg.Replicas = maxReplicas; ; cfg.Replicas-- {
 		if s, err := j.js.CreateStream(ctx, cfg); !tooFew(err) || cfg.Replicas == 1 {
 			return s, err
 		}
@@ -52,15 +54,16 @@ func tooFew(err error) bool {
 	return errors.As(err, &api) && (api.ErrorCode == codeNoPeers || api.ErrorCode == codeNotClustered)
 }
 
-// replicas is how many servers hold the bucket.
+// replicas returns the number of servers that hold the bucket.
 func (j *JetStream) replicas() int { return j.stream.CachedInfo().Config.Replicas }
 
-// changedSubject is where changes of a subject of the stream are announced. It is not part of the stream.
+// changedSubject returns the subject on which changes of the given stream subject are announced. The stream does not
+// store these announcements.
 func (j *JetStream) changedSubject(subject string) string {
 	return "$KV." + j.o.Bucket + ".changed." + strings.TrimPrefix(subject, j.root)
 }
 
-// announce tells the watches of a replicated bucket that keys have changed.
+// announce notifies the watches of a replicated bucket that the keys of ops have changed.
 func (j *JetStream) announce(ops []Op) {
 	if j.replicas() <= 1 {
 		return
@@ -70,13 +73,13 @@ func (j *JetStream) announce(ops []Op) {
 	}
 }
 
-// poller is the [reader] of a replicated bucket: it asks the leader for one record after the
-// other. A consumer would be placed on any replica, also on one that lags or has just died.
+// poller is the [reader] for a replicated bucket. It requests one record at a time from the leader, because a consumer
+// could be placed on any replica, including one that lags or has just failed.
 type poller struct {
 	j      *JetStream
 	filter string
-	from   uint64    // the lowest revision that was not delivered
-	idle   bool      // the last question found nothing
+	from   uint64    // the lowest revision that has not been delivered yet
+	idle   bool      // the last request found no record
 	sure   time.Time // when the store was last verified; zero before the poller has caught up
 
 	sub     *nats.Subscription // to announcements; nil until the poller first waits

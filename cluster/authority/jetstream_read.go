@@ -14,16 +14,16 @@ import (
 
 // Headers of a stored record.
 const (
-	headerOp    = "KV-Operation"    // opDelete on a deletion; the name is KV's
-	headerNonce = "Tributary-Nonce" // of the lease, see leaser
-	headerWrite = "Tributary-Write" // of one call, by which it finds out what became of it
+	headerOp    = "KV-Operation"    // set to opDelete on a deletion; NATS KV defines the name
+	headerNonce = "Tributary-Nonce" // identifies the lease, see leaser
+	headerWrite = "Tributary-Write" // identifies the call that wrote the record, so that the call can learn its outcome
 
-	// Of KV's two deletions the server takes only this one for a deletion: the
-	// other, when its time to live ends, is followed by a marker of its own.
+	// opDelete marks a deletion. Of the two delete operations of NATS KV, the server treats only this one as final; the
+	// other is followed by a second marker when its time to live ends.
 	opDelete = "PURGE"
 )
 
-// record is a stored revision, deletions included.
+// record is a stored revision of a key, which may be a deletion, with its lease nonce and write ID.
 type record struct {
 	Entry
 	nonce, write string
@@ -42,15 +42,16 @@ func (j *JetStream) newRecord(subject string, seq uint64, h nats.Header, data []
 	return r
 }
 
-// last returns the newest record of key, once. Revision 0 says that there is
-// none, or that the store is not ours.
+// last returns the newest record of key, without retrying. Revision 0 means that the key has no record, or that the
+// store has been replaced.
 func (j *JetStream) last(ctx context.Context, key string) (record, error) {
 	return j.fetch(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
 		return j.stream.GetLastMsgForSubject(ctx, j.root+key)
 	})
 }
 
-// fetch asks the stream's leader for one record, once. Revision 0 says that there is none.
+// fetch calls get to read one record from the stream's leader, without retrying. Revision 0 means that there is no such
+// record.
 func (j *JetStream) fetch(ctx context.Context, get func(context.Context) (*jetstream.RawStreamMsg, error)) (record, error) {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
@@ -83,7 +84,7 @@ func (j *JetStream) readNonce(ctx context.Context, key string) (Entry, string, e
 	err := j.retry(ctx, func(ctx context.Context) (err error) {
 		r, err = j.last(ctx, key)
 		if err == nil && r.Revision == 0 {
-			err = j.verify(ctx) // another store has no such key either
+			err = j.verify(ctx) // the key would also be missing if the store had been replaced
 		}
 		return err
 	})

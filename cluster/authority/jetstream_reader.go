@@ -14,10 +14,10 @@ import (
 
 const (
 	heartbeat = time.Second
-	// silence ends a reader: its consumer is gone, or the server hangs.
-	silence = 2*heartbeat + heartbeat/2
-	// idleConsumer is how long the server keeps a consumer that nobody
-	// listens to and that could not be deleted.
+	// readerTimeout is the time without a message after which a reader fails, because its consumer is gone or the
+	// server hangs.
+	readerTimeout = 2*heartbeat + heartbeat/2
+	// idleConsumer is how long the server keeps a consumer that has no subscriber and could not be deleted.
 	idleConsumer = 10 * time.Second
 )
 
@@ -28,15 +28,15 @@ var errGap = errors.New("the server's messages have a gap")
 // ends with an error as soon as it may have missed one: when the connection is
 // lost, after a gap, or when the server has been silent. Used by one goroutine.
 type reader interface {
-	// next waits for a record. One without a key says that nothing happened but
-	// perhaps that the reader has caught up.
+	// next waits for the next record. A record without a key carries no change; it only signals that the reader may
+	// have caught up.
 	next(ctx context.Context) (record, error)
-	// caughtUp reports whether all that stood at the start has been delivered.
+	// caughtUp reports whether all records that existed at the start have been delivered.
 	caughtUp() bool
 	close()
 }
 
-// openReader creates a reader, once.
+// openReader creates a reader for the keys with the given prefix, without retrying.
 func (j *JetStream) openReader(ctx context.Context, prefix string) (reader, error) {
 	if j.replicas() <= 1 {
 		return j.openConsumer(ctx, prefix)
@@ -55,18 +55,18 @@ type consumer struct {
 	sub      *nats.Subscription
 	name     string
 	received uint64 // messages so far
-	initial  uint64 // messages that stood at the start
-	current  bool   // all that stood at the start has been delivered
+	initial  uint64 // messages that existed at the start
+	current  bool   // all initial messages have been delivered
 
-	ctx    context.Context // ends when the connection is lost; of this reader only
+	ctx    context.Context // this reader's own context; ends when the connection is lost
 	cancel context.CancelFunc
 }
 
 func (j *JetStream) openConsumer(ctx context.Context, prefix string) (_ *consumer, err error) {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
-	// A consumer in the server's memory may outlive a reconnection or not; the
-	// reader never does.
+	// A consumer in the server's memory may or may not survive a reconnection, so the reader always ends with the
+	// connection.
 	r := &consumer{j: j}
 	r.ctx, r.cancel = j.whileConnected(context.Background())
 	defer func() {
@@ -97,17 +97,17 @@ func (j *JetStream) openConsumer(ctx context.Context, prefix string) (_ *consume
 	}
 	info := c.CachedInfo()
 	r.name = info.Name
-	// Some may have been delivered before the server wrote its answer.
+	// Some messages may have been delivered before the server wrote its reply.
 	r.initial = info.NumPending + info.Delivered.Consumer
 	r.current = r.initial == 0
-	// The filter matches nothing in another store.
+	// A replaced store would look empty, because the filter matches nothing in it.
 	if err := j.verify(ctx); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// filter is the narrowest subject that covers the keys with the prefix.
+// filter returns the narrowest wildcard subject that covers all keys with the given prefix.
 func (j *JetStream) filter(prefix string) string {
 	return j.root + prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
 }
@@ -115,7 +115,7 @@ func (j *JetStream) filter(prefix string) string {
 func (r *consumer) caughtUp() bool { return r.current }
 
 func (r *consumer) next(ctx context.Context) (record, error) {
-	ctx, cancel := context.WithTimeout(ctx, silence)
+	ctx, cancel := context.WithTimeout(ctx, readerTimeout)
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)()
 	m, err := r.sub.NextMsgWithContext(ctx)
@@ -126,8 +126,7 @@ func (r *consumer) next(ctx context.Context) (record, error) {
 		if status == "100" && m.Header.Get("Nats-Last-Consumer") != strconv.FormatUint(r.received, 10) {
 			return record{}, errGap
 		}
-		// The server is idle, so what stood at the start and did not come has
-		// been removed meanwhile.
+		// The server is idle, so any initial record that has not arrived was removed in the meantime.
 		r.current = true
 		return record{}, nil
 	}
@@ -143,13 +142,13 @@ func (r *consumer) next(ctx context.Context) (record, error) {
 	return r.j.newRecord(m.Subject, meta.Sequence.Stream, m.Header, m.Data), nil
 }
 
-// close frees the consumer as far as the connection allows.
+// close unsubscribes and, if the connection is up, deletes the consumer on the server.
 func (r *consumer) close() {
 	r.cancel()
 	if r.sub == nil {
 		return
 	}
-	// Errors mean that it is gone already, or will be when it idles.
+	// An error means that the consumer is already gone, or will be removed once it is idle.
 	_ = r.sub.Unsubscribe()
 	if r.name != "" && r.j.nc.IsConnected() {
 		ctx, cancel := context.WithTimeout(context.Background(), heartbeat)

@@ -51,19 +51,19 @@ func (j *JetStream) Watch(ctx context.Context, prefix string) (<-chan Entry, err
 	return out, nil
 }
 
-// follower turns the records of one reader after the other into the entries of
-// one watch. Used by one goroutine.
+// follower produces the entries of one watch from a reader's records, and opens a new reader whenever one fails. It is
+// used by one goroutine.
 type follower struct {
 	j      *JetStream
 	prefix string
 	queue  *entryQueue
 
 	high   uint64              // highest revision seen
-	live   map[string]struct{} // keys that exist, as far as the receiver will know
+	live   map[string]struct{} // keys that exist according to the entries queued so far
 	marked bool                // the Marker is queued
 }
 
-// run reads until ctx ends or the store is lost.
+// run queues the records of r, and of new readers after r fails, until ctx ends or the store is lost.
 func (f *follower) run(ctx context.Context, r reader) {
 	for {
 		f.read(ctx, r)
@@ -83,9 +83,8 @@ func (f *follower) run(ctx context.Context, r reader) {
 	}
 }
 
-// read takes records until the reader ends. Each reader begins with all keys,
-// so a key that is missing among them was deleted so long ago that even the
-// deletion has expired.
+// read queues records from r until r fails. Every reader begins with all existing keys, so a known key that is missing
+// from them was deleted so long ago that its deletion marker has expired.
 func (f *follower) read(ctx context.Context, r reader) {
 	present := map[string]bool{} // nil once the reader has caught up
 	for {
@@ -107,8 +106,8 @@ func (f *follower) read(ctx context.Context, r reader) {
 	}
 }
 
-// apply queues e if it is news. Readers deliver in the order of revisions and
-// without gaps, so what is not above the highest one was queued before.
+// apply queues e unless it was queued before. Readers deliver in revision order without gaps, so only a revision above
+// the highest one seen is new.
 func (f *follower) apply(e Entry) {
 	if e.Revision <= f.high {
 		return
@@ -138,17 +137,16 @@ func (f *follower) catchUp(present map[string]bool) {
 	}
 }
 
-// entryQueue holds what the receiver of a watch has not taken yet: at most one
-// entry per key on each side of the Marker, so a slow receiver costs no more
-// memory than the store itself.
+// entryQueue buffers the entries that the receiver of a watch has not taken yet. It holds at most one entry per key on
+// each side of the Marker, so a slow receiver costs no more memory than the store itself.
 //
 // mu guards the fields below it.
 type entryQueue struct {
-	wake chan struct{} // room for one
+	wake chan struct{} // capacity 1
 
 	mu       sync.Mutex
 	entries  *list.List               // of Entry
-	at       map[string]*list.Element // entries that a newer one of the key replaces
+	at       map[string]*list.Element // by key, the queued entry that a newer one would replace
 	finished bool
 }
 
@@ -156,8 +154,8 @@ func newEntryQueue() *entryQueue {
 	return &entryQueue{wake: make(chan struct{}, 1), entries: list.New(), at: map[string]*list.Element{}}
 }
 
-// push appends e in place of an older one of its key. One before the Marker
-// stays: it stood at the start, and the receiver must know by then.
+// push appends e and removes any older queued entry of the same key. An entry queued before the Marker is not removed
+// by a later one, because the receiver must have the initial state when it gets the Marker.
 func (q *entryQueue) push(e Entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -188,8 +186,8 @@ func (q *entryQueue) wakeUp() {
 	}
 }
 
-// pop takes the first entry, if there is one (ok). Otherwise more says whether
-// there may be another.
+// pop removes and returns the first entry; ok is false if the queue is empty. more reports whether further entries may
+// follow.
 func (q *entryQueue) pop() (e Entry, ok, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -204,8 +202,7 @@ func (q *entryQueue) pop() (e Entry, ok, more bool) {
 	return e, true, true
 }
 
-// feed hands the entries to out until ctx ends, or the queue is finished and
-// empty.
+// feed sends the queued entries to out until ctx ends, or until the queue is finished and empty.
 func (q *entryQueue) feed(ctx context.Context, out chan<- Entry) {
 	for {
 		e, ok, more := q.pop()

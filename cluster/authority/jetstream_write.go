@@ -21,10 +21,10 @@ const (
 	headerBatchCommit = "Nats-Batch-Commit"
 )
 
-// codeHeadersTooLarge is the server's for a record whose headers are too long.
+// codeHeadersTooLarge is the server's error code for a record whose headers are too long.
 const codeHeadersTooLarge jetstream.ErrorCode = 10097
 
-// Codes of a server, or an account, whose limits are reached, or whose disk is full.
+// These error codes mean that a server or an account has reached its limits, or that the disk is full.
 const (
 	codeNoAccount   jetstream.ErrorCode = 10002
 	codeNoResources jetstream.ErrorCode = 10023
@@ -33,17 +33,17 @@ const (
 	codeNotStored   jetstream.ErrorCode = 10077
 )
 
-// errNoAnswer: the request was sent, or may have been, and no answer came.
+// errNoAnswer means that a request may have been sent, but no reply arrived.
 var errNoAnswer = errors.New("no answer")
 
-// write is one call that changes something, over all its attempts.
+// write is the state of one CAS or Batch call across all its attempts.
 type write struct {
 	ops    []Op
 	nonce  string
 	id     string   // stored with every record
-	begin  uint64   // highest revision seen before
-	expect []uint64 // last sequences of the subjects: those of ops, or of the deletion that precedes a creation
-	maybe  bool     // some attempt had no answer, so the change may have happened
+	begin  uint64   // highest revision seen before the call
+	expect []uint64 // by op, the expected last sequence: its Expect, or the revision of the deletion that precedes a creation
+	maybe  bool     // an attempt got no reply, so the change may have been applied
 }
 
 // CAS implements [Authority].
@@ -72,10 +72,11 @@ func (j *JetStream) Batch(ctx context.Context, ops []Op) (uint64, error) {
 	return rev, nil
 }
 
-// commit publishes until the server has decided, or until the limit.
+// commit applies ops atomically and returns the last revision. It retries until the server accepts or rejects the
+// write, or until the time limit passes.
 //
-// To repeat an attempt that had no answer is harmless: expected revisions let
-// at most one of them through, and the records tell whether it was ours.
+// Retrying an attempt that got no reply is harmless: the expected revisions let at most one attempt through, and the
+// stored write ID shows whether it was ours.
 func (j *JetStream) commit(ctx context.Context, ops []Op, nonce string) (uint64, error) {
 	if err := ended(ctx); err != nil {
 		return 0, err
@@ -109,7 +110,7 @@ func (j *JetStream) commit(ctx context.Context, ops []Op, nonce string) (uint64,
 	}
 }
 
-// try publishes once, and looks at the records after a conflict.
+// try makes one attempt to publish w. After a conflict it reads the records to determine the outcome.
 func (j *JetStream) try(ctx context.Context, w *write) (uint64, error) {
 	rev, err := j.publish(ctx, w)
 	switch {
@@ -118,7 +119,7 @@ func (j *JetStream) try(ctx context.Context, w *write) (uint64, error) {
 	case errors.Is(err, ErrConflict):
 		return j.settle(ctx, w)
 	case errors.Is(err, nats.ErrNoResponders):
-		// Nobody listens: the store is another one, or not up yet.
+		// No stream listens on the subject: the store has been replaced, or is not up yet.
 		if lost := j.verify(ctx); lost != nil {
 			return 0, lost
 		}
@@ -126,8 +127,8 @@ func (j *JetStream) try(ctx context.Context, w *write) (uint64, error) {
 	return rev, err
 }
 
-// publish sends the records and returns the revision of the last one. It fails
-// with errNoAnswer, or else nothing was changed.
+// publish sends the records of w and returns the revision of the last one. If it fails with any error other than
+// errNoAnswer, nothing was changed.
 func (j *JetStream) publish(ctx context.Context, w *write) (uint64, error) {
 	ctx, cancel := j.attempt(ctx)
 	defer cancel()
@@ -143,8 +144,8 @@ func (j *JetStream) publish(ctx context.Context, w *write) (uint64, error) {
 			m.Header.Set(headerBatchSeq, strconv.Itoa(i+1))
 		}
 		if i < last {
-			// Without a reply subject: what is wrong with it the answer to the
-			// commit tells, and nothing is stored before that.
+			// This message needs no reply subject: nothing is stored before the commit, and the reply to the commit
+			// reports any error.
 			if err := j.nc.PublishMsg(m); err != nil {
 				return 0, j.notSent(m, err)
 			}
@@ -177,7 +178,7 @@ func (j *JetStream) message(w *write, i int) *nats.Msg {
 	return m
 }
 
-// request sends m and reads the server's answer.
+// request sends m and returns the revision from the server's acknowledgement, or the error that the server reports.
 func (j *JetStream) request(ctx context.Context, m *nats.Msg) (uint64, error) {
 	reply, err := j.nc.RequestMsgWithContext(ctx, m)
 	switch {
@@ -210,7 +211,8 @@ func (j *JetStream) request(ctx context.Context, m *nats.Msg) (uint64, error) {
 	return 0, ack.Error // busy, an incomplete batch, ...
 }
 
-// notSent says why m, with which a write ends or begins, did not travel.
+// notSent returns the error for a message m that could not be sent. It turns an oversized payload into ErrBadOp with
+// advice, and returns other errors unchanged.
 func (j *JetStream) notSent(m *nats.Msg, err error) error {
 	if errors.Is(err, nats.ErrMaxPayload) {
 		return fmt.Errorf("%w: a value of %d bytes, and the broker takes %d with their headers in one message: raise its max_payload", ErrBadOp, len(m.Data), j.nc.MaxPayload())
@@ -218,14 +220,13 @@ func (j *JetStream) notSent(m *nats.Msg, err error) error {
 	return err
 }
 
-// settle reads the records after a conflict. It returns ErrConflict if one of
-// them is not as expected, success if an earlier attempt without an answer has
-// happened after all, ErrAmbiguous if that cannot be told, and another error
-// if the write is to be tried again. That is so when
+// settle reads the records of w after a conflict to determine the outcome. It returns the revision if an earlier
+// unanswered attempt was applied, ErrConflict if a record has an unexpected revision, and ErrAmbiguous if the outcome
+// cannot be determined.
 //
-//   - a key to be created was deleted before: the server then expects the
-//     revision of the deletion;
-//   - the conflict has gone meanwhile, or was with a write in flight.
+// Any other error means that the write should be retried. This happens if a key to be created was deleted before, so
+// that the server expects the revision of the deletion, or if the conflict was temporary, such as with a write in
+// flight.
 func (j *JetStream) settle(ctx context.Context, w *write) (uint64, error) {
 	found := make([]record, len(w.ops))
 	maybe := w.maybe
@@ -237,8 +238,8 @@ func (j *JetStream) settle(ctx context.Context, w *write) (uint64, error) {
 		if r.write == w.id {
 			return r.Revision + uint64(len(w.ops)-1-i), nil
 		}
-		// A record that is as old as the call says that no attempt got through. So does
-		// none at all: a deletion can be seen for longer than a call takes.
+		// A record that is older than the call proves that no attempt was applied. So does a missing record, because a
+		// deletion marker is kept for longer than a call takes.
 		if r.Revision == w.expect[i] || r.Revision <= w.begin {
 			maybe = false
 		}
@@ -249,8 +250,8 @@ func (j *JetStream) settle(ctx context.Context, w *write) (uint64, error) {
 		switch gone := r.Revision == 0 || r.Deleted; {
 		case op.Expect != 0 && r.Revision == op.Expect, op.Expect == 0 && gone && !maybe:
 			w.expect[i] = r.Revision
-		case maybe: // a deletion too: it may be that of what we created
-			return 0, fmt.Errorf("%q: an attempt had no answer, and now revision %d stands: %w", op.Key, r.Revision, ErrAmbiguous)
+		case maybe: // even after a deletion, which may have removed the key that this call created
+			return 0, fmt.Errorf("%q: an attempt had no answer, and the key is now at revision %d: %w", op.Key, r.Revision, ErrAmbiguous)
 		default:
 			return 0, fmt.Errorf("%q: expected revision %d, found %d: %w", op.Key, op.Expect, r.Revision, ErrConflict)
 		}

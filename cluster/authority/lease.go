@@ -10,13 +10,12 @@ import (
 	"time"
 )
 
-// leaser is what leases need beyond the Authority: a nonce stored with the
-// value, by which the holder recognizes its own key after a lost answer. Two
-// processes of one name may well write the same value.
+// leaser is the store interface that leases need. It stores a nonce with each value, so that the holder can recognize
+// its own key after a lost reply. The value is not enough, because two processes of one name may write the same value.
 type leaser interface {
 	casNonce(ctx context.Context, op Op, nonce string) (uint64, error)
 	readNonce(ctx context.Context, key string) (Entry, string, error)
-	// bound gives a context without a deadline the store's default one.
+	// bound returns a context with the store's default timeout if ctx has no deadline.
 	bound(ctx context.Context) (context.Context, context.CancelFunc)
 }
 
@@ -33,12 +32,12 @@ type lease struct {
 	done  bool      // released or lost
 }
 
-// now is the wall clock: the monotonic one stands still while the machine is
+// now returns the wall-clock time without a monotonic reading, because the monotonic clock stops while the machine is
 // suspended.
 func now() time.Time { return time.Now().Round(0) }
 
-// newLease takes the lease. The compare-and-set is repeated only after an
-// answer was lost and a read showed that it did not happen.
+// newLease acquires a lease on key. It retries the compare-and-set only if the reply was lost and a read shows that the
+// key was not created.
 func newLease(ctx context.Context, s leaser, key string, value []byte, ttl time.Duration) (Lease, error) {
 	if ttl < MinTTL {
 		return nil, fmt.Errorf("lease %q: %w: time to live %v is under %v", key, ErrBadOp, ttl, MinTTL)
@@ -102,10 +101,9 @@ func (l *lease) Renew(ctx context.Context) error {
 	}
 }
 
-// confirm ends a renewal that began at start. One that came when the time to
-// live was over is read back: a store may have decided already that the key
-// has expired (a NATS server does that without a compare-and-set) and remove
-// the renewed one a moment later.
+// confirm completes a renewal that began at start. If the time to live had already passed, it reads the key back and
+// returns ErrLeaseLost if the key is gone: a store may already have decided to expire the key (a NATS server does so
+// without a compare-and-set) and remove the renewed key a moment later.
 func (l *lease) confirm(ctx context.Context, start time.Time) error {
 	if now().Sub(l.since) >= l.ttl {
 		_, nonce, err := l.store.readNonce(ctx, l.key)
@@ -121,8 +119,8 @@ func (l *lease) confirm(ctx context.Context, start time.Time) error {
 	return nil
 }
 
-// settle finds out what became of a change that failed with err. It reports
-// whether to try again; otherwise the change has happened after all.
+// settle reads the key to determine the outcome of a renewal that failed with err. It reports whether to retry. If
+// again is false and the error is nil, the renewal was applied after all.
 func (l *lease) settle(ctx context.Context, err error) (again bool, _ error) {
 	if !errors.Is(err, ErrAmbiguous) && !errors.Is(err, ErrConflict) {
 		return false, err
@@ -141,7 +139,7 @@ func (l *lease) settle(ctx context.Context, err error) (again bool, _ error) {
 		l.done = true
 		return false, ErrLeaseLost
 	}
-	return false, err // cannot tell; the next call asks again
+	return false, err // the outcome is unknown; the next call checks again
 }
 
 // Release implements [Lease].

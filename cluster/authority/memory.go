@@ -12,11 +12,10 @@ import (
 	"time"
 )
 
-// Memory is an Authority inside this process, for tests and simulation. It
-// fails only with ErrConflict, ErrNotFound and the errors of wrong arguments,
-// and its watches leave out nothing.
+// Memory is an in-process Authority for tests and simulation. It fails only with ErrConflict, ErrNotFound and errors
+// for invalid arguments, and its watches never skip a revision.
 //
-// mu guards all fields but clock.
+// mu guards all fields except clock.
 type Memory struct {
 	clock func() time.Time // nil: the real clock
 
@@ -35,9 +34,8 @@ type memItem struct {
 	nonce string
 }
 
-// NewMemory returns an empty store. With a clock, time passes as it says, and
-// what has expired is removed at the next call of any method, or of Expire.
-// Without one (nil) the real time counts and keys expire by themselves.
+// NewMemory returns an empty store. If clock is not nil, the store takes the time from it and removes expired keys at
+// the next call of any method, such as Expire. If clock is nil, the store uses real time and a timer expires keys.
 func NewMemory(clock func() time.Time) *Memory {
 	return &Memory{clock: clock, items: map[string]memItem{}, expires: map[string]time.Time{}, watches: map[*memWatch]struct{}{}}
 }
@@ -49,15 +47,16 @@ func (m *Memory) now() time.Time {
 	return time.Now()
 }
 
-// Expire removes the keys whose time is over and tells the watches. Only
-// needed after advancing the clock given to NewMemory.
+// Expire removes the expired keys and notifies the watches. Callers need it only after advancing the clock given to
+// NewMemory.
 func (m *Memory) Expire() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.expireLocked()
 }
 
-// expireLocked removes in the order of expiry, so that a run can be repeated.
+// expireLocked deletes the expired keys and sets the timer for the next expiry. It deletes in order of expiry, so that
+// runs are reproducible.
 func (m *Memory) expireLocked() {
 	now := m.now()
 	var over []string
@@ -109,7 +108,7 @@ func (m *Memory) applyLocked(op Op, nonce string) {
 // deleted one.
 func clone(b []byte) []byte { return append([]byte{}, b...) }
 
-// ended is ErrUnavailable once ctx has ended.
+// ended returns ErrUnavailable if ctx is done, and nil otherwise.
 func ended(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -156,7 +155,7 @@ func (m *Memory) Batch(ctx context.Context, ops []Op) (uint64, error) {
 	return m.commit(ctx, ops, "")
 }
 
-// commit checks all, then changes all.
+// commit checks the expected revisions of all ops, applies all of them if they match, and returns the last revision.
 func (m *Memory) commit(ctx context.Context, ops []Op, nonce string) (uint64, error) {
 	if err := ended(ctx); err != nil {
 		return 0, fmt.Errorf("compare-and-set: %w", err)
@@ -179,7 +178,7 @@ func (m *Memory) commit(ctx context.Context, ops []Op, nonce string) (uint64, er
 	return rev, nil
 }
 
-// listLocked returns what exists under prefix, in no order.
+// listLocked returns copies of the existing entries whose key begins with prefix, in no particular order.
 func (m *Memory) listLocked(prefix string) []Entry {
 	var out []Entry
 	for it := range maps.Values(m.items) {
@@ -191,7 +190,7 @@ func (m *Memory) listLocked(prefix string) []Entry {
 	return out
 }
 
-// List implements [Authority]. Here it is a snapshot.
+// List implements [Authority]. The result is a consistent snapshot.
 func (m *Memory) List(ctx context.Context, prefix string) ([]Entry, error) {
 	if err := cmp.Or(checkPrefix(prefix), ended(ctx)); err != nil {
 		return nil, fmt.Errorf("list: %w", err)
@@ -209,7 +208,7 @@ func byKey(a, b Entry) int { return strings.Compare(a.Key, b.Key) }
 type memWatch struct {
 	prefix string
 	queue  []Entry
-	wake   chan struct{} // room for one
+	wake   chan struct{} // capacity 1
 }
 
 func (w *memWatch) wakeUp() {
@@ -272,7 +271,7 @@ func (m *Memory) Lease(ctx context.Context, key string, value []byte, ttl time.D
 	return newLease(ctx, m, key, value, ttl)
 }
 
-// bound does nothing: no call waits.
+// bound returns ctx unchanged: calls of a Memory never block, so they need no timeout.
 func (m *Memory) bound(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }

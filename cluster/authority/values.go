@@ -11,26 +11,26 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Values keeps what is too large for keys and never changes: the parameters that jobs of
-// earlier versions begin with, under their digest. Both stores have it. Today they lie on
-// the servers' disks.
+// Values stores immutable blobs that are too large for a key. Earlier releases kept a job's initial parameters here,
+// named by their digest; the current release keeps them on the servers' disks. [Memory] and [JetStream] both implement
+// it.
 type Values interface {
-	// PutValues stores what r holds. A second time under a name it does nothing.
+	// PutValues stores the contents of r under name. It does nothing if the name exists already.
 	PutValues(ctx context.Context, name string, r io.Reader) error
-	// OpenValues reads it, or fails with ErrNotFound.
+	// OpenValues opens the blob with the given name for reading, or fails with ErrNotFound.
 	OpenValues(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
-// StoredValues are Values that can be found and deleted.
+// StoredValues is a [Values] whose blobs can also be listed and deleted.
 type StoredValues interface {
 	Values
-	// ListValues returns what is stored.
+	// ListValues returns the name and storage time of every blob.
 	ListValues(ctx context.Context) ([]Stored, error)
-	// DeleteValues deletes what is stored under a name, if anything is.
+	// DeleteValues deletes the blob with the given name, if it exists.
 	DeleteValues(ctx context.Context, name string) error
 }
 
-// Stored is a name in a store of values.
+// Stored is the name of a blob in [StoredValues] and the time at which it was stored.
 type Stored struct {
 	Name   string
 	Stored time.Time
@@ -41,11 +41,11 @@ var (
 	_ StoredValues = (*Memory)(nil)
 )
 
-// longest bounds the reading and writing of values whose context has no end: the store's
-// own limit is five seconds, in which large ones do not pass.
-const longest = 24 * time.Hour
+// valuesTimeout limits the reading or writing of a blob. It replaces the object store's default of five seconds, which
+// is too short for large blobs.
+const valuesTimeout = 24 * time.Hour
 
-// objects is the store beside the bucket.
+// objects returns the NATS object store that holds the blobs, creating it if necessary.
 func (j *JetStream) objects(ctx context.Context) (jetstream.ObjectStore, error) {
 	s, err := j.js.CreateOrUpdateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: j.o.Bucket + "-values",
 		Description: "initial parameters of jobs, by their SHA-256", Storage: jetstream.FileStorage, Replicas: j.replicas()})
@@ -64,7 +64,7 @@ func (j *JetStream) PutValues(ctx context.Context, name string, r io.Reader) err
 	if _, err := s.GetInfo(ctx, name); err == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, longest)
+	ctx, cancel := context.WithTimeout(ctx, valuesTimeout)
 	defer cancel()
 	if _, err = s.Put(ctx, jetstream.ObjectMeta{Name: name}, r); err != nil {
 		return fmt.Errorf("%w: the broker does not store the initial parameters: %w", ErrUnavailable, err)
@@ -81,10 +81,10 @@ func (j *JetStream) OpenValues(ctx context.Context, name string) (io.ReadCloser,
 	if err != nil {
 		return nil, fmt.Errorf("%w: store of initial parameters: %w", ErrUnavailable, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, longest)
+	ctx, cancel := context.WithTimeout(ctx, valuesTimeout)
 	r, err := s.Get(ctx, name)
 	if err == nil {
-		return &reading{r, cancel}, nil
+		return &objectReader{r, cancel}, nil
 	}
 	cancel()
 	if errors.Is(err, jetstream.ErrObjectNotFound) {
@@ -93,13 +93,13 @@ func (j *JetStream) OpenValues(ctx context.Context, name string) (io.ReadCloser,
 	return nil, fmt.Errorf("%w: initial parameters: %w", ErrUnavailable, err)
 }
 
-// reading ends what reads an object in the background when it is closed.
-type reading struct {
+// objectReader reads a blob. Closing it also cancels the background download.
+type objectReader struct {
 	io.ReadCloser
 	end func()
 }
 
-func (r *reading) Close() error {
+func (r *objectReader) Close() error {
 	r.end()
 	return r.ReadCloser.Close()
 }

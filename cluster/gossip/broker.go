@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// AnnounceCluster says which cluster this process's broker belongs to, and on which port it
-// listens for the others. It must not be called after Run.
+// AnnounceCluster advertises the name of the NATS cluster that this process's broker belongs to, and the port on which
+// it accepts routes from other brokers. It must be called before Run.
 func (m *Member) AnnounceCluster(name string, port int) error {
 	if !validName(name) || port < 1 || port > math.MaxUint16 {
 		return fmt.Errorf("gossip: cluster %.70q with route port %d: want 1 to 64 letters, digits, - and _, and a port from 1 to 65535", name, port)
@@ -21,7 +21,7 @@ func (m *Member) AnnounceCluster(name string, port int) error {
 	return nil
 }
 
-// Routes returns where the other live brokers of the announced cluster listen for this one.
+// Routes returns the route addresses (HOST:PORT) of the other live brokers in the announced cluster.
 func (m *Member) Routes() []string {
 	var routes []string
 	for _, n := range brokers(m.table.nodes()) {
@@ -32,11 +32,11 @@ func (m *Member) Routes() []string {
 	return routes
 }
 
-// FindBroker returns where a broker of a list serves: any live one of a cluster of brokers.
-// It fails if they have different stores: half of the processes would land at either.
+// FindBroker returns the NATS address of a random live broker among nodes. It fails if there is none, or if the live
+// brokers do not share one store, which would split the processes between them.
 func FindBroker(nodes []Node) (string, error) {
 	alive := brokers(nodes)
-	if why := several(alive); why != "" {
+	if why := describeSplit(alive); why != "" {
 		return "", errors.New(why)
 	}
 	if len(alive) > 0 {
@@ -47,10 +47,10 @@ func FindBroker(nodes []Node) (string, error) {
 			return "", fmt.Errorf("the broker, node %s at %s, is %s for %.1f s", n.Name, n.NATS, n.State, n.Seconds)
 		}
 	}
-	return "", errors.New("no member of the cluster is one")
+	return "", errors.New("no member of the cluster is a broker")
 }
 
-// brokers are the live ones, one for each address.
+// brokers returns the nodes that run a live broker, one for each NATS address.
 func brokers(nodes []Node) []Node {
 	var alive []Node
 	for _, n := range nodes {
@@ -61,8 +61,8 @@ func brokers(nodes []Node) []Node {
 	return alive
 }
 
-// several describes brokers that do not share one store; "" if they do.
-func several(brokers []Node) string {
+// describeSplit returns an error message if the brokers do not share one store, and "" if they do.
+func describeSplit(brokers []Node) string {
 	if len(brokers) < 2 || !slices.ContainsFunc(brokers, func(b Node) bool { return b.Cluster == "" || b.Cluster != brokers[0].Cluster }) {
 		return ""
 	}
@@ -75,13 +75,13 @@ func several(brokers []Node) string {
 	return fmt.Sprintf("the cluster has several brokers, at %s; stop all but %s", strings.Join(at, " and "), keep)
 }
 
-// diary logs what has changed in a list since it was last looked at.
-type diary struct {
+// changeLog logs how the member list has changed since the previous call of write.
+type changeLog struct {
 	states        map[string]string // by node
-	trouble, told string            // found the last time; logged
+	trouble, told string            // the conflict found by the previous call, and the last one that was logged
 }
 
-func (d *diary) write(log *slog.Logger, nodes []Node) {
+func (d *changeLog) write(log *slog.Logger, nodes []Node) {
 	states := map[string]string{}
 	for _, n := range nodes {
 		if states[n.Name] == Alive {
@@ -93,8 +93,8 @@ func (d *diary) write(log *slog.Logger, nodes []Node) {
 		}
 	}
 	d.states = states
-	// A member that has just come back is on the list twice, until its old process is
-	// declared dead.
+	// A member that has just restarted is listed twice until its old process is declared dead, so a conflict is logged
+	// only when it is found twice in a row.
 	t := trouble(nodes)
 	if t == d.trouble && t != d.told {
 		d.told = t
@@ -105,9 +105,10 @@ func (d *diary) write(log *slog.Logger, nodes []Node) {
 	d.trouble = t
 }
 
-// trouble says what the cluster has two of and must not have.
+// trouble describes a conflict in the cluster: brokers with separate stores, or two live processes with one node name.
+// It returns "" if there is none.
 func trouble(nodes []Node) string {
-	if why := several(brokers(nodes)); why != "" {
+	if why := describeSplit(brokers(nodes)); why != "" {
 		return why
 	}
 	for i, n := range nodes {

@@ -141,8 +141,8 @@ func TestRubbish(t *testing.T) {
 
 // Whatever a peer says of itself, what is listed can be shown and dialled.
 func FuzzCard(f *testing.F) {
-	f.Add(card{Name: "ps-1", Role: Server}.encode(), []byte{127, 0, 0, 1})
-	f.Add(card{Name: "b", Role: Broker, NATS: ":4222", Leaving: true}.encode(), []byte(net.IPv6loopback))
+	f.Add(metadata{Name: "ps-1", Role: Server}.encode(), []byte{127, 0, 0, 1})
+	f.Add(metadata{Name: "b", Role: Broker, NATS: ":4222", Leaving: true}.encode(), []byte(net.IPv6loopback))
 	f.Add([]byte(`{"n":"\u001b[2J","r":"server"}`), []byte{1})
 	f.Fuzz(func(t *testing.T, meta, ip []byte) {
 		tab := &table{}
@@ -179,7 +179,7 @@ func check(t *testing.T, nodes []Node) {
 			t.Errorf("listed: %+v", n)
 		}
 	}
-	if len(nodes) > remembered+1 {
+	if len(nodes) > maxDeparted+1 {
 		t.Errorf("%d nodes are listed", len(nodes))
 	}
 	if _, err := json.Marshal(nodes); err != nil {
@@ -191,11 +191,11 @@ func check(t *testing.T, nodes []Node) {
 func TestForgets(t *testing.T) {
 	tab := &table{}
 	tab.begin()
-	for i := range remembered + 10 {
+	for i := range maxDeparted + 10 {
 		tab.buryLocked(row{Node{Name: string(rune('a'+i%26)) + strings.Repeat("x", i/26), State: Dead}, time.Unix(int64(i), 0)})
 	}
-	if len(tab.gone) != remembered {
-		t.Errorf("%d are remembered, want %d", len(tab.gone), remembered)
+	if len(tab.gone) != maxDeparted {
+		t.Errorf("%d are remembered, want %d", len(tab.gone), maxDeparted)
 	}
 	if _, ok := tab.gone["a"]; ok {
 		t.Error("the oldest is still there")

@@ -8,12 +8,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// atOnce is how many addresses are tried at the same time. Where nobody answers,
-// each takes a second.
-const atOnce = 16
+// maxParallelJoins is the number of addresses that are tried concurrently. An unresponsive address takes a second.
+const maxParallelJoins = 16
 
-// join contacts the known addresses at which it sees nobody. kerr is why some of
-// them are not known.
+// join contacts each address in known at which no live member is listed, and records why the member is alone if all
+// attempts fail. kerr is the error, if any, from resolving those addresses.
 func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr error) {
 	nodes := m.table.nodes()
 	seen := map[netip.AddrPort]bool{m.at: true}
@@ -23,11 +22,11 @@ func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr 
 		}
 	}
 	var g errgroup.Group
-	g.SetLimit(atOnce)
+	g.SetLimit(maxParallelJoins)
 	if a, ok := m.lost(nodes); ok && !seen[a] {
 		seen[a] = true
 		g.Go(func() error {
-			list.Join([]string{a.String()}) // it is most likely as dead as before
+			list.Join([]string{a.String()}) // it is probably still dead
 			return nil
 		})
 	}
@@ -46,7 +45,7 @@ func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr 
 	if err == nil {
 		err = kerr
 	}
-	if err == nil || list.NumMembers() > 1 { // those bring it together with the rest
+	if err == nil || list.NumMembers() > 1 { // any peer connects this member with the rest
 		m.alone.Store(nil)
 		return
 	}
@@ -55,10 +54,9 @@ func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr 
 	}
 }
 
-// lost picks one of the dead. If the network was cut, each side takes the other
-// for dead and soon forgets it; and the member that all were told to join may be gone
-// for good. Without a key there is only this machine, whose ports soon belong to
-// others.
+// lost returns the address of a random dead member to try to rejoin. After a network partition each side considers the
+// other dead and soon forgets it, and the seed member may be gone permanently. It returns false if no member is dead,
+// or if there is no key: the cluster is then local, and other programs soon reuse its ports.
 func (m *Member) lost(nodes []Node) (netip.AddrPort, bool) {
 	var dead []netip.AddrPort
 	for _, n := range nodes {

@@ -10,26 +10,26 @@ import (
 	"tributary/ledger"
 )
 
-// Every server works out from the same heartbeats which of them is to copy a file, so none needs
-// orders, and copies are made without a coordinator, too.
+// Every server derives from the same heartbeats which server should copy a file, so copies need no instructions and are
+// made even without a coordinator.
 const (
-	mostFetches = 4 // at a time
+	mostFetches = 4 // concurrent fetches
 	fetchAgain  = 500 * time.Millisecond
-	listEvery   = 2 * time.Second // people move files, too
-	// backlog is how many checkpoints may wait for their copies before some are skipped: training
-	// never waits for a copy.
+	listEvery   = 2 * time.Second // operators may move files by hand
+	// backlog is the number of checkpoints that may wait for copies before some are skipped. Training never waits for a
+	// copy.
 	backlog = 4
 )
 
 type copies struct {
 	files    roster.Files // in this server's folder
 	listed   bool
-	listedIn uint64        // a timeline
-	listAt   time.Duration // when they are listed again
-	lookAt   time.Duration // and when it looks again for files to fetch
+	listedIn uint64        // the timeline for which files was listed
+	listAt   time.Duration // when to list the folder again
+	lookAt   time.Duration // when to look again for files to fetch
 	fetches  map[ledger.Part]*fetch
-	busy     int               // of these, under way
-	damaged  map[heldBy]string // files that are of no use, and why
+	busy     int               // number of fetches in progress
+	damaged  map[heldBy]string // unusable files, with the reason
 	trouble  string            // why the last fetch failed
 }
 
@@ -38,7 +38,7 @@ type heldBy struct {
 	node string
 }
 
-// fetch is a file that is under way, or did not arrive.
+// fetch is the state of a file transfer that is in progress or has failed.
 type fetch struct {
 	busy  bool
 	tries int
@@ -51,8 +51,8 @@ func (h *Host) list() {
 	h.out(Out{Kind: List})
 }
 
-// Listed hands over the files in the server's folder that were [roster.Listed] in a timeline. The driver
-// also calls it when a shard has saved one.
+// Listed gives the host the checkpoint files in the server's folder that [roster.Listed] selects in the given timeline.
+// The driver calls it in response to [List], and when a shard has saved a file.
 func (h *Host) Listed(timeline uint64, files roster.Files, now time.Duration) []Out {
 	h.enter(now)
 	h.noticeFiles(files)
@@ -60,7 +60,8 @@ func (h *Host) Listed(timeline uint64, files roster.Files, now time.Duration) []
 	return h.changed()
 }
 
-// changed ends a call after which the server has other files.
+// changed finishes a call that has changed the server's files: it advertises them in a heartbeat and returns the
+// outputs.
 func (h *Host) changed() []Out {
 	if h.lookAt = 0; h.read && !h.Asleep() {
 		h.beat()
@@ -68,7 +69,7 @@ func (h *Host) changed() []Out {
 	return h.settle()
 }
 
-// usable are the files here that are not known to be damaged.
+// usable returns the local checkpoint files that are not known to be damaged.
 func (h *Host) usable() roster.Files {
 	if len(h.damaged) == 0 {
 		return h.files
@@ -76,12 +77,12 @@ func (h *Host) usable() roster.Files {
 	return slices.DeleteFunc(slices.Clone(h.files), func(f roster.File) bool { return h.damaged[heldBy{f.Part, h.cfg.Self.Node}] != "" })
 }
 
-// holders are the live servers with a file of p that may be whole.
+// holders returns the live servers whose file for checkpoint part p is not known to be damaged.
 func (h *Host) holders(p ledger.Part) []string {
 	return slices.DeleteFunc(h.servers.Holders(p, &h.led.State, h.now), func(node string) bool { return h.damaged[heldBy{p, node}] != "" })
 }
 
-// kept is how many servers that stay have p.
+// kept returns the number of live servers that hold checkpoint part p and are not leaving.
 func (h *Host) kept(p ledger.Part) (n int) {
 	for _, node := range h.holders(p) {
 		if h.servers.Get(node).Stays(h.now) {
@@ -99,28 +100,29 @@ func (h *Host) parts(id ledger.CutID) []ledger.Part {
 	return parts
 }
 
-// copying reports whether the server fetches files, with success so far, or is about to.
+// copying reports whether the server is fetching files without errors so far, or is auditing the copies of a finished
+// job.
 func (h *Host) copying() bool {
 	return h.busy > 0 && h.trouble == "" || h.led.Finished && h.now < h.audits
 }
 
-// copy fetches the files that this server is to have a copy of, the most urgent first.
+// copy starts fetching the checkpoint files that this server should hold a copy of, the most urgent first.
 func (h *Host) copy() {
 	if h.now < h.lookAt || !h.listed || h.cfg.OneMachine || h.flags&roster.Leaving != 0 {
 		return
 	}
 	h.lookAt = h.now + roster.BeatEvery
-	cuts := h.pending()
+	checkpoints := h.pending()
 	if h.servers.Gathered(h.now) {
 		for _, id := range slices.Backward(roster.Guarded(&h.led.State)) {
-			cuts = append(cuts, id)
+			checkpoints = append(checkpoints, id)
 		}
-		cuts = append(cuts, ledger.CutID{})
-		if h.beingDrained() { // otherwise checkpoints that were left behind and then cleared would come back
-			cuts = append(cuts, h.led.Left...)
+		checkpoints = append(checkpoints, ledger.CutID{})
+		if h.beingDrained() { // otherwise checkpoints that were abandoned and then deleted would reappear
+			checkpoints = append(checkpoints, h.led.Left...)
 		}
 	}
-	for _, id := range cuts {
+	for _, id := range checkpoints {
 		for _, p := range h.parts(id) {
 			if h.busy < mostFetches && h.myCopy(p) {
 				h.fetch(p)
@@ -128,35 +130,35 @@ func (h *Host) copy() {
 		}
 	}
 	for p, f := range h.fetches {
-		if !f.busy && h.now > f.again+listEvery { // it is not wanted any more
+		if !f.busy && h.now > f.again+listEvery { // the file is no longer needed
 			delete(h.fetches, p)
 		}
 	}
 }
 
-// pending are the checkpoints to copy of those that wait to be recorded. With a backlog these are the ones
-// that some server has begun, else the newest.
-func (h *Host) pending() (cuts []ledger.CutID) {
+// pending returns the checkpoints that are not recorded yet and should be copied. If there are more than backlog, it
+// returns only one: the newest whose copying has begun, or else the newest complete one.
+func (h *Host) pending() (checkpoints []ledger.CutID) {
 	for _, s := range h.servers.All() {
 		for _, f := range s.Files {
-			if roster.Pending(f.Cut, &h.led.State) && !slices.Contains(cuts, f.Cut) {
-				cuts = append(cuts, f.Cut)
+			if roster.Pending(f.Cut, &h.led.State) && !slices.Contains(checkpoints, f.Cut) {
+				checkpoints = append(checkpoints, f.Cut)
 			}
 		}
 	}
-	slices.SortFunc(cuts, func(a, b ledger.CutID) int { return cmp.Compare(a.Step, b.Step) })
-	if len(cuts) <= backlog {
-		return cuts
+	slices.SortFunc(checkpoints, func(a, b ledger.CutID) int { return cmp.Compare(a.Step, b.Step) })
+	if len(checkpoints) <= backlog {
+		return checkpoints
 	}
 	var begun, newest []ledger.CutID
-	for i, id := range cuts {
+	for i, id := range checkpoints {
 		least, most := roster.Copies, 0
 		for _, p := range h.parts(id) {
 			n := len(h.holders(p))
 			least, most = min(least, n), max(most, n)
 		}
 		if least > 0 {
-			newest = cuts[i : i+1]
+			newest = checkpoints[i : i+1]
 		}
 		if least == 1 && most > 1 {
 			begun = append(begun, id)
@@ -168,8 +170,8 @@ func (h *Host) pending() (cuts []ledger.CutID) {
 	return newest
 }
 
-// myCopy reports whether p lacks copies, and this server is one of the first that could take them. One in
-// trouble keeps trying, and others do not count on it.
+// myCopy reports whether this server should fetch checkpoint part p: the part has too few copies, and this server ranks
+// high enough among the candidates. A server whose fetches fail keeps trying, but the others do not count on it.
 func (h *Host) myCopy(p ledger.Part) bool {
 	me, holders := h.cfg.Self.Node, h.holders(p)
 	if len(holders) == 0 || slices.Contains(holders, me) {
@@ -185,7 +187,8 @@ func (h *Host) myCopy(p ledger.Part) bool {
 	return slices.Index(place.Ranked(h.cfg.Job, uint64(p.Shard), able), me) < lacks && h.conflict(p, holders) == nil
 }
 
-// fetch asks for p, each time of the next server that has it.
+// fetch starts a transfer of checkpoint part p, unless one is running or waiting to retry, and returns its state. Each
+// attempt uses the next server that holds the part.
 func (h *Host) fetch(p ledger.Part) *fetch {
 	f := h.fetches[p]
 	if f == nil {
@@ -201,8 +204,8 @@ func (h *Host) fetch(p ledger.Part) *fetch {
 	return f
 }
 
-// Fetched hears what became of a [Fetch]: the file is here, or err says why not. With damaged, it
-// arrived and was refused.
+// Fetched gives the host the result of a [Fetch] from the named server; err is nil on success. damaged is true if the
+// file arrived but failed verification.
 func (h *Host) Fetched(file roster.File, from string, damaged bool, err error, now time.Duration) []Out {
 	h.enter(now)
 	p, f := file.Part, h.fetches[file.Part]
@@ -214,7 +217,7 @@ func (h *Host) Fetched(file roster.File, from string, damaged bool, err error, n
 		delete(h.damaged, heldBy{p, h.cfg.Self.Node})
 	case damaged:
 		h.damaged[heldBy{p, from}] = err.Error()
-	case roster.Listed(p.Cut, &h.led.State): // else it was removed meanwhile
+	case roster.Listed(p.Cut, &h.led.State): // otherwise the checkpoint was removed in the meantime
 		h.trouble = err.Error()
 		h.fetches[p] = &fetch{tries: f.tries + 1, again: now + fetchAgain, why: h.trouble}
 	}

@@ -1,9 +1,6 @@
-// Package host is a server's part in one job. It follows the job's decisions, starts and stops the
-// shards that they give to the server, runs for coordinator when there is none, and fetches
-// checkpoint files from other servers. A [Host] is a pure state machine, like a shard: the fault
-// simulation runs exactly this code.
-//
-// Its API may change.
+// Package host implements one server's role in one job. It follows the coordinator's decisions, starts and stops the
+// shards assigned to the server, runs for coordinator when there is none, and fetches checkpoint files from other
+// servers. A [Host] is a pure state machine, like a shard, so the fault simulation runs exactly this code.
 package host
 
 import (
@@ -16,38 +13,38 @@ import (
 	"tributary/protocol"
 )
 
-// Config is what a host is made for.
+// Config describes the job and the server that a [Host] runs for.
 type Config struct {
 	protocol.Terms
 	Self        ledger.Server
-	Owners      []string // by shard, as the job was submitted
-	Coordinator string   // likewise
-	// OneMachine says that the job's servers share a disk, and end together: nothing is copied
-	// or moved.
+	Owners      []string // the node of each shard when the job was submitted
+	Coordinator string   // the coordinator's node when the job was submitted
+	// OneMachine is true if the job's servers share a disk and exit together. Checkpoints are then not copied, and
+	// shards are not moved.
 	OneMachine bool
-	// Echo says that the host receives its own heartbeats, see [roster.Listener].
+	// Echo is true if the host receives its own heartbeats; see [roster.Listener].
 	Echo bool
 }
 
-// OutKind says what the driver must do with an [Out].
+// OutKind identifies the action that an [Out] requests from the driver, the code that does a host's I/O.
 type OutKind uint8
 
 // The kinds of output.
 const (
 	ToServers OutKind = iota // send H and Tail to all servers, and to the coordinator
 	Recall                   // read the job's record and call Recalled
-	Journal                  // Record has decisions that are new here
-	Start                    // start Shard, and hand it Record; call Failed if it ends
-	Reopen                   // serve Shard of a finished job, as Record says, from its last checkpoint
+	Journal                  // log the newly learned decisions in Record
+	Start                    // start Shard from Record; call Failed if it ends
+	Reopen                   // serve Shard of a finished job from its last checkpoint, as described by Record
 	Stop                     // stop Shard
 	Lead                     // start a coordinator; call Deposed if it ends
-	Resign                   // stop it
-	Rouse                    // wake it if it rests
+	Resign                   // stop the local coordinator
+	Rouse                    // wake the local coordinator if it is idle
 	List                     // remove obsolete copies, then list the files and call Listed
 	Fetch                    // copy Part from server From, then call Fetched
 )
 
-// Out is something that the driver must do.
+// Out is an action that the host requests from its driver. Kind determines which fields are set.
 type Out struct {
 	Kind   OutKind
 	H      wire.Header
@@ -56,40 +53,41 @@ type Out struct {
 	Shard  int
 	Part   ledger.Part
 	From   string
-	Silent time.Duration // Lead: how long the server of the coordinator before has been
-	// Repeats says of ToServers that the heartbeat has no news, and can wait for the one that the server sends for all jobs.
+	Silent time.Duration // for Lead: the time since the last heartbeat of the previous coordinator's server
+	// Repeats is true for a ToServers heartbeat that is unchanged, so it can wait for the server's bundled heartbeat
+	// for all jobs.
 	Repeats bool
 }
 
-// Host is the state machine. Its outputs belong to the caller.
+// Host is the state machine of one server in one job. The caller owns the outputs that its methods return.
 type Host struct {
 	cfg     Config
 	led     ledger.Follower
-	read    bool // the record was, at least once
+	read    bool // the job's record has been read at least once
 	servers *roster.Roster
-	flags   roster.Flag // those that no other field implies
+	flags   roster.Flag // heartbeat flags that are not derived from other fields
 	memory  int64
-	shards  map[int]uint64 // epochs of those that run here
+	shards  map[int]uint64 // by local shard, its epoch
 	election
 	copies
 
-	listener roster.Listener
-	cutOff   bool // the broker was away at the last tick
-	resting  bool
-	restedAt time.Duration // when the last rest began
-	wokeAt   time.Duration // and when it ended
+	listener     roster.Listener
+	disconnected bool // the broker was unreachable at the last tick
+	idle         bool
+	idleAt       time.Duration // when the job last went idle
+	wokeAt       time.Duration // when the job last woke from idle
 
 	now    time.Duration
 	seq    uint64
 	said   roster.Beat // the last heartbeat
 	saidAt time.Duration
-	calls  time.Duration // until when this server needs the others of a finished job
-	called time.Duration // and until when another one does, or files are copied
+	calls  time.Duration // until when this server needs the other servers of a finished job
+	called time.Duration // until when another server needs this one, or files are being copied
 	audits time.Duration // until when it looks for files of a finished job that lack a copy
 	outs   []Out
 }
 
-// New returns a host that will ask for the job's record.
+// New returns a host that requests the job's record at its first tick.
 func New(cfg Config, now time.Duration) *Host {
 	h := &Host{cfg: cfg, servers: roster.New(now), flags: roster.Reopens | roster.Bundles, shards: map[int]uint64{}, now: now, called: now - lingers}
 	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
@@ -99,15 +97,16 @@ func New(cfg Config, now time.Duration) *Host {
 	return h
 }
 
-// Ledger returns the decisions so far, in sum.
+// Ledger returns the job's state after all decisions that the host has applied.
 func (h *Host) Ledger() *ledger.State { return &h.led.State }
 
-// Placement names the owners of the shards.
+// Placement returns the current assignment of shards to servers.
 func (h *Host) Placement() ledger.Placement { return h.led.Or(h.cfg.Owners) }
 
-// enter begins a call. Time in which the host could not have heard others does not count as their silence.
+// enter starts a call: it advances the clock to now and clears the outputs. Time in which the host could not receive
+// does not count toward the other servers' timeouts.
 func (h *Host) enter(now time.Duration) {
-	if excused := h.listener.Advance(!h.cutOff && !h.resting, now); excused > 0 {
+	if excused := h.listener.Advance(!h.disconnected && !h.idle, now); excused > 0 {
 		h.servers.Delay(excused)
 		h.heard = min(h.heard+excused, now)
 	}
@@ -116,10 +115,10 @@ func (h *Host) enter(now time.Duration) {
 
 func (h *Host) out(o Out) { h.outs = append(h.outs, o) }
 
-// Tick does what is due at now. Call it every 50 ms or so, unless the host is [Host.Asleep].
-// Without a connection to the broker the silence of others means nothing.
+// Tick advances the clock to now and returns the actions that are due. Call it about every 50 ms, unless the host is
+// [Host.Asleep]. While connected is false, the broker is unreachable and other servers do not time out.
 func (h *Host) Tick(connected bool, now time.Duration) []Out {
-	h.cutOff = !connected
+	h.disconnected = !connected
 	h.enter(now)
 	if !h.read {
 		h.led.NoteMissing()
@@ -127,13 +126,14 @@ func (h *Host) Tick(connected bool, now time.Duration) []Out {
 	if h.led.Ask(now, time.Second) > 0 {
 		h.out(Out{Kind: Recall})
 	}
-	if h.read && now >= h.listAt && !h.resting {
+	if h.read && now >= h.listAt && !h.idle {
 		h.list()
 	}
 	return h.settle()
 }
 
-// settle ends a call with what follows from it.
+// settle finishes a call: it runs the election, starts file copies, sends a heartbeat if one is due, and returns the
+// outputs.
 func (h *Host) settle() []Out {
 	if !h.read {
 		return h.outs
@@ -151,7 +151,8 @@ func (h *Host) settle() []Out {
 	return h.outs
 }
 
-// Handle takes news of the coordinator or a server's heartbeat, and releases it.
+// Handle processes a message with the coordinator's decisions or a server's heartbeat, releases it, and returns the
+// resulting actions.
 func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	defer m.Release()
 	h.enter(now)
@@ -159,30 +160,30 @@ func (h *Host) Handle(m *wire.Message, now time.Duration) []Out {
 	switch {
 	case m.Job != h.cfg.Job, m.OtherSubmission(h.cfg.Submission):
 	case m.Kind == wire.News:
-		if h.led.NoteExists(m.Seq); m.Seq >= h.led.LeadAt { // else of a coordinator that was replaced
+		if h.led.NoteExists(m.Seq); m.Seq >= h.led.LeadAt { // otherwise it is from a replaced coordinator
 			h.heard, h.called = now, now+time.Second
 		}
 		if h.read && len(m.Tail) > 0 {
 			h.follow(m.Tail)
 		}
-		h.hearBeacon(m)
+		h.observeBeacon(m)
 	case m.Kind == wire.Serving:
 		if b, err := roster.Decode(&m.Header, m.Tail); err == nil && b.Node != h.cfg.Self.Node {
-			h.hear(b)
+			h.observeHeartbeat(b)
 		}
 	}
 	return h.settle()
 }
 
-func (h *Host) hear(b *roster.Beat) {
-	if h.now-h.restedAt > roster.RestGrace {
-		h.endRest()
+func (h *Host) observeHeartbeat(b *roster.Beat) {
+	if h.now-h.idleAt > roster.IdleGrace {
+		h.endIdle()
 	}
 	if was := h.servers.Get(b.Node); was == nil || was.Flags != b.Flags || !slices.Equal(was.Files, b.Files) {
 		h.lookAt = 0
 	}
-	if h.servers.Hear(b, h.now) {
-		h.said = roster.Beat{} // it has not heard of this one either
+	if h.servers.Observe(b, h.now) {
+		h.said = roster.Beat{} // send a heartbeat now, since the new process does not know this server either
 	}
 	if b.Is(roster.Calls | roster.Copying) {
 		h.called = h.now + time.Second
@@ -190,12 +191,13 @@ func (h *Host) hear(b *roster.Beat) {
 	if b.Is(roster.Calls) {
 		h.rouse()
 	}
-	if h.led.Finished && b.Is(roster.Leads) && b.Node == h.Leader() { // its coordinator may rest
+	if h.led.Finished && b.Is(roster.Leads) && b.Node == h.Leader() { // its coordinator may be idle
 		h.heard = h.now
 	}
 }
 
-// Recalled hands over the job's record as it stands; nil if there is none that can be read.
+// Recalled gives the host the job's current record from the store, in response to [Recall]. rec is nil if no record can
+// be read.
 func (h *Host) Recalled(rec *ledger.Record, now time.Duration) []Out {
 	h.enter(now)
 	h.read = true
@@ -206,11 +208,11 @@ func (h *Host) Recalled(rec *ledger.Record, now time.Duration) []Out {
 	return h.settle()
 }
 
-// follow applies decisions.
-func (h *Host) follow(tail []byte) {
+// follow applies the decisions encoded in payload, and starts or stops shards accordingly.
+func (h *Host) follow(payload []byte) {
 	was := h.led.State
 	var last *ledger.Decision
-	for last = range h.led.Read(tail) {
+	for last = range h.led.Read(payload) {
 	}
 	switch {
 	case h.led.N == was.N:
@@ -222,7 +224,7 @@ func (h *Host) follow(tail []byte) {
 	}
 	if h.led.Timeline != was.Timeline {
 		h.began = h.now
-		clear(h.damaged) // they may have been mended
+		clear(h.damaged) // the files may have been repaired
 	}
 	if h.led.Timeline != was.Timeline || h.led.Newest() != was.Newest() {
 		h.list()
@@ -235,7 +237,7 @@ func (h *Host) follow(tail []byte) {
 	}
 }
 
-// beat sends a heartbeat if it is time, or says something new.
+// beat sends a heartbeat if one is due, or if its contents have changed.
 func (h *Host) beat() {
 	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: h.trouble, Timeline: h.listedIn, Files: h.usable()}
 	if h.leads {
@@ -252,36 +254,37 @@ func (h *Host) beat() {
 	if same && h.now-h.saidAt < roster.BeatEvery {
 		return
 	}
-	// A heartbeat after a sleep is news, and so is every one to a server of an earlier version.
+	// The first heartbeat after a sleep is sent immediately, as are all heartbeats while a server of an earlier release
+	// is alive.
 	repeats := same && h.now-h.saidAt < 2*roster.BeatEvery &&
 		!slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && !s.Is(roster.Bundles) })
 	h.seq++
 	b.Seq, b.Files = h.seq, slices.Clone(b.Files)
 	h.said, h.saidAt = b, h.now
-	h.servers.Hear(&b, h.now)
-	header, tail := b.Encode(h.cfg.Job)
+	h.servers.Observe(&b, h.now)
+	header, payload := b.Encode(h.cfg.Job)
 	header.Submission = h.cfg.Submission
-	h.out(Out{Kind: ToServers, H: header, Tail: tail, Repeats: repeats})
+	h.out(Out{Kind: ToServers, H: header, Tail: payload, Repeats: repeats})
 }
 
-// Offer says how many bytes of the server's memory other jobs leave to this one.
+// Offer sets the number of bytes of the server's memory that are available to this job. Heartbeats advertise it.
 func (h *Host) Offer(memory int64) { h.memory = memory }
 
-// A finished job costs its servers nothing until one of them calls the others.
+// A finished job costs its servers nothing until one of them wakes the others, which it does for the duration callsFor.
 const (
 	callsFor = 5 * time.Second
-	lingers  = time.Second // heartbeats go on after that: no server that still acts misses any
+	lingers  = time.Second // heartbeats continue for this much longer, so that no active server misses one
 )
 
-// Wake hears that a finished job is asked for: if its coordinator is gone, another one is elected.
+// Wake activates a finished job because a client has requested it. If its coordinator is gone, a new one is elected.
 func (h *Host) Wake(now time.Duration) []Out {
 	h.enter(now)
 	h.call()
 	return h.settle()
 }
 
-// Audit has the servers of a finished job tell each other their files, and replace lost copies. Its coordinator
-// and its shards stay at rest. A stopped or halted job wakes up whole.
+// Audit makes the servers of a finished job exchange their file lists and replace lost copies; its coordinator and
+// shards stay idle. A stopped or halted job wakes up completely.
 func (h *Host) Audit(now time.Duration) []Out {
 	h.enter(now)
 	h.audit()
@@ -289,16 +292,16 @@ func (h *Host) Audit(now time.Duration) []Out {
 }
 
 func (h *Host) audit() {
-	if h.endRest(); (h.led.Finished || !h.read) && !h.cfg.OneMachine {
+	if h.endIdle(); (h.led.Finished || !h.read) && !h.cfg.OneMachine {
 		h.audits = h.now + callsFor
 	}
 }
 
-// Auditing reports whether [Host.Audit] is still at work.
+// Auditing reports whether the work that [Host.Audit] started is still in progress.
 func (h *Host) Auditing() bool { return !h.read && h.now < h.audits || h.led.Finished && h.copying() }
 
 func (h *Host) call() {
-	h.endRest()
+	h.endIdle()
 	if h.led.Finished {
 		h.calls = h.now + callsFor
 		h.rouse()
@@ -311,12 +314,13 @@ func (h *Host) rouse() {
 	}
 }
 
-// needed reports whether the host has to look after the job.
+// needed reports whether the job needs the host to be active: it is not idle, and it is either unfinished or has been
+// woken.
 func (h *Host) needed() bool {
-	return !h.resting && (!h.led.Finished || h.now < max(h.calls, h.called))
+	return !h.idle && (!h.led.Finished || h.now < max(h.calls, h.called))
 }
 
-// Asleep reports whether the host needs no ticks until the next other call.
+// Asleep reports whether the driver may stop calling Tick until it next calls another method.
 func (h *Host) Asleep() bool {
-	return h.resting || h.led.Finished && !h.led.Behind() && h.now >= h.called+lingers && (h.calls == 0 || h.now >= h.calls+2*lingers)
+	return h.idle || h.led.Finished && !h.led.Behind() && h.now >= h.called+lingers && (h.calls == 0 || h.now >= h.calls+2*lingers)
 }

@@ -43,8 +43,8 @@ func newScene(t *testing.T, me string, others map[string]roster.Files) *scene {
 func (s *scene) pass(d time.Duration) {
 	for end := s.now + d; s.now < end; {
 		for node, files := range s.others {
-			h, tail := (&roster.Beat{Server: ledger.Server{Node: node}, Timeline: 1, Files: files}).Encode("j")
-			s.outs = append(s.outs, s.Handle(wire.NewMessage(h, tail, nil), s.now)...)
+			h, payload := (&roster.Beat{Server: ledger.Server{Node: node}, Timeline: 1, Files: files}).Encode("j")
+			s.outs = append(s.outs, s.Handle(wire.NewMessage(h, payload, nil), s.now)...)
 		}
 		s.outs = append(s.outs, s.Tick(true, s.now+tick)...)
 	}

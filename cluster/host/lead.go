@@ -9,28 +9,30 @@ import (
 	"tributary/cluster/roster"
 )
 
-// A server that has heard no coordinator for long starts one, whose first proposal is its own lead.
-// Two at a time do no harm: each number has one decision.
+// A server that has received nothing from a coordinator within its election timeout (its patience) starts a
+// coordinator, which first proposes itself as leader. Two concurrent coordinators are harmless, because the store
+// accepts only one decision for each sequence number.
 const (
 	firstPatience = time.Second
 	lastPatience  = 16 * time.Second
-	apart         = 500 * time.Millisecond // between two candidates
-	calmAfter     = time.Minute            // then patience is as at first
+	apart         = 500 * time.Millisecond // delay between successive candidates
+	calmAfter     = time.Minute            // after this time without a lost election, the timeout is reset
 )
 
 type election struct {
-	leads    bool          // a coordinator runs here
-	since    uint64        // the lead that stood when it started
-	heard    time.Duration // a coordinator, last
+	leads    bool          // a coordinator runs on this server
+	since    uint64        // the ledger's LeadAt when the local coordinator started
+	heard    time.Duration // when a coordinator's last message arrived
 	patience time.Duration
-	began    time.Duration // the timeline, as far as this server heard
-	lost     time.Duration // when another one last took its place
+	began    time.Duration // when this server learned of the current timeline
+	lost     time.Duration // when another coordinator last replaced the local one
 }
 
-// Leader is the node that coordinates the job.
+// Leader returns the name of the node that coordinates the job.
 func (h *Host) Leader() string { return cmp.Or(h.led.Leader, h.cfg.Coordinator) }
 
-// elect starts or stops the coordinator of this server.
+// elect starts a coordinator on this server if it is the leader or it is its turn to run, and stops one that was
+// replaced or is handing over.
 func (h *Host) elect() {
 	named := h.Leader() == h.cfg.Self.Node
 	switch {
@@ -49,14 +51,14 @@ func (h *Host) elect() {
 	}
 }
 
-// handsOver reports whether this server leaves the lead to others, because it is leaving. It moves its
-// shards first, and has a moment to store its curves.
+// handsOver reports whether this server should let another one coordinate, because it is leaving. A leaving coordinator
+// first moves its shards, and gets a moment to store its metrics.
 func (h *Host) handsOver() bool {
 	return h.flags&roster.Leaving != 0 && !(h.leads && (h.owns() || h.now-h.began < apart)) && len(h.others()) > 0
 }
 
-// myTurn reports whether the coordinator has been silent for so long that all servers which rank before
-// this one have had their turn.
+// myTurn reports whether this server should run for coordinator: the current one has been silent for so long that all
+// higher-ranked servers have had their turn.
 func (h *Host) myTurn() bool {
 	if h.cfg.OneMachine || h.led.Finished && h.now >= h.calls && !h.vacant() || !h.needed() {
 		return false
@@ -82,7 +84,7 @@ func (h *Host) vacant() bool {
 	return s != nil && s.Is(roster.Leaving) && !s.Is(roster.Leads)
 }
 
-// Deposed hears that the coordinator here has ended, because another one decides.
+// Deposed notifies the host that the local coordinator has exited because another one took over.
 func (h *Host) Deposed(now time.Duration) []Out {
 	h.enter(now)
 	h.backOff()
@@ -90,8 +92,8 @@ func (h *Host) Deposed(now time.Duration) []Out {
 	return h.settle()
 }
 
-// backOff doubles the wait before the next try: else two servers that do not hear each other take
-// turns for ever.
+// backOff records a lost leadership and doubles the election timeout. Otherwise two servers that cannot reach each
+// other would replace each other forever.
 func (h *Host) backOff() {
 	h.leads, h.heard, h.lost, h.patience = false, h.now, h.now, min(2*h.patience, lastPatience)
 }

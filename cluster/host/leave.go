@@ -8,13 +8,13 @@ import (
 	"tributary/cluster/roster"
 )
 
-// Leave has the server give up its part in the job. With exits its process will end: a job that cannot
-// move then stops at a checkpoint, and a finished one stays where it is. It is called until
-// [Host.Holds] is empty.
+// Leave makes the server give up its role in the job. exits is true if its process will then exit: a job that cannot
+// move stops at a checkpoint, and a finished job is not moved. The driver calls Leave repeatedly until [Host.Holds]
+// returns "".
 func (h *Host) Leave(exits bool, now time.Duration) []Out {
 	h.enter(now)
 	if h.flags&roster.Leaving == 0 {
-		h.endRest()
+		h.endIdle()
 	}
 	if h.flags |= roster.Leaving; exits {
 		h.flags |= roster.Exits
@@ -25,17 +25,18 @@ func (h *Host) Leave(exits bool, now time.Duration) []Out {
 	return h.settle()
 }
 
-// others are the other servers that stay.
+// others returns the names of the other servers that are alive and not leaving.
 func (h *Host) others() []string {
 	return slices.DeleteFunc(h.servers.Staying(h.now), func(node string) bool { return node == h.cfg.Self.Node })
 }
 
-// owns reports whether the job needs this server for its shards.
+// owns reports whether this server owns a shard of the job, and the job has started and is not halted.
 func (h *Host) owns() bool {
 	return h.led.Timeline > 0 && !h.led.Halted && h.Placement().Has(h.cfg.Self.Node)
 }
 
-// Holds says what the job still needs a leaving server for; nothing when it may go.
+// Holds describes what the job still needs from a leaving server, such as "its shards". It returns "" when the server
+// may go.
 func (h *Host) Holds() string {
 	exits, others := h.flags&roster.Exits != 0, h.others()
 	switch {
@@ -52,7 +53,7 @@ func (h *Host) Holds() string {
 	}
 	for _, f := range h.usable() {
 		if exits && slices.Contains(h.led.Left, f.Cut) {
-			continue // a restart does not wait for checkpoints that were left behind
+			continue // a restart does not wait for checkpoints of abandoned timelines
 		}
 		if roster.Listed(f.Cut, &h.led.State) && !roster.Pending(f.Cut, &h.led.State) && h.kept(f.Part) < max(1, min(roster.Copies, len(others))) {
 			return fmt.Sprintf("its checkpoint at step %d", f.Cut.Step/max(1, h.cfg.Phases))
@@ -61,14 +62,15 @@ func (h *Host) Holds() string {
 	return ""
 }
 
-// CopyTrouble says why a server that stays fails to copy checkpoints, unless enough other servers can take them.
+// CopyTrouble describes why another server fails to copy checkpoints. It returns "" if enough other servers can take
+// the copies.
 func (h *Host) CopyTrouble() (why string) {
 	others, able := h.others(), 0
 	for _, node := range others {
 		if s := h.servers.Get(node); s.Trouble == "" {
 			able++
 		} else {
-			why = fmt.Sprintf("%s takes no copy: %s", node, s.Trouble)
+			why = fmt.Sprintf("%s cannot store a copy: %s", node, s.Trouble)
 		}
 	}
 	if able >= min(roster.Copies, len(others)) {
@@ -77,12 +79,13 @@ func (h *Host) CopyTrouble() (why string) {
 	return why
 }
 
-// beingDrained reports whether a live server is being removed for good.
+// beingDrained reports whether any live server is being drained, that is, removed permanently rather than restarted.
 func (h *Host) beingDrained() bool {
 	return slices.ContainsFunc(h.servers.All(), func(s *roster.Server) bool { return s.Alive(h.now) && s.Is(roster.Leaving) && !s.Is(roster.Exits) })
 }
 
-// lastSteps is [Host.Holds] where all servers leave: they stay for a checkpoint, if one can come.
+// lastSteps implements [Host.Holds] for the case that all servers are leaving. They stay until the job has stopped at a
+// checkpoint, if it can still make one.
 func (h *Host) lastSteps() string {
 	if h.led.Timeline == 0 || h.led.Halted || h.led.AtStop() || !h.owns() && !h.leads {
 		return ""

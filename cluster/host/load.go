@@ -11,18 +11,18 @@ import (
 	"tributary/ledger"
 )
 
-// Why [Host.Bring] has no file.
+// Errors that [Host.Bring] returns when the file is not available locally.
 var (
-	// ErrComing: it is being looked for, or fetched. Ask again soon.
-	ErrComing = errors.New("the file is on its way")
-	// ErrNowhere: no live server has it.
+	// ErrComing means that the file is being located or fetched. The caller should retry soon.
+	ErrComing = errors.New("the file is being fetched")
+	// ErrNowhere means that no live server has the file.
 	ErrNowhere = errors.New("no other live server has a copy")
-	// ErrDamaged: all that have it have a damaged one.
-	ErrDamaged = errors.New("no server has a whole copy")
+	// ErrDamaged means that every copy of the file is damaged.
+	ErrDamaged = errors.New("no server has an undamaged copy")
 )
 
-// Needs are the files that shard k reads of a checkpoint: its own, or all if there were other
-// shards then.
+// Needs returns the parts of checkpoint id that shard k must read: its own, or all parts if the number of shards has
+// changed since. submitted is the number of shards that the job was submitted with.
 func Needs(led *ledger.State, id ledger.CutID, k, submitted int) (parts []ledger.Part) {
 	n := led.Parts(id, submitted)
 	for i := range n {
@@ -33,8 +33,9 @@ func Needs(led *ledger.State, id ledger.CutID, k, submitted int) (parts []ledger
 	return parts
 }
 
-// Bring returns nil if a file that a shard starts from is in the server's folder. Else it is
-// fetched. Taking over a shard, a lost folder and another number of shards all go this way.
+// Bring returns a nil error if the file for checkpoint part p is in the server's folder. Otherwise it starts fetching
+// the file and returns [ErrComing], or returns the reason why it cannot. It is used to take over a shard, to recover
+// from a lost folder and to change the number of shards.
 func (h *Host) Bring(p ledger.Part, now time.Duration) ([]Out, error) {
 	h.enter(now)
 	h.call()
@@ -73,8 +74,8 @@ func (h *Host) bring(p ledger.Part) error {
 	return fmt.Errorf("%w (alive: %s)", ErrNowhere, strings.Join(alive, ", "))
 }
 
-// conflict returns an error if two servers have different files of one part. Copies are the same
-// bytes, so one of them is of another run, and only people know which.
+// conflict returns an error if two of the holders have different checksums for checkpoint part p. Copies are identical,
+// so one file is damaged or from another run, and only an operator can decide which.
 func (h *Host) conflict(p ledger.Part, holders []string) error {
 	first, want := "", uint32(0)
 	for _, node := range holders {
@@ -82,13 +83,14 @@ func (h *Host) conflict(p ledger.Part, holders []string) error {
 		case want == 0:
 			first, want = node, seal
 		case seal != 0 && seal != want:
-			return fmt.Errorf("%s and %s have different files gen-%d-%d.shard-%d.db: remove the one that is damaged (ps checkpoint verify) or of another run", first, node, p.Cut.Timeline, p.Cut.Step, p.Shard)
+			return fmt.Errorf("%s and %s have different files gen-%d-%d.shard-%d.db: remove the one that is damaged (ps checkpoint verify) or from another run", first, node, p.Cut.Timeline, p.Cut.Step, p.Shard)
 		}
 	}
 	return nil
 }
 
-// Read hears whether a file in the server's folder could be read. If not, [Host.Bring] fetches another.
+// Read gives the host the result of reading the local file for checkpoint part p. If err is not nil, the file is marked
+// as damaged and [Host.Bring] fetches another copy.
 func (h *Host) Read(p ledger.Part, err error, now time.Duration) []Out {
 	h.enter(now)
 	if mine := (heldBy{p, h.cfg.Self.Node}); err == nil {

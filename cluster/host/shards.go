@@ -9,12 +9,12 @@ import (
 	"tributary/ledger"
 )
 
-// place makes the shards that run here those that the timeline names. None starts twice in one
-// timeline: the second would lack the steps of the first.
+// place starts and stops local shards to match the current timeline's placement. No shard starts twice in one timeline,
+// because the second instance would lack the steps of the first.
 func (h *Host) place() {
 	owners := h.Placement()
 	if n := len(owners.Owners); n > h.cfg.Layout.Chunks() || n != len(h.led.Epochs) {
-		owners = ledger.Placement{} // no coordinator has decided that
+		owners = ledger.Placement{} // no coordinator would decide such a placement
 	}
 	reopens := h.led.Finished && h.flags&roster.Reopens != 0
 	mine := func(k int) bool {
@@ -40,11 +40,11 @@ func (h *Host) place() {
 	}
 }
 
-// Shards are those that run here.
+// Shards returns the sorted IDs of the shards that run on this server.
 func (h *Host) Shards() []int { return slices.Sorted(maps.Keys(h.shards)) }
 
-// Failed hears that a shard has ended by itself. The server goes on as a later process, for which
-// the coordinator begins another timeline.
+// Failed notifies the host that a local shard has exited unexpectedly. The server continues under the new process
+// identity as, which makes the coordinator start a new timeline.
 func (h *Host) Failed(as ledger.Server, now time.Duration) []Out {
 	h.enter(now)
 	h.cfg.Self = as
@@ -54,8 +54,7 @@ func (h *Host) Failed(as ledger.Server, now time.Duration) []Out {
 	return h.settle()
 }
 
-// Superseded reports whether the timeline names a later process of this node than this one, and
-// which.
+// Superseded reports whether the current timeline uses a newer process of this node, and returns that process.
 func (h *Host) Superseded() (by ledger.Server, is bool) {
 	for _, s := range h.led.Servers {
 		if s.Node == h.cfg.Self.Node && s.After(h.cfg.Self) {
@@ -65,5 +64,5 @@ func (h *Host) Superseded() (by ledger.Server, is bool) {
 	return by, false
 }
 
-// Runs reports whether shard k runs here under an epoch.
+// Runs reports whether shard k runs on this server with the given epoch (its fencing token).
 func (h *Host) Runs(k int, epoch uint64) bool { return h.shards[k] == epoch }

@@ -1,6 +1,4 @@
-// Package place decides which node owns which shard: a pure function.
-//
-// Its API may change.
+// Package place assigns a job's shards to nodes. Its functions are pure and deterministic.
 package place
 
 import (
@@ -11,19 +9,20 @@ import (
 	"tributary/internal/rng"
 )
 
-// Coordinator is the item of [Ranked] that stands for a job's coordinator; shards are numbered from 0.
+// Coordinator is the item that represents a job's coordinator in [Ranked]. Shards use their numbers as items.
 const Coordinator = 1 << 32
 
 // Node is a server that may take shards.
 type Node struct {
 	Name string
-	Room int                  // for so many
-	Has  func(shard int) bool // its part of the checkpoint; nil: none
+	Room int                  // number of shards that fit on the node
+	Has  func(shard int) bool // reports whether the node holds the shard's checkpoint file; nil: it holds none
 }
 
 func (n Node) has(shard int) bool { return n.Has != nil && n.Has(shard) }
 
-// Shards is [Fit] for nodes that are all equal: none gets more than ⌈shards/nodes⌉.
+// Shards returns the node name for each shard, like [Fit] for nodes of equal capacity. No node gets more than
+// ⌈shards/nodes⌉.
 func Shards(job string, shards int, nodes, prev []string) []string {
 	var equal []Node
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(nodes))) {
@@ -32,14 +31,13 @@ func Shards(job string, shards int, nodes, prev []string) []string {
 	return Fit(job, shards, equal, prev)
 }
 
-// Fit maps every shard of a job to one of nodes by rendezvous hashing with bounded load: the
-// fullest node has as few as the room of all allows. prev is the placement so far (empty strings
-// or nil for none). Within the bound a shard stays where it is, or else goes to a node that has its
-// checkpoint. The result depends on the set of nodes, not on their order. It is nil when they
-// have too little room.
+// Fit returns the node name for each shard of a job, by rendezvous hashing with bounded load: the fullest node gets as
+// few shards as the nodes' capacities allow. prev is the previous placement (empty strings or nil for none). Within the
+// bound, a shard stays on its previous node, or else prefers a node that holds its checkpoint. The result does not
+// depend on the order of nodes. It is nil if the nodes have too little capacity.
 //
-// Thaler and Ravishankar, "A name-based mapping scheme for rendezvous", 1996;
-// Mirrokni et al., "Consistent hashing with bounded loads", arXiv:1608.01350.
+// Thaler and Ravishankar, "A name-based mapping scheme for rendezvous", 1996; Mirrokni et al., "Consistent hashing with
+// bounded loads", arXiv:1608.01350.
 func Fit(job string, shards int, nodes []Node, prev []string) []string {
 	bound := sort.Search(shards+1, func(bound int) bool { return room(nodes, bound) >= shards })
 	if len(nodes) == 0 || bound > shards {
@@ -70,7 +68,7 @@ func Fit(job string, shards int, nodes []Node, prev []string) []string {
 	return out
 }
 
-// room is how many shards nodes take if none takes more than bound.
+// room returns the total number of shards that fit on nodes if no node takes more than bound.
 func room(nodes []Node, bound int) (n int) {
 	for _, x := range nodes {
 		n += min(x.Room, bound)
@@ -78,8 +76,9 @@ func room(nodes []Node, bound int) (n int) {
 	return n
 }
 
-// Choose returns at most so many nodes for a job: those that own shards, then those that have
-// most of its checkpoint. If these have too little room, those that have most.
+// Choose selects up to most nodes for a job. It prefers nodes that own shards in prev, and then those that hold the
+// most checkpoint files. If the selected nodes cannot hold all shards, it selects the nodes with the largest capacity
+// instead.
 func Choose(job string, most, shards int, nodes []Node, prev []string) []Node {
 	if len(nodes) <= most {
 		return nodes
@@ -104,7 +103,8 @@ func Choose(job string, most, shards int, nodes []Node, prev []string) []Node {
 	return nodes[:most]
 }
 
-// Ranked returns nodes in the order in which they would own item, best first.
+// Ranked returns nodes sorted by their rendezvous hash for item, a shard number or [Coordinator], with the preferred
+// owner first.
 func Ranked(job string, item uint64, nodes []string) []string {
 	return slices.SortedFunc(slices.Values(nodes), func(a, b string) int { return before(job, item, a, b) })
 }

@@ -2,7 +2,7 @@ package prom
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Metric is one name that is exported.
+// Metric describes one metric that is exported to Prometheus.
 type Metric struct {
 	Name   string // with its prefix
 	Type   string // gauge, counter or histogram
@@ -13,13 +13,13 @@ type Metric struct {
 	value prometheus.ValueType
 }
 
-// All are the metrics, as docs/reference/metrics.md lists them.
+// All lists the exported metrics, in the order of docs/reference/metrics.md.
 var All []*Metric
 
-// Label is that of a job's name: `job` is Prometheus's own.
+// Label is the name of the label that holds a job's name. Prometheus reserves `job` for itself.
 const Label = "job_name"
 
-// Outcomes are what may become of a client that a round asked.
+// Outcomes are the values of the outcome label, which says what happened to a client that was sampled for a round.
 var Outcomes = []string{"counted", "dropped", "refused"}
 
 func metric(name, kind, help string, labels ...string) *Metric {

@@ -1,7 +1,5 @@
-// Package prom tells Prometheus how a node and its jobs stand. Nothing is counted for it:
-// each scrape reads what the node knows anyway.
-//
-// Its API may change.
+// Package prom exports the state of a node and its jobs to Prometheus. It keeps no counters of its own: each scrape
+// reads what the node already tracks.
 package prom
 
 import (
@@ -19,22 +17,22 @@ import (
 )
 
 const (
-	// keptAfter is how long the figures of a job stay after its end.
+	// keptAfter is how long a job's metrics are still exported after it has ended.
 	keptAfter = 5 * time.Minute
 	// scrapeTime is how long shards have to answer a scrape.
 	scrapeTime = 2 * time.Second
-	// ranksNamed is how many ranks have a series of their own; the rest share one.
+	// ranksNamed is the number of ranks that get their own time series; the others share one.
 	ranksNamed = 64
 )
 
-// Source is what metrics are read from; a *[node.Node] is one.
+// Source provides the job states and traffic counters that the metrics are read from. *[node.Node] implements it.
 type Source interface {
 	Parts(context.Context) []node.Part
 	Traffic() node.Traffic
 }
 
-// Handler answers scrapes with the metrics of what source returns; nil stands for a node
-// that is not up yet and has none.
+// Handler returns an HTTP handler that serves the metrics of the node that source returns. source returns nil while the
+// node is not up yet, and no metrics are served then.
 func Handler(source func() Source) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(&collector{source, time.Now})
@@ -76,7 +74,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// sink sends values with the name of a job as their first label, where they have one.
+// sink sends metric values to Prometheus, with the job's name as the first label of those that have labels.
 type sink struct {
 	to  chan<- prometheus.Metric
 	job string
@@ -120,7 +118,7 @@ func (s *sink) part(p *node.Part) {
 
 func (s *sink) status(j *watch.Status) {
 	for _, x := range watch.States {
-		if x != watch.Unknown { // to remote clients
+		if x != watch.Unknown { // only remote clients see that state
 			s.put(state, one(j.State == x), x)
 		}
 	}
@@ -155,8 +153,8 @@ func (s *sink) status(j *watch.Status) {
 	s.put(moves, float64(j.RankMoves))
 }
 
-// shards adds up what this node's shards counted. A rank is late at all of them at once:
-// of their times the longest counts.
+// shards exports the push counts summed over this node's shards, and each rank's straggler time. A late rank delays all
+// shards at once, so its time is the maximum over the shards.
 func (s *sink) shards(all []node.ShardStats) {
 	var taken, known, refused uint64
 	var late []float64

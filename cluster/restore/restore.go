@@ -1,7 +1,5 @@
-// Package restore works out where a job continues after the coordination store was lost or went back, from what
-// servers have on their disks. It is pure: `ps restore` and the fault simulation run the same code.
-//
-// Its API may change.
+// Package restore determines where a job continues after the coordination store was lost or reverted to an old copy,
+// using what the servers have on their disks. It is pure: `ps restore` and the fault simulation run the same code.
 package restore
 
 import (
@@ -17,36 +15,36 @@ import (
 	"tributary/protocol"
 )
 
-// Holding is what one live server has of a job.
+// Holding describes the checkpoint files and decisions of a job that one live server has on its disk.
 type Holding struct {
 	Node  string        `json:"node"`
 	Files []ledger.Part `json:"files,omitempty"`
-	// Decided is what the decisions in its folder amount to. It may lack the latest, or all.
+	// Decided is the state after the decisions in the server's journal, which may lack the latest ones or be empty.
 	Decided ledger.State `json:"decided"`
-	// Shardings are what its files tell of timelines after those.
+	// Shardings are the numbers of shards in later timelines, as read from the server's checkpoint files.
 	Shardings []ledger.Sharding `json:"shardings,omitempty"`
-	// Revision is the highest one of the lost store that it knows of.
+	// Revision is the highest revision of the lost store that the server knows.
 	Revision uint64 `json:"revision,omitempty"`
 }
 
 // Errors of [Record].
 var (
-	// ErrClock: the new store would repeat fencing tokens of the lost one.
+	// ErrClock means that a clock was set back, so that the new store would repeat fencing tokens of the lost one.
 	ErrClock = errors.New("a clock was set back")
-	// ErrIncomplete: every checkpoint lacks a part.
-	ErrIncomplete = errors.New("no checkpoint is whole")
+	// ErrIncomplete means that every checkpoint lacks at least one part.
+	ErrIncomplete = errors.New("no checkpoint is complete")
 )
 
-// skipped is how many timelines are left out after the latest that was found: absent servers, and
-// workers, may know of later ones.
+// skipped is the number of timelines that are skipped after the latest one found, because absent servers and workers
+// may know later ones.
 const skipped = 100
 
-// Record returns the record of decisions with which a job continues from its latest whole
-// checkpoint, in a new store that has reached a revision. There is at least one holding.
+// Record builds the job's record for a new store that has reached the given revision, so that the job continues from
+// its latest complete checkpoint. all must not be empty.
 //
-// Decisions and views are numbered from that revision. Each one before took a revision of the lost
-// store, so no process knows a higher number, even if no disk does. The owners that it names are no
-// processes: the coordinator begins a timeline for those that it hears.
+// Decisions and rank assignments are numbered from that revision. Each earlier one used up a revision of the lost
+// store, so no process can know a higher number, even one that is on no disk. The record names owner nodes but no
+// processes, so the coordinator starts a new timeline with the processes that it finds.
 func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, error) {
 	f := survey(t, all)
 	if f.revision >= revision {
@@ -56,10 +54,10 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	s := ledger.State{N: revision, RestoredAt: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
 		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
 		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves}
-	s.Cuts, s.Left = f.cuts()
+	s.Cuts, s.Left = f.checkpoints()
 	if len(s.Cuts) == 0 && (len(f.led.Cuts) > 0 || f.led.N == 0 && len(s.Left) > 0) {
 		id := slices.MaxFunc(append(s.Left, f.led.Newest()), byAge)
-		return nil, fmt.Errorf("%w: that of step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, id.Step/t.Phases, f.lacks(id))
+		return nil, fmt.Errorf("%w: the one at step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, id.Step/t.Phases, f.lacks(id))
 	}
 	s.Base, s.Next = s.Newest(), s.Newest().Step
 	s.Finished = s.Base.Step == t.Steps
@@ -72,13 +70,13 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	return &ledger.Record{State: s, Last: &ledger.Decision{N: s.N + 1, Kind: ledger.Lead, Timeline: s.Timeline, Leader: owners[0]}}, nil
 }
 
-// found is what all holdings amount to.
+// found is the combined information from all servers' holdings.
 type found struct {
 	*protocol.Terms
-	led                ledger.State // the newest, with all shardings
+	led                ledger.State // the newest state, with all shardings
 	nodes              []string
 	holders            map[ledger.Part][]string
-	timeline, revision uint64 // the highest
+	timeline, revision uint64 // the highest that any server knows
 	// diverged is the highest timeline in any holding's decisions. It is beyond led's only if servers
 	// have continued from an old copy of the store.
 	diverged uint64
@@ -118,7 +116,7 @@ func byAge(a, b ledger.CutID) int {
 	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Step, b.Step))
 }
 
-// lacks returns the parts of a checkpoint that no live server has.
+// lacks returns the shards whose part of checkpoint id is on no live server.
 func (f *found) lacks(id ledger.CutID) (shards []int) {
 	for k := range f.led.Parts(id, f.Shards) {
 		if f.holders[ledger.Part{Cut: id, Shard: k}] == nil {
@@ -128,9 +126,9 @@ func (f *found) lacks(id ledger.CutID) (shards []int) {
 	return shards
 }
 
-// cuts returns the whole checkpoints that lead up to the latest, and those that are left behind
-// instead of being removed: an absent server may complete them.
-func (f *found) cuts() (whole, left []ledger.CutID) {
+// checkpoints returns the complete checkpoints that lead up to the latest one, and the others, which are retained
+// because an absent server may complete them.
+func (f *found) checkpoints() (whole, left []ledger.CutID) {
 	ids := slices.Clone(f.led.Cuts)
 	for p := range f.holders {
 		if id := p.Cut; id.Timeline > f.diverged || id.Timeline >= f.led.Timeline && id.Step > f.led.Newest().Step {
@@ -149,7 +147,8 @@ func (f *found) cuts() (whole, left []ledger.CutID) {
 	return whole, left
 }
 
-// owners gives each part of a checkpoint to a server that has it, or else to any.
+// owners returns a node for each shard of checkpoint id: one that holds the shard's file or, if none does, any live
+// one.
 func (f *found) owners(id ledger.CutID) []string {
 	owners := make([]string, f.led.Parts(id, f.Shards))
 	for k := range owners {

@@ -14,17 +14,17 @@ func TestDeps(t *testing.T) { deptest.Pure(t) }
 func FuzzDecode(f *testing.F) {
 	b := &Beat{Server: ledger.Server{Node: "a", Process: 3, Run: 2}, Seq: 5, Flags: Leads | Exits, Memory: 1 << 40, Trouble: "full", Timeline: 2,
 		Files: Files{}.With(File{ledger.Part{Cut: ledger.CutID{Timeline: 2, Step: 9}, Shard: 1}, 7}).With(File{})}
-	h, tail := b.Encode("j")
-	if got, err := Decode(&h, tail); err != nil || !reflect.DeepEqual(got, b) {
+	h, payload := b.Encode("j")
+	if got, err := Decode(&h, payload); err != nil || !reflect.DeepEqual(got, b) {
 		f.Fatalf("%+v, %v", got, err)
 	}
-	for n := range len(tail) + 1 {
-		f.Add(tail[:n])
+	for n := range len(payload) + 1 {
+		f.Add(payload[:n])
 	}
-	f.Fuzz(func(t *testing.T, tail []byte) {
-		if b, err := Decode(&h, tail); err == nil {
-			if _, again := b.Encode("j"); !bytes.Equal(again, tail) {
-				t.Errorf("%x is read as %+v", tail, b)
+	f.Fuzz(func(t *testing.T, payload []byte) {
+		if b, err := Decode(&h, payload); err == nil {
+			if _, again := b.Encode("j"); !bytes.Equal(again, payload) {
+				t.Errorf("%x is read as %+v", payload, b)
 			}
 		}
 	})
@@ -34,7 +34,7 @@ func FuzzDecode(f *testing.F) {
 func TestLateBeats(t *testing.T) {
 	r := New(0)
 	for i, x := range []struct{ process, seq uint64 }{{1, 9}, {2, 2}, {2, 1}, {1, 10}} {
-		if first := r.Hear(&Beat{Server: ledger.Server{Node: "a", Process: x.process}, Seq: x.seq}, 0); first != (i < 2) {
+		if first := r.Observe(&Beat{Server: ledger.Server{Node: "a", Process: x.process}, Seq: x.seq}, 0); first != (i < 2) {
 			t.Errorf("heartbeat %d is the first of its process: %t", i, first)
 		}
 	}

@@ -6,12 +6,14 @@ import (
 	"tributary/comm/wire"
 )
 
-// AppendToBundle adds the frame of one job's heartbeat to the tail of a server's heartbeat.
+// AppendToBundle appends one job's encoded heartbeat to bundle, the payload that carries a server's heartbeats for all
+// jobs.
 func AppendToBundle(bundle, frame []byte) []byte {
 	return append(binary.AppendUvarint(bundle, uint64(len(frame))), frame...)
 }
 
-// Unbundle returns the jobs' heartbeats in the tail of a server's heartbeat. Their tails are views of it. It never panics.
+// Unbundle splits a bundle into the heartbeat messages of the individual jobs. Their payloads alias bundle. It never
+// panics.
 func Unbundle(bundle []byte) (beats []*wire.Message, err error) {
 	for len(bundle) > 0 {
 		n, used := binary.Uvarint(bundle)

@@ -10,10 +10,11 @@ const (
 	echoWithin = 2*BeatEvery + 100*time.Millisecond
 )
 
-// Listener finds the time in which a process could not have heard its peers, which must not count as their silence. That
-// is when the process was paused, had no connection, or had a connection that delivered nothing.
+// Listener measures the time during which this process could not receive from its peers, because it was paused, had no
+// connection, or had a connection that delivered nothing. That time must not count toward the peers' timeouts.
 type Listener struct {
-	// Echo says that the process receives its own server's heartbeats, so that receiving nothing means a broken connection.
+	// Echo is true if the process receives its own server's heartbeats, so that receiving nothing means a broken
+	// connection.
 	Echo bool
 
 	now      time.Duration
@@ -26,8 +27,8 @@ func NewListener(echo bool, now time.Duration) Listener {
 	return Listener{Echo: echo, now: now, received: now}
 }
 
-// Advance moves the clock to now, and returns how much time the caller must take out of every peer's silence. Once a
-// connection turns out to deliver nothing, that includes all time since its last message.
+// Advance moves the clock to now, and returns the time that the caller must subtract from every peer's time since its
+// last heartbeat. Once a connection turns out to deliver nothing, that includes all time since its last message.
 func (l *Listener) Advance(connected bool, now time.Duration) (excused time.Duration) {
 	gap := max(0, now-l.now)
 	l.now = now
@@ -45,5 +46,6 @@ func (l *Listener) Advance(connected bool, now time.Duration) (excused time.Dura
 // Received notes that a message has arrived at the time of the last Advance, which proves that the connection works.
 func (l *Listener) Received() { l.received, l.counted = l.now, 0 }
 
-// WorkedAfter reports whether there is evidence that the connection worked after a time.
+// WorkedAfter reports whether a message arrived after t, which proves that the connection worked. Without Echo it
+// always returns true.
 func (l *Listener) WorkedAfter(t time.Duration) bool { return !l.Echo || l.received > t }

@@ -31,10 +31,10 @@ func TestListener(t *testing.T) {
 }
 
 func FuzzUnbundle(f *testing.F) {
-	h, tail := (&Beat{Server: ledger.Server{Node: "a"}, Trouble: "full"}).Encode("j")
-	frame := wire.Append(nil, &h, tail)
+	h, payload := (&Beat{Server: ledger.Server{Node: "a"}, Trouble: "full"}).Encode("j")
+	frame := wire.Append(nil, &h, payload)
 	two := AppendToBundle(AppendToBundle(nil, frame), frame)
-	if beats, err := Unbundle(two); err != nil || len(beats) != 2 || !bytes.Equal(beats[1].Tail, tail) {
+	if beats, err := Unbundle(two); err != nil || len(beats) != 2 || !bytes.Equal(beats[1].Tail, payload) {
 		f.Fatalf("got %v, %v", beats, err)
 	}
 	f.Add(two)

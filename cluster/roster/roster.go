@@ -1,8 +1,6 @@
-// Package roster is what the servers of a job know of each other: which are alive, which are
-// leaving, and which checkpoint files they have. It comes from heartbeats and is never recorded,
-// because folders get lost and copied by hand. The package is pure: no clock, no network.
-//
-// Its API may change.
+// Package roster tracks the servers of a job: which are alive, which are leaving, and which checkpoint files they hold.
+// It is built from heartbeats and never persisted, because folders can be lost or copied by hand. The package is pure:
+// it uses no clock and no network.
 package roster
 
 import (
@@ -16,36 +14,36 @@ import (
 const (
 	// BeatEvery is the longest time between two heartbeats of a server.
 	BeatEvery = 250 * time.Millisecond
-	// Gather is how long a new process listens before it takes silence for absence.
+	// Gather is how long a new process collects heartbeats before it assumes that the remaining servers are absent.
 	Gather = 3 * BeatEvery
 	// SilentAfter is how long a server counts as alive after a heartbeat.
 	SilentAfter = 2 * time.Second
-	// forgetAfter is how long a silent server is remembered, to be named.
+	// forgetAfter is how long a silent server is remembered, so that messages can still name it.
 	forgetAfter = 24 * time.Hour
 )
 
-// Server is a server as it was last heard.
+// Server is a server's latest heartbeat, with the time at which its last message arrived.
 type Server struct {
 	Beat
 	Heard time.Duration
 }
 
-// Roster is the servers that were heard.
+// Roster holds the latest heartbeat of every known server.
 type Roster struct {
 	since time.Duration
 	all   []*Server // by name
 }
 
-// New returns a roster that begins to listen now.
+// New returns an empty roster that starts collecting heartbeats at now.
 func New(now time.Duration) *Roster { return &Roster{since: now} }
 
 func (r *Roster) find(node string) (int, bool) {
 	return slices.BinarySearchFunc(r.all, node, func(s *Server, node string) int { return strings.Compare(s.Node, node) })
 }
 
-// Hear takes a heartbeat, unless a later one of its node is known. It reports whether it is the first of
-// its process.
-func (r *Roster) Hear(b *Beat, now time.Duration) (first bool) {
+// Observe records a heartbeat, unless a later one from the same node is known. It reports whether this is the first
+// heartbeat of the sending process.
+func (r *Roster) Observe(b *Beat, now time.Duration) (first bool) {
 	i, known := r.find(b.Node)
 	if !known {
 		r.all = slices.Insert(r.all, i, &Server{*b, now})
@@ -59,14 +57,15 @@ func (r *Roster) Hear(b *Beat, now time.Duration) (first bool) {
 	return first
 }
 
-// Touch takes note of another message of a process.
-func (r *Roster) Touch(who ledger.Server, now time.Duration) {
-	if s := r.Get(who.Node); s != nil && s.Server == who {
+// Touch records that a message other than a heartbeat arrived from a known server process at now.
+func (r *Roster) Touch(sender ledger.Server, now time.Duration) {
+	if s := r.Get(sender.Node); s != nil && s.Server == sender {
 		s.Heard = now
 	}
 }
 
-// Delay takes a time in which this process could not listen out of every silence.
+// Delay subtracts d from every server's time since its last heartbeat. d is a period in which this process could not
+// receive.
 func (r *Roster) Delay(d time.Duration) {
 	r.since += d
 	for _, s := range r.all {
@@ -74,10 +73,10 @@ func (r *Roster) Delay(d time.Duration) {
 	}
 }
 
-// Gathered reports whether all servers that are alive should have been heard by now.
+// Gathered reports whether the roster has been collecting long enough to have a heartbeat from every live server.
 func (r *Roster) Gathered(now time.Duration) bool { return now-r.since >= Gather }
 
-// Get returns a server that was heard, or nil.
+// Get returns the server with the given node name, or nil if it is unknown.
 func (r *Roster) Get(node string) *Server {
 	if i, ok := r.find(node); ok {
 		return r.all[i]
@@ -85,10 +84,10 @@ func (r *Roster) Get(node string) *Server {
 	return nil
 }
 
-// All are the servers that were heard, by name. The caller must not change them.
+// All returns all known servers, sorted by name. The caller must not modify them.
 func (r *Roster) All() []*Server { return r.all }
 
-// Silence is how long a node has not been heard.
+// Silence returns the time since the node's last message or, for an unknown node, since the roster was created.
 func (r *Roster) Silence(node string, now time.Duration) time.Duration {
 	if s := r.Get(node); s != nil {
 		return now - s.Heard
@@ -96,13 +95,13 @@ func (r *Roster) Silence(node string, now time.Duration) time.Duration {
 	return now - r.since
 }
 
-// Alive reports whether the server, which may be nil, was heard lately.
+// Alive reports whether the server's last message is at most [SilentAfter] old. A nil server is not alive.
 func (s *Server) Alive(now time.Duration) bool { return s != nil && now-s.Heard <= SilentAfter }
 
 // Stays reports whether the server is alive and not leaving.
 func (s *Server) Stays(now time.Duration) bool { return s.Alive(now) && !s.Is(Leaving) }
 
-// Names are those of the servers that fit, sorted.
+// Names returns the sorted names of the servers for which fits returns true.
 func (r *Roster) Names(fits func(*Server) bool) (names []string) {
 	for _, s := range r.all {
 		if fits(s) {
@@ -112,13 +111,14 @@ func (r *Roster) Names(fits func(*Server) bool) (names []string) {
 	return names
 }
 
-// Staying are the names of the servers that stay.
+// Staying returns the sorted names of the servers that are alive and not leaving.
 func (r *Roster) Staying(now time.Duration) []string {
 	return r.Names(func(s *Server) bool { return s.Stays(now) })
 }
 
-// Holders are the live servers that have a part. Until a checkpoint is recorded only the file of
-// the shard's owner counts, and copies of it: an earlier job of this name may have left others.
+// Holders returns the names of the live servers that have the file for checkpoint part p. Until the checkpoint is
+// recorded, only the file of the shard's owner and its copies count, because an earlier job of the same name may have
+// left other files.
 func (r *Roster) Holders(p ledger.Part, led *ledger.State, now time.Duration) []string {
 	var want uint32
 	if Pending(p.Cut, led) {
@@ -134,18 +134,20 @@ func (r *Roster) Holders(p ledger.Part, led *ledger.State, now time.Duration) []
 	})
 }
 
-// Pending reports whether a checkpoint may yet be recorded.
+// Pending reports whether checkpoint id may still be recorded: it is in the current timeline and newer than the latest
+// recorded checkpoint.
 func Pending(id ledger.CutID, led *ledger.State) bool {
 	return id.Timeline == led.Timeline && id.Step > led.Newest().Step
 }
 
-// Listed reports whether heartbeats list the files of a checkpoint: those that the job may go on from.
+// Listed reports whether heartbeats list the files of checkpoint id, which they do for every checkpoint that the job
+// may resume from.
 func Listed(id ledger.CutID, led *ledger.State) bool {
 	return Pending(id, led) || id == ledger.CutID{} || slices.Contains(led.Cuts, id) || slices.Contains(led.Left, id)
 }
 
-// Guarded are the recorded checkpoints that get a new copy when one is lost, the newest last.
+// Guarded returns the recorded checkpoints whose lost copies are replaced, oldest first.
 func Guarded(led *ledger.State) []ledger.CutID { return led.Cuts }
 
-// Copies is how many servers are to have each file.
+// Copies is the number of servers that should hold each checkpoint file.
 const Copies = 2

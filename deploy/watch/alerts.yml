@@ -21,7 +21,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "Rank {{ $labels.rank }} of {{ $labels.job_name }} holds the others up"
+          summary: "Rank {{ $labels.rank }} of {{ $labels.job_name }} is slowing the job down"
           description: "They wait for it {{ $value | humanizePercentage }} of the time. `ps status {{ $labels.job_name }}` says which worker has it."
 
       # The job must have run half an hour ago. One with checkpoint.every: 0 takes only the

@@ -28,7 +28,7 @@ tests:
               description: "`ps status digits` names who is waited for."
       - {eval_time: 5m, alertname: TributaryJobWaits, exp_alerts: []}
 
-  - name: a rank that holds the others up, seen by two servers
+  - name: a rank that is slowing the job down, seen by two servers
     interval: 1m
     input_series:
       - {series: 'tributary_rank_awaited_seconds_total{job_name="digits", rank="3", instance="ps-1:9464"}', values: "0+20x15"}
@@ -41,7 +41,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job_name: digits, rank: "3"}
             exp_annotations:
-              summary: Rank 3 of digits holds the others up
+              summary: Rank 3 of digits is slowing the job down
               description: "They wait for it 40% of the time. `ps status digits` says which worker has it."
 
   - name: no checkpoint, but not of a job that has just begun or stands still

@@ -8,14 +8,13 @@ import (
 	"tributary/protocol"
 )
 
-// Assign maps ranks to workers. prev is the last view (entries may be empty),
-// alive the live workers with their newest incarnations. It is a pure function:
-// ranks stay where they are as long as their worker lives, orphans go to the
-// least loaded worker, and loads differ by one at most. out marks ranks that
-// belong to nobody and, under Shrink, are left out of the set; those in needed are
-// not, for no step closes without them. Without
-// orphans its cost grows with ranks plus workers, not with their product; each rank
-// that moves costs one look at every worker.
+// Assign returns the worker for each rank. prev is the previous assignment (entries may be empty), and alive lists the
+// live workers with their newest incarnations. It is a pure function: a rank stays with its worker while that worker is
+// alive, orphaned ranks go to the least loaded worker, and loads differ by at most one.
+//
+// Under the Shrink policy, out marks the ranks that have no worker and are excluded from steps. The ranks in needed are
+// never excluded, because no step can close without them. The cost is linear in ranks plus workers, plus one pass over
+// the workers for each rank that moves.
 func Assign(prev []ledger.Member, alive []ledger.Member, policy protocol.OnLoss, needed ...int) (ranks []ledger.Member, out []bool) {
 	ranks = slices.Clone(prev)
 	alive = slices.Clone(alive)
@@ -61,10 +60,9 @@ func Assign(prev []ledger.Member, alive []ledger.Member, policy protocol.OnLoss,
 	}
 }
 
-// AssignRound maps the places of a new round to live workers, of which there is one at
-// least: those that stay where they are while their worker lives, the others so that
-// loads differ little. Each round begins behind the workers that the one before ended
-// with, so that all get work where there are more of them than places.
+// AssignRound returns the worker for each rank (client slot) of a new federated round; alive must not be empty. A rank
+// for which stays returns true keeps its worker in prev if that worker is alive, and the other ranks go to the least
+// loaded workers. The first worker rotates with the round, so that all get work when there are more workers than ranks.
 func AssignRound(round uint64, prev, alive []ledger.Member, stays func(rank int) bool) []ledger.Member {
 	alive = slices.Clone(alive)
 	slices.SortFunc(alive, func(a, b ledger.Member) int { return cmp.Compare(a.Worker, b.Worker) })
@@ -89,9 +87,9 @@ func AssignRound(round uint64, prev, alive []ledger.Member, stays func(rank int)
 	return ranks
 }
 
-// shrink gives orphans to workers that serve nothing, as many as others serve, so
-// that a loss shrinks the set instead of doubling somebody's work. It returns which
-// ranks are out; nil means none.
+// shrink assigns orphaned ranks only to idle workers, each up to the load of the busiest worker, so that losing a
+// worker shrinks the set of ranks instead of doubling another worker's load. It returns a mask of the excluded ranks,
+// or nil if there are none.
 func shrink(ranks, alive []ledger.Member, serves [][]int, orphans []int) (out []bool) {
 	share := 1
 	var idle []int
@@ -114,7 +112,7 @@ func shrink(ranks, alive []ledger.Member, serves [][]int, orphans []int) (out []
 	return out
 }
 
-// extremes returns the least and the most loaded worker, each the first of several.
+// extremes returns the indexes of the least and the most loaded worker. Ties go to the lowest index.
 func extremes(serves [][]int) (least, most int) {
 	for i := range serves {
 		if len(serves[i]) < len(serves[least]) {

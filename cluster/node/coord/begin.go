@@ -8,8 +8,8 @@ import (
 	"tributary/ledger"
 )
 
-// dueStart waits for all servers and workers, then decides the first view and
-// the first timeline.
+// dueStart returns the next decision that starts a job: the first rank assignment, and then the first timeline. It
+// returns nil while it waits for workers or servers, and a halt if no worker came within the start timeout.
 func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 	patient := now-c.started < c.cfg.StartTimeout || c.cfg.StartTimeout == 0
 	if patient && len(c.order) < c.cfg.Workers {
@@ -26,12 +26,13 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		ranks, out := Assign(make([]ledger.Member, c.cfg.Ranks), alive, c.cfg.OnLoss, c.cfg.Needed...)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
-	return c.computes(c.begin(ledger.CutID{}, now))
+	return c.withNumerics(c.begin(ledger.CutID{}, now))
 }
 
-// dueTimeline starts a new timeline when the owner of a shard restarted or is lost (R = 1: so is what
-// it held), when the base cut is damaged, when a stopped job is to go on or to move, or when one that is
-// to stop cannot complete the step it is in.
+// dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when a shard's
+// server restarted or was lost (with its in-memory state), when the base checkpoint is damaged, when a stopped job
+// resumes or moves, or when a stopping job cannot complete its current step. It returns a halt if no checkpoint is
+// usable.
 func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	if c.damaged[c.led.Base] == "" && !c.resume && !c.stop.back && !c.broken(now) && !c.moveDue(now) {
 		return nil
@@ -44,10 +45,10 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		last := c.led.Newest()
 		what, or := fmt.Sprintf("the last checkpoint, at step %d, is", last.Step/c.cfg.Phases), ""
 		if last == (ledger.CutID{}) {
-			what = "the first parameters are"
+			what = "the initial parameters are"
 		}
 		if steps := c.choices(); steps != "" {
-			or = "; or resume it elsewhere, --from " + steps
+			or = "; or resume it from another checkpoint with --from " + steps
 		}
 		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("%s damaged: %s. Put a copy of the file in its place and resume the job%s", what, c.damaged[last], or)}
 	}
@@ -63,32 +64,32 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	if c.stop.back && d.Paused {
 		d.Reason = fmt.Sprintf("%s; no worker was left to complete step %d", cmp.Or(c.stop.why, c.led.Reason), c.reached()/c.cfg.Phases)
 	}
-	return c.computes(d)
+	return c.withNumerics(d)
 }
 
-// newestWhole is the cut to go on from. By itself a job gives up damaged ones,
-// but never the last that is kept: people may have a copy, or know better than to
-// begin anew. Nor does a finished job, whose model is its last cut.
+// newestWhole returns the newest undamaged checkpoint to resume from. It skips damaged checkpoints, but ok is false if
+// all retained ones are damaged: the operator may have a copy, or may not want to start over. ok is also false if a
+// finished job's last checkpoint, which is its model, is damaged.
 func (c *Coordinator) newestWhole() (from ledger.CutID, ok bool) {
-	cuts := c.led.Cuts
-	for len(cuts) > 0 && c.damaged[cuts[len(cuts)-1]] != "" {
-		cuts = cuts[:len(cuts)-1]
+	checkpoints := c.led.Cuts
+	for len(checkpoints) > 0 && c.damaged[checkpoints[len(checkpoints)-1]] != "" {
+		checkpoints = checkpoints[:len(checkpoints)-1]
 	}
 	switch {
-	case len(c.led.Cuts) == 0: // first parameters that were given may be damaged, too
+	case len(c.led.Cuts) == 0: // user-supplied initial parameters can be damaged too
 		return ledger.CutID{}, c.damaged[ledger.CutID{}] == ""
-	case len(cuts) == 0, c.led.Finished && len(cuts) < len(c.led.Cuts):
+	case len(checkpoints) == 0, c.led.Finished && len(checkpoints) < len(c.led.Cuts):
 		return ledger.CutID{}, false
 	}
-	return cuts[len(cuts)-1], true
+	return checkpoints[len(checkpoints)-1], true
 }
 
-// takeBegin enters a new timeline.
-func (c *Coordinator) takeBegin(d *ledger.Decision) {
-	// A stop that was asked for and not yet decided outlives the timeline.
+// applyBegin resets the coordinator's state for the new timeline that d starts.
+func (c *Coordinator) applyBegin(d *ledger.Decision) {
+	// A stop that was requested but not yet decided carries over to the new timeline.
 	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.stop.move && !c.resume && !d.Paused, d.Step, 0, 0
 	c.stop.alone, c.stop.back = 0, false
-	// So does a wish to go on when this timeline, under way already, does not.
+	// So does a request to resume, if this timeline was already proposed as paused.
 	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
 		c.from = nil
 	}
@@ -99,7 +100,7 @@ func (c *Coordinator) takeBegin(d *ledger.Decision) {
 	c.forgetShards()
 }
 
-// forgetShards forgets what shards told of the timeline before.
+// forgetShards clears what the shards reported in the previous timeline, and adopts the current placement.
 func (c *Coordinator) forgetShards() {
 	if c.learners != nil {
 		c.learners.restart()

@@ -14,14 +14,14 @@ type stagedAt struct {
 	step uint64
 }
 
-// staged is a contribution that a shard holds whole.
+// staged describes a contribution that a shard has received completely.
 type staged struct {
 	by             ledger.Member
-	pulled         uint64 // version that it was computed on
+	pulled         uint64 // the parameter version that it was computed on
 	examples, loss float64
 }
 
-// replayStaged counts what was staged before the step opened: late contributions and, with
+// replayStaged counts toward the quorum the contributions that were staged before the step opened: late ones and, with
 // staleness, early ones.
 func (c *Coordinator) replayStaged() {
 	for rank := range c.cfg.Ranks {
@@ -29,13 +29,13 @@ func (c *Coordinator) replayStaged() {
 	}
 }
 
-// pulled is the version that a rank's contribution to the open step was computed on.
+// pulled returns the parameter version on which rank computed its contribution to the open step.
 func (c *Coordinator) pulled(rank int) uint64 {
 	return c.shards[0].staged[stagedAt{rank, c.led.Next}].pulled
 }
 
-// arrived tells the quorum of rank's contribution to the open step if every shard holds all
-// of it, and of its present holder.
+// arrived counts rank's contribution toward the quorum of the open step, if every shard has received all of it from the
+// rank's current worker.
 func (c *Coordinator) arrived(rank int, now time.Duration) {
 	if !c.members.IsOpen() {
 		return
@@ -50,7 +50,8 @@ func (c *Coordinator) arrived(rank int, now time.Duration) {
 	c.members.Arrive(rank, now)
 }
 
-// dueClose ends the open step or round as soon as the quorum says how.
+// dueClose returns the decision that closes or aborts the open step or round, or nil if the straggler policy is still
+// waiting.
 func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 	if c.learners != nil {
 		return c.learners.dueClose(now)
@@ -70,29 +71,29 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 	return nil
 }
 
-// allHere reports whether it is for want of clients that a round's time is up: all servers and
-// workers were heard since. With one of them gone the round waits until it is back, or
-// counts as lost.
+// allHere reports whether every shard and live worker has sent a message since the round's deadline, which means that
+// the round timed out because of its clients. Otherwise the round waits until the silent process returns or counts as
+// lost.
 func (c *Coordinator) allHere() bool {
 	up, _ := c.members.At()
 	return !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < up }) &&
 		!slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive && w.seen < up })
 }
 
-// ends reports whether the job ends, or is to stop, before step t closes.
+// ends reports whether the job will finish or stop before step t closes.
 func (c *Coordinator) ends(t uint64) bool {
 	return t >= c.cfg.Steps || c.led.Stopped && t >= c.led.StopAt || c.stop.wanted && t >= c.stop.at
 }
 
-// takeClose goes on to the next step.
-func (c *Coordinator) takeClose(d *ledger.Decision) {
+// applyClose updates the coordinator's state after d has closed a step, and drops that step's staged contributions.
+func (c *Coordinator) applyClose(d *ledger.Decision) {
 	if c.learners != nil {
 		c.learners.closed(d)
 	}
 	if c.led.Round != nil {
 		c.outs = append(c.outs, Out{Kind: NoteRound, Round: c.outcomes(d)})
 	}
-	if c.stop.wanted && c.stop.at <= d.Step { // was under way when the stop was asked for
+	if c.stop.wanted && c.stop.at <= d.Step { // the close was in flight when the stop was requested
 		c.stop.at, c.stop.sent = d.Step+1, 0
 		for i := range c.shards {
 			c.shards[i].held = false
@@ -101,15 +102,15 @@ func (c *Coordinator) takeClose(d *ledger.Decision) {
 	c.dropStaged(func(x stagedAt) bool { return x.step <= d.Step })
 }
 
-// dropStaged forgets reports of staged contributions.
+// dropStaged removes from every shard's record the staged contributions for which the given function returns true.
 func (c *Coordinator) dropStaged(which func(stagedAt) bool) {
 	for i := range c.shards {
 		maps.DeleteFunc(c.shards[i].staged, func(x stagedAt, _ staged) bool { return which(x) })
 	}
 }
 
-// dueCount lets shards add what has come, in a job whose rounds do not fit into memory:
-// there is room for others then.
+// dueCount returns a decision that lets the shards accumulate the updates received so far, or nil. It applies to jobs
+// whose rounds do not fit into memory, and frees room for further uploads.
 func (c *Coordinator) dueCount() *ledger.Decision {
 	if c.cfg.Tickets == 0 || !c.led.Open || c.ends(c.led.Next) {
 		return nil

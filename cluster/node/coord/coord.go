@@ -1,6 +1,5 @@
-// Package coord is the coordinator of a job: who is in, and what was decided.
-//
-// Its API may change.
+// Package coord implements a job's coordinator, which tracks the job's workers and servers and makes its ordered
+// decisions: rank assignments, timelines, checkpoints, rounds and stops.
 package coord
 
 import (
@@ -15,32 +14,33 @@ import (
 	"tributary/watch"
 )
 
-// Config is what a coordinator is made for.
+// Config describes the job and the node that a [Coordinator] runs for.
 type Config struct {
 	protocol.Terms
-	Workers       int            // to wait for before the first step
-	Numerics      int            // version of this program for the job
-	Submitted     int            // and that of the program that the job was submitted with
-	Patience      round.Patience // with contributions to a step that is closed by decision
-	Cohorts       round.Cohorts  // whom rounds ask; no Places: there are none, and steps ask every rank
+	Workers       int            // number of workers to wait for before the first step
+	Numerics      int            // this program's version of the job's arithmetic
+	Submitted     int            // the same version for the program that submitted the job
+	Patience      round.Patience // straggler policy for steps that are closed by decision
+	Cohorts       round.Cohorts  // how rounds sample clients; with zero Places, every step includes every rank
 	OnLoss        protocol.OnLoss
 	Needed        []int         // ranks without which no step closes, even where others may be missing
 	WorkerTimeout time.Duration // silence after which a worker counts as lost
 	StartTimeout  time.Duration // longest wait for workers before the first step
-	Spec          []byte        // the job as JSON, handed to workers that join
-	Nonce         uint64        // names this process in ambiguous compare-and-sets
-	Reached       uint64        // steps that were made by the time this coordinator began, for people
+	Spec          []byte        // the job as JSON, sent to workers that join
+	Nonce         uint64        // identifies this process after an ambiguous compare-and-set
+	Reached       uint64        // steps completed before this coordinator started; used only in messages
 	Node          string        // where this coordinator runs
-	Own           bool          // workers are programs of people's own, for people
-	Owners        []string      // by shard: the node that it was submitted to
-	Leader        string        // and that of the first coordinator; empty: Node
-	Silent        time.Duration // how long the server of the coordinator before has been
-	Servers       int           // that hold shards at most; 0: all
+	Own           bool          // the workers are the user's own programs; affects only messages
+	Owners        []string      // the node of each shard when the job was submitted
+	Leader        string        // the node of the first coordinator; empty: Node
+	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
+	Servers       int           // maximum number of servers that hold shards; 0: all
 	Replace       time.Duration // silence after which a server counts as lost; 0: never
 	Copies        bool          // a checkpoint is recorded when two servers have every part
 	Echo          bool          // it receives its own server's heartbeats, see [roster.Listener]
-	RestAfter     time.Duration // for which a stopped or halted job has nothing to do before it rests; 0: never
-	// Takes is the memory of a server that holds some of so many shards; nil: none.
+	RestAfter     time.Duration // how long a stopped or halted job must have no work before it goes idle; 0: never
+	// Takes returns the bytes of memory that a server needs to hold held of the job's shards. If it is nil, memory is
+	// not considered.
 	Takes func(held, shards int) int64
 }
 
@@ -58,25 +58,25 @@ func ConfigOf(p *protocol.Plan) Config {
 	}
 }
 
-// OutKind says what the driver must do with an [Out].
+// OutKind identifies the action that an [Out] requests from the driver, the code that does a coordinator's I/O.
 type OutKind uint8
 
 // The kinds of output.
 const (
 	ToWorker OutKind = iota
 	ToShard
-	ToAll     // every shard and worker
+	ToAll     // send to every shard and worker
 	Propose   // replace the job's record, of revision Expect, by Tail, then call Decided
 	Recall    // read the job's record and call Recalled
 	Enlist    // allot an incarnation to Worker by compare-and-set, then call Enlisted
-	NoteLoss  // losses of steps Step… for the metrics
-	NoteStep  // a named metric of a step
-	NoteEvent // Event, for the history of the job; the driver adds the time
+	NoteLoss  // record Losses, of the steps from Step on, in the metrics
+	NoteStep  // record the metric named Text for Step
+	NoteEvent // add Event to the job's history; the driver adds the time
 	NoteRound // Round has closed; the driver adds the time
-	Note      // Text, for people
+	Note      // log Text
 )
 
-// Out is something the driver of a coordinator must do.
+// Out is an action that the coordinator requests from its driver. Kind determines which fields are set.
 type Out struct {
 	Kind     OutKind
 	Worker   string
@@ -93,64 +93,64 @@ type Out struct {
 	Round    *watch.Round
 }
 
-// Coordinator is the coordinator of one job: a pure state machine that turns joins,
-// beats and reports into ordered decisions. At most one proposal is in flight,
-// and nothing is announced before its compare-and-set succeeded (C4).
+// Coordinator is the coordinator of one job: a pure state machine that turns joins, heartbeats and reports into ordered
+// decisions. At most one proposal is in flight, and no decision is announced before its compare-and-set has succeeded
+// (C4).
 type Coordinator struct {
-	cfg      Config
-	led      ledger.Follower
-	revision uint64 // of the record with the decisions so far
-	answer   []byte // the record as it is sent, for answered decisions
-	answered uint64
-	workers  map[string]*worker
-	shards   []shardInfo
-	pending  *ledger.Decision
-	asked    time.Duration // when pending was proposed
-	unstored string        // why the last proposal was not stored; else empty
-	writes   storeWrites
-	mixed    mixture
-	enlist   map[string]bool
-	started  time.Duration
-	beacon   time.Duration
-	awake    time.Duration           // when it last did anything
-	order    []*worker               // the workers, by name
-	moves    uint64                  // how often somebody came, went or changed
-	viewed   uint64                  // moves when the view was last found to be right
-	serves   map[ledger.Member][]int // ranks of each member of view servesIn
-	holders  map[string]bool         // their names
-	servesIn uint64
-	cutOff   time.Duration // since when the broker is away; 0: it is there
-	joined   time.Duration // when it came back
-	before   uint64        // cfg.Reached, until it was told that steps are made again
+	cfg            Config
+	led            ledger.Follower
+	revision       uint64 // of the record with the decisions so far
+	answer         []byte // the encoded record, cached while the number of decisions equals answered
+	answered       uint64
+	workers        map[string]*worker
+	shards         []shardInfo
+	pending        *ledger.Decision
+	asked          time.Duration // when pending was proposed
+	unstored       string        // why the last proposal was not stored; else empty
+	writes         storeWrites
+	mixed          mixture
+	enlist         map[string]bool
+	started        time.Duration
+	beacon         time.Duration
+	awake          time.Duration           // time of the latest call
+	order          []*worker               // the workers, by name
+	moves          uint64                  // counts the workers' joins, departures and state changes
+	viewed         uint64                  // value of moves when the rank assignment was last found to be current
+	serves         map[ledger.Member][]int // cached ranks of each worker in assignment number servesIn
+	holders        map[string]bool         // the names of these workers
+	servesIn       uint64
+	disconnectedAt time.Duration // when the broker became unreachable; 0: it is reachable
+	joined         time.Duration // when the broker became reachable again
+	before         uint64        // cfg.Reached, until a rollback has been reported
 
 	listener  roster.Listener
-	rest      rest
+	idle      idleState
 	servers   *roster.Roster
-	placed    ledger.Placement // of the timeline, or as submitted
-	reshard   int              // shards that are asked for; 0: as many as before
-	uncopied  time.Duration    // since when checkpoints wait for copies that no server makes; 0: none does
-	inherited uint64           // decisions that it started with
-	former    string           // the node that led then
+	placed    ledger.Placement // of the current timeline, or as submitted
+	reshard   int              // requested number of shards; 0: unchanged
+	uncopied  time.Duration    // since when a checkpoint has waited for a copy that no server is making; 0: none is waiting
+	inherited uint64           // number of decisions when this coordinator started
+	former    string           // the leader at that time
 
 	stop     stopping
-	resume   bool                    // asked to go on after a stop or a halt
-	members  *round.Members          // who is in the step that closes next by decision
+	resume   bool                    // a resume was requested after a stop or a halt
+	members  *round.Members          // the participants of the next step that is closed by decision
 	learners *learners               // nil without fragments
-	from     *ledger.CutID           // where, if somebody said so
-	damaged  map[ledger.CutID]string // cuts that cannot be read any more, and why
+	from     *ledger.CutID           // the checkpoint to resume from, if the user named one
+	damaged  map[ledger.CutID]string // unreadable checkpoints, with the reason
 	halt     string
 	lossNext uint64
 	outs     []Out
 }
 
-// New returns a coordinator that goes on from the job's record, which has the given revision;
-// nil: nothing was decided yet.
+// New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
+// nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	cfg.Phases = max(1, cfg.Phases)
 	c := &Coordinator{cfg: cfg, workers: map[string]*worker{}, enlist: map[string]bool{}, started: now, awake: now, damaged: map[ledger.CutID]string{}}
 	c.members = round.NewMembers(cfg.Patience, cfg.Cohorts, cfg.Ranks, &c.led.State, nil, now)
 	c.led.Keep, c.led.Recent, c.led.Numerics = cfg.Checkpoints, cfg.Recent(), cfg.Submitted
-	c.servers, c.listener, c.rest.since = roster.New(now), roster.NewListener(cfg.Echo, now), now
+	c.servers, c.listener, c.idle.since = roster.New(now), roster.NewListener(cfg.Echo, now), now
 	c.forgetShards()
 	c.learners = newLearners(c)
 	if rec != nil {
@@ -160,41 +160,42 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	return c
 }
 
-// Ledger returns the decisions so far, in sum.
+// Ledger returns the job's state after all decisions that the coordinator has applied.
 func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
 
-// take applies a decision that stands; it returns false if it is not the next one.
-func (c *Coordinator) take(d *ledger.Decision) bool {
+// apply applies a committed decision to the coordinator's state. It returns false if d is not the next decision in
+// order.
+func (c *Coordinator) apply(d *ledger.Decision) bool {
 	was, reached := c.led.State, c.reached()
 	if d = c.fit(d); !c.led.Apply(d) {
 		return false
 	}
 	switch d.Kind {
 	case ledger.Begin:
-		c.takeBegin(d)
+		c.applyBegin(d)
 	case ledger.View, ledger.Open:
-		c.takeView(d)
+		c.applyView(d)
 	case ledger.Close:
-		c.takeClose(d)
+		c.applyClose(d)
 	case ledger.Stop:
-		c.takeStop(d)
+		c.applyStop(d)
 	case ledger.Lead:
 		c.started = c.awake
 	case ledger.Halt:
-		c.takeHalt()
+		c.applyHalt()
 	case ledger.Cut:
-		c.takeCut(d)
+		c.applyCheckpoint(d)
 	}
 	c.members.Decided(d, &was, c.awake)
 	if d.Kind == ledger.Open || d.Kind == ledger.Close {
 		c.replayStaged()
 	}
-	c.tell(d, &was, reached)
+	c.emitEvents(d, &was, reached)
 	return true
 }
 
-// fit returns d or, if it is a view of another number of ranks, which no coordinator of this
-// job has decided, what it says of those that there are.
+// fit returns d unchanged, unless d assigns a different number of ranks than the job has, which no coordinator of this
+// job would decide. It then returns a copy that is resized to the job's ranks.
 func (c *Coordinator) fit(d *ledger.Decision) *ledger.Decision {
 	n := c.cfg.Ranks
 	if d.Kind != ledger.View && d.Kind != ledger.Open || len(d.Ranks) == n {
@@ -205,18 +206,18 @@ func (c *Coordinator) fit(d *ledger.Decision) *ledger.Decision {
 	return &x
 }
 
-// Handle takes one message and releases it.
+// Handle processes one message, releases it, and returns the resulting actions.
 func (c *Coordinator) Handle(m *wire.Message, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	c.wake(now)
 	c.listener.Received()
 	kind, moves := m.Kind, c.moves
 	if m.Job == c.cfg.Job {
-		c.stir(kind, now)
+		c.noteActivity(kind, now)
 		c.handle(m, now)
 	}
 	m.Release()
-	if kind != wire.Beat || c.moves != moves { // nothing follows from a mere heartbeat
+	if kind != wire.Beat || c.moves != moves { // a heartbeat that changes nothing needs no decision
 		c.decide(now)
 	}
 	return c.outs
@@ -235,7 +236,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		return
 	}
 	if c.resume && c.led.Timeline > 0 && m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.AskNews) {
-		c.comeAgain(m, now)
+		c.deferJoin(m, now)
 		return
 	}
 	switch m.Kind {
@@ -250,7 +251,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	case wire.Leave:
 		c.leave(m)
 	case wire.AskNews:
-		c.answerNews(m)
+		c.sendDecisions(m)
 	case wire.Bad:
 		if h, ok := c.led.Member(int(m.Rank)); ok && h == (ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}) &&
 			m.Timeline == c.led.Timeline && c.halt == "" && !c.led.Halted {
@@ -275,34 +276,33 @@ func (c *Coordinator) note(format string, args ...any) {
 	c.outs = append(c.outs, Out{Kind: Note, Text: fmt.Sprintf(format, args...)})
 }
 
-// Decided says that the proposed record stands now, under a revision, and so does its newest
-// decision. 0 means that the attempt failed, or that it is not known: it is made again, after
-// [Coordinator.Recalled] has told what stands, if that could be read.
+// Decided gives the coordinator the result of a [Propose]: the revision at which the record, with its newest decision,
+// was committed. Revision 0 means that the write failed or its outcome is unknown. The coordinator then proposes again,
+// so the driver should first pass the stored record to [Coordinator.Recalled] if it can read it.
 func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	d := c.pending
 	c.pending = nil
 	if revision > 0 {
 		c.unstored = ""
-		if d != nil && c.learn(d) { // else it was recalled before
+		if d != nil && c.learn(d) { // otherwise it was already learned from the store
 			c.revision = revision
-			c.led.NoteCurrent() // the number was free: nobody knows more
+			c.led.NoteCurrent() // the number was unused, so no later decision exists
 		}
 	}
 	c.decide(now)
 	return c.outs
 }
 
-// Unstored hears why decisions are not stored at present. Everybody is told: a
-// checkpoint that cannot be recorded is not worth taking. The next decision that
-// stands ends it.
+// Unstored tells the coordinator why the store currently rejects its decisions. The reason is broadcast, so that shards
+// skip checkpoints that could not be recorded. The next committed decision clears it.
 func (c *Coordinator) Unstored(why string) { c.unstored = why }
 
-// Tick does what is due at now. Call it every 50 ms or so.
+// Tick advances the clock to now and returns the actions that are due. Call it about every 50 ms.
 func (c *Coordinator) Tick(now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	c.wake(now)
-	if c.tickRest(now) {
+	if c.tickIdle(now) {
 		return c.outs
 	}
 	if !c.Leads() {
@@ -321,20 +321,20 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	if now-c.beacon >= 200*time.Millisecond || c.beacon == 0 {
 		c.sendBeacon(now)
 	}
-	c.hearServers(now)
+	c.emitServerChanges(now)
 	c.moveAway(now)
-	c.standStill(now)
+	c.stopInPlace(now)
 	c.askHold(now)
 	c.decide(now)
 	return c.outs
 }
 
-// sendBeacon tells all processes the number of the newest decision, and what they should warn of.
+// sendBeacon broadcasts the coordinator's heartbeat, which carries the number of the newest decision and any warnings.
 func (c *Coordinator) sendBeacon(now time.Duration) {
 	c.beacon = now
 	h := c.header(wire.News)
 	if h.Seq, h.Text = c.led.N, c.trouble(); c.unstored == "" && h.Text != "" {
-		h.Code = wire.ErrBusy // of a disk, not of the authority: shards go on taking checkpoints
+		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
 	h.Same = c.sameData()
 	c.outs = append(c.outs, Out{Kind: ToAll, H: h})

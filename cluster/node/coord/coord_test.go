@@ -294,12 +294,12 @@ func TestStart(t *testing.T) {
 	o.status("ps-1")
 	o.fromShard(0, wire.Header{Kind: wire.Ready}, nil)
 	o.status("workers: 0 of 2 have joined")
-	if w := o.c.Status(o.now).WaitingFor; !strings.HasPrefix(w.Hint, "After 60 s without any the job halts. ") {
+	if w := o.c.Status(o.now).WaitingFor; !strings.HasPrefix(w.Hint, "After 60 s without a worker, the job halts. ") {
 		t.Errorf("the hint is %q", w.Hint)
 	}
 	o.join("b", 2)
 	o.status("workers: 1 of 2 have joined")
-	if w := o.c.Status(o.now).WaitingFor; !strings.HasPrefix(w.Hint, "After 60 s it starts with fewer. ") {
+	if w := o.c.Status(o.now).WaitingFor; !strings.HasPrefix(w.Hint, "After 60 s the job starts with fewer workers. ") {
 		t.Errorf("the hint is %q", w.Hint)
 	}
 	if len(o.decided) != 0 {
@@ -520,7 +520,7 @@ func TestLoss(t *testing.T) {
 		case job.Wait:
 			o.status("b, lost")
 		case job.Shrink:
-			o.status("a worker that takes rank 1, 3")
+			o.status("a worker to take over rank 1, 3")
 		}
 		o.report(4, 4) // it went on
 		o.status("")
@@ -832,7 +832,7 @@ func TestDamagedCuts(t *testing.T) {
 		t.Fatalf("decided %+v", d)
 	}
 	d := damaged("worse file")
-	const want = "the last checkpoint, at step 30, is damaged: worse file. Put a copy of the file in its place and resume the job; or resume it elsewhere, --from start"
+	const want = "the last checkpoint, at step 30, is damaged: worse file. Put a copy of the file in its place and resume the job; or resume it from another checkpoint with --from start"
 	if d.Kind != ledger.Halt || d.Reason != want {
 		t.Fatalf("decided %+v, want to halt: %s", d, want)
 	}
@@ -870,7 +870,7 @@ func TestDamagedCuts(t *testing.T) {
 		t.Errorf("%v, decided %+v", err, d)
 	}
 	// The first parameters may be given, and so be damaged, too.
-	const first = "the first parameters are damaged: bad start. Put a copy of the file in its place and resume the job; or resume it elsewhere, --from 40|30"
+	const first = "the initial parameters are damaged: bad start. Put a copy of the file in its place and resume the job; or resume it from another checkpoint with --from 40|30"
 	if d := damaged("bad start"); d.Kind != ledger.Halt || d.Reason != first {
 		t.Errorf("decided %+v, want to halt: %s", d, first)
 	}
@@ -1053,8 +1053,8 @@ func TestDescribe(t *testing.T) {
 	}{
 		{ledger.Decision{Kind: ledger.Begin, Timeline: 1}, "timeline 1 starts from the initial parameters"},
 		{ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 5}, "timeline 2 starts from the checkpoint at step 5"},
-		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{Worker: "b"}, {Worker: "a"}, {Worker: "b"}, {}}}, "view 3: b serves 2 of 4 ranks; a serves 1 of 4 ranks"},
-		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{}}}, "view 3"},
+		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{Worker: "b"}, {Worker: "a"}, {Worker: "b"}, {}}}, "rank assignment 3: b serves 2 of 4 ranks; a serves 1 of 4 ranks"},
+		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{}}}, "rank assignment 3"},
 		{ledger.Decision{Kind: ledger.Close, Step: 4}, "step 4 closes"},
 		{ledger.Decision{Kind: ledger.Cut, Step: 4}, "the checkpoint at step 4 is saved"},
 		{ledger.Decision{Kind: ledger.Stop, Step: 4, Reason: "asked to"}, "stop at step 4: asked to"},
@@ -1248,7 +1248,7 @@ func TestBusyShard(t *testing.T) {
 		o.fromShard(0, wire.Header{Kind: wire.Alive}, nil)
 		o.fromShard(1, wire.Header{Kind: wire.Alive, Nanos: uint64(7 * time.Second)}, nil)
 	}
-	o.status("shard 1, which computes")
+	o.status("shard 1, which is still computing")
 	o.fromShard(1, wire.Header{Kind: wire.Alive}, nil)
 	if s := o.c.Status(o.now); s.WaitingFor != nil {
 		t.Errorf("waiting for %q", s.WaitingFor)

@@ -6,7 +6,7 @@ import (
 	"tributary/ledger"
 )
 
-// recallAgain is how long reading the record may take.
+// recallAgain is how long the coordinator waits for a read of the job's record before it requests it again.
 const recallAgain = time.Second
 
 // decide proposes the first decision that is due, if none is in flight.
@@ -16,8 +16,7 @@ func (c *Coordinator) decide(now time.Duration) {
 	}
 	d := c.due(now)
 	if d == nil {
-		// A coordinator before this one, or one that does not know that it was
-		// replaced, may have decided something more.
+		// A previous coordinator, or one that does not know that it was replaced, may have made further decisions.
 		if c.led.Ask(now, recallAgain) > 0 {
 			c.outs = append(c.outs, Out{Kind: Recall})
 		}
@@ -34,8 +33,8 @@ func (c *Coordinator) decide(now time.Duration) {
 	c.outs = append(c.outs, Out{Kind: Propose, Decision: d, Expect: c.revision, Tail: c.record(d).Encode()})
 }
 
-// due is the decision that the present state calls for, or nil. The order
-// matters: a new timeline before everything that would act on the old one.
+// due returns the next decision that the current state requires, or nil. The order of the checks matters: a new
+// timeline takes precedence over any decision that would act on the old one.
 func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if !c.Leads() {
 		return c.dueLead()
@@ -52,15 +51,14 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 		}
 		return c.dueStart(now)
 	}
-	// A finished job, too, gets a new timeline when a server is lost: its
-	// model can still be read.
+	// A finished job also gets a new timeline when a server is lost, so that its model stays readable.
 	if d := c.dueTimeline(now); d != nil || c.led.Finished {
 		return d
 	}
 	if d := c.dueView(now); d != nil {
 		return d
 	}
-	if d := c.dueCut(now); d != nil {
+	if d := c.dueCheckpoint(now); d != nil {
 		return d
 	}
 	if d := c.dueStop(); d != nil {

@@ -6,8 +6,8 @@ import (
 	"tributary/ledger"
 )
 
-// Describe says what a decision decides, for people, who count updates of so many
-// phases.
+// Describe returns a one-line description of a decision for logs. phases is the number of internal steps per model
+// update; the description counts updates.
 func Describe(d *ledger.Decision, phases uint64) string {
 	made := d.Step / phases
 	switch d.Kind {
@@ -17,7 +17,7 @@ func Describe(d *ledger.Decision, phases uint64) string {
 		}
 		return fmt.Sprintf("timeline %d starts from the checkpoint at step %d", d.Timeline, made)
 	case ledger.Lead:
-		return d.Leader + " coordinates"
+		return d.Leader + " is now the coordinator"
 	case ledger.View:
 		load := map[string]int{}
 		var names []string
@@ -27,7 +27,7 @@ func Describe(d *ledger.Decision, phases uint64) string {
 			}
 			load[m.Worker]++
 		}
-		s := fmt.Sprintf("view %d:", d.View)
+		s := fmt.Sprintf("rank assignment %d:", d.View)
 		for _, n := range names {
 			s += fmt.Sprintf(" %s serves %d of %d ranks;", n, load[n], len(d.Ranks))
 		}
@@ -35,10 +35,10 @@ func Describe(d *ledger.Decision, phases uint64) string {
 	case ledger.Open:
 		s := fmt.Sprintf("round %d opens with %d clients", made+1, len(d.Round.Clients))
 		if n := d.Round.Late(); n > 0 {
-			s += fmt.Sprintf(", %d of them late from before", n)
+			s += fmt.Sprintf(", %d of them late from earlier rounds", n)
 		}
 		if d.Round.Try > 0 {
-			s += fmt.Sprintf(", for the %d. time", d.Round.Try+1)
+			s += fmt.Sprintf(", attempt %d", d.Round.Try+1)
 		}
 		return s
 	case ledger.Count:
@@ -50,7 +50,7 @@ func Describe(d *ledger.Decision, phases uint64) string {
 		}
 		return fmt.Sprintf("round %d counts %d clients", made+1, n)
 	case ledger.Void:
-		return fmt.Sprintf("round %d ends without result: too few clients", made+1)
+		return fmt.Sprintf("round %d is aborted: too few clients", made+1)
 	case ledger.Close:
 		return fmt.Sprintf("step %d closes", made)
 	case ledger.Cut:

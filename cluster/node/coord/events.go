@@ -10,91 +10,92 @@ import (
 	"tributary/watch"
 )
 
-func (c *Coordinator) happened(kind watch.EventKind, step uint64, format string, args ...any) {
+func (c *Coordinator) emit(kind watch.EventKind, step uint64, format string, args ...any) {
 	c.outs = append(c.outs, Out{Kind: NoteEvent, Event: watch.Event{Step: step / c.cfg.Phases, Kind: kind, Text: fmt.Sprintf(format, args...)}})
 }
 
-// tell puts a decision into words. was is what stood before it, and reached the highest
-// step of some shard.
-func (c *Coordinator) tell(d *ledger.Decision, was *ledger.State, reached uint64) {
+// emitEvents adds the events for decision d to the job's history. was is the state before d, and reached is the highest
+// step that any shard had reached.
+func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached uint64) {
 	switch d.Kind {
 	case ledger.Begin:
-		c.tellBegin(d, was, reached)
-		c.tellOwners(d, was)
+		c.emitBegin(d, was, reached)
+		c.emitShardMoves(d, was)
 	case ledger.Lead:
-		c.happened(watch.Moved, max(reached, c.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
+		c.emit(watch.Moved, max(reached, c.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
 	case ledger.View:
-		c.tellView(was, reached)
+		c.emitRankMoves(was, reached)
 	case ledger.Cut:
-		c.happened(watch.Checkpoint, d.Step, "checkpoint at step %d", d.Step/c.cfg.Phases)
+		c.emit(watch.Checkpoint, d.Step, "checkpoint at step %d", d.Step/c.cfg.Phases)
 	case ledger.Stop:
-		c.happened(watch.Stop, d.Step, "stops at step %d: %s", d.Step/c.cfg.Phases, d.Reason)
+		c.emit(watch.Stop, d.Step, "stops at step %d: %s", d.Step/c.cfg.Phases, d.Reason)
 	case ledger.Finish:
-		c.happened(watch.End, d.Step, "finished after %d steps", d.Step/c.cfg.Phases)
+		c.emit(watch.End, d.Step, "finished after %d steps", d.Step/c.cfg.Phases)
 	case ledger.Halt:
-		c.happened(watch.Halt, reached, "halted: %s", d.Reason)
+		c.emit(watch.Halt, reached, "halted: %s", d.Reason)
 	}
 }
 
-func (c *Coordinator) tellBegin(d *ledger.Decision, was *ledger.State, reached uint64) {
+func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached uint64) {
 	from := fmt.Sprintf("the checkpoint at step %d", d.Step/c.cfg.Phases)
 	if d.CutTimeline == 0 {
 		from = "the start"
 	}
 	if was.Timeline == 0 {
-		c.happened(watch.Start, 0, "%d workers serve %d ranks", len(c.serving()), len(c.led.Ranks))
+		c.emit(watch.Start, 0, "%d workers serve %d ranks", len(c.serving()), len(c.led.Ranks))
 		return
 	}
 	if (d.Paused && was.AtStop() || c.led.Finished) && d.Step == was.Newest().Step && c.led.ShardMoves > was.ShardMoves {
-		return // it only moves
+		return // the job only moves, which is no rollback
 	}
 	if !d.Paused && was.Rests() {
-		c.happened(watch.Start, d.Step, "resumes from %s%s", from, c.tellNumerics(was))
+		c.emit(watch.Start, d.Step, "resumes from %s%s", from, c.numericsNote(was))
 		return
 	}
 	why := "back to " + from
-	var anew []int
+	var restarted []int
 	var lost []string
 	for i, node := range was.Or(c.cfg.Owners).Nodes() {
 		if !d.Has(node) && !slices.Contains(lost, node) {
 			lost = append(lost, node)
 		} else if d.Owner(i).Node == node && d.Owner(i) != was.Owner(i) {
-			anew = append(anew, i)
+			restarted = append(restarted, i)
 		}
 	}
 	if len(lost) > 0 {
 		why = fmt.Sprintf("%s replaced: %s", areNamed(lost), why)
 	}
-	if len(anew) > 0 {
-		who := watch.List(c.owners(anew))
-		why = fmt.Sprintf("%s began anew: %s", cmp.Or(who, "shard "+numbers(anew)), why)
+	if len(restarted) > 0 {
+		names := watch.List(c.owners(restarted))
+		why = fmt.Sprintf("%s restarted: %s", cmp.Or(names, "shard "+numbers(restarted)), why)
 	}
 	reached, c.before = max(reached, c.before), 0
 	if reached > d.Step {
-		why += fmt.Sprintf("; %d steps are made again", (reached-d.Step)/c.cfg.Phases)
+		why += fmt.Sprintf("; %d steps are repeated", (reached-d.Step)/c.cfg.Phases)
 	}
-	c.happened(watch.Rollback, d.Step, "%s%s", why, c.tellNumerics(was))
+	c.emit(watch.Rollback, d.Step, "%s%s", why, c.numericsNote(was))
 }
 
-// tellOwners says which shards went from which server to which.
-func (c *Coordinator) tellOwners(d *ledger.Decision, was *ledger.State) {
+// emitShardMoves adds events that say which shards d moved between which servers, or that their number changed.
+func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 	before := was.Or(c.cfg.Owners).Nodes()
 	if len(before) != len(d.Owners) {
-		c.happened(watch.Moved, d.Step, "%d shards in place of %d", len(d.Owners), len(before))
+		c.emit(watch.Moved, d.Step, "the number of shards changed from %d to %d", len(before), len(d.Owners))
 		return
 	}
 	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
 	for _, m := range order {
 		for _, k := range moved[m] {
-			c.shards[k].gone = false // its server is not back
+			c.shards[k].gone = false // do not report that its old server is back
 		}
-		c.happened(watch.Moved, d.Step, "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
+		c.emit(watch.Moved, d.Step, "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
 	}
 }
 
 type move struct{ from, to string }
 
-// movesOf groups those of n ranks or shards that moved by their way.
+// movesOf groups the ranks or shards 0 to n-1 that moved by their source and destination, which way returns. order
+// lists the groups in order of first appearance.
 func movesOf(n int, way func(int) move) (order []move, moved map[move][]int) {
 	moved = map[move][]int{}
 	for i := range n {
@@ -110,26 +111,26 @@ func movesOf(n int, way func(int) move) (order []move, moved map[move][]int) {
 	return order, moved
 }
 
-// tellView says which ranks went from whom to whom. That workers leave when all is done
-// is nothing to tell.
-func (c *Coordinator) tellView(was *ledger.State, reached uint64) {
+// emitRankMoves adds events that say which ranks moved between which workers since the state was. It adds none when
+// workers leave a job that has ended.
+func (c *Coordinator) emitRankMoves(was *ledger.State, reached uint64) {
 	order, moved := movesOf(min(len(was.Ranks), len(c.led.Ranks)), func(r int) move { return move{was.Ranks[r].Worker, c.led.Ranks[r].Worker} })
 	if was.View == 0 || reached >= c.cfg.Steps || c.led.Finished || c.led.Stopped || c.led.Halted {
 		return
 	}
 	for _, m := range order {
-		switch whom := c.whom(moved[m]); {
+		switch ranks := c.describeRanks(moved[m]); {
 		case m.from == "":
-			c.happened(watch.Moved, reached, "%s took %s", m.to, whom)
+			c.emit(watch.Moved, reached, "%s took %s", m.to, ranks)
 		case m.to == "":
-			c.happened(watch.Moved, reached, "%s is gone: nobody serves %s", m.from, whom)
+			c.emit(watch.Moved, reached, "%s is gone: no worker serves %s", m.from, ranks)
 		default:
-			c.happened(watch.Moved, reached, "%s moved from %s to %s", whom, m.from, m.to)
+			c.emit(watch.Moved, reached, "%s moved from %s to %s", ranks, m.from, m.to)
 		}
 	}
 }
 
-// serving are the workers that have ranks.
+// serving returns the names of the workers that have ranks.
 func (c *Coordinator) serving() []string {
 	var names []string
 	for _, m := range c.led.Ranks {
@@ -140,9 +141,9 @@ func (c *Coordinator) serving() []string {
 	return names
 }
 
-// hearServers says which servers fell silent since the last call, and which are back.
-func (c *Coordinator) hearServers(now time.Duration) {
-	if c.cutOff != 0 || c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.state() == watch.Stopped {
+// emitServerChanges adds events for the servers that stopped responding, or responded again, since the last call.
+func (c *Coordinator) emitServerChanges(now time.Duration) {
+	if c.disconnectedAt != 0 || c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.state() == watch.Stopped {
 		return
 	}
 	var silent, back []int
@@ -157,14 +158,14 @@ func (c *Coordinator) hearServers(now time.Duration) {
 		x.gone = gone
 	}
 	if len(silent) > 0 {
-		c.happened(watch.Silent, c.reached(), "%s silent, with shard %s", c.are(silent), numbers(silent))
+		c.emit(watch.Silent, c.reached(), "%s not responding (shard %s)", c.are(silent), numbers(silent))
 	}
 	if len(back) > 0 {
-		c.happened(watch.Back, c.reached(), "%s back, with shard %s", c.are(back), numbers(back))
+		c.emit(watch.Back, c.reached(), "%s responding again (shard %s)", c.are(back), numbers(back))
 	}
 }
 
-// are begins a sentence about the owners of shards.
+// are returns the start of a sentence about the servers that own shards, such as "ps-1 is" or "ps-1 and ps-2 are".
 func (c *Coordinator) are(shards []int) string { return areNamed(c.owners(shards)) }
 
 func areNamed(names []string) string {

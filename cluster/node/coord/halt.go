@@ -17,7 +17,7 @@ func (c *Coordinator) Unsendable(why error, now time.Duration) []Out {
 	return c.outs
 }
 
-// dueHalt ends the job when something went wrong that nobody can mend by going on.
+// dueHalt returns the decision that halts an unfinished job after an unrecoverable error, or nil.
 func (c *Coordinator) dueHalt() *ledger.Decision {
 	if c.halt == "" || c.led.Finished {
 		return nil
@@ -25,5 +25,5 @@ func (c *Coordinator) dueHalt() *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.Halt, Reason: c.halt}
 }
 
-// takeHalt waits for somebody who wants to go on.
-func (c *Coordinator) takeHalt() { c.halt, c.resume, c.from = "", false, nil }
+// applyHalt clears the halt reason and any earlier request to resume, so that the job waits for a new request.
+func (c *Coordinator) applyHalt() { c.halt, c.resume, c.from = "", false, nil }

@@ -9,14 +9,14 @@ import (
 	"tributary/protocol"
 )
 
-// Leads reports whether the decisions name this coordinator's node. Until then it is a candidate,
-// which proposes its lead and says nothing else.
+// Leads reports whether the decisions name this coordinator's node as the leader. Until they do, it is a candidate that
+// only proposes itself as leader.
 func (c *Coordinator) Leads() bool { return c.leader() == c.cfg.Node }
 
 func (c *Coordinator) leader() string { return cmp.Or(c.led.Leader, c.cfg.Leader, c.cfg.Node) }
 
-// Deposed reports whether another coordinator has decided something since this one started, and leads.
-// The driver ends this one then.
+// Deposed reports whether another coordinator leads and has made a decision since this one started. The driver then
+// shuts this one down.
 func (c *Coordinator) Deposed() bool { return !c.Leads() && c.led.N > c.inherited }
 
 func (c *Coordinator) dueLead() *ledger.Decision {
@@ -26,8 +26,8 @@ func (c *Coordinator) dueLead() *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.Lead, Leader: c.cfg.Node}
 }
 
-// adopt takes over the sender of a heartbeat if the view names it, so that no rank moves because the
-// coordinator did. Any other worker has to join.
+// adopt registers the unknown worker that sent heartbeat m if the rank assignment names it, so that a change of
+// coordinator moves no ranks. It returns nil for any other worker, which must join.
 func (c *Coordinator) adopt(m *wire.Message, now time.Duration) *worker {
 	named := c.ranksOf()[ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}] != nil
 	if !named || m.Worker == "" || protocol.ReadVersions(m.Text).Check("", "", c.cfg.Federated) != nil {

@@ -12,23 +12,24 @@ import (
 	"tributary/round"
 )
 
-// learners is the part of a coordinator that runs the rounds of a job with fragments.
+// learners is the part of a coordinator that runs the rounds of a job with fragments, whose workers (learners) train
+// locally and synchronize one model fragment per round.
 type learners struct {
 	c      *Coordinator
 	calls  round.Calls
 	offers map[ledger.Member]*offered // for the open round
 	known  map[string]*learner
-	former tally // of learners that are forgotten
+	former tally // totals of the learners that were removed from known
 }
 
-// offered is an update that some shards hold whole.
+// offered is a learner's update, with the set of shards that have received it completely.
 type offered struct {
 	*ledger.Offer
 	bytes  int
 	shards map[uint32]bool
 }
 
-// newLearners returns nil for a job without fragments.
+// newLearners returns the round state for c's job, or nil if the job has no fragments.
 func newLearners(c *Coordinator) *learners {
 	if c.cfg.Closing.Fragments == 0 {
 		return nil
@@ -37,13 +38,13 @@ func newLearners(c *Coordinator) *learners {
 		offers: map[ledger.Member]*offered{}, known: map[string]*learner{}}
 }
 
-// restart forgets the open round.
+// restart discards the calls and updates of the open round.
 func (l *learners) restart() {
 	l.calls.Restart(l.c.led.Next)
 	clear(l.offers)
 }
 
-// handle takes a Call or an Offered, and ignores other messages.
+// handle processes a learner's Call message or a shard's Offered message, and ignores all others.
 func (l *learners) handle(m *wire.Message, now time.Duration) {
 	switch led := &l.c.led; {
 	case m.Timeline != led.Timeline:
@@ -54,7 +55,8 @@ func (l *learners) handle(m *wire.Message, now time.Duration) {
 	}
 }
 
-// called tells all learners of a new call, and the sender of one that it has missed.
+// called handles a learner's request to start a round, and records the learner's pace. It broadcasts a new call to all
+// learners; if the sender is behind, it sends only the sender the latest call.
 func (l *learners) called(m *wire.Message, now time.Duration) {
 	pace, ok := protocol.DecodePace(m.Tail)
 	if w := l.c.workers[m.Worker]; !ok || w == nil || w.inc != m.Incarnation {
@@ -98,7 +100,7 @@ func (l *learners) offered(m *wire.Message) {
 	x.shards[m.Shard] = true
 }
 
-// arrived are the updates that all shards hold, the oldest process first.
+// arrived returns the learners whose updates all shards have received, the oldest process first.
 func (l *learners) arrived() []ledger.Member {
 	whole := slices.DeleteFunc(slices.Collect(maps.Keys(l.offers)), func(m ledger.Member) bool { return !l.has(m) })
 	slices.SortFunc(whole, func(a, b ledger.Member) int {
@@ -112,7 +114,7 @@ func (l *learners) has(m ledger.Member) bool {
 	return x != nil && len(x.shards) == len(l.c.led.Epochs)
 }
 
-// attendees are the live learners that have streams.
+// attendees returns the round status and the names of the live learners that have data streams (ranks).
 func (l *learners) attendees() (live []round.Attendee, names []string) {
 	for _, m := range l.c.alive() {
 		if len(l.c.ranksOf()[m]) == 0 {
@@ -127,7 +129,7 @@ func (l *learners) attendees() (live []round.Attendee, names []string) {
 	return live, names
 }
 
-// dueClose drafts the decision that closes the open round, if it is time.
+// dueClose returns the decision that closes the open round, or nil if it is not time yet.
 func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	led, ranks := &l.c.led, l.c.cfg.Ranks
 	if len(l.offers) == 0 || l.c.ends(led.Next) {
@@ -150,15 +152,15 @@ func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	return d
 }
 
-// closed opens the next round.
+// closed records which learners took part in the round that d closed, and opens the next round.
 func (l *learners) closed(d *ledger.Decision) {
 	l.calls.Closed(l.c.awake)
 	clear(l.offers)
 	l.count(d)
 }
 
-// rejoinTime is how long a new coordinator waits for the learners of the last view. Without it the
-// first to join again would get the whole batch.
+// rejoinTime is how long a new coordinator waits for the previously assigned learners to rejoin. Without it, the first
+// to rejoin would get all ranks.
 const rejoinTime = 3 * time.Second
 
 func (l *learners) gathers(now time.Duration) bool {

@@ -12,19 +12,20 @@ import (
 	"tributary/watch"
 )
 
-// learner is what is known of a learner's process.
+// learner holds the coordinator's statistics about one learner process.
 type learner struct {
 	run            uint64 // its first incarnation
 	pace           protocol.Pace
-	stepped        time.Duration // when it last told of a new inner step
-	counted        float64       // inner steps, as this coordinator saw them count
-	missed, streak uint64        // rounds: in all, and since its last one
-	dropped        uint64        // updates that shards refused
-	droppedIn      uint64        // round of the last one, + 1
+	stepped        time.Duration // when it last reported a new inner step
+	counted        float64       // inner steps that this coordinator saw contribute to the model
+	missed, streak uint64        // rounds missed in total, and in a row
+	dropped        uint64        // updates that shards rejected
+	droppedIn      uint64        // the round of the last rejected update, plus 1
 	whyDropped     string
 }
 
-// tally are inner steps: those that counted, and those that there was time for.
+// tally sums inner steps for the goodput: those that contributed to the model, and those that the learners had time
+// for.
 type tally struct{ counted, possible float64 }
 
 func (l *learners) learner(name string, run uint64) *learner {
@@ -42,7 +43,7 @@ func (l *learners) forget(name string) {
 	}
 }
 
-// add counts a learner. Steps that are not decided yet are lost unless it trains on.
+// add adds learner x's inner steps to the tally. If it no longer trains, its undecided steps count as lost.
 func (t *tally) add(x *learner, trains bool) {
 	p := &x.pace
 	counted, made := p.Counted, p.Counted+p.Lost
@@ -65,14 +66,16 @@ func (x *learner) needs() time.Duration {
 	return time.Duration(min(x.pace.Step+x.pace.Upload, 1e6) * float64(time.Second))
 }
 
-// drop counts a refused update once, though several of its chunks may be refused.
+// drop records that the learner's update for a round was rejected. It counts once per round, even if several chunks are
+// rejected.
 func (x *learner) drop(round uint64, why string) {
 	if x.droppedIn != round+1 {
 		x.dropped, x.droppedIn, x.whyDropped = x.dropped+1, round+1, why
 	}
 }
 
-// count notes which learners a round has closed with.
+// count updates each learner's counted steps and missed rounds after d has closed a round, and forgets learners that
+// are gone.
 func (l *learners) count(d *ledger.Decision) {
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
 		x := l.known[name]
@@ -89,7 +92,7 @@ func (l *learners) count(d *ledger.Decision) {
 	}
 }
 
-// describe adds the learners to a status.
+// describe adds the live learners' statistics and the job's goodput to s.
 func (l *learners) describe(s *watch.Status) {
 	all := l.former
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
@@ -98,13 +101,14 @@ func (l *learners) describe(s *watch.Status) {
 			continue
 		}
 		p := &x.pace
-		s.Learners = append(s.Learners, watch.Learner{Name: name, Tokens: ratio(p.Tokens, p.Seconds), Up: ratio(p.Sent, p.Seconds), Down: ratio(p.Received, p.Seconds),
+		s.Learners = append(s.Learners, watch.Learner{Name: name, Tokens: ratio(p.Tokens, p.Seconds),
+			Up: ratio(p.Sent, p.Seconds), Down: ratio(p.Received, p.Seconds),
 			Counted: ratio(p.Counted, p.Counted+p.Lost), Missed: x.missed, Dropped: x.dropped, Why: l.why(name, x), Absent: x.streak > 2*l.c.cfg.Phases})
 	}
 	s.Goodput = ratio(all.counted, all.possible)
 }
 
-// why says why a learner has missed the last rounds; "" if it has not.
+// why explains why a learner has missed the last two or more rounds. It returns "" if it has not.
 func (l *learners) why(name string, x *learner) string {
 	if x.streak < 2 {
 		return ""
@@ -115,7 +119,7 @@ func (l *learners) why(name string, x *learner) string {
 	case x.whyDropped != "":
 		return text + "its update was dropped: " + x.whyDropped
 	case !l.c.holds(name):
-		return text + fmt.Sprintf("all %d streams are with other learners; a job with more ranks takes more", cfg.Ranks)
+		return text + fmt.Sprintf("other learners have all %d ranks; submit the job with more ranks", cfg.Ranks)
 	case p.Upload > max(p.Step, interval/2):
 		advice := "use encoding int4 or more fragments"
 		if cfg.Push == wire.Int4 {
@@ -135,7 +139,7 @@ func seconds(s float64) string {
 	return watch.Span(s)
 }
 
-// waiting names what an overdue round lacks.
+// waiting returns the servers or learners that block an overdue round, or nil if the round is not blocked.
 func (l *learners) waiting(now time.Duration) *watch.Wait {
 	if quiet := l.c.quietShards(now); len(quiet) > 0 {
 		return l.c.forServers(quiet, now)
@@ -158,7 +162,8 @@ func (l *learners) waiting(now time.Duration) *watch.Wait {
 		Hint: fmt.Sprintf("Round %d has %d updates and needs %d.", l.c.led.Next+1, have, quorum)}
 }
 
-// forSteps names the learners if all of them have stopped making inner steps, so that nobody calls a round.
+// forSteps returns a wait for the named learners if all of them have stopped making inner steps, so that none starts a
+// round. Otherwise it returns nil.
 func (l *learners) forSteps(names []string, now time.Duration) *watch.Wait {
 	var last time.Duration
 	for _, name := range names {
@@ -172,5 +177,5 @@ func (l *learners) forSteps(names []string, now time.Duration) *watch.Wait {
 		return nil
 	}
 	return &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: (now - last).Seconds(), Text: "inner steps of " + watch.List(names),
-		Hint: "Their processes live; check that their loops still call the inner optimizer."}
+		Hint: "Their processes are alive; check that their loops still call the inner optimizer."}
 }

@@ -10,16 +10,17 @@ import (
 	"tributary/watch"
 )
 
-// A move is a stop after which the job resumes by itself, with other owners. Its workers stay, and no
-// step is made twice.
+// A move is a stop after which the job resumes automatically with its shards on other servers. Its workers stay, and no
+// step is repeated.
 
-// canMove reports whether the servers that stay have room for the job.
+// canMove reports whether the live servers that are not leaving have enough memory for the job's shards.
 func (c *Coordinator) canMove(now time.Duration) bool {
 	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)
 	return err == nil
 }
 
-// cannotMove says why the job's shards cannot leave an owner that is being drained. It is empty if they can, or need not.
+// cannotMove explains why the job's shards cannot leave a server that is being drained. It returns "" if they can, or
+// need not.
 func (c *Coordinator) cannotMove(now time.Duration) string {
 	if len(c.ownersThat(roster.Leaving)) == 0 || c.led.Halted || !c.servers.Gathered(now) {
 		return ""
@@ -30,12 +31,12 @@ func (c *Coordinator) cannotMove(now time.Duration) string {
 	return ""
 }
 
-// stranded reports whether an owner is about to end, and no server can take its shards.
+// stranded reports whether a server that owns shards is about to exit, and no other server can take them.
 func (c *Coordinator) stranded(now time.Duration) bool {
 	return len(c.ownersThat(roster.Exits)) > 0 && !c.canMove(now)
 }
 
-// moveAway stops a running job of which an owner is leaving.
+// moveAway requests a stop for a move if the job is running and a server that owns shards is leaving.
 func (c *Coordinator) moveAway(now time.Duration) {
 	if c.state() != watch.Running || c.stop.wanted || c.led.Stopped {
 		return
@@ -45,25 +46,25 @@ func (c *Coordinator) moveAway(now time.Duration) {
 	}
 }
 
-// moveDue reports whether a job that stands still is to begin a timeline for other owners' sake.
+// moveDue reports whether a stopped or finished job needs a new timeline to move its shards to other servers.
 func (c *Coordinator) moveDue(now time.Duration) bool {
 	switch {
 	case !c.led.AtStop() && !c.led.Finished:
 		return false
 	case c.led.Moving:
 		return !c.stranded(now)
-	case c.led.Finished && len(c.ownersThat(roster.Exits)) > 0: // it may only restart
+	case c.led.Finished && len(c.ownersThat(roster.Exits)) > 0: // the server may only be restarting
 		return false
 	}
 	return len(c.ownersThat(roster.Leaving)) > 0 && c.canMove(now)
 }
 
-// RequestRebalance spreads a running job's shards over the servers that there are now. It reports
-// whether they are spread already; if not, ask again until they are.
+// RequestRebalance starts spreading a running job's shards evenly over the current servers. done is true if they are
+// already balanced; otherwise the caller should repeat the request until it is.
 func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool, err error) {
 	c.outs = c.outs[:0]
 	if state := c.state(); state != watch.Running {
-		return nil, false, fmt.Errorf("the job is %s: its shards are placed anew whenever it starts or resumes", state)
+		return nil, false, fmt.Errorf("the job is %s: its shards are rebalanced whenever it starts or resumes", state)
 	}
 	if c.stop.wanted || c.led.Stopped || !c.servers.Gathered(now) || len(c.Unheard(now)) > 0 {
 		return nil, false, nil
@@ -76,8 +77,8 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 	return c.outs, false, nil
 }
 
-// RequestShards is [Coordinator.RequestResume] on so many shards, which the driver has checked. A
-// running job moves onto them.
+// RequestShards is like [Coordinator.RequestResume], but also changes the number of shards, which the driver has
+// validated. A running job stops at a checkpoint and resumes with the new number.
 func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
 	if _, err := c.fitShards(shards, c.led.Newest(), now); err != nil && !errors.Is(err, errNoServer) && c.servers.Gathered(now) {
@@ -97,7 +98,8 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 	return c.outs, nil
 }
 
-// forRoom is the wait of a job whose shards fit nowhere, or nil.
+// forRoom returns a wait for another server if the job's shards must be placed but do not fit on the available servers.
+// Otherwise it returns nil.
 func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
 	gone := slices.DeleteFunc(c.Unheard(now), func(node string) bool { return !c.lost(node, now) })
 	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.overfull() {

@@ -7,7 +7,7 @@ import (
 	"tributary/round"
 )
 
-// record is what the job's decisions amount to, with d behind them, if it is not nil.
+// record returns the job's record for the store: the state after all applied decisions, followed by d if it is not nil.
 func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 	r := &ledger.Record{State: c.led.State, Last: d}
 	if c.cfg.Patience.Late {
@@ -16,7 +16,8 @@ func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 	return r
 }
 
-// start goes on from a record: in a new coordinator, or in one that another has overtaken.
+// start resets the coordinator's state to a stored record. It is used by a new coordinator, and by one that has fallen
+// behind another.
 func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.led.State, c.revision = rec.State, revision
 	c.led.Keep, c.led.Recent = c.cfg.Checkpoints, c.cfg.Recent()
@@ -28,13 +29,14 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.moves++
 	told := len(c.outs)
 	if rec.Last != nil {
-		c.take(rec.Last)
+		c.apply(rec.Last)
 	}
-	c.outs = c.outs[:told] // people heard of it when it was decided
+	c.outs = c.outs[:told] // these events were reported when the decision was made
 	c.members.Forget()
 }
 
-// fitState is [Coordinator.fit] for what a record says of ranks.
+// fitState resizes the per-rank fields of the ledger state to the job's number of ranks, as [Coordinator.fit] does for
+// a decision.
 func (c *Coordinator) fitState() {
 	s, n := &c.led.State, c.cfg.Ranks
 	if s.Ranks == nil || len(s.Ranks) == n {
@@ -51,13 +53,13 @@ func resize[T any](x []T, n int) []T {
 	return y
 }
 
-// Recalled hands over the job's record as it stands, with its revision: after [Recall], and
-// where it is not known what became of a proposal. nil says that there is none.
+// Recalled gives the coordinator the job's current record from the store, with its revision. The driver calls it after
+// a [Recall], and when the outcome of a proposal is unknown. rec is nil if there is no record.
 func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	switch last := c.led.N; {
 	case rec == nil || rec.Last == nil || rec.Last.N < last:
-		c.led.NoteCurrent() // the process that told of more was wrong
+		c.led.NoteCurrent() // the process that reported later decisions was wrong
 	case rec.Last.N == last:
 		c.revision = max(c.revision, revision)
 		c.led.NoteCurrent()
@@ -66,7 +68,7 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 		c.revision = revision
 	default:
 		c.start(rec, revision)
-		c.outs = append(c.outs, c.newsOf(rec.Last))
+		c.outs = append(c.outs, c.announcement(rec.Last))
 	}
 	c.decide(now)
 	return c.outs

@@ -12,32 +12,31 @@ import (
 	"tributary/ledger"
 )
 
-// RequestResume lets a stopped or halted job go on from its latest checkpoint, on a
-// new timeline. from, if not empty, names another one by its step, or [FromStart]:
-// then any job goes there that has begun, also one that runs, has finished, or
-// waits for a checkpoint that cannot be read.
+// RequestResume resumes a stopped or halted job from its latest checkpoint, on a new timeline. If from is not empty, it
+// selects another checkpoint by its step, or [FromStart]. That works for any job that has started, even one that is
+// running, has finished or is waiting for an unreadable checkpoint.
 func (c *Coordinator) RequestResume(from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
 	if !c.led.Halted && (c.led.Timeline == 0 && from != "" || from == "" && (c.led.Finished || !c.led.Stopped || c.led.Moving)) {
 		return nil, errors.New("the job is neither stopped nor halted")
 	}
 	if from != "" {
-		id, ok := c.cutAt(from)
+		id, ok := c.checkpointAt(from)
 		if !ok {
 			return nil, fmt.Errorf("no checkpoint at step %s: resume --from %s", from, cmp.Or(c.choices(), FromStart))
 		}
 		c.from = &id
 	}
 	c.resume = true
-	clear(c.damaged) // they may have been mended
+	clear(c.damaged) // the files may have been repaired
 	c.started = now  // workers have the whole start timeout again
 	c.decide(now)
 	return c.outs, nil
 }
 
-// comeAgain puts off a worker that comes before the job that is resumed has a new timeline:
-// it would hear that the job has ended.
-func (c *Coordinator) comeAgain(m *wire.Message, now time.Duration) {
+// deferJoin tells a worker to retry later if it joins before a resumed job has its new timeline. Otherwise the worker
+// would learn that the job has ended.
+func (c *Coordinator) deferJoin(m *wire.Message, now time.Duration) {
 	if m.Kind != wire.Join {
 		return
 	}
@@ -50,12 +49,12 @@ func (c *Coordinator) comeAgain(m *wire.Message, now time.Duration) {
 	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
 }
 
-// FromStart stands for the initial parameters in place of a step.
+// FromStart is the value of --from that resumes a job from its initial parameters instead of a checkpoint's step.
 const FromStart = "start"
 
-// cutAt finds the newest cut at a step as people count, also one that was left
-// behind.
-func (c *Coordinator) cutAt(from string) (ledger.CutID, bool) {
+// checkpointAt returns the newest checkpoint whose number of updates is from, or the initial state for [FromStart]. It
+// also finds checkpoints of abandoned timelines.
+func (c *Coordinator) checkpointAt(from string) (ledger.CutID, bool) {
 	if from == FromStart {
 		return ledger.CutID{}, true
 	}
@@ -67,7 +66,7 @@ func (c *Coordinator) cutAt(from string) (ledger.CutID, bool) {
 	return ledger.CutID{}, false
 }
 
-// choices are the steps that a job can be resumed from.
+// choices returns the steps that the job can resume from, newest first and separated by "|", for use in messages.
 func (c *Coordinator) choices() string {
 	var steps []string
 	for _, id := range slices.Backward(slices.Concat(c.led.Left, c.led.Cuts)) {

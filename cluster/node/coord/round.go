@@ -7,8 +7,8 @@ import (
 	"tributary/watch"
 )
 
-// dueOpen begins the next round: its clients take the ranks, which are places, and live
-// workers serve them.
+// dueOpen returns the decision that opens the next federated round, or nil if none can open now. The decision gives
+// each sampled client a rank and assigns the ranks to live workers.
 func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	t := c.led.Next
 	if !c.members.Draws() || c.led.Open || c.ends(t) {
@@ -23,7 +23,7 @@ func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	return d
 }
 
-// outcomes says what became of the clients of the round that d closes.
+// outcomes returns the report of the round that d closes, with each client's outcome and the mean loss.
 func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 	r := c.led.Round
 	out := &watch.Round{Round: r.Step + 1, Voids: r.Try, Clients: make([]watch.Drawn, len(r.Clients))}
@@ -38,7 +38,7 @@ func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 		case d.Member(rank).Worker != "":
 			made := c.shards[0].staged[stagedAt{rank, d.Step}]
 			if x.Outcome = watch.Counted; made.examples == 0 {
-				x.Outcome = watch.Failed // what it pushed says that it has nothing
+				x.Outcome = watch.Failed // its update reports no examples
 			}
 			x.Examples, x.Loss = int(made.examples), made.loss
 			examples += made.examples

@@ -25,9 +25,9 @@ func (c *Coordinator) sameData() (pair string) {
 	return pair
 }
 
-// heardSameData takes a shard's finding. Workers get a new warning at once, since a short job may
-// end before the next beacon.
-func (c *Coordinator) heardSameData(s *shardInfo, found string, now time.Duration) {
+// observeSameData records a shard's report of which ranks send identical contributions. A new warning is broadcast at
+// once, since a short job may end before the next heartbeat.
+func (c *Coordinator) observeSameData(s *shardInfo, found string, now time.Duration) {
 	if s.same == found {
 		return
 	}
@@ -36,7 +36,7 @@ func (c *Coordinator) heardSameData(s *shardInfo, found string, now time.Duratio
 	}
 }
 
-// sameDataWarning is the warning for the job's status; nil if there is none.
+// sameDataWarning returns the status warning that two ranks read the same data, or nil if none do.
 func (c *Coordinator) sameDataWarning() *watch.SameData {
 	pair := c.sameData()
 	if pair == "" {

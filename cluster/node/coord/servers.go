@@ -16,13 +16,13 @@ import (
 	"tributary/measure"
 )
 
-// fromServer takes a server's heartbeat.
+// fromServer records a server's heartbeat, and marks the shards that it owns as present.
 func (c *Coordinator) fromServer(m *wire.Message, now time.Duration) {
 	b, err := roster.Decode(&m.Header, m.Tail)
 	if err != nil || slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool { return o.Node == b.Node && o.After(b.Server) }) {
 		return
 	}
-	c.servers.Hear(b, now)
+	c.servers.Observe(b, now)
 	if b.Is(roster.Copying) {
 		c.uncopied = 0
 	}
@@ -36,14 +36,15 @@ func (c *Coordinator) fromServer(m *wire.Message, now time.Duration) {
 	}
 }
 
-// restarted reports whether an owner's node has another process now, which lacks what the owner
-// had in memory. Of a finished job that is all on disk.
+// restarted reports whether the node of shard owner o now runs a newer process, which has lost o's in-memory state. It
+// is false if that process can serve a finished job from disk.
 func (c *Coordinator) restarted(o ledger.Server) bool {
 	s := c.servers.Get(o.Node)
 	return s != nil && s.After(o) && !(c.led.Finished && s.Is(roster.Reopens))
 }
 
-// lost reports whether the job waits for a server no longer.
+// lost reports whether the job has given up on a server: it has been silent for longer than the replacement timeout, or
+// announced its exit and is gone.
 func (c *Coordinator) lost(node string, now time.Duration) bool {
 	s, silence := c.servers.Get(node), c.servers.Silence(node, now)
 	if s == nil && node == c.former {
@@ -52,12 +53,12 @@ func (c *Coordinator) lost(node string, now time.Duration) bool {
 	return c.cfg.Replace > 0 && !s.Alive(now) && c.servers.Gathered(now) && (silence > c.cfg.Replace || s != nil && s.Is(roster.Exits))
 }
 
-// broken reports whether the timeline has lost an owner.
+// broken reports whether a server that owns shards in the current timeline has restarted or is lost.
 func (c *Coordinator) broken(now time.Duration) bool {
 	return slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool { return c.restarted(o) || c.lost(o.Node, now) })
 }
 
-// Unheard are the owners of shards that are silent.
+// Unheard returns the names of the servers that own shards and have sent no recent heartbeat.
 func (c *Coordinator) Unheard(now time.Duration) (nodes []string) {
 	for _, o := range c.placed.Servers {
 		if !c.servers.Get(o.Node).Alive(now) {
@@ -67,20 +68,22 @@ func (c *Coordinator) Unheard(now time.Duration) (nodes []string) {
 	return nodes
 }
 
-// ownersThat are the owners whose heartbeats have a flag.
+// ownersThat returns the names of the servers that own shards and whose latest heartbeat has flag f.
 func (c *Coordinator) ownersThat(f roster.Flag) []string {
 	return c.servers.Names(func(s *roster.Server) bool { return s.Is(f) && c.placed.Has(s.Node) })
 }
 
 var errNoServer = errors.New("no server is left that could take its shards")
 
-// fitShards places so many shards on the servers that stay, if possible where a checkpoint is.
+// fitShards places the given number of shards on the live servers that are not leaving, preferring those that hold
+// checkpoint from. It returns each shard's node, or an error if the shards do not fit.
 func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration) ([]string, error) {
 	same := c.led.Parts(from, c.cfg.Shards) == shards
 	var nodes []place.Node
 	for _, name := range c.servers.Staying(now) {
 		s := c.servers.Get(name)
-		nodes = append(nodes, place.Node{Name: name, Room: c.room(s, shards), Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }})
+		nodes = append(nodes, place.Node{Name: name, Room: c.room(s, shards),
+			Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }})
 	}
 	if len(nodes) == 0 {
 		return nil, errNoServer
@@ -98,7 +101,7 @@ func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration
 	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, measure.FormatBytes(c.cfg.Takes(each, shards)), strings.Join(has, "; "))
 }
 
-// overfull reports whether an owner that has yet to load its shards lacks the memory for them.
+// overfull reports whether a server that still has to load its shards lacks the memory for them.
 func (c *Coordinator) overfull() bool {
 	held := map[string]int{}
 	for _, node := range c.placed.Nodes() {
@@ -110,7 +113,7 @@ func (c *Coordinator) overfull() bool {
 	})
 }
 
-// room is how many of so many shards a server has the memory for.
+// room returns how many shards fit into server s's memory when the job is divided into the given number of shards.
 func (c *Coordinator) room(s *roster.Server, shards int) int {
 	if s.Memory == 0 || c.cfg.Takes == nil {
 		return shards
@@ -118,8 +121,8 @@ func (c *Coordinator) room(s *roster.Server, shards int) int {
 	return sort.Search(shards, func(held int) bool { return c.cfg.Takes(held+1, shards) > s.Memory })
 }
 
-// begin drafts a timeline that starts from a checkpoint. It is nil while an owner is silent and not
-// yet lost, or while shards that are in no server's memory fit nowhere.
+// begin returns a decision that starts a new timeline from a checkpoint. It returns nil while a shard's server is
+// silent but not yet lost, or while shards that must be loaded fit on no server.
 func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decision {
 	unheard := c.Unheard(now)
 	if slices.ContainsFunc(unheard, func(node string) bool { return !c.lost(node, now) }) {
@@ -137,7 +140,7 @@ func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decisi
 	for k, node := range nodes {
 		owners[k] = c.servers.Get(node).Server
 		epoch := c.led.N + 1
-		// The shards of a finished job may be at rest, and start anew.
+		// The shards of a finished job may have been unloaded, so they restart with a new epoch.
 		if len(nodes) == len(c.led.Owners) && owners[k] == c.led.Owner(k) && !c.led.Finished {
 			epoch = c.led.Epochs[k]
 		}

@@ -74,7 +74,7 @@ func TestSecondCopy(t *testing.T) {
 		t.Fatal("recorded too early")
 	}
 	o.serve(2*time.Second, both, full)
-	if s := o.c.Status(o.now); !o.last().Single || s.Checkpoint != 10 || !strings.Contains(s.Verdict().Text, "one copy: ps-2 takes no copy: disk full") {
+	if s := o.c.Status(o.now); !o.last().Single || s.Checkpoint != 10 || !strings.Contains(s.Verdict().Text, "one copy: ps-2 cannot store a copy: disk full") {
 		t.Errorf("%+v: %+v", o.last(), s.Verdict())
 	}
 	o.serve(time.Second, both, roster.Beat{Server: ps2, Files: both.Files})

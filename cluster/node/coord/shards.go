@@ -14,31 +14,31 @@ type shardInfo struct {
 	epoch    uint64
 	seen     time.Duration
 	present  bool
-	gone     bool // it was, and has been silent since: people were told
+	gone     bool // it was present and then fell silent, and an event has reported that
 	lo, hi   uint64
 	saved    map[ledger.CutID]bool
 	promised uint64 // number of the newest hold it answered
 	held     bool   // it promised to close no step from heldAt on
 	heldAt   uint64
 	missing  []int
-	since    time.Duration // waiting since
+	since    time.Duration // when it began to wait for the missing ranks
 	advanced time.Duration // when lo last grew
-	took     time.Duration // a step, when it did
+	took     time.Duration // duration of a step, measured when lo last grew
 	staged   map[stagedAt]staged
-	late     map[int]float64 // shares of the last ten seconds in which only this rank's worker was missing
+	late     map[int]float64 // by rank, the fraction of the last ten seconds in which only its worker was missing
 	lateAt   time.Duration
 	nanos    uint64
-	resets   uint64        // of error feedback, by former owners and this one
-	formerly uint64        // by former ones
-	busy     time.Duration // for which it was at work without a pause when it last said so
-	disk     string        // what the shard waits for that has to do with its disk
-	diskAt   time.Duration // since when
+	resets   uint64        // error-feedback resets under this owner and earlier ones
+	formerly uint64        // those under earlier owners only
+	busy     time.Duration // how long it had been computing without a pause, at its last heartbeat
+	disk     string        // the disk operation that the shard is blocked on
+	diskAt   time.Duration // when that wait began
 	same     string        // its finding of identical contributions, see [wire.Header]
-	full     string        // why its disk takes no checkpoint
+	full     string        // why its disk rejects checkpoints
 }
 
-// fromShard takes a message of the owner of a shard. Of any other it only learns how many
-// decisions there are.
+// fromShard processes a message from a shard. If the sender is not the shard's current owner, it only notes how many
+// decisions the sender knows.
 func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration) {
 	if m.Kind == wire.Report || m.Kind == wire.Ready {
 		c.led.NoteExists(m.Known)
@@ -69,10 +69,9 @@ func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration
 			s.since = now
 		}
 	case wire.Awaited:
-		s.heardLate(m, c.cfg.Ranks, now)
+		s.observeLate(m, c.cfg.Ranks, now)
 	case wire.Staged:
-		// A shard that has not yet seen the rank leave and come back is about to
-		// drop what it reports.
+		// Ignore a report that predates the rank's latest reassignment: the shard is about to drop that contribution.
 		if r := int(m.Rank); r < len(c.led.Since) && m.View >= c.led.Since[r] && m.Step >= c.led.Next {
 			s.staged[stagedAt{r, m.Step}] = staged{ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}, m.Pulled, m.Examples, m.Loss}
 			c.arrived(r, now)
@@ -80,7 +79,7 @@ func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration
 	case wire.Held:
 		c.promised(m, s)
 	case wire.Saved:
-		if m.Step > c.led.Newest().Step { // else a newer cut has overtaken it
+		if m.Step > c.led.Newest().Step { // otherwise a newer checkpoint has superseded it
 			s.saved[ledger.CutID{Timeline: m.Timeline, Step: m.Step}] = true
 		}
 	}
@@ -90,13 +89,13 @@ func (c *Coordinator) reported(m *wire.Message, s *shardInfo, now time.Duration)
 	base := c.led.Base
 	switch m.Code {
 	case wire.OK:
-	case wire.ErrGone: // for good: go further back
+	case wire.ErrGone: // permanently unreadable: fall back to an older checkpoint
 		if c.damaged[base] == "" {
 			c.damaged[base] = cmp.Or(m.Text, "damaged")
 			c.note("shard %d: the checkpoint at step %d is damaged: %s", m.Shard, base.Step/c.cfg.Phases, m.Text)
 		}
 		return
-	case wire.ErrBusy: // it waits for its disk, and so does the job
+	case wire.ErrBusy: // the shard is blocked on its disk, and so is the job
 		text := fmt.Sprintf("shard %d to read the checkpoint at step %d", m.Shard, base.Step/c.cfg.Phases)
 		if m.Text != "" {
 			text = fmt.Sprintf("the disk of shard %d: the checkpoint at step %d cannot be read now: %s", m.Shard, base.Step/c.cfg.Phases, m.Text)
@@ -112,7 +111,7 @@ func (c *Coordinator) reported(m *wire.Message, s *shardInfo, now time.Duration)
 		}
 		return
 	}
-	c.heardSameData(s, m.Same, now)
+	c.observeSameData(s, m.Same, now)
 	waits, full := "", "" // what the job waits for, and why it has no newer checkpoint
 	if m.Text != "" {
 		waits = fmt.Sprintf("the disk of shard %d %s", m.Shard, m.Text)
@@ -123,7 +122,7 @@ func (c *Coordinator) reported(m *wire.Message, s *shardInfo, now time.Duration)
 	if m.RetryMillis > 0 {
 		full = waits
 	}
-	if m.Resumes > 0 { // the shard goes on
+	if m.Resumes > 0 { // the shard keeps training
 		waits = ""
 	}
 	if s.full == "" && full != "" {
@@ -148,7 +147,7 @@ func (c *Coordinator) reported(m *wire.Message, s *shardInfo, now time.Duration)
 	}
 }
 
-// waitsForDisk notes what the job waits for that has to do with the shard's disk.
+// waitsForDisk records the disk operation that blocks the shard, and when the wait began. An empty string clears it.
 func (s *shardInfo) waitsForDisk(what string, now time.Duration) {
 	if s.disk == "" {
 		s.diskAt = now

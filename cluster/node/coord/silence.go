@@ -2,13 +2,14 @@ package coord
 
 import "time"
 
-// wake begins a call. It takes the time in which the coordinator could not have heard its peers out of every timeout.
+// wake starts a call by advancing the clock to now. It extends every timeout by the time in which the coordinator could
+// not receive from its peers.
 func (c *Coordinator) wake(now time.Duration) {
 	c.awake = now
-	if c.cutOff != 0 {
+	if c.disconnectedAt != 0 {
 		c.uncopied = 0
 	}
-	excused := c.listener.Advance(c.cutOff == 0 && !c.rest.resting, now)
+	excused := c.listener.Advance(c.disconnectedAt == 0 && !c.idle.entered, now)
 	if excused == 0 {
 		return
 	}
@@ -24,8 +25,8 @@ func (c *Coordinator) wake(now time.Duration) {
 			delay(t)
 		}
 	}
-	if !c.rest.resting {
-		delay(&c.rest.since)
+	if !c.idle.entered {
+		delay(&c.idle.since)
 	}
 	for _, w := range c.workers {
 		delay(&w.seen)

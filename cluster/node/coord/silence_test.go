@@ -38,20 +38,20 @@ func TestStoppedJobRests(t *testing.T) {
 	o.saved(o.c.led.StopAt)
 	o.is("stopped")
 	pass := func(d time.Duration, flags roster.Flag, servers ...ledger.Server) {
-		for end := o.now + d; o.now < end && !o.c.Resting(o.now); o.tick(longestGap) {
+		for end := o.now + d; o.now < end && !o.c.Idle(o.now); o.tick(longestGap) {
 			for _, s := range servers {
 				o.hear((&roster.Beat{Server: s, Flags: flags}).Encode("job"))
 			}
 		}
 	}
-	if pass(time.Minute, 0, ps1, ps2); o.c.Resting(o.now) {
+	if pass(time.Minute, 0, ps1, ps2); o.c.Idle(o.now) {
 		t.Fatal("it rests although servers of an earlier version would elect another coordinator")
 	}
-	if pass(time.Minute, roster.Bundles, ps1); o.c.Resting(o.now) {
+	if pass(time.Minute, roster.Bundles, ps1); o.c.Idle(o.now) {
 		t.Fatal("it rests although an owner is missing")
 	}
 	pass(time.Minute, roster.Bundles, ps1, ps2)
-	if !o.c.Resting(o.now) || !slices.ContainsFunc(o.outs, func(x Out) bool { return x.H.Kind == wire.News && x.H.Hi == o.c.led.N }) {
+	if !o.c.Idle(o.now) || !slices.ContainsFunc(o.outs, func(x Out) bool { return x.H.Kind == wire.News && x.H.Hi == o.c.led.N }) {
 		t.Fatal("it does not rest, or does not say so")
 	}
 	o.outs = nil

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// slowShare is the share of the last ten seconds from which on a worker holds the
-	// others up.
+	// slowShare is the fraction of the last ten seconds above which waiting for a worker makes it a straggler.
 	slowShare = 0.25
-	// slowAtLeast is how long it must be awaited in a step: somebody comes last in every one.
+	// slowAtLeast is the minimum wait per step for a worker to count as a straggler, since some worker is last in every
+	// step.
 	slowAtLeast = 2 * time.Millisecond
-	// lateFor is how long a word of who is late counts; it is repeated every second.
+	// lateFor is how long a shard's report of stragglers stays valid. Shards repeat it every second.
 	lateFor = 3 * time.Second
 )
 
-// heardLate takes a shard's word of whom it waited for.
-func (s *shardInfo) heardLate(m *wire.Message, ranks int, now time.Duration) {
+// observeLate records a shard's report of which ranks it waited for, and for what fraction of the time.
+func (s *shardInfo) observeLate(m *wire.Message, ranks int, now time.Duration) {
 	s.late, s.lateAt = map[int]float64{}, now
 	x := make([]float64, min(len(m.Tail)/8, 2*ranks, 64))
 	wire.CopyFloat64s(x, m.Tail[:8*len(x)])
@@ -30,8 +30,8 @@ func (s *shardInfo) heardLate(m *wire.Message, ranks int, now time.Duration) {
 	}
 }
 
-// slow fills in how much each worker was awaited, at the shard that waited most, and names
-// the one that holds the others up.
+// slow sets each worker's straggler time in s, taken from the shard that waited longest for it, and names the worst
+// straggler in s.Slow.
 func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
 	if s.State != watch.Running && s.State != watch.Stopping {
 		return

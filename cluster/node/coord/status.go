@@ -11,22 +11,23 @@ import (
 	"tributary/watch"
 )
 
-// Status says how the job stands at now, and above all whom it waits for.
+// Status returns the job's status at now, including what is blocking it.
 func (c *Coordinator) Status(now time.Duration) watch.Status {
-	s := watch.Status{Job: c.cfg.Job, Steps: c.cfg.Steps / c.cfg.Phases, Timeline: c.led.Timeline, View: c.led.View, Decisions: c.led.N, Cut: c.led.Newest(), Reason: c.led.Reason, Trouble: c.trouble(), Coordinator: c.cfg.Node}
+	s := watch.Status{Job: c.cfg.Job, Steps: c.cfg.Steps / c.cfg.Phases, Timeline: c.led.Timeline, View: c.led.View, Decisions: c.led.N,
+		Cut: c.led.Newest(), Reason: c.led.Reason, Trouble: c.trouble(), Coordinator: c.cfg.Node}
 	serves := c.ranksOf()
 	s.Workers = make([]watch.Worker, 0, len(c.order))
 	for _, w := range c.order {
 		s.Workers = append(s.Workers, watch.Worker{Name: w.name, Incarnation: w.inc, Alive: w.alive, Silent: (now - w.seen).Seconds(),
 			Ranks: serves[ledger.Member{Worker: w.name, Incarnation: w.inc}]})
 	}
-	if c.led.Finished { // those that it ended with, also for a coordinator that never met them
+	if c.led.Finished { // list its final workers, even if this coordinator never saw them
 		s.Workers = c.ended(s.Workers)
 	}
 	for i := range c.shards {
 		x := &c.shards[i]
 		one := watch.Shard{ID: i, Node: c.owner(i), Epoch: x.epoch, Present: x.present, Lo: x.lo, Hi: x.hi, Missing: slices.Clone(x.missing)}
-		if c.led.Finished && !x.present && i < len(c.led.Epochs) { // it is at rest
+		if c.led.Finished && !x.present && i < len(c.led.Epochs) { // the shard is idle
 			one.Epoch, one.Present, one.Lo, one.Hi = c.led.Epochs[i], true, s.Cut.Step, s.Cut.Step
 		}
 		if c.led.Parts(s.Cut, c.cfg.Shards) == len(c.shards) {
@@ -38,13 +39,13 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	}
 	s.Step, s.State = c.Progress()
 	if s.State == watch.Finished || s.State == watch.Stopped {
-		for i := range s.Shards { // nobody is to push what is missing
+		for i := range s.Shards { // no further gradients are expected
 			s.Shards[i].Missing = nil
 		}
 	}
 	s.Numerics, s.NumericsFrom = c.led.Numerics, c.led.NumericsFrom/c.cfg.Phases
 	s.Checkpoint = s.Cut.Step / c.cfg.Phases
-	s.Step = max(s.Step, s.Checkpoint) // a new coordinator has not heard the shards of a dead server
+	s.Step = max(s.Step, s.Checkpoint) // a new coordinator has no reports from a dead server's shards
 	s.Rollbacks, s.RankMoves = c.led.Rollbacks, c.led.Moves
 	s.Nodes, s.OneCopy, s.ShardMoves = c.nodes(now), c.oneCopy(now), c.led.ShardMoves
 	if c.moving() {
@@ -62,7 +63,7 @@ func (c *Coordinator) Status(now time.Duration) watch.Status {
 	return s
 }
 
-// ended adds the workers of the last view to those that are known.
+// ended returns known with the workers of the final rank assignment added, sorted by name.
 func (c *Coordinator) ended(known []watch.Worker) []watch.Worker {
 	for m, ranks := range c.ranksOf() {
 		if m.Worker != "" && c.workers[m.Worker] == nil {
@@ -73,7 +74,7 @@ func (c *Coordinator) ended(known []watch.Worker) []watch.Worker {
 	return known
 }
 
-// trouble is why no checkpoint is recorded at present.
+// trouble returns the reason why checkpoints cannot be recorded at present, or "" if they can.
 func (c *Coordinator) trouble() string {
 	if c.unstored != "" {
 		return c.unstored
@@ -86,22 +87,23 @@ func (c *Coordinator) trouble() string {
 	return ""
 }
 
-// Progress is what of the status changes all the time: it costs next to nothing.
+// Progress returns the number of updates that all shards have made, and the job's state. It is much cheaper than
+// [Coordinator.Status].
 func (c *Coordinator) Progress() (step uint64, state watch.State) {
 	state, step = c.state(), c.cfg.Steps
 	for i := range c.shards {
 		step = min(step, c.shards[i].lo)
 	}
 	if state == watch.Finished || state == watch.Stopped {
-		step = c.led.Newest().Step // a shard says how far it is now and again only
+		step = c.led.Newest().Step // shards report their progress only periodically
 	}
 	return step / c.cfg.Phases, state
 }
 
-// owner is the node that holds a shard; empty if nobody told.
+// owner returns the name of the node that holds a shard, or "" if it is unknown.
 func (c *Coordinator) owner(shard int) string { return c.placed.Owner(shard).Node }
 
-// nodes are the servers of the job, by name.
+// nodes returns the status of the job's servers, sorted by name.
 func (c *Coordinator) nodes(now time.Duration) []watch.Node {
 	of := map[string]*watch.Node{}
 	if c.cfg.Node != "" {
@@ -116,7 +118,7 @@ func (c *Coordinator) nodes(now time.Duration) []watch.Node {
 		}
 		n.Shards = append(n.Shards, i)
 		if c.led.Finished {
-			continue // its shards are at rest, and say nothing
+			continue // its shards are idle and send nothing
 		}
 		n.Alive = n.Alive && !c.absent(i, now)
 		n.Silent = max(n.Silent, c.silence(i, now).Seconds())
@@ -131,8 +133,7 @@ func (c *Coordinator) nodes(now time.Duration) []watch.Node {
 	return out
 }
 
-// ranksOf are the ranks of each member of the view, worked out once for each view. They
-// must not be changed.
+// ranksOf returns the ranks of each worker in the current assignment. The result is cached and must not be modified.
 func (c *Coordinator) ranksOf() map[ledger.Member][]int {
 	if c.serves == nil || c.servesIn != c.led.View {
 		c.serves, c.holders, c.servesIn = map[ledger.Member][]int{}, map[string]bool{}, c.led.View
@@ -144,7 +145,7 @@ func (c *Coordinator) ranksOf() map[ledger.Member][]int {
 	return c.serves
 }
 
-// holds reports whether a worker of this name has ranks, be it an earlier process.
+// holds reports whether any ranks are assigned to the named worker, or to an earlier process of that name.
 func (c *Coordinator) holds(worker string) bool {
 	c.ranksOf()
 	return c.holders[worker]
@@ -168,8 +169,7 @@ func (c *Coordinator) state() watch.State {
 	return watch.Running
 }
 
-// Needed reports whether the coordinator has more to do than to tell how a finished job
-// ended.
+// Needed reports whether the coordinator still has work to do, other than reporting the status of a finished job.
 func (c *Coordinator) Needed() bool {
 	if !c.led.Finished || c.led.Halted || c.resume || c.pending != nil || len(c.damaged) > 0 {
 		return true

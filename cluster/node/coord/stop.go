@@ -9,35 +9,33 @@ import (
 	"tributary/round"
 )
 
-// stopping is how far a stop has come that somebody asked for.
+// stopping tracks the progress of a requested stop.
 type stopping struct {
 	wanted bool
 	why    string
-	move   bool          // the job is to resume by itself
+	move   bool          // the job will resume automatically
 	at     uint64        // the step before which the job is to stop
-	lead   uint64        // how far ahead the last step was that a shard could not promise
-	raised uint64        // number of the hold after which lead was raised last
+	lead   uint64        // extra steps added to the target, doubled whenever a shard has already passed it
+	raised uint64        // number of the hold at which lead was last doubled
 	hold   hold          // what shards are asked to promise
 	sent   time.Duration // when they were last asked; 0: not yet
-	alone  time.Duration // since when nobody serves what it needs to get there; 0: somebody does
-	back   bool          // the job can only stop at its newest cut
-	// fence is the highest number under which a stop may yet be decided that somebody
-	// proposed, this coordinator or one before it, because shards had promised it.
-	// Until something is decided there, nobody is asked for another promise.
+	alone  time.Duration // since when the ranks needed to reach the target have no worker; 0: they have one
+	back   bool          // the job must roll back to its latest checkpoint to stop
+	// fence is the highest decision number at which a stop may still be committed that this or an earlier coordinator
+	// proposed on the basis of the shards' promises. No new promises are requested until that number has been decided.
 	fence uint64
 }
 
-// RequestStop asks for an orderly stop with a cut: every shard promises not to
-// close steps from some step on, then that step is decided. It reports whether
-// there is something to stop; asking again for a stop under way is fine. A job that
-// has not begun stops before its first step.
+// RequestStop requests an orderly stop with a checkpoint: every shard promises not to close steps from some step on,
+// and the coordinator then decides to stop at that step. It returns false if the job has already finished or halted;
+// repeating the request is harmless. A job that has not started stops before its first step.
 func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 	c.outs = c.outs[:0]
 	if c.led.Finished || c.led.Halted {
 		return nil, false
 	}
 	switch {
-	case c.moving(): // it stays where it stops
+	case c.moving(): // cancel the automatic resume
 		if !c.stop.wanted {
 			c.stop.at = c.led.StopAt
 		}
@@ -49,7 +47,7 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 	return c.outs, true
 }
 
-// moving reports whether the job stops, or is to stop, only to resume with other owners.
+// moving reports whether the job is stopping or stopped only in order to resume on other servers.
 func (c *Coordinator) moving() bool {
 	if c.stop.wanted {
 		return c.stop.move
@@ -57,7 +55,8 @@ func (c *Coordinator) moving() bool {
 	return c.led.Moving
 }
 
-// wantStop begins the search for a step to stop at.
+// wantStop starts negotiating with the shards the step at which to stop. If move is true, the job resumes automatically
+// afterwards.
 func (c *Coordinator) wantStop(why string, move bool, now time.Duration) {
 	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, why, move, 0
 	if c.led.Timeline == 0 {
@@ -74,7 +73,7 @@ func (c *Coordinator) wantStop(why string, move bool, now time.Duration) {
 	c.askHold(now)
 }
 
-// dueStop stops the job once every shard has promised to stop there.
+// dueStop returns the decision that stops the job once every shard has promised to stop at the target step, or nil.
 func (c *Coordinator) dueStop() *ledger.Decision {
 	if c.stays() {
 		return &ledger.Decision{Kind: ledger.Stop, Step: c.led.StopAt, Reason: c.stop.why}
@@ -85,11 +84,11 @@ func (c *Coordinator) dueStop() *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why, Move: c.stop.move}
 }
 
-// stays reports whether a job that has stopped for a move was asked to stop for good.
+// stays reports whether a job that has stopped for a move has since been asked to remain stopped.
 func (c *Coordinator) stays() bool { return c.led.Moving && !c.moving() }
 
-// dueFence decides something, if only the same view again, where a stop may yet be
-// decided that is not wanted any more.
+// dueFence returns a decision that merely repeats the current rank assignment, if one is needed to use up a decision
+// number at which an obsolete stop could still be committed. Otherwise it returns nil.
 func (c *Coordinator) dueFence() *ledger.Decision {
 	if c.led.N >= c.stop.fence {
 		return nil
@@ -97,26 +96,26 @@ func (c *Coordinator) dueFence() *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: c.led.Ranks, Out: c.led.Out}
 }
 
-// takeStop ends the search for a step to stop at.
-func (c *Coordinator) takeStop(d *ledger.Decision) {
+// applyStop clears the stop request that d fulfills. The request stays if d only moves the job and a permanent stop is
+// wanted.
+func (c *Coordinator) applyStop(d *ledger.Decision) {
 	c.stop.wanted = c.stop.wanted && d.Move && !c.stop.move
 }
 
-// hold is a question to all shards: to promise that no step from step on closes;
-// [protocol.Latest] takes earlier promises back. Its number grows, so that a copy of an
-// earlier question that comes late binds nobody.
+// hold is a request that all shards promise not to close any step from step on; [protocol.Latest] cancels earlier
+// promises. Its number n increases, so that shards can ignore a delayed copy of an earlier request.
 type hold struct{ n, step uint64 }
 
-// holdAgain is how long an answer to a hold may take.
+// holdAgain is how long the coordinator waits for a reply to a hold before it resends it.
 const holdAgain = 200 * time.Millisecond
 
-// maxStopLead bounds how far ahead a stop is looked for.
+// maxStopLead is the maximum number of steps by which a stop's target is set ahead of a shard.
 const maxStopLead = 1 << 16
 
-// askHold asks the shards that have not answered yet to promise what is wanted now.
-// A stop is never between two phases of an update: a cut is taken there.
+// askHold sends the current hold to the shards that have not answered it yet. It rounds the target step up to a whole
+// update, because the stop takes a checkpoint.
 func (c *Coordinator) askHold(now time.Duration) {
-	if c.led.N < c.stop.fence || !c.Needed() { // shards of a finished job may be at rest
+	if c.led.N < c.stop.fence || !c.Needed() { // the shards of a finished job may be idle
 		return
 	}
 	want := uint64(protocol.Latest)
@@ -142,9 +141,9 @@ func (c *Coordinator) askHold(now time.Duration) {
 	}
 }
 
-// promised takes a shard's answer to a hold.
+// promised processes a shard's reply to a hold, and moves the target step ahead if the shard has already passed it.
 func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
-	if m.Seq > c.stop.hold.n { // it answered a coordinator before this one
+	if m.Seq > c.stop.hold.n { // the reply is to an earlier coordinator's hold
 		c.stop.hold.n, c.stop.sent = m.Seq+1, 0
 		if m.Step != protocol.Latest {
 			c.stop.fence = c.led.N + 1
@@ -156,9 +155,8 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 	}
 	s.promised, s.heldAt = m.Seq, m.Step
 	if s.held = m.Free <= m.Step; !s.held {
-		// The shard goes on until it is asked again: aim further ahead each time, or
-		// a fast job is never caught. Once for all shards that could not: with many of
-		// them a job would else go on for thousands of steps.
+		// The shard keeps training until the next hold arrives, so double the lead each time, or a fast job is never
+		// caught. Double it only once per hold: otherwise a job with many shards would run on for thousands of steps.
 		if c.stop.raised != c.stop.hold.n {
 			c.stop.raised, c.stop.lead = c.stop.hold.n, max(1, 2*c.stop.lead)
 		}
@@ -166,7 +164,7 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 	}
 }
 
-// allHeld reports whether every shard promised to stop where it is wanted, or before.
+// allHeld reports whether every shard has promised to stop at or before the target step.
 func (c *Coordinator) allHeld() bool {
 	if c.stop.hold.step != c.stop.at {
 		return false

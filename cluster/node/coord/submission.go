@@ -7,8 +7,8 @@ import (
 	"tributary/protocol"
 )
 
-// refuseOtherSubmission answers a worker that belongs to another submission of the job's name. It gets no ranks, and
-// nothing that it reports is believed.
+// refuseOtherSubmission rejects a worker that belongs to another submission of a job with this name. The worker gets no
+// ranks, and its reports are ignored.
 func (c *Coordinator) refuseOtherSubmission(m *wire.Message) {
 	if c.Leads() && m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.Beat || m.Kind == wire.AskNews) {
 		c.refuse(m, wire.ErrUnknownJob, 0, fmt.Sprintf("worker %s belongs to submission %v of job %q, and the servers run submission %v",

@@ -8,15 +8,15 @@ import (
 	"tributary/watch"
 )
 
-// mixture is why no timeline begins: the job's servers have several versions.
+// mixture records that no timeline can start because the job's servers run incompatible versions.
 type mixture struct {
-	server string // that differs from this one; empty: none does
+	server string // a server that is incompatible with this one; empty: none
 	why    string
 	since  time.Duration
 }
 
-// Mixed hears that a server cannot compute one timeline together with this one, and which of
-// them to upgrade. Its first heartbeat ends that, or a timeline without it.
+// Mixed notifies the coordinator that a server's version cannot share a timeline with this server's; why says which one
+// to upgrade. The condition ends with that server's first heartbeat, or with a timeline that excludes it.
 func (c *Coordinator) Mixed(server string, why error, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	if c.mixed.server == "" {
@@ -29,21 +29,21 @@ func (c *Coordinator) Mixed(server string, why error, now time.Duration) []Out {
 
 func (c *Coordinator) forUpgrade(now time.Duration) *watch.Wait {
 	return &watch.Wait{Kind: watch.ForServer, Names: []string{c.mixed.server}, Seconds: (now - c.mixed.since).Seconds(),
-		Text: "servers of one version", Hint: "They compute other bits: " + c.mixed.why + "."}
+		Text: "servers of one version", Hint: "Their results would differ: " + c.mixed.why + "."}
 }
 
-// computes names the arithmetic of a timeline that makes steps. One that only hands out a
-// model may be held by servers of any version.
-func (c *Coordinator) computes(d *ledger.Decision) *ledger.Decision {
+// withNumerics sets this program's numerics version in the timeline decision d, if the timeline will train, and returns
+// d. A timeline that only serves the model may run on servers of any version.
+func (c *Coordinator) withNumerics(d *ledger.Decision) *ledger.Decision {
 	if d != nil && !d.Paused && !c.led.Finished {
 		d.Numerics = c.cfg.Numerics
 	}
 	return d
 }
 
-// tellNumerics says, after a timeline began, if its steps are computed in another way than
-// those before.
-func (c *Coordinator) tellNumerics(was *ledger.State) string {
+// numericsNote returns a suffix for an event's text if the new timeline uses another numerics version than the state
+// was, and "" otherwise.
+func (c *Coordinator) numericsNote(was *ledger.State) string {
 	if c.led.Numerics == was.Numerics || c.led.NumericsFrom == 0 {
 		return ""
 	}

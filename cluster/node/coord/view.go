@@ -27,8 +27,8 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: ranks, Out: out}
 }
 
-// gathers reports whether this coordinator has just started: it lets those it does not know yet
-// speak before it gives their ranks to others.
+// gathers reports whether this coordinator has just started and is still waiting for unknown workers to report, before
+// it reassigns their ranks.
 func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	if c.learners != nil {
 		return c.learners.gathers(now)
@@ -38,13 +38,13 @@ func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	return len(alive) < c.cfg.Workers && since < 2*c.cfg.WorkerTimeout || since < c.cfg.WorkerTimeout && slices.ContainsFunc(c.led.Ranks, unmet)
 }
 
-// orphans reports whether a worker that serves a rank is not alive.
+// orphans reports whether any rank lacks a live worker.
 func (c *Coordinator) orphans(alive []ledger.Member) bool {
 	return c.led.View == 0 || slices.ContainsFunc(c.led.Ranks, func(m ledger.Member) bool { return !slices.Contains(alive, m) })
 }
 
-// takeView forgets what was staged by workers that served a rank before.
-func (c *Coordinator) takeView(d *ledger.Decision) {
+// applyView drops the staged contributions of the ranks that d reassigned, unless they were already counted.
+func (c *Coordinator) applyView(d *ledger.Decision) {
 	c.moves++
 	c.dropStaged(func(x stagedAt) bool {
 		_, counted := c.led.Counts(x.rank)

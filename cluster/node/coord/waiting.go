@@ -13,24 +13,23 @@ import (
 )
 
 const (
-	// tellBusy is how long a shard may work at one thing before people hear of it.
-	tellBusy = 2 * time.Second
-	// quietAfter is how long the owner of a shard, which says twice a second that it
-	// lives, may be silent before it and not a worker is what the job waits for.
+	// reportBusyAfter is how long a shard may compute without a pause before the status names it as the blocker.
+	reportBusyAfter = 2 * time.Second
+	// quietAfter is how long a shard, which sends a heartbeat twice a second, may be silent before the status blames
+	// its server rather than a worker.
 	quietAfter = 1200 * time.Millisecond
-	// A step that nobody has pushed yet is not waited for, unless it takes so long, or
-	// so many times what the last one took.
+	// A step for which no worker has pushed yet counts as blocked only after longStep, and after longStepTimes the
+	// duration of the previous step.
 	longStep      = 10 * time.Second
 	longStepTimes = 3
 )
 
-// waiting names whom the job waits for: the first cause, not what follows from it. Nil
-// stands for nobody.
+// waiting returns the root cause of what is blocking the job, or nil if nothing is.
 func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
-	if c.cutOff != 0 && !c.led.Finished && !c.led.Halted {
-		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.cutOff).Seconds(), Text: "the broker", Hint: watch.BrokerHint}
+	if c.disconnectedAt != 0 && !c.led.Finished && !c.led.Halted {
+		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.disconnectedAt).Seconds(), Text: "the broker", Hint: watch.BrokerHint}
 	}
-	if p := c.pending; c.unstored != "" && p != nil && p.Kind != ledger.Cut && p.Kind != ledger.Finish { // without which the job goes on
+	if p := c.pending; c.unstored != "" && p != nil && p.Kind != ledger.Cut && p.Kind != ledger.Finish { // training continues without these two
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.asked).Seconds(), Text: "a decision that is not stored: " + c.unstored, Hint: "The job continues by itself when there is room."}
 	}
 	var absent []int
@@ -42,10 +41,10 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	alive, room := len(c.alive()), c.forRoom(now)
 	disk := slices.IndexFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
 	switch {
-	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // also of a job that has ended: its model cannot be read
+	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // this also blocks reading the model of a job that has ended
 		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.owners([]int{disk}), Seconds: (now - c.shards[disk].diskAt).Seconds(), Text: c.shards[disk].disk}
 		if c.shards[disk].full != "" {
-			w.Hint = "The job continues by itself when the disk takes the checkpoint."
+			w.Hint = "The job continues by itself once the checkpoint can be written."
 		}
 		return w
 	case c.led.Finished || c.led.Halted && c.mixed.server == "":
@@ -59,10 +58,10 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	case c.state() == watch.Stopped:
 		return nil
 	case c.uncopied != 0 && (c.led.Stopped || c.reached() >= c.cfg.Steps):
-		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server takes one for 10 s, one copy counts."}
+		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server makes a copy within 10 s, the checkpoint is recorded with one."}
 	case c.led.Timeline == 0 && alive < c.cfg.Workers:
 		w := &watch.Wait{Kind: watch.ForStart, Seconds: (now - c.started).Seconds(), Text: fmt.Sprintf("workers: %d of %d have joined", alive, c.cfg.Workers)}
-		c.toStart(w, c.patience(alive), "Start more with:", "")
+		c.addStartHint(w, c.startTimeoutHint(alive), "Start more with:", "")
 		return w
 	case alive == 0:
 		heard := c.started
@@ -70,13 +69,13 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 			heard = max(heard, w.seen)
 		}
 		w := &watch.Wait{Kind: watch.ForWorker, Seconds: (now - heard).Seconds(), Text: "a worker: none is alive"}
-		c.toStart(w, "", "Start one with:", "")
-		c.callBack(w, slices.Sorted(maps.Keys(c.holders)))
+		c.addStartHint(w, "", "Start one with:", "")
+		c.addRestartHint(w, slices.Sorted(maps.Keys(c.holders)))
 		return w
 	}
 	for i := range c.shards {
-		if x := &c.shards[i]; x.busy >= tellBusy {
-			return &watch.Wait{Kind: watch.ForServer, Names: c.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which computes", i)}
+		if x := &c.shards[i]; x.busy >= reportBusyAfter {
+			return &watch.Wait{Kind: watch.ForServer, Names: c.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which is still computing", i)}
 		}
 	}
 	if c.learners != nil {
@@ -85,40 +84,40 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	return c.forRanks(now)
 }
 
-// patience says what happens when the time for workers to join is up.
-func (c *Coordinator) patience(alive int) string {
+// startTimeoutHint returns a sentence that says what happens when the start timeout expires, or "" if there is no
+// timeout.
+func (c *Coordinator) startTimeoutHint(alive int) string {
 	limit := watch.Span(c.cfg.StartTimeout.Seconds())
 	switch {
 	case c.cfg.StartTimeout == 0:
 		return ""
 	case alive == 0:
-		return "After " + limit + " without any the job halts. "
+		return "After " + limit + " without a worker, the job halts. "
 	}
-	return "After " + limit + " it starts with fewer. "
+	return "After " + limit + " the job starts with fewer workers. "
 }
 
-// absent reports whether the owner of a shard counts as gone.
+// absent reports whether a shard has never reported, or has been silent for longer than the worker timeout.
 func (c *Coordinator) absent(shard int, now time.Duration) bool {
 	return !c.shards[shard].present || c.silence(shard, now) > c.cfg.WorkerTimeout
 }
 
-// silence is how long the owner of a shard has not been heard.
+// silence returns the time since a shard's last message, counted at most from the coordinator's start or reconnection.
 func (c *Coordinator) silence(shard int, now time.Duration) time.Duration {
 	return now - max(c.shards[shard].seen, c.started, c.joined)
 }
 
-// Connected reports whether the coordinator has the broker, without which it hears nobody:
-// their silence is then no news.
+// Connected tells the coordinator whether it is connected to the broker. While it is not, silent peers do not time out.
 func (c *Coordinator) Connected(ok bool, now time.Duration) {
 	switch {
-	case !ok && c.cutOff == 0:
-		c.cutOff = max(now, 1)
-	case ok && c.cutOff != 0:
-		c.cutOff, c.joined = 0, now
+	case !ok && c.disconnectedAt == 0:
+		c.disconnectedAt = max(now, 1)
+	case ok && c.disconnectedAt != 0:
+		c.disconnectedAt, c.joined = 0, now
 	}
 }
 
-// owners are the nodes that hold shards, as far as they are known.
+// owners returns the sorted names of the nodes that hold the given shards, omitting unknown ones.
 func (c *Coordinator) owners(shards []int) []string {
 	var names []string
 	for _, i := range shards {
@@ -147,10 +146,9 @@ func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
 	return w
 }
 
-// forRanks names the workers whose contributions are missing, at the shards that are
-// behind all others: what is missing elsewhere follows from that. With a server silent,
-// its workers cannot go on, so none of them is named until all servers were heard after
-// the wait began.
+// forRanks returns a wait for the workers whose contributions are missing at the shard that is furthest behind, or nil;
+// gaps at other shards are only symptoms. A silent server also blocks its workers, so no worker is named until every
+// shard has sent a message since the wait began.
 func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	lacking := -1
 	for i := range c.shards {
@@ -177,24 +175,25 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	slices.Sort(names)
 	wait := now - x.since
 	if len(x.missing) == c.cfg.Ranks && wait < max(longStep, longStepTimes*x.took) {
-		return nil // they all compute
+		return nil // all workers are still computing
 	}
 	lacks := "Step %d lacks %s."
 	if c.members.Draws() {
 		lacks = "Round %d lacks %s."
 	}
-	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(names), Hint: fmt.Sprintf(lacks, x.lo/c.cfg.Phases+1, c.whom(x.missing))}
+	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(names),
+		Hint: fmt.Sprintf(lacks, x.lo/c.cfg.Phases+1, c.describeRanks(x.missing))}
 	switch {
 	case len(names) == 0:
-		w.Text = "a worker that takes " + c.whom(x.missing)
+		w.Text = "a worker to take over " + c.describeRanks(x.missing)
 	case !slices.ContainsFunc(names, c.lives):
 		w.Text += ", lost"
 	}
-	c.callBack(w, names)
+	c.addRestartHint(w, names)
 	return w
 }
 
-// quietShards are those whose heartbeats are overdue.
+// quietShards returns the shards whose heartbeats are overdue.
 func (c *Coordinator) quietShards(now time.Duration) (quiet []int) {
 	for i := range c.shards {
 		if c.silence(i, now) > quietAfter {
@@ -209,27 +208,27 @@ func (c *Coordinator) lives(worker string) bool {
 	return w != nil && w.alive
 }
 
-// callBack adds how to start a lost worker again, if the job keeps its ranks for it: under
-// its name, which nobody remembers that was made up.
-func (c *Coordinator) callBack(w *watch.Wait, names []string) {
+// addRestartHint adds to w how to restart the lost workers among names, if the job reserves their ranks for them. The
+// hint includes a worker's name, because it may have been generated.
+func (c *Coordinator) addRestartHint(w *watch.Wait, names []string) {
 	lost := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == "" || c.lives(n) })
 	if c.cfg.OnLoss != protocol.Wait || len(lost) == 0 {
 		return
 	}
-	if w.Names != nil { // else none is alive, which says more
+	if w.Names != nil { // otherwise keep the text that no worker is alive
 		w.Text = watch.List(lost) + ", lost"
 	}
 	w.Names = lost
 	if len(lost) > 1 {
-		c.toStart(w, "With on_loss: wait nobody else takes their ranks. ", "Start each again under its name, as in:", lost[0])
+		c.addStartHint(w, "With on_loss: wait, no other worker takes over their ranks. ", "Start each again under its name, as in:", lost[0])
 		return
 	}
-	c.toStart(w, "With on_loss: wait nobody else takes its ranks. ", "Start it again under its name:", lost[0])
+	c.addStartHint(w, "With on_loss: wait, no other worker takes over its ranks. ", "Start it again under its name:", lost[0])
 }
 
-// toStart adds to a wait why and how a worker is started, under a name if that is not
-// empty. The hint leads to the command, if there is one.
-func (c *Coordinator) toStart(w *watch.Wait, why, hint, name string) {
+// addStartHint sets w's hint to why followed by hint, and its command to one that starts a worker, under name if that
+// is not empty. For a user's own program it gives advice instead of a command.
+func (c *Coordinator) addStartHint(w *watch.Wait, why, hint, name string) {
 	w.Hint, w.Command = why+hint, "ps worker run --job "+c.cfg.Job
 	if name != "" {
 		w.Command += " --name " + name
@@ -243,27 +242,27 @@ func (c *Coordinator) toStart(w *watch.Wait, why, hint, name string) {
 	}
 }
 
-// whom names ranks as people know them: in a round as its clients, the first of them by
-// number.
-func (c *Coordinator) whom(ranks []int) string {
+// describeRanks formats ranks for a message, as in "rank 1, 2". In a federated round it names their clients instead, at
+// most ten.
+func (c *Coordinator) describeRanks(ranks []int) string {
 	const most = 10
 	if c.led.Round == nil {
 		return "rank " + numbers(ranks)
 	}
-	var who []int
+	var clients []int
 	for _, r := range ranks {
 		if client := c.led.Round.Client(r); client >= 0 {
-			who = append(who, client)
+			clients = append(clients, client)
 		}
 	}
-	slices.Sort(who)
-	if n := len(who) - most; n > 0 {
-		return fmt.Sprintf("client %s and %d others", numbers(who[:most]), n)
+	slices.Sort(clients)
+	if n := len(clients) - most; n > 0 {
+		return fmt.Sprintf("client %s and %d others", numbers(clients[:most]), n)
 	}
-	return "client " + numbers(who)
+	return "client " + numbers(clients)
 }
 
-// numbers puts them into a sentence.
+// numbers formats x as a comma-separated list.
 func numbers(x []int) string {
 	return strings.Trim(strings.ReplaceAll(fmt.Sprint(x), " ", ", "), "[]")
 }

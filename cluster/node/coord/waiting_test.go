@@ -158,11 +158,11 @@ func TestEvents(t *testing.T) {
 	o.report(12, 13)
 	o.saved(10)
 	o.report(23, 24)
-	o.epochs[1] += 100 // ps-2 began anew
+	o.epochs[1] += 100 // ps-2 restarted
 	o.fromShard(1, wire.Header{Kind: wire.Ready}, nil)
 	o.fromShard(0, wire.Header{Kind: wire.Alive}, nil)
 	kinds, text := o.events()
-	if !slices.Equal(kinds, []watch.EventKind{watch.Checkpoint, watch.Rollback}) || !strings.Contains(text, "ps-2 began anew: back to the checkpoint at step 10; 14 steps are made again") {
+	if !slices.Equal(kinds, []watch.EventKind{watch.Checkpoint, watch.Rollback}) || !strings.Contains(text, "ps-2 restarted: back to the checkpoint at step 10; 14 steps are repeated") {
 		t.Errorf("%v:\n%s", kinds, text)
 	}
 	o.hear(wire.Header{Kind: wire.Leave, Worker: "b", Seq: o.c.workers["b"].nonce}, nil)
@@ -184,11 +184,11 @@ func TestEvents(t *testing.T) {
 	serving("ps-2", o.epochs[1]+1)
 	for _, x := range serving("ps-1", o.epochs[0]) {
 		if x.Kind == Propose && x.Decision.Kind == ledger.Begin {
-			told = slices.ContainsFunc(again.Decided(99, o.now), func(x Out) bool { return strings.Contains(x.Event.Text, "; 20 steps are made again") })
+			told = slices.ContainsFunc(again.Decided(99, o.now), func(x Out) bool { return strings.Contains(x.Event.Text, "; 20 steps are repeated") })
 		}
 	}
 	if !told {
-		t.Error("the next coordinator does not tell how many steps are made again")
+		t.Error("the next coordinator does not tell how many steps are repeated")
 	}
 	if again := New(o.c.cfg, o.record(), o.revision, o.now); again.Status(o.now).Rollbacks != 1 || again.Status(o.now).RankMoves != s.RankMoves {
 		t.Error("the next coordinator counts from 0")

@@ -17,15 +17,15 @@ type worker struct {
 	inc   uint64
 	seen  time.Duration
 	alive bool
-	left  bool // it said so: heartbeats that come later were sent before
-	// ready: it has caught up with the decisions there were when it joined.
-	// Before that it would hold up the ranks it is given.
+	left  bool // it announced that it left, so later heartbeats are stale
+	// ready is true once the worker has caught up with the decisions that existed when it joined. Until then it would
+	// delay any ranks assigned to it.
 	ready bool
-	since uint64 // how many there were
+	since uint64 // number of decisions when it joined
 }
 
-// join admits a worker. A repeated join of the same process (same nonce) gets
-// the same answer; a live name belongs to its process unless Replace is set.
+// join handles a worker's request to join. A repeated request from the same process (the same nonce) gets the same
+// reply. The name of a live worker is refused to another process unless Replace is set.
 func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	w := c.workers[m.Worker]
 	if m.Worker == "" || m.Seq == 0 {
@@ -57,15 +57,15 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	}
 }
 
-// refuse answers a Join.
+// refuse rejects a worker's request with an error code, a retry delay and a reason.
 func (c *Coordinator) refuse(m *wire.Message, code wire.Code, retryMillis uint32, why string) {
 	h := c.header(wire.Welcome)
 	h.Worker, h.Seq, h.Code, h.RetryMillis, h.Text = m.Worker, m.Seq, code, retryMillis, why
 	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
 }
 
-// Enlisted hands over the incarnation that the compare-and-set on the worker's
-// record gave; 0 means that it failed and the worker will ask again.
+// Enlisted gives the coordinator the result of an [Enlist]: the incarnation number that the store allocated to the
+// joining worker. 0 means that the write failed, and the worker will ask again.
 func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	delete(c.enlist, name)
@@ -80,7 +80,7 @@ func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration
 		w.inc, w.alive, w.seen = max(w.inc, inc), true, now
 		c.moves++
 		w.since, w.ready = c.led.N, c.led.N == 0
-		c.note("worker %s joined (incarnation %d)", name, w.inc)
+		c.note("worker %s joined (process number %d)", name, w.inc)
 		c.welcome(w)
 		c.decide(now)
 	}
@@ -107,8 +107,8 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 				c.moves++
 			}
 		}(*w)
-		// Another coordinator, which does not know that it was replaced, may have
-		// allotted the process an incarnation too. The higher one counts.
+		// Another coordinator, which does not know that it was replaced, may also have allocated an incarnation to this
+		// process. The higher one counts.
 		w.inc = max(w.inc, m.Incarnation)
 		if m.Incarnation < w.inc {
 			c.welcome(w)
@@ -116,7 +116,7 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 		c.led.NoteExists(m.Known)
 		w.ready = w.ready || m.Known >= w.since
 	} else {
-		// Without a rank when this coordinator started, or replaced: let it join.
+		// The worker had no rank when this coordinator started, or was replaced, so it must join again.
 		h := c.header(wire.Welcome)
 		h.Worker, h.Seq, h.Code = m.Worker, m.Seq, wire.ErrStaleInc
 		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
@@ -128,7 +128,7 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 	w.seen, w.alive = now, true
 }
 
-// enter makes w the worker of its name.
+// enter registers w, replacing any worker of the same name.
 func (c *Coordinator) enter(w *worker) {
 	i, known := slices.BinarySearchFunc(c.order, w.name, func(x *worker, name string) int { return strings.Compare(x.name, name) })
 	if !known {
@@ -138,7 +138,7 @@ func (c *Coordinator) enter(w *worker) {
 	c.moves++
 }
 
-// leave takes note that a worker goes away on purpose.
+// leave records that a worker has left voluntarily.
 func (c *Coordinator) leave(m *wire.Message) {
 	if w := c.workers[m.Worker]; w != nil && w.nonce == m.Seq && !w.left {
 		w.alive, w.left = false, true
@@ -147,12 +147,11 @@ func (c *Coordinator) leave(m *wire.Message) {
 	}
 }
 
-// lostFor is how long people can see in the status that a worker was lost which has no
-// ranks any more.
+// lostFor is how long a lost worker without ranks remains listed in the status.
 const lostFor = 5 * time.Minute
 
-// forget drops the workers that are gone and serve nothing. One that is back after all
-// joins again.
+// forget removes the workers that have left or have long been lost, and have no ranks. One that returns must join
+// again.
 func (c *Coordinator) forget(now time.Duration) {
 	gone := func(w *worker) bool { return !w.alive && (w.left || now-w.seen > lostFor) && !c.holds(w.name) }
 	for _, w := range c.order {

@@ -15,30 +15,30 @@ import (
 	"tributary/ledger"
 )
 
-// Journal is decisions.jsonl: the decisions of a job by number, one a line. The store has only what
-// they amount to. In place of those that a server missed stands one line with the job's record.
-// Methods may be called concurrently.
+// Journal writes decisions.jsonl, which lists a job's decisions in order, one per line; the store keeps only the
+// resulting state. Where the server missed decisions, one line with the job's record takes their place. Methods are
+// safe for concurrent use.
 type Journal struct {
 	Dir string
 
-	mu   sync.Mutex
-	end  int64  // of the file; guarded by mu, as all below
-	last uint64 // number of the last decision
-	owed []byte // lines that the disk did not take
+	mu        sync.Mutex
+	end       int64  // the file's length; guarded by mu, as are the fields below
+	last      uint64 // number of the last decision
+	unwritten []byte // lines that could not be written yet
 }
 
-// mostOwed bounds the memory for lines that wait for the disk.
-const mostOwed = 64 << 20
+// maxUnwritten is the maximum number of bytes of lines that are buffered while writes fail.
+const maxUnwritten = 64 << 20
 
-// Add appends what is new in a record; nil says that nothing was decided yet. What the disk does not
-// take is written with the next one.
+// Add appends the record's newest decision, or the whole record if decisions were missed. rec is nil if nothing has
+// been decided yet. Lines that cannot be written are retried by the next call.
 func (j *Journal) Add(rec *ledger.Record) (err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if rec == nil {
 		rec = &ledger.Record{}
 	}
-	if j.last > 0 && number(rec) <= j.last && len(j.owed) == 0 {
+	if j.last > 0 && number(rec) <= j.last && len(j.unwritten) == 0 {
 		return nil
 	}
 	if err := os.MkdirAll(j.Dir, 0o755); err != nil {
@@ -52,21 +52,21 @@ func (j *Journal) Add(rec *ledger.Record) (err error) {
 	if err := j.findEnd(f, rec); err != nil {
 		return err
 	}
-	if n := number(rec); n > j.last && len(j.owed) < mostOwed {
+	if n := number(rec); n > j.last && len(j.unwritten) < maxUnwritten {
 		line := rec.Encode
 		if n == j.last+1 && rec.Last != nil {
 			line = rec.Last.Encode
 		}
-		j.last, j.owed = n, append(append(j.owed, line()...), '\n')
+		j.last, j.unwritten = n, append(append(j.unwritten, line()...), '\n')
 	}
-	if _, err := f.WriteAt(j.owed, j.end); err != nil {
-		return err // half a line is written over, or cut off
+	if _, err := f.WriteAt(j.unwritten, j.end); err != nil {
+		return err // a partial line is later overwritten or truncated
 	}
-	j.end, j.owed = j.end+int64(len(j.owed)), nil
+	j.end, j.unwritten = j.end+int64(len(j.unwritten)), nil
 	return nil
 }
 
-// number is that of a record's newest decision.
+// number returns the sequence number of a record's newest decision.
 func number(rec *ledger.Record) uint64 {
 	if rec.Last != nil {
 		return rec.Last.N
@@ -74,7 +74,8 @@ func number(rec *ledger.Record) uint64 {
 	return rec.N
 }
 
-// decodeLine reads a line. Of a decision, the record has nothing else.
+// decodeLine parses a journal line. whole is true if the line is a complete record; otherwise it is a single decision,
+// returned in rec.Last.
 func decodeLine(line []byte) (rec *ledger.Record, whole bool, err error) {
 	if d, err := ledger.Decode(line); err == nil {
 		return &ledger.Record{Last: d}, false, nil
@@ -83,14 +84,14 @@ func decodeLine(line []byte) (rec *ledger.Record, whole bool, err error) {
 	return rec, true, err
 }
 
-// findEnd finds the last line that belongs to a job with the given record, unless the file is as it was left,
-// and cuts off what follows: half a line, or what is not known to the store.
+// findEnd truncates the file after the last line that is consistent with rec, which removes a partial line and
+// decisions that the store does not know. It does nothing if the file is unchanged since the last write.
 func (j *Journal) findEnd(f *os.File, rec *ledger.Record) error {
 	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil || size == j.end || size > j.end && len(j.owed) > 0 {
+	if err != nil || size == j.end || size > j.end && len(j.unwritten) > 0 {
 		return err
 	}
-	for j.end, j.last, j.owed = size, 0, nil; j.end > 0; {
+	for j.end, j.last, j.unwritten = size, 0, nil; j.end > 0; {
 		line, begin, err := lineBefore(f, j.end)
 		if err != nil {
 			return err
@@ -104,13 +105,15 @@ func (j *Journal) findEnd(f *os.File, rec *ledger.Record) error {
 	return f.Truncate(j.end)
 }
 
-// leadsTo reports whether a line may be one of the job that has a record.
+// leadsTo reports whether a journal line can belong to the history that led to rec: it is older, or it is the same
+// decision.
 func leadsTo(line, rec *ledger.Record) bool {
 	a, b := line.Last, rec.Last
 	return number(line) < number(rec) || number(line) == number(rec) && (a == nil || b == nil || a.Nonce == b.Nonce && a.Kind == b.Kind)
 }
 
-// lineBefore returns the line that ends at end, with its end if it has one, and where it begins.
+// lineBefore returns the line of f that ends at offset end, including its newline if it has one, and the offset at
+// which it begins.
 func lineBefore(f io.ReaderAt, end int64) (line []byte, begin int64, err error) {
 	for size := int64(4 << 10); ; size *= 4 {
 		begin = max(0, end-size)
@@ -124,16 +127,17 @@ func lineBefore(f io.ReaderAt, end int64) (line []byte, begin int64, err error) 
 	}
 }
 
-// ReadDecisions reads the decisions of a job, which have no gaps.
+// ReadDecisions returns all decisions in the journal in dir. It fails if the journal has gaps.
 func ReadDecisions(dir string) ([]*ledger.Decision, error) {
 	missed, ds, err := readJournal(dir)
 	if err == nil && missed != nil {
-		return nil, fmt.Errorf("%s lacks decisions up to number %d: that of another server may have them", filepath.Join(dir, DecisionsFile), number(missed))
+		return nil, fmt.Errorf("%s lacks decisions up to number %d: another server's file may have them", filepath.Join(dir, DecisionsFile), number(missed))
 	}
 	return ds, err
 }
 
-// ReadRecord returns what the file amounts to, of a job that stood as first says; nil if it is empty.
+// ReadRecord replays the journal in dir, starting from the job's initial state first, and returns the resulting record.
+// It returns nil if the journal is empty.
 func ReadRecord(dir string, first ledger.State) (*ledger.Record, error) {
 	missed, ds, err := readJournal(dir)
 	if missed != nil {
@@ -152,7 +156,7 @@ func readJournal(dir string) (missed *ledger.Record, ds []*ledger.Decision, err 
 	defer f.Close() // only read
 	for r, last := bufio.NewReaderSize(f, 1<<20), uint64(0); ; {
 		line, err := r.ReadBytes('\n')
-		if errors.Is(err, io.EOF) { // half a line is none
+		if errors.Is(err, io.EOF) { // ignore a partial last line
 			return missed, ds, nil
 		}
 		if err != nil {
@@ -171,7 +175,7 @@ func readJournal(dir string) (missed *ledger.Record, ds []*ledger.Decision, err 
 	}
 }
 
-// WriteDecisions writes the file anew.
+// WriteDecisions replaces the journal in dir with the given decisions.
 func WriteDecisions(dir string, ds []*ledger.Decision) error {
 	var b bytes.Buffer
 	for _, d := range ds {

@@ -10,8 +10,8 @@ import (
 	"tributary/ledger"
 )
 
-// Merge writes all decisions of a job, from the journals of servers that each may have missed some.
-// It stops with an error at the first that none has, or that two have differently.
+// Merge combines the journal files of several servers, each of which may have gaps, and writes all decisions of the job
+// to w. It fails at the first decision that no file has, or on which two files disagree.
 func Merge(w io.Writer, files []string) error {
 	var all []*cursor
 	for _, name := range files {
@@ -39,7 +39,7 @@ func Merge(w io.Writer, files []string) error {
 			}
 		}
 		if found == nil && later != nil {
-			return fmt.Errorf("no file has decision %d, and %s goes on with %d: add that of a server that was up then", n, later.name, number(later.at))
+			return fmt.Errorf("no file has decision %d, and %s continues with %d: add the file of a server that was running then", n, later.name, number(later.at))
 		}
 		if found == nil {
 			return nil
@@ -50,18 +50,18 @@ func Merge(w io.Writer, files []string) error {
 	}
 }
 
-// cursor reads a journal.
+// cursor is a read position in one journal file.
 type cursor struct {
 	name string
 	in   *bufio.Reader
-	at   *ledger.Record // its present line; nil: it has ended
+	at   *ledger.Record // the current line; nil at the end of the file
 }
 
-// seek goes to the first line with number n or above.
+// seek advances to the first line whose decision number is at least n.
 func (c *cursor) seek(n uint64) error {
 	for c.at != nil && number(c.at) < n {
 		line, err := c.in.ReadBytes('\n')
-		if errors.Is(err, io.EOF) { // half a line is none
+		if errors.Is(err, io.EOF) { // ignore a partial last line
 			c.at = nil
 			return nil
 		}

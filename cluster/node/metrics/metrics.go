@@ -1,7 +1,5 @@
-// Package metrics records what a job's coordinator measures and decides: the files of a run, and
-// the history that curves are drawn from.
-//
-// Its API may change.
+// Package metrics records a job's metrics, events and decisions: in the files of the run folder, and in the history
+// from which curves are plotted.
 package metrics
 
 import (
@@ -23,57 +21,56 @@ import (
 	"tributary/watch"
 )
 
-// Recorder writes a job's losses, named metrics and events to files and
-// keeps the newest values for the status. Lines of metrics.jsonl are
-// {"t":…,"timeline":…,"step":…,"<name>":…}, where t is in seconds of the job's
-// coordinators at work, one after the other, step counts updates from 1 and name is
-// loss, accuracy, steps_per_second or what a worker reported; late in a long run it is
-// a mean, see [thinned]. Lines of events.jsonl are
-// each a [watch.Event].
+// Recorder writes a job's losses, named metrics and events to files, and keeps the latest values for the status.
+//
+// Lines of metrics.jsonl are {"t":…,"timeline":…,"step":…,"<name>":…}. t is the running time in seconds, summed over
+// the job's coordinators; step counts updates from 1; name is loss, accuracy, steps_per_second or a metric that a
+// worker reported. Late in a long run, a value is a mean over several steps; see [thinned]. Each line of events.jsonl
+// is a [watch.Event].
 type Recorder struct {
 	log     *slog.Logger
 	start   time.Time
-	Reached uint64 // the last step of the coordinator before
-	Source  uint64 // names this history to its readers
+	Reached uint64 // the last step that the previous coordinator recorded
+	Source  uint64 // identifies this history to its readers
 
 	mu        sync.Mutex
-	last      watch.Status // as somebody asked for it; guarded by mu, as everything below
-	now       stand
+	last      watch.Status // the latest status; guarded by mu, as are the fields below
+	now       position
 	file      *os.File
 	events    *os.File
-	roundFile *os.File // nil if rounds ask everybody, and wait for all
-	clients   Clients  // of rounds, if it is not
+	roundFile *os.File // nil if every round includes and waits for all clients
+	clients   Clients  // outcome counts, if roundFile is used
 	hist      *watch.History
 	losing    watch.Loss
-	thin      thinned   // of file
-	heard     time.Time // when last was filled
-	unkept    bool      // a checkpoint came since the history was kept
+	thin      thinned   // downsamples the lines of file
+	heard     time.Time // when last was set
+	unkept    bool      // the history has changes that should be persisted
 	kept      time.Time
-	final     bool // it was, after the job had ended
-	keeping   bool // it is being kept
+	final     bool // the history was persisted after the job ended
+	keeping   bool // the history is being persisted
 	loss      float64
-	known     []measure.Measure  // what the job reports of its model
-	newest    map[string]float64 // of these
+	known     []measure.Measure  // the job's evaluation metrics
+	newest    map[string]float64 // their latest values, by name
 	pushed    float64            // bytes of a step's contributions
-	handed    float64            // bytes of all parameters, as workers get them
+	handed    float64            // bytes of all parameters, as sent to a worker
 	ranks     int
 	federated bool
-	draws     bool      // rounds say who takes part
-	round     time.Time // when the last one ended, or they began
-	took      Times     // rounds
-	timeline  uint64    // of the newest begin
+	draws     bool      // each round samples its participants
+	round     time.Time // when the last round ended, or the timeline began
+	took      Times     // durations of rounds
+	timeline  uint64    // the current timeline
 	speed     speed
 	rated     time.Time // when a rate was last written
 	dir       string
 }
 
-// Files of a job's report.
+// The names of the metrics file and the decision journal in a job's folder.
 const (
 	MetricsFile   = "metrics.jsonl"
 	DecisionsFile = "decisions.jsonl"
 )
 
-// New returns the recorder of a job whose files are in dir. It writes none before [Recorder.Open].
+// New returns a recorder for a job whose files are in dir. It writes nothing until [Recorder.Open] is called.
 func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
 		ranks: p.Ranks, federated: p.Federated, draws: p.Clients > 0, known: p.Measures, newest: map[string]float64{}}
@@ -83,7 +80,8 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	return m
 }
 
-// Open opens the files.
+// Open opens the metrics, events and rounds files for appending, and continues the job's running time from the last
+// metric. Errors are only logged.
 func (m *Recorder) Open() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -124,10 +122,10 @@ func (m *Recorder) lineLocked(f *os.File, v any) {
 
 func (m *Recorder) metricLocked(step uint64, name string, x float64) {
 	if math.IsNaN(x) || math.IsInf(x, 0) {
-		return // JSON has no word for it, and the job halts for its own reason
+		return // JSON cannot represent it, and the job halts for another reason
 	}
 	m.hist.Add(name, m.timeline, step, m.atWorkLocked(), x)
-	m.unkept = m.unkept || m.now.ended // what comes after the last checkpoint
+	m.unkept = m.unkept || m.now.ended // values that arrive after the final checkpoint
 	if mean, due := m.thin.add(name, m.timeline, step, x); due {
 		m.valueLocked(name, step, mean)
 	}
@@ -137,17 +135,18 @@ func (m *Recorder) valueLocked(name string, step uint64, x float64) {
 	m.lineLocked(m.file, map[string]any{"t": m.atWorkLocked(), "timeline": m.timeline, "step": step, name: x})
 }
 
-// atWorkLocked is for how many seconds the job's coordinators have been at work.
+// atWorkLocked returns the job's running time in seconds, summed over its coordinators.
 func (m *Recorder) atWorkLocked() float64 { return math.Round(time.Since(m.start).Seconds()*1e3) / 1e3 }
 
-// Begins hears which timeline it is.
+// Begins sets the timeline under which later metrics are recorded.
 func (m *Recorder) Begins(timeline uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.timeline = timeline
 }
 
-// Decided hears of a decision that stands.
+// Decided updates the recorder for a committed decision. A new timeline resets the loss monitor, and a restart or a new
+// leader makes the history due to be persisted.
 func (m *Recorder) Decided(d *ledger.Decision) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,12 +154,12 @@ func (m *Recorder) Decided(d *ledger.Decision) {
 		m.timeline = d.Timeline
 		m.losing.Back()
 	}
-	if d.Kind == ledger.Lead || d.Kind == ledger.Begin && d.Timeline > 1 { // the next coordinator may be close
+	if d.Kind == ledger.Lead || d.Kind == ledger.Begin && d.Timeline > 1 { // another failover may follow soon
 		m.unkept, m.kept = true, time.Time{}
 	}
 }
 
-// Losses takes the losses of the updates step+1, step+2, …
+// Losses records x as the losses of the updates step+1, step+2, and so on.
 func (m *Recorder) Losses(step uint64, x []float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -196,35 +195,36 @@ func (m *Recorder) Named(step uint64, name string, x float64) {
 	m.metricLocked(step, name, x)
 }
 
-// measuredLocked are the newest values of what the job reports of its model.
+// measuredLocked returns the latest finite values of the job's evaluation metrics.
 func (m *Recorder) measuredLocked() (all []measure.Value) {
 	for _, k := range m.known {
-		if x, ok := m.newest[k.Name]; ok && !math.IsNaN(x) && !math.IsInf(x, 0) { // for which JSON has no word
+		if x, ok := m.newest[k.Name]; ok && !math.IsNaN(x) && !math.IsInf(x, 0) { // JSON cannot represent these
 			all = append(all, k.Of(x))
 		}
 	}
 	return all
 }
 
-// rateEvery is how often the rate is written at first.
+// rateEvery is the initial interval between two records of steps_per_second. It grows in long runs.
 const rateEvery = time.Second
 
-// stand is where the job is.
-type stand struct {
+// position is the job's latest known progress and rate.
+type position struct {
 	timeline, step uint64
-	made           uint64 // updates since the coordinator began; repeated ones count again
+	made           uint64 // updates since the coordinator started, including repeated ones
 	rate           float64
 	ended          bool
 }
 
-// Progress takes note of where the job is. It is called all the time.
+// Progress records the job's current timeline, step and state, and derives the step rate and round durations from them.
+// The driver calls it frequently.
 func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now, was := time.Now(), m.now
-	m.now = stand{timeline, step, was.made, m.speed.at(now, timeline, step), (&watch.Status{State: state}).Ended()}
+	m.now = position{timeline, step, was.made, m.speed.at(now, timeline, step), (&watch.Status{State: state}).Ended()}
 	if m.now.ended && !was.ended {
-		m.thin.rest(m.valueLocked)
+		m.thin.flush(m.valueLocked)
 	}
 	if m.now.rate > 0 && now.Sub(m.rated) > rateEvery*time.Duration(spacing(uint64(now.Sub(m.start).Seconds()))) {
 		m.rated = now
@@ -242,12 +242,13 @@ func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 	}
 }
 
-// SetStatus adds to what the coordinator says of the job what is measured here, and keeps it.
+// SetStatus adds the recorder's measurements, such as rates and losses, to the coordinator's status s, and saves the
+// result for [Recorder.Status].
 func (m *Recorder) SetStatus(s watch.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.StepsPerSec, s.Made = m.now.rate, m.now.made
-	// Every rank's gradient goes up, every worker's parameters come down.
+	// Each step uploads one gradient per rank and downloads the parameters once per worker.
 	s.MBPerSec = s.StepsPerSec * (m.pushed + m.handed*float64(s.Live())) / 1e6
 	s.Loss, s.Measures, s.Dir = m.loss, m.measuredLocked(), m.dir
 	s.Accuracy, _ = measure.Find(s.Measures, measure.Accuracy.Name)
@@ -257,7 +258,7 @@ func (m *Recorder) SetStatus(s watch.Status) {
 	m.last, m.heard = s, time.Now()
 }
 
-// Rounds are those of a federated job, and what became of the clients that they asked.
+// Rounds returns a federated job's histogram of round durations, and the counts of its clients' outcomes.
 func (m *Recorder) Rounds() (Times, Clients) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -267,7 +268,7 @@ func (m *Recorder) Rounds() (Times, Clients) {
 	return m.took, m.clients
 }
 
-// RoundClosed writes who was in a round.
+// RoundClosed sets the time of a closed round, counts its clients' outcomes and appends it to the rounds file.
 func (m *Recorder) RoundClosed(r *watch.Round) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -278,7 +279,7 @@ func (m *Recorder) RoundClosed(r *watch.Round) {
 	m.lineLocked(m.roundFile, r)
 }
 
-// Happened writes an event.
+// Happened timestamps an event, and adds it to the events file and the history.
 func (m *Recorder) Happened(e watch.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -288,7 +289,7 @@ func (m *Recorder) Happened(e watch.Event) {
 	m.unkept = m.unkept || e.Kind == watch.Checkpoint || e.Kind == watch.End
 }
 
-// News is what is new in the history since somebody asked.
+// News returns the changes of the job's history since the given cursor.
 func (m *Recorder) News(since watch.Mark) watch.News {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -300,7 +301,8 @@ var KeepEvery = &keepEvery
 
 var keepEvery = 5 * time.Second
 
-// ToKeep returns a copy of the history if it is to be kept now, else nil.
+// ToKeep returns a copy of the history if it is due to be persisted, and nil otherwise. The caller reports the result
+// with [Recorder.WasKept].
 func (m *Recorder) ToKeep() *watch.History {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -311,41 +313,42 @@ func (m *Recorder) ToKeep() *watch.History {
 	return m.hist.Clone()
 }
 
-// WasKept hears what became of a copy that was to be kept.
+// WasKept records whether the copy from [Recorder.ToKeep] was persisted. After a failure the history is due again.
 func (m *Recorder) WasKept(ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.keeping, m.unkept = false, m.unkept || !ok
 }
 
-// IsKept reports whether all of the history is kept.
+// IsKept reports whether the history is persisted, with no write due or in progress.
 func (m *Recorder) IsKept() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return !m.unkept && !m.keeping
 }
 
-// Forget drops the history, which is kept.
+// Forget frees the in-memory history. It is called after the history has been persisted.
 func (m *Recorder) Forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hist = &watch.History{}
 }
 
-// Continue continues a history that was kept.
+// Continue restores the history, running time and latest metrics from a persisted history b. It logs a warning if b
+// cannot be decoded.
 func (m *Recorder) Continue(b []byte) {
 	h, err := watch.DecodeHistory(b)
 	if err != nil {
-		m.log.Warn("curves and events of before cannot be read", "err", err)
+		m.log.Warn("earlier curves and events cannot be read", "err", err)
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hist = h
-	if before := time.Duration(h.Seconds() * float64(time.Second)); before > time.Since(m.start) { // on another server
+	if before := time.Duration(h.Seconds() * float64(time.Second)); before > time.Since(m.start) { // the job ran on another server before
 		m.start = time.Now().Add(-before)
 	}
-	m.loss, _ = h.Last("loss") // without one they stay unknown
+	m.loss, _ = h.Last("loss") // 0 if the history has no loss
 	for _, k := range m.known {
 		if x, ok := h.Last(k.Name); ok {
 			m.newest[k.Name] = x
@@ -353,19 +356,19 @@ func (m *Recorder) Continue(b []byte) {
 	}
 }
 
-// Waits says whom the job waits for while there is no coordinator to say so.
-func (m *Recorder) Waits(whom string) {
-	m.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Text: whom})
+// Waits sets the status's description of what blocks the job, for use while no coordinator is running to report it.
+func (m *Recorder) Waits(blocker string) {
+	m.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Text: blocker})
 }
 
-// WaitsFor is [Recorder.Waits] with names and a hint.
+// WaitsFor is like [Recorder.Waits], but takes a complete wait with names and a hint.
 func (m *Recorder) WaitsFor(w *watch.Wait) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last.WaitingFor = w
 }
 
-// Status is the last one that was set, with its age.
+// Status returns the status that was set last, with its age filled in.
 func (m *Recorder) Status() watch.Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -376,11 +379,11 @@ func (m *Recorder) Status() watch.Status {
 	return s
 }
 
-// Close writes what is left and closes the files.
+// Close flushes the pending metric values and closes the files.
 func (m *Recorder) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.thin.rest(m.valueLocked)
+	m.thin.flush(m.valueLocked)
 	for _, f := range []*os.File{m.file, m.events, m.roundFile} {
 		if f != nil {
 			if err := f.Close(); err != nil {

@@ -11,8 +11,8 @@ import (
 // progressLines bounds how far [ReadProgress] looks back for a checkpoint: a journal can have gigabytes.
 const progressLines = 4096
 
-// ReadProgress returns how far the journal in dir has come, from its last lines. The step is a lower
-// bound. Lines that cannot be read are skipped, and a missing journal has made no progress.
+// ReadProgress returns the latest decision number, timeline and checkpoint step in the journal in dir, reading only its
+// last lines. The step is a lower bound. Unreadable lines are skipped, and a missing journal gives the zero value.
 func ReadProgress(dir string) (p ledger.Progress) {
 	f, err := os.Open(filepath.Join(dir, DecisionsFile))
 	if err != nil {

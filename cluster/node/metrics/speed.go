@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// speed measures how fast a job makes steps. What it skips, because it resumes a run
-// or hears late of one that goes on, counts for nothing. The zero value is ready.
+// speed measures a job's steps per second. It ignores the initial jump in the step when a run resumes or is observed
+// late. The zero value is ready to use.
 type speed struct {
 	timeline uint64
-	marks    []mark // one for each change that was seen; the first one may be a skip
+	marks    []mark // one for each observed change of the step; the first may be a jump
 }
 
 type mark struct {
@@ -21,15 +21,15 @@ type mark struct {
 	step uint64
 }
 
-// speedOver is the time over which steps are averaged, or longer if there are fewer
-// than two in it.
+// speedOver is the window over which the step rate is averaged. It is extended if it contains fewer than two
+// observations.
 const speedOver = 2 * time.Second
 
-// at takes note of the step that the job is at and returns steps per second: 0 before
-// two changes, and when there is none for much longer than between the last ones.
+// at records the job's current step and returns its steps per second. It returns 0 until the step has changed twice,
+// and when the step has not changed for much longer than usual.
 func (s *speed) at(now time.Time, timeline, step uint64) float64 {
 	if n := len(s.marks); n == 0 || timeline != s.timeline || step < s.marks[n-1].step {
-		s.timeline, s.marks = timeline, []mark{{step: step}} // where it begins, at no time
+		s.timeline, s.marks = timeline, []mark{{step: step}} // the starting point, without a time
 		return 0
 	} else if step != s.marks[n-1].step {
 		if s.marks[0].at.IsZero() {
@@ -48,8 +48,7 @@ func (s *speed) at(now time.Time, timeline, step uint64) float64 {
 	return float64(last.step-first.step) / took.Seconds()
 }
 
-// lastLine is when the last line of a metrics file was written, so that the next one goes
-// on from there, and of which step; 0 if there is none.
+// lastLine returns the running time and the step in the last valid line of a metrics file, or zeros if there is none.
 func lastLine(name string) (at time.Duration, step uint64) {
 	f, err := os.Open(name)
 	if err != nil {
@@ -58,14 +57,14 @@ func lastLine(name string) (at time.Duration, step uint64) {
 	defer f.Close() // only read
 	const most = 64 << 10
 	if end, err := f.Seek(0, io.SeekEnd); err == nil {
-		f.Seek(max(0, end-most), io.SeekStart) // fails as little
+		f.Seek(max(0, end-most), io.SeekStart) // on failure, reading finds no line
 	}
 	b, err := io.ReadAll(io.LimitReader(f, most))
 	if err != nil {
 		return 0, 0
 	}
 	lines := bytes.Split(b, []byte{'\n'})
-	for i := len(lines) - 1; i >= 0; i-- { // the last one may have been cut off by a crash
+	for i := len(lines) - 1; i >= 0; i-- { // a crash may have truncated the last line
 		var line struct {
 			T    float64
 			Step uint64
@@ -77,7 +76,7 @@ func lastLine(name string) (at time.Duration, step uint64) {
 	return 0, 0
 }
 
-// LastStep is the step of the last metric that was written in dir; 0 if there is none.
+// LastStep returns the step of the last metric in the metrics file in dir, or 0 if there is none.
 func LastStep(dir string) uint64 {
 	_, step := lastLine(filepath.Join(dir, MetricsFile))
 	return step

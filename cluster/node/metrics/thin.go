@@ -2,15 +2,16 @@ package metrics
 
 import "math/bits"
 
-// wholeSteps is as far as a file has every value. Then it has every second one, from twice
-// as far on every fourth, and so on: it grows with the logarithm of the steps.
+// wholeSteps is the step up to which the metrics file has every value. After it the file has every second value, from
+// twice that step every fourth, and so on, so that its size grows logarithmically.
 const wholeSteps = 8192
 
-// spacing is how many steps, or seconds, lie between two lines at step, or second, n.
+// spacing returns the distance between two lines of the metrics file at position n. Both are in steps, or both in
+// seconds.
 func spacing(n uint64) uint64 { return 1 << bits.Len64(n/wholeSteps) }
 
-// thinned says which values by step a file gets. What is left out goes into the mean that
-// the next line has. The zero value is ready.
+// thinned downsamples the values written to the metrics file. Skipped values are averaged into the next line. The zero
+// value is ready to use.
 type thinned struct {
 	timeline uint64
 	series   map[string]*series
@@ -23,11 +24,11 @@ type series struct {
 	n     uint64 // values since the last line
 }
 
-// maxSeries bounds the names that are remembered, which workers choose.
+// maxSeries is the maximum number of metric names that are tracked, since workers can report arbitrary names.
 const maxSeries = 64
 
-// add takes a value and returns what is to be written for its step, if anything. Values that
-// come less often than lines do are all written.
+// add records the value x of a metric. It reports whether a line is due at this step, and returns the mean to write. A
+// metric that arrives less often than lines are due is always written.
 func (t *thinned) add(name string, timeline, step uint64, x float64) (mean float64, due bool) {
 	if timeline != t.timeline || len(t.series) >= maxSeries && t.series[name] == nil {
 		t.timeline, t.series = timeline, nil
@@ -51,8 +52,8 @@ func (t *thinned) add(name string, timeline, step uint64, x float64) (mean float
 	return mean, true
 }
 
-// rest calls write for the values that no line has yet.
-func (t *thinned) rest(write func(name string, step uint64, mean float64)) {
+// flush calls write with the mean of each metric's values that have not been written yet.
+func (t *thinned) flush(write func(name string, step uint64, mean float64)) {
 	for name, s := range t.series {
 		if s.n > 0 {
 			write(name, s.step, s.mean)

@@ -6,17 +6,17 @@ import (
 	"tributary/watch"
 )
 
-// Bounds are the upper bounds, in seconds, by which [Times] are counted.
+// Bounds are the upper bounds, in seconds, of the buckets of a [Times] histogram.
 var Bounds = [...]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100}
 
-// Times are how long something took, each time: a histogram. The zero value is empty.
+// Times is a cumulative histogram of durations. The zero value is empty.
 type Times struct {
 	N       uint64
-	Seconds float64             // in all
-	Within  [len(Bounds)]uint64 // of N, those that took no longer than each bound
+	Seconds float64             // sum of all durations
+	Within  [len(Bounds)]uint64 // by bound, the number of durations that did not exceed it
 }
 
-// Add counts n times that took d each.
+// Add records n observations of the duration d.
 func (t *Times) Add(d time.Duration, n uint64) {
 	t.N += n
 	t.Seconds += d.Seconds() * float64(n)
@@ -27,8 +27,8 @@ func (t *Times) Add(d time.Duration, n uint64) {
 	}
 }
 
-// Clients is how many of those that rounds asked counted, came too late, and had nothing
-// that could count.
+// Clients counts the outcomes of the clients sampled for rounds: their update was used (Counted), came too late
+// (Dropped), or was unusable (Refused).
 type Clients struct{ Counted, Dropped, Refused uint64 }
 
 func (c *Clients) add(outcome string) {
@@ -39,5 +39,5 @@ func (c *Clients) add(outcome string) {
 		c.Dropped++
 	case watch.Failed:
 		c.Refused++
-	} // others may count yet
+	} // other clients may still count later
 }

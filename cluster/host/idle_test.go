@@ -45,8 +45,8 @@ func TestRest(t *testing.T) {
 func TestRepeats(t *testing.T) {
 	for flags, want := range map[roster.Flag]bool{roster.Bundles: true, 0: false} {
 		s := newScene(t, "a", nil)
-		h, tail := (&roster.Beat{Server: ledger.Server{Node: "b"}, Flags: flags}).Encode("j")
-		s.Handle(wire.NewMessage(h, tail, nil), s.now)
+		h, payload := (&roster.Beat{Server: ledger.Server{Node: "b"}, Flags: flags}).Encode("j")
+		s.Handle(wire.NewMessage(h, payload, nil), s.now)
 		s.pass(roster.BeatEvery)
 		if beats := s.took(ToServers); len(beats) != 1 || beats[0].Repeats != want {
 			t.Errorf("beside a server with flags %d it sends %+v", flags, beats)

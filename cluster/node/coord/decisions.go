@@ -7,8 +7,9 @@ import (
 	"tributary/ledger"
 )
 
-// answerNews tells a process that lacks decisions from m.Seq on what all of them amount to.
-func (c *Coordinator) answerNews(m *wire.Message) {
+// sendDecisions replies to a process that lacks the decisions from m.Seq on. It sends the job's record, which
+// summarizes all decisions.
+func (c *Coordinator) sendDecisions(m *wire.Message) {
 	if c.led.N == 0 || m.Seq > c.led.N {
 		return
 	}
@@ -24,23 +25,24 @@ func (c *Coordinator) answerNews(m *wire.Message) {
 	c.outs = append(c.outs, o)
 }
 
-func (c *Coordinator) newsOf(d *ledger.Decision) Out {
+func (c *Coordinator) announcement(d *ledger.Decision) Out {
 	h := c.header(wire.News)
 	h.Seq = d.N
 	return Out{Kind: ToAll, H: h, Tail: d.Encode()}
 }
 
-// learn takes and tells a decision that stands, unless it is known.
+// learn applies, broadcasts and logs a committed decision. It returns false, and does nothing, if d is not the next
+// decision.
 func (c *Coordinator) learn(d *ledger.Decision) bool {
 	lost := ""
 	if reached := max(c.reached(), c.before, c.led.Newest().Step); d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
 		lost = fmt.Sprintf("; the steps up to %d are rolled back", reached/c.cfg.Phases)
 	}
-	if !c.take(d) {
+	if !c.apply(d) {
 		return false
 	}
-	c.outs = append(c.outs, c.newsOf(d))
-	if d.Kind != ledger.Open && d.Kind != ledger.Count && d.Kind != ledger.Close { // one in each step: files have them
+	c.outs = append(c.outs, c.announcement(d))
+	if d.Kind != ledger.Open && d.Kind != ledger.Count && d.Kind != ledger.Close { // these occur in every step, and the journal has them
 		c.note("decision %d: %s%s", d.N, Describe(d, c.cfg.Phases), lost)
 	}
 	return true

@@ -11,16 +11,17 @@ import (
 	"tributary/ledger"
 )
 
-// dueCut records a cut that every shard has on disk, and another server too; the last one
-// finishes the job.
-func (c *Coordinator) dueCut(now time.Duration) *ledger.Decision {
+// dueCheckpoint returns a decision that records a checkpoint once every shard has saved it and each part has a second
+// copy, or nil. If no server makes copies for copyPatience, one copy is enough. After the final checkpoint it returns
+// the decision that finishes the job.
+func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	newest := c.led.Newest()
 	if newest == (ledger.CutID{Timeline: newest.Timeline, Step: c.cfg.Steps}) && newest.Step > 0 {
 		return &ledger.Decision{Kind: ledger.Finish, Step: c.cfg.Steps}
 	}
 	var saved []ledger.CutID
-	// The lowest step, so that cuts are recorded in order. One that a newer cut
-	// has overtaken on its way to disk is not: its data may be gone already.
+	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
+	// recorded checkpoint, because its data may already be gone.
 	for id := range c.shards[0].saved {
 		if id.Timeline == c.led.Timeline && id.Step > newest.Step && c.allSaved(id) {
 			saved = append(saved, id)
@@ -48,7 +49,8 @@ func (c *Coordinator) dueCut(now time.Duration) *ledger.Decision {
 // copyPatience is how long a checkpoint waits for a second copy that no server is making.
 const copyPatience = 10 * time.Second
 
-// everyPart reports whether live servers have every part of a cut, and enough of them.
+// everyPart reports whether every part of checkpoint id is on at least one live server, and enough accepts the list of
+// those servers.
 func (c *Coordinator) everyPart(id ledger.CutID, now time.Duration, enough func(holders []string) bool) bool {
 	for k := range c.shards {
 		if holders := c.holdersOf(id, k, now); len(holders) == 0 || !enough(holders) {
@@ -62,21 +64,24 @@ func (c *Coordinator) holdersOf(id ledger.CutID, k int, now time.Duration) []str
 	return c.servers.Holders(ledger.Part{Cut: id, Shard: k}, &c.led.State, now)
 }
 
-// noOther reports whether there is no server beside one that could take a copy.
+// noOther reports whether the named server is the only one available, so that no other could take a copy of a
+// checkpoint.
 func (c *Coordinator) noOther(than string, now time.Duration) bool {
 	return c.servers.Gathered(now) && !slices.ContainsFunc(c.servers.All(), func(s *roster.Server) bool {
 		return s.Node != than && !s.Is(roster.Leaving) && now-s.Heard < copyPatience && !c.lost(s.Node, now)
 	})
 }
 
-// oneCopy says why the latest checkpoint lacks a second copy, if it does although there are other servers.
+// oneCopy explains why the latest checkpoint lacks a second copy although other servers exist. It returns "" if no copy
+// is missing.
 func (c *Coordinator) oneCopy(now time.Duration) string {
-	if !c.led.Single || c.led.Newest().Timeline != c.led.Timeline || c.led.Finished || c.everyPart(c.led.Newest(), now, func(holders []string) bool { return len(holders) >= roster.Copies }) {
+	if !c.led.Single || c.led.Newest().Timeline != c.led.Timeline || c.led.Finished ||
+		c.everyPart(c.led.Newest(), now, func(holders []string) bool { return len(holders) >= roster.Copies }) {
 		return ""
 	}
 	for _, s := range c.servers.All() {
 		if s.Alive(now) && s.Trouble != "" {
-			return fmt.Sprintf("%s takes no copy: %s", s.Node, s.Trouble)
+			return fmt.Sprintf("%s cannot store a copy: %s", s.Node, s.Trouble)
 		}
 	}
 	return "no other server has taken a copy"
@@ -91,8 +96,8 @@ func (c *Coordinator) allSaved(id ledger.CutID) bool {
 	return true
 }
 
-// takeCut forgets what the newest cut has overtaken on its way.
-func (c *Coordinator) takeCut(d *ledger.Decision) {
+// applyCheckpoint forgets the shards' saved checkpoints up to the step of the one that d records.
+func (c *Coordinator) applyCheckpoint(d *ledger.Decision) {
 	for i := range c.shards {
 		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CutID, _ bool) bool { return id.Step <= d.Step })
 	}

@@ -1,0 +1,4 @@
+package host
+
+// Deprecated: Use [Host.Idle].
+func (h *Host) Resting() bool { return h.Idle() }
