@@ -1,7 +1,4 @@
-// Package authoritytest says what every implementation of
-// [authority.Authority] must do.
-//
-// Its API may change.
+// Package authoritytest is the conformance suite that every implementation of [authority.Authority] must pass.
 package authoritytest
 
 import (
@@ -14,7 +11,7 @@ import (
 	"tributary/cluster/authority"
 )
 
-// patience is how long a test waits for what must come.
+// patience is how long a test waits for an expected event before it fails.
 const patience = 20 * time.Second
 
 // An Env runs one test, for example inside a bubble of testing/synctest, or in
@@ -25,8 +22,7 @@ type Env func(t *testing.T, test func(t *testing.T))
 // may then get [authority.ErrAmbiguous]; there must still be exactly one winner.
 type Lossy struct{ authority.Authority }
 
-// Run tests an implementation. open returns a new and empty store that nobody
-// else uses; env may be nil.
+// Run runs the conformance suite. open must return a new, empty store for exclusive use; env may be nil.
 func Run(t *testing.T, open func(t *testing.T) authority.Authority, env Env) {
 	if env == nil {
 		env = func(t *testing.T, test func(t *testing.T)) { test(t) }
@@ -82,14 +78,14 @@ func Run(t *testing.T, open func(t *testing.T) authority.Authority, env Env) {
 	}
 }
 
-// store is the authority under test, with what tests do most often.
+// store wraps the store under test with helpers for common assertions.
 type store struct {
 	*testing.T
 	ctx context.Context
 	a   authority.Authority
 }
 
-// must makes one change.
+// must applies op and returns its revision. It fails the test on an error.
 func (s *store) must(op authority.Op) uint64 {
 	s.Helper()
 	rev, err := s.a.CAS(s.ctx, op)
@@ -108,7 +104,7 @@ func (s *store) mustBatch(ops ...authority.Op) uint64 {
 	return rev
 }
 
-// fails makes a change that must fail with want.
+// fails applies op and checks that it fails with the error want.
 func (s *store) fails(op authority.Op, want error) {
 	s.Helper()
 	rev, err := s.a.CAS(s.ctx, op)
@@ -161,7 +157,7 @@ func (s *store) watch(prefix string) *watcher {
 	return w
 }
 
-// next waits for an entry.
+// next waits for the watch's next entry and returns it.
 func (w *watcher) next() authority.Entry {
 	w.s.Helper()
 	timer := time.NewTimer(patience)
@@ -178,7 +174,7 @@ func (w *watcher) next() authority.Entry {
 	panic("unreachable")
 }
 
-// wants waits for an entry and compares it. A nil value means deleted.
+// wants checks that the next entry has the given key, value and revision. A nil value means a deletion.
 func (w *watcher) wants(key string, value []byte, rev uint64) {
 	w.s.Helper()
 	e := w.next()

@@ -209,8 +209,8 @@ func testOwnership(s *store) {
 	s.has("l", "lease", l.Revision())
 }
 
-// race runs f n times at once and returns the number of nil errors. All others
-// must be conflicts, unless the store is [Lossy].
+// race runs f n times concurrently and returns the number of calls that succeed. All others must fail with a conflict,
+// unless the store is [Lossy].
 func (s *store) race(n int, f func(i int) error) int {
 	s.Helper()
 	errs := make([]error, n)

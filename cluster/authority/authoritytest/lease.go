@@ -47,8 +47,8 @@ func testTakeOver(s *store) {
 	}
 }
 
-// expires waits for the end of key ("" for any), which must not come before
-// earliest.
+// expires waits for key ("" for any key) to expire, and checks that this is not before earliest. It returns the
+// revision of the deletion.
 func (w *watcher) expires(key string, earliest time.Time) uint64 {
 	w.s.Helper()
 	e := w.next()
@@ -177,7 +177,7 @@ func testLeaseRenew(s *store) {
 		s.Fatal(err)
 	}
 	w.wants("l", []byte("v"), l.Revision())
-	// More than one and a half terms, with nothing else from the watch.
+	// Renew for more than 1.5 times the TTL; the watch must deliver only the renewals.
 	tick := time.NewTicker(term / 3)
 	defer tick.Stop()
 	var last time.Time

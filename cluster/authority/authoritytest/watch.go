@@ -62,7 +62,7 @@ func testWatchEmpty(s *store) {
 	w.wants("gone", []byte("back"), rev)
 }
 
-// testSlowWatcher overwrites keys while nobody receives.
+// testSlowWatcher checks a watch whose keys are overwritten while its receiver is not reading.
 func testSlowWatcher(s *store) {
 	const keys, writes = 4, 50
 	w := s.watch("")
@@ -100,8 +100,8 @@ func testSlowWatcher(s *store) {
 	}
 }
 
-// testSlowStart changes everything before the receiver takes what stood at the
-// start: by the Marker it must know of each key all the same.
+// testSlowStart changes every key before the receiver has read the initial entries. The receiver must still know every
+// key by the Marker.
 func testSlowStart(s *store) {
 	const keys = 10
 	revs := map[string]uint64{}
