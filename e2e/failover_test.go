@@ -183,7 +183,7 @@ func TestMoves(t *testing.T) {
 	if sameWorkers(t, first, s); s.Rollbacks > 0 || s.ShardMoves == 0 {
 		t.Errorf("%d rollbacks, %d moves", s.Rollbacks, s.ShardMoves)
 	}
-	if out := r.command("status", "moves").succeeds(); !strings.Contains(out, "checkpoint on ps-3 and ps-4") {
+	if out := r.command("status", "moves", "--verbose").succeeds(); !strings.Contains(out, "checkpoint on ps-3 and ps-4") {
 		t.Error(out)
 	}
 	r.command("stop", "moves").succeeds()
@@ -203,7 +203,7 @@ func TestGiveUpServer(t *testing.T) {
 	r := newRig(t, moving(t, "timeouts.replace=0s"))
 	r.workers()
 	first := r.safe()
-	r.refuses("changes only while it stands still", "resume", "moves", "--set", "timeouts.replace=2s")
+	r.refuses("must be stopped before it can change", "resume", "moves", "--set", "timeouts.replace=2s")
 	r.destroy(first.Coordinator)
 	r.until("it waits", func(s *watch.Status) bool { return s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForServer })
 	r.ps(0, "gone for good: ps resume moves --set timeouts.replace=", "status", "moves")

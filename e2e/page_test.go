@@ -145,7 +145,7 @@ func TestBrowserCluster(t *testing.T) {
 	b.reads(sentence, "^Waiting for "+coordinator+", for [0-9]+ s now", within)
 	b.shot("dead-coordinator")
 	b.eval("location.hash = '#/cluster'")
-	b.reads(sentence, "^Not heard any more: "+coordinator, within)
+	b.reads(sentence, "^No heartbeat: "+coordinator, within)
 	b.shot("cluster")
 	r.server(coordinator)
 	b.reads(sentence, "^All 3 processes answer", patience)
@@ -224,7 +224,7 @@ func TestBrowserRuns(t *testing.T) {
 	b.shot("runs")
 	b.tabTo("a[href$=two]")
 	b.do(chromedp.KeyEvent(kb.Enter))
-	b.reads(sentence, `^Killed near step 200\nIts process ended without a word\. Go on with: *\n?ps up --resume `, patience)
+	b.reads(sentence, `^Killed near step 200\nIts process ended unexpectedly\. Resume with: *\n?ps up --resume `, patience)
 
 	b.eval("location.hash = '#/run/%zz'")
 	b.reads(sentence, "^no such run", within)

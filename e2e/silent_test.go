@@ -92,7 +92,7 @@ func TestWaitForMajority(t *testing.T) {
 	if code, _ := impatient.exits(patience); code == 0 {
 		t.Error("a server without a store ends well")
 	}
-	impatient.says("the store needs most brokers", patience)
+	impatient.says("the store needs a majority", patience)
 	c.start(1)
 	patient.says("parameter server patient is up", patience)
 }

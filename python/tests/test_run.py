@@ -224,7 +224,7 @@ class Run(Launch):
         """)
         p = self.start("fit.py", "hang")
         self.read_until(p, "holding")
-        self.assertIn("another process is at work", self.run_to_end("--fresh", "fit.py", code=1))
+        self.assertIn("another process is using", self.run_to_end("--fresh", "fit.py", code=1))
         p.kill()
         p.wait()
 
@@ -289,7 +289,7 @@ class Local(Launch):
     def test_with_a_folder_the_next_block_resumes(self):
         with tributary.local(self.dir):
             session, _ = self.train(7)
-            with self.assertRaisesRegex(tributary.TributaryError, "another process is at work"), tributary.local(self.dir):
+            with self.assertRaisesRegex(tributary.TributaryError, "another process is using"), tributary.local(self.dir):
                 pass
         self.assertIsNotNone(session._worker.process.poll())
         with self.assertLogs("tributary") as logs, tributary.local(self.dir):

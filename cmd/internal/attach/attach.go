@@ -141,8 +141,8 @@ var kinds = []struct {
 
 // hints say what to try.
 var hints = map[string]string{
-	"halted":     "; tributary resume lets the job go on from its latest checkpoint",
-	"not finite": "; with on_bad: null in the job, such a contribution counts as nothing",
+	"halted":     "; tributary resume continues the job from its latest checkpoint",
+	"not finite": "; with on_bad: null in the job, such a gradient is skipped",
 }
 
 var errUsage = errors.New("bad request")

@@ -56,7 +56,7 @@ func (s *server) open(ctx context.Context, q *request) (*opened, error) {
 		return nil, err
 	}
 	if has := slotsOf(rule.Spec()); len(q.Slots) > 0 && !isState(rule.Spec(), q.Slots) {
-		return nil, fmt.Errorf("%w: the optimizer state is that of another rule: it has %s, and %s has %s", errUsage, strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
+		return nil, fmt.Errorf("%w: the optimizer state belongs to another rule: it has %s, and %s has %s", errUsage, strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
 	}
 	limited, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
@@ -192,7 +192,7 @@ func (s *server) longer(ctx context.Context, auth authority.Authority, rec *job.
 			return rec, err
 		}
 	}
-	s.waiting(fmt.Sprintf("job %q has made %d steps, and goes on to %d", rec.Name, stands.Step, spec.Steps))
+	s.waiting(fmt.Sprintf("job %q has made %d steps, and continues to %d", rec.Name, stands.Step, spec.Steps))
 	return &now, admin.GoOn(ctx, nc, &now, "")
 }
 
@@ -201,7 +201,7 @@ func onlyGradients(r *optim.Spec) error {
 	if len(r.Phases) == 1 && r.Compete == (optim.Competition{}) && slices.Equal(r.AllRoles(), []role.Role{role.Grad}) {
 		return nil
 	}
-	return fmt.Errorf("%w: the rule %s wants more from workers than one gradient, which attached processes do not compute: choose another (tributary rules)", errUsage, r.Name)
+	return fmt.Errorf("%w: the rule %s needs more than one gradient per step, which attached processes do not compute: choose another (tributary rules)", errUsage, r.Name)
 }
 
 // find returns the record of the job. A new one begins with the parent's values

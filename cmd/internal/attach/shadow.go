@@ -76,7 +76,7 @@ func (s *server) lookAgain(ctx context.Context, name string) error {
 	}
 	e, err := auth.Get(ctx, admin.JobKey(name))
 	if errors.Is(err, authority.ErrNotFound) {
-		return fmt.Errorf("job %q was deleted: there is nothing to follow until it is made again", name)
+		return fmt.Errorf("job %q was deleted: there is nothing to follow until it is created again", name)
 	}
 	if err != nil || e.Revision == s.revision { // the broker may be coming back, which reading waits for
 		return nil
@@ -120,7 +120,7 @@ func (s *server) await(ctx context.Context, name string) (*plan.Pipeline, error)
 			return nil, err
 		}
 		if !told {
-			s.waiting(fmt.Sprintf("waiting for job %q to be made", name))
+			s.waiting(fmt.Sprintf("waiting for job %q to be created", name))
 		}
 		if !admin.Pause(ctx, 200*time.Millisecond) {
 			return nil, err

@@ -22,11 +22,11 @@ import (
 // each costs, what shards tell each other, and whole steps.
 type benchAggregateCmd struct {
 	Parts   []string `help:"What to measure: kernels, each rule alone, bytes between shards, steps on servers and workers." enum:"kernels,rules,bytes,steps" default:"kernels,rules,bytes,steps"`
-	Rules   []string `help:"Only these rules, of each alone and of steps."`
+	Rules   []string `help:"Measure only these rules, alone and in steps."`
 	Ranks   []int    `help:"Numbers of ranks for rules alone." default:"4,16,64"`
-	Params  float64  `help:"Parameters of the model that steps are taken with, in millions." default:"1"`
+	Params  float64  `help:"Model size for the steps, in millions of parameters." default:"1"`
 	Workers int      `help:"Workers of the steps, with a rank each." default:"8"`
-	Rounds  int      `help:"Measurements of each; the medians are printed, and in brackets the least and the greatest." default:"5"`
+	Rounds  int      `help:"Number of measurements per figure; the median is printed, with the range in brackets." default:"5"`
 	JSON    bool     `name:"json" help:"Print a JSON line for each figure instead of tables."`
 }
 

@@ -33,20 +33,20 @@ import (
 
 // Cmd groups the benchmarks.
 type Cmd struct {
-	Step      benchStepCmd      `cmd:"" help:"Time a synchronous AdamW step, server and workers being processes of their own."`
-	Kernels   benchKernelsCmd   `cmd:"" help:"Measure update rules and the combination of contributions against the bandwidth of memory."`
-	Aggregate benchAggregateCmd `cmd:"" help:"Measure rules that combine contributions: kernels, each rule, bytes between shards, steps against the mean."`
-	Transport benchTransportCmd `cmd:"" help:"Send single messages between two processes, by every way there is."`
+	Step      benchStepCmd      `cmd:"" help:"Time a synchronous AdamW step, with servers and workers in separate processes."`
+	Kernels   benchKernelsCmd   `cmd:"" help:"Compare update rules and aggregation with the memory bandwidth."`
+	Aggregate benchAggregateCmd `cmd:"" help:"Measure aggregation rules: kernels, whole rules, traffic between shards and step time."`
+	Transport benchTransportCmd `cmd:"" help:"Send single messages between two processes, over every transport."`
 	Bare      benchBareCmd      `cmd:"" help:"A step without a protocol, for bench step." hidden:""`
 	Spin      benchSpinCmd      `cmd:"" help:"Do nothing but compute, for bench step --busy." hidden:""`
-	Federated benchFederatedCmd `cmd:"" help:"Simulated federated rounds, in turns with a bare loop of the same arithmetic."`
-	Gossip    benchGossipCmd    `cmd:"" help:"Kill members of a cluster and measure until another one sees it."`
-	Scale     benchScaleCmd     `cmd:"" help:"Steps with up to a thousand workers, large models and slow shards: speed, slowest steps, memory."`
+	Federated benchFederatedCmd `cmd:"" help:"Compare simulated federated rounds with a bare loop of the same arithmetic."`
+	Gossip    benchGossipCmd    `cmd:"" help:"Kill members of a cluster and measure the time to detection."`
+	Scale     benchScaleCmd     `cmd:"" help:"Measure throughput, tail latency and memory with many workers, large models and slow shards."`
 	Encodings benchEncodingsCmd `cmd:"" help:"Train a small network with each encoding: accuracy and bytes per step."`
 	Compare   compare.Cmd       `cmd:"" help:"Tune variants of a job on one seed and compare them on others."`
 	// Checkpoints uses the benchmark of steps.
-	Checkpoints benchCheckpointsCmd `cmd:"" help:"Hold steps with checkpoints against steps without."`
-	Failover    benchFailoverCmd    `cmd:"" help:"Kill and drain servers: how long steps stand still, and what copies of checkpoints cost."`
+	Checkpoints benchCheckpointsCmd `cmd:"" help:"Compare throughput with and without checkpoints."`
+	Failover    benchFailoverCmd    `cmd:"" help:"Measure the pause when a server is killed or drained, and the cost of checkpoint copies."`
 }
 
 // benchStepCmd measures whole steps with synthetic gradients: every worker
@@ -56,12 +56,12 @@ type benchStepCmd struct {
 	Params   []float64 `help:"Sizes of the model in millions of parameters." default:"0.1,1,10,25,50"`
 	Servers  int       `help:"Parameter servers." default:"1"`
 	Shards   int       `help:"Shards (0: 8 per server)." default:"0"`
-	Runs     int       `help:"Runs of each; the one with the median step time counts." default:"3"`
-	Direct   []string  `help:"Ways for tensors, in turn: shared memory, the same with gradients from elsewhere (copied), TCP, through the broker (off), and over TCP without any protocol (bare)." enum:"shared,copied,tcp,off,bare" default:"shared,copied,tcp,off,bare"`
-	Encoding []string  `help:"How tensors travel, in turn: f32, bf16, f16, int8, topk or sign for gradients, and after a slash f32, bf16 or f16 for parameters." default:"f32" placeholder:"PUSH/PULL"`
-	Seconds  float64   `help:"About how long a run measures." default:"4"`
-	Busy     int       `help:"Processes beside it that do nothing but compute." default:"0"`
-	Trace    string    `help:"Write here what happens to each chunk of a few steps, for ui.perfetto.dev or chrome://tracing: one run, of the first of --params, --workers and --direct." type:"path" placeholder:"FILE"`
+	Runs     int       `help:"Number of runs per configuration; the run with the median step time is reported." default:"3"`
+	Direct   []string  `help:"Transports to interleave: shared memory, shared memory with a copy of the gradients (copied), TCP, through the broker (off), and over TCP without any protocol (bare)." enum:"shared,copied,tcp,off,bare" default:"shared,copied,tcp,off,bare"`
+	Encoding []string  `help:"Encodings to interleave: f32, bf16, f16, int8, topk or sign for gradients, and after a slash f32, bf16 or f16 for parameters." default:"f32" placeholder:"PUSH/PULL"`
+	Seconds  float64   `help:"Approximate duration of a run, in seconds." default:"4"`
+	Busy     int       `help:"Number of background processes that load the CPU." default:"0"`
+	Trace    string    `help:"Write a per-chunk trace of a few steps to this file, for ui.perfetto.dev or chrome://tracing: one run, of the first of --params, --workers and --direct." type:"path" placeholder:"FILE"`
 	JSON     bool      `name:"json" help:"Print a JSON line for each measure instead of a table: name, value, unit, baseline, ratio."`
 
 	every uint64              // steps between two checkpoints; 0: only one at the end

@@ -16,8 +16,8 @@ type benchCheckpointsCmd struct {
 	Every   []uint64 `help:"Steps between two checkpoints." default:"100,10,1"`
 	Params  float64  `help:"Size of the model in millions of parameters." default:"1"`
 	Workers int      `help:"Number of workers." default:"2"`
-	Runs    int      `help:"Runs of each; medians count." default:"5"`
-	Seconds float64  `help:"About how long a run measures." default:"4"`
+	Runs    int      `help:"Number of runs per configuration; medians are reported." default:"5"`
+	Seconds float64  `help:"Approximate duration of a run, in seconds." default:"4"`
 }
 
 // Run prints one line for each distance between checkpoints.

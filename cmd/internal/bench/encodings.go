@@ -21,8 +21,8 @@ import (
 // its accuracy.
 type benchEncodingsCmd struct {
 	Data     []string `help:"What to train on." default:"mnist,fashion-mnist"`
-	Encoding []string `help:"Encodings of gradients, and after a slash of parameters. The first is what others are held against." default:"f32,bf16/bf16,f16/f16,int8/bf16,topk,sign"`
-	Seeds    int      `help:"Runs of each, with other seeds." default:"3"`
+	Encoding []string `help:"Encodings to compare, each as GRADIENTS or GRADIENTS/PARAMETERS. The first is the baseline." default:"f32,bf16/bf16,f16/f16,int8/bf16,topk,sign"`
+	Seeds    int      `help:"Number of seeds per encoding." default:"3"`
 	Steps    uint64   `help:"Steps of 128 examples." default:"500"`
 	Set      []string `help:"Change another field of the job." placeholder:"KEY=VALUE" sep:"none"`
 }
@@ -38,7 +38,7 @@ func (c *benchEncodingsCmd) Run(ctx context.Context) error {
 	}
 	defer os.RemoveAll(dir)
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "data\tpushed/handed out in\tbytes a step\tof float32\ttest accuracy\ttest loss\t")
+	fmt.Fprintln(w, "data\tpush/pull encoding\tbytes a step\tof float32\ttest accuracy\ttest loss\t")
 	for _, data := range c.Data {
 		first := int64(0)
 		for i, text := range c.Encoding {

@@ -25,7 +25,7 @@ import (
 // copy of checkpoints costs.
 type benchFailoverCmd struct {
 	Measures []string `help:"What to measure." enum:"restart,replace,drain,copies" default:"restart,replace,drain,copies"`
-	Runs     int      `help:"Runs of each." default:"20"`
+	Runs     int      `help:"Number of runs per measurement." default:"20"`
 	Params   float64  `help:"Millions of parameters, for drain and copies." default:"10"`
 	Against  string   `help:"Another build of ps, whose restarts are timed, too." type:"existingfile" placeholder:"PROGRAM"`
 }
@@ -169,7 +169,7 @@ func (b *testbed) until(wanted func(*watch.Status) bool) error {
 			}
 		}
 	}
-	return cmp.Or(b.ctx.Err(), fmt.Errorf("the job does not go on: %s", b.last.Verdict().Text))
+	return cmp.Or(b.ctx.Err(), fmt.Errorf("the job makes no progress: %s", b.last.Verdict().Text))
 }
 
 // kill kills a server after the next checkpoint, starts one, and returns the time until a new timeline has made

@@ -30,10 +30,10 @@ import (
 // arithmetic, cores against one, and memory over clients and rounds.
 type benchFederatedCmd struct {
 	Data string `help:"Images to train on; random ones have the size of MNIST." enum:"mnist,fashion-mnist,random" default:"mnist"`
-	Path string `help:"Folder with them (default: the usual places)." placeholder:"FOLDER"`
-	Runs int    `help:"Runs of each; medians count." default:"5"`
+	Path string `help:"Folder with the images (default: the standard data folders)." placeholder:"FOLDER"`
+	Runs int    `help:"Number of runs per configuration; medians are reported." default:"5"`
 	JSON bool   `name:"json" help:"Print a JSON line for each measure instead of a table: name, value, unit, baseline, ratio."`
-	Job  string `hidden:"" help:"Run this job once, and print the most memory that it had."`
+	Job  string `hidden:"" help:"Run this job once, and print its peak memory."`
 }
 
 // The jobs that are measured. The first is that of published comparisons.
@@ -186,7 +186,7 @@ func (c *benchFederatedCmd) memory(ctx context.Context) ([]benchmark, error) {
 	}
 	large, few, many, later := peaks[0], peaks[1], peaks[2], peaks[3]
 	if few == 0 {
-		fmt.Fprintln(os.Stderr, "how much memory a process had is known on Linux only")
+		fmt.Fprintln(os.Stderr, "peak memory can only be measured on Linux")
 		return nil, nil
 	}
 	return []benchmark{

@@ -21,8 +21,8 @@ import (
 // another, which was killed, for dead. Members are processes of their own; the one
 // that watches is this.
 type benchGossipCmd struct {
-	Members int `help:"Members, this process among them." default:"5"`
-	Kills   int `help:"How often one is killed." default:"20"`
+	Members int `help:"Number of members, including this process." default:"5"`
+	Kills   int `help:"Number of times that a member is killed." default:"20"`
 }
 
 // Run prints one line.

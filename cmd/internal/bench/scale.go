@@ -16,16 +16,16 @@ import (
 // benchScaleCmd measures what grows with the number of workers and parameters, and what
 // happens when shards are slow. It makes the pictures of docs/benchmarks.md.
 type benchScaleCmd struct {
-	Workers []int     `help:"Numbers of workers, each with connections of its own." default:"1,10,50,200,1000"`
-	Small   float64   `help:"Size of the model for them, in millions of parameters." default:"0.01"`
+	Workers []int     `help:"Worker counts to measure; each worker has its own connections." default:"1,10,50,200,1000"`
+	Small   float64   `help:"Model size for the --workers series, in millions of parameters." default:"0.01"`
 	Params  []float64 `help:"Sizes of the model in millions of parameters." default:"1,5,25"`
-	Pushers int       `help:"Workers for them." default:"2"`
+	Pushers int       `help:"Number of workers for the --params series." default:"2"`
 	Servers int       `help:"Parameter servers." default:"3"`
-	Direct  string    `help:"Way for tensors: shared memory, TCP, or through the broker (off)." enum:"shared,tcp,off" default:"tcp"`
-	Half    bool      `help:"Gradients travel as bfloat16."`
-	Slow    int       `help:"How many times as slow shards are made; 0 leaves that out." default:"100"`
-	Seconds float64   `help:"About how long a run measures." default:"4"`
-	Out     string    `help:"Folder for the pictures; none without it." type:"path" placeholder:"DIR"`
+	Direct  string    `help:"Transport for tensors: shared memory, TCP, or through the broker (off)." enum:"shared,tcp,off" default:"tcp"`
+	Half    bool      `help:"Send gradients as bfloat16."`
+	Slow    int       `help:"Slowdown factor for the test with slow shards; 0 skips that test." default:"100"`
+	Seconds float64   `help:"Approximate duration of a run, in seconds." default:"4"`
+	Out     string    `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
 }
 
 // crowd is how many workers share a process: a thousand processes would need more memory

@@ -37,7 +37,7 @@ func (c *benchStepCmd) notes(name string, s *job.Spec) []string {
 // way took.
 func (c *benchStepCmd) traceOne(ctx context.Context) (err error) {
 	if c.Direct[0] == "bare" {
-		return errors.New("--trace shows the way of our own messages: choose another --direct than bare")
+		return errors.New("--trace does not work with --direct bare: choose another transport")
 	}
 	parts := c.Trace + ".parts"
 	if err := os.MkdirAll(parts, 0o755); err != nil {

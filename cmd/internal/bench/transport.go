@@ -24,14 +24,14 @@ import (
 // benchTransportCmd sends single messages between two processes, by every way there is.
 type benchTransportCmd struct {
 	Sizes   []int    `help:"Sizes of a message in KiB." default:"64,1024,4096"`
-	Ways    []string `help:"Ways, in turn: frames over TCP in plain Go, our client over TCP, a stock NATS client, our connections through a broker, stock NATS clients through a broker." enum:"plain,tcp,stock,broker,nats" default:"plain,tcp,stock,broker,nats"`
-	Turns   int      `help:"Turns; medians count." default:"10"`
-	Seconds float64  `help:"How long each sends." default:"0.5"`
+	Ways    []string `help:"Transports to interleave: frames over TCP in plain Go, our client over TCP, a stock NATS client, our connections through a broker, stock NATS clients through a broker." enum:"plain,tcp,stock,broker,nats" default:"plain,tcp,stock,broker,nats"`
+	Turns   int      `help:"Number of repetitions; medians are reported." default:"10"`
+	Seconds float64  `help:"Duration of each measurement, in seconds." default:"0.5"`
 	JSON    bool     `name:"json" help:"Print a JSON line for each measure instead of a table: name, value, unit, baseline, ratio."`
 
-	Take string `hidden:"" help:"Receive by this way: what the command starts."`
-	Send string `hidden:"" help:"Send by this way."`
-	At   string `hidden:"" help:"Where to."`
+	Take string `hidden:"" help:"Run as the receiver for this transport (used by the benchmark itself)."`
+	Send string `hidden:"" help:"Run as the sender for this transport."`
+	At   string `hidden:"" help:"Address of the receiver."`
 	Size int    `hidden:"" help:"Bytes of a message."`
 }
 

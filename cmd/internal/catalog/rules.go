@@ -25,8 +25,8 @@ type RulesCmd struct {
 	Aggregate bool   `help:"Aggregation rules, instead of update rules."`
 	Strategy  bool   `help:"Federated strategies, instead of update rules."`
 	Objective bool   `help:"Losses of built-in models, instead of update rules."`
-	Estimate  bool   `help:"Estimates of gradients from losses, instead of update rules."`
-	World     bool   `help:"Worlds that policies are trained in, instead of update rules."`
+	Estimate  bool   `help:"Gradient estimators that use only loss values, instead of update rules."`
+	World     bool   `help:"Environments (worlds) for reinforcement learning, instead of update rules."`
 	JSON      bool   `name:"json" help:"Print JSON."`
 }
 
@@ -317,7 +317,7 @@ func (x *ruleInfo) pushes() []string {
 		}
 		out[i] = strings.Join(parts, ", ")
 		if i > 0 {
-			out[i] += " at the point that the servers hand out"
+			out[i] += " at the parameters that the servers publish"
 		}
 	}
 	return out

@@ -86,7 +86,7 @@ func TestRulesFacts(t *testing.T) {
 		"adamw":               {"state: 8 bytes per parameter in m, v\n", "betas [0.9, 0.999], eps 1e-8, weight_decay 0.01"},
 		"lamb":                {"2 passes: sum over each tensor\n"},
 		"momo":                {"pushes grad, the loss; 2 passes: sum over the model\n", "4 bytes per parameter in d, f (8 bytes per model)"},
-		"sam":                 {"pushes grad, then grad at the point that the servers hand out; 3 passes: sum over the model", "base sgd, base_hyper {}"},
+		"sam":                 {"pushes grad, then grad at the parameters that the servers publish; 3 passes: sum over the model", "base sgd, base_hyper {}"},
 		"schedule_free_adamw": {"evaluated at slot x"},
 		"sophia_g":            {"pushes grad, in some steps hess_grad"},
 		"adafactor":           {"0 bytes per parameter of matrices, 4 of vectors in v (vectors; matrices: 8 bytes per column of the last two dimensions)"},

@@ -19,7 +19,7 @@ type HTTP struct {
 // open more than a view: none of them may be the one for HTTP.
 func (h HTTP) Listen(address string, more int, others ...Secret) (net.Listener, *guard.Guard, error) {
 	if h.HTTPToken != "" && slices.Contains(others, h.HTTPToken) {
-		return nil, nil, errors.New("--http-token is the broker's token: who may look could change jobs, too; choose another one")
+		return nil, nil, errors.New("--http-token is the broker's token, so viewers could change jobs: choose another one")
 	}
 	l, token, err := guard.Listen(address, more, string(h.HTTPToken))
 	if err != nil {

@@ -58,14 +58,15 @@ func commandOf(name string, err error) string {
 	return name
 }
 
-// Main parses args, the first of which is how the program was started, into grammar and
-// runs the chosen command, whose Run method may take a context.Context. Texts call the
-// program name; people read the name by which they started it. A flag that is not given is taken from the
-// environment: --log-level from TRIBUTARY_LOG_LEVEL. Every program has --version and
-// the command completion. The first SIGINT, SIGTERM or SIGHUP ends the context; a
-// second Ctrl-C ends the process. The result is the exit code: 0 for success, 1 for
-// a failure, told in one line on stderr, 2 for a line that cannot be read, and 128
-// plus the signal's number for work that a signal cut short.
+// Main parses args into grammar, runs the selected command and returns the exit code. A command's Run method may take a
+// context.Context. The first SIGINT, SIGTERM or SIGHUP cancels that context, and a second Ctrl-C exits the process.
+//
+// Messages in the source code call the program name; users see args[0] in its place. A flag that is not given is read
+// from the environment, as --log-level is from TRIBUTARY_LOG_LEVEL. Every program gets the flag --version and the
+// commands help, version and completion.
+//
+// The exit code is 0 for success, 1 for a failure (reported on stderr), 2 for an invalid command line, and 128 plus the
+// signal's number if a signal interrupted the command.
 func Main(name, about string, grammar any, args []string) int {
 	ctx, stop := signalled()
 	defer stop()
@@ -77,7 +78,9 @@ func Main(name, about string, grammar any, args []string) int {
 	p, err := kong.New(grammar, kong.Name(name), kong.Description(about), kong.Writers(Out, named{os.Stderr}), kong.DefaultEnvars("TRIBUTARY"),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Embed(&versionFlag{}), kong.Vars{"version": name + " " + version()},
-		kong.DynamicCommand("completion", "Print what lets a shell complete commands and flags.", "", &completionCmd{}))
+		kong.Help(printHelp), kong.DynamicCommand("help", "Explain a command.", "", &helpCmd{}),
+		kong.DynamicCommand("version", "Print the version, commit and Go version.", "", &versionCmd{}),
+		kong.DynamicCommand("completion", "Print a shell script for tab completion of commands and flags.", "", &completionCmd{}))
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
 		return exitFailure
@@ -92,7 +95,7 @@ func Main(name, about string, grammar any, args []string) int {
 		return exitOK
 	}
 	takeOldNames(os.Stderr)
-	k, err := p.Parse(args)
+	k, err := p.Parse(asHelpFlag(args))
 	if err != nil {
 		Say(os.Stderr, name, fmt.Errorf("%s; see %s --help", misread(err), commandOf(source, err)))
 		return exitUsage

@@ -32,7 +32,7 @@ func KeptName(dir, given, kind string, log *slog.Logger) (string, error) {
 	case given == was:
 		return given, nil
 	case was != "":
-		log.Warn("another node's data: jobs that have a part there wait for it", "dir", dir, "node", was, "now", given)
+		log.Warn("another node's data: jobs with shards in this folder wait for that node", "dir", dir, "node", was, "now", given)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("folder of the node: %w", err)

@@ -4,9 +4,9 @@ import "tributary/comm/trace"
 
 // Trace has a process note what happens to tensors, for `ps bench step --trace`.
 type Trace struct {
-	TraceLog  string `help:"File to note in what happens to tensors." hidden:"" placeholder:"FILE"`
-	TraceFrom uint64 `help:"First step that is noted." hidden:""`
-	TraceTo   uint64 `help:"First step that is not noted any more." hidden:""`
+	TraceLog  string `help:"File for a trace of tensor events." hidden:"" placeholder:"FILE"`
+	TraceFrom uint64 `help:"First step to trace." hidden:""`
+	TraceTo   uint64 `help:"Step at which tracing stops." hidden:""`
 }
 
 // Open begins the log. It is nil, and notes nothing, where there is no file.

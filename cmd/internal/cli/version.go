@@ -14,6 +14,15 @@ type versionFlag struct {
 	Version kong.VersionFlag `help:"Print version, commit and Go version, and exit." env:"-"`
 }
 
+// versionCmd is the command `version`.
+type versionCmd struct{}
+
+// Run prints the same line as --version.
+func (versionCmd) Run(k *kong.Kong) error {
+	_, err := fmt.Fprintln(k.Stdout, k.Model.Vars()["version"])
+	return err
+}
+
 // The Makefile and python/backend.py set these with -ldflags -X. Go itself notes no commit in a linked work tree, or with -buildvcs=false.
 var release, builtFrom string
 

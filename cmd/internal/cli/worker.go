@@ -16,7 +16,7 @@ type WorkerRun struct {
 	Name     string        `help:"Name of this worker, unique in the job (default: the host's name and a number)." placeholder:"NAME"`
 	Replace  bool          `help:"Replace a live worker of the same name."`
 	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h)." placeholder:"DURATION"`
-	EOF      bool          `name:"until-eof" help:"Leave when standard input ends." hidden:""`
+	EOF      bool          `name:"until-eof" help:"Exit when standard input ends." hidden:""`
 	Direct
 	Broker
 	Log
@@ -45,7 +45,7 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	}
 	end := fmt.Sprintf("job %q %s", c.Job, res.Ended)
 	if res.Ended == worker.Cancelled {
-		end = fmt.Sprintf("stopped, and left job %q to others", c.Job)
+		end = fmt.Sprintf("stopped; job %q continues with its other workers", c.Job)
 	}
 	if _, err := fmt.Printf("%s: %s; %d contributions pushed\n", name, end, res.Pushed); err != nil {
 		log.Debug("not printed", "err", err)

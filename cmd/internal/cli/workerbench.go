@@ -17,9 +17,9 @@ import (
 type WorkerBench struct {
 	Job    string `help:"Name of the job." required:"" placeholder:"NAME"`
 	Name   string `help:"Name of this worker." required:"" placeholder:"NAME"`
-	Count  int    `help:"Workers in this process, each with connections of its own; their names get a number." default:"1"`
+	Count  int    `help:"Number of workers in this process; each has its own connections and a numbered name." default:"1"`
 	Warmup uint64 `help:"Steps that are not measured." default:"5"`
-	Until  uint64 `help:"Leave at this step; 0: when the job ends." default:"0"`
+	Until  uint64 `help:"Exit at this step; 0 waits for the end of the job." default:"0"`
 	Copied bool   `help:"Push from memory that servers cannot read."`
 	Trace
 	Direct

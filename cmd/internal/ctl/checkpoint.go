@@ -87,7 +87,7 @@ func (c *CheckpointVerifyCmd) Run() error {
 				fmt.Println(err)
 			}
 		}
-		fmt.Printf("%s, step %d of timeline %d: %d of %d files are whole\n", fs[0].Job, step(&fs[0]), fs[0].Cut.Timeline, whole, len(fs))
+		fmt.Printf("%s, step %d of generation %d: %d of %d files are whole\n", fs[0].Job, step(&fs[0]), fs[0].Cut.Timeline, whole, len(fs))
 	})
 	if bad > 0 {
 		return fmt.Errorf("%d of %d files cannot be used: a job that needs one waits for it or, if it is damaged, resumes from the checkpoint before", bad, len(files))

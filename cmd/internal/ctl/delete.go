@@ -17,7 +17,7 @@ import (
 
 // confirmFlags are those of a command that asks before it changes a cluster.
 type confirmFlags struct {
-	Yes bool `short:"y" help:"Do not ask."`
+	Yes bool `short:"y" help:"Do not ask for confirmation."`
 	follow.ClusterFlags
 }
 

@@ -102,7 +102,7 @@ func (c *NodesCmd) records(ctx context.Context) (recs []*job.Record, servers []a
 		return cmp.Or(rerr, serr)
 	})
 	if err != nil && c.Seen != nil {
-		err = fmt.Errorf("what the nodes host is not known: %w", err)
+		err = fmt.Errorf("cannot list what the nodes host: %w", err)
 	}
 	return recs, servers, err
 }

@@ -27,7 +27,7 @@ type ResumeCmd struct {
 	Job    string   `arg:"" help:"Name of the job."`
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
 	Set    []string `help:"Change a field first; steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
-	Shards *int     `help:"Go on with this many shards; a running job moves onto them and keeps its workers." placeholder:"N"`
+	Shards *int     `help:"Continue with this many shards; a running job is resharded and keeps its workers." placeholder:"N"`
 	follow.ClusterFlags
 }
 
@@ -141,7 +141,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		return nil, err
 	}
 	if !s.Ended() {
-		return nil, fmt.Errorf("job %q is %s, and changes only while it stands still: ps stop %s", rec.Name, s.State, rec.Name)
+		return nil, fmt.Errorf("job %q is %s, and must be stopped before it can change: ps stop %s", rec.Name, s.State, rec.Name)
 	}
 	now, err := c.changed(ctx, a, rec)
 	if err != nil {

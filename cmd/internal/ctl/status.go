@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -20,8 +21,9 @@ import (
 
 // StatusCmd shows one job.
 type StatusCmd struct {
-	Job  string `arg:"" help:"Name of the job."`
-	JSON bool   `name:"json" help:"Print JSON."`
+	Job     string `arg:"" help:"Name of the job."`
+	JSON    bool   `name:"json" help:"Print JSON."`
+	Verbose bool   `short:"v" help:"Also show every shard, and the counters for debugging."`
 	follow.ClusterFlags
 }
 
@@ -37,7 +39,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		if c.JSON {
 			return errors.Join(err, json.NewEncoder(cli.Out).Encode(statusJSON(s)))
 		}
-		return errors.Join(err, c.print(&s, rec))
+		return errors.Join(err, c.print(cli.Out, &s, rec))
 	})
 }
 
@@ -55,70 +57,112 @@ func statusJSON(s watch.Status) StatusJSON {
 	return old
 }
 
-func (c *StatusCmd) print(s *watch.Status, rec *job.Record) error {
-	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
+// print writes the status as a table: first the progress and the blocker, then the checkpoint and the processes.
+func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if s.State == watch.Unknown {
 		fmt.Fprintf(w, "job\t%s: unknown, %d steps in all\n", s.Job, s.Steps)
 		c.verdict(w, s)
 		return w.Flush()
 	}
-	old := ""
+	age := ""
 	if s.Age >= 2 && !s.Ended() {
-		old = fmt.Sprintf(", as of %s ago", watch.Span(s.Age))
+		age = fmt.Sprintf(", as of %s ago", watch.Span(s.Age))
 	}
-	fmt.Fprintf(w, "job\t%s: %s, step %d of %d%s\n", s.Job, s.State, s.Step, s.Steps, old)
+	fmt.Fprintf(w, "job\t%s: %s, step %d of %d%s\n", s.Job, s.State, s.Step, s.Steps, age)
+	loss, evaluation := follow.FormatMeasures(s)
+	fmt.Fprintf(w, "progress\t%s, %s, %.1f steps/s, %.1f MB/s\n", loss, evaluation, s.StepsPerSec, s.MBPerSec)
 	if s.Reason != "" {
 		fmt.Fprintf(w, "reason\t%s\n", s.Reason)
 	}
 	c.verdict(w, s)
-	loss, judged := follow.FormatMeasures(s)
-	fmt.Fprintf(w, "progress\t%s, %s, %.1f steps/s, %.1f MB/s\n", loss, judged, s.StepsPerSec, s.MBPerSec)
-	fmt.Fprintf(w, "timeline\t%d (view %d, %d decisions); latest checkpoint at step %d\n", s.Timeline, s.View, s.Decisions, s.Checkpoint)
-	if s.Copies != nil {
-		fmt.Fprintf(w, "copies\t%d of every part of that checkpoint on live servers\n", *s.Copies)
-	}
-	if s.NumericsFrom > 0 {
-		fmt.Fprintf(w, "numerics\tversion %d since step %d, an earlier one before: other bits than with either alone\n", s.Numerics, s.NumericsFrom)
-	}
-	if s.EFResets > 0 {
-		fmt.Fprintf(w, "ef_resets\t%d: so often what a rank had held back was lost, and its error feedback began anew\n", s.EFResets)
-	}
+	printRecovery(w, s)
 	fmt.Fprintf(w, "coordinator\t%s; metrics in %s\n", cmp.Or(s.Coordinator, rec.Coordinator), s.Dir)
-	if s.ShardMoves > 0 {
-		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of ranks between workers\n", s.ShardMoves, s.RankMoves)
+	if c.Verbose {
+		fmt.Fprintf(w, "decisions\t%d; recovery generation %d, rank assignment %d\n", s.Decisions, s.Timeline, s.View)
 	}
 	for _, x := range s.Workers {
-		state := "alive"
-		switch {
-		case s.Ended() && s.State != "halted":
-			state = "ended with the job"
-		case !x.Alive:
-			state = fmt.Sprintf("lost, silent for %.1f s", x.Silent)
+		fmt.Fprintf(w, "worker %s\t%s, ranks [%s]", x.Name, workerState(s, x), rankRuns(x.Ranks))
+		if c.Verbose {
+			fmt.Fprintf(w, ", process %d", x.Incarnation)
 		}
-		if x.Awaited >= 0.01 && !s.Ended() {
-			state += fmt.Sprintf(", awaited for %.0f %% of the last 10 s", 100*x.Awaited)
-		}
-		fmt.Fprintf(w, "worker %s\t%s, incarnation %d, ranks [%s]\n", x.Name, state, x.Incarnation, rankRuns(x.Ranks))
+		fmt.Fprintln(w)
 	}
 	sayLearners(w, s.Learners, s.Goodput)
 	for _, x := range s.Shards {
-		owner := x.Node
-		if owner == "" && x.ID < len(rec.Owners) {
-			owner = rec.Owners[x.ID]
+		if x.Node == "" && x.ID < len(rec.Owners) {
+			x.Node = rec.Owners[x.ID]
 		}
-		missing := ""
-		if len(x.Missing) > 0 {
-			missing = fmt.Sprintf(", lacks ranks %v", x.Missing)
+		if c.Verbose || blocks(x, s.WaitingFor) {
+			c.printShard(w, x)
 		}
-		if !x.Present {
-			missing = ", not heard of"
-		}
-		if len(x.Holders) > 0 {
-			missing += "; checkpoint on " + watch.List(x.Holders)
-		}
-		fmt.Fprintf(w, "shard %d\t%s, epoch %d, versions %d to %d%s\n", x.ID, owner, x.Epoch, x.Lo, x.Hi, missing)
 	}
 	return w.Flush()
+}
+
+// printRecovery writes the rows on the latest checkpoint, and on what failures and upgrades have done to the job.
+func printRecovery(w io.Writer, s *watch.Status) {
+	if s.Checkpoint == 0 {
+		fmt.Fprintln(w, "checkpoint\tnone yet")
+	} else {
+		fmt.Fprintf(w, "checkpoint\tat step %d\n", s.Checkpoint)
+	}
+	if s.Copies != nil {
+		fmt.Fprintf(w, "copies\t%d of every part of that checkpoint on live servers\n", *s.Copies)
+	}
+	if s.Rollbacks > 0 {
+		fmt.Fprintf(w, "rollbacks\t%d to a checkpoint\n", s.Rollbacks)
+	}
+	if s.ShardMoves > 0 {
+		fmt.Fprintf(w, "moves\t%d of shards between servers, %d of ranks between workers\n", s.ShardMoves, s.RankMoves)
+	}
+	if s.NumericsFrom > 0 {
+		fmt.Fprintf(w, "numerics\tversion %d since step %d; the result is not bitwise identical to a run with one version\n", s.Numerics, s.NumericsFrom)
+	}
+	if s.EFResets > 0 {
+		fmt.Fprintf(w, "ef_resets\t%d: each time, a rank lost its error-feedback residual and restarted it at zero\n", s.EFResets)
+	}
+}
+
+// workerState says whether worker x is alive, and how much it has delayed the job.
+func workerState(s *watch.Status, x watch.Worker) string {
+	state := "alive"
+	switch {
+	case s.Ended() && s.State != watch.Halted:
+		state = "ended with the job"
+	case !x.Alive:
+		state = fmt.Sprintf("lost, silent for %.1f s", x.Silent)
+	}
+	if x.Awaited >= 0.01 && !s.Ended() {
+		state += fmt.Sprintf(", blocked the job for %.0f %% of the last 10 s", 100*x.Awaited)
+	}
+	return state
+}
+
+// blocks reports whether shard x is a cause of the wait: the job waits for the shard's server or for that server's disk.
+func blocks(x watch.Shard, wait *watch.Wait) bool {
+	if wait == nil || wait.Kind != watch.ForServer && wait.Kind != watch.ForCheckpoint {
+		return false
+	}
+	return !x.Present || slices.Contains(wait.Names, x.Node)
+}
+
+// printShard writes the row of shard x.
+func (c *StatusCmd) printShard(w io.Writer, x watch.Shard) {
+	fmt.Fprintf(w, "shard %d\t%s", x.ID, x.Node)
+	if c.Verbose {
+		fmt.Fprintf(w, ", term %d, versions %d to %d", x.Epoch, x.Lo, x.Hi)
+	}
+	switch {
+	case !x.Present:
+		fmt.Fprint(w, ", no heartbeat")
+	case len(x.Missing) > 0:
+		fmt.Fprintf(w, ", waiting for ranks %v", x.Missing)
+	}
+	if len(x.Holders) > 0 {
+		fmt.Fprintf(w, "; checkpoint on %s", watch.List(x.Holders))
+	}
+	fmt.Fprintln(w)
 }
 
 // verdict says whom the job waits for, however short, or what else is to be said. Commands

@@ -2,8 +2,11 @@ package ctl
 
 import (
 	"encoding/json"
+	"regexp"
+	"strings"
 	"testing"
 
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -22,5 +25,29 @@ func TestWaitingSeconds(t *testing.T) {
 	}
 	if err := json.Unmarshal(b, &s); err != nil || s.Job != "a" || s.Waiting != 1.5 || s.For.Seconds != 1.5 {
 		t.Errorf("%s reads as %+v, %v", b, s, err)
+	}
+}
+
+func TestStatusShowsShardsOnlyWhenNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		verbose bool
+		wait    *watch.Wait
+		rows    string // the first word of every row
+	}{
+		"healthy":     {false, nil, "job progress checkpoint coordinator worker"},
+		"slow worker": {false, &watch.Wait{Kind: watch.ForWorker, Names: []string{"w1"}, Text: "w1"}, "job progress waiting checkpoint coordinator worker"},
+		"dead server": {false, &watch.Wait{Kind: watch.ForServer, Names: []string{"ps-2"}, Text: "ps-2"}, "job progress waiting checkpoint coordinator worker shard"},
+		"verbose":     {true, nil, "job progress checkpoint coordinator decisions worker shard shard"},
+	} {
+		s := &watch.Status{Job: "j", State: watch.Running, Step: 3, Steps: 9, WaitingFor: c.wait, Workers: []watch.Worker{{Name: "w1", Alive: true}},
+			Shards: []watch.Shard{{ID: 0, Node: "ps-1", Present: true}, {ID: 1, Node: "ps-2", Present: true}}}
+		var out strings.Builder
+		if err := (&StatusCmd{Verbose: c.verbose}).print(&out, s, &job.Record{}); err != nil {
+			t.Fatal(err)
+		}
+		rows := strings.Join(regexp.MustCompile(`(?m)^\w+`).FindAllString(out.String(), -1), " ")
+		if rows != c.rows || regexp.MustCompile(`\b(cut|authority|view|incarnation|epoch|timeline)\b`).MatchString(out.String()) {
+			t.Errorf("%s: want the rows %q and no internal terms:\n%s", name, c.rows, &out)
+		}
 	}
 }

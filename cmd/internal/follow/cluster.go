@@ -58,7 +58,7 @@ func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, 
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		if err = f(ctx, link, a); errors.Is(err, authority.ErrUnavailable) && link.NATS().ConnectedClusterName() != "" {
-			err = fmt.Errorf("%w; the store needs most brokers of the cluster: start them, or try again after their election", err)
+			err = fmt.Errorf("%w; the store needs a majority of the brokers: start them, or try again after their election", err)
 		}
 		return err
 	}()
@@ -80,7 +80,7 @@ func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Reco
 		names[i] = r.Name
 	}
 	if lerr != nil || len(names) == 0 {
-		return nil, fmt.Errorf("%w; ps jobs lists those that there are", err)
+		return nil, fmt.Errorf("%w; ps jobs lists the existing jobs", err)
 	}
 	return nil, fmt.Errorf("%w: there is %s", err, watch.List(names))
 }
@@ -110,7 +110,7 @@ func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Wri
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("job %q goes on without this command: %w", rec.Name, ctx.Err())
+			return fmt.Errorf("job %q keeps running without this command: %w", rec.Name, ctx.Err())
 		}
 	}
 }
@@ -195,7 +195,7 @@ func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status
 
 func OrNothing(s string) string {
 	if s == "" {
-		return "nothing that it knows of"
+		return "an unknown cause"
 	}
 	return s
 }

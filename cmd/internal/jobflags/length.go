@@ -14,7 +14,7 @@ func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
 	if err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("%d %ss in place of %d, which the schedule of the rate spans, too: after %d it goes on with %.3g, where it was %.3g",
+	return fmt.Sprintf("%d %ss in place of %d, which stretches the learning rate schedule: after %d the rate is %.3g instead of %.3g",
 		now.Spec.StepCount(), StepUnit(now.Spec), was.StepCount(), made, now.LR(made+1), before(max(made, 1)))
 }
 

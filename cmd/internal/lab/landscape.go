@@ -115,10 +115,10 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 // LandscapeCmd draws the loss around finished models.
 type LandscapeCmd struct {
 	finishedFlags
-	Out       string  `short:"o" help:"Picture to write; the table goes beside it, as CSV." default:"landscape.png" type:"path"`
+	Out       string  `short:"o" help:"Plot to write; a CSV table is written beside it." default:"landscape.png" type:"path"`
 	Points    int     `help:"Points along each direction." default:"51"`
-	Range     float64 `help:"How far to go each way: 1 is the length of the model's own filters." default:"1"`
-	Norm      string  `help:"What gives directions their length: filter, layer or weight." default:"filter"`
+	Range     float64 `help:"Distance in each direction, in units of the norm of the model's filters." default:"1"`
+	Norm      string  `help:"Normalization of the directions: filter, layer or weight." default:"filter"`
 	Path      bool    `help:"Choose the directions in which the run's checkpoints differ most, instead of random ones."`
 	Seed      uint64  `help:"Seed of the directions." default:"1"`
 	OnCluster bool    `name:"cluster" help:"Submit the points as a job to a running cluster, for slow evaluations. Its workers need the model file at the same path."`

@@ -22,9 +22,9 @@ import (
 // PlayCmd shows what a policy has learned.
 type PlayCmd struct {
 	Models   []string `arg:"" name:"model" help:"Model file of a job with a world, or the folder of its run. Of several, the newest is played." placeholder:"MODEL.safetensors"`
-	Out      string   `short:"o" help:"Write the first episode as an animation (.gif), or all moves for world.stored (.csv)." placeholder:"FILE"`
+	Out      string   `short:"o" help:"Write the first episode as an animation (.gif), or all transitions for world.stored (.csv)." placeholder:"FILE"`
 	Episodes int      `short:"n" default:"10" help:"Episodes or samples."`
-	Sample   bool     `help:"Sample the actions of games, instead of taking the likeliest."`
+	Sample   bool     `help:"Sample actions instead of taking the most likely one."`
 	Seed     uint64   `default:"1" help:"Seed of the episodes."`
 	Set      []string `help:"Change the world, as in --set world.hyper.agents=2; may be repeated." sep:"none" placeholder:"KEY=VALUE"`
 }
@@ -56,7 +56,7 @@ func (c *PlayCmd) play(out io.Writer) error {
 			lines, err = append(lines, "wrote "+c.Out), c.save(p.Name, game, episodes)
 		}
 	} else if c.Out != "" {
-		err = fmt.Errorf("-o: %s has no moves to draw or store: leave it out to print samples", p.Name)
+		err = fmt.Errorf("-o: %s has no transitions to draw or store: leave it out to print samples", p.Name)
 	} else if teller, ok := p.World.(world.Teller); ok {
 		lines = append(lines, teller.Tell(p.Models, c.Episodes, k)...)
 	}
@@ -123,11 +123,11 @@ func (c *PlayCmd) save(name string, game world.Player, episodes []world.Episode)
 	case ".gif":
 		frames := game.Film(episodes[0])
 		if frames == nil {
-			return fmt.Errorf("-o %s: %s has no picture: want a .csv file for its moves", c.Out, name)
+			return fmt.Errorf("-o %s: %s has no picture: want a .csv file for its transitions", c.Out, name)
 		}
 		err = gif.EncodeAll(&b, animate(frames))
 	default:
-		err = fmt.Errorf("-o %s: want a .gif file for an animation, or a .csv file for the moves", c.Out)
+		err = fmt.Errorf("-o %s: want a .gif file for an animation, or a .csv file for the transitions", c.Out)
 	}
 	if err != nil {
 		return err

@@ -171,6 +171,9 @@ func TestPolicyPapers(t *testing.T) {
 func TestPolicyMistakes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	savePolicy(t, "pole", "world=cartpole steps=1")
+	if err := os.WriteFile("other.csv", []byte("a,b\n1,2\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
 	for sets, want := range map[string]string{
 		"objective=ppo":                                                            "rewards, old_logp, which digits lacks: try world.name=cartpole",
 		"world=cartpole data.name=digits":                                          "leave out data to train a policy, or world",
@@ -191,7 +194,7 @@ func TestPolicyMistakes(t *testing.T) {
 		"world=cartpole objective=aro_ddpg":                                        "needs continuous actions",
 		"world=pendulum objective=ailboost":                                        "want world.stored",
 		"world=pendulum world.stored=pole":                                         "leave out world.stored",
-		"world=pendulum objective=cloning world.stored=pole":                       "no column action",
+		"world=pendulum objective=cloning world.stored=other.csv":                  "no column action",
 		"world=cartpole objective=a2c objective.hyper.normalize=all":               "two or more batches",
 	} {
 		if _, _, err := trainPolicy(sets); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {

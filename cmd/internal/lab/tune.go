@@ -23,8 +23,8 @@ type TuneCmd struct {
 	Trials   *int     `help:"Number of trials (default: 40); at most one for each point of the search space." placeholder:"N"`
 	By       string   `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64   `help:"Length of a trial (default: that of the job)." placeholder:"N"`
-	Minimise string   `help:"What the best trial has least of: loss, error, seconds, parameters, or a measure of the job; of one that is better the higher, most (default: loss, or what the job is judged by)." placeholder:"MEASURE"`
-	Keep     []string `help:"A limit, as in --keep 'seconds < 20'; may be repeated." sep:"none" placeholder:"LIMIT"`
+	Minimise string   `help:"Quantity to minimize: loss, error, seconds, parameters, or a measure of the job. A measure for which higher is better is maximized (default: loss, or the job's main measure)." placeholder:"MEASURE"`
+	Keep     []string `help:"Constraint on the best trial, as in --keep 'seconds < 20'; may be repeated." sep:"none" placeholder:"LIMIT"`
 	up.RunFlags
 }
 

@@ -97,7 +97,7 @@ func TestTuneShortTrialsAboveALimit(t *testing.T) {
 	c.Steps, c.Keep = 10, []string{"accuracy < 0.999"}
 	wantLine(t, c.Run(t.Context()), "want accuracy > 0.999")
 	c.Keep = []string{"accuracy >= 0.999"}
-	wantLine(t, c.Run(t.Context()), "no trial keeps accuracy > 0.999", "lr=0.02 ")
+	wantLine(t, c.Run(t.Context()), "no trial satisfies accuracy > 0.999", "lr=0.02 ")
 	if table := string(read(t, filepath.Join(c.Dir, rundir.TrialsFile))); strings.Contains(table, ",-") {
 		t.Errorf("negated measures in %s", table)
 	}

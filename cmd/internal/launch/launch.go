@@ -28,7 +28,7 @@ type Cmd struct {
 	Job         string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir         string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh       bool     `help:"Delete the jobs in the folder and start over." env:"-"`
-	MaxRestarts int      `help:"How often each process is restarted after a crash." default:"3"`
+	MaxRestarts int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
 	Host        string   `help:"Listen on this address for other machines, and print their command." placeholder:"ADDRESS"`
 	Port        int      `help:"Port of the broker (default: that of the last run in the folder, or a free one)." placeholder:"PORT"`
 	Web         bool     `help:"Serve a live page of the run for a browser."`

@@ -14,7 +14,7 @@ import (
 // DataCmd says what would be read of a file.
 type DataCmd struct {
 	File      string   `arg:"" help:"CSV, JSON, Parquet or libsvm file, plain or gzipped; - is standard input." placeholder:"FILE"`
-	Format    string   `help:"csv, which is any table, or libsvm (default: as the file looks)." enum:",csv,libsvm" default:""`
+	Format    string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:""`
 	Label     string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
 	Separator string   `help:"As data.separator." placeholder:"CHAR"`
 	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:""`

@@ -151,9 +151,9 @@ func (p *predictions) write(row dataset.Row, class int, probability float64) err
 func (p *predictions) sum(w io.Writer, unknown int) {
 	p.score.print(w, p.classes)
 	if p.silent > 0 {
-		fmt.Fprintf(w, "%d of %d rows have no class, for cells are missing, the first in line %d: %s; a model trained with data.missing: mean fills them\n", p.silent, p.rows, p.first.Line, p.first.Missing)
+		fmt.Fprintf(w, "%d of %d rows have no class because cells are missing, the first in line %d: %s; a model trained with data.missing: mean fills them\n", p.silent, p.rows, p.first.Line, p.first.Missing)
 	}
 	if unknown > 0 {
-		fmt.Fprintf(w, "%d cells have words that training did not have: they count as none of those known\n", unknown)
+		fmt.Fprintf(w, "%d cells have values that did not occur in training: they match no known category\n", unknown)
 	}
 }

@@ -41,7 +41,7 @@ func SaveSearch(prefix string, task *worker.Task, params []float32, say func(str
 		return best, err
 	}
 	if say("settings       %s", prefix+rundir.SettingsFile); !feasible {
-		return best, fmt.Errorf("infeasible: no trial keeps %s; the nearest is trial %d with %s (%s)", limits(x), best.Number, settingsText(x, best), measuredText(x, best))
+		return best, fmt.Errorf("infeasible: no trial satisfies %s; the nearest is trial %d with %s (%s)", limits(x), best.Number, settingsText(x, best), measuredText(x, best))
 	}
 	job, err := bestJob(task.Spec, best.Settings)
 	if err != nil {

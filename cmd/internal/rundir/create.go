@@ -97,7 +97,7 @@ func noFolder(dir string, err error) error {
 	if abs, aerr := filepath.Abs(dir); aerr == nil {
 		dir = abs
 	}
-	return fmt.Errorf("the run's folder %s cannot be made: %w; say with --dir where this user may write", dir, err)
+	return fmt.Errorf("the run's folder %s cannot be made: %w; choose a writable folder with --dir", dir, err)
 }
 
 // Lock takes the folder of a run for this process until it unlocks it or ends.
@@ -110,7 +110,7 @@ func Lock(dir string) (unlock func() error, err error) {
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("lock the run's folder: %w", err)
 	case !mine:
-		return nil, fmt.Errorf("another process is at work in %s", dir)
+		return nil, fmt.Errorf("another process is using %s", dir)
 	}
 	return l.Unlock, nil
 }

@@ -16,7 +16,7 @@ import (
 
 // BrokerCmd is a broker by itself.
 type BrokerCmd struct {
-	Dir    string `help:"Where the broker keeps its store." default:"data/broker" type:"path"`
+	Dir    string `help:"Folder for the broker's store." default:"data/broker" type:"path"`
 	Name   string `help:"Name of this broker in the list of nodes (default: broker; in a cluster, followed by host and route port)." placeholder:"NAME"`
 	Gossip string `help:"Join the cluster's gossip, listening here." placeholder:"HOST:PORT"`
 	metricsFlags

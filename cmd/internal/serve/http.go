@@ -46,7 +46,7 @@ func (f *metricsFlags) serve(ctx context.Context, dir string, others []cli.Secre
 		}
 		which = "the token is in " + file
 	}
-	fmt.Fprintf(os.Stderr, "metrics at %smetrics, for who sends the token as a bearer: %s\n", guard.Address(l, ""), which)
+	fmt.Fprintf(os.Stderr, "metrics at %smetrics, with a bearer token: %s\n", guard.Address(l, ""), which)
 	return g.Serve(ctx, l, endpoints(source, ready), log)
 }
 

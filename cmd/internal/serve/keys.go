@@ -28,7 +28,7 @@ func (c *KeysCmd) Run() error {
 		}
 	}
 	at := func(name string) string { return shell.Quote("@" + filepath.Join(c.Dir, name)) }
-	fmt.Printf("keys are in %s; every process needs: --gossip-key %s --token %s; who serves --http: --http-token %s\n", c.Dir, at("gossip.key"), at("token"), at("http"))
+	fmt.Printf("keys are in %s; every process needs: --gossip-key %s --token %s; a process with --http also needs: --http-token %s\n", c.Dir, at("gossip.key"), at("token"), at("http"))
 	return nil
 }
 

@@ -32,12 +32,12 @@ type Cmd struct {
 	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
 	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path"`
 	Embed        bool          `help:"Run a broker in this process, too."`
-	LeaseTTL     time.Duration `help:"Silence after which this server gets no new jobs, and its name is free." default:"3s"`
+	LeaseTTL     time.Duration `help:"Time without a heartbeat after which this server gets no new jobs and its name is released." default:"3s"`
 	LeaveTimeout time.Duration `help:"On SIGTERM or Ctrl-C, longest time for moving jobs to other servers, or stopping them at a checkpoint; 0 ends at once." default:"15s"`
 	Capacity     job.Bytes     `help:"Memory for shards, as in 8GiB (default: the limit of this process)." placeholder:"BYTES"`
-	OneMachine   bool          `help:"All servers share a disk and end together." hidden:""`
+	OneMachine   bool          `help:"Assume that all servers share a disk and exit together." hidden:""`
 	Gossip       string        `help:"Join the cluster's gossip, listening here; --join then finds the broker." placeholder:"HOST:PORT"`
-	DirectAt     string        `help:"Address for direct connections from workers, unless --direct is off." default:"127.0.0.1:0" placeholder:"HOST:PORT"`
+	DirectAt     string        `help:"Listen address for direct connections from workers, unless --direct is off." default:"127.0.0.1:0" placeholder:"HOST:PORT"`
 	EOF          bool          `name:"until-eof" help:"Stop when standard input ends." hidden:""`
 	Slow         int           `help:"Slow shards down by this factor, for tests." default:"1" hidden:""`
 	metricsFlags
@@ -202,7 +202,7 @@ func announce(m *gossip.Member, at string) error {
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
 		host = ""
 	} else if (host == "localhost" || err == nil && ip.IsLoopback()) && !m.Local() {
-		return fmt.Errorf("other machines are told of the broker at %s and cannot reach it; add --host 0.0.0.0, or gossip on 127.0.0.1, too", u.Host)
+		return fmt.Errorf("the broker is advertised at %s, which other machines cannot reach; add --host 0.0.0.0, or gossip on 127.0.0.1, too", u.Host)
 	}
 	return m.Announce(net.JoinHostPort(host, u.Port()))
 }

@@ -12,12 +12,12 @@ import (
 
 // FaultsCmd runs schedules of the fault simulation.
 type FaultsCmd struct {
-	Seeds   uint64 `help:"How many seeds to run." default:"100"`
-	From    uint64 `help:"The first seed." default:"1"`
+	Seeds   uint64 `help:"Number of seeds to run." default:"100"`
+	From    uint64 `help:"First seed to run." default:"1"`
 	Trace   bool   `help:"Print what happens in the first seed, line by line."`
-	Workers int    `help:"Seeds run at a time (0: one per core)." default:"0"`
+	Workers int    `help:"Number of seeds to run in parallel (0: one per core)." default:"0"`
 	Quiet   bool   `help:"No progress on stderr."`
-	Shared  bool   `help:"All on one host, with tensors in shared memory, as in half of the seeds without it."`
+	Shared  bool   `help:"Simulate one host with shared memory in every seed (default: in half of the seeds)."`
 }
 
 // Run prints a JSON line for every seed that breaks a promise, and one with the

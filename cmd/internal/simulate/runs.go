@@ -174,7 +174,7 @@ func (c *Cmd) resumed() ([]*simulated, error) {
 			return nil, err
 		}
 		if s.IsDecentralized() {
-			return nil, fmt.Errorf("--resume: %s has nodes without a server, which cannot go on: run ps simulate %s", c.Resume, shell.Quote(file))
+			return nil, fmt.Errorf("--resume: %s has nodes without a server, which cannot resume: run ps simulate %s", c.Resume, shell.Quote(file))
 		}
 		if r.dir, r.Summary = filepath.Dir(file), rundir.ReadSummary(filepath.Dir(file)); len(files) > 1 {
 			r.rename(filepath.Base(r.dir))

@@ -94,7 +94,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		return err
 	}
 	if cut && runs[0].spec.IsFederated() {
-		fmt.Fprintf(cli.Out, "go on          ps simulate --resume %s\n", shell.Quote(c.Dir))
+		fmt.Fprintf(cli.Out, "resume with    ps simulate --resume %s\n", shell.Quote(c.Dir))
 	}
 	if c.Replay != "" && !cut {
 		if err := sayReplayed(c.Replay); err != nil {
@@ -123,7 +123,7 @@ func sayReplayed(file string) error {
 	if bytes.Contains(text, []byte(`"digest":`)) {
 		fmt.Println("replay         the same parameters after every round")
 	} else {
-		fmt.Println("replay         the file has no digests, as that of a cluster: compare this one with that of its model")
+		fmt.Println("replay         the file has no digests (clusters write none): compare this digest with the digest of the cluster's model")
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 	}
 	o := federated.Options{Cores: c.Cores, Dir: r.dir, Resume: c.Resume != "", Before: before, Replay: c.Replay}
 	o.Otherwise = func(made uint64, was int) {
-		fmt.Printf("numerics       version %d from round %d on, %d before: other bits than with either alone\n", r.spec.Numerics(), made+1, was)
+		fmt.Printf("numerics       version %d from round %d on, %d before: the result is not bitwise identical to a run with one version\n", r.spec.Numerics(), made+1, was)
 	}
 	l, w, err := federated.Run(ctx, r.task, o, func(x *watch.Round) error {
 		last = *x
@@ -304,7 +304,7 @@ func (r *simulated) save(l *layout.Layout, w []float32, last *watch.Round, took 
 		fmt.Printf("worst node     %.2f %% (consensus distance %.4f)\n", 100*last.Worst, last.Distance)
 	}
 	if last.Judged != nil {
-		fmt.Printf("of clients     %.2f %% (loss %.4f, %d clients on examples of their own)\n", 100*last.ClientAccuracy, last.ClientLoss, last.Judges)
+		fmt.Printf("of clients     %.2f %% (loss %.4f, %d clients on their own examples)\n", 100*last.ClientAccuracy, last.ClientLoss, last.Judges)
 	}
 	r.sayClients()
 	fmt.Printf("model          %s\n", model)

@@ -77,7 +77,7 @@ func (u *Runner) stop(s *watch.Status, begin time.Time) error {
 	defer cancel()
 	end, err := follow.StopJob(ctx, u.link, u.rec)
 	if err != nil {
-		return fmt.Errorf("%w; the latest checkpoint is at step %d: go on from there with: %s", err, s.Checkpoint, u.again())
+		return fmt.Errorf("%w; the latest checkpoint is at step %d: resume from it with: %s", err, s.Checkpoint, u.again())
 	}
 	if err := u.ended(&end, time.Since(begin)); err != nil || end.State != "stopped" {
 		return err

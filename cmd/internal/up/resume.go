@@ -149,7 +149,7 @@ func (u *Runner) goOn(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("resume: the job does not go on: %s", follow.OrNothing(s.WaitingFor.String()))
+			return fmt.Errorf("resume: the job makes no progress: %s", follow.OrNothing(s.WaitingFor.String()))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // up those before it.
 func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
 	if c.NATS != "" {
-		return errors.New("--seeds runs jobs of one name, each with a broker of its own: leave out --nats and TRIBUTARY_NATS")
+		return errors.New("--seeds runs jobs of one name, each with its own broker: leave out --nats and TRIBUTARY_NATS")
 	}
 	if c.Web {
 		return errors.New("--web shows a single run: leave it out, and look at all of them with ps web, also while they train")

@@ -53,7 +53,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		return c.resume(ctx)
 	}
 	if c.From != "" {
-		return errors.New("--from says where an earlier run goes on: name its folder with --resume")
+		return errors.New("--from selects a checkpoint of an earlier run: name its folder with --resume")
 	}
 	spec, err := c.Load()
 	if err != nil {
@@ -196,9 +196,9 @@ func (u *Runner) announce() {
 	if s.IsSearch() {
 		on := ""
 		if u.task.World == nil && s.Data.Name != "none" {
-			on = fmt.Sprintf(" on %s, judged on %v %% of the %d training examples", u.task.Train.Name, 100*s.Search.Holdout, u.task.Train.N)
+			on = fmt.Sprintf(" on %s, validated on %v %% of the %d training examples", u.task.Train.Name, 100*s.Search.Holdout, u.task.Train.N)
 		}
-		u.show.Printf("job %s: %d trials of %s%s; the next ones by %s", s.Name, s.Search.Trials, u.modelName(), on, s.Search.By)
+		u.show.Printf("job %s: %d trials of %s%s; search method %s", s.Name, s.Search.Trials, u.modelName(), on, s.Search.By)
 	} else if w := u.task.World; w != nil {
 		u.show.Printf("job %s: %s in %s (rollouts of %d %s), %s, %s, %d %ss", s.Name, u.modelName(), s.World.Name, w.Units, w.Unit, s.Loss.Rule, s.Optimizer.Rule, s.StepCount(), u.show.Unit)
 	} else if s.Model.Kind == job.NoModel && s.Data.Name == "none" {

@@ -47,7 +47,7 @@ func TestNewRun(t *testing.T) {
 	if err := os.WriteFile("file", nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := rundir.Create("file/run", spec, "ps up"); err == nil || !strings.Contains(err.Error(), "say with --dir where this user may write") {
+	if _, err := rundir.Create("file/run", spec, "ps up"); err == nil || !strings.Contains(err.Error(), "choose a writable folder with --dir") {
 		t.Errorf("a folder below a file: %v", err)
 	}
 }

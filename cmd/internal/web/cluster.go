@@ -143,7 +143,7 @@ func sum(m *clusterMessage, err error) watch.Verdict {
 		}
 	}
 	if len(away) > 0 {
-		return watch.Verdict{Level: watch.Stuck, Text: "Not heard any more: " + strings.Join(away[:min(len(away), 5)], ", "), Hint: "Start it again with its own --name and --dir, on any machine."}
+		return watch.Verdict{Level: watch.Stuck, Text: "No heartbeat: " + strings.Join(away[:min(len(away), 5)], ", "), Hint: "Start it again with its own --name and --dir, on any machine."}
 	}
 	running := 0
 	for i := range m.Jobs {
@@ -153,5 +153,5 @@ func sum(m *clusterMessage, err error) watch.Verdict {
 			running++
 		}
 	}
-	return watch.Verdict{Level: watch.Fine, Text: fmt.Sprintf("All %d processes answer; %d of %d jobs at work", len(m.Nodes), running, len(m.Jobs))}
+	return watch.Verdict{Level: watch.Fine, Text: fmt.Sprintf("All %d processes answer; %d of %d jobs running", len(m.Nodes), running, len(m.Jobs))}
 }

@@ -48,7 +48,7 @@ func (f *folder) open(name string) (*os.File, error) {
 		return nil, err
 	}
 	if st, err := file.Stat(); err != nil || !st.Mode().IsRegular() {
-		return nil, cmp.Or(err, file.Close(), fmt.Errorf("%s is no file", name))
+		return nil, cmp.Or(err, file.Close(), fmt.Errorf("%s is not a regular file", name))
 	}
 	return file, nil
 }

@@ -157,14 +157,14 @@ func (r *run) say() watch.Verdict {
 			v.Text = e.Text
 		}
 	case killed:
-		v = watch.Verdict{Level: watch.Late, Text: "Killed near " + at, Hint: "Its process ended without a word. Go on with:", Command: r.folder.resume()}
+		v = watch.Verdict{Level: watch.Late, Text: "Killed near " + at, Hint: "Its process ended unexpectedly. Resume with:", Command: r.folder.resume()}
 	case "empty":
 		v.Text = "Nothing was measured"
 	default:
 		v.Text = "Running"
 	}
 	if r.over && s.State == killed {
-		v = watch.Verdict{Level: watch.Stuck, Text: "Ended at " + at + " without a result", Hint: "The terminal says why. Go on with:", Command: r.folder.resume()}
+		v = watch.Verdict{Level: watch.Stuck, Text: "Ended at " + at + " without a result", Hint: "The terminal shows the reason. Resume with:", Command: r.folder.resume()}
 	} else if r.over {
 		v.Hint, v.Command = "This page ends with the run. Look again with:", shell.Named("ps web "+shell.Quote(r.folder.at()))
 	}

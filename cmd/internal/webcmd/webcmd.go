@@ -24,7 +24,7 @@ import (
 
 // PageFlags say where a page is served, and to whom.
 type PageFlags struct {
-	Page string `name:"http" help:"Where the page is served; if that port is taken, the next free one." default:"127.0.0.1:8470" placeholder:"HOST:PORT"`
+	Page string `name:"http" help:"Address of the page; if the port is in use, the next free one is taken." default:"127.0.0.1:8470" placeholder:"HOST:PORT"`
 	cli.HTTP
 }
 
@@ -91,7 +91,7 @@ func (p *Page) Close() error {
 
 // Cmd shows runs in a browser.
 type Cmd struct {
-	Folders []string `arg:"" optional:"" name:"folder" help:"Folders of runs, each one or many (default: runs)." type:"path"`
+	Folders []string `arg:"" optional:"" name:"folder" help:"Run folders, or folders that contain runs (default: runs)." type:"path"`
 	PageFlags
 	cli.Broker
 	cli.Log
@@ -108,7 +108,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if st, err := os.Stat(name); err != nil {
 			return err
 		} else if !st.IsDir() {
-			return fmt.Errorf("%s is no folder: want that of a run, or one that holds runs", name)
+			return fmt.Errorf("%s is not a folder: name a run folder, or a folder that contains runs", name)
 		}
 	}
 	if c.NATS != "" || len(c.Join) > 0 {

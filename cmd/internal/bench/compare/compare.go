@@ -24,10 +24,10 @@ import (
 
 // Cmd compares variants of federated and of synchronous jobs, each with the rates that suit it.
 type Cmd struct {
-	File string   `arg:"" help:"What to compare (YAML), as examples/federated/results.yaml says it." placeholder:"FILE.yaml"`
+	File string   `arg:"" help:"Comparisons to run (YAML); see examples/federated/results.yaml." placeholder:"FILE.yaml"`
 	Only []string `help:"Only the comparisons of these names." placeholder:"NAME"`
-	Keep string   `help:"File with the curves of runs: those that it has are not run again." type:"path" placeholder:"FILE"`
-	Out  string   `help:"Folder for the pictures; none without it." type:"path" placeholder:"DIR"`
+	Keep string   `help:"File that caches the curves of runs; cached runs are not repeated." type:"path" placeholder:"FILE"`
+	Out  string   `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
 }
 
 // comparison is one table. Every variant runs at each point of its grid with the seed tune,
@@ -85,7 +85,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 			}
 		}
 	}
-	fmt.Fprintf(os.Stderr, "%d runs, %d of them kept from before; %.1f minutes of processor time\n", runs.made+runs.found, runs.found, proc.CPUTime().Minutes())
+	fmt.Fprintf(os.Stderr, "%d runs, %d of them kept from before; %.1f minutes of CPU time\n", runs.made+runs.found, runs.found, proc.CPUTime().Minutes())
 	return runs.close()
 }
 

@@ -177,7 +177,7 @@ func (m *model) warm() error {
 	m.step()
 	for _, x := range m.out[:rows] {
 		if x != x || math.IsInf(float64(x), 0) {
-			return fmt.Errorf("%s: parameters that are no numbers after two steps", m.spec.Name)
+			return fmt.Errorf("%s: the parameters are not finite after two steps", m.spec.Name)
 		}
 	}
 	return nil

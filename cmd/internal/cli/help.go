@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/alecthomas/kong"
+)
+
+// helpCmd declares the command `help`. It never runs: [asHelpFlag] rewrites the command line first.
+type helpCmd struct {
+	Command []string `arg:"" optional:"" help:"Command to explain."`
+}
+
+// asHelpFlag rewrites `help COMMAND...` to `COMMAND... --help`, and returns other command lines unchanged.
+func asHelpFlag(args []string) []string {
+	if len(args) == 0 || args[0] != "help" {
+		return args
+	}
+	return append(args[1:len(args):len(args)], "--help")
+}
+
+// printHelp prints the help of the selected command. Without a selected command, it prints the overview of a program
+// whose commands have groups.
+func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
+	app := ctx.Model
+	if ctx.Selected() != nil || app.Children[0].Group == nil {
+		return kong.DefaultHelpPrinter(options, ctx)
+	}
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 14, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "Usage: %s <command> [flags]\n\n%s\n", app.Name, app.Help)
+	var group string
+	for _, c := range app.Children {
+		if c.Hidden || c.Group == nil {
+			continue
+		}
+		if c.Group.Title != group {
+			group = c.Group.Title
+			fmt.Fprintf(w, "\n%s:\n", group)
+		}
+		fmt.Fprintf(w, "  %s\t%s\n", c.Name, c.Help)
+	}
+	fmt.Fprintf(w, "\n\"%[1]s help <command>\" explains a command, and \"%[1]s version\" prints the version.\n", app.Name)
+	fmt.Fprintf(w, "\"%s completion <shell>\" prints a script for tab completion.\n", app.Name)
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	_, err := io.WriteString(ctx.Stdout, b.String())
+	return err
+}

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+)
+
+// TestMain lets the test binary act as the program, because printing help exits the process.
+func TestMain(m *testing.M) {
+	if os.Getenv("PS_TEST_MAIN") != "" {
+		os.Args[0] = "ps"
+		main()
+	}
+	os.Exit(m.Run())
+}
+
+func output(t *testing.T, args ...string) string {
+	t.Helper()
+	c := exec.Command(os.Args[0], args...)
+	c.Env = append(os.Environ(), "PS_TEST_MAIN=1")
+	out, err := c.Output()
+	if err != nil {
+		t.Fatalf("ps %v: %v", args, err)
+	}
+	return string(out)
+}
+
+func TestHelpAndVersionCommands(t *testing.T) {
+	for command, flag := range map[string]string{"help": "--help", "help run": "run --help", "help bench step": "bench step --help", "version": "--version"} {
+		if got, want := output(t, strings.Fields(command)...), output(t, strings.Fields(flag)...); got != want || got == "" {
+			t.Errorf("ps %s prints %q, want %q", command, got, want)
+		}
+	}
+}
+
+func TestOverviewHasEveryCommandInFourGroups(t *testing.T) {
+	text := output(t, "--help")
+	groups := regexp.MustCompile(`(?m)^\w+:$`).FindAllString(text, -1)
+	if want := []string{"Examples:", "Train:", "Operate:", "Research:", "Measure:"}; !slices.Equal(groups, want) || !strings.Contains(text, "PyTorch") {
+		t.Errorf("the headings are %q, want %q and a line on PyTorch:\n%s", groups, want, text)
+	}
+	for _, c := range kong.Must(&grammar{}).Model.Children {
+		if !strings.Contains(text, "\n  "+c.Name+" ") {
+			t.Errorf("the overview lacks the command %s", c.Name)
+		}
+	}
+}
