@@ -1,7 +1,6 @@
-// Package attach lets a process that is not written in Go be a worker: it has
-// started this one as its child, shares memory with it for tensors, and asks for
-// everything else in lines of JSON over a socket (docs/protocol.md). The protocol
-// with the servers stays in package client, once.
+// Package attach lets a process in another language act as a worker. That process starts this program as its child,
+// shares memory with it for tensors, and sends requests as JSON lines over a socket (docs/protocol.md). Package client
+// remains the only implementation of the protocol with the servers.
 //
 // Its API may change.
 package attach

@@ -1,5 +1,5 @@
-// Package cli is what the commands share: how they parse their line, end, find
-// the broker and run as a worker.
+// Package cli holds what all commands share: parsing the command line, handling signals and exit codes, connecting to
+// the broker, and running a worker.
 package cli
 
 import (

@@ -41,7 +41,8 @@ func step(f *checkpoint.File) uint64 {
 	return f.Cut.Step
 }
 
-// CheckpointListCmd lists checkpoints without reading them.
+// CheckpointListCmd is the command `checkpoint list`, which lists the checkpoints in a folder without reading their
+// tensors.
 type CheckpointListCmd struct{ checkpointFlags }
 
 // Run prints a line per checkpoint.
@@ -65,7 +66,8 @@ func (c *CheckpointListCmd) Run() error {
 	return w.Flush()
 }
 
-// CheckpointVerifyCmd reads checkpoints.
+// CheckpointVerifyCmd is the command `checkpoint verify`, which reads the checkpoints in a folder and checks their
+// integrity.
 type CheckpointVerifyCmd struct{ checkpointFlags }
 
 // Run prints a line per checkpoint and per damaged file, and fails if there is

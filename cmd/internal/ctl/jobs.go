@@ -25,7 +25,7 @@ type JobsCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
-// Run lists the jobs with how they stand.
+// Run prints the state, progress and blocker of every job in the cluster.
 func (c *JobsCmd) Run(ctx context.Context) error {
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		recs, err := admin.Jobs(ctx, a)

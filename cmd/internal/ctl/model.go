@@ -32,7 +32,7 @@ type ModelCmd struct {
 	follow.ClusterFlags
 }
 
-// Run reads, measures and saves the model.
+// Run fetches the job's model from the servers, evaluates it and writes it to a file.
 func (c *ModelCmd) Run(ctx context.Context) error {
 	if c.Out == "" {
 		c.Out = c.Job + ".safetensors"

@@ -17,13 +17,13 @@ import (
 // moveTime is how long commands wait at least for shards to move.
 const moveTime = 5 * time.Minute
 
-// DrainCmd empties a server.
+// DrainCmd is the command `drain`, which moves all shards, coordinators and checkpoints off a server.
 type DrainCmd struct {
 	Node string `arg:"" help:"Name of the server."`
 	follow.ClusterFlags
 }
 
-// Run waits until no job needs the server.
+// Run marks the server as draining and waits until no job needs it.
 func (c *DrainCmd) Run(ctx context.Context) error {
 	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
@@ -35,13 +35,13 @@ func (c *DrainCmd) Run(ctx context.Context) error {
 	})
 }
 
-// RebalanceCmd spreads a job anew.
+// RebalanceCmd is the command `rebalance`, which spreads a job's shards over the current servers.
 type RebalanceCmd struct {
 	Job string `arg:"" help:"Name of the job."`
 	follow.ClusterFlags
 }
 
-// Run waits until the shards have moved.
+// Run asks for a new placement of the job and waits until its shards have moved.
 func (c *RebalanceCmd) Run(ctx context.Context) error {
 	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {

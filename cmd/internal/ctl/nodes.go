@@ -35,8 +35,8 @@ type listed struct {
 	Leaving     bool             `json:"leaving,omitempty"`
 }
 
-// Run prints the list, also when the broker is away: then without the shards. Without
-// gossip it is that of the parameter servers that the broker knows.
+// Run prints the cluster's processes. If the broker is unreachable, it omits their shards. Without gossip, it lists
+// only the parameter servers that the broker knows.
 func (c *NodesCmd) Run(ctx context.Context) error {
 	seen, err := c.Guest(cli.Log{Level: "error"}.New())
 	if err != nil {

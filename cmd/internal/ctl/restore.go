@@ -23,7 +23,8 @@ type RestoreCmd struct {
 	confirmFlags
 }
 
-// Run lists what the servers have, asks, and restores the jobs that can be.
+// Run lists the jobs that the servers have checkpoints of, asks for confirmation, and restores those that can be
+// restored.
 func (c *RestoreCmd) Run(ctx context.Context) error {
 	c.Timeout = max(c.Timeout, time.Minute) // servers read their disks
 	var all []admin.Restoration

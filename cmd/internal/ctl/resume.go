@@ -22,7 +22,7 @@ import (
 	"tributary/watch"
 )
 
-// ResumeCmd lets a job go on.
+// ResumeCmd is the command `resume`, which continues a stopped, halted or extended job from a checkpoint.
 type ResumeCmd struct {
 	Job    string   `arg:"" help:"Name of the job."`
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`

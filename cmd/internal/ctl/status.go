@@ -19,7 +19,7 @@ import (
 	"tributary/watch"
 )
 
-// StatusCmd shows one job.
+// StatusCmd is the command `status`, which shows a job's progress and what blocks it.
 type StatusCmd struct {
 	Job     string `arg:"" help:"Name of the job."`
 	JSON    bool   `name:"json" help:"Print JSON."`
@@ -43,7 +43,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 	})
 }
 
-// StatusJSON is a status with the fields that it had in commit 84be7ef.
+// StatusJSON is the output of `ps status --json`: the status, plus the fields that earlier releases printed.
 type StatusJSON struct {
 	watch.Status
 	Since float64 `json:"waiting_seconds,omitempty"` // now in waiting_for

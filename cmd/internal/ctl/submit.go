@@ -18,7 +18,7 @@ import (
 	"tributary/worker"
 )
 
-// SubmitCmd hands a job to a cluster.
+// SubmitCmd is the command `submit`, which submits a job to a cluster.
 type SubmitCmd struct {
 	jobflags.Flags
 	follow.ClusterFlags

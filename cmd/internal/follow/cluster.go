@@ -19,23 +19,24 @@ import (
 )
 
 const (
+	// PollInterval is the time between two status requests.
 	PollInterval = 100 * time.Millisecond
-	// Silence is how long a job may say nothing, or be unable to read the model it
-	// ended with, before the command gives up.
+	// Silence is how long a job may fail to answer, or fail to load its final
+	// model, before the command gives up.
 	Silence = 5 * time.Minute
-	// Grace is how long a job without workers has to say that it halted.
+	// Grace is how long a command waits for a job without workers to report that it halted.
 	Grace = 3 * time.Second
-	// LastTrials is how long a search that is stopped waits for the trials that run.
+	// LastTrials is how long a stopping search waits for its running trials.
 	LastTrials = 2 * time.Second
 )
 
-// ClusterFlags find a cluster for a short question.
+// ClusterFlags are the flags of a command that sends requests to a cluster: the broker's address and a timeout.
 type ClusterFlags struct {
 	cli.Broker
 	Timeout time.Duration `help:"Timeout for an answer." default:"5s"`
 }
 
-// WorkersHint says how workers for a job are started.
+// WorkersHint returns a message that explains how to start workers for the job rec.
 func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	if rec.Spec.OwnWorkers() {
 		return "s" + watch.OwnWorkers[1:]
@@ -43,7 +44,7 @@ func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	return fmt.Sprintf("start workers with: ps worker run --job %s %s", rec.Name, c.At())
 }
 
-// WithCluster connects, calls f and closes.
+// WithCluster connects to the cluster, calls f with the connection and the store under the timeout, and disconnects.
 func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, *cli.Link, authority.Authority) error) error {
 	log := cli.Log{Level: "error"}.New()
 	link, err := c.Connect(ctx, "ps command", log)
@@ -65,7 +66,7 @@ func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, 
 	return errors.Join(err, link.Close())
 }
 
-// LoadJob is the record of a job; without one the error names those that there are.
+// LoadJob reads the record of the named job from the store. If there is no such job, the error lists the existing jobs.
 func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Record, error) {
 	rec, err := admin.Job(ctx, a, name)
 	if !errors.Is(err, admin.ErrNoJob) {
@@ -85,11 +86,11 @@ func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Reco
 	return nil, fmt.Errorf("%w: there is %s", err, watch.List(names))
 }
 
-// NoTimeout is the time limit of a command that waits for a job.
+// NoTimeout is the timeout of a command that waits as long as its job runs.
 const NoTimeout = 365 * 24 * time.Hour
 
-// UntilEnded shows how a job goes until it has ended. Servers may come and go
-// meanwhile.
+// UntilEnded prints the progress of the job rec to out until the job finishes or is stopped. It returns an error if the
+// job halts or ctx is canceled, and keeps waiting through server failures.
 func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Writer) error {
 	show := NewProgress(true)
 	show.out = out
@@ -115,6 +116,7 @@ func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Wri
 	}
 }
 
+// Distinct returns names without duplicates, in order of first appearance.
 func Distinct(names []string) []string {
 	var out []string
 	seen := map[string]bool{}
@@ -147,7 +149,8 @@ func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *jo
 	return &admin.First{Params: admin.Values(params), Ask: admin.Over(link.NATS()), Wait: patience, Waiting: onWait}, nil
 }
 
-// Submit waits until enough servers are there, and says so.
+// Submit submits rec and returns the record with its placement. If the cluster has too few servers, it retries for up
+// to patience and passes progress messages to onWait.
 func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*job.Record, error) {
 	first, err := firstOf(ctx, link, a, rec, patience, onWait)
 	if err != nil {
@@ -172,7 +175,8 @@ func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job
 	}
 }
 
-// StopJob asks for a stop and waits until the job has ended in some way.
+// StopJob asks the coordinator to stop the job rec, waits until the job has stopped, finished or halted, and returns
+// its status.
 func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status, error) {
 	if err := admin.Command(ctx, link.NATS(), rec, "stop", "", nil); err != nil {
 		return watch.Status{}, err
@@ -193,6 +197,7 @@ func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status
 	}
 }
 
+// OrNothing returns s, the description of what blocks a job, or a placeholder if s is empty.
 func OrNothing(s string) string {
 	if s == "" {
 		return "an unknown cause"
@@ -200,7 +205,8 @@ func OrNothing(s string) string {
 	return s
 }
 
-// NewPoller looks at one job, and knows from the gossip, if there is any, what became of nodes.
+// NewPoller returns a status poller for the job r. If link takes part in the gossip, the poller uses it to diagnose
+// silent nodes.
 func NewPoller(link *cli.Link, r *job.Record) *admin.Look {
 	l := &admin.Look{NATS: link.NATS(), Job: r}
 	if link.Seen != nil {

@@ -19,8 +19,7 @@ import (
 	"tributary/watch"
 )
 
-// Progress shows a run on the terminal: a line that changes, or plain lines when
-// standard output is not one.
+// Progress prints a job's progress: as one redrawn line on a terminal, and as separate lines otherwise.
 type Progress struct {
 	out      io.Writer
 	fancy    bool
@@ -39,24 +38,26 @@ type Progress struct {
 // waits for somebody.
 const lineEvery = 2 * time.Second
 
+// NewProgress returns a Progress that writes to standard output. If plain is true, it prints separate lines even on a
+// terminal.
 func NewProgress(plain bool) *Progress {
 	return &Progress{out: cli.Out, Unit: "step", fancy: !plain && term.IsTerminal(int(os.Stdout.Fd()))}
 }
 
-// SetJob sets what is shown of a job.
+// SetJob adapts the displayed figures to the kind of job: trials for a search, and no loss for a game.
 func (p *Progress) SetJob(s *job.Spec) {
 	if p.game = s.Problem().Game; s.IsSearch() {
 		p.search, p.Unit = s, jobflags.StepUnit(s)
 	}
 }
 
-// Printf writes a line of its own.
+// Printf clears the progress line and prints a formatted message on its own line.
 func (p *Progress) Printf(format string, args ...any) {
 	p.clear()
 	fmt.Fprintf(p.out, format+"\n", args...)
 }
 
-// Wait says, once, what is being waited for.
+// Wait prints text, which says what the command is waiting for, unless it equals the previous such text.
 func (p *Progress) Wait(text string) {
 	if text != p.waits {
 		p.waits = text
@@ -64,6 +65,7 @@ func (p *Progress) Wait(text string) {
 	}
 }
 
+// Status updates the display from s and reports any problem of the job. Separate lines are rate-limited.
 func (p *Progress) Status(s *watch.Status) {
 	s = p.counted(s)
 	p.verdict(s)
@@ -141,7 +143,8 @@ func (p *Progress) figures(s *watch.Status) []string {
 	return all
 }
 
-// FormatMeasures gives the loss and what the model is judged by, as far as they are known.
+// FormatMeasures formats the job's latest loss and its main measure, with a placeholder for a value that is not known
+// yet.
 func FormatMeasures(s *watch.Status) (loss, judged string) {
 	loss, judged = "loss not known yet", "not evaluated yet"
 	if s.Loss != 0 {
@@ -205,7 +208,7 @@ func (p *Progress) clear() {
 	}
 }
 
-// Done shows the last state.
+// Done prints the final progress line of a job that has ended with status s.
 func (p *Progress) Done(s *watch.Status) {
 	p.clear()
 	p.line(p.counted(s))

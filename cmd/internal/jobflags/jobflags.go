@@ -22,10 +22,12 @@ import (
 	"tributary/job/jobfile"
 )
 
+// DigitsJob is the job file that is used when the command line names none.
+//
 //go:embed digits.yaml
 var DigitsJob []byte
 
-// Flags choose a job and change it.
+// Flags are the command-line arguments that select a job file and override its fields.
 type Flags struct {
 	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, the built-in digits job." placeholder:"JOB.yaml"`
 	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
@@ -35,13 +37,13 @@ type Flags struct {
 	BuiltIn []byte `kong:"-"` // BuiltIn is the job to use without a file; nil selects the digits job.
 	Saved   bool   `kong:"-"` // Saved is true if File is the job file in a run folder.
 
-	// What load has read.
+	// Load sets the following fields.
 	text        []byte
 	assignments []string          // of --data and --set, with the text of each @FILE
 	Combined    *jobfile.Combined `kong:"-"`
 }
 
-// PrintOrigins prints who set what makes a federated job what it is.
+// PrintOrigins prints the main settings of the loaded federated job, each with its value and the source that set it.
 func (f *Flags) PrintOrigins() error {
 	all, err := jobfile.Origins(filepath.Base(f.File), f.text, f.assignments)
 	if err != nil {
@@ -55,8 +57,8 @@ func (f *Flags) PrintOrigins() error {
 	return w.Flush()
 }
 
-// Load reads the job. All problems are reported together, with the file's name
-// before each.
+// Load reads the job file, applies the overrides and validates the job. The error lists all problems, each prefixed
+// with the file's name.
 func (f *Flags) Load() (*job.Spec, error) {
 	return f.LoadChecked(func(s *job.Spec) error {
 		if err := s.Validate(); err != nil || f.Saved {
@@ -66,7 +68,8 @@ func (f *Flags) Load() (*job.Spec, error) {
 	})
 }
 
-// LoadChecked is load for a command that has more to add to the job: check takes the place of its validation.
+// LoadChecked is like [Flags.Load], but calls check instead of the standard validation, so that a command can complete
+// the job first.
 func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	text, name := DigitsJob, "built-in job"
 	if f.BuiltIn != nil {
@@ -211,7 +214,7 @@ func nameFrom(file string) string {
 	return name[:min(len(name), 40)]
 }
 
-// PrefixError puts the file's name before each problem.
+// PrefixError returns err with the name file before each of the job problems that it holds.
 func PrefixError(file string, err error) error {
 	var ps job.Problems
 	if !errors.As(err, &ps) {
@@ -224,7 +227,7 @@ func PrefixError(file string, err error) error {
 	return errors.Join(errs...)
 }
 
-// Print writes the job as a file that can be read back.
+// Print writes s to standard output as a job file.
 func Print(s *job.Spec) error {
 	b, err := jobfile.Marshal(s)
 	if err != nil {

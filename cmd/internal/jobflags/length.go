@@ -7,8 +7,8 @@ import (
 	"tributary/job/plan"
 )
 
-// DescribeLonger says that a job has another number of steps, and compares the rates of the next
-// update before and after that.
+// DescribeLonger returns a message for a job whose length changed from was to now after made steps. It gives both
+// lengths, and the learning rate before and after the change.
 func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
 	before, err := was.NewSchedule()
 	if err != nil {
@@ -18,10 +18,10 @@ func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
 		now.Spec.StepCount(), StepUnit(now.Spec), was.StepCount(), made, now.LR(made+1), before(max(made, 1)))
 }
 
-// MoreTrials is said where other jobs can be made longer: the size of a table is fixed.
+// MoreTrials is the hint for a user who tries to extend a search, whose table of trials has a fixed size.
 const MoreTrials = "More trials take a new search"
 
-// StepUnit is what a job counts.
+// StepUnit returns the word for one step of the job: "step", "round" or "trial".
 func StepUnit(s *job.Spec) string {
 	switch {
 	case s.IsSearch():

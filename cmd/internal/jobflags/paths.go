@@ -24,7 +24,8 @@ func (f *Flags) findFiles(s *job.Spec) {
 	}
 }
 
-// ExplainMissingFile adds to the error about a missing file of the job the directories in which it was looked for.
+// ExplainMissingFile adds the directories that were searched to err, if err reports that a file named by the job is
+// missing.
 func (f *Flags) ExplainMissingFile(err error) error {
 	var missing *fs.PathError
 	if !errors.As(err, &missing) || !errors.Is(err, fs.ErrNotExist) || filepath.IsAbs(missing.Path) {

@@ -8,7 +8,7 @@ import (
 	"tributary/worker"
 )
 
-// CurvatureCmd measures how the loss bends at finished models.
+// CurvatureCmd is the command `curvature`, which measures the curvature of the loss at trained models.
 type CurvatureCmd struct{ finishedFlags }
 
 // Run measures one model after the other, each on all cores.

@@ -112,7 +112,7 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 	return m, nil
 }
 
-// LandscapeCmd draws the loss around finished models.
+// LandscapeCmd is the command `landscape`, which plots the loss surface around trained models.
 type LandscapeCmd struct {
 	finishedFlags
 	Out       string  `short:"o" help:"Plot to write; a CSV table is written beside it." default:"landscape.png" type:"path"`
@@ -125,7 +125,7 @@ type LandscapeCmd struct {
 	cli.Broker
 }
 
-// Run draws all models with the same contours.
+// Run plots the loss surface of each model, with the same contour levels for all.
 func (c *LandscapeCmd) Run(ctx context.Context) error {
 	switch {
 	case c.Points < 3 || c.Points > 1001:

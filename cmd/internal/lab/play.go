@@ -34,7 +34,7 @@ const (
 	listedEpisodes = 20
 )
 
-// Run plays.
+// Run runs episodes of the trained policy, or draws samples from it, and prints or saves them.
 func (c *PlayCmd) Run() error { return c.play(cli.Out) }
 
 func (c *PlayCmd) play(out io.Writer) error {

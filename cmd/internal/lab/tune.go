@@ -16,7 +16,7 @@ import (
 	"tributary/search"
 )
 
-// TuneCmd searches the settings of a job.
+// TuneCmd is the command `tune`, which searches the hyperparameters of a job.
 type TuneCmd struct {
 	jobflags.Flags
 	Over     []string `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
@@ -28,7 +28,7 @@ type TuneCmd struct {
 	up.RunFlags
 }
 
-// Run searches, and saves the best job.
+// Run runs the search on this machine and saves the job file of the best trial.
 func (c *TuneCmd) Run(ctx context.Context) error {
 	spec, err := c.search()
 	if err != nil {

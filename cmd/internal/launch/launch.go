@@ -21,7 +21,8 @@ import (
 	"tributary/internal/shell"
 )
 
-// Cmd runs copies of a training script, with a broker and a server of their own unless it is given a cluster.
+// Cmd is the command `run`, which starts copies of a training script. It also starts a broker and a server, unless the
+// flags name an existing cluster.
 type Cmd struct {
 	Nproc       int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
 	Ranks       int      `help:"Ranks of a new job whose script does not set ranks= (default: N)." placeholder:"R"`

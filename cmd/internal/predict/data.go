@@ -11,7 +11,7 @@ import (
 	"tributary/dataset"
 )
 
-// DataCmd says what would be read of a file.
+// DataCmd is the command `data`, which shows how a data file would be parsed.
 type DataCmd struct {
 	File      string   `arg:"" help:"CSV, JSON, Parquet or libsvm file, plain or gzipped; - is standard input." placeholder:"FILE"`
 	Format    string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:""`
@@ -24,7 +24,7 @@ type DataCmd struct {
 	JSON      bool     `name:"json" help:"Print JSON."`
 }
 
-// Run prints the summary, also of a file that cannot be used as it is.
+// Run prints a summary of the file's rows and columns, even if the file cannot be used for training.
 func (c *DataCmd) Run() error {
 	if c.File == "-" {
 		c.File = os.Stdin.Name()

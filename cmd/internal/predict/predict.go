@@ -17,7 +17,7 @@ import (
 	"tributary/worker"
 )
 
-// Cmd applies a trained model to rows.
+// Cmd is the command `predict`, which applies a trained model to the rows of a file.
 type Cmd struct {
 	Model     string `arg:"" help:"Model file, as ps up, ps model and ps simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
 	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, libsvm or IDX images; - is standard input." placeholder:"FILE"`
@@ -30,7 +30,7 @@ const (
 	batchValues = 1 << 20 // in them
 )
 
-// Run prints class and probability of each row, as soon as it has come.
+// Run prints the predicted class and its probability for each row, as soon as the row has been read.
 func (c *Cmd) Run(ctx context.Context) error {
 	if info, err := os.Stat(c.Model); err == nil && info.IsDir() { // the folder of a run
 		c.Model = filepath.Join(c.Model, rundir.ModelFile)

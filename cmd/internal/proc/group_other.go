@@ -8,19 +8,25 @@ import (
 	"time"
 )
 
-// OwnGroup changes nothing where there are no process groups.
+// OwnGroup returns the attributes that start a child in a new process group, or nil on systems without process groups.
 func OwnGroup() *syscall.SysProcAttr { return nil }
 
-// CPUTime is not known here.
+// CPUTime returns the CPU time that this process has used, or 0 if the system does not report it.
 func CPUTime() time.Duration { return 0 }
 
 // ProcessGroup cannot be created on this system, on which the Python package does not run either.
 type ProcessGroup struct{}
 
+// NewProcessGroup starts a process group that is killed when this process exits. It fails on systems other than Unix.
 func NewProcessGroup() (*ProcessGroup, error) {
 	return nil, errors.New("scripts run on Linux and macOS: use the Windows Subsystem for Linux")
 }
 
+// Member returns the attributes that start a child in the group.
 func (*ProcessGroup) Member() *syscall.SysProcAttr { return nil }
-func (*ProcessGroup) Terminate() error             { return nil }
-func (*ProcessGroup) Kill()                        {}
+
+// Terminate sends SIGTERM to all processes in the group.
+func (*ProcessGroup) Terminate() error { return nil }
+
+// Kill kills all processes in the group, including its leader.
+func (*ProcessGroup) Kill() {}

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// OwnGroup puts a child into a process group of its own.
+// OwnGroup returns the attributes that start a child in a new process group, or nil on systems without process groups.
 func OwnGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// CPUTime is what this process has had of processors; 0 if that is not known.
+// CPUTime returns the CPU time that this process has used, or 0 if the system does not report it.
 func CPUTime() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
@@ -29,6 +29,7 @@ type ProcessGroup struct {
 	lifeline io.Closer
 }
 
+// NewProcessGroup starts a process group that is killed when this process exits. It fails on systems other than Unix.
 func NewProcessGroup() (*ProcessGroup, error) {
 	leader := exec.Command("/bin/sh", "-c", `trap "" HUP INT TERM; echo; read -r _; kill -s KILL 0`)
 	leader.SysProcAttr = OwnGroup()
@@ -47,15 +48,15 @@ func NewProcessGroup() (*ProcessGroup, error) {
 	return &ProcessGroup{leader, lifeline}, nil
 }
 
-// Member puts a child into the group.
+// Member returns the attributes that start a child in the group.
 func (g *ProcessGroup) Member() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pgid: g.leader.Process.Pid}
 }
 
-// Terminate asks all members to end.
+// Terminate sends SIGTERM to all processes in the group.
 func (g *ProcessGroup) Terminate() error { return syscall.Kill(-g.leader.Process.Pid, syscall.SIGTERM) }
 
-// Kill kills all members and the leader.
+// Kill kills all processes in the group, including its leader.
 func (g *ProcessGroup) Kill() {
 	_ = syscall.Kill(-g.leader.Process.Pid, syscall.SIGKILL) // the leader has not been waited for, so the number is still this group's
 	g.lifeline.Close()

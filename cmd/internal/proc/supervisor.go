@@ -10,30 +10,32 @@ import (
 	"time"
 )
 
-// Supervisor runs the servers and workers of a run: goroutines or processes. They end
-// when life does; failed is told of those that end with an error before.
+// Supervisor runs the servers and workers of a run until its context is canceled. It sends those that fail earlier to
+// Failed.
 type Supervisor struct {
 	life context.Context
-	// work is the workers' part of life, which dismiss ends early.
+	// work is the workers' context. It derives from life, and Dismiss cancels it early.
 	work    context.Context
 	Dismiss context.CancelFunc
 	Log     *slog.Logger
 	wg      sync.WaitGroup
-	Failed  chan Failure // room for all
+	Failed  chan Failure // buffered for every server and worker
 }
 
-// Failure is the end of a server or worker with an error.
+// Failure reports that a server or worker exited with an error.
 type Failure struct {
 	Worker bool
 	Err    error
 }
 
+// NewSupervisor returns a Supervisor for up to size servers and workers, which run until life is canceled.
 func NewSupervisor(life context.Context, log *slog.Logger, size int) *Supervisor {
 	work, dismiss := context.WithCancel(life)
 	return &Supervisor{life: life, work: work, Dismiss: dismiss, Log: log, Failed: make(chan Failure, size)}
 }
 
-// Run runs f until it returns.
+// Run calls f in a new goroutine, and reports its error on Failed unless f's context was canceled. If worker is true,
+// Dismiss also cancels that context.
 func (c *Supervisor) Run(name string, worker bool, f func(context.Context) error) {
 	ctx := c.life
 	if worker {
@@ -49,7 +51,7 @@ func (c *Supervisor) Run(name string, worker bool, f func(context.Context) error
 	})
 }
 
-// Wait waits until all have ended.
+// Wait waits until all functions started by Run have returned. It returns an error after 20 seconds.
 func (c *Supervisor) Wait() error {
 	ended := make(chan struct{})
 	go func() { c.wg.Wait(); close(ended) }()

@@ -9,7 +9,7 @@ import (
 	"tributary/worker"
 )
 
-// SaveGraph writes the effects between columns as a table and a plot.
+// SaveGraph writes the causal graph that params encode to base.csv, as a list of edges, and to base.png.
 func SaveGraph(base string, task *worker.Task, params []float32) error {
 	effects, err := task.Graph(params)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	"tributary/worker"
 )
 
-// Model is the model that a job ended with.
+// Model holds the final parameters of a job and their evaluation.
 type Model struct {
 	Pipeline *plan.Pipeline
 	Params   []float32
@@ -31,7 +31,8 @@ type Model struct {
 	Measures []measure.Value // what it is judged by first; none unless it was measured
 }
 
-// Fetch reads the model over the wire and measures it by task, if there is one.
+// Fetch reads the parameters of the ended job p from its servers. If task is not nil, Fetch also evaluates them on the
+// task's test data.
 func Fetch(ctx context.Context, link *cli.Link, p *plan.Pipeline, task *worker.Task) (*Model, error) {
 	snap, err := client.Fetch(ctx, link.Data, link.Control, p)
 	if err != nil {
@@ -44,8 +45,8 @@ func Fetch(ctx context.Context, link *cli.Link, p *plan.Pipeline, task *worker.T
 	return o, err
 }
 
-// SaveModel writes parameters with what is needed to use them, and nothing of the
-// run that they come from: equal models are equal files.
+// SaveModel writes params to path as a safetensors file, with the metadata needed for inference. It stores nothing
+// specific to the run, so equal models give identical files.
 func SaveModel(path string, l *layout.Layout, params []float32, rec *job.Record) error {
 	if rec.Spec.IsSearch() {
 		return SaveTensors(path, l, params, map[string]string{"format": "pt"})
@@ -64,6 +65,8 @@ func SaveModel(path string, l *layout.Layout, params []float32, rec *job.Record)
 	return SaveTensors(path, l, params, meta)
 }
 
+// SaveTensors writes params, split into the tensors of l, to path as a safetensors file with the metadata meta. The
+// path "-" means standard output.
 func SaveTensors(path string, l *layout.Layout, params []float32, meta map[string]string) error {
 	b, err := checkpoint.Safetensors(l, params, meta)
 	if err != nil {
@@ -80,7 +83,7 @@ func SaveTensors(path string, l *layout.Layout, params []float32, meta map[strin
 	return nil
 }
 
-// SaveCurves draws what metrics.jsonl holds.
+// SaveCurves plots the loss and the main measure from the file metrics, and writes the plot to path.
 func (o *Model) SaveCurves(path, metrics string) error {
 	c, err := o.Curves(metrics)
 	if err != nil {
@@ -89,6 +92,7 @@ func (o *Model) SaveCurves(path, metrics string) error {
 	return curves.Compare(path, "updates", []curves.Measured{c})
 }
 
+// Curves reads the loss and the main measure by step from the file metrics, and adds the final evaluation.
 func (o *Model) Curves(metrics string) (curves.Measured, error) {
 	var m curves.Measured
 	by := o.Pipeline.Spec.Measures()[0]
@@ -105,8 +109,8 @@ func (o *Model) Curves(metrics string) (curves.Measured, error) {
 	return m, nil
 }
 
-// Series sorts values by step and leaves out those of a past that was rolled
-// back.
+// Series returns the steps of m in ascending order as x, and their values as y. It omits steps after the model's step,
+// which were rolled back, unless the job is asynchronous.
 func (o *Model) Series(m map[uint64]float64) (x, y []float64) {
 	keys := make([]uint64, 0, len(m))
 	for k := range m {
@@ -121,7 +125,8 @@ func (o *Model) Series(m map[uint64]float64) (x, y []float64) {
 	return x, y
 }
 
-// MeasuresClause says how good a model is, after a sentence about it.
+// MeasuresClause formats the first two measures as a clause to append to a sentence, such as ", with a test accuracy of
+// 97 %".
 func MeasuresClause(all []measure.Value) string {
 	if len(all) == 0 {
 		return ""
@@ -133,7 +138,8 @@ func MeasuresClause(all []measure.Value) string {
 	return text
 }
 
-// MeasuresLine is the line on how good a model is, on so many of what it was tried on.
+// MeasuresLine formats the measures as one line of a run's report. The text of, which describes the test data, is added
+// in brackets.
 func MeasuresLine(all []measure.Value, of string) string {
 	if len(all) == 0 {
 		return ""
@@ -149,6 +155,7 @@ func MeasuresLine(all []measure.Value, of string) string {
 	return text
 }
 
+// SaveSummary writes the run's summary to path, from the model, the job's final status s and the run's duration took.
 func (o *Model) SaveSummary(path string, s *watch.Status, took time.Duration) error {
 	return rundir.SaveJSON(path, rundir.Summary{
 		Job: s.Job, State: s.State, Step: o.Step, Steps: s.Steps, Timeline: o.Timeline, Numerics: o.Pipeline.Spec.Numerics(),

@@ -15,11 +15,11 @@ import (
 	"tributary/worker"
 )
 
-// SearchPrefix begins the names of searches that ps tune makes.
+// SearchPrefix is the prefix of the names of the jobs that `ps tune` creates.
 const SearchPrefix = "tune-"
 
-// SaveSearch writes the files of a search, whose names begin with prefix, and says what it found.
-// It returns the best trial, also if that misses a limit.
+// SaveSearch writes the trial table, the plot and the best job of a hyperparameter search to files whose names begin
+// with prefix, and reports the result through say. It returns the best trial, even if that trial violates a constraint.
 func SaveSearch(prefix string, task *worker.Task, params []float32, say func(string, ...any)) (*search.Row, error) {
 	x, table := &task.Spec.Search, task.Spec.Rows().Table(params)
 	rows := table.Rows()

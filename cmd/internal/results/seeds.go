@@ -14,7 +14,7 @@ import (
 	"tributary/measure"
 )
 
-// SeedStats sums up runs that differ in their seeds.
+// SeedStats collects the measures of runs that differ only in their seed, with mean and standard deviation.
 type SeedStats struct {
 	Seeds    []uint64 `json:"seeds"`
 	Measures []varied `json:"measures"` // what the models are judged by first
@@ -29,8 +29,7 @@ type varied struct {
 	Deviation float64   `json:"deviation"` // of the sample
 }
 
-// ClassifiedSeeds are the measures of classifiers under the names that summaries have had for
-// them from the beginning.
+// ClassifiedSeeds holds the measures of classifiers across seeds, under the JSON names that the first release used.
 type ClassifiedSeeds struct {
 	Accuracy []float64 `json:"accuracy"`
 	TestLoss []float64 `json:"test_loss"`
@@ -41,7 +40,7 @@ type ClassifiedSeeds struct {
 	SpreadTestLoss float64 `json:"spread_test_loss"`
 }
 
-// Add takes what a run measured.
+// Add records the measures of the run with the given seed.
 func (s *SeedStats) Add(seed uint64, all []measure.Value) {
 	s.Seeds = append(s.Seeds, seed)
 	for i, v := range all {
@@ -66,7 +65,8 @@ func (s *SeedStats) sum() {
 	}
 }
 
-// Save writes and says what the runs have in common.
+// Save writes the summary and a plot of the curves measured to dir, and prints the mean and standard deviation of each
+// measure. The plot's x axis is labeled axis.
 func (s *SeedStats) Save(dir, axis string, measured []curves.Measured) error {
 	s.sum()
 	picture, file := filepath.Join(dir, rundir.CurvesFile), filepath.Join(dir, rundir.SummaryFile)

@@ -4,7 +4,8 @@ import (
 	"tributary/checkpoint"
 )
 
-// EachCheckpoint hands the files of one cut after the other to f.
+// EachCheckpoint calls f once per checkpoint, with that checkpoint's files. The files of a checkpoint must be adjacent
+// in files.
 func EachCheckpoint(files []checkpoint.File, f func([]checkpoint.File)) {
 	for len(files) > 0 {
 		n := 1

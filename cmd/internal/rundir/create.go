@@ -17,9 +17,8 @@ import (
 	"tributary/job/jobfile"
 )
 
-// Create makes the folder of a run with its job file in it, and returns its name:
-// dir or, if that is empty, the next free one. Commands that begin at the same time
-// never share one. command is what runs it.
+// Create makes a run folder, writes the job file for s into it and returns its path. If dir is empty, Create picks a
+// new name that no concurrent command gets. If dir already holds a run, the error suggests resuming it with command.
 func Create(dir string, s *job.Spec, command string) (string, error) {
 	b, err := jobfile.Marshal(withReading(s))
 	if err != nil {
@@ -39,8 +38,9 @@ func Create(dir string, s *job.Spec, command string) (string, error) {
 	return dir, errors.Join(err, f.Close(), noteWorkdir(dir, s))
 }
 
-// PrepareUndo is called before newRun, with the same dir. It returns a function that removes, from the folder that newRun returned, what a run writes
-// before its servers start, and the folders that were made for it. It keeps everything that was there before.
+// PrepareUndo must be called before [Create], with the same dir. It returns a function that takes the folder that
+// Create returned and removes the files and folders created before the run's servers started. Anything that existed
+// earlier is kept.
 func PrepareUndo(dir string) func(made string) {
 	var written []string
 	for _, name := range []string{"broker", PortFile, LogFile, WorkdirFile, LockFile, JobFile} {
@@ -62,8 +62,8 @@ func PrepareUndo(dir string) func(made string) {
 	}
 }
 
-// MakeDir makes the folder dir or, if that is empty, runs/NAME-TIME with the first
-// free name.
+// MakeDir creates the folder dir and returns its path. If dir is empty, it creates runs/NAME-TIME, with a numeric
+// suffix if that exists.
 func MakeDir(dir, name string) (string, error) {
 	if dir != "" {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -100,7 +100,8 @@ func noFolder(dir string, err error) error {
 	return fmt.Errorf("the run's folder %s cannot be made: %w; choose a writable folder with --dir", dir, err)
 }
 
-// Lock takes the folder of a run for this process until it unlocks it or ends.
+// Lock takes the exclusive lock on the run folder dir, and fails if another process holds it. The lock is held until
+// unlock is called or the process exits.
 func Lock(dir string) (unlock func() error, err error) {
 	l := flock.New(filepath.Join(dir, LockFile))
 	// A page that finds out whether somebody is at work has it for an instant.

@@ -19,7 +19,8 @@ func withReading(s *job.Spec) *job.Spec {
 	return &stored
 }
 
-// ParseJob reads the job file of a run. Releases that did not write data.reading read tables by version 1.
+// ParseJob parses the job file of a run folder. A file without data.reading, from an earlier release, gets version 1 of
+// the table parser.
 func ParseJob(file []byte) (*job.Spec, error) {
 	s, err := jobfile.ParseSaved(file)
 	if err == nil && s.Data.Name == "csv" && s.Data.Reading == 0 {
@@ -28,8 +29,8 @@ func ParseJob(file []byte) (*job.Spec, error) {
 	return s, err
 }
 
-// KeepDataSettings returns rec with its table read as the stored job old reads it, so that submitting the same job file again still names the
-// same job. old may be nil.
+// KeepDataSettings returns rec with the table-parsing settings of the stored job old, so that submitting the same job
+// file again still describes the same job. The argument old may be nil.
 func KeepDataSettings(rec, old *job.Record) (*job.Record, error) {
 	if old == nil || rec.Data == nil || rec.Spec.Data.Reading != 0 || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {
 		return rec, nil

@@ -9,7 +9,7 @@ import (
 	"tributary/measure"
 )
 
-// Summary is how a run ended.
+// Summary is the content of the [SummaryFile]: the final state, step, model digest and evaluation of a run.
 type Summary struct {
 	Job      string `json:"job"`
 	State    string `json:"state"`
@@ -26,14 +26,15 @@ type Summary struct {
 	Seed       uint64  `json:"seed"`
 }
 
-// Classified are the measures of a classifier under the names that summaries have had for
-// them from the beginning. Other models have none.
+// Classified holds a classifier's test measures under the JSON names that the first release used. Summaries of other
+// models omit it.
 type Classified struct {
 	Accuracy    float64 `json:"accuracy"`
 	TestLoss    float64 `json:"test_loss"`
 	Calibration float64 `json:"calibration_error"`
 }
 
+// ClassifierMeasures picks a classifier's measures from all. It returns nil if all contains no accuracy.
 func ClassifierMeasures(all []measure.Value) *Classified {
 	c := &Classified{}
 	var ok bool
@@ -45,7 +46,8 @@ func ClassifierMeasures(all []measure.Value) *Classified {
 	return c
 }
 
-// AllMeasures are the measures, also of a run that an earlier version summed up.
+// AllMeasures returns the model's measures. For a summary from an earlier release, it builds them from the classifier's
+// fields.
 func (s *Summary) AllMeasures() []measure.Value {
 	if len(s.Measures) == 0 && s.Classified != nil {
 		return []measure.Value{measure.Accuracy.Of(s.Accuracy), measure.TestLoss.Of(s.TestLoss), measure.Calibration.Of(s.Calibration)}
@@ -53,6 +55,7 @@ func (s *Summary) AllMeasures() []measure.Value {
 	return s.Measures
 }
 
+// SaveJSON atomically writes v to path as indented JSON.
 func SaveJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err == nil {
@@ -61,8 +64,8 @@ func SaveJSON(path string, v any) error {
 	return err
 }
 
-// ReadSummary reads what the last end of a run left behind. It is empty if there is
-// none, or no model beside it.
+// ReadSummary reads the summary in the run folder dir. It returns the zero Summary if the summary or the model file is
+// missing.
 func ReadSummary(dir string) Summary {
 	b, err := os.ReadFile(filepath.Join(dir, SummaryFile))
 	if err == nil {

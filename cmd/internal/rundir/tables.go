@@ -53,7 +53,7 @@ func WriteJSONLine(w io.Writer, v any) error {
 	return err
 }
 
-// SaveTable writes a CSV file.
+// SaveTable writes rows to path as a CSV file.
 func SaveTable(path string, rows [][]string) error {
 	var b bytes.Buffer
 	if err := csv.NewWriter(&b).WriteAll(rows); err != nil {

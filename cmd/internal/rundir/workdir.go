@@ -13,7 +13,8 @@ import (
 	"tributary/job"
 )
 
-// WorkdirFile, in the folder of a run whose job has relative paths, holds the working directory in which the run began.
+// WorkdirFile is the file in a run folder that records the working directory in which the run started. It exists only
+// if the job has relative paths.
 const WorkdirFile = "workdir"
 
 // PathsOf returns the fields of a job that name a file or a folder and are set.
@@ -83,8 +84,8 @@ func workdirOf(dir string, s *job.Spec) (best string) {
 	return best
 }
 
-// EnterWorkdir changes to the directory that the paths of the run in dir count from, and returns the function that changes back. The job itself
-// must stay as it is, since checkpoints are matched with it.
+// EnterWorkdir changes to the directory against which the relative paths of the run in dir are resolved, and returns a
+// function that changes back. It does not rewrite the paths in s, because the job must match its checkpoints.
 func EnterWorkdir(dir string, s *job.Spec) (leave func(), err error) {
 	there := workdirOf(dir, s)
 	here, _ := os.Getwd()
@@ -94,7 +95,8 @@ func EnterWorkdir(dir string, s *job.Spec) (leave func(), err error) {
 	return func() { _ = os.Chdir(here) }, os.Chdir(there) // the command ends after leave
 }
 
-// AnchorPaths makes the relative paths of the run in dir absolute, for commands that only read its files.
+// AnchorPaths makes the relative paths in s, the job of the run in dir, absolute. It is for commands that only read the
+// run's files.
 func AnchorPaths(dir string, s *job.Spec) {
 	there := workdirOf(dir, s)
 	for _, path := range relativePaths(s) {
@@ -102,7 +104,7 @@ func AnchorPaths(dir string, s *job.Spec) {
 	}
 }
 
-// ExplainMissingFile is whereLooked for the run in dir.
+// ExplainMissingFile adds the directories that were searched for the run in dir to err, if err reports a missing file.
 func ExplainMissingFile(dir string, err error) error {
 	var missing *fs.PathError
 	if !errors.As(err, &missing) || !errors.Is(err, fs.ErrNotExist) || filepath.IsAbs(missing.Path) {

@@ -14,7 +14,7 @@ import (
 	"tributary/cmd/internal/cli"
 )
 
-// BrokerCmd is a broker by itself.
+// BrokerCmd is the command `broker`, which runs a NATS broker without a parameter server.
 type BrokerCmd struct {
 	Dir    string `help:"Folder for the broker's store." default:"data/broker" type:"path"`
 	Name   string `help:"Name of this broker in the list of nodes (default: broker; in a cluster, followed by host and route port)." placeholder:"NAME"`
@@ -26,7 +26,7 @@ type BrokerCmd struct {
 	cli.Log
 }
 
-// Run serves until ctx ends.
+// Run runs the broker until ctx is canceled.
 func (c *BrokerCmd) Run(ctx context.Context) error {
 	log := c.New()
 	if err := c.checkRoutes(); err != nil {

@@ -4,10 +4,10 @@ import (
 	"tributary/cmd/internal/cli"
 )
 
-// HealthCmd asks a process about itself, for containers and service managers.
+// HealthCmd is the command `health`, a readiness probe for containers and service managers.
 type HealthCmd struct {
 	Dir string `help:"The --dir of the process." default:"data" type:"path"`
 }
 
-// Run succeeds if it serves.
+// Run returns nil if the broker or server that uses the folder is ready.
 func (c *HealthCmd) Run() error { return cli.AskHealth(c.Dir) }

@@ -11,19 +11,20 @@ import (
 	"tributary/comm/direct"
 )
 
-// Host is where processes of this run find the broker.
+// Host describes how the servers and workers of a single-machine run reach its broker.
 type Host struct {
-	Url     string
+	URL     string
 	Token   cli.Secret
 	Broker  *broker.Broker
 	Tensors *comm.Memory // carries them where all share this process; else nil
 	Log     *slog.Logger
 }
 
-// Connect connects within this process where the broker is here, else over TCP.
+// Connect opens the data and control connections for the named client: in memory if the broker runs in this process,
+// and over TCP otherwise.
 func (h Host) Connect(ctx context.Context, name string) (*cli.Link, error) {
 	if h.Broker == nil {
-		return cli.Broker{NATS: h.Url, Wait: 30 * time.Second, Cluster: cli.Cluster{Token: h.Token}}.Connect(ctx, name, h.Log)
+		return cli.Broker{NATS: h.URL, Wait: 30 * time.Second, Cluster: cli.Cluster{Token: h.Token}}.Connect(ctx, name, h.Log)
 	}
 	l := &cli.Link{}
 	for _, x := range []struct {

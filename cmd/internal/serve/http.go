@@ -50,8 +50,8 @@ func (f *metricsFlags) serve(ctx context.Context, dir string, others []cli.Secre
 	return g.Serve(ctx, l, endpoints(source, ready), log)
 }
 
-// LoadOrCreateToken is the token in a file, or else made, which is kept there: Prometheus reads it
-// from the file, also after the next start.
+// LoadOrCreateToken returns the token stored in file. If there is none, it stores and returns made, so that Prometheus
+// can read the same token after a restart.
 func LoadOrCreateToken(file, made string) (string, error) {
 	b, err := os.ReadFile(file)
 	if was := strings.TrimSpace(string(b)); err == nil && was != "" {

@@ -12,12 +12,12 @@ import (
 	"tributary/internal/shell"
 )
 
-// KeysCmd makes the secrets that the processes of a cluster share.
+// KeysCmd is the command `keys`, which generates the secrets that the processes of a cluster share.
 type KeysCmd struct {
 	Dir string `arg:"" help:"Folder for gossip.key, token and http, the token for read-only HTTP access. Existing ones are kept." type:"path"`
 }
 
-// Run makes what is missing.
+// Run creates the secret files that do not exist yet, and prints the flags that use them.
 func (c *KeysCmd) Run() error {
 	if err := os.MkdirAll(c.Dir, 0o750); err != nil {
 		return fmt.Errorf("keys: %w", err)

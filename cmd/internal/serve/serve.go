@@ -26,7 +26,7 @@ import (
 	"tributary/job"
 )
 
-// Cmd is one parameter server.
+// Cmd is the command `serve`, which runs one parameter server.
 type Cmd struct {
 	Name         string        `help:"Name of this node, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
 	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
@@ -48,8 +48,8 @@ type Cmd struct {
 	cli.Log
 }
 
-// Run serves until ctx ends and its jobs have left. The membership comes first, because it finds the
-// broker, and leaves first, so that others know at once.
+// Run runs the server until ctx is canceled and its jobs have moved or stopped. It joins the gossip first, to find the
+// broker, and leaves the gossip first, so that other members notice at once.
 func (c *Cmd) Run(ctx context.Context) error {
 	log := c.New()
 	var node atomic.Pointer[cluster.Node]
@@ -145,8 +145,8 @@ func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) {
 	}
 }
 
-// RunNode runs a node on a link until ctx ends. up is called when it takes
-// part: once more whenever the store was lost, and a new node takes its place.
+// RunNode runs a server node on link until ctx is canceled. If the brokers' store is lost, it starts a new node. It
+// calls up each time that a node has joined the cluster.
 func RunNode(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cluster.Node)) error {
 	for {
 		err := serveStore(ctx, link, o, up)

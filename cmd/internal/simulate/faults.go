@@ -10,7 +10,7 @@ import (
 	"tributary/sim/faults"
 )
 
-// FaultsCmd runs schedules of the fault simulation.
+// FaultsCmd is the command `faults`, which runs the fault simulation for a range of seeds.
 type FaultsCmd struct {
 	Seeds   uint64 `help:"Number of seeds to run." default:"100"`
 	From    uint64 `help:"First seed to run." default:"1"`
@@ -20,8 +20,8 @@ type FaultsCmd struct {
 	Shared  bool   `help:"Simulate one host with shared memory in every seed (default: in half of the seeds)."`
 }
 
-// Run prints a JSON line for every seed that breaks a promise, and one with the
-// sum at the end. It fails if one did.
+// Run prints a JSON line for every seed that violates a guarantee, and a final line with the totals. It returns an
+// error if any seed failed.
 func (c *FaultsCmd) Run(ctx context.Context) error {
 	out := json.NewEncoder(os.Stdout)
 	if c.Shared {

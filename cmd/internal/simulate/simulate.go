@@ -33,7 +33,7 @@ var federatedJob []byte
 // compared are the strategies of the built-in example.
 var compared = []string{"FedAvg", "FedYogi"}
 
-// Cmd runs a federated or decentralised job in this process.
+// Cmd is the command `simulate`, which runs a federated or decentralized job in this process.
 type Cmd struct {
 	File   string   `arg:"" optional:"" help:"Job file (YAML) with a section federated, decentralized or learners; without one, a built-in job with two strategies." placeholder:"JOB.yaml"`
 	Set    []string `help:"Change a field, as in --set strategy=FedAdam; may be repeated." sep:"none" placeholder:"KEY=VALUE"`

@@ -69,7 +69,7 @@ func child(ctx context.Context, h serve.Host, dir, name string, args ...string) 
 	defer out.Close() // written by the child
 	cmd := exec.Command(self, args...)
 	cmd.Stdout, cmd.Stderr = out, out
-	cmd.Env = append(os.Environ(), "TRIBUTARY_NATS="+h.Url, "TRIBUTARY_TOKEN="+string(h.Token))
+	cmd.Env = append(os.Environ(), "TRIBUTARY_NATS="+h.URL, "TRIBUTARY_TOKEN="+string(h.Token))
 	cmd.SysProcAttr = proc.OwnGroup() // a terminal's Ctrl-C is for this process alone
 	stdin, err := cmd.StdinPipe()
 	if err != nil {

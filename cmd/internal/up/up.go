@@ -27,7 +27,7 @@ import (
 	"tributary/worker"
 )
 
-// Cmd runs a whole job on this machine.
+// Cmd is the command `up`, which runs a whole job on this machine.
 type Cmd struct {
 	jobflags.Flags
 	RunFlags
@@ -36,7 +36,7 @@ type Cmd struct {
 	Seeds  int    `help:"Run the job this many times with different seeds, and print mean and spread." default:"1" placeholder:"N"`
 }
 
-// RunFlags say how a job runs on this machine.
+// RunFlags are the flags that control how a job runs on this machine. The commands `up` and `tune` share them.
 type RunFlags struct {
 	Dir       string     `help:"Folder for everything the run writes (default: runs/NAME-TIME)." type:"path"`
 	Processes bool       `help:"Run every server and worker as a separate process."`
@@ -85,7 +85,8 @@ func (u *Runner) Begin(ctx context.Context, dir string) (err error) {
 	return err
 }
 
-// Prepare finds out whether a job can run, before anything is written.
+// Prepare loads the job's data, compiles the job and checks that it can run here, without writing any file. It returns
+// the Runner for the job.
 func (c *Cmd) Prepare(spec *job.Spec) (*Runner, error) {
 	if c.Web {
 		l, _, err := c.Listen(c.Page, webcmd.ExtraPorts, c.Token)
@@ -153,7 +154,8 @@ func fits(p *plan.Pipeline, processes bool, have int64) error {
 	return errors.New(text + "a smaller model, or a cluster of several machines")
 }
 
-// Runner is one run.
+// Runner runs one job on this machine: it starts the broker, servers and workers, shows the progress and saves the
+// results.
 type Runner struct {
 	cmd    *Cmd
 	spec   *job.Spec
@@ -274,7 +276,7 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 			return err
 		}
 	}
-	h := serve.Host{Url: url, Token: u.cmd.Token, Broker: u.broker, Log: u.log}
+	h := serve.Host{URL: url, Token: u.cmd.Token, Broker: u.broker, Log: u.log}
 	if !u.cmd.Processes && u.broker != nil {
 		h.Tensors = comm.NewMemory()
 	}

@@ -1,5 +1,5 @@
-// Package web shows runs in a browser: how they stand and whom they wait for, live or as
-// their folders have them. It only reads, and only while somebody looks.
+// Package web shows the progress of runs, and what blocks them, in a browser. It reads live jobs or run folders, and
+// only while a page is open.
 //
 // A page hears of a run by server-sent events of one form, [watch.News]: "replace the
 // curve from step S on". What a run says about itself is data all the way and becomes text

@@ -22,16 +22,16 @@ import (
 	"tributary/internal/shell"
 )
 
-// PageFlags say where a page is served, and to whom.
+// PageFlags are the flags that set the address of the web page and control access to it.
 type PageFlags struct {
 	Page string `name:"http" help:"Address of the page; if the port is in use, the next free one is taken." default:"127.0.0.1:8470" placeholder:"HOST:PORT"`
 	cli.HTTP
 }
 
-// ExtraPorts is how many ports after the wanted one are tried.
+// ExtraPorts is the number of following ports that are tried if the requested port is in use.
 const ExtraPorts = 50
 
-// Page is a live page while it is served.
+// Page is a running HTTP server for the web page.
 type Page struct {
 	*web.Server
 	address   string
@@ -40,8 +40,8 @@ type Page struct {
 	ended     chan error
 }
 
-// Serve shows s until ctx ends or the page is closed. Its viewers must not learn the
-// broker's token.
+// Serve starts an HTTP server for s, which runs until ctx is canceled or the page is closed. It refuses a viewer token
+// that equals broker, the broker's token.
 func (f *PageFlags) Serve(ctx context.Context, s *web.Server, broker cli.Secret, log *slog.Logger) (*Page, error) {
 	l, g, err := f.Listen(f.Page, ExtraPorts, broker)
 	if err != nil {
@@ -72,7 +72,7 @@ func tunnel(port int) string {
 	return fmt.Sprintf("ssh -L %d:127.0.0.1:%d %s", port, port, shell.Quote(host))
 }
 
-// Announce says where the page is.
+// Announce prints the page's URL through say.
 func (p *Page) Announce(say func(format string, args ...any)) {
 	say("watch it at    %s", p.address)
 	if p.elsewhere != "" {
@@ -80,7 +80,7 @@ func (p *Page) Announce(say func(format string, args ...any)) {
 	}
 }
 
-// Close tells viewers how it ended and stops serving.
+// Close sends the final state to the open browsers and stops the HTTP server.
 func (p *Page) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -89,7 +89,7 @@ func (p *Page) Close() error {
 	return <-p.ended
 }
 
-// Cmd shows runs in a browser.
+// Cmd is the command `web`, which shows run folders and the jobs of a cluster in a browser.
 type Cmd struct {
 	Folders []string `arg:"" optional:"" name:"folder" help:"Run folders, or folders that contain runs (default: runs)." type:"path"`
 	PageFlags
@@ -97,7 +97,7 @@ type Cmd struct {
 	cli.Log
 }
 
-// Run serves until a signal.
+// Run serves the page until ctx is canceled.
 func (c *Cmd) Run(ctx context.Context) error {
 	log := c.New()
 	s := &web.Server{Folders: c.Folders, Dial: DialRun(ctx, log)}
@@ -129,8 +129,8 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return <-p.ended // with ctx, or with an error
 }
 
-// DialRun finds the job that runs in a folder. What the folder says is no more than a port
-// of this machine.
+// DialRun returns a function that connects to the broker of the live run in a folder, and returns its cluster and a
+// function that disconnects. The folder supplies only a port, so the connection never leaves this machine.
 func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, func()) {
 	return func(dir string) (web.Cluster, func()) {
 		f, err := os.Open(filepath.Join(dir, rundir.PortFile))
@@ -156,7 +156,7 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 	}
 }
 
-// ClusterSource lets pages ask the jobs of a cluster.
+// ClusterSource returns a [web.Cluster] that queries the jobs of the cluster behind link.
 func ClusterSource(ctx context.Context, link *cli.Link) (web.Cluster, error) {
 	a, err := link.Authority(ctx)
 	if err != nil {

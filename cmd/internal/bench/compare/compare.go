@@ -22,7 +22,8 @@ import (
 	"tributary/job"
 )
 
-// Cmd compares variants of federated and of synchronous jobs, each with the rates that suit it.
+// Cmd is the command `bench compare`, which tunes the learning rates of several variants of a job and compares their
+// results.
 type Cmd struct {
 	File string   `arg:"" help:"Comparisons to run (YAML); see examples/federated/results.yaml." placeholder:"FILE.yaml"`
 	Only []string `help:"Only the comparisons of these names." placeholder:"NAME"`
