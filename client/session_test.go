@@ -1353,7 +1353,7 @@ func TestHalfOverflow(t *testing.T) {
 	}
 	for _, v := range []float32{0, 1, math.Nextafter32(least, 0), -math.Nextafter32(least, 0), math.SmallestNonzeroFloat32} {
 		var h [1]uint16
-		if wire.ToHalf(h[:], []float32{v}); FirstNonFinite([]float32{v}, nil, wire.BF16) >= 0 || wire.FirstNonFiniteHalf(h[:]) >= 0 {
+		if wire.ToHalf(h[:], []float32{v}); FirstNonFinite([]float32{v}, nil, wire.BF16) >= 0 || h[0]&0x7f80 == 0x7f80 {
 			t.Errorf("%v is refused", v)
 		}
 	}

@@ -203,7 +203,7 @@ func travels(p *plan.Pipeline, g []float32) []float32 {
 	half, out := make([]uint16, len(g)), make([]float32, len(g))
 	wire.ToHalf(half, g)
 	for i, h := range half {
-		out[i] = wire.FromHalf(h)
+		out[i] = math.Float32frombits(uint32(h) << 16)
 	}
 	return out
 }

@@ -74,18 +74,6 @@ func maxConst32(dst []float32, x []float32, c float32) int {
 	return n
 }
 
-func minConst32(dst []float32, x []float32, c float32) int {
-	n := whole(len(dst))
-	for from := 0; from < n; from += block {
-		if active == AVX512 {
-			minConstAVX512(&dst[from], &x[from], min(block, n-from), c)
-		} else {
-			minConstAVX2(&dst[from], &x[from], min(block, n-from), c)
-		}
-	}
-	return n
-}
-
 func scale32(dst []float32, x []float32, a float32) int {
 	n := whole(len(dst))
 	for from := 0; from < n; from += block {
@@ -297,18 +285,6 @@ func clamp32(dst []float32, x []float32, lo float32, hi float32) int {
 			clampAVX512(&dst[from], &x[from], min(block, n-from), lo, hi)
 		} else {
 			clampAVX2(&dst[from], &x[from], min(block, n-from), lo, hi)
-		}
-	}
-	return n
-}
-
-func saturate32(dst []float32, x []float32, c float32) int {
-	n := whole(len(dst))
-	for from := 0; from < n; from += block {
-		if active == AVX512 {
-			saturateAVX512(&dst[from], &x[from], min(block, n-from), c)
-		} else {
-			saturateAVX2(&dst[from], &x[from], min(block, n-from), c)
 		}
 	}
 	return n

@@ -28,10 +28,6 @@ func maxConst32(dst []float32, x []float32, c float32) int {
 	return 0
 }
 
-func minConst32(dst []float32, x []float32, c float32) int {
-	return 0
-}
-
 func scale32(dst []float32, x []float32, a float32) int {
 	return 0
 }
@@ -101,10 +97,6 @@ func scaleAddConst32(dst []float32, x []float32, a float32, c float32) int {
 }
 
 func clamp32(dst []float32, x []float32, lo float32, hi float32) int {
-	return 0
-}
-
-func saturate32(dst []float32, x []float32, c float32) int {
 	return 0
 }
 

@@ -21,9 +21,6 @@ func maxAVX2(dst *float32, x *float32, y *float32, n int)
 func maxConstAVX2(dst *float32, x *float32, n int, c float32)
 
 //go:noescape
-func minConstAVX2(dst *float32, x *float32, n int, c float32)
-
-//go:noescape
 func scaleAVX2(dst *float32, x *float32, n int, a float32)
 
 //go:noescape
@@ -76,9 +73,6 @@ func scaleAddConstAVX2(dst *float32, x *float32, n int, a float32, c float32)
 
 //go:noescape
 func clampAVX2(dst *float32, x *float32, n int, lo float32, hi float32)
-
-//go:noescape
-func saturateAVX2(dst *float32, x *float32, n int, c float32)
 
 //go:noescape
 func decodeHalfAVX2(dst *float32, x *uint16, n int)
@@ -192,9 +186,6 @@ func maxAVX512(dst *float32, x *float32, y *float32, n int)
 func maxConstAVX512(dst *float32, x *float32, n int, c float32)
 
 //go:noescape
-func minConstAVX512(dst *float32, x *float32, n int, c float32)
-
-//go:noescape
 func scaleAVX512(dst *float32, x *float32, n int, a float32)
 
 //go:noescape
@@ -247,9 +238,6 @@ func scaleAddConstAVX512(dst *float32, x *float32, n int, a float32, c float32)
 
 //go:noescape
 func clampAVX512(dst *float32, x *float32, n int, lo float32, hi float32)
-
-//go:noescape
-func saturateAVX512(dst *float32, x *float32, n int, c float32)
 
 //go:noescape
 func decodeHalfAVX512(dst *float32, x *uint16, n int)

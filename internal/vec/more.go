@@ -31,18 +31,6 @@ func Clamp[T Float](dst, x []T, lo, hi T) {
 	}
 }
 
-// Saturate is dst = x/(x + c): how far x stands above c, from 0 to 1.
-func Saturate[T Float](dst, x []T, c T) {
-	same(len(dst), len(x))
-	i := 0
-	if short[T]() {
-		i = saturate32(f32(dst), f32(x), float32(c))
-	}
-	for ; i < len(dst); i++ {
-		dst[i] = x[i] / (x[i] + c)
-	}
-}
-
 // AddSquares is dst = dst + x², in float64, in which the squares of float32 are
 // exact.
 func AddSquares[T Float](dst []float64, x []T) {

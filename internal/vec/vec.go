@@ -112,22 +112,6 @@ func MaxConst[T Float](dst, x []T, c T) {
 	}
 }
 
-// MinConst is dst = c where c < x, else x: a NaN in x stays one.
-func MinConst[T Float](dst, x []T, c T) {
-	same(len(dst), len(x))
-	i := 0
-	if short[T]() {
-		i = minConst32(f32(dst), f32(x), float32(c))
-	}
-	for ; i < len(dst); i++ {
-		v := x[i]
-		if c < v {
-			v = c
-		}
-		dst[i] = v
-	}
-}
-
 // Scale is dst = a·x.
 func Scale[T Float](dst []T, a T, x []T) {
 	same(len(dst), len(x))

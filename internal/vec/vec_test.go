@@ -29,7 +29,6 @@ var loops = []loop{
 	{"Div", 3, 0, func(s [][]float32, c []float32) float64 { return none(func() { Div(s[0], s[1], s[2]) }) }},
 	{"Max", 3, 0, func(s [][]float32, c []float32) float64 { return none(func() { Max(s[0], s[1], s[2]) }) }},
 	{"MaxConst", 2, 1, func(s [][]float32, c []float32) float64 { return none(func() { MaxConst(s[0], s[1], c[0]) }) }},
-	{"MinConst", 2, 1, func(s [][]float32, c []float32) float64 { return none(func() { MinConst(s[0], s[1], c[0]) }) }},
 	{"Scale", 2, 1, func(s [][]float32, c []float32) float64 { return none(func() { Scale(s[0], c[0], s[1]) }) }},
 	{"AddConst", 2, 1, func(s [][]float32, c []float32) float64 { return none(func() { AddConst(s[0], s[1], c[0]) }) }},
 	{"AddScaled", 3, 1, func(s [][]float32, c []float32) float64 {
@@ -68,7 +67,6 @@ var loops = []loop{
 	{"Clamp", 2, 2, func(s [][]float32, c []float32) float64 {
 		return none(func() { Clamp(s[0], s[1], min(c[0], c[1]), max(c[0], c[1])) })
 	}},
-	{"Saturate", 2, 1, func(s [][]float32, c []float32) float64 { return none(func() { Saturate(s[0], s[1], c[0]) }) }},
 
 	{"Dot", 2, 0, func(s [][]float32, c []float32) float64 { return Dot(s[0], s[1]) }},
 	{"Sum", 1, 0, func(s [][]float32, c []float32) float64 { return Sum(s[0]) }},

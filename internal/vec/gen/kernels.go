@@ -22,7 +22,6 @@ var kernels = []*kernel{
 	{name: "div", slices: "dst x y", body: func(l *loop) { l.st("dst", l.div(l.ld("x"), l.ld("y"))) }},
 	{name: "max", slices: "dst x y", body: func(l *loop) { l.st("dst", l.max(l.ld("x"), l.ld("y"))) }},
 	{name: "maxConst", slices: "dst x", scalars: "c", body: func(l *loop) { l.st("dst", l.max(l.c("c"), l.ld("x"))) }},
-	{name: "minConst", slices: "dst x", scalars: "c", body: func(l *loop) { l.st("dst", l.min(l.c("c"), l.ld("x"))) }},
 	{name: "scale", slices: "dst x", scalars: "a", body: func(l *loop) { l.st("dst", l.mul(l.c("a"), l.ld("x"))) }},
 	{name: "addConst", slices: "dst x", scalars: "a", body: func(l *loop) { l.st("dst", l.add(l.ld("x"), l.c("a"))) }},
 	{name: "addScaled", slices: "dst x y", scalars: "a", body: func(l *loop) {
@@ -71,10 +70,6 @@ var kernels = []*kernel{
 	}},
 	{name: "clamp", slices: "dst x", scalars: "lo hi", body: func(l *loop) {
 		l.st("dst", l.max(l.c("lo"), l.min(l.c("hi"), l.ld("x"))))
-	}},
-	{name: "saturate", slices: "dst x", scalars: "c", body: func(l *loop) {
-		x := l.ld("x")
-		l.st("dst", l.div(x, l.add(x, l.c("c"))))
 	}},
 	{name: "decodeHalf", slices: "dst h:x", body: func(l *loop) { l.st("dst", l.ld("x")) }},
 	{name: "encodeHalf", slices: "h:dst x", bits: []uint32{0x7fff, 1, 0x40}, body: func(l *loop) {
