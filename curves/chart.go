@@ -11,32 +11,32 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// Line is a curve of a [Panel]. X and Y pair up.
+// Line is one curve of a [Panel], through the points (X[i], Y[i]).
 type Line struct {
-	Name string // in the legend; "" for none
+	Name string // label in the legend; "" for none
 	X, Y []float64
 }
 
-// Panel is one part of a [Chart].
+// Panel is one plot of a [Chart], with its own Y axis.
 type Panel struct {
-	Label string // of the Y axis
-	Log   bool   // the Y axis goes by powers of ten; what is not above 0 is left out
+	Label string // label of the Y axis
+	Log   bool   // use a logarithmic Y axis, and omit values that are not positive
 	Lines []Line
-	Aside bool // the legend stands right of the curves, which it would hide
-	// Falling lines begin at the top left, so the legend stands at the lower right.
+	Aside bool // put the legend to the right of the plot, so that it hides no curve
+	// Falling puts the legend at the lower right, for curves that begin at the top left.
 	Falling bool
 }
 
-// Chart draws panels under each other into an SVG file. They share the X axis, which is
-// what label says and, with log set, goes by powers of ten. The file appears whole or not
-// at all.
+// Chart draws the panels one below the other and writes them atomically to the SVG file path. They share an X axis with
+// the given label, which is logarithmic if log is true.
 func Chart(path, label string, log bool, panels ...Panel) error {
 	var aside vg.Length
 	if slices.ContainsFunc(panels, func(p Panel) bool { return p.Aside }) {
 		aside = 7 * vg.Centimeter
 	}
 	img := vgsvg.New(14*vg.Centimeter+aside, vg.Length(1+5*len(panels))*vg.Centimeter+aside/3)
-	tiles := draw.Tiles{Rows: len(panels), Cols: 1, PadY: 4 * vg.Millimeter, PadTop: 3 * vg.Millimeter, PadBottom: 3 * vg.Millimeter, PadLeft: 3 * vg.Millimeter, PadRight: 6*vg.Millimeter + aside}
+	tiles := draw.Tiles{Rows: len(panels), Cols: 1, PadY: 4 * vg.Millimeter,
+		PadTop: 3 * vg.Millimeter, PadBottom: 3 * vg.Millimeter, PadLeft: 3 * vg.Millimeter, PadRight: 6*vg.Millimeter + aside}
 	lo, hi := math.Inf(1), math.Inf(-1)
 	var grid [][]*plot.Plot
 	for i, p := range panels {

@@ -13,11 +13,11 @@ import (
 	"gonum.org/v1/plot/vg/vgimg"
 )
 
-// Surface is a loss over two directions.
+// Surface holds the loss on a square grid over two directions in parameter space.
 type Surface struct {
 	Name string
-	Axis []float64   // of both directions
-	Z    [][]float64 // by the second direction, then the first
+	Axis []float64   // grid coordinates, the same for both directions
+	Z    [][]float64 // loss, indexed by the second direction and then the first
 	Path [][2]float64
 }
 
@@ -36,8 +36,8 @@ func (g grid) Z(c, r int) float64 { return min(max(math.Log(g.Surface.Z[r][c]), 
 // levels is how many contours a picture has.
 const levels = 14
 
-// Contours draws surfaces beside each other into a PNG file, all with the same contours: lines
-// of equal loss, by powers. The file appears whole or not at all.
+// Contours draws contour plots of the surfaces side by side and writes them atomically to the PNG file path. All plots
+// use the same logarithmically spaced levels.
 func Contours(path string, surfaces []Surface) error {
 	lo, hi := math.Inf(1), math.Inf(-1)
 	for _, s := range surfaces {

@@ -1,6 +1,4 @@
-// Package curves draws what a run measured.
-//
-// Its API may change.
+// Package curves plots the metrics of training runs and searches to image files.
 package curves
 
 import (
@@ -22,29 +20,31 @@ import (
 )
 
 // colors are those of the runs of a picture, in turn.
-var colors = []color.Color{color.RGBA{0x1f, 0x77, 0xb4, 0xff}, color.RGBA{0xd6, 0x45, 0x27, 0xff}, color.RGBA{0x2c, 0xa0, 0x2c, 0xff}, color.RGBA{0x94, 0x67, 0xbd, 0xff},
-	color.RGBA{0x8c, 0x56, 0x4b, 0xff}, color.RGBA{0xe3, 0x77, 0xc2, 0xff}, color.RGBA{0x7f, 0x7f, 0x7f, 0xff}, color.RGBA{0xbc, 0xbd, 0x22, 0xff}, color.RGBA{0x17, 0xbe, 0xcf, 0xff}}
+var colors = []color.Color{
+	color.RGBA{0x1f, 0x77, 0xb4, 0xff}, color.RGBA{0xd6, 0x45, 0x27, 0xff}, color.RGBA{0x2c, 0xa0, 0x2c, 0xff},
+	color.RGBA{0x94, 0x67, 0xbd, 0xff}, color.RGBA{0x8c, 0x56, 0x4b, 0xff}, color.RGBA{0xe3, 0x77, 0xc2, 0xff},
+	color.RGBA{0x7f, 0x7f, 0x7f, 0xff}, color.RGBA{0xbc, 0xbd, 0x22, 0xff}, color.RGBA{0x17, 0xbe, 0xcf, 0xff},
+}
 
-// Measured is what a run measured on its way. Steps and Loss, and AccSteps and
-// Acc, pair up. Runs of one picture have the same measure.
+// Measured holds the curves of one run for [Compare]. Loss[i] was measured at Steps[i], and Acc[i] at AccSteps[i]. All
+// runs in one image must use the same measure for Acc.
 type Measured struct {
-	Name                       string // in the legend, which a single run has none of
-	Of                         string // what Acc is; empty: test accuracy
+	Name                       string // label in the legend; a single run gets no legend
+	Of                         string // title of the measure in Acc; empty means test accuracy
 	Steps, Loss, AccSteps, Acc []float64
-	// Distance, if there is any, pairs up with Steps: how far nodes without a
-	// server are apart. It gets a panel of its own, by powers of ten.
+	// Distance optionally holds, for each of Steps, the consensus distance between the nodes of a decentralized run. It
+	// is drawn in a separate panel on a logarithmic scale.
 	Distance []float64
 }
 
-// Draw draws training loss (nats) and test accuracy (0 to 1) over the
-// updates into a PNG file: two panels with a common axis, or one if there are only
-// losses or only accuracies. Points that are not finite are left out. The file appears whole
-// or not at all. steps and loss, and accSteps and acc, pair up.
+// Draw plots the training loss (in nats) and the test accuracy (0 to 1) against the updates, and writes the plot
+// atomically to the PNG file path. It draws two panels with a common axis, or one if only one series has data. Points
+// that are not finite are omitted. loss[i] belongs to steps[i], and acc[i] to accSteps[i].
 func Draw(path string, steps, loss, accSteps, acc []float64) error {
 	return Compare(path, "updates", []Measured{{Steps: steps, Loss: loss, AccSteps: accSteps, Acc: acc}})
 }
 
-// Compare is [Draw] with several runs in one picture. axis is what they count.
+// Compare is like [Draw], but plots several runs in one image. axis is the label of the X axis.
 func Compare(path, axis string, runs []Measured) error {
 	of := "test accuracy"
 	if len(runs) > 0 && runs[0].Of != "" {

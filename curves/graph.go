@@ -11,14 +11,14 @@ import (
 	"gonum.org/v1/plot/vg/vgimg"
 )
 
-// Edge is an arrow of a [Graph], between two of its names.
+// Edge is a directed edge of a [Graph]. From and To are indexes into the graph's names, and By is the edge's weight.
 type Edge struct {
 	From, To int
 	By       float64
 }
 
-// Graph draws names on a circle into a PNG file, with an arrow for each edge: blue for a positive
-// weight, red for a negative one. The file appears whole or not at all.
+// Graph draws a directed graph with the named nodes on a circle, and writes it atomically to the PNG file path. Edges
+// with a positive weight are blue, and those with a negative weight red.
 func Graph(path string, names []string, edges []Edge) error {
 	radius := vg.Length(min(max(4.5, float64(len(names))/4), 20)) * vg.Centimeter
 	img := vgimg.NewWith(vgimg.UseWH(2*radius+9*vg.Centimeter, 2*radius+3*vg.Centimeter), vgimg.UseDPI(120))

@@ -11,16 +11,17 @@ import (
 	"gonum.org/v1/plot/vg/vgimg"
 )
 
-// Tried is one setting of many trials.
+// Tried holds the values that one hyperparameter took in the trials of a search.
 type Tried struct {
 	Name  string
-	X     []float64 // the setting of each trial
-	Log   bool      // X goes by powers of ten
-	Words []string  // names of X = 0, 1, …; nil if X are numbers
+	X     []float64 // the value in each trial
+	Log   bool      // use a logarithmic axis
+	Words []string  // labels for X = 0, 1, …; nil if the values are numeric
 }
 
-// Scatter draws the result of trials over each of their settings into a PNG file. Later
-// trials are darker; the best one is red. X of all settings and results pair up.
+// Scatter writes a PNG file with one scatter plot per hyperparameter, which shows each trial's result against its
+// value. result labels the Y axis, which is logarithmic if log is true. Later trials are darker, and the trial with the
+// index best is red. results and every X have one element per trial.
 func Scatter(path, result string, results []float64, best int, log bool, settings []Tried) error {
 	columns := min(3, len(settings))
 	rows := (len(settings) + columns - 1) / columns

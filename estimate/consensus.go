@@ -64,8 +64,8 @@ type swarm struct {
 	correction                         string
 }
 
-// Weights are exp(−alpha·loss) over their sum, and soft the soft minimum of the losses.
-// Those that are not finite weigh nothing; if none is, all weigh 0.
+// Weights returns the weights exp(−alpha·loss), normalised to sum to 1, and the soft minimum of the losses. A loss that
+// is not finite gets the weight 0. If no loss is finite, all weights are 0.
 func Weights(losses []float64, alpha float64) (w []float64, soft float64) {
 	w = make([]float64, len(losses))
 	least := inf
@@ -91,7 +91,7 @@ func Weights(losses []float64, alpha float64) (w []float64, soft float64) {
 	return w, least - math.Log(sum/float64(len(w)))/alpha
 }
 
-func (s *swarm) hop(a Around, k *Step) (w []float64, loss float64) {
+func (s *swarm) hop(a LossSurface, k *Step) (w []float64, loss float64) {
 	sigma := s.sigma
 	if s.every > 0 {
 		sigma *= math.Pow(s.decay, float64((k.Update-1)/s.every))

@@ -16,7 +16,7 @@ func drawn(name string, count int, doc string) []optim.Hyper {
 	}
 }
 
-// MaxVectors is how many random vectors a gradient may be the sum of.
+// MaxVectors is the maximum number of random vectors that a gradient estimate may combine.
 const MaxVectors = 1 << 12
 
 func kindOf(v optim.Values) seeded.Kind {
@@ -70,7 +70,7 @@ type directions struct {
 	central, ranked, unit bool
 }
 
-func (d *directions) weigh(a Around, _ *Step) (w []float64, loss float64) {
+func (d *directions) weigh(a LossSurface, _ *Step) (w []float64, loss float64) {
 	up, down, sum, n := make([]float64, d.k), make([]float64, d.k), 0.0, 0.0
 	if !d.central {
 		sum, n = a.Here(), 1

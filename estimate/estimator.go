@@ -9,17 +9,18 @@ import (
 	"tributary/layout"
 )
 
-// Estimator estimates gradients of float32 models. It is used by one goroutine.
+// Estimator applies a [Method] to a model with float32 parameters. It is not safe for concurrent use.
 type Estimator struct {
 	*Method
 	Tensors []layout.Tensor // of the model
-	// What is asked for next.
+	// Step identifies the next estimate.
 	Step
-	All rng.Key // of draws that are the same for all ranks and steps
-	Own rng.Key // of those of this rank
-	// State is what the rank keeps, State numbers; Grad overwrites it. nil unless there is some.
+	All rng.Key // random key that all ranks and steps share
+	Own rng.Key // random key of this rank
+	// Kept is the rank's state between steps, of the length that [Method.State] returns. Grad overwrites it. It is nil
+	// if the method has no state.
 	Kept []float32
-	// Weights are those of the vectors that the last gradient is the sum of, see [Method.Weigh].
+	// Weights holds the weights of the random vectors in the last estimate; see [Method.Weigh].
 	Weights []float32
 
 	moved, unit []float32
@@ -28,12 +29,11 @@ type Estimator struct {
 	params      []float32
 }
 
-// Vectors are those that weights belong to.
+// Vectors returns the generator of the random vectors that e.Weights refers to.
 func (e *Estimator) Vectors() seeded.Vectors { return seeded.Vectors{Key: e.Own, Kind: e.Kind} }
 
-// Grad overwrites grad with an estimate of the gradient at params and returns the loss. loss
-// is that of one batch at any point; it only reads it. grad may be nil if the weights are all
-// that is needed.
+// Grad overwrites grad with an estimate of the gradient at params, and returns the loss. The function loss evaluates
+// one batch at the parameters x and must not change x. grad may be nil if the caller needs only e.Weights.
 func (e *Estimator) Grad(params, grad []float32, loss func(x []float32) float64) float64 {
 	if e.moved == nil {
 		e.moved = make([]float32, len(params))
@@ -61,10 +61,10 @@ func (e *Estimator) Grad(params, grad []float32, loss func(x []float32) float64)
 	return l
 }
 
-// Here implements [Around].
+// Here implements [LossSurface].
 func (e *Estimator) Here() float64 { return e.here(e.params) }
 
-// Loss implements [Around].
+// Loss implements [LossSurface].
 func (e *Estimator) Loss(i int, step float64) float64 {
 	copy(e.moved, e.params)
 	e.add(e.moved, i, float32(step))
@@ -91,22 +91,22 @@ func (e *Estimator) add(x []float32, i int, w float32) {
 // tiny is added to the length of a vector before it is divided by it.
 const tiny = 1e-8
 
-// Point is where a gradient is worked out that is no sum of random vectors. All of it is in
-// float64, a copy of the model or several: it is for small ones.
+// Point holds the inputs and outputs of [Method.Move], for estimates that are not a sum of random vectors. It holds
+// float64 copies of the whole model, so it suits only small models.
 type Point struct {
 	Step
-	X       []float64 // the parameters; only read
-	Grad    []float64 // to be overwritten
-	State   []float64 // what the rank keeps: to be changed in place; all 0 at first
+	X       []float64 // the parameters; read-only
+	Grad    []float64 // Move overwrites it with the estimate
+	State   []float64 // the rank's state, updated in place; initially zero
 	Tensors []layout.Tensor
-	Loss    func(x []float64) float64 // of one batch, the same for all ranks; it only reads x
-	All     Draws                     // the same for all ranks and steps
+	Loss    func(x []float64) float64 // loss at x of one batch that all ranks share; it only reads x
+	All     Draws                     // random numbers that all ranks and steps share
 	Own     Draws
 }
 
-// Draws are random numbers: a function of their number alone.
+// Draws is a deterministic source of random vectors and permutations: the same index always gives the same result.
 type Draws interface {
-	// Vector overwrites dst with vector i, in which numbers have the mean 0 and the variance 1.
+	// Vector overwrites dst with random vector i, whose elements have mean 0 and variance 1.
 	Vector(dst []float64, i int)
 	// Perm overwrites p with permutation i of 0..len(p)−1.
 	Perm(p []int, i int)

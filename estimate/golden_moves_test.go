@@ -109,7 +109,8 @@ func replayCBO(c *recorded) {
 	for _, x := range c.list("x0") {
 		xs = append(xs, flat(x))
 	}
-	s := &swarm{batch: len(xs), alpha: c.number("alpha"), sigma: c.number("sigma"), lambda: c.number("lambda_"), dt: c.number("dt"), isotropic: c.text("noise") == "isotropic", correction: corrections[c.text("correction")]}
+	s := &swarm{batch: len(xs), alpha: c.number("alpha"), sigma: c.number("sigma"), lambda: c.number("lambda_"), dt: c.number("dt"),
+		isotropic: c.text("noise") == "isotropic", correction: corrections[c.text("correction")]}
 	order := make([]int, len(xs))
 	for i := range order {
 		order[i] = i

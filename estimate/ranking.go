@@ -77,7 +77,7 @@ func (r *ranking) values(losses []float64, top int) {
 	}
 }
 
-func (r *ranking) weigh(a Around, _ *Step) (w []float64, loss float64) {
+func (r *ranking) weigh(a LossSurface, _ *Step) (w []float64, loss float64) {
 	w = make([]float64, r.m)
 	for i := range w {
 		w[i] = a.Loss(i, r.mu)

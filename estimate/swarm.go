@@ -72,7 +72,8 @@ func (s *swarm) cooled(epochs uint64) (sigma, alpha float64) {
 // the consensus of all and their soft minimum. last is the consensus of the group before and
 // becomes that of the last one. normal overwrites a vector with normal numbers for particle i of
 // those that a group moves, or, where it has stood still, for −1−i of all.
-func (s *swarm) step(xs [][]float64, last []float64, order []int, sigma, alpha float64, loss func([]float64) float64, normal func(dst []float64, group, particle int)) (c []float64, soft float64) {
+func (s *swarm) step(xs [][]float64, last []float64, order []int, sigma, alpha float64,
+	loss func([]float64) float64, normal func(dst []float64, group, particle int)) (c []float64, soft float64) {
 	size := len(last)
 	reorder(xs, order)
 	var at [][]float64 // the consensus of each group

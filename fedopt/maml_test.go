@@ -44,10 +44,10 @@ func (m *mamlTask) loss(outer bool, classes int, w, v, g, hv []float64) float64 
 			if k == 0 {
 				z = one
 			} else {
-				z = z.Beside(one)
+				z = z.ConcatCols(one)
 			}
 		}
-		f = z.LogSumExp().Sub(z.Pick(labels)).Mean()
+		f = z.LogSumExp().Sub(z.GatherCols(labels)).Mean()
 	}
 	by := tape.Grad(nil, f, p)[0]
 	copy(g, by.Data())

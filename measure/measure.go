@@ -1,8 +1,5 @@
-// Package measure says what the figures mean that a job reports of its model. Each has a
-// name, a unit and a direction, so that code that shows, compares or searches runs need not
-// know what was trained.
-//
-// Its API may change.
+// Package measure describes the evaluation metrics that a job reports about its model. Each has a name, a unit and a
+// direction, so code that displays, compares or searches runs does not need to know what was trained.
 package measure
 
 import (
@@ -11,40 +8,40 @@ import (
 	"strings"
 )
 
-// Direction says which of two values is the better one.
+// Direction says whether higher or lower values of a measure are better.
 type Direction string
 
-// The directions.
+// These are the two values of [Direction].
 const (
 	Higher Direction = "higher"
 	Lower  Direction = "lower"
 )
 
-// Percent is the unit of a share, 0 to 1, which people read times 100.
+// Percent is the unit of a fraction in [0, 1], which is displayed multiplied by 100.
 const Percent = "%"
 
-// Measure is a kind of figure.
+// Measure describes an evaluation metric, such as test accuracy.
 type Measure struct {
-	Name   string    `json:"name"`           // of its field and curve, such as test_loss
-	Title  string    `json:"title"`          // for people, such as "test loss"
-	Unit   string    `json:"unit,omitempty"` // [Percent], or what is counted; empty: a plain number
+	Name   string    `json:"name"`           // name of its JSON field and curve, such as test_loss
+	Title  string    `json:"title"`          // display name, such as "test loss"
+	Unit   string    `json:"unit,omitempty"` // [Percent], or the thing counted; empty for a plain number
 	Better Direction `json:"better"`
 }
 
-// What classifiers report of the test part.
+// These measures are reported for classifiers on the test set.
 var (
 	Accuracy    = Measure{"accuracy", "test accuracy", Percent, Higher}
 	TestLoss    = Measure{"test_loss", "test loss", "", Lower}
 	Calibration = Measure{"calibration_error", "calibration error", Percent, Lower}
 )
 
-// What eval.curvature reports of the training loss.
+// These measures of the training loss are reported with eval.curvature.
 var (
 	Sharpness    = Measure{Name: "largest_eigenvalue", Title: "largest eigenvalue", Better: Lower}
 	GradientNorm = Measure{Name: "gradient_norm", Title: "gradient norm", Better: Lower}
 )
 
-// Of returns the measure with a value.
+// Of returns a [Value] that pairs the measure with the measured number x.
 func (m Measure) Of(x float64) Value { return Value{m, x} }
 
 // Beats reports whether a is better than b. Every number is better than NaN.
@@ -55,10 +52,10 @@ func (m Measure) Beats(a, b float64) bool {
 	return m.Better == Lower && a < b || m.Better != Lower && a > b
 }
 
-// Text is x with its unit.
+// Text formats x with the measure's unit.
 func (m Measure) Text(x float64) string { return m.number(x) + m.unit() }
 
-// Spread is a mean and a standard deviation with their unit.
+// Spread formats a mean and a standard deviation as "mean ± deviation", followed by the measure's unit.
 func (m Measure) Spread(mean, deviation float64) string {
 	return m.number(mean) + " ± " + m.number(deviation) + m.unit()
 }
@@ -83,19 +80,19 @@ func (m Measure) unit() string {
 	return " " + m.Unit
 }
 
-// Value is a figure that was measured.
+// Value is a measured number together with its [Measure].
 type Value struct {
 	Measure
 	Value float64 `json:"value"`
 }
 
-// String is the value with its unit.
+// String formats the value with its unit.
 func (v Value) String() string { return v.Text(v.Value) }
 
-// Short is the measure's title in one word or two, as it stands beside others of a test.
+// Short returns the measure's title without the prefix "test ", for lists of test results.
 func (m Measure) Short() string { return strings.TrimPrefix(m.Title, "test ") }
 
-// List puts values into words: "loss 0.0912, calibration error 1.20 %".
+// List formats the values as one line, such as "loss 0.0912, calibration error 1.20 %".
 func List(all []Value) string {
 	words := make([]string, len(all))
 	for i, v := range all {
@@ -104,7 +101,7 @@ func List(all []Value) string {
 	return strings.Join(words, ", ")
 }
 
-// Find returns the value of a measure.
+// Find returns the value of the named measure in all, and reports whether it is there.
 func Find(all []Value, name string) (x float64, ok bool) {
 	for _, v := range all {
 		if v.Name == name {

@@ -50,10 +50,10 @@ sce is alpha·ce + beta·rce.`,
 func (b *Batch) part(name string) tape.Value {
 	l := b.Get("logits").LogSoftmax()
 	if l.Cols() == 1 {
-		return l.Across() // 0, also where the formula is 0/0
+		return l.SumRows() // 0, also where the formula is 0/0
 	}
-	ly := l.Pick(b.Labels)
-	focal := func(l tape.Value) tape.Value { return l.Exp().Neg().Plus(1).Pow(b.Float("gamma")).Stop() }
+	ly := l.GatherCols(b.Labels)
+	focal := func(l tape.Value) tape.Value { return l.Exp().Neg().Plus(1).Pow(b.Float("gamma")).Detach() }
 	q := b.Float("q")
 	power := func(l tape.Value, q float64) tape.Value { // of p, which counts as 10⁻⁷ at least
 		least := math.Log(1e-7)
@@ -61,19 +61,19 @@ func (b *Batch) part(name string) tape.Value {
 	}
 	switch name {
 	case "nce":
-		return ly.Div(l.Across())
+		return ly.Div(l.SumRows())
 	case "rce":
-		return power(l, 1).Across().Sub(power(ly, 1)).Scale(-math.Log(1e-4))
+		return power(l, 1).SumRows().Sub(power(ly, 1)).Scale(-math.Log(1e-4))
 	case "mae":
 		return ly.Exp().Neg().Plus(1)
 	case "gce":
 		return power(ly, q).Neg().Plus(1).Scale(1 / q)
 	case "ngce":
-		return power(ly, q).Neg().Plus(1).Div(power(l, q).Across().Neg().Plus(float64(l.Cols())))
+		return power(ly, q).Neg().Plus(1).Div(power(l, q).SumRows().Neg().Plus(float64(l.Cols())))
 	case "fl":
 		return focal(ly).Mul(ly).Neg()
 	case "nfl":
-		return focal(ly).Mul(ly).Div(focal(l).Mul(l).Across())
+		return focal(ly).Mul(ly).Div(focal(l).Mul(l).SumRows())
 	}
 	return ly.Neg() // ce
 }

@@ -7,8 +7,8 @@ import (
 	"tributary/tape"
 )
 
-// Adversarial is the column with the scores of copies that were moved to where they hurt
-// most: [Loss.Attack] makes them.
+// Adversarial is the name of the column that holds the model's logits for adversarial examples, which [Loss.Attack]
+// creates.
 const Adversarial = "adversarial"
 
 // attack are the hyper-parameters of objectives with adversarial copies.
@@ -19,8 +19,8 @@ func attack(eps, step float64, iterations int) []optim.Hyper {
 	}
 }
 
-// Attack overwrites moved with copies of the examples x that begin somewhere near and then
-// climb: by gives the gradient at moved.
+// Attack overwrites moved with adversarial examples for the inputs x. It starts from a random perturbation of x and
+// runs projected gradient ascent. by must write the gradient at the current moved to g.
 func (l *Loss) Attack(x, moved []float32, by func(g []float32)) {
 	eps, step, k := l.batch.Float("eps"), l.batch.Float("step"), l.batch.moment.Own.WithString(Adversarial)
 	for i := range x {
@@ -50,8 +50,8 @@ func climb(x, moved, g []float32, eps, step float64, iterations int, by func(g [
 	}
 }
 
-// Climb returns the gradient of what adversarial copies maximise by their scores. The batch
-// has them and `logits`.
+// Climb returns the gradient of the attack's objective, [Def.Against], with respect to the logits of the adversarial
+// examples. The batch must have the columns [Adversarial] and `logits`.
 func (l *Loss) Climb() []float64 {
 	l.grads = tape.Grad(l.grads[:0], l.Against(&l.batch).Sum(), l.batch.Get(Adversarial))
 	return l.grads[0].Data()
@@ -73,8 +73,8 @@ The copy maximises the second term.`,
 		Loss: func(b *Batch) tape.Value {
 			p, k, ls := b.Get("logits").Softmax(), b.Get("logits").Cols(), b.Float("label_smoothing")
 			other := ls / float64(max(1, k-1))
-			miss := p.Sub(b.tape.Full(len(b.Labels), 1, 1-float64(k)*other).Place(b.Labels, k)).Plus(-other)
-			return miss.Mul(miss).Across().Add(b.apart(p).Scale(b.Float("beta")))
+			miss := p.Sub(b.tape.Full(len(b.Labels), 1, 1-float64(k)*other).ScatterCols(b.Labels, k)).Plus(-other)
+			return miss.Mul(miss).SumRows().Add(b.apart(p).Scale(b.Float("beta")))
 		},
 	})
 	Register(Def{
@@ -92,7 +92,7 @@ The copy maximises |D|.`,
 		Against: (*Batch).shift,
 		Loss: func(b *Batch) tape.Value {
 			z := b.Get("logits").Scale(1 / b.Float("rho"))
-			return b.compSum(z.LogSumExp().Sub(z.Pick(b.Labels))).Add(b.shift().Scale(b.Float("nu")))
+			return b.compSum(z.LogSumExp().Sub(z.GatherCols(b.Labels))).Add(b.shift().Scale(b.Float("nu")))
 		},
 	})
 }
@@ -100,12 +100,12 @@ The copy maximises |D|.`,
 // apart is how far the probabilities of copies are from p, squared.
 func (b *Batch) apart(p tape.Value) tape.Value {
 	d := b.Get(Adversarial).Softmax().Sub(p)
-	return d.Mul(d).Across()
+	return d.Mul(d).SumRows()
 }
 
 // shift is by how much copies change the lead of the right class over the others.
 func (b *Batch) shift() tape.Value {
 	d := b.Get(Adversarial).Sub(b.Get("logits"))
-	d = d.Pick(b.Labels).Sub(d)
-	return d.Mul(d).Across().Sqrt()
+	d = d.GatherCols(b.Labels).Sub(d)
+	return d.Mul(d).SumRows().Sqrt()
 }

@@ -97,7 +97,7 @@ func (a answers) visited(byState tape.Value) tape.Value {
 func (a answers) written(table tape.Value) tape.Value {
 	at := a.indexes("token")
 	if !a.Has("state") {
-		return table.Pick(at)
+		return table.GatherCols(at)
 	}
 	width := table.Cols()
 	for i, s := range a.Get("state").Data() {
@@ -124,7 +124,7 @@ func (a answers) logp() tape.Value {
 // need not take them again. Its last bits differ.
 func logSoftmax(z tape.Value) tape.Value {
 	z = z.Sub(z.Top())
-	return z.Sub(z.Exp().Across().Log())
+	return z.Sub(z.Exp().SumRows().Log())
 }
 
 // gain is the log-ratio of each token to the reference.

@@ -32,7 +32,7 @@ func (a answers) constrained() tape.Value {
 	sampled := func(i int) bool { return base.Data()[i] == 0 }
 	if a.is("form", "crpg") {
 		all := a.those(a.every(0, 1, logp.Rows()), sampled)
-		w := calibrated.Mul(gain.Scale(-1 / limit).Above(-1)).Gather(all).Stop()
+		w := calibrated.Mul(gain.Scale(-1 / limit).Above(-1)).Gather(all).Detach()
 		return w.Sub(w.Mean()).Mul(logp.Gather(all)).Sum().Scale(-1 / max(1, a.Get("len").Gather(all).Sum().Float()))
 	}
 	// preferably are those of a set for which keep holds, or all if there are none.

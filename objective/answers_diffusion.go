@@ -64,7 +64,7 @@ func init() {
 
 // meanSquare is the mean squared distance of each row from that of a column.
 func (a answers) meanSquare(x tape.Value, column string) tape.Value {
-	return a.squared(x.Sub(a.Get(column))).Across().Scale(1 / float64(x.Cols()))
+	return a.squared(x.Sub(a.Get(column))).SumRows().Scale(1 / float64(x.Cols()))
 }
 
 // denoising is the model's error less the reference's.

@@ -23,16 +23,16 @@ func init() {
 		Columns: withPairs("reward", "old", "ref"),
 	}, func(a answers) tape.Value {
 		clip, x := a.Float("clip"), a.within(a.total(a.drift()), -maxLogRatio, maxLogRatio)
-		d := a.margin(a.Get("reward").Sub(a.total(a.gain()).Scale(a.Float("kl")))).Stop()
+		d := a.margin(a.Get("reward").Sub(a.total(a.gain()).Scale(a.Float("kl")))).Detach()
 		one, two := a.of("chosen", x).Exp(), a.of("rejected", x).Exp()
 		if a.is("form", "joint") {
-			k, z := d.Mul(one).Mul(two).Stop(), a.margin(x)
+			k, z := d.Mul(one).Mul(two).Detach(), a.margin(x)
 			return a.lesser(k.Mul(z), k.Mul(a.within(z, -clip, clip))).Scale(-0.5)
 		}
 		side := func(d, self, other tape.Value) tape.Value {
 			return a.lesser(d.Mul(other).Mul(self), d.Mul(a.within(other, 1-clip, 1+clip)).Mul(a.within(self, 1-clip, 1+clip)))
 		}
-		return side(d, one, two.Stop()).Add(side(d.Neg(), two, one.Stop())).Scale(-0.5)
+		return side(d, one, two.Detach()).Add(side(d.Neg(), two, one.Detach())).Scale(-0.5)
 	})
 	registerAnswers(Def{
 		Name:  "remax",
@@ -54,7 +54,7 @@ func init() {
 				returns.Data()[t] = math.Pow(gamma, float64(hi-t)) * lead[answer]
 			}
 		})
-		return a.gain().Stop().Scale(a.Float("kl")).Sub(returns).Mul(a.logp())
+		return a.gain().Detach().Scale(a.Float("kl")).Sub(returns).Mul(a.logp())
 	})
 	registerAnswers(Def{
 		Name:  "rpg",
@@ -84,7 +84,7 @@ func init() {
 	}, func(a answers) tape.Value {
 		rewards := a.Get("ref_rewards")
 		k := float64(rewards.Cols())
-		value := rewards.Across().Scale(1 / k)
+		value := rewards.SumRows().Scale(1 / k)
 		if beta := a.Float("beta1"); beta > 0 {
 			value = rewards.Scale(1 / beta).LogSumExp().Plus(-math.Log(k)).Scale(beta)
 		}
@@ -119,12 +119,12 @@ func (a answers) regularizedGradient() tape.Value {
 	near := a.within(w, 1-lo, 1+hi)
 	_, slope := a.divergence(near.Log())
 	if slope = slope.Scale(kl); a.is("form", "reinforce") {
-		return slope.Sub(advantage.Mul(near)).Stop().Mul(a.logp())
+		return slope.Sub(advantage.Mul(near)).Detach().Mul(a.logp())
 	}
 	limited := a.either(advantage.Step(0), a.within(w, 0, 1+hi), a.within(w, 1-lo, dual))
 	outside := limited.Sub(w).Abs().Step(0)
 	// At the two ordinary clips the authors' value has the other sign of the slope. No gradient passes there.
 	slope = a.either(outside.Sub(limited.Sub(near).Step(0)).Step(0), slope.Neg(), slope)
-	loss := slope.Sub(advantage.Mul(limited)).Stop().Mul(a.logp())
-	return a.either(outside, loss.Stop(), loss)
+	loss := slope.Sub(advantage.Mul(limited)).Detach().Mul(a.logp())
+	return a.either(outside, loss.Detach(), loss)
 }

@@ -39,10 +39,10 @@ func init() {
 		g, k := a.total(a.gain()), 1/a.Float("beta")
 		if a.is("form", "single") {
 			lead := a.Get("preference").Plus(-0.5).Scale(k)
-			return a.squared(a.of("chosen", g).Sub(lead).Beside(a.of("rejected", g).Add(lead)))
+			return a.squared(a.of("chosen", g).Sub(lead).ConcatCols(a.of("rejected", g).Add(lead)))
 		}
 		miss := g.Sub(a.Get("win_rate").Plus(-0.5).Scale(k))
-		return a.squared(a.of("chosen", miss).Beside(a.of("rejected", miss)))
+		return a.squared(a.of("chosen", miss).ConcatCols(a.of("rejected", miss)))
 	})
 	registerAnswers(Def{
 		Name:  "dno",
@@ -80,7 +80,7 @@ func init() {
 
 func (a answers) nash() tape.Value {
 	logp, ref, beta, mix := a.total(a.logp()), a.total(a.Get("ref")), a.Float("beta"), 0.0
-	weight := logp.Sub(a.total(a.givenOr("sampler", func() tape.Value { return a.Get("old") }))).Stop()
+	weight := logp.Sub(a.total(a.givenOr("sampler", func() tape.Value { return a.Get("old") }))).Detach()
 	switch a.Hyper.String("algorithm") {
 	case "egpo":
 		logp = steered(a.total(a.Get("old")), logp)
@@ -88,15 +88,15 @@ func (a answers) nash() tape.Value {
 		mix = a.Float("mix")
 	}
 	gain := logp.Sub(ref)
-	opponent := weight.Sub(gain.Stop().Scale(mix))
+	opponent := weight.Sub(gain.Detach().Scale(mix))
 	return a.overGroups(func(group []int) tape.Value {
 		g, duels, policy := gain.Gather(group), a.Get("duels").Gather(group), weight.Gather(group).T().Softmax()
-		miss := g.Sub(duels.Mul(opponent.Gather(group).T().Softmax()).Across().Scale(1 / beta))
+		miss := g.Sub(duels.Mul(opponent.Gather(group).T().Softmax()).SumRows().Scale(1 / beta))
 		switch a.Hyper.String("algorithm") {
 		case "ipo2":
 			return a.squared(g.Sub(g.T()).Sub(duels.Plus(-0.5).Scale(1 / beta))).Mul(policy).Mul(policy.T()).Sum()
 		case "nash_md_pg": // less the mean, which changes no expectation
-			return policy.Dot(miss.Sub(policy.Dot(miss)).Stop().Mul(g)).Scale(beta)
+			return policy.Dot(miss.Sub(policy.Dot(miss)).Detach().Mul(g)).Scale(beta)
 		}
 		return a.squared(miss.Sub(miss.Mean())).Mean().Scale(2)
 	})

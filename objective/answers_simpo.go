@@ -71,9 +71,9 @@ func (a answers) marginShares(u tape.Value) tape.Value {
 		return u
 	}
 	beta, tau := a.Float("beta"), a.Float("tau")
-	x, gamma := u.Stop().Scale(beta).T(), beta*a.Float("gamma_beta_ratio")
+	x, gamma := u.Detach().Scale(beta).T(), beta*a.Float("gamma_beta_ratio")
 	if a.Has("previous") {
-		x = a.Get("previous").T().Beside(x)
+		x = a.Get("previous").T().ConcatCols(x)
 	}
 	n := x.Cols()
 	logP := a.tape.Full(1, n, -math.Log(float64(n)))

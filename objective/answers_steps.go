@@ -10,7 +10,7 @@ import (
 
 // Losses that tell the turns or steps of an answer apart.
 
-// Degrees is how many classes the head of `degree` has.
+// Degrees is the number of classes that the classification head of the objective `degree` predicts.
 const Degrees = 4
 
 func init() {
@@ -48,7 +48,7 @@ func init() {
 		Columns:  []string{"group", "reward", "ref", "step_reward"},
 		Estimate: true,
 	}, func(a answers) tape.Value {
-		g := a.gain().Stop()
+		g := a.gain().Detach()
 		side := func(sign float64) tape.Value {
 			share := a.tape.Full(g.Rows(), 1, 0)
 			a.spans(func(_, lo, hi int) {
@@ -76,7 +76,7 @@ func init() {
 		z := a.givenOr("degree_logits", func() tape.Value {
 			return a.of("degraded", a.average(a.visited(a.Get("logits").Dot(a.Get("head")))))
 		})
-		return a.logistic(a.implicit()).Mean().Sub(z.LogSoftmax().Pick(a.indexes("degree")).Mean().Scale(a.Float("weight")))
+		return a.logistic(a.implicit()).Mean().Sub(z.LogSoftmax().GatherCols(a.indexes("degree")).Mean().Scale(a.Float("weight")))
 	})
 	registerAnswers(Def{
 		Name:  "pqm",
@@ -126,6 +126,6 @@ func (a answers) rankedSteps() tape.Value {
 	if terms == 0 {
 		return a.tape.Number(0)
 	}
-	all := q.Gather(rivals).Reshape(most, width).Add(shift).Beside(a.tape.Full(most, 1, math.Log1p(a.Float("eps"))))
+	all := q.Gather(rivals).Reshape(most, width).Add(shift).ConcatCols(a.tape.Full(most, 1, math.Log1p(a.Float("eps"))))
 	return all.LogSumExp().Mul(weight).Sum().Sub(q.Mul(self).Sum())
 }

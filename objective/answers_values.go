@@ -97,7 +97,7 @@ func (a answers) tokenValue(column string, n *small) tape.Value {
 
 // fitted returns the generalised advantage of each token, and half the squared error of its value.
 func (a answers) fitted(value, reward tape.Value) (advantage, miss tape.Value) {
-	old, gamma := a.givenOr("old_value", value.Stop), a.Float("gamma")
+	old, gamma := a.givenOr("old_value", value.Detach), a.Float("gamma")
 	next, _ := a.later(old, 1)
 	advantage = a.toGo(reward.Add(next.Scale(gamma)).Sub(old), gamma*a.Float("lam"))
 	return advantage, a.squared(value.Sub(advantage.Add(old))).Scale(0.5)
@@ -106,12 +106,12 @@ func (a answers) fitted(value, reward tape.Value) (advantage, miss tape.Value) {
 func (a answers) inverse() tape.Value {
 	q, v := a.tokenValue("q", &qNet), a.stateValue()
 	r := q.Sub(a.givenOr("next_value", func() tape.Value {
-		next, _ := a.later(v.Stop(), 1)
+		next, _ := a.later(v.Detach(), 1)
 		return next
 	}).Scale(a.Float("discount")))
 	u, e := a.margin(a.total(r)), a.tokenValue("target_q", &targetNet).Sub(v)
 	critic := u.Softplus().Sub(u.Mul(a.Get("preference"))).Mean().Add(a.squared(r).Mean().Scale(a.Float("chi2")))
 	value := e.Neg().Step(0).Plus(-a.Float("expectile")).Abs().Mul(a.squared(e))
-	weight := a.within(e.Stop().Scale(1/a.Float("beta")), -inf, math.Log(a.Float("clip_score"))).Exp()
+	weight := a.within(e.Detach().Scale(1/a.Float("beta")), -inf, math.Log(a.Float("clip_score"))).Exp()
 	return critic.Add(value.Sub(weight.Mul(a.logp())).Mean())
 }

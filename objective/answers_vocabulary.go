@@ -20,7 +20,7 @@ func init() {
 		Hypers:  linkHypers(0.01),
 		Columns: withPairs("ref"),
 	}, func(a answers) tape.Value {
-		w := a.average(a.logp().Sub(a.visited(a.Get("logits").LogSoftmax().Scale(2).LogSumExp()))).Stop()
+		w := a.average(a.logp().Sub(a.visited(a.Get("logits").LogSoftmax().Scale(2).LogSumExp()))).Detach()
 		return a.link(a.implicit()).Mul(a.within(a.of("chosen", w).Add(a.of("rejected", w)), -inf, 0).Exp())
 	})
 	registerAnswers(Def{
@@ -42,15 +42,15 @@ func init() {
 		switch width := d.Cols(); {
 		case a.is("risk", "kl"):
 		case a.Hyper.Bool("split"):
-			d = a.tail(d.Columns(0, width/2)).Beside(a.tail(d.Columns(width/2, width)))
+			d = a.tail(d.Columns(0, width/2)).ConcatCols(a.tail(d.Columns(width/2, width)))
 		default:
 			d = a.tail(d)
 		}
-		risk := a.total(a.visited(ref.Exp().Mul(d).Across()))
+		risk := a.total(a.visited(ref.Exp().Mul(d).SumRows()))
 		if a.Hyper.Int("variant") == 1 {
 			return a.logistic(a.implicit().Add(a.margin(risk)))
 		}
-		return a.logistic(a.implicit().Add(a.of("chosen", risk).Stop().Sub(a.of("rejected", risk)).Scale(a.Float("alpha"))))
+		return a.logistic(a.implicit().Add(a.of("chosen", risk).Detach().Sub(a.of("rejected", risk)).Scale(a.Float("alpha"))))
 	})
 	registerAnswers(Def{
 		Name:  "shiq",

@@ -25,7 +25,7 @@ func init() {
 			if copies == 0 {
 				return l
 			}
-			of := z.LogSumExp().Sub(z.Pick(b.repeated(copies)))
+			of := z.LogSumExp().Sub(z.GatherCols(b.repeated(copies)))
 			if b.Hyper.String("mode") == "worst" {
 				return l.Add(of.Gather(b.worst(of.Data(), copies)).Scale(b.Float("lambda")))
 			}

@@ -28,10 +28,10 @@ func init() {
 			w := b.drawn("w", c.Rows(), 1, func(k rng.Key, i uint64) float64 { return b.Float("guidance") * k.Float64(i) })
 			guide := u
 			if b.Hyper.Bool("stop_uncond") {
-				guide = u.Stop()
+				guide = u.Detach()
 			}
 			r, alone := w.Plus(1).Mul(c).Sub(w.Mul(guide)).Sub(e), u.Sub(e)
-			return r.Mul(r).Add(alone.Mul(alone).Scale(b.Float("lambda_uncond"))).Across().Scale(1 / float64(c.Cols()))
+			return r.Mul(r).Add(alone.Mul(alone).Scale(b.Float("lambda_uncond"))).SumRows().Scale(1 / float64(c.Cols()))
 		},
 	})
 }

@@ -10,8 +10,8 @@ import (
 // identifiers are the columns that only tell examples apart, which words do as well as numbers.
 var identifiers = []string{"auction", "list", "group", "counterpart"}
 
-// Doubt says what is likely a mistake in a column of a user's data, or nothing. words says that
-// its values number words in the order of their first rows. The zero Def is cross-entropy.
+// Doubt returns a warning if a column of the user's data is probably wrong for this objective, and "" otherwise. words
+// is true if the column held text, which was numbered in order of first appearance. The zero Def means cross-entropy.
 func (d *Def) Doubt(column string, values []float64, words bool) string {
 	read := slices.Concat(d.Columns, d.Optional, []string{"weights"})
 	switch {

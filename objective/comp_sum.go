@@ -30,6 +30,6 @@ func (b *Batch) compSum(ce tape.Value) tape.Value {
 		return ce
 	}
 	e := ce.Scale(1 - tau)
-	e = e.Sub(e.Above(b.Float("cap")).Stop()) // the gradient passes
+	e = e.Sub(e.Above(b.Float("cap")).Detach()) // the gradient passes
 	return e.Exp().Plus(-1).Scale(1 / (1 - tau))
 }

@@ -42,7 +42,7 @@ where a are the probabilities of the four likeliest classes and w gives right an
 			if share := right.Mean(); b.Hyper.Bool("balanced") && share.Float() > 0 && share.Float() < 1 {
 				w = right.Sub(share).Abs()
 			}
-			far := b.tempered().Softmax().Pick(best).Sub(right)
+			far := b.tempered().Softmax().GatherCols(best).Sub(right)
 			return far.Mul(far).Mul(w).Sum().Div(w.Sum().Max(b.tape.Number(1e-300)))
 		},
 	})
@@ -50,13 +50,13 @@ where a are the probabilities of the four likeliest classes and w gives right an
 
 // tempered are the scores over the temperatures of their examples.
 func (b *Batch) tempered() tape.Value {
-	z := b.Get("logits").Stop()
+	z := b.Get("logits").Detach()
 	n, k := z.Rows(), z.Cols()
 	a := b.tape.Full(n, 12, 0)
 	for c := range 3 {
 		p := z.Softmax()
 		if b.Has("transformed") {
-			p = b.Get("transformed").Stop().Softmax()
+			p = b.Get("transformed").Detach().Softmax()
 			p = p.T().Columns(c*n, (c+1)*n).T()
 		}
 		for i := range n {

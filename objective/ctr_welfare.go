@@ -52,5 +52,5 @@ func (b *Batch) clicks() tape.Value {
 	if b.Has("target") {
 		return b.Get("target")
 	}
-	return b.tape.Full(len(b.Labels), 1, 1).Place(b.Labels, 2).Columns(1, 2)
+	return b.tape.Full(len(b.Labels), 1, 1).ScatterCols(b.Labels, 2).Columns(1, 2)
 }

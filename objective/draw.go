@@ -9,20 +9,20 @@ import (
 	"tributary/tape"
 )
 
-// Moment says which batch a loss is taken of. What formulas draw at random is a function of
-// it alone, so that a worker that computes a batch again draws the same.
+// Moment identifies the batch whose loss is being computed. An objective's random draws depend only on the Moment, so a
+// worker that recomputes a batch draws the same numbers.
 type Moment struct {
-	Job   rng.Key // the same for all
-	Own   rng.Key // of this batch
+	Job   rng.Key // random key that all batches of the job share
+	Own   rng.Key // random key of this batch
 	Epoch uint64
 	Stage Stage
-	Share float64 // of all examples, those in the batch
+	Share float64 // fraction of all examples that the batch holds
 
-	// In a job with a world Epoch is the number of the rollout, and:
-	Reuse    int     // batches taken of it before this one
-	Last     bool    // this is its last batch
-	Part     string  // of the formula that [Policy.Step] asks for; empty: the loss
-	Progress float64 // share of the job that was done when it was sampled
+	// In a job with an environment, Epoch is the number of the rollout and the following fields are set.
+	Reuse    int     // number of earlier batches from this rollout
+	Last     bool    // this is the rollout's last batch
+	Part     string  // term of the formula that [Policy.Step] requests; empty for the loss
+	Progress float64 // fraction of the job that was done when the rollout was sampled
 }
 
 // drawn is a column of the batch or, if it has none of that name, numbers drawn for it.
@@ -37,11 +37,12 @@ func (b *Batch) drawn(name string, rows, cols int, draw func(k rng.Key, i uint64
 	return v
 }
 
-// Draw appends the examples of a batch to dst: about as many as drawn, which are those that
-// a loss of single examples would get. It appends none if the pool cannot make up a batch.
+// Draw is a batch sampler for objectives whose examples belong together. It appends example indexes from the pool p to
+// dst, about as many as in drawn, which is the batch that the default sampler chose. It appends nothing if the pool
+// cannot supply a batch.
 type Draw func(dst, drawn []int, p *Pool, v optim.Values, k rng.Key) []int
 
-// Pool is what the batches of a rank are drawn from.
+// Pool holds the examples that one rank's batches are sampled from.
 type Pool struct {
 	examples []int
 	value    func(column string, example int) float64
@@ -54,7 +55,8 @@ type parted struct {
 	of     map[int]int // example → place of its value
 }
 
-// NewPool returns a pool of examples with what columns, or `labels`, say of each.
+// NewPool returns a pool of the given example indexes. value returns an example's value in a named column, or in
+// `labels`.
 func NewPool(examples []int, value func(column string, example int) float64) *Pool {
 	return &Pool{examples: examples, value: value, by: map[string]*parted{}}
 }

@@ -13,7 +13,7 @@ func init() {
 		Hidden: true,
 		Loss: func(b *objective.Batch) tape.Value {
 			p := b.Get("logits").Softmax()
-			return p.Mul(p).Across().Sub(p.Pick(b.Labels).Scale(2)).Plus(1)
+			return p.Mul(p).SumRows().Sub(p.GatherCols(b.Labels).Scale(2)).Plus(1)
 		},
 	})
 }

@@ -93,7 +93,7 @@ func (b *Batch) conditioned() tape.Value {
 	if u := b.moment.Stage.Update; u > 0 {
 		reversal = math.Tanh(float64(u-1) / b.Float("reversal_steps") / 2)
 	}
-	p, f := b.Get("logits").T().Beside(b.Get(targetDomain).T()).T().Softmax().Stop(), b.Get(Features).Reverse(-reversal).T()
+	p, f := b.Get("logits").T().ConcatCols(b.Get(targetDomain).T()).T().Softmax().Detach(), b.Get(Features).Reverse(-reversal).T()
 	w, hidden := b.Get("domain.1.weight").Reverse(1), b.Get("domain.1.bias").Reverse(1)
 	for class := range p.Cols() { // without writing out the outer product
 		hidden = hidden.Add(w.Columns(class*f.Rows(), (class+1)*f.Rows()).Dot(f).T().Mul(p.Columns(class, class+1)))
@@ -107,7 +107,7 @@ func (b *Batch) conditioned() tape.Value {
 
 // certainty are constant weights of examples, 1 in the mean, greater at a low entropy.
 func certainty(p tape.Value) tape.Value {
-	w := p.Mul(p.Plus(1e-5).Log()).Across().Exp().Plus(1).Stop()
+	w := p.Mul(p.Plus(1e-5).Log()).SumRows().Exp().Plus(1).Detach()
 	return w.Div(w.Mean())
 }
 
@@ -118,5 +118,5 @@ func (b *Batch) classConfusion() tape.Value {
 	}
 	q := b.Get(targetDomain).Scale(1 / b.Float("temperature")).Softmax()
 	m := q.Mul(certainty(q)).T().Dot(q)
-	return m.Pick(b.every(0, 1, m.Rows())).Div(m.Across().Plus(1e-100)).Mean().Neg().Plus(1)
+	return m.GatherCols(b.every(0, 1, m.Rows())).Div(m.SumRows().Plus(1e-100)).Mean().Neg().Plus(1)
 }

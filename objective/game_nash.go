@@ -105,7 +105,7 @@ func (b *Batch) normalForm() *normalForm {
 	n := len(b.Hyper.List("actions"))
 	g := &normalForm{b: b, x: make([]tape.Value, n), stride: make([]int, n), profiles: 1, payoff: b.moment.Job.WithString("payoffs").Float64}
 	for k := n - 1; k >= 0; k-- {
-		g.x[k], g.stride[k] = b.Get(player(k)).T().Stop(), g.profiles
+		g.x[k], g.stride[k] = b.Get(player(k)).T().Detach(), g.profiles
 		g.profiles *= g.x[k].Rows()
 	}
 	if given := b.Hyper.List("payoffs"); len(given) > 0 {

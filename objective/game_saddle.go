@@ -49,7 +49,7 @@ func init() {
 				}
 			}
 			xa := x.Dot(a)
-			return steered(frobenius(xa.Beside(y.Dot(a.T()))), xa.Mul(y).Sum())
+			return steered(frobenius(xa.ConcatCols(y.Dot(a.T()))), xa.Mul(y).Sum())
 		},
 	})
 }

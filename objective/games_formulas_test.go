@@ -73,7 +73,7 @@ func replayNash(c *golden.Case) {
 		p.field()
 		c.NearFlat(step.Expect, "x", m.Params())
 		c.Near(step.Expect, "loss_exact", p.value)
-		c.Near(step.Expect, "exploitability", p.Judged()[0])
+		c.Near(step.Expect, "exploitability", p.Evaluate()[0])
 	}
 }
 

@@ -116,7 +116,7 @@ func replayEntropic(c *golden.Case) {
 			start[i] *= start[i] / x
 		}
 		both := new(tape.Tape).Matrix(2, n, start)
-		start = both.Div(both.Across()).Data()
+		start = both.Div(both.SumRows()).Data()
 	}
 	m := newMatch("optimistic", hyper, start, sides...)
 	for _, step := range c.Steps {

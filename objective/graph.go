@@ -27,17 +27,18 @@ func graphProblem(rate float64, effects func(b *Batch) tape.Value) Problem {
 		Graph: func(b *Batch) tape.Value { return effects(b).Mul(edges(b)) }}
 }
 
-// Covariance is the column that may take the place of [Features] in a graph's batch.
+// Covariance is the name of the column with the data's covariance matrix. Objectives that learn a graph accept it
+// instead of [Features].
 const Covariance = "covariance"
 
 // unexplained is the mean square of each column, less what the others explain by the effects w.
 func (b *Batch) unexplained(w tape.Value) tape.Value {
 	rest := b.identity(w.Rows()).Sub(w)
 	if b.Has(Covariance) {
-		return rest.Mul(b.Get(Covariance).Dot(rest)).Down()
+		return rest.Mul(b.Get(Covariance).Dot(rest)).SumCols()
 	}
-	squares := func(x tape.Value) tape.Value { return x.Mul(x).Down().Scale(1 / float64(x.Rows())) }
-	x := b.Get(Features).Stop()
+	squares := func(x tape.Value) tape.Value { return x.Mul(x).SumCols().Scale(1 / float64(x.Rows())) }
+	x := b.Get(Features).Detach()
 	if b.Hyper.Bool("standardize") {
 		x = x.Div(squares(x).Plus(1e-100).Sqrt())
 	}

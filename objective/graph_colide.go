@@ -9,7 +9,8 @@ import (
 	"tributary/tape"
 )
 
-// NoiseLevels is the column that may give colide its σ in place of the batch's own.
+// NoiseLevels is the name of an optional column that gives the objective colide its noise levels σ. Without it, colide
+// estimates them from the batch.
 const NoiseLevels = "noise_levels"
 
 func init() {
@@ -53,18 +54,18 @@ The updates are cut into equal stages; in each the last two terms count ten time
 
 // noiseLevels is the σ that fits the batch best, without a gradient.
 func (b *Batch) noiseLevels() tape.Value {
-	q := b.unexplained(b.Get("effects").Stop())
+	q := b.unexplained(b.Get("effects").Detach())
 	if !b.Hyper.Bool("heteroscedastic") {
 		q = q.Mean()
 	}
 	return q.Plus(1e-100).Sqrt()
 }
 
-// NoiseLevels returns colide's σ for the batch.
+// NoiseLevels returns the noise levels σ that the objective colide uses for the current batch.
 func (l *Loss) NoiseLevels() []float64 { return slices.Clone(l.batch.noiseLevels().Data()) }
 
-// Cyclicity returns −ln det(s·I − W∘W) + d·ln s, which is 0 only if the d×d effects w have no
-// cycle, and its gradient. It reports whether w is in the domain where that holds.
+// Cyclicity returns the acyclicity penalty h = −ln det(s·I − W∘W) + d·ln s and its gradient. h is 0 only if the d×d
+// weighted adjacency matrix w has no cycle. inside reports whether w is in the domain where that holds.
 //
 // Bello et al., "DAGMA", NeurIPS 2022, arXiv:2209.08037.
 func Cyclicity(w []float64, d int, s float64) (h float64, grad []float64, inside bool) {

@@ -39,12 +39,12 @@ where t is a network of one ReLU layer.`,
 			}
 			e, n := b.Get("alpha").Softmax(), len(b.Labels)
 			half := func(z tape.Value, from int) tape.Value { // the loss of every other example
-				return z.LogSoftmax().Pick(b.Labels).Gather(b.every(from, 2, (n+1-from)/2)).Mean().Neg()
+				return z.LogSoftmax().GatherCols(b.Labels).Gather(b.every(from, 2, (n+1-from)/2)).Mean().Neg()
 			}
 			mixed, alone, times := b.tape.Number(0), b.tape.Number(0), b.tape.Full(1, e.Cols(), 0)
 			for j := range e.Cols() {
 				z := b.ofWidth(j)
-				mixed, alone = mixed.Add(z.Stop().Mul(e.Columns(j, j+1))), alone.Add(half(z, 0))
+				mixed, alone = mixed.Add(z.Detach().Mul(e.Columns(j, j+1))), alone.Add(half(z, 0))
 			}
 			copy(times.Data(), b.Hyper.List("times"))
 			value := half(mixed, 1).Add(e.Mul(times).Sum().Scale(b.Float("lambda")))
@@ -75,7 +75,7 @@ func (b *Batch) withPredictor() tape.Value {
 	s := b.Get("alpha").Softmax()
 	e := s.T().Columns(0, 1).T()
 	for i := 1; i < s.Rows(); i++ {
-		e = e.Beside(s.T().Columns(i, i+1).T())
+		e = e.ConcatCols(s.T().Columns(i, i+1).T())
 	}
 	return b.crossEntropy().Mean().Add(time(e).Sum().Scale(b.Float("lambda")))
 }

@@ -41,15 +41,15 @@ func init() {
 		Loss: func(b *Batch) tape.Value {
 			u, log, first := b.Get("logits"), logf(float64(b.Get("logits").Cols())), b.Float("lambda0")
 			if log == 0 {
-				return u.Across().Scale(0)
+				return u.SumRows().Scale(0)
 			}
 			if b.Hyper.Bool("softplus") {
 				u = u.Softplus()
 			}
 			u = evened(u)
-			q := u.Stop().Div(b.Get(Memory)).Softmax().Plus(1e-5)
-			q = q.Div(q.Across())
-			lambda := q.Mul(q.Log().Plus(log)).Across().Scale(-first / (b.Float("alpha") * log)).Plus(first)
+			q := u.Detach().Div(b.Get(Memory)).Softmax().Plus(1e-5)
+			q = q.Div(q.SumRows())
+			lambda := q.Mul(q.Log().Plus(log)).SumRows().Scale(-first / (b.Float("alpha") * log)).Plus(first)
 			b.Set(Memory, lambda)
 			far := lambda.Plus(-first)
 			return b.robust(u, lambda).Sub(far.Mul(far).Scale(b.Float("alpha") * log / (2 * first)))
@@ -59,13 +59,13 @@ func init() {
 
 // evened divides scores by the mean of their sizes; zeros stay, without a gradient.
 func evened(v tape.Value) tape.Value {
-	mean := v.Abs().Across().Scale(1 / float64(v.Cols()))
+	mean := v.Abs().SumRows().Scale(1 / float64(v.Cols()))
 	some := mean.Step(0)
 	return v.Mul(some).Div(mean.Add(some.Neg().Plus(1)))
 }
 
 // robust is the smooth maximum of how far scores are ahead of that of the label.
 func (b *Batch) robust(u, lambda tape.Value) tape.Value {
-	d := u.Sub(u.Pick(b.Labels)).Add(b.tape.Full(u.Rows(), 1, -b.Float("threshold")).Place(b.Labels, u.Cols())).Plus(b.Float("threshold"))
+	d := u.Sub(u.GatherCols(b.Labels)).Add(b.tape.Full(u.Rows(), 1, -b.Float("threshold")).ScatterCols(b.Labels, u.Cols())).Plus(b.Float("threshold"))
 	return d.Div(lambda).LogSumExp().Plus(-logf(float64(u.Cols()))).Mul(lambda)
 }

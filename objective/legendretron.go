@@ -29,7 +29,7 @@ func init() {
 		Answer: func(b *Batch) tape.Value { return b.links(false).LogSoftmax() },
 		Loss: func(b *Batch) tape.Value {
 			u := b.links(false)
-			return u.LogSumExp().Sub(u.Pick(b.Labels))
+			return u.LogSumExp().Sub(u.GatherCols(b.Labels))
 		},
 	})
 }
@@ -95,19 +95,19 @@ func (b *Batch) links(first bool) tape.Value {
 		}
 		v = v.Add(b.Get(n.shift)).Mul(b.Get(n.scale).Exp().Plus(0.001))
 		if l == depth {
-			f := b.Get("w1").Softplus().Mul(v).Add(b.Get("w0").Softplus().Mul(x.Mul(x).Across()).Scale(0.5))
+			f := b.Get("w1").Softplus().Mul(v).Add(b.Get("w0").Softplus().Mul(x.Mul(x).SumRows()).Scale(0.5))
 			u := b.grad(f.Sum(), x)
-			return u.Beside(b.tape.Full(u.Rows(), 1, 0))
+			return u.ConcatCols(b.tape.Full(u.Rows(), 1, 0))
 		}
-		h = v.Softplus().Beside(x.Dot(b.Get(n.a).T()).Add(b.Get(n.ab)).Softplus())
+		h = v.Softplus().ConcatCols(x.Dot(b.Get(n.a).T()).Add(b.Get(n.ab)).Softplus())
 	}
 }
 
 // scaled sets shift and scale to those which make the columns of v standard.
 func (b *Batch) scaled(v tape.Value, shift, scale string) {
 	n := 1 / math.Max(1, float64(v.Rows()))
-	mean := v.Down().Scale(n)
+	mean := v.SumCols().Scale(n)
 	far := v.Sub(mean)
 	b.Set(shift, mean.Neg())
-	b.Set(scale, far.Mul(far).Down().Scale(n).Sqrt().Plus(1e-6).Log().Neg())
+	b.Set(scale, far.Mul(far).SumCols().Scale(n).Sqrt().Plus(1e-6).Log().Neg())
 }

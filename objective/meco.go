@@ -36,19 +36,19 @@ func init() {
 		},
 		Answer: func(b *Batch) tape.Value {
 			f := b.lead().Sub(b.Get("log_u"))
-			return f.Scale(0).Beside(f)
+			return f.Scale(0).ConcatCols(f)
 		},
 		Loss: func(b *Batch) tape.Value {
 			g, data := b.Float("gamma"), b.lead().Gather(b.where(1)).Mean()
-			log, slope := b.Get("log_u").Stop(), b.tape.Number(0)
+			log, slope := b.Get("log_u").Detach(), b.tape.Number(0)
 			if f, ok := b.noise(); ok {
 				mixed := log.Plus(logf(1 - g))
 				if g == 1 {
 					mixed = f.meanExp()
 				} else {
-					mixed = mixed.Beside(f.meanExp().Plus(logf(g))).LogSumExp()
+					mixed = mixed.ConcatCols(f.meanExp().Plus(logf(g))).LogSumExp()
 				}
-				log = mixed.Stop()
+				log = mixed.Detach()
 				slope = f.Sub(log).Exp().Mean()
 			}
 			b.Set("log_u", log)
@@ -70,7 +70,7 @@ func init() {
 		},
 		Answer: func(b *Batch) tape.Value {
 			d := b.lead().Add(b.Get("constant"))
-			return d.Scale(0).Beside(d)
+			return d.Scale(0).ConcatCols(d)
 		},
 		Loss: func(b *Batch) tape.Value {
 			nu := b.Float("nu")

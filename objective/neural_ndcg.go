@@ -79,7 +79,7 @@ func (b *Batch) rank(s tape.Value, items []int) bool {
 	} else {
 		worth = worth.Scale(0)
 	}
-	far := s.Sub(s.T()).Abs().Down()
+	far := s.Sub(s.T()).Abs().SumCols()
 	p := place.Mul(s.T()).Sub(far).Scale(1 / b.Float("temperature")).Softmax()
 	b.work = append(b.work, p, worth, gain)
 	return ideal > 0
@@ -92,10 +92,10 @@ func (b *Batch) sinkhorn() {
 		done := true
 		for i := 0; i < len(b.work); i += 3 {
 			p := b.work[i]
-			p = p.Div(p.Down().Max(least))
-			p = p.Div(p.Across().Max(least))
+			p = p.Div(p.SumCols().Max(least))
+			p = p.Div(p.SumRows().Max(least))
 			b.work[i] = p
-			done = done && even(p.Down()) && even(p.Across())
+			done = done && even(p.SumCols()) && even(p.SumRows())
 		}
 		if done {
 			return
@@ -112,7 +112,7 @@ func (b *Batch) noisy(s tape.Value, samples int) tape.Value {
 	if len(s.Data()) == 0 {
 		return s.Spread(0, samples)
 	}
-	least := s.T().Pick(first(s.T().Neg()))
+	least := s.T().GatherCols(first(s.T().Neg()))
 	s = s.Add(least.Abs())
 	if b.Hyper.Bool("log_scores") {
 		s = s.Plus(1e-10).Log()

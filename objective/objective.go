@@ -1,9 +1,9 @@
-// Package objective holds what workers minimise: losses, each a formula over the named
-// columns of a batch, written once, forwards. Package tape differentiates it. The package
-// knows no network, data set or clock. Its API may change.
+// Package objective defines the loss functions that workers minimise. Each loss is written once, as a forward formula
+// over the named columns of a batch, and package tape differentiates it. The package does not depend on models, data
+// sets or the clock.
 //
-// Scores may come in float32; everything between scores and gradient is float64, one
-// example after the other. Finite scores up to ±10⁴ give finite losses and gradients.
+// Logits may arrive as float32, but all arithmetic from the logits to the gradient is in float64, in example order.
+// Finite logits up to ±10⁴ give finite losses and gradients.
 package objective
 
 import (
@@ -16,103 +16,103 @@ import (
 	"tributary/tape"
 )
 
-// Config says which objective a job has. The zero value is cross-entropy.
+// Config selects a job's objective and its hyperparameters. The zero value selects cross-entropy.
 type Config struct {
 	Rule  string         `json:"rule" yaml:"rule"`
 	Hyper map[string]any `json:"hyper,omitempty" yaml:"hyper,omitempty"`
-	// Past is the file of the model that the tasks before ended with, for objectives that keep
-	// to it. New does not read it.
+	// Past is the path of the model trained on the earlier tasks, for continual-learning objectives. New does not read
+	// the file.
 	Past string `json:"past,omitempty" yaml:"past,omitempty"`
-	// Ranks are those that take the objective, all others cross-entropy; nil: all take it.
+	// Ranks lists the ranks that use the objective; the others use cross-entropy. If Ranks is nil, all ranks use it.
 	Ranks []int `json:"ranks,omitempty" yaml:"ranks,omitempty,flow"`
 }
 
-// IsZero reports whether nothing was chosen.
+// IsZero reports whether no field is set, which selects cross-entropy.
 func (c Config) IsZero() bool {
 	return c.Rule == "" && len(c.Hyper) == 0 && c.Past == "" && len(c.Ranks) == 0
 }
 
-// Def defines an objective under a name.
+// Def defines a named objective for [Register].
 type Def struct {
 	Name  string
 	Doc   string // one sentence
-	Paper string // where it comes from
-	// Formula is what it computes: plain text, formulas indented by four blanks.
+	Paper string // citation of the source
+	// Formula documents the computation in plain text, with formulas indented by four spaces.
 	Formula string
-	// Notes say what it is for, and where it differs from the paper or its code.
+	// Notes explain what the objective is for, and where it differs from the paper or its code.
 	Notes  []string
 	Hypers []optim.Hyper
-	// Columns are those that a batch must have beside `logits` and `labels`: numbers that the
-	// data have of each example, or the scores of copies of it.
+	// Columns names the columns that a batch needs besides `logits` and `labels`. Each holds per-example values from
+	// the data, or the model's logits for copies of the examples.
 	Columns []string
-	// Optional are numbers of each example that it reads if the data have them.
+	// Optional names per-example columns that the objective reads if the data have them.
 	Optional []string
-	// Classes is how many the data must have; 0: any number.
+	// Classes is the number of classes that the data must have. 0 allows any number.
 	Classes int
-	// Loss is the formula: a column with the loss of each example, whose mean by weight is
-	// taken, or a single number if examples depend on each other.
+	// Loss computes the loss. It returns a column of per-example losses, whose weighted mean is minimised, or a scalar
+	// if the examples depend on each other.
 	Loss func(b *Batch) tape.Value
-	// Draw makes up batches of an objective for which examples belong together; nil: they are
-	// drawn one by one.
+	// Draw samples the batches of an objective whose examples belong together. If it is nil, examples are sampled
+	// independently.
 	Draw Draw
-	// Needs says what a rank must have for Draw, in words.
+	// Needs describes, for error messages, which examples a rank must have for Draw to form a batch.
 	Needs string
-	// Against is what adversarial copies of the examples maximise, whose scores are the column
-	// [Adversarial]; nil: there are none. It takes the hyper-parameters of [attack].
+	// Against computes the objective that an adversarial attack maximises, from the column [Adversarial]. If it is nil,
+	// no adversarial examples are made. An objective that sets it must take the hyperparameters of [attack].
 	Against func(b *Batch) tape.Value
-	// Same says for which hyper-parameters it is cross-entropy, which models have themselves; nil:
-	// for none.
+	// Same reports whether the objective equals cross-entropy for the hyperparameters v, so that the model's built-in
+	// loss can be used. nil means never.
 	Same func(v optim.Values) bool
-	// Own returns the tensors of the objective's own for data of so many classes; nil: none.
-	// They are columns of the batch, too. Buffers among them become what [Batch.Set] says.
+	// Own returns the objective's own tensors for data with the given number of classes; nil means none. Each is also a
+	// column of the batch. The formula updates those that are buffers with [Batch.Set].
 	Own func(v optim.Values, classes int) []layout.Tensor
-	// Encoder is set if the model puts out features in place of the scores of classes.
+	// Encoder is set if the model outputs features instead of class logits.
 	Encoder *Encoder
-	// Start sets what of them follows from the first batch; nil: all follow from the seed.
+	// Start initializes the objective's own tensors from the first batch. If it is nil, they are initialized from the
+	// seed.
 	Start func(b *Batch)
-	// Answer is the formula from the model's scores to those whose softmax are the
-	// probabilities, which are evaluated and predicted; nil: they are the same. It sees no
-	// further columns.
+	// Answer converts the model's outputs to the class logits that evaluation and prediction use. It sees no other data
+	// columns. If it is nil, the outputs are used unchanged.
 	Answer func(b *Batch) tape.Value
-	// Memory is the first value of the number that the objective remembers for each example:
-	// the column [Memory], which it sets anew; nil: it remembers nothing.
+	// Memory returns the initial value of a number that the objective keeps for each example, in the column [Memory],
+	// and updates in each batch. If it is nil, the objective keeps none.
 	Memory func(v optim.Values) float64
-	// Past returns the tensors, beside its parameters, in which a finished model of so many
-	// says what it needs of its tasks; nil: the objective keeps to no past. The formula then
-	// has the columns parameters and, if there was a task before, past and these.
+	// Past returns the continual-learning state to save with a model that has the given number of parameters; nil means
+	// none. The batch then has the column `parameters` and, after the first task, the column `past` and these tensors.
 	Past func(v optim.Values, parameters int) []layout.Tensor
-	// Remember brings these tensors up to date at the end of a task.
+	// Remember updates the continual-learning state now at the end of the task t.
 	Remember func(v optim.Values, t *Ended, now [][]float64)
-	// Shadow returns the reference or target model that the formula needs: how it moves unless
-	// optimizer.shadow says otherwise, or Reference alone for one that stays at the start. Nil
-	// and the zero value mean that it needs none.
+	// Shadow returns the reference or target model that the formula needs, with the update schedule that applies unless
+	// optimizer.shadow overrides it. A spec with only Reference set keeps the initial parameters. A nil function or a
+	// zero spec means that the formula needs no such model.
 	Shadow func(v optim.Values) optim.ShadowSpec
-	// Policy is set if the examples are sampled from a world.
+	// Policy is set if the examples are sampled from an environment (package world).
 	Policy *Policy
-	// Problem is for games, graphs and decisions.
+	// Problem holds the extra declarations of multi-player games, graph learning and decision problems.
 	Problem
-	// Unweighted says that weights of examples mean nothing to the formula.
+	// Unweighted is true if the formula ignores example weights.
 	Unweighted bool
-	// Estimate says that the value is no loss: rules that use the loss refuse it.
+	// Estimate is true if the formula's value is only a surrogate for the gradient, not a loss. Update rules that use
+	// the loss value reject such an objective.
 	Estimate bool
-	// Signed says that the loss falls below 0, where rules that use it take it to be at its least.
+	// Signed is true if the loss can be negative. Update rules that use the loss value assume a minimum of 0.
 	Signed bool
-	// Flat says that there is no second derivative: rules that need one refuse it.
+	// Flat is true if the loss has no second derivative. Update rules that need one reject it.
 	Flat bool
-	// Constant says that there is no gradient either: it judges models and trains none.
+	// Constant is true if the objective has no gradient, so it can evaluate models but not train them.
 	Constant bool
-	// Library objectives take columns that the built-in worker does not have: they are for
-	// workers of one's own, written in Go.
+	// Library is true if the objective needs columns that the built-in worker does not provide. Only custom Go workers
+	// can use it.
 	Library bool
-	// Hidden objectives work and are in no list: they serve tests.
+	// Hidden is true for objectives that exist for tests. They work, but [Names] omits them.
 	Hidden bool
 }
 
-// Errors of [New]; match them with errors.Is.
+// These errors are returned by [New]. Match them with errors.Is.
 var (
-	// ErrUnknown: no objective has the name.
+	// ErrUnknown means that no objective has the given name.
 	ErrUnknown = errors.New("unknown objective")
-	// ErrHyper: a hyper-parameter is unknown or out of range.
+	// ErrHyper means that a hyperparameter is unknown or out of range.
 	ErrHyper = optim.ErrHyper
 )
 
@@ -127,14 +127,14 @@ func Register(d Def) {
 	registry.Add(d.Name, d.Hidden, d.Hypers, d)
 }
 
-// Lookup returns the definition of an objective.
+// Lookup returns the definition of the named objective and reports whether it exists.
 func Lookup(name string) (Def, bool) { return registry.Lookup(name) }
 
-// Names returns the names of all objectives that people choose from, in alphabetical order.
+// Names returns the names of all registered objectives that are not hidden, in alphabetical order.
 func Names() []string { return registry.Names() }
 
-// Loss is an objective with its hyper-parameters, ready to be taken of batches. It is not
-// safe for concurrent use. The same shapes again allocate nothing.
+// Loss is an objective with validated hyperparameters, which computes the loss and gradients of one batch at a time. It
+// is not safe for concurrent use. Later batches of the same shape allocate nothing.
 type Loss struct {
 	Def
 	batch  Batch
@@ -144,7 +144,7 @@ type Loss struct {
 	slope  []float32 // scratch of Attack
 }
 
-// New makes the objective of a job. All problems are joined.
+// New returns the objective that c selects. The error lists every invalid hyperparameter.
 func New(c Config) (*Loss, error) {
 	d, ok := Lookup(c.Rule)
 	if !ok {
@@ -160,28 +160,27 @@ func New(c Config) (*Loss, error) {
 	return &Loss{Def: d, batch: Batch{Hyper: v}}, nil
 }
 
-// Hyper are the checked hyper-parameters.
+// Hyper returns the validated hyperparameters.
 func (l *Loss) Hyper() optim.Values { return l.batch.Hyper }
 
-// Begin forgets the batch before. labels must not change before the next Begin; they may
-// be nil.
+// Begin discards the previous batch and starts a new one with the given labels, which may be nil. labels must not
+// change before the next Begin.
 func (l *Loss) Begin(labels []int) {
 	l.batch.tape.Reset()
 	l.batch.Labels, l.batch.columns = labels, l.batch.columns[:0]
 }
 
-// At says which batch it is, for the draws of formulas that have some. It lasts until the
-// next At.
+// At sets the identity of the current batch, which seeds the objective's random draws. It applies until the next call
+// of At.
 func (l *Loss) At(m Moment) { l.batch.moment = m }
 
-// Column gives the batch a column: rows×cols numbers, which must not change before the
-// next Begin.
+// Column adds a named rows×cols column to the current batch. data must not change before the next Begin.
 func (l *Loss) Column(name string, rows, cols int, data []float64) {
 	l.batch.columns = append(l.batch.columns, column{name, l.batch.tape.Matrix(rows, cols, data)})
 }
 
-// Take returns the loss of the batch and its gradients by the named columns, which live
-// until the next Begin.
+// Take returns the loss of the current batch, and its gradients with respect to the columns named in by. The gradients
+// are valid until the next Begin.
 func (l *Loss) Take(by ...string) (loss float64, grads []tape.Value) {
 	l.by = l.by[:0]
 	for _, name := range by {
@@ -192,11 +191,12 @@ func (l *Loss) Take(by ...string) (loss float64, grads []tape.Value) {
 	return y.Float(), l.grads
 }
 
-// Plain is the mean cross-entropy of the batch, to report where the value is no loss.
+// Plain returns the mean cross-entropy of the current batch. It is reported for objectives whose own value is not a
+// loss.
 func (l *Loss) Plain() float64 { return l.batch.mean(l.batch.crossEntropy()).Float() }
 
-// Along returns the derivatives, along the given vectors, of the gradients that Take
-// returned: a vector for each column, in its shape. They live as long as those.
+// Along returns Hessian-vector products: the directional derivatives, along vectors, of the gradients from the last
+// Take. It takes one vector per gradient, of the same shape. The results are valid until the next Begin.
 func (l *Loss) Along(vectors ...[]float64) []tape.Value {
 	slope := l.batch.tape.Number(0)
 	for i, g := range l.grads {
@@ -206,11 +206,11 @@ func (l *Loss) Along(vectors ...[]float64) []tape.Value {
 	return l.double
 }
 
-// Batch is what a formula sees: columns by name, and its hyper-parameters.
+// Batch is the input of an objective's formula: the named columns of one batch, its labels and the hyperparameters.
 type Batch struct {
 	Hyper   optim.Values
 	Labels  []int // class of each example
-	Shape   Shape // of the world, if there is one
+	Shape   Shape // describes the environment, if the job has one
 	tape    tape.Tape
 	columns []column
 	inner   []tape.Value // scratch of grad
@@ -223,8 +223,8 @@ type column struct {
 	tape.Value
 }
 
-// Get returns a column. It panics if the batch has none of that name: what an objective
-// needs is checked when a job is submitted.
+// Get returns the named column. It panics if the batch has no such column; an objective's required columns are
+// validated when the job is submitted.
 func (b *Batch) Get(name string) tape.Value { return b.columns[b.find(name)].Value }
 
 func (b *Batch) find(name string) int {
@@ -235,12 +235,12 @@ func (b *Batch) find(name string) int {
 	return i
 }
 
-// Has reports whether the batch has a column.
+// Has reports whether the batch has the named column.
 func (b *Batch) Has(name string) bool {
 	return slices.ContainsFunc(b.columns, func(c column) bool { return c.name == name })
 }
 
-// Float is a hyper-parameter that is a number.
+// Float returns the value of the named numeric hyperparameter.
 func (b *Batch) Float(name string) float64 { return b.Hyper.Float(name) }
 
 // mean is that of a column by the weights of its examples, or a single number as it is.
@@ -252,9 +252,9 @@ func (b *Batch) mean(v tape.Value) tape.Value {
 		return v.Mean()
 	}
 	w := b.Get("weights")
-	sum := w.Stop().Sum()
+	sum := w.Detach().Sum()
 	if sum.Float() == 0 {
-		return v.Stop().Scale(0).Sum()
+		return v.Detach().Scale(0).Sum()
 	}
-	return w.Stop().Mul(v).Sum().Div(sum)
+	return w.Detach().Mul(v).Sum().Div(sum)
 }

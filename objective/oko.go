@@ -35,10 +35,10 @@ func init() {
 			}
 			z := b.Get("logits").Gather(b.every(0, 1, len(set))).Scatter(set, sets)
 			if b.Hyper.String("targets") == "soft" {
-				of := z.Gather(set).Pick(b.Labels[:len(set)]).Scatter(set, sets)
+				of := z.Gather(set).GatherCols(b.Labels[:len(set)]).Scatter(set, sets)
 				return z.LogSumExp().Sub(of.Scale(1 / float64(size))).Mean()
 			}
-			return z.LogSumExp().Sub(z.Pick(pair)).Mean()
+			return z.LogSumExp().Sub(z.GatherCols(pair)).Mean()
 		},
 	})
 }

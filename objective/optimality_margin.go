@@ -5,8 +5,8 @@ import (
 	"tributary/tape"
 )
 
-// ReducedCosts is the column with the matrix M of each example's linear program, row by row:
-// M·c are the reduced costs, under costs c, of the variables outside its optimal basis.
+// ReducedCosts is the name of the column that holds the matrix M of each example's linear program, in row-major order.
+// For costs c, M·c are the reduced costs of the variables outside the optimal basis.
 const ReducedCosts = "reduced_costs"
 
 func init() {
@@ -33,7 +33,7 @@ func (b *Batch) shortOf(margin float64) tape.Value {
 	c, m := b.Get("logits"), b.Get(ReducedCosts)
 	sum := b.tape.Full(c.Rows(), 1, 0)
 	for at := 0; at+c.Cols() <= m.Cols(); at += c.Cols() {
-		sum = sum.Add(m.Columns(at, at+c.Cols()).Mul(c).Across().Neg().Above(-margin))
+		sum = sum.Add(m.Columns(at, at+c.Cols()).Mul(c).SumRows().Neg().Above(-margin))
 	}
 	return sum
 }

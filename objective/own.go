@@ -10,20 +10,20 @@ import (
 
 // What objectives with tensors of their own have in common.
 
-// Memory is the column with what the objective remembers of each example.
+// Memory is the name of the column that holds the state that the objective keeps for each example between batches.
 const Memory = "memory"
 
-// Set gives a column another value from here on. For a buffer of the objective's own it is
-// what the rank says that the buffer becomes.
+// Set replaces the value of an existing column. If the column is one of the objective's own buffers, v is the new value
+// that this rank proposes for the buffer.
 func (b *Batch) Set(name string, v tape.Value) { b.columns[b.find(name)].Value = v }
 
-// Value is a column as the formula left it.
+// Value returns the named column of the current batch, including any change that the formula made with [Batch.Set].
 func (l *Loss) Value(name string) tape.Value { return l.batch.Get(name) }
 
-// First gives the tensors of the objective's own their first values, by the batch.
+// First initializes the objective's own tensors from the current batch by calling [Def.Start].
 func (l *Loss) First() { l.Start(&l.batch) }
 
-// Answers are the scores whose softmax are the probabilities.
+// Answers returns the class logits of the current batch, as [Def.Answer] computes them from the model's outputs.
 func (l *Loss) Answers() tape.Value { return l.Answer(&l.batch) }
 
 // own is a tensor that begins with uniform numbers up to the given size.
@@ -49,9 +49,9 @@ func (b *Batch) where(class int) []int {
 }
 
 // steered is the number value with the gradient of another.
-func steered(value, by tape.Value) tape.Value { return value.Stop().Add(by.Sub(by.Stop())) }
+func steered(value, by tape.Value) tape.Value { return value.Detach().Add(by.Sub(by.Detach())) }
 
-// Carries reports whether the objective has values of its own that are not trained.
+// Carries reports whether the objective has buffers: tensors of its own that are not trained by gradients.
 func (l *Loss) Carries() bool {
 	return l.Own != nil && slices.ContainsFunc(l.Own(l.Hyper(), max(2, l.Classes)), func(t layout.Tensor) bool { return t.Buffer })
 }
@@ -73,7 +73,7 @@ func (n *small) of(b *Batch, x tape.Value, fixed bool) tape.Value {
 	w := func(name string) tape.Value {
 		v := b.Get(name)
 		if fixed {
-			return v.Stop()
+			return v.Detach()
 		}
 		return v
 	}

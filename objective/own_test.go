@@ -86,7 +86,8 @@ func init() {
 		Data, Noise rows
 	}
 	// take gives l the data and noise at theta, and returns its value and the gradient by theta.
-	take := func(t *testing.T, l *Loss, features string, theta []float64, data, noise rows, own string, at *float64) (value float64, grad []float64, by float64) {
+	take := func(t *testing.T, l *Loss, features string, theta []float64, data, noise rows,
+		own string, at *float64) (value float64, grad []float64, by float64) {
 		all, labels := append(slices.Clone(data), noise...), make([]int, len(data)+len(noise))
 		z, q := make([]float64, 2*len(all)), make([]float64, len(all))
 		x := make(rows, len(all)) // derivatives of f by theta
@@ -266,7 +267,7 @@ func init() {
 		return b.fair(b.Get("y_logit"), func(f tape.Value, fixed bool) tape.Value {
 			slope, offset := b.Get("s_slope"), b.Get("s_offset")
 			if fixed {
-				slope, offset = slope.Stop(), offset.Stop()
+				slope, offset = slope.Detach(), offset.Detach()
 			}
 			return f.Mul(slope).Add(offset)
 		}, func() tape.Value { return b.Get("ratio_raw") })

@@ -9,16 +9,16 @@ import (
 	"tributary/tape"
 )
 
-// Ended is a task at the end of its training, to be remembered. Losses are sums of −ln p_y
-// over its examples.
+// Ended describes a task whose training has finished, for [Def.Remember] to compute the continual-learning state from.
+// Its loss is the sum of −ln p_y over the task's examples.
 type Ended struct {
 	Params []float32
-	First  bool // there was no task before it
+	First  bool // this is the first task
 	Loss   func(params []float32) float64
-	// HVP overwrites out with the Hessian of the loss at Params, times v.
+	// HVP overwrites out with the product of v and the Hessian of the loss at Params.
 	HVP func(v, out []float32)
-	// Each calls f for every example and class, with how probable the class is, over the
-	// number of examples, and the gradient of −ln p of it.
+	// Each calls f for every example and class. p is the predicted probability of the class divided by the number of
+	// examples, and g is the gradient of the class's negative log-probability.
 	Each func(f func(p float64, g []float32))
 }
 
@@ -105,7 +105,7 @@ It is a sum over the batch. Before the first task m is 0 and H is precision·1. 
 			if !b.Has("curvature") {
 				return b.firstTask()
 			}
-			far, h := b.Get("parameters").Sub(b.Get("past").Stop()), b.Get("curvature").Stop()
+			far, h := b.Get("parameters").Sub(b.Get("past").Detach()), b.Get("curvature").Detach()
 			pull := far.Mul(h)
 			if h.Rows() > 1 {
 				pull = far.Dot(h)

@@ -6,78 +6,79 @@ import (
 	"tributary/tape"
 )
 
-// Scores is the column with the model's outputs in a job with a world. The world derives
-// what formulas take from it, such as logits and log-probabilities.
+// Scores is the name of the column that holds the model's raw outputs in a job with an environment. The environment
+// derives other columns from it, such as logits and log-probabilities.
 const Scores = "scores"
 
-// Policy is what an objective adds to its [Def] if its examples are sampled from a world.
-// [Def.Columns] then names what it needs of the world.
+// Policy is the part of a [Def] that describes an objective whose examples are sampled from an environment (package
+// world). [Def.Columns] then names the columns that the environment must provide.
 type Policy struct {
-	// World names one that has the columns.
+	// World names an environment that provides the required columns.
 	World string
-	// Settings are assignments, as of --set, with which the built-in job suits the objective.
+	// Settings holds assignments in the syntax of --set that adapt the built-in job to this objective.
 	Settings []string
-	// Own returns the objective's own tensors, such as a critic; nil: none.
+	// Own returns the objective's own tensors, such as a critic. nil means none.
 	Own func(v optim.Values, s Shape) []layout.Tensor
-	// Outputs is how many scores the model gives for an input; nil: [Shape.Outputs].
+	// Outputs returns the number of model outputs per input. nil means [Shape.Outputs].
 	Outputs func(v optim.Values, s Shape) int
-	// Act turns the scores into the logits that games are played with; nil: they are the same.
+	// Act converts the model's outputs to the logits that actions are sampled from. If it is nil, the outputs are used
+	// unchanged.
 	Act func(b *Batch, scores tape.Value) tape.Value
-	// ActionValues says that Act sets the column action_values, for the hyper-parameter gamma.
+	// ActionValues is true if Act sets the column action_values, discounted by the hyperparameter gamma.
 	ActionValues bool
-	// Prepare sees each rollout once, whole, at the parameters that sampled it. It sets the
-	// columns Prepared, of one number a row, which are stored with the rollout.
+	// Prepare is called once with each whole rollout, at the parameters that sampled it. It sets the columns named in
+	// Prepared, which have one number per row and are stored with the rollout.
 	Prepare  func(b *Batch)
 	Prepared []string
-	// Sequences says that the formula needs all steps of a game in a batch, in order.
+	// Sequences is true if a batch must hold all steps of an environment's trajectory, in order.
 	Sequences bool
-	// Target says that the batch has the scores and own tensors of the shadow too, under
-	// names that begin with [Target].
+	// Target is true if the batch also holds the outputs and own tensors of the target (shadow) model, in columns with
+	// the prefix [Target].
 	Target bool
-	// Greedy reports whether rollouts have the column greedy_return, of the policy and of the
-	// target: what the likeliest actions earn from each game's start. nil: never.
+	// Greedy reports whether rollouts need the column greedy_return, for the policy and for the target model: the
+	// return of the most likely actions from each episode's start. nil means never.
 	Greedy func(v optim.Values) bool
-	// Pooled reports whether the first batch of a rollout only carries statistics to all ranks.
-	// nil: never.
+	// Pooled reports whether the first batch of a rollout serves only to share statistics among all ranks. nil means
+	// never.
 	Pooled func(v optim.Values) bool
-	// Step returns a change of the parameters, or nil, that a client adds to its local steps. An
-	// objective with one needs rounds.
+	// Step returns a parameter change, or nil, that a federated client adds to the result of its local steps. An
+	// objective that sets Step needs a job with federated rounds.
 	Step func(v optim.Values, at Surface) []float64
-	// Check says why the objective does not suit rollouts of a shape; nil: it suits all.
+	// Check returns an error if the objective cannot use rollouts of shape s. nil accepts all shapes.
 	Check func(v optim.Values, s Shape) error
 }
 
-// Surface is a formula over a whole rollout, around the parameters that sampled it. part
-// becomes [Moment.Part]. The caller owns the vectors that are returned.
+// Surface evaluates an objective on a whole rollout, near the parameters that sampled it. The argument part selects a
+// term of the formula through [Moment.Part]. The caller owns the returned vectors.
 type Surface interface {
-	// Grad returns value and gradient after a step; nil is none.
+	// Grad returns the value and the gradient at the parameters plus step. A nil step means zero.
 	Grad(part string, step []float64) (float64, []float64)
-	// HVP returns the Hessian times v.
+	// HVP returns the product of the Hessian and v.
 	HVP(part string, v []float64) []float64
 }
 
-// Target begins the names of columns that come from the shadow.
+// Target is the prefix of the names of columns that come from the target (shadow) model.
 const Target = "target."
 
-// Shape is what a formula knows of its world.
+// Shape describes an environment and its rollouts to an objective.
 type Shape struct {
-	Inputs, Outputs int // of a plain policy
-	// Continuous says that an action is a number. The two outputs are then the mean and the
-	// log standard deviation of a Gaussian.
+	Inputs, Outputs int // numbers of inputs and outputs of a plain policy network
+	// Continuous is true if an action is a real number. The two outputs are then the mean and the log standard
+	// deviation of a Gaussian.
 	Continuous bool
-	Steps      int // of a game in a rollout
-	Horizon    int // moves of every episode; 0: they differ
-	Replay     int // earlier rollouts in batches, which then have the column age
-	Group      int // consecutive games or answers that share a start
+	Steps      int // steps per environment in a rollout
+	Horizon    int // length of every episode; 0 if lengths vary
+	Replay     int // number of earlier rollouts in the replay buffer; batches then have the column age
+	Group      int // number of consecutive episodes or responses that share a start
 }
 
-// Batch is the current batch, for a world to add columns to.
+// Batch returns the current batch, so that an environment can add columns to it.
 func (l *Loss) Batch() *Batch { return &l.batch }
 
-// Tape is the tape that the columns are on.
+// Tape returns the tape that holds the batch's columns.
 func (b *Batch) Tape() *tape.Tape { return &b.tape }
 
-// Moment says which batch it is.
+// Moment returns the identity of the batch, as set by [Loss.At].
 func (b *Batch) Moment() Moment { return b.moment }
 
 // Put adds a column, or replaces the one of that name.

@@ -23,14 +23,14 @@ func init() {
 			n := len(b.Labels)
 			loss := b.crossEntropy().Scale(b.Float("w1"))
 			if copies := b.Get("rationale").Rows() / max(1, n); copies > 0 {
-				r := b.Get("rationale").Pick(b.repeated(copies))
+				r := b.Get("rationale").GatherCols(b.repeated(copies))
 				reasons := r.Gather(b.every(0, copies, n))
 				all := reasons
 				for j := 1; j < copies; j++ {
-					all = all.Beside(r.Gather(b.every(j, copies, n)))
+					all = all.ConcatCols(r.Gather(b.every(j, copies, n)))
 				}
 				if copies == 1 {
-					all = all.Beside(b.tape.Full(n, 1, 0))
+					all = all.ConcatCols(b.tape.Full(n, 1, 0))
 				}
 				contrast := all.LogSumExp().Sub(reasons)
 				if b.Has("explained") {

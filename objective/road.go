@@ -39,12 +39,12 @@ while g descends along l.`,
 		Loss: func(b *Batch) tape.Value {
 			y := b.tape.Full(len(b.Labels), 1, 0)
 			if b.Hyper.Bool("equalized_odds") {
-				y = b.tape.Full(len(b.Labels), 1, 1).Place(b.Labels, 2).Columns(1, 2)
+				y = b.tape.Full(len(b.Labels), 1, 1).ScatterCols(b.Labels, 2).Columns(1, 2)
 			}
 			f := b.lead()
-			return b.fair(f, func(f tape.Value, fixed bool) tape.Value { return adversary.of(b, f.Beside(y), fixed) },
+			return b.fair(f, func(f tape.Value, fixed bool) tape.Value { return adversary.of(b, f.ConcatCols(y), fixed) },
 				func() tape.Value {
-					return ratio.of(b, f.Stop().Beside(y).Beside(b.Get("group")), false).Exp()
+					return ratio.of(b, f.Detach().ConcatCols(y).ConcatCols(b.Get("group")), false).Exp()
 				})
 		},
 	})
@@ -56,15 +56,15 @@ func (b *Batch) fair(f tape.Value, guess func(f tape.Value, fixed bool) tape.Val
 	s, lambda, tau := b.Get("group"), b.Float("lambda"), b.Float("tau")
 	wrong := func(guess tape.Value) tape.Value { return guess.Softplus().Sub(guess.Mul(s)) }
 	l := wrong(guess(f, true))
-	others := wrong(guess(f.Stop(), false)).Mean()
+	others := wrong(guess(f.Detach(), false)).Mean()
 	var r tape.Value
 	if b.Hyper.String("variant") == "road" {
 		r = b.even(a())
-		others = others.Add(r.Mul(l.Stop()).Add(r.Mul(r.Log()).Scale(tau)).Mean())
+		others = others.Add(r.Mul(l.Detach()).Add(r.Mul(r.Log()).Scale(tau)).Mean())
 	} else {
 		r = b.even(b.likely(l.Scale(-1 / tau)))
 	}
-	value := f.Softplus().Sub(f.Mul(b.tape.Full(len(b.Labels), 1, 1).Place(b.Labels, 2).Columns(1, 2))).Mean().Sub(r.Stop().Mul(l).Mean().Scale(lambda))
+	value := f.Softplus().Sub(f.Mul(b.tape.Full(len(b.Labels), 1, 1).ScatterCols(b.Labels, 2).Columns(1, 2))).Mean().Sub(r.Detach().Mul(l).Mean().Scale(lambda))
 	return steered(value, value.Add(others))
 }
 

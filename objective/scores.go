@@ -19,7 +19,7 @@ var inf = math.Inf(1)
 // crossEntropy is −ln p_y of each example.
 func (b *Batch) crossEntropy() tape.Value {
 	z := b.Get("logits")
-	return z.LogSumExp().Sub(z.Pick(b.Labels))
+	return z.LogSumExp().Sub(z.GatherCols(b.Labels))
 }
 
 // first is the number of the greatest element of each row, the first among equals.

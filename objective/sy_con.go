@@ -51,7 +51,7 @@ func init() {
 			if !b.Has(View) {
 				return b.syConOfColumns()
 			}
-			return b.syConOfViews().Sub(b.probe().LogSoftmax().Pick(b.Labels).Mean())
+			return b.syConOfViews().Sub(b.probe().LogSoftmax().GatherCols(b.Labels).Mean())
 		},
 	})
 }
@@ -59,7 +59,7 @@ func init() {
 // probe are the scores of a linear classifier of the representation. Unit vectors are
 // lengthened, so that it learns at the model's rate.
 func (b *Batch) probe() tape.Value {
-	return direction(b.Get("logits").Stop()).Scale(8).Dot(b.Get("head.weight")).Add(b.Get("head.bias"))
+	return direction(b.Get("logits").Detach()).Scale(8).Dot(b.Get("head.weight")).Add(b.Get("head.bias"))
 }
 
 // syConOfViews is the loss of what the models make of two views.
@@ -98,15 +98,15 @@ func (b *Batch) syConOfColumns() tape.Value {
 // moCo is the form with queues. In the first task o has no rows.
 func (b *Batch) moCo(q, k, p, o, keys, olds tape.Value) tape.Value {
 	if o.Rows() == 0 {
-		return contrast(q, k.Stop(), keys.Stop(), b.Float("tau")).Mean()
+		return contrast(q, k.Detach(), keys.Detach(), b.Float("tau")).Mean()
 	}
-	n := stacked(keys, olds).Stop()
-	return contrast(q, k.Stop(), n, b.Float("tau")).Add(contrast(p, o.Stop(), n, b.Float("tau_distill"))).Mean()
+	n := stacked(keys, olds).Detach()
+	return contrast(q, k.Detach(), n, b.Float("tau")).Add(contrast(p, o.Detach(), n, b.Float("tau_distill"))).Mean()
 }
 
 // simCLR is the form without queues, of both views. In the first task o has no rows.
 func (b *Batch) simCLR(z, p, o tape.Value) tape.Value {
-	o = o.Stop()
+	o = o.Detach()
 	value := b.apartFrom(z, b.others(z.Rows()/2), z, z, o)
 	if o.Rows() > 0 {
 		value = value.Add(b.apartFrom(p, nil, o, o, z))
@@ -116,17 +116,17 @@ func (b *Batch) simCLR(z, p, o tape.Value) tape.Value {
 
 // direction divides rows by their lengths; a row of zeros stays.
 func direction(a tape.Value) tape.Value {
-	length := a.Mul(a).Across().Sqrt()
+	length := a.Mul(a).SumRows().Sqrt()
 	return a.Div(length.Add(length.Step(0).Neg().Plus(1)))
 }
 
 // stacked has the rows of a and then those of b.
-func stacked(a, b tape.Value) tape.Value { return a.T().Beside(b.T()).T() }
+func stacked(a, b tape.Value) tape.Value { return a.T().ConcatCols(b.T()).T() }
 
 // contrast is −ln softmax₀([q·k, q·N]/tau) of each row.
 func contrast(q, k, n tape.Value, tau float64) tape.Value {
-	near := q.Mul(k).Across().Scale(1 / tau)
-	return near.Beside(q.Dot(n.T()).Scale(1 / tau)).LogSumExp().Sub(near)
+	near := q.Mul(k).SumRows().Scale(1 / tau)
+	return near.ConcatCols(q.Dot(n.T()).Scale(1 / tau)).LogSumExp().Sub(near)
 }
 
 // others are the rows with the other view of each, of twice n.
@@ -149,10 +149,10 @@ func (b *Batch) apartFrom(a tape.Value, partner []int, near, x, y tape.Value) ta
 	for i := range own {
 		own[i] = i
 	}
-	mask := b.tape.Full(n, 1, -1e300).Place(own, n)
+	mask := b.tape.Full(n, 1, -1e300).ScatterCols(own, n)
 	all := a.Dot(x.T()).Scale(scale).Add(mask)
 	if y.Rows() > 0 {
-		all = all.Beside(a.Dot(y.T()).Scale(scale).Add(mask))
+		all = all.ConcatCols(a.Dot(y.T()).Scale(scale).Add(mask))
 	}
-	return all.LogSumExp().Sub(a.Mul(near).Across().Scale(scale))
+	return all.LogSumExp().Sub(a.Mul(near).SumRows().Scale(scale))
 }

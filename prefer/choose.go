@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// Accept returns n of the candidates, or all if there are fewer, as if they were drawn from the
-// policy that is optimal for their rewards at the temperature beta. uniform draws from [0, 1).
+// Accept selects n candidates by rejection sampling, or all if there are fewer, and returns their indexes. They are
+// distributed as if drawn from the optimal policy for the rewards at the temperature beta. uniform returns random
+// numbers in [0, 1).
 //
 // Liu et al., ICLR 2024 (RSO), Algorithm 1.
 func Accept(rewards []float64, beta float64, n int, uniform func() float64) (accepted []int) {
@@ -28,8 +29,8 @@ func Accept(rewards []float64, beta float64, n int, uniform func() float64) (acc
 	return accepted
 }
 
-// PassPairs pairs every answer that passes a share of at least high of its tests with those that
-// pass some, and fewer by at least gap.
+// PassPairs builds preference pairs from the test pass rates of responses. Each response with a rate of at least high
+// is chosen over every response whose rate is above 0 and lower by at least gap.
 //
 // Zeng et al., 2025 (AceCoder).
 func PassPairs(rates []float64, high, gap float64) (pairs []Pair) {
@@ -44,8 +45,8 @@ func PassPairs(rates []float64, high, gap float64) (pairs []Pair) {
 	return pairs
 }
 
-// Extremes pairs the best answer with the worst, and reports whether their chances to win
-// against each other differ by more than threshold.
+// Extremes returns the pair of the responses with the highest and the lowest score. It reports whether their
+// Bradley-Terry probabilities of beating each other differ by more than threshold.
 //
 // Liang et al., CVPR 2025.
 func Extremes(scores []float64, threshold float64) (Pair, bool) {
@@ -56,8 +57,8 @@ func Extremes(scores []float64, threshold float64) (Pair, bool) {
 	return Pair{slices.Index(scores, best), slices.Index(scores, worst)}, 2*Sigmoid(best-worst)-1 > threshold
 }
 
-// Instructive returns the share of correct answers to a prompt, each 0 or 1, and reports whether
-// it is from low to high: prompts that are always or never solved teach nothing.
+// Instructive returns the fraction of correct responses to a prompt, given 0 or 1 for each, and reports whether it is
+// in [low, high]. Prompts that are always or never solved give no learning signal.
 //
 // Chen et al., arXiv:2505.13261.
 func Instructive(correct []float64, low, high float64) (share float64, keep bool) {
@@ -65,8 +66,8 @@ func Instructive(correct []float64, low, high float64) (share float64, keep bool
 	return share, low <= share && share <= high
 }
 
-// Targets returns the rewards to write into a prompt, to one decimal, for a preference among
-// them. rewards[k] are the values of reward k in the data; form is "l2", "linear" or "linf".
+// Targets returns the target value of each reward to write into a prompt, rounded to one decimal, given a preference
+// weight for each reward. rewards[k] holds the values of reward k in the data. form is "l2", "linear" or "linf".
 //
 // Yang et al., ICML 2024 (Rewards-in-Context).
 func Targets(rewards [][]float64, preference []float64, form string) []float64 {

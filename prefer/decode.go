@@ -1,7 +1,7 @@
 package prefer
 
-// Mix turns the scores of the next token into the log-probabilities of their geometric mixture
-// with a share of the reference's.
+// Mix overwrites the next-token logits scores with the log-probabilities of their geometric mixture with the reference
+// model's logits. share is the weight of the reference.
 //
 // Calandriello et al., 2024 (IPO-MD).
 func Mix(scores, reference []float64, share float64) {
@@ -11,8 +11,8 @@ func Mix(scores, reference []float64, share float64) {
 	Normalize(scores)
 }
 
-// Guide adds to the scores of the top likeliest tokens beta times their values, less the mean of
-// those values. It does not normalise.
+// Guide adjusts the logits scores of the top most likely tokens in place: it adds beta times the difference between
+// each token's value and the mean of these values. It does not normalise the result.
 //
 // Han et al., 2024 (value augmented sampling).
 func Guide(scores, values []float64, beta float64, top int) {

@@ -1,8 +1,6 @@
-// Package prefer holds the parts of preference optimisation that are not losses: functions that
-// choose, filter and score answers, and that shape the distribution they are sampled from. The
-// losses are in package objective. Random draws are arguments. Among equals the first wins.
-//
-// Its API may change.
+// Package prefer provides the parts of preference optimisation that are not losses: functions that select, filter and
+// score responses, and that shape the distribution they are sampled from. The losses are in package objective. Callers
+// pass in all randomness. Ties go to the first candidate.
 package prefer
 
 import (
@@ -11,13 +9,13 @@ import (
 	"slices"
 )
 
-// Pair names the chosen and the rejected one of some answers.
+// Pair holds the indexes of the chosen and the rejected response of a preference pair.
 type Pair struct{ Chosen, Rejected int }
 
-// Sigmoid is the probability, by Bradley and Terry, that an answer wins whose reward leads by x.
+// Sigmoid returns 1/(1 + e⁻ˣ), the Bradley-Terry probability that a response wins if its reward is higher by x.
 func Sigmoid(x float64) float64 { return 1 / (1 + math.Exp(-x)) }
 
-// Normalize turns scores into log-probabilities and returns what it subtracted: ln Σ exp.
+// Normalize converts the logits scores to log-probabilities in place, and returns the log-sum-exp that it subtracted.
 func Normalize(scores []float64) float64 {
 	top, sum := slices.Max(scores), 0.0
 	for _, z := range scores {

@@ -2,19 +2,19 @@ package prefer
 
 import "math"
 
-// Vote is what raters and a model say of two answers.
+// Vote holds the preference of human raters and of a model between two responses.
 //
 // Chen et al., NeurIPS 2024.
 type Vote struct {
-	Share float64 // of the raters who prefer the first
-	Lead  float64 // the model's log-probability per token of the first, less that of the second
+	Share float64 // fraction of the raters that prefer the first response
+	Lead  float64 // the model's log-probability per token of the first response minus the second
 }
 
-// Ranked reports whether the model ranks the answers as the raters do.
+// Ranked reports whether the model prefers the same response as the majority of the raters.
 func (v Vote) Ranked() bool { return (v.Share-0.5)*v.Lead > 0 }
 
-// Ideal returns the lead under the exact optimum of DPO with this model as the reference, and
-// reports whether that ranks as the raters do. Probabilities within 5 % are a tie.
+// Ideal returns the Lead that the exact optimum of DPO would have with this model as its reference, and reports whether
+// that optimum agrees with the raters. Probabilities within 5 % of each other count as a tie.
 func (v Vote) Ideal(beta float64) (lead float64, ranked bool) {
 	some := func(share float64) float64 {
 		if share == 0 {

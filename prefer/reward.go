@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// Ensemble makes one reward of those of several reward models.
+// Ensemble combines the rewards of several reward models into one.
 //
 // Coste et al., ICLR 2024.
 type Ensemble struct {
-	Rule     string  // "mean"; "wco", the least; or "uwo", the mean less Penalty times the variance
-	Penalty  float64 // of "uwo"
-	Unbiased bool    // the variance divides by one less than there are members
+	Rule     string  // "mean"; "wco", the minimum; or "uwo", the mean minus Penalty times the variance
+	Penalty  float64 // used by "uwo"
+	Unbiased bool    // divide the variance by n−1 instead of n
 }
 
-// Reward combines the members' rewards of one answer.
+// Reward returns the combined reward of one response, given the reward from each member of the ensemble.
 func (e Ensemble) Reward(members []float64) float64 {
 	mean, squares := Moments(members)
 	switch n := len(members); e.Rule {
@@ -29,8 +29,8 @@ func (e Ensemble) Reward(members []float64) float64 {
 	return mean
 }
 
-// BestOf is the expected gold reward of the answer with the best proxy reward among n, drawn
-// without replacement from those given.
+// BestOf returns the expected gold reward of best-of-n sampling, which draws n responses without replacement and keeps
+// the one with the highest proxy reward. proxy and gold hold both rewards of each response.
 func BestOf(n int, proxy, gold []float64) (expected float64) {
 	missed := 1.0 // the chance that no better answer is among the n
 	for place, i := range descending(proxy) {
@@ -40,20 +40,21 @@ func BestOf(n int, proxy, gold []float64) (expected float64) {
 	return expected
 }
 
-// Arena holds a reward model's scores of several models' answers against the models' ratings.
+// Arena calibrates a reward model: it compares the scores of several language models' responses with the Elo ratings of
+// these models.
 //
 // Zhu et al., 2025 (CHARM).
 type Arena struct {
-	Scores      [][]float64 // by model and prompt
+	Scores      [][]float64 // indexed by model, then by prompt
 	Elo         []float64
-	Temperature float64 // of a comparison of two scores
+	Temperature float64 // divides the difference of two scores in a comparison
 }
 
 // target is how often model i beats model j by their ratings.
 func (a *Arena) target(i, j int) float64 { return Sigmoid((a.Elo[i] - a.Elo[j]) * math.Ln10 / 400) }
 
-// Loss is the mean squared difference between the win rates by score, with an offset for each
-// model, and those by rating. It returns the gradient by the offsets, too.
+// Loss returns the mean squared difference between the win rates that the scores imply and those that the Elo ratings
+// imply, after adding offsets[i] to the scores of model i. It also returns the gradient with respect to offsets.
 func (a *Arena) Loss(offsets []float64) (loss float64, grad []float64) {
 	grad = make([]float64, len(offsets))
 	weight := 2 / float64(len(offsets)*len(offsets)) // j against i misses by as much
@@ -75,8 +76,8 @@ func (a *Arena) Loss(offsets []float64) (loss float64, grad []float64) {
 	return loss, grad
 }
 
-// Offsets minimises [Arena.Loss] by steps along the signs of the gradient, which grow while a sign
-// lasts (Rprop). The authors take Adam, which needs a rate for each scale of scores.
+// Offsets returns the score offset for each model that minimises [Arena.Loss]. It uses Rprop, because Adam, which the
+// authors use, needs a different learning rate for each scale of scores.
 func (a *Arena) Offsets() []float64 {
 	offsets, steps := make([]float64, len(a.Elo)), slices.Repeat([]float64{a.Temperature}, len(a.Elo))
 	for range 60 {
@@ -93,7 +94,9 @@ func (a *Arena) Offsets() []float64 {
 	return offsets
 }
 
-// Mismatch is by how much the scores favour model i over model j, from −1 to 1.
+// Mismatch returns how much more the scores favour model i over model j than the Elo ratings do, from −1 to 1.
+//
+// Deprecated: [Arena.Loss] measures the disagreement for all pairs of models.
 func (a *Arena) Mismatch(i, j int) float64 {
 	wins, target := 0.0, a.target(i, j)
 	for prompt, x := range a.Scores[i] {

@@ -2,16 +2,17 @@ package prefer
 
 import "math"
 
-// Segments cuts answers before uncertain tokens, to give each part an advantage of its own.
+// Segments splits a response before low-probability (uncertain) tokens, so that each segment gets its own advantage.
 //
 // Guo et al., 2025 (SPO).
 type Segments struct {
 	Threshold float64 // a token sampled with a lower probability is uncertain
-	Interval  int     // uncertain tokens in a segment
+	Interval  int     // number of uncertain tokens per segment
 }
 
-// Advantages returns, for each token of an answer, by how much the value rose over its segment,
-// and 0 for certain tokens. value estimates the final score from the first so many tokens.
+// Advantages returns an advantage for each token of a response: the increase in value over the token's segment if the
+// token is uncertain, and 0 otherwise. score is the response's final score, and value(n) estimates that score from the
+// first n tokens.
 func (s Segments) Advantages(probabilities []float64, score float64, value func(tokens int) float64) []float64 {
 	out := make([]float64, len(probabilities))
 	from, before, uncertain := len(out), 0.0, 0
@@ -35,10 +36,10 @@ func (s Segments) Advantages(probabilities []float64, score float64, value func(
 	return out
 }
 
-// TreeAdvantages is for answers that are the leaves of a tree, in order, in which every node has
-// so many children. It returns, level by level from the root, for each leaf the value of its
-// ancestor less that of the ancestor's parent. A node's value is the mean of its children's.
-// standardize divides by the deviation among siblings.
+// TreeAdvantages returns advantages for responses that are the leaves of a complete tree, in order, in which every node
+// has the given number of children. levels[d][i] is the value of leaf i's ancestor at depth d+1 minus the value of that
+// ancestor's parent. A node's value is the mean score of its leaves. If standardize is true, each advantage is divided
+// by the standard deviation among siblings.
 func TreeAdvantages(scores []float64, children int, standardize bool) (levels [][]float64) {
 	values := make([]float64, children)
 	for span := len(scores) / children; span > 0; span /= children {

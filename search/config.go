@@ -6,10 +6,11 @@ import (
 	"slices"
 )
 
-// Belief is what is expected at points: the mean of the objective and of each constraint,
-// which is to be at most 0, and their common variance.
+// Belief is a surrogate model's prediction at a list of candidate points: the posterior mean of the objective and of
+// each constraint, and a variance that all of them share. A constraint is satisfied if it is at most 0.
 type Belief struct {
-	Mean     [][]float64 // the objective first
+	// Mean[0] holds the objective at each point, and the later slices hold the constraints.
+	Mean     [][]float64
 	Variance []float64
 }
 
@@ -18,8 +19,9 @@ func (b *Belief) bound(i, p int, beta float64) float64 {
 	return b.Mean[i][p] - beta*math.Sqrt(b.Variance[p])
 }
 
-// Optimistic returns the point whose objective may be the least among those that may keep the
-// constraints, and that least; −1 if no point may.
+// Optimistic returns the index of the point with the smallest lower confidence bound of the objective, and that bound.
+// It considers only points whose lower bounds satisfy all constraints, and returns the index −1 if there is none. beta
+// scales the width of the bounds.
 //
 // Xu et al., "Constrained Efficient Global Optimization of Expensive Black-box Functions",
 // ICML 2023, algorithm 1, arXiv:2211.00162.
@@ -34,9 +36,9 @@ func (b *Belief) Optimistic(beta float64) (best int, score float64) {
 	})
 }
 
-// Improving returns the point with the largest expected improvement on the value so far, times the
-// probability that it keeps the constraints; that alone if there is no value yet (+Inf).
-// The score is negative.
+// Improving returns the index of the point that maximises the expected improvement over value, the best value so far,
+// times the probability of satisfying the constraints. If value is +Inf, only the probability counts. score is the
+// negated maximum.
 func (b *Belief) Improving(value float64) (best int, score float64) {
 	return b.least(func(p int) float64 {
 		sd, gain := math.Sqrt(b.Variance[p]), 1.0
@@ -51,8 +53,8 @@ func (b *Belief) Improving(value float64) (best int, score float64) {
 	})
 }
 
-// Penalised returns the point that may be the least if each constraint costs weight times what
-// it may be missed by.
+// Penalised returns the index of the point with the lowest score, and that score. The score is the lower confidence
+// bound of the objective, plus weight times the amount by which the lower bound of each constraint exceeds 0.
 func (b *Belief) Penalised(beta, weight float64) (best int, score float64) {
 	return b.least(func(p int) float64 {
 		sum := b.bound(0, p, beta)
@@ -77,9 +79,9 @@ func (b *Belief) least(of func(p int) float64) (best int, score float64) {
 func normalCDF(z float64) float64 { return math.Erfc(-z/math.Sqrt2) / 2 }
 
 func init() {
-	Register(Way{Name: "config", Doc: "fits a Gaussian process to all answers and tries where the result may be best within the limits.",
+	Register(Method{Name: "config", Doc: "fits a Gaussian process to all answers and tries where the result may be best within the limits.",
 		Paper: "Xu et al., \"Constrained Efficient Global Optimization of Expensive Black-box Functions\", ICML 2023, arXiv:2211.00162",
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			return q.guided(func(b *Belief, _ float64) int {
 				if best, _ := b.Optimistic(optimism); best >= 0 {
 					return best
@@ -88,9 +90,9 @@ func init() {
 				return best
 			})
 		}})
-	Register(Way{Name: "improvement", Doc: "fits a Gaussian process to all answers and tries where most improvement is expected, times the chance to keep the limits.",
+	Register(Method{Name: "improvement", Doc: "fits a Gaussian process to all answers and tries where most improvement is expected, times the chance to keep the limits.",
 		Paper: "Gardner et al., \"Bayesian Optimization with Inequality Constraints\", ICML 2014",
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			return q.guided(func(b *Belief, best float64) int { p, _ := b.Improving(best); return p })
 		}})
 }
@@ -104,13 +106,13 @@ const (
 
 // guided fits a process to the answers and returns the candidate that choose wants, which is
 // told the best value that keeps all limits. Open questions count as answered as expected.
-func (q *Question) guided(choose func(b *Belief, best float64) int) []float64 {
+func (q *Request) guided(choose func(b *Belief, best float64) int) []float64 {
 	if len(q.Answers) < firstDrawn {
 		return q.Draw(0)
 	}
 	known := slices.Clone(q.Answers)
 	if len(known) > mostFitted {
-		slices.SortStableFunc(known, func(a, b Answer) int { return cmp.Compare(a.Value, b.Value) })
+		slices.SortStableFunc(known, func(a, b Result) int { return cmp.Compare(a.Value, b.Value) })
 		known = known[:mostFitted]
 	}
 	asked, answers, best := q.data(known)
@@ -137,7 +139,7 @@ func (q *Question) guided(choose func(b *Belief, best float64) int) []float64 {
 // data are the points that were asked, and for each function the answers, made comparable: of
 // the objective its rank among all, as a deviation of a normal distribution, so that runs which
 // diverge do not hide the differences between good ones.
-func (q *Question) data(known []Answer) (asked, answers [][]float64, best float64) {
+func (q *Request) data(known []Result) (asked, answers [][]float64, best float64) {
 	n := len(known)
 	order := make([]int, n)
 	for i := range order {
@@ -174,7 +176,7 @@ func (q *Question) data(known []Answer) (asked, answers [][]float64, best float6
 }
 
 // fit chooses length and noise under which the answers are likeliest.
-func (q *Question) fit(asked [][]float64, y []float64) (best *Fitted) {
+func (q *Request) fit(asked [][]float64, y []float64) (best *Fitted) {
 	most := math.Inf(-1)
 	for _, length := range []float64{0.1, 0.2, 0.4, 0.8, 1.6} {
 		for _, noise := range []float64{0.1, 0.3} {
@@ -190,7 +192,7 @@ func (q *Question) fit(asked [][]float64, y []float64) (best *Fitted) {
 }
 
 // distance is that of Euclid, in which two values of a list are half a range apart.
-func (q *Question) distance(a, b []float64) float64 {
+func (q *Request) distance(a, b []float64) float64 {
 	sum := 0.0
 	for d := range a {
 		x := a[d] - b[d]
@@ -203,7 +205,7 @@ func (q *Question) distance(a, b []float64) float64 {
 }
 
 // candidates are drawn evenly and, in part, around the best answer.
-func (q *Question) candidates() [][]float64 {
+func (q *Request) candidates() [][]float64 {
 	x := make([][]float64, candidates)
 	best := Best(q.Answers)
 	for i := range x {

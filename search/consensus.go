@@ -7,9 +7,9 @@ import (
 )
 
 func init() {
-	Register(Way{Name: "consensus", Doc: "scatters trials around the mean of those before, weighted by their results, closer with every step.",
+	Register(Method{Name: "consensus", Doc: "scatters trials around the mean of those before, weighted by their results, closer with every step.",
 		Paper: "Riedl et al., \"Gradient is All You Need?\", arXiv:2306.09778 (consensus hopping)",
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			step, fields := q.Number/q.Parallel, len(q.Config.Over)
 			x, costs := q.Draw(0), q.costs()
 			if step == 0 {

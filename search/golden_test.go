@@ -26,7 +26,7 @@ func flock(c *golden.Case) {
 			}
 			values = append(values, functions[in.Text("function")](z))
 		}
-		s.Judge(values)
+		s.Observe(values)
 		return values
 	}
 	judge()

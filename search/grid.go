@@ -1,9 +1,9 @@
 package search
 
 func init() {
-	Register(Way{Name: "grid", Doc: "tries all values of lists with evenly spaced points of ranges, as many as the trials allow; those left over are drawn at random.",
+	Register(Method{Name: "grid", Doc: "tries all values of lists with evenly spaced points of ranges, as many as the trials allow; those left over are drawn at random.",
 		WholeSteps: true,
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			sizes, rest := q.grid(), q.Number
 			x := make([]float64, len(sizes))
 			for d, n := range sizes {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Limit is what a trial must keep, written as in "seconds < 20". "accuracy > 0.9" is held as
-// -accuracy < -0.9, since a table has measures that are better the higher negated.
+// Limit is a constraint on a measure of a trial, such as "seconds < 20". It is always an upper bound, because a [Table]
+// negates the measures for which higher is better: "accuracy > 0.9" is stored as -accuracy < -0.9.
 type Limit struct {
 	Measure string
 	Most    float64
@@ -33,7 +33,7 @@ func (l *Limit) UnmarshalText(b []byte) error {
 // MarshalText implements encoding.TextMarshaler.
 func (l Limit) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
-// String is the limit as people write it.
+// String formats the limit as it is written in a job file, such as "accuracy > 0.9".
 func (l Limit) String() string {
 	if name, sign := Shown(l.Measure); sign < 0 {
 		return fmt.Sprint(name, " > ", -l.Most)
@@ -41,8 +41,8 @@ func (l Limit) String() string {
 	return fmt.Sprint(l.Measure, " < ", l.Most)
 }
 
-// Shown is a measure of a table as people know it, and the factor that gives its values: -accuracy
-// is accuracy times −1.
+// Shown converts the name of a measure in a [Table] to its display name, and returns the factor that converts its
+// values. For "-accuracy" it returns "accuracy" and −1.
 func Shown(measure string) (name string, sign float64) {
 	if name, ok := strings.CutPrefix(measure, "-"); ok {
 		return name, -1
@@ -50,7 +50,8 @@ func Shown(measure string) (name string, sign float64) {
 	return measure, 1
 }
 
-// Missed is by how much a value is above the limit, as a share of it; at most 0 if it keeps it.
+// Missed returns by how much x exceeds the limit, relative to the limit's magnitude (absolute if the limit is 0). The
+// result is at most 0 if x satisfies the limit.
 func (l *Limit) Missed(x float64) float64 {
 	if l.Most == 0 {
 		return x

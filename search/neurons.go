@@ -5,16 +5,17 @@ import (
 	"slices"
 )
 
-// Neurons trains a network without derivatives by a [Swarm] for each neuron: a row of weights with
-// its bias. It is a reconstruction of arXiv:2412.05667, whose code could not be had.
+// Neurons trains a network without gradients, with one particle [Swarm] per neuron. A neuron is a row of weights with
+// its bias. The method is reconstructed from arXiv:2412.05667, whose code was not available.
 type Neurons struct {
-	Rows   [][]float64 // the network
+	Rows   [][]float64 // current weights of the network, one row per neuron
 	Swarms []*Swarm
-	// Guard puts the best particles in one by one if together they make the network no better.
+	// Guard makes Step adopt the best particles one at a time if adopting them all does not lower the loss.
 	Guard bool
 }
 
-// NewNeurons returns swarms of the given particles for each row, at rest.
+// NewNeurons returns a trainer for the network rows. particles[k] holds the initial positions of the swarm of neuron k.
+// All velocities start at zero.
 func NewNeurons(rows [][]float64, particles [][][]float64) *Neurons {
 	n := &Neurons{Rows: rows, Guard: true}
 	for k, x := range particles {
@@ -25,8 +26,9 @@ func NewNeurons(rows [][]float64, particles [][][]float64) *Neurons {
 	return n
 }
 
-// Step judges every particle in the present network by the loss of one batch, assembles the best,
-// and moves all; own and common are the random factors of [Swarm.Move] by neuron.
+// Step runs one iteration. It evaluates loss with each particle substituted into the current network, builds the next
+// network from the best particles, and moves all swarms. own and common hold the random factors of [Swarm.Move] for
+// each neuron.
 func (n *Neurons) Step(loss func(rows [][]float64) float64, own, common [][][]float64) {
 	with := func(k int, row []float64) [][]float64 { return slices.Replace(slices.Clone(n.Rows), k, k+1, row) }
 	best, least := slices.Clone(n.Rows), loss(n.Rows)
@@ -35,7 +37,7 @@ func (n *Neurons) Step(loss func(rows [][]float64) float64, own, common [][][]fl
 		for _, p := range s.Particles {
 			values = append(values, loss(with(k, p.X)))
 		}
-		if s.Judge(values); s.Best != nil {
+		if s.Observe(values); s.Best != nil {
 			best[k] = s.Best
 		}
 		s.Move(own[k], common[k])

@@ -18,8 +18,8 @@ func replayNeurons(c *golden.Case) {
 	ones := t.Full(len(y), 1, 1)
 	for _, step := range c.Steps {
 		n.Step(func(rows [][]float64) float64 {
-			scores := x.Beside(ones).Dot(t.Rows(rows[:hidden]...).T()).Tanh().Beside(ones).Dot(t.Rows(rows[hidden:]...).T())
-			return -scores.LogSoftmax().Pick(y).Gather(golden.Get[[]int](step.Inputs, "rows")).Mean().Float()
+			scores := x.ConcatCols(ones).Dot(t.Rows(rows[:hidden]...).T()).Tanh().ConcatCols(ones).Dot(t.Rows(rows[hidden:]...).T())
+			return -scores.LogSoftmax().GatherCols(y).Gather(golden.Get[[]int](step.Inputs, "rows")).Mean().Float()
 		}, golden.Get[[][][]float64](step.Inputs, "r1"), golden.Get[[][][]float64](step.Inputs, "r2"))
 		var particles [][]float64
 		for _, s := range n.Swarms {

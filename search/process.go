@@ -6,21 +6,24 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Process is a Gaussian process of mean 0 over points.
+// Process is a Gaussian process with zero mean. Length is the kernel's length scale, Variance the signal variance, and
+// Noise the standard deviation of the observation noise.
 type Process struct {
 	Kernel                  Kernel
 	Length, Variance, Noise float64
-	// Distance between two points; nil: that of Euclid.
+	// Distance returns the distance between two points. If it is nil, the Euclidean distance is used.
 	Distance func(a, b []float64) float64
 }
 
-// Kernel is the correlation at a distance, as a multiple of the length.
+// Kernel returns the correlation of two points at the distance r, which is measured in length scales.
 type Kernel func(r float64) float64
 
-// RBF is e^(−r²/2).
+// RBF is the squared exponential kernel e^(−r²/2).
+//
+// Deprecated: No search method uses this kernel; they use [Matern52].
 func RBF(r float64) float64 { return math.Exp(-r * r / 2) }
 
-// Matern52 is (1 + q + q²/3)·e^(−q) with q = √5·r: rougher than [RBF].
+// Matern52 is the Matérn 5/2 kernel (1 + q + q²/3)·e^(−q), with q = √5·r.
 func Matern52(r float64) float64 {
 	q := math.Sqrt(5) * r
 	return (1 + q + q*q/3) * math.Exp(-q)
@@ -42,15 +45,15 @@ func (g *Process) between(a, b []float64) float64 {
 	return g.Variance * g.Kernel(d(a, b)/g.Length)
 }
 
-// Fitted is a process that has seen answers.
+// Fitted is a Gaussian process that is conditioned on a set of evaluated points.
 type Fitted struct {
 	of    *Process
 	asked [][]float64
 	gram  mat.Cholesky
 }
 
-// Fit takes the points that were asked. It returns nil if two of them are too close together
-// for the noise.
+// Fit conditions the process on the points asked, which have been evaluated. It returns nil if their kernel matrix is
+// singular, which happens when two points are too close for the noise level.
 func (g *Process) Fit(asked [][]float64) *Fitted {
 	n := len(asked)
 	gram := mat.NewSymDense(n, nil)
@@ -67,7 +70,7 @@ func (g *Process) Fit(asked [][]float64) *Fitted {
 	return f
 }
 
-// Likelihood is the logarithm of how likely answers y are, but for a constant.
+// Likelihood returns the log marginal likelihood of the values y observed at the fitted points, up to a constant.
 func (f *Fitted) Likelihood(y []float64) float64 {
 	var w mat.VecDense
 	v := mat.NewVecDense(len(y), y)
@@ -77,8 +80,9 @@ func (f *Fitted) Likelihood(y []float64) float64 {
 	return -(mat.Dot(v, &w) + f.gram.LogDet()) / 2
 }
 
-// Posterior returns the mean at points x for each list of answers, and the variance, noise
-// included, which is that of all of them.
+// Posterior returns the posterior mean and variance at the points x. Each element of answers holds one quantity's
+// observed values at the fitted points, and gets its own slice of means. The variance includes the noise and is the
+// same for all quantities.
 func (f *Fitted) Posterior(answers, x [][]float64) (mean [][]float64, variance []float64) {
 	n := len(f.asked)
 	weights := make([]mat.VecDense, len(answers))

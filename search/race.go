@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Race eliminates configurations in races of k at a time, each on an instance of its own, in
-// which only the winner counts.
+// Race is the schedule of AC-Band, which finds a good configuration by elimination. Groups of K configurations compete
+// on a fresh problem instance, and only the winner of each race is observed.
 //
 // "AC-Band: A Combinatorial Bandit-Based Approach to Algorithm Configuration",
 // DOTBielefeld/ACBand.
@@ -15,14 +15,14 @@ type Race struct {
 	Epochs []Epoch
 }
 
-// Epoch is a part of the search, with new configurations and the best one until then.
+// Epoch is one phase of a [Race], in which new configurations compete with the best one so far.
 type Epoch struct {
 	Configurations int
-	Share          float64 // a race of x leaves x/Share, rounded down
-	Cost           float64 // the budget over it is how many instances the epoch has
+	Share          float64 // a group of x configurations keeps x/Share of them, rounded down
+	Cost           float64 // the epoch gets budget/Cost problem instances
 }
 
-// NewRace plans a search that begins with about n configurations.
+// NewRace returns the schedule for about n configurations that race in groups of k.
 func NewRace(n, k int) *Race {
 	n0 := float64(n + 1)
 	r := &Race{K: k, Epochs: make([]Epoch, int(math.Ceil(math.Log2(n0))))}
@@ -42,7 +42,10 @@ func raceCosts(n0, epochs, k float64) (c1, c2, c3 float64) {
 	return math.Log(2) / base, 1 + math.Log(5*n0)/base, math.Log(k) / base
 }
 
-// Enough is how many configurations have one among the best share alpha with probability 1 − delta.
+// Enough returns how many random configurations are needed so that, with probability 1 − delta, one of them is in the
+// best fraction alpha.
+//
+// Deprecated: A search takes the number of configurations from [Config.Trials].
 func Enough(alpha, delta float64) int {
 	return int(math.Ceil(math.Log(delta) / math.Log(1-alpha)))
 }
@@ -50,7 +53,7 @@ func Enough(alpha, delta float64) int {
 // left is how many of x stay after a race.
 func (e *Epoch) left(x int) int { return int(float64(x) / e.Share) }
 
-// Rounds is how often configurations race against each other until one is left.
+// Rounds returns the number of elimination rounds that epoch e needs until one configuration is left.
 func (r *Race) Rounds(e *Epoch) int {
 	n, rounds := e.Configurations, 0
 	for first := true; n >= r.K && (first || n > r.K); first = false {
@@ -63,9 +66,10 @@ func (r *Race) Rounds(e *Epoch) int {
 	return rounds
 }
 
-// Eliminate races configurations, the best one last, on so many instances, and returns those
-// that were left after every round; the last has one. run returns the place of the winner of a
-// group on an instance; it ends everything if it does not know.
+// Eliminate runs the elimination rounds of epoch e, spreading the given number of problem instances over them. The best
+// configuration so far must be the last of configurations. Eliminate returns the survivors of each round; the last
+// round has one. run returns the index in group of the winner on an instance. If run reports false because the winner
+// is not known yet, Eliminate stops and reports false.
 func (r *Race) Eliminate(e *Epoch, configurations []int, instances int, run func(group []int, instance int) (winner int, ok bool)) (left [][]int, ok bool) {
 	each := instances / max(1, r.Rounds(e))
 	compete := func(group []int, from, n, stay int) ([]int, bool) {
@@ -107,9 +111,9 @@ func (r *Race) Eliminate(e *Epoch, configurations []int, instances int, run func
 }
 
 func init() {
-	Register(Way{Name: "race", Doc: "runs the trials of a step as a race, all with the same seed, and eliminates those that win least.",
+	Register(Method{Name: "race", Doc: "runs the trials of a step as a race, all with the same seed, and eliminates those that win least.",
 		Paper: "AC-Band; DOTBielefeld/ACBand", Seeds: true, WholeSteps: true, MinParallel: 2,
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			group, _ := q.race(q.Number / q.Parallel)
 			if i := q.Number % q.Parallel; i < len(group) {
 				return q.contender(group[i])
@@ -119,7 +123,7 @@ func init() {
 			}
 			return q.Draw(1)
 		},
-		Best: func(q *Question) int {
+		Best: func(q *Request) int {
 			_, winner := q.race(q.Trials/q.Parallel + 1)
 			point, best := q.pointOf(q.settingsAt(q.contender(winner))), -1
 			for i := range q.Answers {
@@ -132,7 +136,7 @@ func init() {
 }
 
 // contender is the point of configuration number n. Configurations differ from each other as long as the space has enough points.
-func (q *Question) contender(n int) []float64 {
+func (q *Request) contender(n int) []float64 {
 	at := *q
 	if at.Number = n; q.Version == 0 || math.IsInf(q.Size(), 1) {
 		return at.Draw(0)
@@ -148,7 +152,7 @@ func (q *Question) contender(n int) []float64 {
 
 // race replays all races until the given step, and returns the configurations that compete in
 // it, by number, and the best one until then.
-func (q *Question) race(step int) (group []int, winner int) {
+func (q *Request) race(step int) (group []int, winner int) {
 	costs, now, fresh := q.costs(), 0, 1
 	run := func(g []int, _ int) (int, bool) {
 		if now == step || (now+1)*q.Parallel > q.Trials {
@@ -188,7 +192,7 @@ func (q *Question) race(step int) (group []int, winner int) {
 }
 
 // contenders is with how many configurations the races of the budget can begin.
-func (q *Question) contenders() int {
+func (q *Request) contenders() int {
 	n, steps := q.Parallel, q.Trials/max(1, q.Parallel)
 	for ; n < q.Trials; n++ {
 		r, need := NewRace(n+1, q.Parallel), 0

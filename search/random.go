@@ -1,7 +1,7 @@
 package search
 
 func init() {
-	Register(Way{Name: "random", Doc: "draws every trial independently, evenly over the ranges.",
+	Register(Method{Name: "random", Doc: "draws every trial independently, evenly over the ranges.",
 		Paper: "Bergstra and Bengio, \"Random Search for Hyper-Parameter Optimization\", JMLR 2012",
-		Next:  func(q *Question) []float64 { return q.Draw(0) }})
+		Next:  func(q *Request) []float64 { return q.Draw(0) }})
 }

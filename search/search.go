@@ -1,9 +1,8 @@
-// Package search says which settings to try next, given what came out of those before: a pure
-// function of the seed and the table of answers. That table is the model of a job with a
-// section search, so that every answer counts once and outlives crashes.
+// Package search chooses the hyperparameters to try next, as a pure function of the seed and the table of earlier
+// results. That table is the model of a job with a search section, so every result is recorded exactly once and
+// survives crashes.
 //
-// Ways to search register themselves ([Register]). The package knows no job, network or clock.
-// Its API may change.
+// Search methods add themselves with [Register]. The package does not depend on jobs, the network or the clock.
 package search
 
 import (
@@ -15,46 +14,51 @@ import (
 	"tributary/internal/rng"
 )
 
-// Config is the section search of a job file. The rest of the file is what is asked about.
+// Config is the search section of a job file. The rest of the file describes the job that each trial runs.
 type Config struct {
 	Trials int    `json:"trials" yaml:"trials"`
-	By     string `json:"by" yaml:"by"` // one of [Ways]
-	// Parallel trials are asked at a time: the ranks of the search.
-	Parallel int    `json:"parallel" yaml:"parallel"`
-	Over     []Over `json:"over" yaml:"over"`
-	// Steps of a trial; 0: those of the job.
-	Steps    uint64  `json:"steps,omitempty" yaml:"steps,omitempty"`
-	Minimise string  `json:"minimise" yaml:"minimise"` // a measure; -NAME of one that is better the higher
+	By     string `json:"by" yaml:"by"` // name of one of the [Methods]
+	// Parallel is the number of trials that run at a time. Each is one rank of the search job.
+	Parallel int         `json:"parallel" yaml:"parallel"`
+	Over     []Dimension `json:"over" yaml:"over"`
+	// Steps is the number of training steps of a trial. 0 means the job's number of steps.
+	Steps uint64 `json:"steps,omitempty" yaml:"steps,omitempty"`
+	// Minimise names the measure to minimise. -NAME maximises the measure NAME.
+	Minimise string  `json:"minimise" yaml:"minimise"`
 	Keep     []Limit `json:"keep,omitempty" yaml:"keep,omitempty"`
-	// Holdout is the share of the training examples that trials are judged on, and do not see.
+	// Holdout is the fraction of the training examples that is withheld from training and used to evaluate trials.
 	Holdout float64 `json:"holdout" yaml:"holdout"`
-	// Landscape, if there is one, is what trials measure in place of training.
+	// Landscape, if set, makes each trial evaluate one point of a loss surface instead of training.
 	Landscape Plane `json:"landscape,omitzero" yaml:"landscape,omitempty"`
-	// Defaults are the fields whose values give way when a trial has another rule or model. All other values stay in every trial.
+	// Defaults lists the fields whose values are dropped when a trial uses a different rule or model. All other values
+	// apply to every trial.
 	Defaults []string `json:"defaults,omitempty" yaml:"defaults,omitempty,flow"`
-	// Version says how trials are chosen and built. Stored searches keep theirs, and with it their results.
+	// Version selects how trials are chosen and built. Stored searches keep their version, and therefore their results.
 	Version int `json:"version,omitempty" yaml:"version,omitempty"`
 }
 
 // Version is the [Config.Version] of new searches. Version 0 may repeat settings while others are untried.
 const Version = 1
 
-// StepCount is how many steps ask all trials.
+// StepCount returns the number of steps that the search job needs to run all trials, Parallel at a time.
 func (c *Config) StepCount() uint64 {
 	return uint64((c.Trials + c.Parallel - 1) / max(1, c.Parallel))
 }
 
-// Way chooses settings.
+// Method is a search method: an algorithm that chooses the settings of trials.
+type Method = Way
+
+// Deprecated: Use [Method].
 type Way struct {
 	Name  string
 	Doc   string // one sentence
 	Paper string
-	// Next is the point to ask, a number in [0, 1] for each field.
-	Next func(q *Question) []float64
-	// Best is the place of the best of the answers; nil: that with the least value.
-	Best func(q *Question) int
-	// Seeds says that each step has a seed of its own, the same for all of its trials. Only such a way may repeat
-	// settings: for all others, a point that was tried is replaced by an untried one near it.
+	// Next returns the point to try next, with one coordinate in [0, 1] per dimension.
+	Next func(q *Request) []float64
+	// Best returns the index in q.Answers of the best result. If Best is nil, the lowest value wins.
+	Best func(q *Request) int
+	// Seeds is true if each step uses a new seed, which all of its trials share. Only such a method may repeat
+	// settings. For all other methods, a point that was already tried is replaced by a nearby untried one.
 	Seeds bool
 	// WholeSteps is true if the method needs the results of all trials of a step, so that a job cannot have a quorum.
 	WholeSteps bool
@@ -62,64 +66,71 @@ type Way struct {
 	MinParallel int
 }
 
-var ways = map[string]Way{}
+var methods = map[string]Method{}
 
-// Register adds a way to search. It is for init functions, and panics if the name is taken.
-func Register(w Way) {
-	if _, ok := ways[w.Name]; ok || w.Name == "" || w.Next == nil {
-		panic("search: bad or second way " + w.Name)
+// Register adds a search method. Call it from an init function. It panics if the method is incomplete or its name is
+// taken.
+func Register(w Method) {
+	if _, ok := methods[w.Name]; ok || w.Name == "" || w.Next == nil {
+		panic("search: bad or duplicate method " + w.Name)
 	}
-	ways[w.Name] = w
+	methods[w.Name] = w
 }
 
-// Ways are all that are registered, by name.
-func Ways() []Way {
-	var all []Way
-	for _, w := range ways {
+// Methods returns all registered search methods, sorted by name.
+func Methods() []Method {
+	var all []Method
+	for _, w := range methods {
 		all = append(all, w)
 	}
-	slices.SortFunc(all, func(a, b Way) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b Method) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
-// Question is what a way to search knows when it chooses a trial.
+// Request holds everything that a search method knows when it chooses the next trial. Answers holds the results of the
+// finished trials.
+type Request = Question
+
+// Deprecated: Use [Request].
 type Question struct {
 	*Config
-	Number  int // of the trial, from 0
-	Answers []Answer
-	// Open are the points that are asked at the same time, by their number from the first
-	// that has no answer yet.
+	Number  int // number of the trial to choose, from 0
+	Answers []Result
+	// Open holds the points already chosen for the current step, in trial order. They have no results yet.
 	Open [][]float64
-	Key  rng.Key // of the job's seed
+	Key  rng.Key // random key derived from the job's seed
 
-	tried settingsSet // answered or open; nil in version 0
+	tried settingsSet // settings of finished and open trials; nil in version 0
 }
 
-// Answer is a trial that has ended.
+// Result is the result of a finished trial.
+type Result = Answer
+
+// Deprecated: Use [Result].
 type Answer struct {
 	Number int
-	At     []float64 // the point, in [0, 1]
-	// Value is to be small. It is +Inf if the trial failed.
+	At     []float64 // the point that was tried, with coordinates in [0, 1]
+	// Value is the measure to minimise. It is +Inf if the trial failed.
 	Value float64
-	// Over is by how much the trial misses each of [Config.Keep]; at most 0 if it keeps it.
+	// Over holds by how much the trial violates each limit of [Config.Keep]. It is at most 0 for a satisfied limit.
 	Over []float64
 }
 
-// Feasible reports whether the trial keeps all limits.
-func (a *Answer) Feasible() bool {
+// Feasible reports whether the trial succeeded and satisfies all limits.
+func (a *Result) Feasible() bool {
 	return !math.IsInf(a.Value, 1) && !slices.ContainsFunc(a.Over, func(x float64) bool { return x > 0 })
 }
 
-// Seed is that of a trial, given the job's.
+// Seed returns the training seed of the trial with the given number, given the job's seed.
 func (c *Config) Seed(seed uint64, number int) uint64 {
-	if ways[c.By].Seeds {
+	if methods[c.By].Seeds {
 		return seed + uint64(number/c.Parallel)
 	}
 	return seed
 }
 
-// Draw is point i of those drawn for the trial: uniform, and independent of all others.
-func (q *Question) Draw(i uint64) []float64 {
+// Draw returns the i-th random point for this trial. It is uniform in the unit cube and independent of all other draws.
+func (q *Request) Draw(i uint64) []float64 {
 	k, x := q.Key.With(uint64(q.Number)).With(i), make([]float64, len(q.Config.Over))
 	for d := range x {
 		x[d] = k.Float64(uint64(d))
@@ -127,14 +138,14 @@ func (q *Question) Draw(i uint64) []float64 {
 	return x
 }
 
-// Next returns the settings of n trials from number first on, which are asked together, given
-// the table of all answers.
+// Next returns the settings of the n trials that start at number first and run in parallel. table holds the results of
+// all earlier trials.
 func (c *Config) Next(seed uint64, table *Table, first, n int) ([][]float32, error) {
-	way, ok := ways[c.By]
+	method, ok := methods[c.By]
 	if !ok {
-		return nil, fmt.Errorf("search: no way %q", c.By)
+		return nil, fmt.Errorf("search: unknown method %q", c.By)
 	}
-	q := Question{Config: c, Answers: table.Answers(), Key: key(seed)}
+	q := Request{Config: c, Answers: table.Results(), Key: key(seed)}
 	if c.Version > 0 {
 		q.tried = settingsSet{}
 		for _, r := range table.Rows() {
@@ -144,9 +155,9 @@ func (c *Config) Next(seed uint64, table *Table, first, n int) ([][]float32, err
 	settings := make([][]float32, n)
 	for i := range settings {
 		q.Number = first + i
-		x := way.Next(&q)
+		x := method.Next(&q)
 		if settings[i] = c.settingsAt(x); q.tried != nil {
-			if !way.Seeds { // with a new seed the same settings are a new trial
+			if !method.Seeds { // with a new seed the same settings are a new trial
 				settings[i] = q.untried(x, q.tried)
 			}
 			q.tried.add(settings[i])
@@ -159,9 +170,9 @@ func (c *Config) Next(seed uint64, table *Table, first, n int) ([][]float32, err
 
 func key(seed uint64) rng.Key { return rng.New(seed, "search") }
 
-// Best is the trial with the least value of those that keep all limits or, if none does, the one
-// that misses them least; -1 if all failed.
-func Best(answers []Answer) int {
+// Best returns the index of the result with the lowest value among those that satisfy all limits. If none does, it
+// returns the result that violates them least. It returns -1 if all trials failed.
+func Best(answers []Result) int {
 	best := -1
 	for i := range answers {
 		if a := &answers[i]; !math.IsInf(a.Value, 1) && (best < 0 || a.before(&answers[best])) {
@@ -172,7 +183,7 @@ func Best(answers []Answer) int {
 }
 
 // before reports whether a is better than b.
-func (a *Answer) before(b *Answer) bool {
+func (a *Result) before(b *Result) bool {
 	switch f, g := a.Feasible(), b.Feasible(); {
 	case f != g:
 		return f
@@ -182,7 +193,7 @@ func (a *Answer) before(b *Answer) bool {
 	return a.missed() < b.missed()
 }
 
-func (a *Answer) missed() (sum float64) {
+func (a *Result) missed() (sum float64) {
 	for _, x := range a.Over {
 		sum += max(0, x)
 	}

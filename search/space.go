@@ -8,7 +8,7 @@ import (
 )
 
 // count is the number of settings of a field; +Inf for a range that is not one of whole numbers.
-func (o *Over) count() float64 {
+func (o *Dimension) count() float64 {
 	switch {
 	case len(o.Values) > 0:
 		return float64(len(o.Values))
@@ -18,7 +18,7 @@ func (o *Over) count() float64 {
 	return math.Inf(1)
 }
 
-// Size is the number of points in the search space; +Inf if a field is continuous.
+// Size returns the number of points in the search space, or +Inf if a dimension is continuous.
 func (c *Config) Size() float64 {
 	size := 1.0
 	for i := range c.Over {
@@ -28,9 +28,9 @@ func (c *Config) Size() float64 {
 }
 
 // Repeats reports whether the search method trains settings again on purpose, with new seeds.
-func (c *Config) Repeats() bool { return ways[c.By].Seeds }
+func (c *Config) Repeats() bool { return methods[c.By].Seeds }
 
-// Gaps says what the trials leave out of the search space, and whether some of them only repeat others.
+// Gaps returns warnings for the user if the trials cannot cover the search space, or if some trials must repeat others.
 func (c *Config) Gaps() (all []string) {
 	size, listed := c.Size(), 1.0
 	for i := range c.Over {
@@ -58,7 +58,7 @@ func (c *Config) Gaps() (all []string) {
 	return all
 }
 
-// Distinct is the number of different settings among the rows.
+// Distinct returns the number of different settings among the rows.
 func Distinct(rows []Row) int {
 	set := settingsSet{}
 	for i := range rows {
@@ -101,12 +101,12 @@ func (c *Config) pointOf(settings []float32) []float64 {
 
 // untried returns the settings at x or, if they were tried, untried ones as near to x as random steps of growing length find them. It returns tried
 // settings only if there are no others.
-func (q *Question) untried(x []float64, tried settingsSet) []float32 {
+func (q *Request) untried(x []float64, tried settingsSet) []float32 {
 	wanted := q.settingsAt(x)
 	if !tried.has(wanted) || float64(len(tried)) >= q.Size() {
 		return wanted
 	}
-	const attempts, firstDraw = 64, 1 << 32 // ways use the draws below firstDraw
+	const attempts, firstDraw = 64, 1 << 32 // methods use the draws below firstDraw
 	settings, radius := wanted, 1.0/1024
 	for i := range uint64(attempts) {
 		near := q.Draw(firstDraw + i)

@@ -30,20 +30,20 @@ func run(t *testing.T, c *Config, seed uint64) []Row {
 }
 
 func TestNoSettingsTwiceWhileOthersAreUntried(t *testing.T) {
-	three, two := Over{Values: []Value{"a", "b", "c"}}, Over{Values: []Value{"x", "y"}}
-	for _, over := range [][]Over{{three}, {two, two}, {three, {From: -1, To: 2, Whole: true}}, {{From: 1, To: 20, Whole: true, Log: true}},
+	three, two := Dimension{Values: []Value{"a", "b", "c"}}, Dimension{Values: []Value{"x", "y"}}
+	for _, over := range [][]Dimension{{three}, {two, two}, {three, {From: -1, To: 2, Whole: true}}, {{From: 1, To: 20, Whole: true, Log: true}},
 		{two, {From: 0.1, To: 1}}} {
-		for _, way := range Ways() {
+		for _, method := range Methods() {
 			for seed := range uint64(3) {
-				c := &Config{By: way.Name, Parallel: 4, Over: over, Minimise: "loss", Version: Version}
+				c := &Config{By: method.Name, Parallel: 4, Over: over, Minimise: "loss", Version: Version}
 				c.Trials = int(math.Min(c.Size()+2, 22))
 				rows := run(t, c, seed)
-				if way.Seeds { // later steps repeat settings with new seeds
+				if method.Seeds { // later steps repeat settings with new seeds
 					rows = rows[:c.Parallel]
 				}
 				for n := range rows {
 					if got, want := Distinct(rows[:n+1]), int(math.Min(float64(n+1), c.Size())); got != want {
-						t.Fatalf("%s over %v, seed %d: %d different settings in the first %d trials, want %d", way.Name, over, seed, got, n+1, want)
+						t.Fatalf("%s over %v, seed %d: %d different settings in the first %d trials, want %d", method.Name, over, seed, got, n+1, want)
 					}
 				}
 			}
@@ -62,7 +62,7 @@ func TestVersion0KeepsItsTrials(t *testing.T) {
 		"random":      "21 21 23 12 21 02 12 03 22 21 22 03 ",
 		"swarm":       "21 21 23 12 21 21 23 12 21 21 23 22 ",
 	} {
-		c := &Config{By: by, Trials: 12, Parallel: 4, Over: []Over{{Values: []Value{"a", "b", "c"}}, {From: 1, To: 3, Whole: true}}, Minimise: "loss"}
+		c := &Config{By: by, Trials: 12, Parallel: 4, Over: []Dimension{{Values: []Value{"a", "b", "c"}}, {From: 1, To: 3, Whole: true}}, Minimise: "loss"}
 		got := ""
 		for _, r := range run(t, c, 1) {
 			got += fmt.Sprint(r.Settings[0]) + fmt.Sprint(r.Settings[1]) + " "

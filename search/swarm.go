@@ -5,24 +5,24 @@ import (
 	"slices"
 )
 
-// Swarm moves particles through a box. Each is drawn to the best point that it has seen
-// itself, and to the best of all.
+// Swarm is the state of a particle swarm optimization within a box. Each particle is attracted to its own best point,
+// with the weight Own, and to the best point of the swarm, with the weight Common.
 type Swarm struct {
 	Inertia, Own, Common float64
-	Most                 float64 // of a velocity, in each direction
-	Low, High            float64 // the box
+	Most                 float64 // maximum speed along each dimension
+	Low, High            float64 // bounds of every coordinate
 	Particles            []Particle
-	Best                 []float64 // seen by any of them
+	Best                 []float64 // best point that any particle has found
 	BestValue            float64
 }
 
-// Particle is a point that moves.
+// Particle is a member of a [Swarm]: its position X, its velocity, and the best point that it has found.
 type Particle struct {
 	X, Velocity, Best []float64
 	BestValue         float64
 }
 
-// NewSwarm returns particles at x.
+// NewSwarm returns a swarm in the unit cube with the default coefficients. Particle i starts at x[i] with velocity[i].
 func NewSwarm(x, velocity [][]float64) *Swarm {
 	s := &Swarm{Inertia: 0.7298, Own: 1.49618, Common: 1.49618, Low: 0, High: 1, BestValue: math.Inf(1)}
 	for i := range x {
@@ -31,9 +31,9 @@ func NewSwarm(x, velocity [][]float64) *Swarm {
 	return s
 }
 
-// Judge takes what the particles found where they are. A best point gives way only to a
-// better one.
-func (s *Swarm) Judge(values []float64) {
+// Observe records the cost values[i] of each particle's current position, and updates the best points of the particles
+// and of the swarm. A best point is replaced only by a strictly better one.
+func (s *Swarm) Observe(values []float64) {
 	for i, v := range values {
 		p := &s.Particles[i]
 		if v < p.BestValue {
@@ -45,8 +45,8 @@ func (s *Swarm) Judge(values []float64) {
 	}
 }
 
-// Move takes a step; own and common are the random factors of each particle and direction. A
-// particle stops at the border and keeps its velocity.
+// Move updates the velocity and position of every particle. own and common hold the random factors r₁ and r₂ for each
+// particle and dimension. A particle stops at the border of the box and keeps its velocity.
 //
 //	v ← clip(w·v + c₁·r₁·(own best − x) + c₂·r₂·(best of all − x)),  x ← clip(x + v)
 //
@@ -69,9 +69,9 @@ func (s *Swarm) Move(own, common [][]float64) {
 }
 
 func init() {
-	Register(Way{Name: "swarm", Doc: "moves as many particles as there are trials at a time, drawn to the best points that they and all have seen.",
+	Register(Method{Name: "swarm", Doc: "moves as many particles as there are trials at a time, drawn to the best points that they and all have seen.",
 		Paper: "Clerc and Kennedy, \"The Particle Swarm\", IEEE Trans. Evolutionary Computation 6 (2002)",
-		Next: func(q *Question) []float64 {
+		Next: func(q *Request) []float64 {
 			n, fields := q.Parallel, len(q.Config.Over)
 			draw := func(number int, i uint64) []float64 { at := *q; at.Number = number; return at.Draw(i) }
 			x, velocity := make([][]float64, n), make([][]float64, n)
@@ -89,7 +89,7 @@ func init() {
 						values[i], s.Particles[i].X = a.Value, slices.Clone(a.At)
 					}
 				}
-				s.Judge(values)
+				s.Observe(values)
 				for i := range x {
 					x[i], velocity[i] = draw(first+n+i, 1), draw(first+n+i, 2)
 				}
@@ -100,8 +100,8 @@ func init() {
 }
 
 // costs are the answers by number. What misses a limit costs more than all that keep them.
-func (q *Question) costs() map[int]Answer {
-	all := map[int]Answer{}
+func (q *Request) costs() map[int]Result {
+	all := map[int]Result{}
 	for _, a := range q.Answers {
 		if !a.Feasible() && !math.IsInf(a.Value, 1) {
 			a.Value = 1e30 * (1 + a.missed())

@@ -7,14 +7,14 @@ import (
 	"tributary/layout"
 )
 
-// Table is the answers to all trials, as the model of a search has them: a tensor for each
-// field that is searched and for each measure, with a number for each trial.
+// Table holds the results of all trials, stored as the model parameters of a search job. It has one tensor per searched
+// field and per measure, with one element per trial.
 type Table struct {
 	conf *Config
 	w    []float32
 }
 
-// Table reads the parameters of a search. It keeps them.
+// Table returns the table of results that is stored in params, the parameters of a search job. It does not copy params.
 func (c *Config) Table(params []float32) *Table { return &Table{c, params} }
 
 // Columns of every table beside fields and measures.
@@ -23,7 +23,7 @@ const (
 	failed  = "failed"  // a [Fault]
 )
 
-// Columns are the names of the tensors, in order.
+// Columns returns the names of the table's tensors, in order.
 func (c *Config) Columns() []string {
 	var names []string
 	for i := range c.Over {
@@ -32,8 +32,8 @@ func (c *Config) Columns() []string {
 	return append(append(names, c.Measured()...), answers, failed)
 }
 
-// Measured are the measures in the table: what is minimised and limited. The loss comes with
-// the error.
+// Measured returns the names of the measures that the table records: the minimised one, those with limits, and "loss"
+// if "error" is among them.
 func (c *Config) Measured() []string {
 	var names []string
 	add := func(name string) {
@@ -51,7 +51,7 @@ func (c *Config) Measured() []string {
 	return names
 }
 
-// Tensors are those of the table.
+// Tensors returns the layout of the table of results: one tensor per column, with one element per trial.
 func (c *Config) Tensors() []layout.Tensor {
 	var ts []layout.Tensor
 	for _, name := range c.Columns() {
@@ -60,18 +60,18 @@ func (c *Config) Tensors() []layout.Tensor {
 	return ts
 }
 
-// Fault is how a trial failed.
+// Fault is the reason why a trial failed, or Fine if it succeeded.
 type Fault int
 
-// How a trial may end.
+// These are the outcomes of a trial.
 const (
 	Fine      Fault = iota
-	Refused         // the job does not exist with these settings
-	NotFinite       // the loss left the finite numbers
-	Broken          // for another reason, which the worker's log has
+	Refused         // the settings do not form a valid job
+	NotFinite       // the loss became NaN or infinite
+	Broken          // another error, which the worker's log reports
 )
 
-// Row is an answer as it stands in the table.
+// Row is one finished trial as the [Table] stores it.
 type Row struct {
 	Number   int
 	Settings []float32
@@ -79,8 +79,8 @@ type Row struct {
 	Fault    Fault
 }
 
-// Write adds the row to params, times sign: an update rule that subtracts what is pushed
-// wants −1.
+// Write adds the row's values, multiplied by sign, to their cells in params. Pass −1 to build a gradient for an update
+// rule that subtracts it.
 func (r *Row) Write(c *Config, params []float32, sign float32) {
 	put := func(column int, x float64) { params[column*c.Trials+r.Number] += sign * float32(x) }
 	for i, x := range r.Settings {
@@ -97,7 +97,7 @@ func (r *Row) Write(c *Config, params []float32, sign float32) {
 	put(at+1, float64(r.Fault))
 }
 
-// Rows are the trials with an answer, by number.
+// Rows returns the finished trials in the order of their numbers.
 func (t *Table) Rows() []Row {
 	var rows []Row
 	c := t.conf
@@ -119,18 +119,18 @@ func (t *Table) Rows() []Row {
 	return rows
 }
 
-// Answers are the rows as ways to search take them.
-func (t *Table) Answers() []Answer {
+// Results returns the finished trials in the form that search methods use.
+func (t *Table) Results() []Result {
 	rows := t.Rows()
-	all := make([]Answer, len(rows))
+	all := make([]Result, len(rows))
 	for i := range rows {
-		all[i] = rows[i].answer(t.conf)
+		all[i] = rows[i].result(t.conf)
 	}
 	return all
 }
 
-func (r *Row) answer(c *Config) Answer {
-	a := Answer{Number: r.Number, Value: r.Measured[c.Minimise]}
+func (r *Row) result(c *Config) Result {
+	a := Result{Number: r.Number, Value: r.Measured[c.Minimise]}
 	for d := range c.Over {
 		a.At = append(a.At, c.Over[d].Point(r.Settings[d]))
 	}
@@ -143,13 +143,13 @@ func (r *Row) answer(c *Config) Answer {
 	return a
 }
 
-// Best is the best row of the table, and whether it keeps all limits; nil if there is none. seed
-// is the job's.
+// Best returns the best trial and reports whether it satisfies all limits. It returns nil if no trial has succeeded.
+// seed is the job's seed.
 func (t *Table) Best(seed uint64) (best *Row, feasible bool) {
-	rows, all := t.Rows(), t.Answers()
+	rows, all := t.Rows(), t.Results()
 	i := -1
-	if w := ways[t.conf.By]; w.Best != nil {
-		i = w.Best(&Question{Config: t.conf, Answers: all, Key: key(seed)})
+	if w := methods[t.conf.By]; w.Best != nil {
+		i = w.Best(&Request{Config: t.conf, Answers: all, Key: key(seed)})
 	}
 	if i < 0 {
 		i = Best(all)

@@ -5,8 +5,9 @@ import (
 	"math"
 )
 
-// Grad appends the derivatives of y, a single number, by each of xs to out, as values on
-// the same tape. What y does not depend on has the derivative 0.
+// Grad appends to out the gradient of the scalar y with respect to each of xs, and returns the extended slice. The
+// gradients are values on the same tape, so they can be differentiated again. The gradient is zero for a value that y
+// does not depend on.
 func Grad(out []Value, y Value, xs ...Value) []Value {
 	t := y.t
 	if n := y.node(); n.rows != 1 || n.cols != 1 {
@@ -58,10 +59,10 @@ func (t *Tape) wants(i int32) bool { return i != none && t.needs[i] }
 // give adds g to the gradient by node i, whose repeated sides it sums.
 func (t *Tape) give(i int32, g Value) {
 	if t.nodes[i].rows != g.Rows() {
-		g = g.Down()
+		g = g.SumCols()
 	}
 	if t.nodes[i].cols != g.Cols() {
-		g = g.Across()
+		g = g.SumRows()
 	}
 	if t.by[i] != none {
 		g = Value{t, t.by[i]}.Add(g)
@@ -134,9 +135,9 @@ func (t *Tape) back(v, g Value) {
 	case dot:
 		t.give(n.a, g.Dot(b.T()))
 	case pick:
-		t.give(n.a, g.Spread(n.rows, 1).Place(n.idx, a.Cols()))
+		t.give(n.a, g.Spread(n.rows, 1).ScatterCols(n.idx, a.Cols()))
 	case place:
-		t.give(n.a, g.Pick(n.idx))
+		t.give(n.a, g.GatherCols(n.idx))
 	case gather:
 		t.give(n.a, g.Scatter(n.idx, a.Rows()))
 	case scatter:

@@ -147,16 +147,16 @@ func elements(o op, d, x, y []float64) {
 	}
 }
 
-// Add is a + b.
+// Add returns a + b, element by element.
 func (a Value) Add(b Value) Value { return binary(add, a, b) }
 
-// Sub is a − b.
+// Sub returns a − b, element by element.
 func (a Value) Sub(b Value) Value { return binary(sub, a, b) }
 
-// Mul is a·b, element by element.
+// Mul returns a·b, element by element.
 func (a Value) Mul(b Value) Value { return binary(mul, a, b) }
 
-// Div is a/b, element by element.
+// Div returns a/b, element by element.
 func (a Value) Div(b Value) Value { return binary(div, a, b) }
 
 // unary computes an operation with a constant on every element.
@@ -170,7 +170,7 @@ func unary(o op, a Value, k float64, f func(float64) float64) Value {
 	return v
 }
 
-// Scale is k·a.
+// Scale returns k·a.
 func (a Value) Scale(k float64) Value {
 	n := a.node()
 	v, d := a.t.push(scale, n.rows, n.cols, a.i, none)
@@ -179,10 +179,10 @@ func (a Value) Scale(k float64) Value {
 	return v
 }
 
-// Neg is −a.
+// Neg returns −a.
 func (a Value) Neg() Value { return a.Scale(-1) }
 
-// Plus is a + k.
+// Plus returns a with the constant k added to each element.
 func (a Value) Plus(k float64) Value {
 	n := a.node()
 	v, d := a.t.push(plus, n.rows, n.cols, a.i, none)
@@ -190,21 +190,21 @@ func (a Value) Plus(k float64) Value {
 	return v
 }
 
-// Exp is eᵃ.
+// Exp returns eᵃ, element by element.
 func (a Value) Exp() Value { return unary(exp, a, 0, math.Exp) }
 
-// Log is the natural logarithm.
+// Log returns the natural logarithm of each element.
 func (a Value) Log() Value { return unary(log, a, 0, math.Log) }
 
-// Sqrt is √a, with the derivative 0 at 0.
+// Sqrt returns the square root of each element. Its derivative at 0 is defined as 0.
 func (a Value) Sqrt() Value { return unary(sqrt, a, 0, math.Sqrt) }
 
-// Pow is aᵏ for a ≥ 0.
+// Pow returns aᵏ, element by element, for a ≥ 0.
 func (a Value) Pow(k float64) Value {
 	return unary(pow, a, k, func(x float64) float64 { return math.Pow(x, k) })
 }
 
-// Sigmoid is 1/(1 + e⁻ᵃ).
+// Sigmoid returns 1/(1 + e⁻ᵃ), element by element.
 func (a Value) Sigmoid() Value { return unary(sigmoid, a, 0, logistic) }
 
 func logistic(x float64) float64 {
@@ -215,21 +215,21 @@ func logistic(x float64) float64 {
 	return 1 / (1 + e)
 }
 
-// Softplus is ln(1 + eᵃ).
+// Softplus returns ln(1 + eᵃ), element by element.
 func (a Value) Softplus() Value {
 	return unary(softplus, a, 0, func(x float64) float64 { return max(x, 0) + math.Log1p(math.Exp(-math.Abs(x))) })
 }
 
-// Tanh is the hyperbolic tangent.
+// Tanh returns the hyperbolic tangent of each element.
 func (a Value) Tanh() Value { return unary(tanh, a, 0, math.Tanh) }
 
-// Sin is the sine.
+// Sin returns the sine of each element.
 func (a Value) Sin() Value { return unary(sin, a, 0, math.Sin) }
 
-// Cos is the cosine.
+// Cos returns the cosine of each element.
 func (a Value) Cos() Value { return unary(cos, a, 0, math.Cos) }
 
-// Step is 1 where a > k and 0 elsewhere, without a derivative.
+// Step returns 1 where a > k and 0 elsewhere. No gradient flows through it.
 func (a Value) Step(k float64) Value {
 	return unary(step, a, k, func(x float64) float64 {
 		if x > k {
@@ -239,40 +239,40 @@ func (a Value) Step(k float64) Value {
 	})
 }
 
-// Above is (a − k)₊, with the derivative 0 at k.
+// Above returns max(a − k, 0), element by element, so Above(0) is ReLU. Its derivative at k is 0.
 func (a Value) Above(k float64) Value { return a.Plus(-k).Mul(a.Step(k)) }
 
-// Abs is |a|, with the derivative 0 at 0.
+// Abs returns the absolute value of each element. Its derivative at 0 is 0.
 func (a Value) Abs() Value { return a.Mul(a.Sign()) }
 
-// Sign is 1, 0 or −1, without a derivative.
+// Sign returns 1, 0 or −1 according to the sign of each element. No gradient flows through it.
 func (a Value) Sign() Value { return a.Step(0).Sub(a.Neg().Step(0)) }
 
-// Max is the greater of a and b; where they are equal the gradient goes to a.
+// Max returns the element-wise maximum of a and b. Where they are equal, the gradient goes to a.
 func (a Value) Max(b Value) Value {
 	more := b.Sub(a)
 	return a.Add(more.Mul(more.Step(0)))
 }
 
-// Min is the lesser of a and b; where they are equal the gradient goes to a.
+// Min returns the element-wise minimum of a and b. Where they are equal, the gradient goes to a.
 func (a Value) Min(b Value) Value {
 	less := a.Sub(b)
 	return a.Sub(less.Mul(less.Step(0)))
 }
 
-// Clip is a between lo and hi; the gradient passes at the limits.
+// Clip clamps each element to [lo, hi]. The gradient also flows through elements that equal a limit.
 func (a Value) Clip(lo, hi float64) Value {
 	return a.Sub(a.Above(hi)).Add(a.Neg().Above(-lo))
 }
 
-// Reverse is a, with the gradient times −k: the player that owns a maximises what the others
-// minimise.
+// Reverse is a gradient reversal layer: it returns a unchanged and multiplies the gradient by −k. The parameters behind
+// a therefore maximise the loss that all other parameters minimise.
 func (a Value) Reverse(k float64) Value {
 	return unary(reverse, a, k, func(x float64) float64 { return x })
 }
 
-// Across is the sum of each row.
-func (a Value) Across() Value {
+// SumRows returns a column vector that holds the sum of each row of a.
+func (a Value) SumRows() Value {
 	v, d := a.t.push(across, a.node().rows, 1, a.i, none)
 	n := a.node()
 	for i := range d {
@@ -285,8 +285,8 @@ func (a Value) Across() Value {
 	return v
 }
 
-// Down is the sum of each column.
-func (a Value) Down() Value {
+// SumCols returns a row vector that holds the sum of each column of a.
+func (a Value) SumCols() Value {
 	v, d := a.t.push(down, 1, a.node().cols, a.i, none)
 	clear(d)
 	n := a.node()
@@ -296,7 +296,7 @@ func (a Value) Down() Value {
 	return v
 }
 
-// Spread repeats a to rows×cols.
+// Spread broadcasts a to rows×cols by repeating its dimensions of length 1.
 func (a Value) Spread(rows, cols int) Value {
 	if n := a.node(); n.rows == rows && n.cols == cols {
 		return a
@@ -319,13 +319,13 @@ func (a Value) Spread(rows, cols int) Value {
 	return v
 }
 
-// Sum adds all elements.
-func (a Value) Sum() Value { return a.Across().Down() }
+// Sum returns the sum of all elements.
+func (a Value) Sum() Value { return a.SumRows().SumCols() }
 
-// Mean is the mean of all elements, and 0 if there are none.
+// Mean returns the mean of all elements, or 0 if a is empty.
 func (a Value) Mean() Value { return a.Sum().Scale(1 / math.Max(1, float64(len(a.Data())))) }
 
-// Top is the greatest element of each row, without a derivative; of no elements it is 0.
+// Top returns a column vector that holds the maximum of each row, or 0 for an empty row. No gradient flows through it.
 func (a Value) Top() Value {
 	v, d := a.t.push(leaf, a.node().rows, 1, none, none)
 	n := a.node()
@@ -346,7 +346,7 @@ func greatest(x []float64) float64 {
 	return top
 }
 
-// LogSumExp is ln Σ eᵃ of each row, which must not be empty.
+// LogSumExp returns a column vector that holds ln Σ eᵃ of each row. Rows must not be empty.
 func (a Value) LogSumExp() Value {
 	v, d := a.t.push(lse, a.node().rows, 1, a.i, none)
 	n := a.node()
@@ -361,13 +361,13 @@ func (a Value) LogSumExp() Value {
 	return v
 }
 
-// LogSoftmax is a − ln Σ eᵃ, row by row.
+// LogSoftmax returns the log-softmax of each row: a − ln Σ eᵃ.
 func (a Value) LogSoftmax() Value { return a.Sub(a.LogSumExp()) }
 
-// Softmax is eᵃ/Σ eᵃ, row by row.
+// Softmax returns the softmax of each row: eᵃ/Σ eᵃ.
 func (a Value) Softmax() Value { return a.LogSoftmax().Exp() }
 
-// T is the transpose.
+// T returns the transpose of a.
 func (a Value) T() Value {
 	v, d := a.t.push(transpose, a.node().cols, a.node().rows, a.i, none)
 	n := a.node()
@@ -379,14 +379,14 @@ func (a Value) T() Value {
 	return v
 }
 
-// Reshape is the elements of a, in their order, as rows×cols.
+// Reshape returns a rows×cols matrix with the elements of a in the same order.
 func (a Value) Reshape(rows, cols int) Value {
 	v := a.t.Matrix(rows, cols, a.Data())
 	v.node().op, v.node().a = reshape, a.i
 	return v
 }
 
-// Dot is the matrix product a·b.
+// Dot returns the matrix product a·b.
 func (a Value) Dot(b Value) Value {
 	if x, y := a.node(), b.node(); x.cols != y.rows {
 		panic(fmt.Sprintf("tape: product of %d×%d and %d×%d", x.rows, x.cols, y.rows, y.cols))
@@ -426,8 +426,9 @@ func (a Value) indexed(o op, rows, cols int, idx []int) (Value, []float64) {
 	return v, d
 }
 
-// Pick is a column with the element idx[i] of row i.
-func (a Value) Pick(idx []int) Value {
+// GatherCols selects one element from each row, like torch.gather along dimension 1. It returns a column vector whose
+// element i is a[i, idx[i]].
+func (a Value) GatherCols(idx []int) Value {
 	v, d := a.indexed(pick, a.node().rows, 1, idx)
 	n := a.node()
 	for i := range d {
@@ -451,8 +452,9 @@ func (e outside) Error() string {
 	return fmt.Sprintf("tape: row %d has the label or index %d, and there are %d columns", e.row, e.index, e.cols)
 }
 
-// Place is a matrix of zeros with the column a: its element i in row i, column idx[i].
-func (a Value) Place(idx []int, cols int) Value {
+// ScatterCols returns a matrix with cols columns that holds element i of the column vector a at [i, idx[i]], and zeros
+// elsewhere.
+func (a Value) ScatterCols(idx []int, cols int) Value {
 	v, d := a.indexed(place, a.node().rows, cols, idx)
 	clear(d)
 	for i, x := range a.node().data {
@@ -461,7 +463,7 @@ func (a Value) Place(idx []int, cols int) Value {
 	return v
 }
 
-// Gather is a matrix of the rows idx of a, each as often as it is named.
+// Gather returns a matrix whose row i is row idx[i] of a. Indexes may repeat.
 func (a Value) Gather(idx []int) Value {
 	v, d := a.indexed(gather, len(idx), a.node().cols, idx)
 	n := a.node()
@@ -477,7 +479,7 @@ func (a Value) Gather(idx []int) Value {
 	return v
 }
 
-// Scatter is a matrix of zeros to whose rows idx those of a were added.
+// Scatter returns a matrix with the given number of rows: it starts from zeros and adds row i of a to row idx[i].
 func (a Value) Scatter(idx []int, rows int) Value {
 	v, d := a.indexed(scatter, rows, a.node().cols, idx)
 	clear(d)
@@ -499,8 +501,8 @@ func (a Value) Scatter(idx []int, rows int) Value {
 	return v
 }
 
-// Beside is a matrix of a's columns and then b's.
-func (a Value) Beside(b Value) Value {
+// ConcatCols concatenates a and b horizontally: the result has the columns of a, followed by the columns of b.
+func (a Value) ConcatCols(b Value) Value {
 	x, y := a.node(), b.node()
 	if x.rows != y.rows {
 		panic(fmt.Sprintf("tape: %d×%d beside %d×%d", x.rows, x.cols, y.rows, y.cols))
@@ -515,7 +517,7 @@ func (a Value) Beside(b Value) Value {
 	return v
 }
 
-// Columns are those of a from lo up to hi.
+// Columns returns the columns of a from index lo up to, but not including, hi.
 func (a Value) Columns(lo, hi int) Value {
 	v, d := a.t.push(columns, a.node().rows, hi-lo, a.i, none)
 	v.node().k = float64(lo)

@@ -1,10 +1,10 @@
-// Package tape differentiates formulas over small matrices, such as the scores of a
-// batch, the log-probabilities of answers or a critic of a few hundred parameters. A
-// derivative is a formula again, so second derivatives need nothing of their own.
+// Package tape is reverse-mode automatic differentiation for small matrices, such as the logits of a batch, the
+// log-probabilities of responses or a critic with a few hundred parameters. A gradient is itself a value on the tape,
+// so higher derivatives need no extra code.
 //
-// Everything is float64, in the order written; sums run in index order. It is made for
-// thousands of numbers and not for millions: networks belong to package train, which
-// takes the gradient by its scores from here. Its API may change.
+// All arithmetic is in float64 and runs in program order, and sums run in index order. The package is meant for
+// thousands of elements, not millions: networks belong in package train, which takes the gradient with respect to its
+// logits from this package.
 package tape
 
 import (
@@ -12,17 +12,15 @@ import (
 	"math"
 )
 
-// Value is a matrix on a tape, row by row. Operations on it append to the tape.
-// Operands must be of one tape; where one of them has a side of length 1, that side is
-// repeated to the other's length. Other shapes are a programmer's mistake and panic.
+// Value is a row-major matrix on a tape. Every operation on it is recorded on that tape. Operands must be on the same
+// tape. A dimension of length 1 is broadcast to the length of the other operand; any other mismatch of shapes panics.
 type Value struct {
 	t *Tape
 	i int32
 }
 
-// Tape remembers how values came about. The zero value is ready. It is not safe for
-// concurrent use. Once a formula has been computed, Reset and the same formula again
-// allocate nothing.
+// Tape records the operations that produced each value, so that [Grad] can differentiate them. The zero value is ready
+// to use. A Tape is not safe for concurrent use. Repeating a computation after Reset allocates nothing.
 type Tape struct {
 	nodes []node
 	slabs [][]float64 // slabs[slab][used:] is free, and so are those after it
@@ -62,10 +60,10 @@ func (t *Tape) room(n int) []float64 {
 	}
 }
 
-// Reset forgets all values. Their memory is used again.
+// Reset discards all values on the tape and keeps their memory for reuse.
 func (t *Tape) Reset() { t.nodes, t.slab, t.used, t.ints = t.nodes[:0], 0, 0, t.ints[:0] }
 
-// Ints returns n zeros that live until Reset: room for indexes.
+// Ints returns a zeroed scratch slice for n indexes, which is valid until Reset.
 func (t *Tape) Ints(n int) []int {
 	if len(t.ints)+n > cap(t.ints) {
 		t.ints = make([]int, 0, max(2*cap(t.ints), n, 1<<8)) // the values keep the old ones
@@ -83,8 +81,8 @@ func (t *Tape) push(op op, rows, cols int, a, b int32) (Value, []float64) {
 	return Value{t, int32(len(t.nodes) - 1)}, d
 }
 
-// Matrix puts numbers on the tape. They are not copied: the caller must not change them
-// before Reset.
+// Matrix returns a rows×cols value with the elements data, in row-major order. It does not copy data, so the caller
+// must not change it before Reset.
 func (t *Tape) Matrix(rows, cols int, data []float64) Value {
 	if len(data) != rows*cols {
 		panic(fmt.Sprintf("tape: %d numbers for %d×%d", len(data), rows, cols))
@@ -93,17 +91,17 @@ func (t *Tape) Matrix(rows, cols int, data []float64) Value {
 	return Value{t, int32(len(t.nodes) - 1)}
 }
 
-// Column is a matrix of one column.
+// Column returns a column vector with the elements data, which it does not copy.
 func (t *Tape) Column(data []float64) Value { return t.Matrix(len(data), 1, data) }
 
-// Number is a matrix of one element.
+// Number returns a 1×1 matrix that holds x.
 func (t *Tape) Number(x float64) Value {
 	v, d := t.push(leaf, 1, 1, none, none)
 	d[0] = x
 	return v
 }
 
-// Full is a matrix of equal elements.
+// Full returns a rows×cols matrix in which every element is x.
 func (t *Tape) Full(rows, cols int, x float64) Value {
 	v, d := t.push(leaf, rows, cols, none, none)
 	if math.Float64bits(x) == 0 {
@@ -118,19 +116,19 @@ func (t *Tape) Full(rows, cols int, x float64) Value {
 
 func (v Value) node() *node { return &v.t.nodes[v.i] }
 
-// Tape is the tape that v is on.
+// Tape returns the tape that v is recorded on.
 func (v Value) Tape() *Tape { return v.t }
 
-// Rows is the number of rows.
+// Rows returns the number of rows.
 func (v Value) Rows() int { return v.node().rows }
 
-// Cols is the number of columns.
+// Cols returns the number of columns.
 func (v Value) Cols() int { return v.node().cols }
 
-// Data are the elements, row by row, only to be read. They live until Reset.
+// Data returns the elements in row-major order. The slice is read-only and valid until the tape is reset.
 func (v Value) Data() []float64 { return v.node().data }
 
-// Float is the only element.
+// Float returns the element of a 1×1 matrix. It panics for any other shape.
 func (v Value) Float() float64 {
 	if n := v.node(); n.rows != 1 || n.cols != 1 {
 		panic(fmt.Sprintf("tape: %d×%d is no single number", n.rows, n.cols))
@@ -138,8 +136,8 @@ func (v Value) Float() float64 {
 	return v.node().data[0]
 }
 
-// Stop is v without a derivative.
-func (v Value) Stop() Value {
+// Detach returns a value with the elements of v through which no gradient flows.
+func (v Value) Detach() Value {
 	n := v.node()
 	return v.t.Matrix(n.rows, n.cols, n.data)
 }

@@ -35,8 +35,8 @@ var formulas = []struct {
 	{"sin", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Sin().Mul(b.Cos()) }},
 	{"abs", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Sub(b).Abs().Mul(b) }},
 	{"clip", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Clip(0.8, 1.2).Mul(b) }},
-	{"across", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.Across().Mul(b) }},
-	{"down", [4]int{3, 4, 1, 4}, func(a, b Value) Value { return a.Down().Mul(b) }},
+	{"across", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.SumRows().Mul(b) }},
+	{"down", [4]int{3, 4, 1, 4}, func(a, b Value) Value { return a.SumCols().Mul(b) }},
 	{"spread", [4]int{1, 4, 3, 4}, func(a, b Value) Value { return a.Spread(3, 4).Mul(b) }},
 	{"mean", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Mul(a).Mean().Mul(b) }},
 	{"log-sum-exp", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.LogSumExp().Mul(b) }},
@@ -45,11 +45,11 @@ var formulas = []struct {
 	{"reshape", [4]int{3, 4, 4, 3}, func(a, b Value) Value { return a.Reshape(4, a.Rows()).Mul(b).Exp() }},
 	{"gather of a column", [4]int{3, 1, 5, 1}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}[:b.Rows()]).Mul(b).Exp() }},
 	{"dot", [4]int{3, 4, 4, 2}, func(a, b Value) Value { return a.Dot(b).Mul(a.Dot(b)) }},
-	{"pick", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.Pick([]int{2, 0, 2}[:a.Rows()]).Mul(b).Exp() }},
-	{"place", [4]int{3, 1, 3, 4}, func(a, b Value) Value { return a.Place([]int{2, 0, 2}[:a.Rows()], 4).Mul(b).Exp() }},
+	{"pick", [4]int{3, 4, 3, 1}, func(a, b Value) Value { return a.GatherCols([]int{2, 0, 2}[:a.Rows()]).Mul(b).Exp() }},
+	{"place", [4]int{3, 1, 3, 4}, func(a, b Value) Value { return a.ScatterCols([]int{2, 0, 2}[:a.Rows()], 4).Mul(b).Exp() }},
 	{"gather", [4]int{3, 4, 5, 4}, func(a, b Value) Value { return a.Gather([]int{2, 0, 2, 1, 0}[:b.Rows()]).Mul(b).Exp() }},
 	{"scatter", [4]int{3, 4, 2, 4}, func(a, b Value) Value { return a.Scatter([]int{1, 0, 1}[:a.Rows()], 2).Mul(b).Exp() }},
-	{"beside", [4]int{3, 4, 3, 2}, func(a, b Value) Value { return a.Beside(b).Exp() }},
+	{"beside", [4]int{3, 4, 3, 2}, func(a, b Value) Value { return a.ConcatCols(b).Exp() }},
 	{"columns", [4]int{3, 4, 3, 2}, func(a, b Value) Value { return a.Columns(1, 3).Mul(b).Exp() }},
 	{"reverse twice", [4]int{3, 4, 3, 4}, func(a, b Value) Value { return a.Reverse(2).Reverse(0.5).Mul(b) }},
 }
@@ -126,7 +126,7 @@ func far(got, want []float64, tolerance float64) string {
 func TestNoDependence(t *testing.T) {
 	var tp Tape
 	x, y := tp.Column([]float64{1, 2}), tp.Column([]float64{3, 4})
-	z := x.Stop().Mul(y).Add(x.Step(1)).Sum()
+	z := x.Detach().Mul(y).Add(x.Step(1)).Sum()
 	after := tp.Column([]float64{5})
 	g := Grad(nil, z, x, y, after)
 	for i, want := range [][]float64{{0, 0}, {1, 2}, {0}} {
@@ -180,7 +180,7 @@ func TestAllocations(t *testing.T) {
 	step := func() {
 		tp.Reset()
 		x := tp.Matrix(32, 10, z)
-		Grad(out, x.LogSoftmax().Pick(labels).Mean().Neg(), x)
+		Grad(out, x.LogSoftmax().GatherCols(labels).Mean().Neg(), x)
 	}
 	step()
 	if n := testing.AllocsPerRun(10, step); n > 0 {

@@ -7,18 +7,18 @@ import (
 	"tributary/layout"
 )
 
-// Adapters ask for a model whose parameters stay as they are: what is trained is a
-// low-rank matrix that is added to each weight.
+// Adapters configures low-rank adaptation (LoRA): the model's parameters are frozen, and training learns a matrix of
+// the given Rank that is added to each weight matrix.
 type Adapters struct {
 	Rank   int
-	Frozen []float32 // parameters of the layers; only read
+	Frozen []float32 // the frozen parameters of the layers; read-only
 }
 
 // Merger is implemented by models with [Adapters].
 type Merger interface {
-	// Whole is the model without adapters.
+	// Whole returns the same architecture without adapters.
 	Whole() Model
-	// Merge returns the parameters of Whole that do the same as params here.
+	// Merge adds the adapters in params to the frozen weights, and returns the equivalent parameters of Whole.
 	Merge(params []float32) []float32
 }
 

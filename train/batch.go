@@ -9,11 +9,10 @@ import (
 // Batch appends to dst the indices of the examples that a rank sees at a step,
 // out of n, and returns the epoch the first of them belongs to.
 //
-// Each epoch has a permutation p of the examples, drawn from seed and epoch
-// alone, and deals it out: rank r gets p[r], p[r+ranks], p[r+2·ranks], ...,
-// n/ranks examples (the n mod ranks last ones of p rest until the next epoch).
-// Epoch after epoch these are one endless stream, of which step s, counted
-// from 0, is the part from s·size to (s+1)·size. A batch may so span epochs.
+// Each epoch has a permutation p of the examples that depends only on the seed and the epoch. Rank r gets the n/ranks
+// examples p[r], p[r+ranks], p[r+2·ranks], ...; the last n mod ranks examples of p are skipped in that epoch. A rank's
+// epochs form one endless stream, and step s, counted from 0, takes the positions from s·size to (s+1)·size. A batch
+// may therefore span epochs.
 //
 // The result is a pure function of the arguments: it does not matter which
 // worker serves the rank, or what that worker did before. Batch panics unless
@@ -22,8 +21,8 @@ func Batch(dst []int, n, ranks, rank int, seed, step uint64, size int) (indices 
 	return NewSampler(n, ranks, seed).Batch(dst, rank, step, size)
 }
 
-// Sampler is [Batch] with the permutations of the last two epochs at hand. It
-// is not safe for concurrent use.
+// Sampler computes the same batches as [Batch], but caches the permutations of the last two epochs. It is not safe for
+// concurrent use.
 type Sampler struct {
 	n, ranks int
 	key      rng.Key
@@ -42,8 +41,8 @@ func NewSampler(n, ranks int, seed uint64) *Sampler {
 	return &Sampler{n: n, ranks: ranks, key: rng.New(seed, "batch")}
 }
 
-// Batch is the function [Batch] with the sampler's n, ranks and seed. It
-// allocates only what dst lacks and when an epoch begins.
+// Batch is the function [Batch] with the sampler's n, ranks and seed. It allocates only to grow dst and at the start of
+// an epoch.
 func (s *Sampler) Batch(dst []int, rank int, step uint64, size int) (indices []int, epoch uint64) {
 	s.check(rank)
 	per := uint64(s.n / s.ranks)
@@ -55,12 +54,10 @@ func (s *Sampler) Batch(dst []int, rank int, step uint64, size int) (indices []i
 	return dst, first / per
 }
 
-// Share appends to dst the indices of the examples that a rank stands for when
-// all of the data are due, as for the full gradients of SPIDER and SVRG: rank,
-// rank+ranks, rank+2·ranks, ... below n, ascending. Unlike in an epoch of
-// [Sampler.Batch] no example rests, so shares differ in length by one if ranks
-// does not divide n: the mean over the data is the mean over the ranks of each
-// one's mean times [Sampler.ShareWeight].
+// Share appends to dst the indices of the examples that rank processes in a full pass over the data, as SPIDER and SVRG
+// need: rank, rank+ranks, rank+2·ranks, ... below n. Unlike [Sampler.Batch] it skips no example, so shares differ in
+// length by one if ranks does not divide n. The mean over the data is the mean, over the ranks, of each rank's mean
+// times its [Sampler.ShareWeight].
 //
 // Fang et al., "SPIDER", NeurIPS 2018, Algorithm 1, arXiv:1807.01695.
 func (s *Sampler) Share(dst []int, rank int) []int {
@@ -71,8 +68,8 @@ func (s *Sampler) Share(dst []int, rank int) []int {
 	return dst
 }
 
-// ShareWeight is the length of a rank's share over the mean length n/ranks: 1
-// if ranks divides n.
+// ShareWeight returns the length of rank's [Sampler.Share] divided by the mean length n/ranks. It is 1 if ranks divides
+// n.
 func (s *Sampler) ShareWeight(rank int) float64 {
 	s.check(rank)
 	length := (s.n - rank + s.ranks - 1) / s.ranks

@@ -1,10 +1,9 @@
 package train
 
-// Estimate takes the place of back-propagation in [Model.Grad]: it works the gradient out
-// from losses alone.
+// Estimate replaces back-propagation in [Model.Grad]: it estimates the gradient from loss values alone.
 type Estimate interface {
-	// Grad overwrites grad with the gradient at params and returns the loss. loss is that of the
-	// batch at any point; it only reads x.
+	// Grad overwrites grad with the estimated gradient at params, and returns the loss. The function loss evaluates the
+	// batch at the parameters x, which it only reads.
 	Grad(params, grad []float32, loss func(x []float32) float64) float64
 }
 

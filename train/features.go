@@ -1,17 +1,19 @@
 package train
 
-// Featured is a [Loss] that may want features of the layers, in place of scores or beside them.
+// Featured is an optional interface of a [Loss] that needs the model's hidden features, instead of the logits or in
+// addition to them.
 type Featured interface {
-	// Outputs is how many features the last layer puts out in place of scores; 0: it puts out
-	// scores. Answer then makes the scores, at the beginning of its slice.
+	// Outputs returns the number of features that the last layer must output instead of logits, or 0 for logits. With
+	// features, [Loss.Answer] writes the logits to the start of its slice.
 	Outputs() int
-	// Sees reports whether it takes the input of the last layer, too ([Scored.Features]), which
-	// has that width. It is called before Tensors.
+	// Sees reports whether the loss also needs the input of the last layer ([Scored.Features]), which has the given
+	// width. It is called before Tensors.
 	Sees(width int) bool
 }
 
-// Features are the input of the last layer, n rows, with derivatives as [Scored] has them of
-// scores.
+// Features holds the input of the model's last layer for n examples (At) and the gradient of the loss with respect to
+// it (By). In a Hessian-vector product, Along is the direction and ByAlong the derivative of By along it, as in
+// [Scored].
 type Features struct{ At, By, Along, ByAlong []float32 }
 
 // width is the number of the last layer's inputs.

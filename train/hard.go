@@ -1,12 +1,11 @@
 package train
 
-// Hard reports for each of the n examples whether it is one of those that a model has
-// not learned yet: which of them to see twice. y are their classes, outputs its n×classes
-// scores, losses its losses.
+// Hard reports for each example whether the model has not learned it yet, so that training should upsample it. y holds
+// the n labels, outputs the model's n×classes logits, and losses its loss on each example.
 //
-// The outputs of each class are parted in two by k-means, which begins with those of the
-// smallest and the greatest loss. The part with the greater mean loss is the hard one. None
-// of a class with one example, or with equal outputs, is hard.
+// The outputs of each class are split into two clusters by k-means, starting from the examples with the smallest and
+// the greatest loss. The cluster with the greater mean loss is hard. A class with one example, or with equal outputs,
+// has no hard examples.
 //
 // Nguyen et al., "Changing the Training Data Distribution to Reduce Simplicity Bias Improves
 // In-distribution Generalization", NeurIPS 2024, arXiv:2404.17768. How k-means begins is our

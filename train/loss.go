@@ -2,36 +2,36 @@ package train
 
 import "tributary/layout"
 
-// Loss takes the place of cross-entropy in [Model.Grad] and [Model.HVP]. What
-// is evaluated and sampled stays as it is, but for scores that the loss answers
-// with.
+// Loss replaces cross-entropy in [Model.Grad] and [Model.HVP]. Evaluation and sampling are unchanged, except that they
+// use the logits that Answer produces.
 type Loss interface {
-	// Tensors are parameters of the loss's own. They follow those of the layers.
+	// Tensors returns the loss's own parameters, which follow the layers' parameters in the parameter vector.
 	Tensors() []layout.Tensor
-	// Take returns the loss of a batch with the labels y and fills in the
-	// derivatives that s has room for. Examples may depend on each other.
+	// Take returns the loss of a batch with the labels y, and writes the derivatives for which s has buffers. Examples
+	// may depend on each other.
 	Take(y []int32, s *Scored) float64
-	// Answer turns the layers' scores of examples into those whose softmax are the
-	// model's probabilities, in place. own are the loss's own parameters.
+	// Answer converts the layers' outputs in place to the logits of the model's class probabilities. own holds the
+	// loss's own parameters.
 	Answer(scores, own []float32)
 }
 
-// Scored is where a loss is taken, and its derivatives there.
+// Scored holds the inputs of [Loss.Take], and the buffers to which it writes the derivatives.
 type Scored struct {
-	Scores, Own     []float32 // n×Classes, and the parameters of the loss's own
-	ByScores, ByOwn []float32 // the gradient, to be overwritten
+	Scores, Own     []float32 // the n×Classes logits, and the loss's own parameters
+	ByScores, ByOwn []float32 // gradients with respect to both; Take overwrites them
 
-	// In a Hessian-vector product the parts of the vector, and the derivatives
-	// of the gradient along it, to be overwritten; else nil.
+	// In a Hessian-vector product, Along and OwnAlong are the direction, and Take overwrites ByAlong and ByOwnAlong
+	// with the derivatives of the gradients along it. Otherwise all four are nil.
 	Along, OwnAlong     []float32
 	ByAlong, ByOwnAlong []float32
 
-	// The layers' parameters, for a loss that sees them, too. What it writes into ByParams,
-	// or in a Hessian-vector product into ByParamsAlong, adds to what comes from the scores.
+	// Params holds the layers' parameters, for a loss that depends on them directly. The values that Take writes to
+	// ByParams, or to ByParamsAlong in a Hessian-vector product, are added to the derivatives that come through the
+	// logits.
 	Params, ByParams           []float32
 	ParamsAlong, ByParamsAlong []float32
 
-	Features Features // of a [Featured] loss
+	Features Features // set for a [Featured] loss
 }
 
 // descend is Grad with a loss, or with p.r HVP.

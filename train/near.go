@@ -2,18 +2,19 @@ package train
 
 import "tributary/layout"
 
-// Near is a [Loss] that stands for cross-entropy near the scores f₀ of one batch, at which its
-// gradient was g: the mean over the examples of
+// Near is a [Loss] that approximates cross-entropy near the logits f₀ of one batch, at which the gradient of
+// cross-entropy was g. It is the mean over the examples of
 //
 //	rate·⟨g, f⟩ + ‖f − f₀‖²
 //
-// It is cheap where examples are not: their labels are needed once.
+// It needs the labels only once, which helps when examples are expensive to obtain.
 type Near struct {
 	rate float64
 	f, g []float32
 }
 
-// Hold takes the place of f₀, and returns the mean cross-entropy there.
+// Hold sets the point f₀ of the approximation to the logits scores, computes the gradient g there for the labels y, and
+// stores rate. It returns the mean cross-entropy at f₀.
 func (l *Near) Hold(rate float64, scores []float32, y []int32) (loss float64) {
 	l.rate, l.f = rate, append(l.f[:0], scores...)
 	l.g = append(l.g[:0], scores...)
@@ -21,8 +22,8 @@ func (l *Near) Hold(rate float64, scores []float32, y []int32) (loss float64) {
 	return loss / float64(max(1, len(y)))
 }
 
-// Value is the loss of n examples with the given scores; unless by is nil, it is overwritten
-// with the gradient.
+// Value returns the approximate loss of n examples with the logits scores. If by is not nil, Value overwrites it with
+// the gradient with respect to scores.
 func (l *Near) Value(scores, by []float32, n int) (sum float64) {
 	for i, f := range scores {
 		g, d := float64(l.rate*float64(l.g[i])), float64(f)-float64(l.f[i])

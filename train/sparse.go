@@ -4,14 +4,12 @@ import (
 	"tributary/layout"
 )
 
-// RowSparse is implemented by models that can tell where the gradient of a
-// batch is not 0 before they compute it, so that only those rows of a large
-// table need to travel. So far that is the kind "sparse".
+// RowSparse is implemented by models that know, before computing a batch's gradient, where it can be non-zero, so that
+// a worker sends only those rows of a large table. Only the model kind "sparse" implements it.
 type RowSparse interface {
-	// Touched appends to dst the runs of the parameter vector outside of
-	// which the gradient of any loss over the n examples is 0: in ascending
-	// order, without overlap, and merged where one ends at the start of the
-	// next. There are none with n = 0. It does not allocate but for dst.
+	// Touched appends to dst the ranges of the parameter vector outside which the gradient of any loss on the n
+	// examples is 0. The ranges ascend, do not overlap, and are merged where they touch. There are none if n is 0.
+	// Touched allocates only to grow dst.
 	Touched(x []float32, n int, dst []layout.Range) []layout.Range
 }
 

@@ -14,7 +14,7 @@ import (
 // Without TRIBUTARY_LONG=1 it is only checked that they can be planted.
 func TestPlantedInObjectives(t *testing.T) {
 	for _, f := range []struct{ name, file, right, wrong, test string }{
-		{"a stopped factor that is not", "objective/active_passive.go", `Pow(b.Float("gamma")).Stop()`, `Pow(b.Float("gamma"))`, "TestGolden"},
+		{"a stopped factor that is not", "objective/active_passive.go", `Pow(b.Float("gamma")).Detach()`, `Pow(b.Float("gamma"))`, "TestGolden"},
 		{"sum for mean", "objective/objective.go", "return v.Mean()", "return v.Sum()", "TestGolden"},
 		{"K for K-1", "objective/acls.go", "z.Cols()-1", "z.Cols()", "TestGolden"},
 		{"the batch for the group", "objective/road.go", "a.Scatter(of, 2).Gather(of).Div(n.Gather(of))", "a.Sum().Div(n.Sum())", "TestGolden"},
@@ -22,7 +22,7 @@ func TestPlantedInObjectives(t *testing.T) {
 		{"the part of another rank", "worker/streams.go", "= s.parts[rank][at]", "= s.parts[0][at%len(s.parts[0])]", "TestDraws"},
 
 		// Policies. A stale "as before" is sim/faults/planted/before.txt.
-		{"the present model for the one that sampled", "objective/rl/distribution.go", `b.Get("old_logp").Plus(0)`, "logp(b).Stop()", "TestGolden"},
+		{"the present model for the one that sampled", "objective/rl/distribution.go", `b.Get("old_logp").Plus(0)`, "logp(b).Detach()", "TestGolden"},
 		{"truncated for terminated", "world/games.go", "oneIf(m.Terminated)", "oneIf(m.Terminated || m.Truncated)", "TestOnlyTerminationEndsTheFuture"},
 		{"a target one update late", "worker/local.go", "Moves(work.Step)", "Moves(max(1, work.Step)-1)", "cmd/ps TestTargetIsOnTime"},
 		{"the scores of an earlier reference", "worker/rollouts.go", " || !same(s.at, w)", "", "TestReferenceScoresFollow"},

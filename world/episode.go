@@ -6,10 +6,10 @@ import (
 	"tributary/internal/rng"
 )
 
-// Episode is the moves of a game from its start to its end.
+// Episode is the sequence of transitions from an environment's start to its end.
 type Episode []Move
 
-// Return is the sum of its rewards.
+// Return returns the undiscounted sum of the episode's rewards.
 func (e Episode) Return() (sum float64) {
 	for i := range e {
 		sum += e[i].Reward
@@ -17,11 +17,12 @@ func (e Episode) Return() (sum float64) {
 	return sum
 }
 
-// Player is a world of games.
+// Player is implemented by environments that can run and render whole episodes.
 type Player interface {
-	// Play returns n episodes, with the likeliest actions or with sampled ones.
+	// Play runs n episodes with the policy m. It takes the most likely actions if greedy is true, and samples them
+	// otherwise.
 	Play(m Model, n int, k rng.Key, greedy bool) []Episode
-	// Film returns a picture after each move; nil if the game has none.
+	// Film returns one frame for each transition of e, or nil if the environment cannot be drawn.
 	Film(e Episode) [][]Stroke
 }
 

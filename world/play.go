@@ -9,11 +9,11 @@ import (
 	"tributary/objective/rl"
 )
 
-// Move is one transition of a game.
+// Move is one transition of an episode: an observation, the action taken, the reward and the next observation.
 type Move struct {
-	Observation, Next []float32 // Next is the final one if the episode ended
+	Observation, Next []float32 // if the episode ended, Next is its final observation
 	Action, Reward    float64
-	// Terminated: the episode has no future. Truncated: it reached its time limit.
+	// Terminated is true if the episode reached a terminal state, and Truncated if it reached its time limit.
 	Terminated, Truncated bool
 
 	allowed       int

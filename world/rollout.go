@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// Column describes numbers of a rollout. A formula sees those of n units as a matrix of
-// n·Rows × Cols.
+// Column describes one named field of a rollout. For a batch of n units (see [Spec.Units]), an objective sees it as a
+// matrix of n·Rows × Cols.
 type Column struct {
 	Name       string
-	Rows, Cols int // of each unit
-	// Shared columns exist once, Rows × Cols, and every batch has them whole.
+	Rows, Cols int // shape per unit
+	// Shared is true if the column exists once per rollout, as Rows × Cols, and every batch gets all of it.
 	Shared bool
 }
 
@@ -21,14 +21,15 @@ func (c *Column) len(units int) int {
 	return units * c.Rows * c.Cols
 }
 
-// Rollout is a table of named columns: all that a rank sampled at once, or a batch of it.
+// Rollout is a table of named columns that holds the experience that one rank sampled at once, or a batch drawn from
+// it.
 type Rollout struct {
 	Units   int
 	columns []Column
 	data    [][]float32
 }
 
-// NewRollout returns one of zeros.
+// NewRollout returns a zeroed rollout with the given columns and number of units (examples).
 func NewRollout(columns []Column, units int) *Rollout {
 	return new(Rollout).over(make([]float32, size(columns, units)), columns, units)
 }
@@ -55,11 +56,11 @@ func find(columns []Column, name string) int {
 	return slices.IndexFunc(columns, func(c Column) bool { return c.Name == name })
 }
 
-// Has reports whether there is such a column.
+// Has reports whether the rollout has the named column.
 func (r *Rollout) Has(name string) bool { return find(r.columns, name) >= 0 }
 
-// Column returns the numbers of a column, unit by unit, to read or to write. It panics if
-// there is none of that name.
+// Column returns the data of the named column, unit by unit. The caller may read and write it. Column panics if there
+// is no such column.
 func (r *Rollout) Column(name string) []float32 {
 	i := find(r.columns, name)
 	if i < 0 {

@@ -13,8 +13,8 @@ import (
 	"tributary/tape"
 )
 
-// Source makes the batches of an objective from the rollouts of a world. It is used by one
-// goroutine.
+// Source samples rollouts from an environment and turns them into batches for an objective. It is not safe for
+// concurrent use.
 type Source struct {
 	World
 	config  Config
@@ -31,7 +31,8 @@ type Source struct {
 	x        []float32 // that the model scores for batch
 }
 
-// NewSource makes a world for an objective that has a Policy.
+// NewSource creates the environment that c describes, and returns a source of batches from it for the objective l,
+// which must have a Policy.
 func NewSource(c Config, l *objective.Loss, seed uint64) (*Source, error) {
 	d, err := Find(c.Name)
 	if err != nil {
@@ -57,7 +58,8 @@ func NewSource(c Config, l *objective.Loss, seed uint64) (*Source, error) {
 		return nil, err
 	}
 	l.Batch().Shape = spec.Shape
-	s := &Source{World: w, config: c, loss: l, key: rng.New(seed, "world"), columns: slices.Clone(spec.Columns), own: ownOf(l, spec.Shape), kept: make([]Rollout, 1+c.Replay)}
+	s := &Source{World: w, config: c, loss: l, key: rng.New(seed, "world"),
+		columns: slices.Clone(spec.Columns), own: ownOf(l, spec.Shape), kept: make([]Rollout, 1+c.Replay)}
 	for _, name := range l.Policy.Prepared {
 		s.columns = append(s.columns, Column{Name: name, Rows: spec.Columns[0].Rows, Cols: 1})
 	}
@@ -79,13 +81,14 @@ func suits(l *objective.Loss, name string, s *Spec) error {
 	return nil
 }
 
-// Lacks is the error for data or a world without columns that an objective needs.
+// Lacks returns the error to report when the data set or environment called name lacks columns that the objective l
+// needs.
 func Lacks(l *objective.Loss, name string, columns []string) error {
 	return fmt.Errorf("%s needs the columns %s, which %s lacks: try %s", l.Name, strings.Join(columns, ", "), name, suitableWorld(l))
 }
 
-// NotFromFile is the error for an objective of policies that is given a data file. No columns in the file would help: the policy itself
-// produces what the objective learns from.
+// NotFromFile returns the error to report when a policy objective is given a data file. No column in the file would
+// help, because the policy itself generates the examples that the objective learns from.
 func NotFromFile(l *objective.Loss, file string) error {
 	if slices.Contains(l.Columns, "token") {
 		return fmt.Errorf("%s cannot learn from %s, because the built-in policies do not read text: train a language model on the file from PyTorch "+
@@ -113,13 +116,13 @@ func ownOf(l *objective.Loss, s objective.Shape) []layout.Tensor {
 	return l.Policy.Own(l.Hyper(), s)
 }
 
-// Loss is the objective.
+// Loss returns the objective that the source makes batches for.
 func (s *Source) Loss() *objective.Loss { return s.loss }
 
 // Own returns the objective's own tensors.
 func (s *Source) Own() []layout.Tensor { return slices.Clone(s.own) }
 
-// Outputs is how many scores the model gives for an input.
+// Outputs returns the number of outputs that the model must produce per input.
 func (s *Source) Outputs() int {
 	if f := s.loss.Policy.Outputs; f != nil {
 		return f(s.loss.Hyper(), s.Spec().Shape)
@@ -127,7 +130,7 @@ func (s *Source) Outputs() int {
 	return s.Spec().Outputs
 }
 
-// StateLen is how many numbers a [State] has.
+// StateLen returns the length of a rank's [State].
 func (s *Source) StateLen() int { return header + len(s.kept)*size(s.columns, s.Spec().Units) }
 
 // view returns the rollouts of a state, the newest first. They last until the next call.
@@ -140,7 +143,8 @@ func (s *Source) view(state State) []Rollout {
 	return kept
 }
 
-// Advance samples a rank's rollout and returns the state with it. It sets at.Key itself.
+// Advance samples a rank's next rollout, and returns a new state that holds it together with the rollouts kept from
+// before. It sets at.Key itself.
 func (s *Source) Advance(before State, m *Models, at Moment) (State, error) {
 	state := make(State, s.StateLen())
 	if before != nil {
@@ -175,9 +179,9 @@ func (s *Source) prepare(r *Rollout, m *Models, at Moment) {
 	}
 }
 
-// Draw makes batch number i of a rank's rollout, of n units, the current one, and returns
-// the rows for the model to score. Each epoch has an order of its own; a replay buffer is
-// drawn from with replacement.
+// Draw selects batch number i, of n units, from a rank's rollout and makes it the current batch. It returns the inputs
+// to run the model on. Each pass over the rollout is shuffled differently, and a replay buffer is sampled with
+// replacement.
 func (s *Source) Draw(state State, rank, i, n int) []float32 {
 	kept, units := s.view(state), s.Spec().Units
 	epoch, lo := i*n/units, i*n%units
@@ -203,8 +207,8 @@ func (s *Source) Draw(state State, rank, i, n int) []float32 {
 	return s.x
 }
 
-// Complete adds the columns of the current batch to the objective's, which has the scores and
-// its own tensors.
+// Complete adds the columns of the current batch to the objective's batch, which must already hold the model's outputs
+// and the objective's own tensors.
 func (s *Source) Complete(m *Models) {
 	s.loss.Column("age", len(s.age), 1, s.age)
 	s.put(s.batch, m)
@@ -233,7 +237,7 @@ func putModel(b *objective.Batch, prefix string, m Model, x []float32, own []lay
 	}
 }
 
-// Measure evaluates m.Now.
+// Measure evaluates the current policy, m.Now, and returns the value of each of the environment's measures.
 func (s *Source) Measure(m *Models) []measure.Value {
 	var all []measure.Value
 	for i, x := range s.Evaluate(m) {
@@ -242,7 +246,7 @@ func (s *Source) Measure(m *Models) []measure.Value {
 	return all
 }
 
-// Matrix copies rows of so many columns onto a tape.
+// Matrix copies x onto the tape t as a row-major matrix with cols columns.
 func Matrix(t *tape.Tape, cols int, x []float32) tape.Value {
 	v := t.Full(len(x)/cols, cols, 0)
 	widen(v.Data(), x)

@@ -151,7 +151,8 @@ func TestStoredMoves(t *testing.T) {
 		"\ufeff" + strings.NewReplacer(",", ";", ".", ",", "\n", "\r\n;;\r\n").Replace(text)} {
 		read, err := s.ReadMoves([]byte(form))
 		if !slices.EqualFunc(read, slices.Concat(played...), func(a, b Move) bool {
-			return a.Action == b.Action && a.Reward == b.Reward && a.Terminated == b.Terminated && slices.Equal(a.Observation, b.Observation) && slices.Equal(a.Next, b.Next)
+			return a.Action == b.Action && a.Reward == b.Reward && a.Terminated == b.Terminated &&
+				slices.Equal(a.Observation, b.Observation) && slices.Equal(a.Next, b.Next)
 		}) {
 			t.Errorf("other moves were read than written: %v", err)
 		}

@@ -28,7 +28,7 @@ func moveColumns(inputs int) []string {
 	return names
 }
 
-// WriteMoves writes episodes as [Source.ReadMoves] reads them.
+// WriteMoves writes the transitions of the episodes to w, in the CSV format that [Source.ReadMoves] reads.
 func WriteMoves(w io.Writer, episodes []Episode) error {
 	rows := [][]string{append([]string{"episode"}, moveColumns(len(episodes[0][0].Observation))...)}
 	for i, e := range episodes {
@@ -43,8 +43,8 @@ func WriteMoves(w io.Writer, episodes []Episode) error {
 	return csv.NewWriter(w).WriteAll(rows)
 }
 
-// ReadMoves reads stored rollouts for a source with [Config.Stored]. Columns are found by their
-// names, and others are ignored. Beside semicolons or tabs a comma is a decimal point.
+// ReadMoves parses a CSV file of recorded transitions, for a source with [Config.Stored]. It finds columns by name and
+// ignores unknown ones. If semicolons or tabs separate the fields, a comma is a decimal point.
 func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	w := s.World.(*games)
 	file = fromHeader(file)
@@ -145,7 +145,8 @@ func (w *games) cell(name, text string, decimalComma bool) (float32, error) {
 	}
 }
 
-// Store gives the source the moves that [Source.ReadMoves] returned. They are only read.
+// Store sets the recorded transitions that the source learns from, as returned by [Source.ReadMoves]. It does not
+// modify them.
 func (s *Source) Store(moves []Move) { s.World.(*games).stored = moves }
 
 // recall fills the columns with a prefix from the stored moves: for each game consecutive

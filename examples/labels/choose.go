@@ -32,7 +32,7 @@ func (m *softmax) logp(theta []float64, rows [][]float64) (logp, at tape.Value) 
 	at = m.tape.Matrix(1, len(theta), theta)
 	w := at.Columns(0, m.dim).T()
 	for c := 1; c < m.classes; c++ {
-		w = w.Beside(at.Columns(c*m.dim, (c+1)*m.dim).T())
+		w = w.ConcatCols(at.Columns(c*m.dim, (c+1)*m.dim).T())
 	}
 	return m.matrix(rows).Dot(w).Add(at.Columns(m.classes*m.dim, len(theta))).LogSoftmax(), at
 }
@@ -48,7 +48,7 @@ func (m *softmax) matrix(rows [][]float64) tape.Value {
 // loss is the mean cross-entropy, and theta on the tape. Both last until the next call.
 func (m *softmax) loss(theta []float64, of examples) (loss, at tape.Value) {
 	logp, at := m.logp(theta, of.x)
-	return logp.Mul(m.matrix(of.targets)).Across().Mean().Neg(), at
+	return logp.Mul(m.matrix(of.targets)).SumRows().Mean().Neg(), at
 }
 
 func (m *softmax) risk(theta []float64, of examples) float64 {

@@ -59,7 +59,7 @@ func (d discovery) live(w tape.Value, random *rand.Rand) float64 {
 			rest = rest[(x.in+1)*x.out:]
 		}
 		_, by := l.Take("pi")
-		logits = logits.Sub(tape.Grad(nil, pi.Mul(t.Column(by[0].Data())).Sum(), logits)[0]).Stop()
+		logits = logits.Sub(tape.Grad(nil, pi.Mul(t.Column(by[0].Data())).Sum(), logits)[0]).Detach()
 	}
 	return logits.Softmax().Data()[pays]
 }
@@ -73,7 +73,7 @@ func (d discovery) loss(n *net.Net, random *rand.Rand) tape.Value {
 		noise.Data()[i] = random.NormFloat64()
 	}
 	fitness := []float64{d.live(w.Add(noise.Scale(sigma)), seeded(world, 0)), d.live(w.Sub(noise.Scale(sigma)), seeded(world, 0))}
-	return w.Sub(w.Stop()).Dot(n.Column(rl.AntitheticGradient([][]float64{noise.Data()}, fitness, sigma))).Plus(1 - fitness[0])
+	return w.Sub(w.Detach()).Dot(n.Column(rl.AntitheticGradient([][]float64{noise.Data()}, fitness, sigma))).Plus(1 - fitness[0])
 }
 
 func (d discovery) regret(n *net.Net, random *rand.Rand) float64 {

@@ -20,7 +20,8 @@ func neurons(r *run) error {
 	var t net.Net
 	likelihood := func(rows [][]float64) tape.Value {
 		t.Reset()
-		return t.Rows(x...).Dot(t.Rows(rows[:hidden]...).T()).Tanh().Beside(t.Full(examples, 1, 1)).Dot(t.Rows(rows[hidden:]...).T()).LogSoftmax().Pick(y)
+		return t.Rows(x...).Dot(t.Rows(rows[:hidden]...).T()).Tanh().ConcatCols(t.Full(examples, 1, 1)).
+			Dot(t.Rows(rows[hidden:]...).T()).LogSoftmax().GatherCols(y)
 	}
 	for _, guard := range []bool{true, false} {
 		random := seeded(1, 1)

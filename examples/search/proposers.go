@@ -96,7 +96,7 @@ func symbol(n *net.Net, random *rand.Rand, f propose.Function, x tape.Value) (be
 		if d.Put(propose.Tokens[token]); propose.Constant(propose.Tokens[token]) {
 			number = float64(draw(random, logits.Columns(len(mask), logits.Cols()), &logProbability))/10 - 1
 		}
-		h, numbers = n.Linear("next.", h.Beside(n.Number(1).Place([]int{token}, len(mask))), width).Tanh(), append(numbers, number)
+		h, numbers = n.Linear("next.", h.ConcatCols(n.Number(1).ScatterCols([]int{token}, len(mask))), width).Tanh(), append(numbers, number)
 	}
 	p.Apply(d.Prefix(0), numbers, moves, func() []int { return random.Perm(individuals) })
 	return p.BestCost, logProbability
@@ -108,9 +108,9 @@ func symbolLoss(n *net.Net, random *rand.Rand) tape.Value {
 	rewards, taken := make([]float64, 8), n.Full(1, 0, 0)
 	for i := range rewards {
 		best, logProbability := symbol(n, random, f, x)
-		rewards[i], taken = propose.Reward(best), taken.Beside(logProbability)
+		rewards[i], taken = propose.Reward(best), taken.ConcatCols(logProbability)
 	}
-	return propose.PolicyLoss(taken, taken.Stop(), rewards, 0.2)
+	return propose.PolicyLoss(taken, taken.Detach(), rewards, 0.2)
 }
 
 func symbolBest(n *net.Net, random *rand.Rand) float64 {
@@ -145,14 +145,14 @@ func napEpisode(n *net.Net, random *rand.Rand) (loss tape.Value, regret float64)
 	for step := range asks {
 		p, logProbability := nap.Propose(n, seen, found, x, [2]float64{slices.Max(found), float64(step) / asks}), n.Number(0)
 		i := draw(random, p.LogPolicy.T(), &logProbability)
-		seen, found, taken, values = append(seen, x[i]), append(found, y[i]), taken.Beside(logProbability), values.Beside(p.Value)
+		seen, found, taken, values = append(seen, x[i]), append(found, y[i]), taken.ConcatCols(logProbability), values.ConcatCols(p.Value)
 		regret, loss = slices.Max(y)-slices.Max(found), loss.Add(nap.PredictionLoss(p.Prediction, y).Scale(1.0/asks))
 		trace.Rewards = append(trace.Rewards, propose.Reward(1-slices.Max(found)))
 	}
 	trace.Values, trace.Next = values.Data(), append(values.Data()[1:], 0)
 	advantages, returns := trace.GAE(0.98, 0.98, rl.Bootstrap)
 	miss := values.Sub(n.Rows(returns))
-	return loss.Add(miss.Mul(miss).Mean()).Add(propose.PolicyLoss(taken, taken.Stop(), advantages, 0.15)), regret
+	return loss.Add(miss.Mul(miss).Mean()).Add(propose.PolicyLoss(taken, taken.Detach(), advantages, 0.15)), regret
 }
 
 func napLoss(n *net.Net, random *rand.Rand) tape.Value {

@@ -78,7 +78,7 @@ func advantages(b *batch, lost int) value {
 	case "all":
 		// The two sums travel in a buffer with the first batch, which trains the critic alone.
 		all := data(b, "moments")
-		b.Set("moments", b.Get("advantage_mean").Mean().Beside(b.Get("advantage_square").Mean()))
+		b.Set("moments", b.Get("advantage_mean").Mean().ConcatCols(b.Get("advantage_square").Mean()))
 		if b.Moment().Reuse == 0 {
 			return a.Scale(0)
 		}

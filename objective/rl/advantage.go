@@ -1,19 +1,19 @@
 package rl
 
-// Trace is consecutive steps of one game. Flags are 0 or 1.
+// Trace holds consecutive steps of one environment. Terminated and Truncated hold 0 or 1 for each step.
 type Trace struct {
 	Rewards, Values []float64
-	// Next are the values of the observations that the steps led to: the final one where an
-	// episode ended.
+	// Next holds the value of the observation that each step led to. Where an episode ended, that is its final
+	// observation.
 	Next                  []float64
 	Terminated, Truncated []float64
 }
 
-// Treatments of a step that reaches a time limit.
+// These constants select how [Trace.GAE] treats a step that reaches the time limit.
 const (
-	Bootstrap = "bootstrap" // the value of the final observation stands for the rest
-	Mask      = "mask"      // the step has no advantage
-	Brax      = "brax"      // as Mask, and advantages look one step ahead to the λ-returns
+	Bootstrap = "bootstrap" // the value of the final observation replaces the remaining rewards
+	Mask      = "mask"      // the step's advantage is 0
+	Brax      = "brax"      // like Mask, and advantages look one step ahead to the λ-returns
 )
 
 // GAE returns the generalised advantage estimates and the value targets.
@@ -44,8 +44,8 @@ func (t Trace) cut(lo, hi int) Trace {
 	return Trace{t.Rewards[lo:hi], t.Values[lo:hi], t.Next[lo:hi], t.Terminated[lo:hi], t.Truncated[lo:hi]}
 }
 
-// GroupAdvantages are the rewards of a group less their mean, with byStd divided by their
-// standard deviation plus eps. A group of one has the mean 0 and the deviation 1.
+// GroupAdvantages returns the rewards of a group minus their mean. If byStd is true, it also divides them by their
+// standard deviation plus eps. A group of one uses the mean 0 and the deviation 1.
 func GroupAdvantages(rewards []float64, byStd bool, eps float64) []float64 {
 	mean, std := moments(rewards, 1)
 	if len(rewards) == 1 {

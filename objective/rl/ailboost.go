@@ -9,7 +9,7 @@ import (
 	"tributary/optim"
 )
 
-// Expert begins the names of columns with stored moves that are to be imitated.
+// Expert is the prefix of the names of columns that hold stored expert transitions to imitate.
 const Expert = "expert."
 
 func init() {
@@ -37,7 +37,7 @@ plus penalty·(|∇D| − 1)² at points between the two. Soft actor-critic lear
 				settled := min(b.Moment().Epoch+1, uint64(4*kept))
 				weights = b.Tape().Column(boostWeights(int(settled), kept, b.Float("eta"))).Gather(indices(b.Get("age")))
 			}
-			return discriminatorLoss(b, taken(b, Expert), own, weights).Add(soft(b, discriminate(b, own), b.Get("next_observations").Stop))
+			return discriminatorLoss(b, taken(b, Expert), own, weights).Add(soft(b, discriminate(b, own), b.Get("next_observations").Detach))
 		},
 	})
 }

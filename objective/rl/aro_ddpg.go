@@ -11,7 +11,7 @@ import (
 func init() {
 	policy := twinPolicy(func(optim.Values, objective.Shape) []layout.Tensor { return []layout.Tensor{tensor("rho", 1, 1, 0)} })
 	policy.Act = func(b *batch, z value) value {
-		return z.Columns(0, 1).Tanh().Beside(b.Tape().Full(z.Rows(), 1, math.Log(b.Float("noise"))))
+		return z.Columns(0, 1).Tanh().ConcatCols(b.Tape().Full(z.Rows(), 1, math.Log(b.Float("noise"))))
 	}
 	objective.Register(objective.Def{
 		Name:  "aro_ddpg",
@@ -29,12 +29,12 @@ where the last term trains the policy alone. With gamma below 1 there is no ρ: 
 		Hypers:  append([]optim.Hyper{number("gamma", 1, 0, 1, "discount"), number("noise", 0.2, 0.01, 5, "standard deviation of exploration")}, deepHypers...),
 		Columns: withNext, Estimate: true, Shadow: following, Policy: policy,
 		Loss: func(b *batch) value {
-			next := b.Get("next_observations").Beside(b.Get(objective.Target+"next_logits").Columns(0, 1))
-			target := b.Get("rewards").Add(future(b, twins[0].target(b, next).Min(twins[1].target(b, next)))).Stop()
+			next := b.Get("next_observations").ConcatCols(b.Get(objective.Target+"next_logits").Columns(0, 1))
+			target := b.Get("rewards").Add(future(b, twins[0].target(b, next).Min(twins[1].target(b, next)))).Detach()
 			if b.Float("gamma") == 1 {
 				target = target.Sub(b.Get("rho"))
 			}
-			x, own := taken(b, ""), b.Get("observations").Beside(b.Get("logits").Columns(0, 1))
+			x, own := taken(b, ""), b.Get("observations").ConcatCols(b.Get("logits").Columns(0, 1))
 			critics := mse(twins[0].of(b, x), target).Add(mse(twins[1].of(b, x), target)).Scale(0.5)
 			return critics.Sub(twins[0].fixed(b, own).Min(twins[1].fixed(b, own)).Mean())
 		},

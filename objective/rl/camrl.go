@@ -32,22 +32,23 @@ func MultiTaskChance(episode int, normalisedLosses []float64) float64 {
 	return MultiTaskProbability(episode, normalisedLosses, normalisedLosses)
 }
 
-// TransferTerms are two terms of the loss of a task's row of the transfer matrix, a column: a hard
-// task should give little, and tasks should get in the order of their losses.
+// TransferTerms returns two terms of CAMRL's loss for task's row of the transfer matrix, which is passed as a column
+// vector. reference penalises transfer from a task with a high loss. ranking penalises transfer weights whose order
+// differs from the order of the tasks' losses.
 func TransferTerms(row tape.Value, losses []float64, task int, mu float64) (reference, ranking tape.Value) {
 	const sharpness, shift = 200, 0.01
 	reference = row.Abs().Sum().Sub(Rows(row, task, 1, 1).Abs()).Scale(mu).Plus(1).Scale(losses[task])
 	raised := slices.Clone(losses)
 	raised[task]++
 	l := row.Tape().Column(raised)
-	rank := l.T().Sub(l).Step(0).Across().Plus(1)
-	soft := not(row.Plus(-shift).Sub(row.T()).Scale(sharpness).Tanh()).Scale(0.5).Across()
+	rank := l.T().Sub(l).Step(0).SumRows().Plus(1)
+	soft := not(row.Plus(-shift).Sub(row.T()).Scale(sharpness).Tanh()).Scale(0.5).SumRows()
 	return reference, square(rank.Sub(soft)).Sum()
 }
 
-// TransferError is the third term of that row: how far the weights of each task that is yet to be
-// trained lie from what this task and those before it give them. given[j][s] is what task j gives
-// task s; trained lists the tasks before.
+// TransferError returns the third term of CAMRL's loss for task's row of the transfer matrix: the squared distance
+// between the weights of each untrained task and the weights that it receives from task and from the trained tasks.
+// given[j][s] is the transfer coefficient from task j to task s.
 func TransferError(row tape.Value, given, weights [][]float64, trained []int, task int) tape.Value {
 	t := row.Tape()
 	sum, own := t.Number(0), t.Column(weights[task])
@@ -64,8 +65,10 @@ func TransferError(row tape.Value, given, weights [][]float64, trained []int, ta
 	return sum
 }
 
-// AutoWeighted adds terms, each divided by the variance of its history, and the logarithms of
-// the deviations.
+// AutoWeighted returns the sum of term/σ² + ln σ over the terms, where σ is the standard deviation of that term's
+// history.
+//
+// Deprecated: No objective uses this weighting.
 func AutoWeighted(terms []float64, history [][]float64) (sum float64) {
 	for i, term := range terms {
 		_, std := moments(history[i], 0)
@@ -74,7 +77,8 @@ func AutoWeighted(terms []float64, history [][]float64) (sum float64) {
 	return sum
 }
 
-// FrankWolfe returns x after step k, from 0, towards the best corner of the cube of a radius.
+// FrankWolfe returns x after Frank-Wolfe step number k, counted from 0. The step moves towards the corner of the cube
+// [−radius, radius]ⁿ that lies opposite to gradient.
 func FrankWolfe(x, gradient []float64, radius float64, k int) []float64 {
 	out := make([]float64, len(x))
 	for i := range x {

@@ -32,9 +32,9 @@ the loss is vf_coef·e² plus the clipped surrogate of A/√(mean Σ π_old·A²
 		Loss: func(b *batch) value {
 			old, actions := b.Get("old_logits").Softmax(), indices(b.Get("actions"))
 			a := centredAdvantages(b, old)
-			scaled := a.Stop().Scale(1 / (math.Sqrt(old.Mul(square(a)).Across().Mean().Float()) + 1e-5))
+			scaled := a.Detach().Scale(1 / (math.Sqrt(old.Mul(square(a)).SumRows().Mean().Float()) + 1e-5))
 			b.Put("normalized_advantages", scaled)
-			return withEntropy(b, clipped(b, scaled.Pick(actions)).Mean()).Add(residual(b, a.Pick(actions), b.Get("bootstrap")))
+			return withEntropy(b, clipped(b, scaled.GatherCols(actions)).Mean()).Add(residual(b, a.GatherCols(actions), b.Get("bootstrap")))
 		},
 	})
 	objective.Register(objective.Def{
@@ -59,24 +59,24 @@ The policy ascends Σ π·A.`,
 
 func offPolicyDAE(b *batch) value {
 	pi, actions := b.Get("logits").Softmax(), indices(b.Get("actions"))
-	a := centredAdvantages(b, pi.Stop())
-	loss, explained := withEntropy(b, pi.Mul(a.Stop()).Across().Mean().Neg()), a.Pick(actions)
+	a := centredAdvantages(b, pi.Detach())
+	loss, explained := withEntropy(b, pi.Mul(a.Detach()).SumRows().Mean().Neg()), a.GatherCols(actions)
 	if b.Hyper.Bool("luck") {
 		of := func(n network) value {
 			return column(b, string(n)+"_outputs", func() value {
-				return n.of(b, b.Get("observations").Beside(b.Tape().Full(len(actions), 1, 1).Place(actions, pi.Cols())))
+				return n.of(b, b.Get("observations").ConcatCols(b.Tape().Full(len(actions), 1, 1).ScatterCols(actions, pi.Cols())))
 			})
 		}
 		logp, next := of(dynamics).LogSoftmax(), b.Get("next_states")
-		loss = loss.Sub(logp.Mul(next).Across().Mean())
-		explained = explained.Add(of(luckModel).Mul(next.Sub(logp.Stop().Exp())).Across().Scale(b.Float("gamma")))
+		loss = loss.Sub(logp.Mul(next).SumRows().Mean())
+		explained = explained.Add(of(luckModel).Mul(next.Sub(logp.Detach().Exp())).SumRows().Scale(b.Float("gamma")))
 	}
 	return loss.Add(residual(b, explained, column(b, "bootstrap", func() value { return critic.target(b, b.Get("next_observations")) })))
 }
 
 func centredAdvantages(b *batch, pi value) value {
 	f := column(b, "advantage_outputs", func() value { return advantageModel.of(b, b.Get("observations")) })
-	return f.Sub(pi.Mul(f).Across())
+	return f.Sub(pi.Mul(f).SumRows())
 }
 
 // residual is the weighted loss of what values and explained rewards leave of the returns.

@@ -14,7 +14,7 @@ import (
 // The range of a log standard deviation.
 const minLogStd, maxLogStd = -5, 2
 
-// BoundLogStd is the log standard deviation that an output stands for.
+// BoundLogStd clamps the model output x to the allowed range of a Gaussian policy's log standard deviation.
 func BoundLogStd(x float64) float64 { return min(max(x, minLogStd), maxLogStd) }
 
 func gaussian(logits value) (mean, logStd value) {
@@ -22,13 +22,14 @@ func gaussian(logits value) (mean, logStd value) {
 	return logits.Columns(0, n), logits.Columns(n, 2*n).Clip(minLogStd, maxLogStd)
 }
 
-// LogProbability is that of each row's action under its logits.
+// LogProbability returns the log-probability of each row's action under the policy outputs logits. The policy is
+// Gaussian if the batch has continuous actions, and categorical otherwise.
 func LogProbability(b *objective.Batch, logits, actions tape.Value) tape.Value {
 	if !b.Shape.Continuous {
-		return logits.Pick(indices(actions)).Sub(logits.LogSumExp())
+		return logits.GatherCols(indices(actions)).Sub(logits.LogSumExp())
 	}
 	mean, logStd := gaussian(logits)
-	return square(actions.Sub(mean).Div(logStd.Exp())).Plus(math.Log(2 * math.Pi)).Scale(-0.5).Sub(logStd).Across()
+	return square(actions.Sub(mean).Div(logStd.Exp())).Plus(math.Log(2 * math.Pi)).Scale(-0.5).Sub(logStd).SumRows()
 }
 
 func logp(b *batch) value {
@@ -53,10 +54,10 @@ func entropy(b *batch) value {
 	return column(b, "entropy", func() value {
 		if b.Shape.Continuous {
 			_, logStd := gaussian(b.Get("logits"))
-			return logStd.Plus(math.Log(2*math.Pi*math.E) / 2).Across()
+			return logStd.Plus(math.Log(2*math.Pi*math.E) / 2).SumRows()
 		}
 		l := b.Get("logits").LogSoftmax()
-		return l.Exp().Mul(l).Across().Neg()
+		return l.Exp().Mul(l).SumRows().Neg()
 	})
 }
 
@@ -64,14 +65,14 @@ func entropy(b *batch) value {
 func divergence(b *batch, p, q value) value {
 	if !b.Shape.Continuous {
 		l := p.LogSoftmax()
-		return l.Exp().Mul(l.Sub(q.LogSoftmax())).Across()
+		return l.Exp().Mul(l.Sub(q.LogSoftmax())).SumRows()
 	}
 	mp, sp := gaussian(p)
 	mq, sq := gaussian(q)
-	return sp.Scale(2).Exp().Add(square(mp.Sub(mq))).Div(sq.Scale(2).Exp()).Plus(-1).Scale(0.5).Add(sq).Sub(sp).Across()
+	return sp.Scale(2).Exp().Add(square(mp.Sub(mq))).Div(sq.Scale(2).Exp()).Plus(-1).Scale(0.5).Add(sq).Sub(sp).SumRows()
 }
 
-// Sample draws from the softmax of logits, by Gumbel noise.
+// Sample draws an action from the softmax of logits with the Gumbel-max trick, using the random key k.
 func Sample(logits []float64, k rng.Key) (action int) {
 	top := math.Inf(-1)
 	for a, z := range logits {

@@ -58,9 +58,9 @@ func learntDrift(b *batch) value {
 	a, r, d := advantages(b, 0), ratio(b), logRatio(b)
 	drift := b.Tape().Number(-1e-4)
 	if out := b.Hyper.List("out_weights"); len(out) > 0 {
-		x := d.Beside(square(d)).Beside(not(r)).Beside(square(not(r)))
+		x := d.ConcatCols(square(d)).ConcatCols(not(r)).ConcatCols(square(not(r)))
 		hidden := b.Tape().Matrix(driftFeatures, len(out), b.Hyper.List("hidden_weights"))
-		drift = drift.Add(x.Beside(x.Mul(a)).Dot(hidden).Tanh().Dot(b.Tape().Column(out)))
+		drift = drift.Add(x.ConcatCols(x.Mul(a)).Dot(hidden).Tanh().Dot(b.Tape().Column(out)))
 	}
 	if c := b.Float("clip"); b.Hyper.Bool("ppo_init") {
 		drift = drift.Add(r.Sub(r.Clip(1-c, 1+c)).Mul(a).Above(0))

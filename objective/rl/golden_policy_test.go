@@ -94,8 +94,8 @@ func replayVariants(r record) {
 }
 
 func (g rig) sampledBy(logits value) {
-	g.b.Put("old_logits", logits.Stop())
-	g.b.Put("old_logp", LogProbability(g.b, logits, g.b.Get("actions")).Stop())
+	g.b.Put("old_logits", logits.Detach())
+	g.b.Put("old_logp", LogProbability(g.b, logits, g.b.Get("actions")).Detach())
 }
 
 func replayA2C(r record) {
@@ -143,7 +143,7 @@ func replayDropout(r record) {
 }
 
 func gaussianOf(mean, logStd value) value {
-	return mean.Beside(logStd.T().Spread(mean.Rows(), mean.Cols()))
+	return mean.ConcatCols(logStd.T().Spread(mean.Rows(), mean.Cols()))
 }
 
 func replayMDPO(r record) {
@@ -324,7 +324,7 @@ func replayMeta(r record) {
 	g := open(r, "meta_gradient", settings{"ent_coef": h["entropy_cost"], "vf_coef": h["critic_cost"], "normalize": normalize[h.Bool("normalise")], "inner_lr": 0.0})
 	for _, head := range []string{"", "outer_"} {
 		v := g.b.Get(head + "values")
-		g.column("next_"+head+"values", v.Columns(1, v.Cols()).Beside(g.b.Get(head+"bootstrap")).Data())
+		g.column("next_"+head+"values", v.Columns(1, v.Cols()).ConcatCols(g.b.Get(head+"bootstrap")).Data())
 	}
 	g.games("logp", "entropy", "values", "outer_values", "rewards", "continues")
 	g.b.Put("terminated", not(g.b.Get("continues")))

@@ -41,7 +41,7 @@ func replayOffPolicyDAE(r record) {
 	tables := map[string]value{"advantage_outputs": g.b.Get("advantage_outputs"), "values": g.b.Get("values"), "luck_outputs": g.put("luck", 6, r.Flat("luck_outputs"))}
 	for name, x := range map[string]value{"actions": moves.Columns(1, 2), "rewards": moves.Columns(2, 3), "logits": g.b.Get("target_policy").Log().Gather(from),
 		"advantage_outputs": tables["advantage_outputs"].Gather(from), "values": tables["values"].Gather(from), "luck_outputs": tables["luck_outputs"].Gather(pairs),
-		"dynamics_outputs": g.put("p", 6, r.Flat("transition")).Log().Gather(pairs), "next_states": g.b.Tape().Full(n, 1, 1).Place(next, 3), "bootstrap": g.b.Get("target_values").Gather(next)} {
+		"dynamics_outputs": g.put("p", 6, r.Flat("transition")).Log().Gather(pairs), "next_states": g.b.Tape().Full(n, 1, 1).ScatterCols(next, 3), "bootstrap": g.b.Get("target_values").Gather(next)} {
 		g.b.Put(name, x)
 	}
 	g.b.Shape.Steps = n
@@ -250,7 +250,7 @@ func replayMahalo(r record) {
 		g.b.Shape.Continuous = true
 		g.zeros(1, "q1.b0", "q2.b0", "target.q1.b0", "target.q2.b0", "reward.b0")
 		g.rename("q1.w0", "q1", "q2.w0", "q2", "target.q1.w0", "q1", "target.q2.w0", "q2", "reward.w0", "reward_weights", "terminated", "terminals", "rewards", "rewards_r")
-		g.b.Put("labelled", g.b.Get("observations_r").Beside(g.b.Get("next_observations_r")).Beside(g.b.Get("terminals_r")))
+		g.b.Put("labelled", g.b.Get("observations_r").ConcatCols(g.b.Get("next_observations_r")).ConcatCols(g.b.Get("terminals_r")))
 		for prefix, noise := range map[string]string{"": "noise_new_actions", "next_": "noise_next_actions"} {
 			g.column(prefix+"noise", r.Flat(noise))
 			g.b.Put(prefix+"logits", gaussianOf(g.b.Get(prefix+"observations").Dot(g.b.Get("policy_weights")), g.b.Get("log_std")))
@@ -272,10 +272,10 @@ func replayOPPO(r record) {
 	g, mask := open(r, "oppo", nil), r.Flat("mask")
 	n := int(solve.Sum(mask))
 	g.b.Shape = objective.Shape{Steps: 1, Continuous: true}
-	g.b.Put("phi", g.b.Get("phi1").T().Beside(g.b.Get("phi2").T()).T())
+	g.b.Put("phi", g.b.Get("phi1").T().ConcatCols(g.b.Get("phi2").T()).T())
 	g.put("context", 1, r.Flat("context"))
 	g.column("rewards", append(r.Flat("return1"), r.Flat("return2")...))
-	g.b.Put("conditioned", g.put("prediction", n, where(mask, r.Flat("predicted_actions"))).Beside(g.put("actions", n, where(mask, r.Flat("target_actions")))))
+	g.b.Put("conditioned", g.put("prediction", n, where(mask, r.Flat("predicted_actions"))).ConcatCols(g.put("actions", n, where(mask, r.Flat("target_actions")))))
 	y := g.loss()
 	if !r.Has("total") { // no pair
 		r.Same("total", y.Float(), r.Float("recon_loss")+0.1*r.Float("norm_loss"))

@@ -31,7 +31,7 @@ func init() {
 		Columns: onPolicy, Estimate: true, Policy: policy,
 		Loss: func(b *batch) value {
 			r, beta, delta := b.Get("returns"), b.Float("beta"), b.Float("huber_delta")
-			b.Set("value_norm", b.Get("value_norm").Scale(beta).Add(withOne(r.Mean().Beside(square(r).Mean())).Scale(1-beta)))
+			b.Set("value_norm", b.Get("value_norm").Scale(beta).Add(withOne(r.Mean().ConcatCols(square(r).Mean())).Scale(1-beta)))
 			mean, std := valueNorm(b)
 			r = r.Plus(-mean).Scale(1 / std)
 			errs := huber(r.Sub(clippedValues(b)), delta)

@@ -25,9 +25,9 @@ func learnedGradient(b *batch) value {
 	layer := func(x value, name string) value { return times(x, name).Add(b.Get("lpg." + name + "b")) }
 	embed := func(y value) value { return layer(layer(y, "e1").Above(0), "e2") }
 	pi, y, alive := b.Get("pi"), b.Get("y"), not(b.Get("done"))
-	inputs := b.Get("rewards").Beside(b.Get("done")).Beside(pi.Stop()).Beside(embed(y.Stop())).Beside(embed(b.Get("y_next").Stop()).Mul(alive))
+	inputs := b.Get("rewards").ConcatCols(b.Get("done")).ConcatCols(pi.Detach()).ConcatCols(embed(y.Detach())).ConcatCols(embed(b.Get("y_next").Detach()).Mul(alive))
 	if b.Has("time") {
-		inputs = inputs.Beside(b.Get("time").Spread(pi.Rows(), 2))
+		inputs = inputs.ConcatCols(b.Get("time").Spread(pi.Rows(), 2))
 	}
 	steps := b.Shape.Steps
 	h, loss := b.Tape().Full(pi.Rows()/steps, b.Get("lpg.hr").Rows(), 0), b.Tape().Number(0)
@@ -37,14 +37,15 @@ func learnedGradient(b *batch) value {
 		h = h.Mul(now(alive))
 		reset, keep := layer(x, "ir").Add(times(h, "hr")).Sigmoid(), layer(x, "iz").Add(times(h, "hz")).Sigmoid()
 		h = not(keep).Mul(layer(x, "in").Add(reset.Mul(layer(h, "hn"))).Tanh()).Add(keep.Mul(h))
-		kl := now(y).Mul(now(y).Plus(1e-8).Log().Sub(layer(h.Above(0), "y").Softmax().Plus(1e-8).Log())).Across()
+		kl := now(y).Mul(now(y).Plus(1e-8).Log().Sub(layer(h.Above(0), "y").Softmax().Plus(1e-8).Log())).SumRows()
 		loss = loss.Add(now(pi).Log().Mul(layer(h.Above(0), "p")).Add(kl.Scale(b.Float("target_coeff"))).Mean())
 	}
 	return loss.Scale(1 / float64(steps))
 }
 
-// AntitheticGradient is the descent direction of evolution strategies that rank within pairs.
-// fitness has two numbers for each noise vector: at +sigma and at −sigma, which wins a tie.
+// AntitheticGradient returns the evolution-strategies gradient estimate for antithetic pairs, using only which member
+// of each pair is fitter. Subtracting it raises the fitness. fitness holds two values per noise vector, measured at
+// +sigma and at −sigma; the second wins a tie.
 func AntitheticGradient(noise [][]float64, fitness []float64, sigma float64) []float64 {
 	g := make([]float64, len(noise[0]))
 	for pair, direction := range noise {

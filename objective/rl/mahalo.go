@@ -33,13 +33,13 @@ func init() {
 			number("target_entropy", -1, -inf, inf, "entropy that the temperature aims at"), number("max_value", 1e6, 0, 1e30, "bound of next values"), number("max_reward", 1e6, 0, 1e30, "bound of learned rewards")}, deepHypers...),
 		Columns: withNext, Estimate: true, Shadow: following, Policy: policy,
 		Loss: func(b *batch) value {
-			own, logAlpha := b.Get("observations").Beside(drawn(b, "")), b.Get("log_alpha")
+			own, logAlpha := b.Get("observations").ConcatCols(drawn(b, "")), b.Get("log_alpha")
 			h := LogProbability(b, b.Get("logits"), drawn(b, "")).Mean().Neg()
 			policy := normalisedSum(twins[1].fixed(b, own).Mean().Neg(), h.Neg(), math.Exp(logAlpha.Float()))
 			if b.Moment().Epoch < uint64(b.Hyper.Int("warm_start")) {
 				policy = logp(b).Mean().Neg()
 			}
-			return pessimism(b, own.Stop()).Add(policy).Add(logAlpha.Scale(h.Float() - b.Float("target_entropy")))
+			return pessimism(b, own.Detach()).Add(policy).Add(logAlpha.Scale(h.Float() - b.Float("target_entropy")))
 		},
 	})
 }
@@ -54,15 +54,15 @@ func normalisedSum(loss, regulariser value, w float64) value {
 // pessimism is the loss of critics and reward model, for the policy's own actions.
 func pessimism(b *batch, own value) value {
 	within := func(x value, bound string) value { return x.Clip(-b.Float(bound), b.Float(bound)) }
-	learned := rewardModel.of(b, b.Get("observations").Beside(b.Get("next_observations")).Beside(b.Get("terminated")))
-	r, next := within(learned, "max_reward"), b.Get("next_observations").Beside(drawn(b, "next_").Stop())
+	learned := rewardModel.of(b, b.Get("observations").ConcatCols(b.Get("next_observations")).ConcatCols(b.Get("terminated")))
+	r, next := within(learned, "max_reward"), b.Get("next_observations").ConcatCols(drawn(b, "next_").Detach())
 	ofTarget := future(b, within(twins[0].target(b, next).Min(twins[1].target(b, next)), "max_value"))
 	bellman := func(q, r, ofOwn value) value { return mse(q, r.Add(ofTarget)).Add(mse(q, r.Add(ofOwn))).Scale(0.5) }
 	critics, byReward := b.Tape().Number(0), b.Tape().Number(0)
 	for _, net := range twins {
 		q, ofOwn := net.of(b, taken(b, "")), future(b, within(net.of(b, next), "max_value"))
-		critics = critics.Add(normalisedSum(net.of(b, own).Sub(q).Mean(), bellman(q, r.Stop(), ofOwn), b.Float("beta")))
-		byReward = byReward.Add(bellman(q.Stop(), learned, ofOwn.Stop()))
+		critics = critics.Add(normalisedSum(net.of(b, own).Sub(q).Mean(), bellman(q, r.Detach(), ofOwn), b.Float("beta")))
+		byReward = byReward.Add(bellman(q.Detach(), learned, ofOwn.Detach()))
 	}
 	if b.Has("labelled") { // the rewards are of other moves
 		learned = rewardModel.of(b, b.Get("labelled"))

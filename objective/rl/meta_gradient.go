@@ -35,37 +35,37 @@ func init() {
 			v := column(b, "outer_values", func() value { return outerCritic.of(b, b.Get("observations")) })
 			next := column(b, "next_outer_values", func() value { return outerCritic.of(b, b.Get("next_observations")) })
 			outer := lambdaError(b, v, next, b.Tape().Number(b.Float("outer_discount")))
-			inner := lambdaError(b, values(b), nextValues(b), discount.Stop())
+			inner := lambdaError(b, values(b), nextValues(b), discount.Detach())
 			critics := square(inner).Scale(b.Float("vf_coef")).Add(square(outer)).Mean()
 			if !b.Hyper.Bool("outer_value") {
 				outer = lambdaError(b, values(b), nextValues(b), b.Tape().Number(b.Float("outer_discount")))
 			}
 			if inner.Rows() > b.Shape.Steps && b.Float("inner_lr") > 0 {
-				meta := outerLoss(b, lambdaError(b, values(b).Stop(), nextValues(b), discount), outer.Stop())
-				critics = critics.Add(meta.Sub(meta.Stop()))
+				meta := outerLoss(b, lambdaError(b, values(b).Detach(), nextValues(b), discount), outer.Detach())
+				critics = critics.Add(meta.Sub(meta.Detach()))
 			}
 			if mean, std := moments(inner.Data(), 0); b.Hyper.String("normalize") == "rank" {
 				inner = inner.Plus(-mean).Scale(1 / math.Sqrt(std*std+1e-5))
 			}
-			return withEntropy(b, critics.Sub(logp(b).Mul(inner.Stop()).Mean()))
+			return withEntropy(b, critics.Sub(logp(b).Mul(inner.Detach()).Mean()))
 		},
 	})
 }
 
 // lambdaError is the λ-return less the value. The return depends on the discount, and not on values.
 func lambdaError(b *batch, v, next, discount value) value {
-	delta := b.Get("rewards").Add(next.Stop().Mul(not(b.Get("terminated"))).Mul(discount)).Sub(v.Stop())
-	return backwardSum(b, delta, continues(b).Mul(discount).Scale(b.Float("lambda"))).Add(v.Stop().Sub(v))
+	delta := b.Get("rewards").Add(next.Detach().Mul(not(b.Get("terminated"))).Mul(discount)).Sub(v.Detach())
+	return backwardSum(b, delta, continues(b).Mul(discount).Scale(b.Float("lambda"))).Add(v.Detach().Sub(v))
 }
 
 // outerLoss is that of the second half of the games after a step on the first, as a function of the
 // inner advantages.
 func outerLoss(b *batch, inner, outer value) value {
-	x, logits := withOne(b.Get("observations")), b.Get("logits").Stop()
+	x, logits := withOne(b.Get("observations")), b.Get("logits").Detach()
 	n := x.Rows() / b.Shape.Steps / 2 * b.Shape.Steps
 	loss := func(step, advantages value, from int) value {
 		l := logits.Add(x.Dot(step)).LogSoftmax()
-		each := l.Exp().Mul(l).Across().Scale(b.Float("ent_coef")).Sub(l.Pick(indices(b.Get("actions"))).Mul(advantages))
+		each := l.Exp().Mul(l).SumRows().Scale(b.Float("ent_coef")).Sub(l.GatherCols(indices(b.Get("actions"))).Mul(advantages))
 		return Rows(each, from, 1, n).Mean()
 	}
 	zero := b.Tape().Full(x.Cols(), logits.Cols(), 0)

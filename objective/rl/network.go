@@ -35,7 +35,7 @@ func (n network) of(b *batch, x value) value { return n.apply(b, x, b.Get) }
 
 // fixed is of without a gradient by the network's parameters.
 func (n network) fixed(b *batch, x value) value {
-	return n.apply(b, x, func(name string) value { return b.Get(name).Stop() })
+	return n.apply(b, x, func(name string) value { return b.Get(name).Detach() })
 }
 
 // target is of with the parameters of the shadow.

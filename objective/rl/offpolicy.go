@@ -42,7 +42,7 @@ func discrete(_ optim.Values, s objective.Shape) error {
 func twinPolicy(more tensors) *objective.Policy {
 	return &objective.Policy{World: "pendulum", Settings: append([]string{"optimizer.shadow.rate=0.02"}, replaySettings...), Target: true, Check: continuous,
 		Act: func(_ *batch, z value) value {
-			return z.Columns(0, 1).Tanh().Beside(z.Columns(1, 2).Plus(1).Tanh().Scale(1.5).Plus(-2))
+			return z.Columns(0, 1).Tanh().ConcatCols(z.Columns(1, 2).Plus(1).Tanh().Scale(1.5).Plus(-2))
 		},
 		Own: func(v optim.Values, s objective.Shape) []layout.Tensor {
 			return slices.Concat(twins[0].tensors(v, s.Inputs+1, 1), twins[1].tensors(v, s.Inputs+1, 1), more(v, s))
@@ -51,7 +51,7 @@ func twinPolicy(more tensors) *objective.Policy {
 
 // taken are the observations beside their actions, of the columns with a prefix.
 func taken(b *batch, prefix string) value {
-	return b.Get(prefix + "observations").Beside(b.Get(prefix + "actions"))
+	return b.Get(prefix + "observations").ConcatCols(b.Get(prefix + "actions"))
 }
 
 // drawn are reparameterised actions under the logits with a prefix.
@@ -93,15 +93,15 @@ func softPolicy(more tensors) *objective.Policy {
 //
 // Haarnoja et al., arXiv:1801.01290.
 func soft(b *batch, rewards value, next func() value) value {
-	target := rewards.Add(future(b, column(b, "next_values", func() value { return critic.target(b, next()) }))).Stop()
+	target := rewards.Add(future(b, column(b, "next_values", func() value { return critic.target(b, next()) }))).Detach()
 	cost := column(b, "logp_pi", func() value { return LogProbability(b, b.Get("logits"), drawn(b, "")) }).Scale(b.Float("temperature"))
 	var chosen [2]value
 	squares := b.Tape().Number(0)
 	for i, q := range twins {
 		squares = squares.Add(mse(column(b, string(q), func() value { return q.of(b, taken(b, "")) }), target))
-		chosen[i] = column(b, string(q)+"_pi", func() value { return q.fixed(b, b.Get("observations").Beside(drawn(b, ""))) })
+		chosen[i] = column(b, string(q)+"_pi", func() value { return q.fixed(b, b.Get("observations").ConcatCols(drawn(b, ""))) })
 	}
-	squares = squares.Add(mse(values(b), chosen[0].Min(chosen[1]).Sub(cost).Stop()))
+	squares = squares.Add(mse(values(b), chosen[0].Min(chosen[1]).Sub(cost).Detach()))
 	return squares.Scale(0.5).Add(cost.Sub(chosen[0]).Mean())
 }
 
@@ -121,5 +121,5 @@ func greedy(q value) []int {
 func explore(b *batch, q value) value {
 	b.Put("action_values", q)
 	e := b.Float("epsilon")
-	return b.Tape().Full(q.Rows(), 1, 1-e).Place(greedy(q), q.Cols()).Plus(e / float64(q.Cols())).Log()
+	return b.Tape().Full(q.Rows(), 1, 1-e).ScatterCols(greedy(q), q.Cols()).Plus(e / float64(q.Cols())).Log()
 }

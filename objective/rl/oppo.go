@@ -42,8 +42,8 @@ while the context z descends along T. The policy plays given z.`,
 				loss = loss.Sub(LogProbability(b, logits, b.Get("actions")).Mean())
 			}
 			z := b.Get("context")
-			byContext := triplet(b, z, phi.Stop())
-			return loss.Add(triplet(b, z.Stop(), phi).Scale(b.Float("pref_ratio"))).Add(byContext.Sub(byContext.Stop()))
+			byContext := triplet(b, z, phi.Detach())
+			return loss.Add(triplet(b, z.Detach(), phi).Scale(b.Float("pref_ratio"))).Add(byContext.Sub(byContext.Detach()))
 		},
 	})
 }

@@ -44,8 +44,8 @@ where unmapped values are clipped to 0 … 1/(1 − gamma).`,
 			actions, best, most := indices(b.Get("actions")), greedy(orchestrate(b, next)), 1/(1-b.Float("gamma"))
 			for i, c := range channels(b.Hyper) {
 				plain := func(y float64) float64 { return min(max(c.inverse(y), 0), most) }
-				q := head(b, b.Get("outputs"), i).Pick(actions)
-				now, u := mapped(q, plain), mapped(b.Get("rewards"), c.reward).Add(future(b, mapped(head(b, next, i).Pick(best), plain)))
+				q := head(b, b.Get("outputs"), i).GatherCols(actions)
+				now, u := mapped(q, plain), mapped(b.Get("rewards"), c.reward).Add(future(b, mapped(head(b, next, i).GatherCols(best), plain)))
 				loss = loss.Add(huber(mapped(now.Add(u.Sub(now).Scale(b.Float("beta_reg"))), c.apply).Sub(q), 1).Mean())
 			}
 			return loss
@@ -103,7 +103,8 @@ func channels(v optim.Values) (all []channel) {
 	for _, sign := range signs {
 		for level := range levels {
 			width, part := band(v, level, level == levels-1)
-			all = append(all, channel{sign * width, func(r float64) float64 { return math.Abs(sign) * part(r*math.Copysign(1, sign)) }, kinds[len(all)%len(kinds)], v.Float("c"), v.Float("log_eps")})
+			all = append(all, channel{sign * width, func(r float64) float64 { return math.Abs(sign) * part(r*math.Copysign(1, sign)) },
+				kinds[len(all)%len(kinds)], v.Float("c"), v.Float("log_eps")})
 		}
 	}
 	return all

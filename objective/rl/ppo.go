@@ -46,7 +46,7 @@ func init() {
 			}
 			policy := clipped(b, a)
 			if target > 0 && ratio(b).Plus(-1).Sub(logRatio(b)).Mean().Float() > 1.5*target {
-				policy = policy.Stop()
+				policy = policy.Detach()
 			}
 			return withCritic(b, policy)
 		},

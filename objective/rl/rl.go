@@ -1,8 +1,6 @@
-// Package rl registers the objectives of reinforcement learning, and holds the estimators that
-// they share. Each is a formula over the columns of a game's rollout (package world). Where a
-// batch already has a column that a formula would derive, such as logp or values, it takes that.
-//
-// Its API may change.
+// Package rl registers the reinforcement learning objectives and provides the estimators that they share. Each
+// objective is a formula over the columns of an environment's rollout (package world). If a batch already has a column
+// that a formula would derive, such as logp or values, the formula uses that column.
 package rl
 
 import (
@@ -67,7 +65,7 @@ func column(b *batch, name string, derive func() value) value {
 
 func data(b *batch, name string) []float64 { return b.Get(name).Data() }
 
-// Rows are n rows of x: from, from+stride, and so on.
+// Rows returns the n rows of x with the indexes from, from+stride, from+2·stride and so on.
 func Rows(x tape.Value, from, stride, n int) tape.Value {
 	rows := x.Tape().Ints(n)
 	for i := range rows {
@@ -104,10 +102,10 @@ func moments(x []float64, lost int) (mean, std float64) {
 }
 
 // withOne appends a column of ones.
-func withOne(x value) value { return x.Beside(x.Tape().Full(x.Rows(), 1, 1)) }
+func withOne(x value) value { return x.ConcatCols(x.Tape().Full(x.Rows(), 1, 1)) }
 
 // norm is the length of each row.
-func norm(x value) value { return square(x).Across().Sqrt() }
+func norm(x value) value { return square(x).SumRows().Sqrt() }
 
 func huber(e value, delta float64) value {
 	inner := e.Clip(-delta, delta)
@@ -134,7 +132,7 @@ func mapped(x value, f func(float64) float64) value {
 }
 
 // withSlope is y with the derivative slope by x.
-func withSlope(y, x, slope value) value { return y.Stop().Add(x.Sub(x.Stop()).Mul(slope.Stop())) }
+func withSlope(y, x, slope value) value { return y.Detach().Add(x.Sub(x.Detach()).Mul(slope.Detach())) }
 
 // gradient is that of the sum of y by x.
 func gradient(y, x value) value { return tape.Grad(nil, y.Sum(), x)[0] }

@@ -85,7 +85,7 @@ func reinforce(b *batch) value {
 	if n := b.Hyper.Int("warmup"); at.Epoch < uint64(n) {
 		baseline = average.Add(baseline.Sub(average).Scale(float64(at.Epoch) / float64(n)))
 	}
-	a := r.Sub(baseline).Stop()
+	a := r.Sub(baseline).Detach()
 	policy := perGame(b, logp(b)).Mul(a).Neg()
 	if c := b.Float("clip"); b.Hyper.String("surrogate") == "clip" {
 		policy = clippedSurrogate(perGame(b, logRatio(b)).Clip(-20, 20).Exp(), a, c, c)

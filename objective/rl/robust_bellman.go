@@ -28,8 +28,8 @@ func init() {
 			}},
 		Loss: func(b *batch) value {
 			actions, next := indices(b.Get("actions")), b.Get("next_outputs")
-			q, later := b.Get("outputs").Pick(actions), future(b, next.Pick(greedy(next)))
-			d, h := b.Get("rewards").Add(later).Sub(q).Stop(), secondary.of(b, b.Get("observations")).Pick(actions)
+			q, later := b.Get("outputs").GatherCols(actions), future(b, next.GatherCols(greedy(next)))
+			d, h := b.Get("rewards").Add(later).Sub(q).Detach(), secondary.of(b, b.Get("observations")).GatherCols(actions)
 			rho, first := column(b, "importance", func() value { return b.Tape().Number(1) }), d
 			if b.Hyper.String("form") == "saddlepoint" {
 				first = h
@@ -37,7 +37,7 @@ func init() {
 			primary := influence(b, h).Mul(later).Sub(influence(b, first).Mul(q)).Mul(rho).Mean()
 			last := b.Hyper.Int("layers")
 			decay := square(b.Get(secondary.name(".w", last))).Sum().Add(square(b.Get(secondary.name(".b", last))).Sum()).Scale(b.Float("beta"))
-			return primary.Sub(primary.Stop()).Add(mse(h, rho.Mul(d)).Add(decay).Scale(b.Float("eta") / 2))
+			return primary.Sub(primary.Detach()).Add(mse(h, rho.Mul(d)).Add(decay).Scale(b.Float("eta") / 2))
 		},
 	})
 }
@@ -50,5 +50,5 @@ func influence(b *batch, d value) value {
 	case "absolute":
 		d = d.Sign()
 	}
-	return d.Stop()
+	return d.Detach()
 }

@@ -8,9 +8,9 @@ import (
 	"tributary/internal/rng"
 )
 
-// SharpeAtK judges estimates of policies' values by the k policies that they rank first: the gain
-// of the truly best of them over the behaviour policy, divided by the standard deviation of
-// their true values. It is NaN for k below 2. Of equal estimates the later ranks first.
+// SharpeAtK rates off-policy estimates of policies' values by the k policies that they rank highest. It returns the
+// gain of the truly best of these over the behaviour policy's value, divided by the standard deviation of their true
+// values. It returns NaN if k < 2. Among equal estimates, the later one ranks higher.
 //
 // As in hakuhodo-technologies/scope-rl.
 func SharpeAtK(estimates, truth []float64, behaviour float64, k int) float64 {
@@ -30,9 +30,9 @@ func SharpeAtK(estimates, truth []float64, behaviour float64, k int) float64 {
 	return max(slices.Max(chosen)-behaviour, 0) / std
 }
 
-// ParetoGap is the least amount that, added to every objective of x, leaves it undominated by
-// the arms. For cumulative rewards it is the adversarial Pareto regret. The paper's definition
-// could be read only in part.
+// ParetoGap returns the smallest amount that must be added to every objective of the reward vector x so that none of
+// the arms dominates it. For cumulative rewards this is the adversarial Pareto regret. Only part of the paper's
+// definition was available.
 func ParetoGap(arms [][]float64, x []float64) (gap float64) {
 	for _, arm := range arms {
 		gap = max(gap, slices.Min(addScaled(slices.Clone(arm), -1, x)))
@@ -40,7 +40,7 @@ func ParetoGap(arms [][]float64, x []float64) (gap float64) {
 	return gap
 }
 
-// ParetoRegret is the sum of the gaps of the arms that were pulled.
+// ParetoRegret returns the sum of the [ParetoGap] of each pulled arm, given the mean reward vectors of all arms.
 func ParetoRegret(means [][]float64, pulled []int) (regret float64) {
 	for _, arm := range pulled {
 		regret += ParetoGap(means, means[arm])
@@ -48,9 +48,10 @@ func ParetoRegret(means [][]float64, pulled []int) (regret float64) {
 	return regret
 }
 
-// Exp3P pulls one of so many arms in each round, for rewards from 0 to 1, and returns which. An arm
-// that is best in one objective is undominated, so on any one it keeps the Pareto regret small.
-// That the paper's algorithm is this one is unconfirmed.
+// Exp3P runs the bandit algorithm Exp3.P for the given numbers of arms and rounds, and returns the arm pulled in each
+// round. pull returns a reward in [0, 1]. An arm that is best in one objective is undominated, so running Exp3.P on any
+// single objective keeps the Pareto regret small. It is unconfirmed that the paper on Pareto regret uses this
+// algorithm.
 //
 // Auer et al., 2002, with the constants for a known number of rounds.
 func Exp3P(arms, rounds int, seed uint64, pull func(round, arm int) float64) (pulled []int) {

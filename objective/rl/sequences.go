@@ -30,7 +30,7 @@ func continues(b *batch) value {
 	for i := b.Shape.Steps - 1; i < c.Rows(); i += b.Shape.Steps {
 		c.Data()[i] = 0
 	}
-	return c.Stop()
+	return c.Detach()
 }
 
 // backwardSum is y with y[t] = x[t] + c[t]·y[t+1], where c is 0 at the end of each game. Each

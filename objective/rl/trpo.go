@@ -63,8 +63,8 @@ func trustRegionStep(v optim.Values, at objective.Surface) []float64 {
 	return nil
 }
 
-// ConjugateGradient solves A·x = b from 0, for a positive definite A that times multiplies by.
-// It stops early when the squared residual is below tolerance.
+// ConjugateGradient solves A·x = b for a positive definite matrix A, starting from x = 0. times returns the product of
+// A and a vector. The iteration stops early when the squared residual is below tolerance.
 func ConjugateGradient(times func([]float64) []float64, b []float64, iterations int, tolerance float64) []float64 {
 	x, r, p := make([]float64, len(b)), slices.Clone(b), b
 	for rr := solve.Dot(r, r); iterations > 0 && rr > 0; iterations-- {

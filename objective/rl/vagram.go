@@ -32,11 +32,11 @@ averaged over the critic and its target. Soft actor-critic learns from ŝ′ and
 			return dynamics.tensors(v, s.Inputs+1, s.Inputs+1)
 		}),
 		Loss: func(b *batch) value {
-			n, truth := b.Shape.Inputs, b.Get("next_observations").Stop()
+			n, truth := b.Shape.Inputs, b.Get("next_observations").Detach()
 			out := dynamics.of(b, taken(b, ""))
 			next, reward := b.Get("observations").Add(out.Columns(0, n)), out.Columns(n, n+1)
 			model := valueAware(b, next.Sub(truth), gradient(critic.fixed(b, truth), truth), gradient(critic.target(b, truth), truth))
-			return model.Add(mse(reward, b.Get("rewards"))).Add(soft(b, reward, next.Stop))
+			return model.Add(mse(reward, b.Get("rewards"))).Add(soft(b, reward, next.Detach))
 		},
 	})
 }
@@ -50,14 +50,14 @@ func valueAware(b *batch, errs value, gradients ...value) value {
 	for _, g := range gradients {
 		lengths := norm(g)
 		most := quantile(lengths.Data(), b.Float("clip_quantile"))
-		weighted := errs.Mul(g.Stop()).Mul(mapped(lengths, func(x float64) float64 {
+		weighted := errs.Mul(g.Detach()).Mul(mapped(lengths, func(x float64) float64 {
 			if x > most {
 				return most / x
 			}
 			return 1
 		}))
 		if mode == "taylor" {
-			weighted = weighted.Across()
+			weighted = weighted.SumRows()
 		}
 		sum = sum.Add(square(weighted).Mean())
 	}

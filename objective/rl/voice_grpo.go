@@ -44,7 +44,7 @@ func groupOfLabels(b *batch) value {
 	for group := range slices.Chunk(a.Data(), size) {
 		copy(group, GroupAdvantages(group, true, 1e-8))
 	}
-	r, c := logits.Softmax().Div(old.Softmax().Plus(1e-8)).Gather(example).Pick(actions), b.Float("clip")
+	r, c := logits.Softmax().Div(old.Softmax().Plus(1e-8)).Gather(example).GatherCols(actions), b.Float("clip")
 	loss := clippedSurrogate(r, a, c, c)
 	if b.Hyper.String("variant") == "voicegrpo" {
 		loss = r.Min(r.Clip(1-c, 1+c)).Mul(a).Neg()

@@ -12,13 +12,14 @@ import (
 	"tributary/search"
 )
 
-// Hedge are multiplicative weights over finitely many actions; they add up to 1.
+// Hedge is the probability distribution over actions of the multiplicative weights algorithm.
 type Hedge []float64
 
-// NewHedge returns equal ones.
+// NewHedge returns the uniform distribution over the given number of actions.
 func NewHedge(actions int) Hedge { return slices.Repeat(Hedge{1 / float64(actions)}, actions) }
 
-// Update favours actions by their rewards, cut to floor and 1.
+// Update shifts probability towards the actions with high rewards, at the learning rate rate. It clamps each reward to
+// [floor, 1].
 func (h Hedge) Update(rewards []float64, rate, floor float64) {
 	for a, r := range rewards {
 		h[a] *= math.Exp(-rate * (1 - min(max(r, floor), 1)))
@@ -26,7 +27,7 @@ func (h Hedge) Update(rewards []float64, rate, floor float64) {
 	floats.Scale(1/floats.Sum(h), h)
 }
 
-// Choose is the action of a uniform number in [0, 1).
+// Choose samples an action from the distribution, given a uniform random number u in [0, 1).
 func (h Hedge) Choose(u float64) (action int) {
 	for ; action < len(h)-1 && u >= h[action]; action++ {
 		u -= h[action]
@@ -34,26 +35,29 @@ func (h Hedge) Choose(u float64) (action int) {
 	return action
 }
 
-// Node is a quantity that depends on some actions and on earlier nodes, as a Gaussian process.
+// Node is a variable of a [Causal] graph. A Gaussian process models it as a function of some actions and some earlier
+// nodes.
 type Node struct {
 	Actions, Parents []int
-	Lengths          []float64 // of each input, as shares of its range: actions first
-	Variance, Noise  float64   // variances, as shares of that of the outcomes
+	// Lengths holds the length scale of each input as a fraction of its range, actions first.
+	Lengths []float64
+	// Variance and Noise are the signal and noise variances, as fractions of the variance of the outcomes.
+	Variance, Noise float64
 }
 
-// Causal is a known graph of unknown functions whose last node is a reward. An adversary has some
-// of the actions; [Hedge] over [Causal.Bounds] chooses the others.
+// Causal is a causal graph with known edges and unknown functions, whose last node is the reward. An adversary controls
+// some of the actions. The learner chooses the others by running [Hedge] on [Causal.Bounds].
 //
-// "Adversarial Causal Bayesian Optimization", arXiv:2307.16625. The
-// authors search the optimism of inner nodes by small networks; here it is from a grid.
+// "Adversarial Causal Bayesian Optimization", arXiv:2307.16625. The authors optimise the optimism of inner nodes with
+// small networks; this implementation searches a grid.
 type Causal struct {
 	Nodes             []Node
-	Actions, Outcomes [][]float64 // of each experiment so far, two or more
-	Beta              float64     // deviations of optimism
-	Grid              []float64   // shares of that which inner nodes try, such as −1, 0, 1
+	Actions, Outcomes [][]float64 // one entry per experiment so far; at least two
+	Beta              float64     // width of the confidence bounds, in standard deviations
+	Grid              []float64   // multiples of Beta to try at inner nodes, such as −1, 0, 1
 }
 
-// Bounds returns the greatest plausible reward for each list of all actions.
+// Bounds returns an upper confidence bound on the reward of each candidate. A candidate holds a value for every action.
 func (c *Causal) Bounds(candidates [][]float64) ([]float64, error) {
 	beliefs := make([]belief, len(c.Nodes))
 	for k := range beliefs {

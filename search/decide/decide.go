@@ -1,11 +1,10 @@
-// Package decide holds small learners for decisions: costs of linear programs, surrogates for
-// combinatorial problems, robust choices, and actions that are taken online. They run in one
-// process; examples/search uses each. Its API may change.
+// Package decide provides small learners for decision problems: costs of linear programs, surrogates for combinatorial
+// problems, robust optimisation and online decisions. They run in a single process. examples/search uses each of them.
 package decide
 
 import "slices"
 
-// Product lists all ways to fill n places with the given values, the last place changing fastest.
+// Product returns all sequences of length n over values (the Cartesian power). The last position changes fastest.
 func Product(values []float64, n int) [][]float64 {
 	all := [][]float64{{}}
 	for range n {

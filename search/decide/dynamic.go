@@ -8,7 +8,8 @@ import (
 	"gonum.org/v1/gonum/floats"
 )
 
-// QTable learns which setting of a running algorithm suits each state S, by tabular Q-learning.
+// QTable is a tabular Q-learning agent. It learns which setting (action) of a running algorithm is best in each state
+// S.
 //
 // Adriaensen et al., "Automated Dynamic Algorithm Configuration", JAIR 2022, arXiv:2205.13881;
 // [ToySGD] and [Luby] are benchmarks of automl/DACBench.
@@ -18,7 +19,7 @@ type QTable[S comparable] struct {
 	values                  map[S][]float64
 }
 
-// Values are the expected returns of the actions in a state; 0 at first.
+// Values returns the estimated return of each action in state. The estimates start at 0.
 func (q *QTable[S]) Values(state S) []float64 {
 	if q.values == nil {
 		q.values = map[S][]float64{}
@@ -29,7 +30,8 @@ func (q *QTable[S]) Values(state S) []float64 {
 	return q.values[state]
 }
 
-// Act returns the random action if the uniform number u is below Explore, else the first best one.
+// Act chooses an action ε-greedily. It returns random if the uniform random number u is below Explore, and otherwise
+// the first action with the highest value in state.
 func (q *QTable[S]) Act(state S, u float64, random int) int {
 	if u < q.Explore {
 		return random
@@ -37,19 +39,21 @@ func (q *QTable[S]) Act(state S, u float64, random int) int {
 	return floats.MaxIdx(q.Values(state))
 }
 
-// Learn takes a transition.
+// Learn applies one Q-learning update for the transition from state to next.
 func (q *QTable[S]) Learn(state S, action int, reward float64, next S) {
 	v := &q.Values(state)[action]
 	*v += q.Rate * (reward + q.Discount*slices.Max(q.Values(next)) - *v)
 }
 
-// ToySGD is gradient descent with momentum on Linear·x + Square·x² from several starts X.
+// ToySGD is a benchmark that runs gradient descent with momentum on Linear·x + Square·x² from several starting points
+// X.
 type ToySGD struct {
 	Linear, Square        float64
 	X, Velocity, Gradient []float64
 }
 
-// Step moves along the gradient of the step before, and rewards the digits of accuracy.
+// Step updates X with the gradient of the previous step. The reward is the mean of −log₁₀ of the gap between the
+// function's value and its optimum.
 func (t *ToySGD) Step(rate, momentum float64) (reward float64) {
 	if t.Velocity == nil {
 		t.Velocity, t.Gradient = make([]float64, len(t.X)), make([]float64, len(t.X))
@@ -63,14 +67,15 @@ func (t *ToySGD) Step(rate, momentum float64) (reward float64) {
 	return reward
 }
 
-// Luby asks for the exponents of the restart sequence 1, 1, 2, 1, 1, 2, 4, … from a shifted place.
+// Luby is a benchmark in which the agent must predict the exponents of the Luby restart sequence 1, 1, 2, 1, 1, 2, 4,
+// …, starting from a shifted position.
 type Luby struct {
-	Start, Drift float64 // the shift, and what each step adds to it
-	Last         []int   // the latest five actions: with Steps, the state
+	Start, Drift float64 // initial shift of the position, and extra shift per step
+	Last         []int   // the last five actions, which form the state together with Steps
 	Steps        int
 }
 
-// Step rewards the right action with 0 and others with −1.
+// Step advances the sequence by one step. It returns the reward 0 if action is the correct exponent, and −1 otherwise.
 func (l *Luby) Step(action int) (reward float64) {
 	l.Steps++
 	l.Last = append(l.Last[max(0, len(l.Last)-4):], action)

@@ -164,7 +164,7 @@ func setEncoder(c *golden.Case) {
 	e, n := encoderOf(in)
 	values := n.Full(1, 0, 0)
 	for i, items := range ints(in, "items") {
-		values = values.Beside(e.Predict(n, sets(in, "x")[i][:items], sets(in, "xi")[i][:items]))
+		values = values.ConcatCols(e.Predict(n, sets(in, "x")[i][:items], sets(in, "xi")[i][:items]))
 	}
 	c.Near(c.Expect, "value", values.Data())
 	miss := values.Sub(n.Rows(in.Flat("targets")))

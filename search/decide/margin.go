@@ -7,9 +7,8 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Margins returns the matrix M of the objective optimality_margin for the linear program min cᵀx,
-// A·x = b, x ≥ 0 with a known optimal basis: M·c are the reduced costs of the other variables, in
-// their order.
+// Margins returns the matrix M that the objective optimality_margin needs for the linear program min cᵀx, A·x = b, x ≥
+// 0 with the given optimal basis. M·c are the reduced costs of the non-basic variables, in index order.
 //
 // Sun et al., "Maximum Optimality Margin", ICML 2023, arXiv:2301.11260.
 func Margins(a *mat.Dense, basis []int) (*mat.Dense, error) {
@@ -37,8 +36,8 @@ func Margins(a *mat.Dense, basis []int) (*mat.Dense, error) {
 	return mat.NewDense(n-rows, n, m), nil
 }
 
-// Perceptron is the paper's perceptron for the costs theta·z of a program with the [Margins] m: it
-// raises each reduced cost that is below margin.
+// Perceptron applies one perceptron update to theta, which predicts the costs theta·z of a linear program from the
+// features z. m is the program's [Margins] matrix. The update raises each reduced cost that is below margin.
 func Perceptron(theta, m *mat.Dense, z []float64, margin float64) {
 	features, reduced := mat.NewVecDense(len(z), z), new(mat.Dense)
 	reduced.Product(m, theta, features)

@@ -12,20 +12,20 @@ import (
 	"tributary/tape/net"
 )
 
-// Knapsack is a robust problem of two stages. Items x are chosen; then a scenario ξ (each 0 to 1,
-// Budget in all) degrades them; then each is outsourced, kept, or kept and repaired. All figures
-// that it returns are costs. It enumerates, so it is for a handful of items.
+// Knapsack is a two-stage robust knapsack problem. The first stage chooses items x. A scenario ξ then degrades them;
+// each ξᵢ is in [0, 1] and their sum is at most Budget. The second stage outsources, keeps, or keeps and repairs each
+// item. All methods report costs, not profits. They enumerate solutions, so they suit only a handful of items.
 //
 // Dumouchelle et al., "Neur2RO", ICLR 2024, arXiv:2310.04345.
 type Knapsack struct {
-	Weight, Profit, Degradation, Outsourcing, Repair []float64 // of each item; Repair is a weight
+	Weight, Profit, Degradation, Outsourcing, Repair []float64 // per item; Repair is the extra weight of a repair
 	Capacity, Budget                                 float64
 }
 
-// Choices are all x.
+// Choices returns every possible first-stage choice of items, as 0/1 vectors.
 func (k *Knapsack) Choices() [][]float64 { return Product([]float64{0, 1}, len(k.Weight)) }
 
-// First is the cost of the first stage.
+// First returns the first-stage cost of the choice x.
 func (k *Knapsack) First(x []float64) float64 {
 	return floats.Dot(k.Outsourcing, x) - floats.Dot(k.Profit, x)
 }
@@ -46,7 +46,7 @@ func (k *Knapsack) answers(x []float64) (fixed []float64, slopes [][]float64) {
 	return fixed, slopes
 }
 
-// Second is the cost of the best second stage in a scenario.
+// Second returns the lowest second-stage cost of the choice x in the given scenario.
 func (k *Knapsack) Second(x, scenario []float64) float64 {
 	costs, slopes := k.answers(x)
 	for i := range costs {
@@ -55,8 +55,8 @@ func (k *Knapsack) Second(x, scenario []float64) float64 {
 	return slices.Min(costs)
 }
 
-// Worst is the greatest [Knapsack.Second] of all scenarios, by a linear program over ξ and what it
-// adds to the cost.
+// Worst returns the worst-case second-stage cost of the choice x: the maximum of [Knapsack.Second] over all scenarios.
+// It solves a linear program.
 func (k *Knapsack) Worst(x []float64) (float64, error) {
 	bounds, slopes := k.answers(x)
 	n, nominal := len(x), slices.Min(bounds)
@@ -80,8 +80,8 @@ func (k *Knapsack) Worst(x []float64) (float64, error) {
 	return nominal - least, err
 }
 
-// Items are the features of each item with its element of a choice or scenario v, scaled so that
-// low to high becomes 0 to 1.
+// Items returns one row of features per item: the item's element of v, which is a choice or a scenario, followed by the
+// item's data. Feature j is scaled so that low[j] becomes 0 and high[j] becomes 1.
 func (k *Knapsack) Items(v, low, high []float64) (rows [][]float64) {
 	for i := range v {
 		row := []float64{v[i], k.Weight[i], k.Profit[i], k.Degradation[i], k.Outsourcing[i], k.Repair[i], k.Capacity}
@@ -95,9 +95,10 @@ func (k *Knapsack) Items(v, low, high []float64) (rows [][]float64) {
 	return rows
 }
 
-// Robust generates scenarios from a pool, with predict in the place of [Knapsack.Second] wherever
-// the worst one is looked for. It returns the choice of every round; the last is the answer. The
-// paper's adversary searches all scenarios by a mixed-integer program.
+// Robust solves the problem by scenario generation. Each round finds the best choice against the known scenarios, and
+// then adds the worst scenario from pool, until that is worse by no more than the relative tolerance. predict replaces
+// [Knapsack.Second] in ranking scenarios. Robust returns the choice of every round; the last one is the solution. The
+// paper's adversary searches all scenarios with a mixed-integer program instead.
 func (k *Knapsack) Robust(pool [][]float64, tolerance float64, predict func(x, scenario []float64) float64) (rounds [][]float64) {
 	choices := k.Choices()
 	predicted, costs := make([][]float64, len(choices)), make([]float64, len(choices))
@@ -119,21 +120,21 @@ func (k *Knapsack) Robust(pool [][]float64, tolerance float64, predict func(x, s
 	}
 }
 
-// SetEncoder predicts the second stage's cost from the [Knapsack.Items] of a choice and a scenario.
+// SetEncoder is a network that predicts the second-stage cost from the [Knapsack.Items] of a choice and a scenario.
 type SetEncoder struct {
 	Embed, Post [2]int // hidden and output widths before and after the sum over items
-	Hidden      int    // of the network on both
-	Mean        bool   // in place of the sum
+	Hidden      int    // hidden width of the network that combines the two encodings
+	Mean        bool   // average over the items instead of summing
 }
 
-// Predict is the network's output.
+// Predict returns the predicted second-stage cost, given the item features of a choice and of a scenario.
 func (e SetEncoder) Predict(n *net.Net, choice, scenario [][]float64) tape.Value {
 	side := func(name string, items [][]float64) tape.Value {
-		sum := n.Times(name+"_embed_out.", n.Times(name+"_embed_in.", n.Rows(items...), e.Embed[0]).Above(0), e.Embed[1]).Down()
+		sum := n.Times(name+"_embed_out.", n.Times(name+"_embed_in.", n.Rows(items...), e.Embed[0]).Above(0), e.Embed[1]).SumCols()
 		if e.Mean {
 			sum = sum.Scale(1 / float64(len(items)))
 		}
 		return n.Linear(name+"_post_out.", n.Linear(name+"_post_in.", sum, e.Post[0]).Above(0), e.Post[1])
 	}
-	return n.Linear("value_out.", n.Linear("value_in.", side("x", choice).Beside(side("xi", scenario)), e.Hidden).Above(0), 1)
+	return n.Linear("value_out.", n.Linear("value_in.", side("x", choice).ConcatCols(side("xi", scenario)), e.Hidden).Above(0), 1)
 }

@@ -8,24 +8,25 @@ import (
 	"tributary/search/internal/adam"
 )
 
-// Combinatorial is a choice of elements, each 0 or 1, whose cost is not linear.
+// Combinatorial is an optimisation problem over 0/1 vectors with a non-linear cost.
 type Combinatorial interface {
-	// Solve returns the cheapest choice under linear costs, none negative; nil if there is no choice.
+	// Solve returns the cheapest solution under the given non-negative linear costs, or nil if there is no solution.
 	Solve(costs []float64) []float64
-	// Cost is the real cost of a choice, with its gradient.
+	// Cost returns the true, non-linear cost of the solution y and its gradient.
 	Cost(y []float64) (cost float64, grad []float64)
 }
 
-// SurCo learns linear costs whose cheapest choice has a low real cost.
+// SurCo learns linear surrogate costs whose cheapest solution also has a low true cost.
 //
 // Ferber et al., "SurCo", ICML 2023, arXiv:2210.12547 (SurCo-zero).
 type SurCo struct {
 	Lambda, Rate float64
 	Steps        int
-	Patience     int // it stops after more steps than these without a better choice
+	Patience     int // stop after more than this many steps without a better solution
 }
 
-// Minimise returns the best choice that it sees. w are the logits of the first costs; it changes them.
+// Minimise runs SurCo on p and returns the best solution that it finds, with its true cost. w holds the logits of the
+// initial surrogate costs and is updated in place.
 func (s SurCo) Minimise(p Combinatorial, w []float64) (best []float64, least float64) {
 	steps, costs := adam.Steps(len(w), 0.9), make([]float64, len(w))
 	least = math.Inf(1)
@@ -52,8 +53,8 @@ func (s SurCo) Minimise(p Combinatorial, w []float64) (best []float64, least flo
 	return best, least
 }
 
-// Route is the choice of edges that most likely lead from one node to another before a deadline,
-// if each takes a normally distributed time.
+// Route is the problem of finding the path from node From to node To that most likely arrives before Deadline, when the
+// travel time of each edge is normally distributed.
 type Route struct {
 	Nodes, From, To int
 	Edges           [][2]int // undirected
@@ -61,7 +62,7 @@ type Route struct {
 	Deadline        float64
 }
 
-// Solve implements [Combinatorial], by Bellman and Ford.
+// Solve implements [Combinatorial]. It finds the shortest path with the Bellman-Ford algorithm.
 func (r *Route) Solve(costs []float64) []float64 {
 	far, via := map[int]float64{r.From: 0}, make([]int, r.Nodes)
 	for range r.Nodes {
@@ -84,7 +85,8 @@ func (r *Route) Solve(costs []float64) []float64 {
 	return y
 }
 
-// Cost implements [Combinatorial]: by how many deviations the route is late in the mean.
+// Cost implements [Combinatorial]. It returns by how many standard deviations the mean travel time of the path y
+// exceeds the deadline, and the gradient.
 func (r *Route) Cost(y []float64) (float64, []float64) {
 	variance, grad := floats.Dot(r.Variance, y), make([]float64, len(y))
 	late := (floats.Dot(r.Mean, y) - r.Deadline) / math.Sqrt(variance)

@@ -12,24 +12,25 @@ import (
 	"tributary/search/internal/adam"
 )
 
-// Colide minimises the objective colide as its authors do: with all data at once, and with steps
-// that are taken back where they leave the domain.
+// Colide learns a directed acyclic graph by minimising the objective colide as its authors do: on the full data set,
+// and with steps that are undone when they leave the objective's domain.
 //
 // Saboksayr et al., "CoLiDE: Concomitant Linear DAG Estimation", ICLR 2024, arXiv:2310.02895.
 type Colide struct {
 	Covariance      *mat.Dense
 	Heteroscedastic bool
 	Lambda, Rate    float64
-	Check           int // iterations between two tests for convergence; 0: none
-	// W are the effects, row by row, and Noise the level of all variables or of each.
+	Check           int // iterations between convergence tests; 0 disables them
+	// W is the weighted adjacency matrix in row-major order. Noise holds one noise level for all variables, or one per
+	// variable.
 	W, Noise []float64
 }
 
 // errDomain: the effects have left the domain of the measure of cycles.
 var errDomain = errors.New("colide: the effects have a cycle that no shorter step avoids: is the covariance finite?")
 
-// Fit starts without effects and takes a stage for each of s: of warm iterations at most, the last
-// one of last.
+// Fit learns W and Noise, starting from an empty graph. It runs one [Colide.Stage] for each element of s. The final
+// stage runs at most last iterations, and each earlier stage at most warm.
 func (c *Colide) Fit(s []float64, warm, last int) (err error) {
 	d := c.Covariance.RawMatrix().Rows
 	c.W, c.Noise = make([]float64, d*d), make([]float64, d)
@@ -51,7 +52,8 @@ func (c *Colide) Fit(s []float64, warm, last int) (err error) {
 	return err
 }
 
-// Stage runs Adam from W and Noise, which change only if it succeeds.
+// Stage runs Adam on the objective for at most the given number of iterations, starting from W and Noise. mu and s are
+// the objective's hyperparameters. W and Noise change only if Stage succeeds.
 func (c *Colide) Stage(mu, s, rate float64, iterations int) error {
 	l, err := objective.New(objective.Config{Rule: "colide", Hyper: map[string]any{"stages": 1, "mu": mu, "s": s, "lambda1": c.Lambda, "heteroscedastic": c.Heteroscedastic}})
 	if err != nil {

@@ -65,7 +65,7 @@ func cosmoGradient(c *golden.Case) {
 	in := c.Inputs
 	l := cosmo(c, 1, in["temperature"], in.Flat("X"), append(in.Flat("adjacency"), in.Flat("priority")...))
 	value, grads := l.Take("adjacency", "priority")
-	for name, got := range map[string]any{"value": value, "mse": l.Judged()[0], "weight": l.Effects(), "grad_adjacency": grads[0].Data(), "grad_priority": grads[1].Data()} {
+	for name, got := range map[string]any{"value": value, "mse": l.Evaluate()[0], "weight": l.Effects(), "grad_adjacency": grads[0].Data(), "grad_priority": grads[1].Data()} {
 		c.NearFlat(c.Expect, name, got)
 	}
 }

@@ -1,6 +1,6 @@
-// Package graph learns which variables drive which, as a graph without cycles, from their
-// covariance alone and in one process. Element (i, j) of a matrix of effects is that of i on j.
-// Jobs do the same with the objectives cosmo and colide. Its API may change.
+// Package graph learns a directed acyclic graph of causal effects between variables from their covariance, in a single
+// process. Element (i, j) of a matrix of effects is the effect of variable i on variable j. Distributed jobs do the
+// same with the objectives cosmo and colide.
 package graph
 
 import (
@@ -9,7 +9,7 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Moments is XᵀX/n of n rows: their covariance, if each column has the mean 0.
+// Moments returns XᵀX/n for the n rows of x. This is their covariance if every column has the mean 0.
 func Moments(x *mat.Dense) *mat.Dense {
 	var c mat.Dense
 	c.Mul(x.T(), x)
@@ -17,8 +17,8 @@ func Moments(x *mat.Dense) *mat.Dense {
 	return &c
 }
 
-// Errors counts the elements that reach threshold in one matrix and not in the other: a reversed
-// edge is two.
+// Errors returns the number of edges in which the graphs a and b differ. An edge is an element whose magnitude is at
+// least threshold. A reversed edge counts twice.
 func Errors(a, b *mat.Dense, threshold float64) (n int) {
 	for i, x := range a.RawMatrix().Data {
 		if math.Abs(x) >= threshold != (math.Abs(b.RawMatrix().Data[i]) >= threshold) {
@@ -28,8 +28,8 @@ func Errors(a, b *mat.Dense, threshold float64) (n int) {
 	return n
 }
 
-// Cycles is a measure h that is 0 only for effects without a cycle. It returns h and the
-// derivative by |W|, which is 0 where an edge would close no cycle.
+// Cycles is an acyclicity function. It returns h, which is 0 only if the weighted adjacency matrix w has no cycle, and
+// the derivative of h with respect to |W|, which is 0 where an edge would not close a cycle.
 type Cycles func(w *mat.Dense) (h float64, slope mat.Matrix)
 
 // shifted is diagonal·I + factor·|W|^power.
@@ -44,7 +44,7 @@ func shifted(w *mat.Dense, diagonal, factor, power float64) (m *mat.Dense, d flo
 	return m, float64(w.RawMatrix().Rows)
 }
 
-// LogDet is −ln det(I − |W|).
+// LogDet is the [Cycles] function −ln det(I − |W|).
 func LogDet(w *mat.Dense) (float64, mat.Matrix) {
 	m, _ := shifted(w, 1, -1, 1)
 	h, _ := mat.LogDet(m)
@@ -52,7 +52,9 @@ func LogDet(w *mat.Dense) (float64, mat.Matrix) {
 	return -h, m.T()
 }
 
-// Polynomial is tr (I + |W|/d)^d − d.
+// Polynomial is the [Cycles] function tr (I + |W|/d)^d − d, for d variables.
+//
+// Deprecated: [LogDet] is the function that the authors of [Topo] use.
 func Polynomial(w *mat.Dense) (float64, mat.Matrix) {
 	m, d := shifted(w, 1, 1/float64(w.RawMatrix().Rows), 1)
 	var slope mat.Dense
@@ -61,7 +63,10 @@ func Polynomial(w *mat.Dense) (float64, mat.Matrix) {
 	return m.Trace() - d, slope.T()
 }
 
-// Exponential is tr exp(|W|^power) − d, with power times the derivative by |W|^power.
+// Exponential returns the [Cycles] function tr exp(|W|^power) − d, for d variables. Its slope is power times the
+// derivative with respect to |W|^power.
+//
+// Deprecated: [LogDet] is the function that the authors of [Topo] use.
 func Exponential(power float64) Cycles {
 	return func(w *mat.Dense) (float64, mat.Matrix) {
 		m, d := shifted(w, 0, 1, power)

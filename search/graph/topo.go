@@ -8,17 +8,19 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Topo searches the orders of the variables by exchanging pairs.
+// Topo learns a directed acyclic graph by local search over topological orders of the variables, swapping pairs of
+// them.
 //
 // Deng et al., "Optimizing NOTEARS Objectives via Topological Swaps", ICML 2023, arXiv:2305.17277.
 type Topo struct {
 	Moments      *mat.Dense
-	Cycles       Cycles // ranks the exchanges; the authors' is [LogDet]
-	Small, Large int    // exchanges that are tried first, and if none of those helps
-	LargeLeft    int    // how often the larger set may still be tried
+	Cycles       Cycles // ranks the candidate swaps; the authors use [LogDet]
+	Small, Large int    // number of swaps to try first, and to try if none of those helps
+	LargeLeft    int    // how many more times the larger set of swaps may be tried
 }
 
-// Fit regresses each variable on those before it, and returns half the squared error.
+// Fit regresses each variable on the variables that precede it in order. It returns the matrix of coefficients and half
+// the squared error.
 func (t *Topo) Fit(order []int) (w *mat.Dense, loss float64) {
 	d := len(order)
 	w = mat.NewDense(d, d, nil)
@@ -37,7 +39,7 @@ func (t *Topo) Fit(order []int) (w *mat.Dense, loss float64) {
 	return w, loss
 }
 
-// Exchange is one of two variables, with the loss after it.
+// Exchange is a swap of two variables in the order, with the loss after the swap.
 type Exchange struct {
 	Later, Earlier int
 	Loss           float64
@@ -50,7 +52,8 @@ func (e Exchange) apply(order []int) (lo, hi int) {
 	return lo, hi + 1
 }
 
-// Step returns a better order, nil if it finds none, and the exchanges that it tried in parallel.
+// Step tries swaps of variables in parallel. It returns an order with a lower loss, or nil if it finds none, and the
+// swaps that it tried.
 func (t *Topo) Step(order []int) (better []int, tried []Exchange) {
 	w, loss := t.Fit(order)
 	_, slope := t.Cycles(w)

@@ -6,10 +6,10 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Lanczos returns the eigenvalues of the matrix that times multiplies by, as k steps from a
-// probe find them, ascending: the outermost ones come first, and the largest is right after some
-// ten steps. alpha and beta are the diagonals of the matrix that it comes down to. It ends
-// early where the probe's space does.
+// Lanczos estimates the eigenvalues of a symmetric matrix with at most k Lanczos steps from the vector probe. times
+// writes the product of the matrix and v to out. ritz holds the estimates in ascending order; the extreme ones converge
+// first, the largest after about ten steps. alpha and beta are the diagonal and off-diagonal of the tridiagonal matrix.
+// Lanczos stops early if the Krylov space is exhausted.
 func Lanczos(times func(v, out []float64), probe []float64, k int) (ritz, alpha, beta []float64) {
 	k = min(k, len(probe))
 	v, w := make([]float64, len(probe)), make([]float64, len(probe))
@@ -54,15 +54,15 @@ func Lanczos(times func(v, out []float64), probe []float64, k int) (ritz, alpha,
 	return e.Values(nil), alpha, beta
 }
 
-// Rayleigh is the curvature along v: vᵀHv/|v|².
+// Rayleigh returns the curvature along v, the Rayleigh quotient vᵀHv/|v|². times writes H·v to out.
 func Rayleigh(times func(v, out []float64), v []float64) float64 {
 	out := make([]float64, len(v))
 	times(v, out)
 	return dot(v, out) / dot(v, v)
 }
 
-// StableRate is the largest learning rate at which gradient descent stays in a valley with this
-// largest eigenvalue.
+// StableRate returns the largest learning rate at which gradient descent is stable, given the largest eigenvalue of the
+// Hessian.
 //
 // Gilmer et al., "A Loss Curvature Perspective on Training Instabilities of Deep Learning
 // Models", ICLR 2022, arXiv:2110.04369.

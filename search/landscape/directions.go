@@ -1,6 +1,5 @@
-// Package landscape looks at the loss around a finished model: along directions as long as the
-// model's own filters, and by the eigenvalues of the Hessian. It is pure functions over flat
-// parameters. Its API may change.
+// Package landscape analyses the loss surface around a trained model, along filter-normalised directions and through
+// the eigenvalues of the Hessian. It consists of pure functions over flat parameter vectors.
 package landscape
 
 import (
@@ -15,10 +14,10 @@ import (
 	"tributary/layout"
 )
 
-// Norms are ways to make a direction as long as the parameters.
+// Norms lists the normalisations that [Normalise] accepts.
 var Norms = []string{"filter", "layer", "weight", "dfilter", "dlayer"}
 
-// Draw returns a random direction, from the standard normal distribution.
+// Draw returns a random direction of n standard normal elements. The result depends only on seed and number.
 func Draw(seed, number uint64, n int) []float64 {
 	k, dir := rng.New(seed, "landscape").With(number), make([]float64, n)
 	for i := range dir {
@@ -27,11 +26,10 @@ func Draw(seed, number uint64, n int) []float64 {
 	return dir
 }
 
-// Normalise scales dir by one of [Norms]. A filter is all that belongs to one index of a
-// tensor's first dimension: a row, or an output channel. filter and layer give each the length
-// that it has in params, dfilter and dlayer the length 1, and weight multiplies by the
-// parameters. Vectors, such as biases, stay where they are unless vectors is set; then they are
-// the direction themselves.
+// Normalise rescales the direction dir in place, with norm being one of [Norms]. A filter is a slice of a tensor along
+// its first dimension: a row or an output channel. "filter" and "layer" give each filter or tensor of dir the norm that
+// it has in params, "dfilter" and "dlayer" give it the norm 1, and "weight" multiplies dir by params. For
+// one-dimensional tensors such as biases, dir is set to zero, or to the parameters if vectors is true.
 //
 // Li et al., "Visualizing the Loss Landscape of Neural Nets", NeurIPS 2018, section 4,
 // arXiv:1712.09913.
@@ -94,7 +92,7 @@ func dot(x, y []float64) (sum float64) {
 	return sum
 }
 
-// Squares is the sum of the squares of x.
+// Squares returns the sum of the squares of x.
 func Squares(x []float64) float64 { return dot(x, x) }
 
 func length(x []float64) float64 { return math.Sqrt(dot(x, x)) }
@@ -106,8 +104,8 @@ func Along[T float32 | float64](dst []T, params, d1, d2 []float64, a, b float64)
 	}
 }
 
-// Place returns the multiples of d1 and d2 that come nearest to what lies by diff away from the
-// centre.
+// Place projects diff, an offset from the centre, onto the plane of d1 and d2. It returns the least-squares
+// coefficients of diff ≈ a·d1 + b·d2.
 func Place(diff, d1, d2 []float64) (a, b float64) {
 	aa, ab, bb := dot(d1, d1), dot(d1, d2), dot(d2, d2)
 	x, y := dot(diff, d1), dot(diff, d2)
@@ -115,11 +113,11 @@ func Place(diff, d1, d2 []float64) (a, b float64) {
 	return (x*bb - y*ab) / det, (y*aa - x*ab) / det
 }
 
-// Shadow is the length of diff along a direction.
+// Shadow returns the signed length of the projection of diff onto the direction d.
 func Shadow(diff, d []float64) float64 { return dot(diff, d) / length(d) }
 
-// Principal returns the two directions in which the points vary most, of length 1, and the
-// share of the variance that each explains. It wants three points or more.
+// Principal returns the first two principal components of the points as unit vectors, and the fraction of the variance
+// that each explains. It needs at least three points.
 func Principal(points [][]float64) (d1, d2 []float64, share [2]float64) {
 	n, p := len(points), len(points[0])
 	mean := make([]float64, p)

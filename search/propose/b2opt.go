@@ -1,6 +1,5 @@
-// Package propose holds learned black-box optimizers: networks that are trained on cheap
-// functions, by an ordinary job, and then say where to evaluate an expensive one. examples/search
-// trains and asks each. Its API may change.
+// Package propose provides learned black-box optimizers: networks that an ordinary job trains on cheap functions, and
+// that then propose where to evaluate an expensive function. examples/search trains and uses each of them.
 package propose
 
 import (
@@ -14,24 +13,25 @@ import (
 	"tributary/tape/net"
 )
 
-// Function gives a column with the cost of each row of x.
+// Function is a cost function to minimise. It returns a column vector with the cost of each row of x.
 type Function func(x tape.Value) tape.Value
 
-// Functions to train on, each with its minimum 0 at the origin.
+// Functions holds benchmark functions for training, by name. Each has its minimum, 0, at the origin.
 var Functions = map[string]Function{
-	"sphere": func(z tape.Value) tape.Value { return z.Mul(z).Across() },
-	"abs":    func(z tape.Value) tape.Value { return z.Abs().Across() },
+	"sphere": func(z tape.Value) tape.Value { return z.Mul(z).SumRows() },
+	"abs":    func(z tape.Value) tape.Value { return z.Abs().SumRows() },
 	"rastrigin": func(z tape.Value) tape.Value {
-		return z.Mul(z).Sub(z.Scale(2 * math.Pi).Cos().Scale(10)).Plus(10).Across()
+		return z.Mul(z).Sub(z.Scale(2 * math.Pi).Cos().Scale(10)).Plus(10).SumRows()
 	},
 }
 
-// Shifted is f with its minimum at shift, of points that are clipped to a box.
+// Shifted returns f with its minimum moved to shift. The returned function first clamps its input to [low, high].
 func (f Function) Shifted(shift []float64, low, high float64) Function {
 	return func(x tape.Value) tape.Value { return f(x.Clip(low, high).Sub(x.Tape().Matrix(1, len(shift), shift))) }
 }
 
-// B2Opt evolves a population by modules of learned crossover, mutation and selection.
+// B2Opt is a learned evolutionary optimizer: a stack of modules that each apply crossover, mutation and selection to a
+// population.
 //
 // Li et al., "B2Opt", arXiv:2304.11787.
 type B2Opt struct {
@@ -39,7 +39,8 @@ type B2Opt struct {
 	Shared          bool // all modules have the same weights
 }
 
-// Evolve returns the population x, an individual in each row, after all modules.
+// Evolve passes the population x, which has one individual per row, through all modules to lower the cost f. It returns
+// the new population.
 func (b B2Opt) Evolve(n *net.Net, f Function, x tape.Value) tape.Value {
 	cost, size := f(x), x.Rows()
 	for module := range b.Modules {
@@ -66,7 +67,7 @@ func (b B2Opt) Evolve(n *net.Net, f Function, x tape.Value) tape.Value {
 	return x
 }
 
-// Loss is the change of the mean cost of some populations, as a share of that at the start.
+// Loss returns the training loss: the relative change in the mean cost f of the populations when they are evolved.
 func (b B2Opt) Loss(n *net.Net, f Function, populations ...tape.Value) tape.Value {
 	before, after := n.Number(0), n.Number(0)
 	for _, x := range populations {

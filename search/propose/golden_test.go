@@ -65,7 +65,8 @@ func napLosses(c *golden.Case) {
 	y, logits, values := in.Flat("y"), in.Flat("logits"), in.Flat("values")
 	p := &NAP{Buckets: len(logits) / len(y), Low: in.Flat("y_range")[0], High: in.Flat("y_range")[1]}
 	c.Near(c.Expect, "cross_entropy", p.PredictionLoss(n.Matrix(len(y), p.Buckets, logits), y).Float())
-	trace := rl.Trace{Rewards: in.Flat("rewards"), Values: values, Next: append(slices.Clone(values[1:]), 0), Terminated: make([]float64, len(values)), Truncated: make([]float64, len(values))}
+	trace := rl.Trace{Rewards: in.Flat("rewards"), Values: values, Next: append(slices.Clone(values[1:]), 0),
+		Terminated: make([]float64, len(values)), Truncated: make([]float64, len(values))}
 	for i, done := range in.List("done") {
 		if done == true {
 			trace.Terminated[i] = 1

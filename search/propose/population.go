@@ -10,12 +10,13 @@ import (
 	"tributary/tape"
 )
 
-// Population is what rules of [Tokens] move through a box.
+// Population is a set of points (individuals) in the box [Low, High] that minimise F. Update rules written in [Tokens]
+// move them.
 type Population struct {
 	F         Function
 	Low, High float64
-	Periodic  bool // points that leave the box come in on the other side; else they stop at its border
-	Budget    int  // of evaluations
+	Periodic  bool // points that leave the box wrap around instead of stopping at its border
+	Budget    int  // total number of function evaluations allowed
 
 	X, Move, Own, Best, Worst tape.Value
 	Cost, OwnCost             tape.Value
@@ -24,7 +25,7 @@ type Population struct {
 	improved                  float64 // 1 if the last Apply found a better point
 }
 
-// Start evaluates the first individuals, the rows of x, on whose tape all later ones are.
+// Start initializes the population with the rows of x and evaluates them. All later values use the tape of x.
 func (p *Population) Start(x tape.Value) {
 	p.X, p.Own, p.OwnCost, p.BestCost, p.WorstCost = x, x, x.Tape().Number(math.MaxFloat64), math.Inf(1), math.Inf(-1)
 	p.moveTo(x)
@@ -44,8 +45,9 @@ func (p *Population) moveTo(x tape.Value) {
 	}
 }
 
-// Apply adds a rule to all individuals, several times. numbers has one for each token; random draws
-// an individual for each, whenever the rule has randx.
+// Apply moves every individual by the update rule, a list of tokens in prefix order, and repeats that the given number
+// of times. numbers holds one constant per token. For each token randx, random is called to draw a partner for every
+// individual.
 func (p *Population) Apply(rule []string, numbers []float64, times int, random func() []int) {
 	p.improved = 0
 	for range times {
@@ -81,12 +83,12 @@ func (p *Population) value(rule []string, numbers []float64, at *int, random fun
 	return map[string]tape.Value{"x": p.X, "gb": p.Best, "gw": p.Worst, "dx": p.Move, "pb": p.Own}[token]
 }
 
-// Features are the nine numbers from which a generator chooses the next rule.
+// Features returns nine statistics of the population, from which a rule generator chooses the next update rule.
 func (p *Population) Features() []float64 {
 	cost, span := p.Cost.Data(), p.WorstCost-p.BestCost
 	distance := func(to tape.Value) float64 {
 		d := p.X.Sub(to)
-		return d.Mul(d).Across().Sqrt().Mean().Float() / (math.Sqrt(float64(d.Cols())) * (p.High - p.Low))
+		return d.Mul(d).SumRows().Sqrt().Mean().Float() / (math.Sqrt(float64(d.Cols())) * (p.High - p.Low))
 	}
 	apart, n := make([]float64, len(cost)), len(cost)
 	for i := range apart {

@@ -2,14 +2,14 @@ package propose
 
 import "slices"
 
-// Tokens are those of an update rule of Symbol: sum, product and negation; constants in tenths and
-// in ones; the individual, the best and the worst point ever, its last move, a random individual,
-// and its own best.
+// Tokens is the vocabulary of Symbol's update rules. In order, the tokens mean: sum, product, negation, a constant in
+// tenths, a constant in ones, the individual, the best and the worst point so far, the individual's last move, a random
+// individual, and the individual's own best point.
 //
 // Chen et al., "Symbol", ICLR 2024, arXiv:2402.02355.
 var Tokens = []string{"+", "*", "-", "C-1", "C0", "x", "gb", "gw", "dx", "randx", "pb"}
 
-// Constant reports whether a token comes with a number, from −1 to 1.
+// Constant reports whether token is a constant, which carries a number in [−1, 1].
 func Constant(token string) bool { return token == "C-1" || token == "C0" }
 
 func operands(token string) int {
@@ -22,19 +22,19 @@ func operands(token string) int {
 	return 0
 }
 
-// Derivation is a rule that is being written, in prefix order. The children of place p in its heap
-// are 2p+1 and 2p+2.
+// Derivation is the expression tree of an update rule that is being generated token by token, in prefix order. The
+// children of Heap[p] are at 2p+1 and 2p+2.
 type Derivation struct {
 	Heap []string
-	At   int // the next place; −1 when the rule is whole
+	At   int // heap index of the next token; −1 when the rule is complete
 }
 
-// NewDerivation begins a rule of at most so many layers, 2 or more.
+// NewDerivation returns an empty rule whose tree may have the given number of layers, which must be at least 2.
 func NewDerivation(layers int) *Derivation { return &Derivation{Heap: make([]string, 1<<layers-1)} }
 
 func parent(p int) int { return (p - 1) / 2 }
 
-// Put writes a token at the next place.
+// Put adds token to the rule at position At, and advances At to the next open position.
 func (d *Derivation) Put(token string) {
 	p := d.At
 	if d.Heap[p], d.At = token, 2*p+1; operands(token) > 0 {
@@ -47,7 +47,7 @@ func (d *Derivation) Put(token string) {
 	}
 }
 
-// Allows reports whether a token may come next.
+// Allows reports whether the grammar permits token as the next token of the rule.
 func (d *Derivation) Allows(token string) bool {
 	p, leaf := d.At, operands(token) == 0
 	switch right := p%2 == 0; {
@@ -63,7 +63,7 @@ func (d *Derivation) Allows(token string) bool {
 	return token != "+" && token != "-" && !Constant(token)
 }
 
-// Prefix is the subtree at a place in prefix order, with "" where it is unfinished.
+// Prefix returns the tokens of the subtree at heap index p in prefix order, with "" for positions that are still open.
 func (d *Derivation) Prefix(p int) []string {
 	all := []string{d.Heap[p]}
 	for i := range operands(d.Heap[p]) {

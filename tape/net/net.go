@@ -1,5 +1,5 @@
-// Package net gives formulas on a tape named parameters, so that a small network is written once:
-// taking it declares its tensors, and gives their gradients. Its API may change.
+// Package net adds named parameters to a tape, so that a small network is written only once: its forward pass declares
+// the parameter tensors and also yields their gradients.
 package net
 
 import (
@@ -10,19 +10,20 @@ import (
 	"tributary/tape"
 )
 
-// Weights are the values of tensors by name. One that is missing is 0.
+// Weights maps the names of tensors to their elements. A missing tensor counts as all zeros.
 type Weights map[string][]float64
 
-// Net is a tape with parameters. It is not safe for concurrent use.
+// Net is a tape with named parameter tensors. It is not safe for concurrent use.
 type Net struct {
 	tape.Tape
 	Weights Weights
-	// Tensors are those that formulas have asked for.
+	// Tensors lists the parameters that have been declared with [Net.Param].
 	Tensors []layout.Tensor
 	values  []tape.Value
 }
 
-// Param is a tensor. start says what it begins with in a job.
+// Param returns the rows×cols parameter tensor with the given name, and declares it on first use. Its elements come
+// from n.Weights. start specifies how a job initializes the tensor.
 func (n *Net) Param(name string, rows, cols int, start layout.Init) tape.Value {
 	if i := slices.IndexFunc(n.Tensors, func(t layout.Tensor) bool { return t.Name == name }); i >= 0 {
 		return n.values[i]
@@ -36,30 +37,31 @@ func (n *Net) Param(name string, rows, cols int, start layout.Init) tape.Value {
 	return v
 }
 
-// Constant is the start of a tensor of equal elements.
+// Constant returns an initializer that sets every element of a tensor to x.
 func Constant(x float64) layout.Init { return layout.Init{Kind: layout.Constant, Scale: x} }
 
-// Uniform is the usual start of weights with so many inputs.
+// Uniform returns the default initializer for a layer with the given number of inputs: uniform in ±1/√inputs.
 func Uniform(inputs int) layout.Init {
 	return layout.Init{Kind: layout.Uniform, Scale: 1 / math.Sqrt(float64(inputs))}
 }
 
-// Times is x·Wᵀ with the tensor PREFIXweight.
+// Times applies a linear layer without bias and with out outputs. It returns x·Wᵀ, where W is the parameter named
+// prefix+"weight".
 func (n *Net) Times(prefix string, x tape.Value, out int) tape.Value {
 	return x.Dot(n.Param(prefix+"weight", out, x.Cols(), Uniform(x.Cols())).T())
 }
 
-// Linear is Times plus the tensor PREFIXbias.
+// Linear applies a linear layer with out outputs: [Net.Times] plus the parameter named prefix+"bias".
 func (n *Net) Linear(prefix string, x tape.Value, out int) tape.Value {
 	return n.Times(prefix, x, out).Add(n.Param(prefix+"bias", 1, out, Uniform(x.Cols())))
 }
 
-// Rows is a constant matrix.
+// Rows returns a constant matrix with the given rows.
 func (n *Net) Rows(rows ...[]float64) tape.Value {
 	return n.Matrix(len(rows), len(rows[0]), slices.Concat(rows...))
 }
 
-// Gradients are those of a number by all tensors that were asked for.
+// Gradients returns the gradient of the scalar loss with respect to every declared parameter, by name.
 func (n *Net) Gradients(loss tape.Value) Weights {
 	all := Weights{}
 	for i, g := range tape.Grad(nil, loss, n.values...) {

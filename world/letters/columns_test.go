@@ -158,7 +158,7 @@ func TestSegments(t *testing.T) {
 	for _, form := range []string{"chain", "tree"} {
 		r := newRig(t, "spo_segment", 1, 3, map[string]any{"oracle": "values", "interval": 1, "segments": form})
 		r.models.Now = modelOf{func(move int) float64 { return -50 * bit(move%vocabulary == end) }, r.letters}
-		sums, g := r.roll(t).Get("segment_advantage").Reshape(8, 3).Across().Data(), &r.games[0]
+		sums, g := r.roll(t).Get("segment_advantage").Reshape(8, 3).SumRows().Data(), &r.games[0]
 		value := r.expected(r.chain(&r.now, g.cue()))
 		if form == "tree" {
 			value, _ = prefer.Moments(scored(g.group, r.gold))

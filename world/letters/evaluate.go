@@ -121,7 +121,7 @@ func spelled[T int | float32](tokens []T) (text string) {
 	return text
 }
 
-// Tell implements [world.Teller].
+// Tell implements [world.Sampler].
 func (w *letters) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 	p := w.judged(m)
 	for i := range n {

@@ -1,8 +1,6 @@
-// Package letters is a world for preference optimisation that is small enough to be evaluated
-// exactly: to each of 8 prompts a policy writes a word of 8 letters, and sees only the letter
-// before. Importing the package registers the world.
-//
-// Its API may change.
+// Package letters is an environment for preference optimisation that is small enough to be evaluated exactly. For each
+// of 8 prompts a policy writes a word of 8 letters, seeing only the previous letter. Importing the package registers
+// the environment.
 package letters
 
 import (

@@ -92,7 +92,8 @@ func (w *letters) calibrated(p proxy, k rng.Key) proxy {
 		x := prefer.Sigmoid(w.sharpness * (w.gold(a) - w.gold(wordy[i])))
 		wins, losses = wins+x, losses+1-x
 	}
-	arena := prefer.Arena{Scores: [][]float64{scored(terse, p.reward), scored(wordy, p.reward)}, Elo: []float64{400 * math.Log10(wins/losses), 0}, Temperature: 0.1}
+	arena := prefer.Arena{Scores: [][]float64{scored(terse, p.reward), scored(wordy, p.reward)},
+		Elo: []float64{400 * math.Log10(wins/losses), 0}, Temperature: 0.1}
 	offsets, pairs := arena.Offsets(), make([][2]answer, len(terse))
 	for i := range pairs {
 		if pairs[i] = [2]answer{terse[i], wordy[i]}; arena.Scores[0][i]+offsets[0] < arena.Scores[1][i]+offsets[1] {

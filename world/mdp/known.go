@@ -11,7 +11,8 @@ func blank(states, actions int) Process {
 	return Process{Table(states, actions, zero), Table(states, actions, zero)}
 }
 
-// Random is a process in which each action leads to up to three states, with rewards from −1 to 1.
+// Random returns a random Markov decision process in which each action leads to at most three states, with rewards in
+// [−1, 1].
 func Random(states, actions int, seed uint64) Process {
 	p := blank(states, actions)
 	for s := range states {
@@ -27,8 +28,8 @@ func Random(states, actions int, seed uint64) Process {
 	return p
 }
 
-// Boyan returns Boyan's chain of 13 states, and 4 features of each in which its undiscounted
-// values are linear. Its two actions do the same.
+// Boyan returns Boyan's chain of 13 states, and 4 features per state in which its undiscounted values are linear. Both
+// of its actions have the same effect.
 func Boyan() (p Process, features [][]float64) {
 	const last = 12
 	p = blank(last+1, 2)
@@ -44,8 +45,8 @@ func Boyan() (p Process, features [][]float64) {
 	return p, features
 }
 
-// Baird returns Baird's star of 7 states without rewards, and the 8 features on which
-// off-policy temporal differences diverge.
+// Baird returns Baird's counterexample, a star of 7 states without rewards, and the 8 features per state on which
+// off-policy temporal-difference learning diverges.
 func Baird() (p Process, features [][]float64) {
 	const centre = 6
 	p = blank(centre+1, 2)

@@ -1,6 +1,4 @@
 // Package mdp solves small Markov decision processes exactly, and compares reward functions.
-//
-// Its API may change.
 package mdp
 
 import (
@@ -10,17 +8,17 @@ import (
 	"tributary/aggregate/solve"
 )
 
-// Process is given by tables over state, action and next state. A policy is a table of
-// probabilities over state and action.
+// Process is a finite Markov decision process. Its transition probabilities and rewards are indexed by state, action
+// and next state. Its methods take a policy as a table of probabilities, indexed by state and action.
 type Process struct{ Transition, Reward [][][]float64 }
 
-// States is how many there are.
+// States returns the number of states.
 func (p Process) States() int { return len(p.Transition) }
 
-// Actions is how many each state has.
+// Actions returns the number of actions, which is the same in every state.
 func (p Process) Actions() int { return len(p.Transition[0]) }
 
-// Move returns where an action leads at a uniform number, and its reward.
+// Move samples the next state for an action, given a uniform random number in [0, 1), and returns it with the reward.
 func (p Process) Move(state, action int, uniform float64) (next int, reward float64) {
 	for chances := p.Transition[state][action]; next < len(chances)-1; next++ {
 		if uniform -= chances[next]; uniform < 0 {
@@ -30,7 +28,7 @@ func (p Process) Move(state, action int, uniform float64) (next int, reward floa
 	return next, p.Reward[state][action][next]
 }
 
-// Terminal reports whether every action stays in the state and earns nothing.
+// Terminal reports whether state s is absorbing: every action stays in s and has the reward 0.
 func (p Process) Terminal(s int) bool {
 	for a := range p.Actions() {
 		if p.Transition[s][a][s] != 1 || p.Reward[s][a][s] != 0 {
@@ -40,7 +38,7 @@ func (p Process) Terminal(s int) bool {
 	return true
 }
 
-// Table returns f of every state, action and next state.
+// Table returns a table, indexed by state, action and next state, that is filled with the values of f.
 func Table(states, actions int, f func(s, a, next int) float64) [][][]float64 {
 	return each(states, func(s int) [][]float64 {
 		return each(actions, func(a int) []float64 { return each(states, func(next int) float64 { return f(s, a, next) }) })
@@ -55,7 +53,7 @@ func each[T any](n int, f func(int) T) []T {
 	return out
 }
 
-// Q are the action values in a state, given the values v of next states.
+// Q returns the value of each action in state s, given the state values v and the discount gamma.
 func (p Process) Q(s int, v []float64, gamma float64) []float64 {
 	return each(p.Actions(), func(a int) float64 {
 		return solve.Dot(p.Transition[s][a], p.Reward[s][a]) + gamma*solve.Dot(p.Transition[s][a], v)
@@ -78,23 +76,24 @@ func (p Process) expected(policy [][]float64, gamma float64, sweeps int) []float
 	return p.iterate(sweeps, func(s int, v []float64) float64 { return solve.Dot(policy[s], p.Q(s, v, gamma)) })
 }
 
-// Values are the discounted values of a policy.
+// Values returns the discounted value of each state under policy.
 func (p Process) Values(policy [][]float64, gamma float64) []float64 {
 	return p.expected(policy, gamma, maxSweeps)
 }
 
-// Returns are the expected sums of the rewards of so many moves.
+// Returns returns, for each starting state, the expected undiscounted sum of rewards over the given number of steps
+// under policy.
 func (p Process) Returns(policy [][]float64, moves int) []float64 {
 	return p.expected(policy, 1, moves)
 }
 
-// Optimal are the discounted values of the best policy.
+// Optimal returns the discounted value of each state under the optimal policy.
 func (p Process) Optimal(gamma float64) []float64 {
 	return p.iterate(maxSweeps, func(s int, v []float64) float64 { return slices.Max(p.Q(s, v, gamma)) })
 }
 
-// Average returns the reward per move of a policy under which the process mixes, and the
-// differential values, whose stationary mean is 0.
+// Average returns the long-run average reward per step of policy, and the differential value of each state, whose mean
+// under the stationary distribution is 0. The process must mix under the policy.
 func (p Process) Average(policy [][]float64) (reward float64, differential []float64) {
 	const long = 500
 	v := p.Returns(policy, long)
@@ -102,8 +101,8 @@ func (p Process) Average(policy [][]float64) (reward float64, differential []flo
 	return reward, each(len(v), func(s int) float64 { return v[s] - long*reward })
 }
 
-// RiskAverse are the certainty equivalents −ln E exp(−alpha·return)/alpha of episodes that end
-// in the last state.
+// RiskAverse returns, for each starting state, the certainty equivalent −ln E[exp(−alpha·return)]/alpha under policy.
+// Episodes end in the last state.
 func (p Process) RiskAverse(policy [][]float64, alpha float64) []float64 {
 	return p.iterate(maxSweeps, func(s int, v []float64) (sum float64) {
 		if s == len(v)-1 {

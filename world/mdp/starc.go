@@ -11,7 +11,8 @@ import (
 // Canonical forms of a reward are equal for rewards that differ by potential shaping. They are
 // flat, in the order of the tables.
 
-// Advantages is the canonical form VAL: those of a policy, by state and action.
+// Advantages returns the advantage of each state and action under policy. This is STARC's canonical form VAL of the
+// reward.
 func (p Process) Advantages(policy [][]float64, gamma float64) []float64 {
 	return p.shaped(p.Values(policy, gamma), gamma)
 }
@@ -26,13 +27,16 @@ func (p Process) shaped(potential []float64, gamma float64) (out []float64) {
 	return out
 }
 
-// Shaped is the process with a potential added to its rewards. With the values of a policy that
-// is the canonical form VALPotential.
+// Shaped returns the process with potential-based reward shaping applied. If potential holds the state values of a
+// policy, the rewards are STARC's canonical form VALPotential.
 func (p Process) Shaped(potential []float64, gamma float64) Process {
-	return Process{p.Transition, Table(p.States(), p.Actions(), func(s, a, next int) float64 { return p.Reward[s][a][next] + gamma*potential[next] - potential[s] })}
+	return Process{p.Transition, Table(p.States(), p.Actions(), func(s, a, next int) float64 {
+		return p.Reward[s][a][next] + gamma*potential[next] - potential[s]
+	})}
 }
 
-// Minimal is the canonical form of least length, by state and action.
+// Minimal returns the canonical form of the reward that has the smallest 2-norm among all its potential shapings,
+// indexed by state and action.
 func (p Process) Minimal(gamma float64) []float64 {
 	var basis [][]float64 // orthogonal, of all shapings
 	without := func(x []float64) []float64 {
@@ -51,16 +55,16 @@ func (p Process) Minimal(gamma float64) []float64 {
 	return without(p.shaped(potential, gamma))
 }
 
-// EPIC is the canonical form of that name under uniform distributions. Its mean is
-// 0, so the EPIC distance is half the [Distance] in the 2-norm.
+// EPIC returns the EPIC canonical form of the reward under uniform distributions of states and actions. Its mean is 0,
+// so the EPIC distance is half the [Distance] in the 2-norm.
 func (p Process) EPIC(gamma float64) []float64 {
 	means := each(p.States(), func(s int) float64 { return solve.Sum(slices.Concat(p.Reward[s]...)) / float64(p.States()*p.Actions()) })
 	x, mean := slices.Concat(slices.Concat(p.Shaped(means, gamma).Reward...)...), solve.Sum(means)/float64(len(means))
 	return each(len(x), func(i int) float64 { return x[i] - gamma*mean })
 }
 
-// Distance is the STARC distance of two canonical forms in a p-norm, which may be infinite: 0 for
-// rewards that order all policies alike, 2 for opposite ones.
+// Distance returns the STARC distance between two rewards in canonical form, in the p-norm; p may be infinite. It is 0
+// for rewards that rank all policies in the same order, and 2 for opposite rewards.
 //
 // STARC, arXiv:2309.15257 (recalled).
 func Distance(a, b []float64, p float64) float64 {

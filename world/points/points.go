@@ -1,9 +1,7 @@
-// Package points is a world for preferences between samples of a diffusion model: points of the
-// plane from four blobs, of which one is preferred. The predicted noise is that of the exact
-// denoiser of the blobs plus the change of the model's scores since the start, so no model has to
-// be trained first. Importing the package registers the world.
-//
-// Its API may change.
+// Package points is an environment for preference optimisation of a diffusion model. Its samples are points in the
+// plane from four clusters, one of which is preferred. The predicted noise is the output of the clusters' exact
+// denoiser plus the change in the model's outputs since the start, so no pretraining is needed. Importing the package
+// registers the environment.
 package points
 
 import (
@@ -168,7 +166,7 @@ func (w *points) Derive(b *objective.Batch, batch *world.Rollout, m *world.Model
 		miss := reference.Sub(b.Get("target"))
 		b.Put("predicted", now)
 		b.Put("noise", b.Get("target"))
-		b.Put("ref_err", miss.Mul(miss).Across().Scale(0.5))
+		b.Put("ref_err", miss.Mul(miss).SumRows().Scale(0.5))
 		return
 	}
 	origins, slopes, deviations := make([]point, len(all)), make([]float64, len(all)), make([]float64, len(all))
@@ -204,7 +202,7 @@ func (w *points) Evaluate(m *world.Models) []float64 {
 	return []float64{count[0] / tried, count[-1] / tried}
 }
 
-// Tell implements [world.Teller].
+// Tell implements [world.Sampler].
 func (w *points) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 	names := [...]string{"no blob", "upper right blob, the preferred one", "upper left blob", "lower left blob", "lower right blob"}
 	for _, p := range w.generate(w.denoiser(m.Now, m), n, k, nil) {

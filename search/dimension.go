@@ -8,18 +8,22 @@ import (
 	"strings"
 )
 
-// Over is a field of the job file that is searched: a range of numbers, or a list of values.
+// Dimension is one dimension of a search space: a field of the job file, with the numeric range or the list of values to
+// try.
+type Dimension = Over
+
+// Deprecated: Use [Dimension].
 type Over struct {
 	Field string  `json:"field" yaml:"field"`
 	From  float64 `json:"from,omitempty" yaml:"from,omitempty"`
 	To    float64 `json:"to,omitempty" yaml:"to,omitempty"`
-	// Log searches by powers, so that 0.001 to 0.01 counts as much as 0.01 to 0.1.
+	// Log searches the range on a logarithmic scale, so that 0.001 to 0.01 counts as much as 0.01 to 0.1.
 	Log    bool    `json:"log,omitempty" yaml:"log,omitempty"`
 	Whole  bool    `json:"whole,omitempty" yaml:"whole,omitempty"`
 	Values []Value `json:"values,omitempty" yaml:"values,omitempty"`
 }
 
-// Value is one of a list, as it stands in a job file.
+// Value is one of the listed values of a [Dimension], as text in the syntax of a job file.
 type Value string
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -28,12 +32,11 @@ func (v *Value) UnmarshalText(b []byte) error { *v = Value(b); return nil }
 // forms is what a range looks like.
 const forms = "want a range such as 0.001..1, or values such as adamw,lion"
 
-// ParseOver reads FIELD=RANGE: two numbers with .. between them, or values with commas. A range
-// of which the end is ten times the beginning or more is searched by powers, unless linear:
-// stands before it; log: asks for that.
-func ParseOver(text string) (Over, error) {
+// ParseDimension parses text of the form FIELD=FROM..TO or FIELD=A,B,C. A positive range whose end is at least ten
+// times its start gets a logarithmic scale. The prefix "linear:" or "log:" before the range sets the scale explicitly.
+func ParseDimension(text string) (Dimension, error) {
 	field, of, ok := strings.Cut(text, "=")
-	o := Over{Field: strings.TrimSpace(field)}
+	o := Dimension{Field: strings.TrimSpace(field)}
 	if !ok || o.Field == "" {
 		return o, fmt.Errorf("%q: want FIELD=RANGE, such as optimizer.hyper.lr=0.001..1", text)
 	}
@@ -80,8 +83,8 @@ func split(text string) (parts []string) {
 // maxValues bounds a list.
 const maxValues = 1000
 
-// Check says what is wrong with the range or list.
-func (o *Over) Check() error {
+// Check returns an error if the range or the list of values is invalid.
+func (o *Dimension) Check() error {
 	if len(o.Values) > 0 {
 		if o.From != 0 || o.To != 0 || o.Log || o.Whole {
 			return errors.New("has a range and values: want one of them")
@@ -116,9 +119,9 @@ func (o *Over) Check() error {
 	return nil
 }
 
-// At is the setting at x in [0, 1], as the table has it: a number, rounded so that people can
-// write it down, or the place of a value in the list.
-func (o *Over) At(x float64) float32 {
+// At maps a coordinate x in [0, 1] to a setting as the [Table] stores it: a number in the range, rounded to a few
+// significant digits, or an index into the list of values.
+func (o *Dimension) At(x float64) float32 {
 	if n := len(o.Values); n > 0 {
 		return float32(min(n-1, int(x*float64(n))))
 	}
@@ -137,8 +140,9 @@ func (o *Over) At(x float64) float32 {
 // digits of a setting that is not whole: float32, which the table has, keeps them.
 const digits = 4
 
-// Point is the place of a setting in [0, 1]: of a value in a list, the middle of its part.
-func (o *Over) Point(setting float32) float64 {
+// Point maps a setting to its coordinate in [0, 1], the inverse of At. A listed value maps to the middle of its
+// interval.
+func (o *Dimension) Point(setting float32) float64 {
 	v := float64(setting)
 	switch n := len(o.Values); {
 	case n > 0:
@@ -149,8 +153,8 @@ func (o *Over) Point(setting float32) float64 {
 	return min(max((v-o.From)/(o.To-o.From), 0), 1)
 }
 
-// Text is the setting as a job file has it.
-func (o *Over) Text(setting float32) string {
+// Text formats a setting as it is written in a job file.
+func (o *Dimension) Text(setting float32) string {
 	if len(o.Values) > 0 {
 		return string(o.Values[min(max(int(setting), 0), len(o.Values)-1)])
 	}

@@ -1,0 +1,4 @@
+package objective
+
+// Deprecated: Use [Loss.Evaluate].
+func (l *Loss) Judged() []float64 { return l.Evaluate() }

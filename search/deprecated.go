@@ -1,0 +1,13 @@
+package search
+
+// Deprecated: Use [Methods].
+func Ways() []Method { return Methods() }
+
+// Deprecated: Use [ParseDimension].
+func ParseOver(text string) (Dimension, error) { return ParseDimension(text) }
+
+// Deprecated: Use [Table.Results].
+func (t *Table) Answers() []Result { return t.Results() }
+
+// Deprecated: Use [Swarm.Observe].
+func (s *Swarm) Judge(values []float64) { s.Observe(values) }
