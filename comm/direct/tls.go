@@ -53,7 +53,7 @@ func fingerprint(der []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-var errCertificate = errors.New("its certificate differs from the one that it announced through the broker")
+var errCertificate = errors.New("it presents another certificate than the one that it announced through the broker")
 
 // pinned returns a TLS client configuration that accepts only the certificate with the fingerprint want.
 func pinned(want string) *tls.Config {
