@@ -1,16 +1,20 @@
-// Package cluster starts a parameter server that runs the jobs of package job. It forwards to package node, which
-// has the implementation.
+// Package cluster starts a parameter server that runs the jobs of package job. It connects package node, which runs
+// plans, to package plan, which compiles them.
 package cluster
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node"
 	"tributary/job"
+	"tributary/job/plan"
 )
 
 type (
@@ -28,15 +32,57 @@ type (
 	Traffic = node.Traffic
 )
 
-// NewNode returns a node that is ready to run.
-func NewNode(o Options) (*Node, error) { return node.NewNode(o) }
-
-// StatsOf asks the servers of a job for the statistics of its shards.
-func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
-	return node.StatsOf(ctx, nc, rec)
+// NewNode returns a node that [Node.Run] starts. If o has no Compiler, the node uses [plan.Compiler].
+func NewNode(o Options) (*Node, error) {
+	if o.Compiler == nil {
+		o.Compiler = plan.Compiler{}
+	}
+	return node.NewNode(o)
 }
 
-// RestoreOutdated restores the named job from the servers' folders if they are newer than the store.
+// StatsOf requests the shard statistics of a job from every node that holds one of its shards.
+func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
+	var all []ShardStats
+	for _, node := range admin.WhereIs(ctx, nc, rec).Nodes() {
+		var part []ShardStats
+		if err := admin.Ask(ctx, nc, node, "stats", []byte(rec.Name), &part); err != nil {
+			return nil, err
+		}
+		all = append(all, part...)
+	}
+	return all, nil
+}
+
+// RestoreOutdated restores a job from the folders of servers that are not running, if the store is older than
+// these or lacks the job. folders maps the servers' names to their folders. It returns nil if there is nothing to restore.
 func RestoreOutdated(ctx context.Context, a authority.Authority, name string, folders map[string]string) (*admin.Restoration, error) {
-	return node.RestoreOutdated(ctx, a, name, folders)
+	nodes := map[string]*Node{}
+	var servers []string
+	for server, dir := range folders {
+		n, err := NewNode(Options{Name: server, Dir: dir, Auth: a, OneMachine: true})
+		if err == nil {
+			err = n.HaltIfOutdated(ctx, name)
+		}
+		if err != nil {
+			return nil, err
+		}
+		nodes[server], servers = n, append(servers, server)
+	}
+	if _, err := admin.Job(ctx, a, name); !errors.Is(err, admin.ErrNoJob) {
+		return nil, err
+	}
+	if err := store.RaiseTokens(ctx, a, uint64(time.Now().UnixMilli())); err != nil { // there is no lease to show the store's revision
+		return nil, err
+	}
+	ask := func(_ context.Context, server, what string, req []byte, out any) error {
+		return nodes[server].Answer(what, req, out)
+	}
+	all, err := admin.PlanRestoreFrom(ctx, ask, a, servers, name)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	if all[0].Err != nil {
+		return nil, all[0].Err
+	}
+	return &all[0], all[0].Do(ctx, a)
 }

@@ -77,9 +77,9 @@ func (c *checker) estimateObjective(s *Spec, m *estimate.Method) {
 }
 
 // Estimator returns the method by which the job estimates gradients from losses. It returns nil if the job computes
-// exact gradients or the estimator's settings are invalid.
+// exact gradients or the estimator's settings are invalid, and for the result of [Record.ResolvedSpec].
 func (s *Spec) Estimator() *estimate.Method {
-	if s.Estimate.IsZero() {
+	if s.Estimate.IsZero() || s.resolved != nil {
 		return nil
 	}
 	m, err := estimate.New(s.Estimate)

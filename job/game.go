@@ -31,6 +31,11 @@ func (s *Spec) problemMeasures(all ...measure.Measure) []measure.Measure {
 	if p.Game {
 		all = append(all, objective.Residual)
 	}
+	return s.withCurvature(all)
+}
+
+// withCurvature appends the metrics of eval.curvature to all, if the job asks for them.
+func (s *Spec) withCurvature(all []measure.Measure) []measure.Measure {
 	if s.Eval.Curvature {
 		all = append(all, measure.Sharpness, measure.GradientNorm)
 	}

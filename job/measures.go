@@ -1,10 +1,17 @@
 package job
 
-import "tributary/measure"
+import (
+	"slices"
+
+	"tributary/measure"
+)
 
 // Measures returns the metrics that an evaluation of the job's model reports. The first is the main metric. Custom
 // workers may report others.
 func (s *Spec) Measures() []measure.Measure {
+	if s.resolved != nil {
+		return s.withCurvature(slices.Clone(s.resolved.Measures))
+	}
 	if s.HasWorld() {
 		if source, err := s.NewSource(); err == nil {
 			return source.Spec().Measures

@@ -85,6 +85,9 @@ func (s *Spec) checkRanks(c *checker, l *objective.Loss) {
 
 // KeepsStates reports whether ranks or clients keep a state between steps, which each contribution then carries.
 func (s *Spec) KeepsStates() bool {
+	if s.resolved != nil {
+		return s.resolved.RankState
+	}
 	if e := s.Estimator(); e != nil && e.State != nil {
 		return true
 	}

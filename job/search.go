@@ -85,10 +85,19 @@ func Unsearched(field string) string {
 func (s *Spec) checkSearch(c *checker) {
 	x := &s.Search
 	t := s.Trial()
-	t.check(c)
-	method := checkSearchMethod(c, x.By)
+	var method search.Way
+	if s.resolved == nil {
+		t.check(c)
+		method = checkSearchMethod(c, x.By)
+	}
 	c.between("search.trials", x.Trials, 1, maxTrials)
 	c.between("search.parallel", x.Parallel, 1, ledger.MaxRanks)
+	if s.resolved != nil { // Servers run no trials, and only add up the results table.
+		if len(c.problems) == 0 {
+			s.Served().check(c)
+		}
+		return
+	}
 	c.between("search.version", x.Version, 0, search.Version)
 	c.between("search.defaults", len(x.Defaults), 0, maxPatterns)
 	if p := &x.Landscape; !p.IsZero() {

@@ -6,6 +6,9 @@ import "tributary/optim"
 // objective needs a reference or target model, the shadow becomes that model, and follows the objective's update
 // schedule unless optimizer.shadow sets one.
 func (s *Spec) Shadow() optim.ShadowSpec {
+	if s.resolved != nil {
+		return s.resolved.Shadow
+	}
 	c := s.Optimizer.Shadow
 	if s.Loss.IsZero() {
 		return c

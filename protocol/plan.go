@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"math"
 	"time"
 
 	"tributary/measure"
@@ -43,6 +44,22 @@ const (
 	Wait     OnLoss = "wait"     // The job waits until the worker is back.
 	Shrink   OnLoss = "shrink"   // Steps commit without the ranks until a worker takes them.
 )
+
+// On returns a copy of the plan for a timeline with the given number of shards.
+func (p *Plan) On(shards int) *Plan {
+	q := *p
+	q.Shards = shards
+	return &q
+}
+
+// InFlight returns the most bytes of contributions that can be in flight to shard k if workers respect their windows.
+func (p *Plan) InFlight(k int) int64 {
+	chunks := int64(min(p.Window, p.Layout.Shards(p.Shards)[k].Len()))
+	if chunks > 0 && p.InflowBytes > math.MaxInt64/chunks {
+		return math.MaxInt64
+	}
+	return p.InflowBytes * chunks
+}
 
 // Holds estimates how many bytes a server's memory grows by when it owns held of the job's shards.
 func (p *Plan) Holds(held, shards int) int64 { return p.ShardBytes / int64(shards) * int64(held) }

@@ -56,7 +56,7 @@ func Amend(ctx context.Context, a authority.Authority, rec *job.Record) (made ui
 	ops := []authority.Op{{Key: JobKey(rec.Name), Value: b, Expect: stands.Revision}}
 	if led.Finished && rec.Spec.StepCount() > made {
 		d := &ledger.Decision{N: led.N + 1, Kind: ledger.Stop, Timeline: led.Timeline, Step: led.Newest().Step, Reason: MadeLonger}
-		ops = append(ops, decided.reopening(rec.Name, d))
+		ops = append(ops, decided.Reopening(rec.Name, d))
 	}
 	if _, err := a.Batch(ctx, ops); err != nil {
 		return 0, nil, fmt.Errorf("change job %q: %w", rec.Name, err)

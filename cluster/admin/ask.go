@@ -8,39 +8,10 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/micro"
 
-	"tributary/comm"
 	"tributary/job"
 	"tributary/watch"
 )
-
-// Subject returns the prefix of the NATS subjects on which a node handles control requests.
-func Subject(node string) string { return "tb.ctl." + node }
-
-// Refusal is an error that a node sent in reply to a control request, as opposed to a failure to reach the node.
-type Refusal string
-
-func (r Refusal) Error() string { return string(r) }
-
-// Ask sends one control request to a node and decodes the answer into out,
-// which may be nil.
-func Ask(ctx context.Context, nc *nats.Conn, node, what string, req []byte, out any) error {
-	msg, err := comm.Request(ctx, nc, Subject(node)+"."+what, req)
-	if err != nil {
-		return fmt.Errorf("%s: node %s does not answer: %w", what, node, err)
-	}
-	if msg.Header.Get(micro.ErrorCodeHeader) != "" {
-		return Refusal(msg.Header.Get(micro.ErrorHeader))
-	}
-	if out == nil {
-		return nil
-	}
-	if err := json.Unmarshal(msg.Data, out); err != nil {
-		return fmt.Errorf("%s: answer of node %s: %w", what, node, err)
-	}
-	return nil
-}
 
 // Resume asks a job's coordinator to resume the job. from is a checkpoint's step or "start". If it is empty, the job
 // resumes from its latest checkpoint.

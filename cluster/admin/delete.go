@@ -13,31 +13,19 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/ledger"
 )
 
-// DeletedPrefix is the prefix of the store keys of tombstones, which inform servers that were down of deleted jobs. A
-// server removes the job's files if they are older than the tombstone's revision. It also removes the files of the
-// [DeletedSubmissions], because revisions repeat in a store that was restored from a backup.
-const DeletedPrefix = "deleted."
-
 // mostDeleted is the maximum number of submission IDs that a tombstone lists.
 const mostDeleted = 64
-
-// DeletedSubmissions returns the submissions that a tombstone names, the latest last.
-func DeletedSubmissions(tombstone []byte) (ids []job.SubmissionID) {
-	if json.Unmarshal(tombstone, &ids) != nil {
-		return nil // earlier releases wrote an empty value
-	}
-	return ids
-}
 
 // tombstone returns the new value of a deleted job's tombstone. It lists the submission IDs from the previous
 // tombstone, from the job's record and from its [LostKey]. Each argument may be nil.
 func tombstone(previous, record, lost []byte) []byte {
-	ids := append(DeletedSubmissions(previous), decodeLost(lost).Submission)
+	ids := append(DeletedSubmissions(previous), store.DecodeLost(lost).Submission)
 	if rec, err := job.DecodeRecord(record); err == nil {
 		ids = append(ids, rec.Submission)
 	}
@@ -114,7 +102,7 @@ func sweep(ctx context.Context, a authority.Authority, job string) error {
 		return nil
 	}
 	var ops []authority.Op
-	for _, kind := range []string{RecordKey(job), HistoryKey(job), LostKey(job), formerPrefix(job), WorkerKey(job, ""), dataPrefix(job), "shard." + job + "."} {
+	for _, kind := range []string{RecordKey(job), HistoryKey(job), LostKey(job), store.FormerPrefix(job), WorkerKey(job, ""), dataPrefix(job), "shard." + job + "."} {
 		entries, err := a.List(ctx, kind)
 		if err != nil {
 			return fmt.Errorf("keys of deleted job %q: %w", job, err)

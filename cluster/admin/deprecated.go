@@ -39,12 +39,6 @@ type Fate struct {
 	Ago time.Duration
 }
 
-// Requester sends the control request named what to a node and decodes the reply into out, as [Ask] does.
-type Requester = Asker
-
-// Deprecated: Use [Requester].
-type Asker func(ctx context.Context, node, what string, req []byte, out any) error
-
 // Deprecated: Use [EligibleServers].
 func Able(ctx context.Context, a authority.Authority, s *job.Spec, need int, bytes int64) ([]string, error) {
 	return EligibleServers(ctx, a, s, need, bytes)
@@ -65,3 +59,6 @@ func Over(nc *nats.Conn) Requester { return NATSRequester(nc) }
 
 // Deprecated: Use [Sleep].
 func Pause(ctx context.Context, d time.Duration) bool { return Sleep(ctx, d) }
+
+// Deprecated: Use [Requester].
+type Asker = Requester

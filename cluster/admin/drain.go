@@ -14,13 +14,6 @@ import (
 	"tributary/watch"
 )
 
-// Drained is a node's reply to a drain request. It lists what still keeps the node from shutting down.
-type Drained struct {
-	Needs   []string `json:"needs"`             // what jobs still need the node for, as sentences
-	Jobs    []string `json:"jobs,omitempty"`    // the names of these jobs
-	Trouble string   `json:"trouble,omitempty"` // why no other server takes a copy of the node's checkpoints
-}
-
 // drainPatience is how long [Drain] tolerates a problem that needs an operator before it fails.
 const drainPatience = 10 * time.Second
 
@@ -50,7 +43,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 		left := strings.Join(d.Needs, ", and ")
 		if time.Since(checked) >= time.Second {
 			checked = time.Now()
-			switch why := d.obstacle(ctx, nc, a, node); {
+			switch why := obstacle(ctx, &d, nc, a, node); {
 			case why == "":
 				unblocked = checked
 			case checked.Sub(unblocked) >= drainPatience:
@@ -69,7 +62,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 
 // obstacle returns a description of the problem that keeps the drain from finishing without an operator, with advice,
 // or "" if there is none.
-func (d *Drained) obstacle(ctx context.Context, nc *nats.Conn, a authority.Authority, node string) string {
+func obstacle(ctx context.Context, d *Drained, nc *nats.Conn, a authority.Authority, node string) string {
 	const again = "and drain it again"
 	if d.Trouble != "" {
 		return fmt.Sprintf("%s; free space there or add a server, %s", d.Trouble, again)

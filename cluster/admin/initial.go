@@ -59,13 +59,6 @@ func (f *First) Made() bool { return f.made }
 // Values returns a reader of params as little-endian float32 bytes, for [First.Params].
 func Values(params []float32) io.ReaderAt { return bytes.NewReader(wire.Bytes32(params)) }
 
-// NATSRequester returns a function that sends control requests to nodes over the NATS connection nc.
-func NATSRequester(nc *nats.Conn) Requester {
-	return func(ctx context.Context, node, what string, req []byte, out any) error {
-		return Ask(ctx, nc, node, what, req, out)
-	}
-}
-
 // errOlder is returned for a server of an earlier release, which reads initial parameters from the broker's store and
 // cannot take optimizer state.
 var errOlder = errors.New("the server's program is older than this one and does not accept initial optimizer state: update it")

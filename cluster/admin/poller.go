@@ -57,6 +57,9 @@ func (l *StatusPoller) diagnose(ctx context.Context, s *watch.Status, err error,
 		return w // the coordinator has given up on the silent servers and needs a new one
 	}
 	at := WhereIs(ctx, l.NATS, l.Job)
+	if w := l.refusing(ctx, at); w != nil {
+		return w
+	}
 	if w := l.silent(ctx, s, at, old); w != nil {
 		return w
 	}
@@ -115,4 +118,26 @@ func (l *StatusPoller) silent(ctx context.Context, s *watch.Status, at Where, ol
 	}
 	w.Hint = cmp.Or(w.Hint, "It does not answer. ") + watch.ReplaceHint(l.Job.Name, time.Duration(l.Job.Spec.Timeouts.Replace))
 	return w
+}
+
+// refusing returns a wait for a server that owns shards of the job but cannot run it, or nil if there is none. Such a
+// server reports the job as halted, although it is not the coordinator.
+func (l *StatusPoller) refusing(ctx context.Context, at Where) *watch.Wait {
+	ctx, cancel := context.WithTimeout(ctx, answerTime/4)
+	defer cancel()
+	names := at.Nodes()
+	statuses := make([]watch.Status, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		if name != at.Coordinator {
+			wg.Go(func() { _ = Ask(ctx, l.NATS, name, "status", []byte(l.Job.Name), &statuses[i]) }) // Other servers return an error.
+		}
+	}
+	wg.Wait()
+	for i, s := range statuses {
+		if s.State == watch.Halted {
+			return &watch.Wait{Kind: watch.ForServer, Names: names[i : i+1], Text: names[i], Hint: s.Reason}
+		}
+	}
+	return nil
 }

@@ -18,11 +18,11 @@ import (
 // A job whose decisions could outgrow a message is refused when it is submitted.
 func TestDecides(t *testing.T) {
 	p := &plan.Pipeline{Spec: &job.Spec{Name: "large"}, Terms: protocol.Terms{Ranks: 4096, Shards: 4, Closing: round.Closing{Who: round.Decided}}}
-	if err := checkRecordSize(p); err != nil {
+	if err := p.CheckLedgerSize(); err != nil {
 		t.Error(err)
 	}
 	p.Staleness = 20
-	if err := checkRecordSize(p); err == nil || !strings.Contains(err.Error(), "want fewer ranks") {
+	if err := p.CheckLedgerSize(); err == nil || !strings.Contains(err.Error(), "want fewer ranks") {
 		t.Errorf("got %v", err)
 	}
 }

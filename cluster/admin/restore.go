@@ -12,31 +12,12 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/restore"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
 )
-
-// OrphanRequest asks a server for one page of its orphans: the jobs that are on its disk but not in the store, sorted
-// by name. The next page starts after the last name of the previous one, and an empty page ends the list.
-type OrphanRequest struct {
-	After string   `json:"after,omitempty"`
-	Jobs  []string `json:"jobs,omitempty"` // only these; empty: all
-}
-
-// Wants reports whether the request covers a job.
-func (q *OrphanRequest) Wants(name string) bool {
-	return name > q.After && (len(q.Jobs) == 0 || slices.Contains(q.Jobs, name))
-}
-
-// Orphan describes a job's folder on a server when the store has no record of that job.
-type Orphan struct {
-	restore.Holding
-	Record    json.RawMessage `json:"record"`              // the job's record
-	Submitted uint64          `json:"submitted,omitempty"` // the store revision of that record
-	Reached   uint64          `json:"reached,omitempty"`   // the last step in its metrics
-}
 
 // Restoration is the plan to restore one lost job from the servers' disks. Err is set if the job cannot be restored.
 type Restoration struct {
@@ -105,7 +86,7 @@ func currentToken(ctx context.Context, a authority.Authority) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("list nodes: %w", err)
 	}
-	offset, revision, err := readOffset(ctx, a)
+	offset, revision, err := store.ReadOffset(ctx, a)
 	for _, e := range leases {
 		revision = max(revision, e.Revision)
 	}
@@ -115,14 +96,14 @@ func currentToken(ctx context.Context, a authority.Authority) (uint64, error) {
 // latestSubmission selects, among the folders of one job name, those of the most recent submission, and returns them
 // with that submission's newest record. Folders of other submissions are excluded even if their settings are equal.
 func latestSubmission(orphans []Orphan) (folders []Orphan, rec *job.Record, err error) {
-	all := make([]Submission, len(orphans))
+	all := make([]store.Submission, len(orphans))
 	for i, o := range orphans {
-		all[i] = Submission{Revision: o.Submitted, Decision: o.Decided.N}
-		if all[i].Record, err = job.DecodeRecord(o.Record); err != nil {
+		all[i] = store.Submission{Revision: o.Submitted, Decision: o.Decided.N}
+		if all[i].Record, err = (plan.Compiler{}).Decode(o.Record); err != nil {
 			return nil, nil, fmt.Errorf("on %s: %w", o.Node, err)
 		}
 	}
-	latest := slices.MaxFunc(all, func(a, b Submission) int {
+	latest := slices.MaxFunc(all, func(a, b store.Submission) int {
 		return cmp.Or(a.Compare(b), cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Decision, b.Decision))
 	})
 	for i, o := range orphans {
@@ -173,7 +154,7 @@ func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	if err != nil {
 		return err
 	}
-	refusal, err := overwrite(ctx, a, formerKey(name, 2), refused) // [HaltOutdated] may have written it
+	refusal, err := store.Overwrite(ctx, a, store.FormerKey(name, 2), store.Refused) // [HaltOutdated] may have written it
 	if err != nil {
 		return err
 	}

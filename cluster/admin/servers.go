@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,52 +13,6 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 )
-
-// Server is a live node, the versions of its program and the memory that it may use.
-type Server struct {
-	Name     string
-	Versions plan.Versions
-	Memory   int64 // in bytes; 0 if unknown
-	Leaving  bool  // it takes no jobs
-	silent   bool  // its lease is empty, as in programs up to commit b13a6a2
-}
-
-// Lease is the JSON value of a node's lease in the store, in which the node announces its versions, memory and
-// location.
-type Lease struct {
-	plan.Versions
-	Leaving bool   `json:"leaving,omitempty"`
-	Memory  int64  `json:"memory,omitempty"`
-	Lock    string `json:"lock,omitempty"`  // ID of the lock on its folder
-	Where   string `json:"where,omitempty"` // process, host and folder, for messages
-}
-
-// Servers returns the nodes whose lease is alive, sorted by name.
-func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
-	entries, err := a.List(ctx, NodePrefix)
-	if err != nil {
-		return nil, fmt.Errorf("list nodes: %w", err)
-	}
-	var servers []Server
-	for _, e := range entries {
-		var l Lease
-		if json.Unmarshal(e.Value, &l) != nil {
-			l.Memory = 0 // an older program's text
-		}
-		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), plan.ReadVersions(string(e.Value)), l.Memory, l.Leaving, string(e.Value) == "{}"})
-	}
-	return servers, nil
-}
-
-// Nodes returns the names of the nodes whose lease is alive, sorted.
-func Nodes(ctx context.Context, a authority.Authority) ([]string, error) {
-	servers, err := Servers(ctx, a)
-	var names []string
-	for _, s := range servers {
-		names = append(names, s.Name)
-	}
-	return names, err
-}
 
 // These errors are returned by [EligibleServers].
 var (
@@ -113,7 +66,7 @@ func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, ne
 func CheckFirst(ctx context.Context, nc *nats.Conn, a authority.Authority, s *job.Spec) error {
 	servers, err := Servers(ctx, a)
 	for _, x := range servers {
-		if x.silent && Ask(ctx, nc, x.Name, "health", nil, nil) == nil && errors.Is(Ask(ctx, nc, x.Name, "history", nil, nil), nats.ErrNoResponders) {
+		if x.Silent() && Ask(ctx, nc, x.Name, "health", nil, nil) == nil && errors.Is(Ask(ctx, nc, x.Name, "history", nil, nil), nats.ErrNoResponders) {
 			first := plan.Versions{Wire: 1, Numerics: 2}
 			return fmt.Errorf("submit %q: %w: %w", s.Name, ErrVersion, first.Check("server "+x.Name, "this program", s.IsFederated()))
 		}

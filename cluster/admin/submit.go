@@ -82,6 +82,7 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
 	placed := *rec
 	placed.Owners, placed.Submission = nil, job.NewSubmissionID(time.Now(), rand.Uint64())
+	placed.Resolve()
 	nodes, pipe, err := chooseServers(ctx, a, &placed)
 	if err != nil {
 		return nil, nil, err
@@ -89,7 +90,7 @@ func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job
 	nodes = place.Ranked(rec.Name, place.Coordinator, nodes)[:pipe.Servers]
 	placed.Owners = place.Shards(rec.Name, pipe.Shards, nodes, nil)
 	placed.Coordinator = nodes[0]
-	return &placed, pipe, cmp.Or(checkJobSize(a, &placed), checkRecordSize(pipe))
+	return &placed, pipe, cmp.Or(checkJobSize(a, &placed), pipe.CheckLedgerSize())
 }
 
 // chooseServers returns the servers that can run the job, and its compiled pipeline. If the job does not specify a
@@ -113,25 +114,6 @@ func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) 
 			return nil, nil, first
 		}
 	}
-}
-
-// CheckShards returns an error if the job p cannot run with the given number of shards.
-func CheckShards(p *plan.Pipeline, shards int) error {
-	if err := p.CheckShards(shards); err != nil {
-		return err
-	}
-	return checkRecordSize(p.On(shards))
-}
-
-// checkRecordSize returns an error if the job's decision record could outgrow the message limit of a stock NATS server,
-// which would block the job.
-func checkRecordSize(p *plan.Pipeline) error {
-	const headers = 4 << 10
-	n := ledger.Most(p.Ranks, p.Shards, p.Recent(), p.Spec.Draws())
-	if n+headers <= ledger.MaxRecordBytes {
-		return nil
-	}
-	return fmt.Errorf("submit %q: the decision record of %d ranks on %d shards could take %d bytes, and a NATS server accepts %d in one message: use fewer ranks, fewer shards or less staleness", p.Spec.Name, p.Ranks, p.Shards, n, ledger.MaxRecordBytes)
 }
 
 // checkJobSize returns an error if the job's record is too large for the store. The check runs before the initial
@@ -186,7 +168,7 @@ func withdraw(ctx context.Context, a authority.Authority, name string) error {
 	if led := s.Sum(); !led.Stopped && !led.Halted || led.Timeline > 0 {
 		return nil
 	}
-	ops, err := s.withdrawal(ctx, a, name)
+	ops, err := s.Withdrawal(ctx, a, name)
 	if err != nil {
 		return err
 	}
@@ -264,4 +246,12 @@ func Jobs(ctx context.Context, a authority.Authority) ([]*job.Record, error) {
 		recs = append(recs, r)
 	}
 	return recs, errors.Join(errs...)
+}
+
+// CheckShards returns an error if the job cannot continue on the given number of shards.
+func CheckShards(p *plan.Pipeline, shards int) error {
+	if err := p.CheckShards(shards); err != nil {
+		return err
+	}
+	return p.On(shards).CheckLedgerSize()
 }

@@ -103,7 +103,7 @@ func (f *First) submit(ctx context.Context, a authority.Authority, placed *job.R
 	placed.Initial = digest
 	err = f.send(ctx, placed, pipe)
 	if errors.Is(err, errOlder) && len(f.Slots) == 0 {
-		err = store(ctx, a, digest, io.NewSectionReader(f.Params, 0, 4*int64(pipe.Layout.P)))
+		err = storeValues(ctx, a, digest, io.NewSectionReader(f.Params, 0, 4*int64(pipe.Layout.P)))
 	}
 	if err != nil && context.Cause(ctx) != nil {
 		err = context.Cause(ctx)
@@ -123,14 +123,14 @@ func StoreInitial(ctx context.Context, a authority.Authority, rec *job.Record, p
 		return fmt.Errorf("job %q: initial parameter %d is %v: %w", rec.Name, i, params[i], wire.ErrNotFinite)
 	}
 	digest := checkpoint.Digest(params)
-	if err := store(ctx, a, digest, bytes.NewReader(wire.Bytes32(params))); err != nil {
+	if err := storeValues(ctx, a, digest, bytes.NewReader(wire.Bytes32(params))); err != nil {
 		return fmt.Errorf("job %q: %w", rec.Name, err)
 	}
 	rec.Initial = digest
 	return nil
 }
 
-func store(ctx context.Context, a authority.Authority, digest string, params io.Reader) error {
+func storeValues(ctx context.Context, a authority.Authority, digest string, params io.Reader) error {
 	values, ok := a.(authority.Values)
 	if !ok {
 		return errors.New("this store cannot hold initial parameters")

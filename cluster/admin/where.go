@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,18 +13,6 @@ import (
 	"tributary/comm"
 	"tributary/job"
 )
-
-// All nodes listen on these subjects, for requests that contain a job's name.
-const (
-	WhereSubject = "tb.ctl.where" // nodes reply with the job's [Where]
-	WakeSubject  = "tb.ctl.wake"  // wakes the servers of an idle job whose coordinator does not reply
-)
-
-// Where names the servers that run a job's coordinator and its shards.
-type Where struct {
-	Coordinator string   `json:"coordinator"`
-	Owners      []string `json:"owners"` // by shard
-}
 
 // WhereIs asks the servers which of them currently run a job's coordinator and shards. If none knows, it returns the
 // placement from the job's submission.
@@ -39,14 +26,6 @@ func WhereIs(ctx context.Context, nc *nats.Conn, rec *job.Record) Where {
 	}
 	return w
 }
-
-// Nodes returns the sorted, distinct names of the servers that run the job's coordinator or shards.
-func (w Where) Nodes() []string {
-	return slices.Compact(slices.Sorted(slices.Values(append([]string{w.Coordinator}, w.Owners...))))
-}
-
-// NotHere is the text by which a node's error reply shows that the node does not coordinate the job.
-const NotHere = "does not (yet) coordinate"
 
 // Unreached reports whether an error says that a request did not reach the job's coordinator.
 func Unreached(err error) bool {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 )
 
 // An audit wakes a job that has ended, so that its servers compare their checkpoint files and replace lost copies. A
@@ -38,7 +38,7 @@ func (n *Node) auditEnded(ctx context.Context) {
 		}
 		var running []*hostDriver
 		for _, d := range n.hosts() {
-			for len(running) >= auditsAtOnce && admin.Pause(ctx, 100*time.Millisecond) {
+			for len(running) >= auditsAtOnce && ctl.Sleep(ctx, 100*time.Millisecond) {
 				running = slices.DeleteFunc(running, func(d *hostDriver) bool { return !d.auditing() })
 			}
 			if d.call((*host.Host).Audit); d.auditing() {

@@ -18,6 +18,7 @@ import (
 	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/shard"
 )
 
@@ -35,7 +36,7 @@ func (d slowDisk) Drop(_ int, kept *ledger.Kept) error {
 // Old cuts are removed beside the shard, which goes on meanwhile.
 func TestDropBesideTheShard(t *testing.T) {
 	disk := slowDisk{dropped: make(chan ledger.Kept)}
-	d := &shardDriver{job: &jobRun{node: &Node{}, rec: &job.Record{}, log: slog.New(slog.DiscardHandler)}, store: disk}
+	d := &shardDriver{job: &jobRun{node: &Node{}, rec: &protocol.Job{}, log: slog.New(slog.DiscardHandler)}, store: disk}
 	g, ctx := errgroup.WithContext(t.Context())
 	outs := []shard.Out{{Kind: shard.DropCuts, Kept: ledger.Kept{Timeline: 1}}}
 	d.do(ctx, g, outs) // does not return if it waits for the disk
@@ -67,7 +68,7 @@ func TestStatusOnRequest(t *testing.T) {
 	net := comm.NewMemory()
 	control := net.Connect("control")
 	defer func() { noError(t, control.Close()) }()
-	r := &jobRun{node: &Node{opts: Options{Control: control, Auth: authority.NewMemory(nil)}}, rec: job.NewRecord(s, nil), pipe: pipe, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
+	r := &jobRun{node: &Node{opts: Options{Compiler: plan.Compiler{}, Control: control, Auth: authority.NewMemory(nil)}}, rec: &protocol.Job{Name: s.Name}, pipe: pipe.Plan(), dir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
 	d := newCoordDriver(r, metrics.New(pipe.Plan(), t.TempDir(), r.log))
 	if err := d.begin(t.Context(), &admin.Decided{}); err != nil {
 		t.Fatal(err)

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"tributary/job"
+	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
 )
 
 // Two jobs were placed on the same free memory. The first shard that starts reserves it for its whole job.
 func TestJobsDoNotShareFreeMemory(t *testing.T) {
-	n, err := NewNode(Options{Name: "ps-1", Dir: t.TempDir()})
+	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "ps-1", Dir: t.TempDir()})
 	noError(t, err)
 	var runs []*jobRun
 	for _, name := range []string{"a", "b"} {
@@ -20,7 +21,11 @@ func TestJobsDoNotShareFreeMemory(t *testing.T) {
 		s.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{50e6}}}}
 		rec := job.NewRecord(s, nil)
 		rec.Owners = []string{"ps-1", "ps-1"}
-		r, err := newJobRun(n, rec)
+		encoded, err := rec.Encode()
+		noError(t, err)
+		j, err := n.opts.Compiler.Decode(encoded)
+		noError(t, err)
+		r, err := newJobRun(n, j)
 		if err != nil {
 			t.Fatal(err)
 		}

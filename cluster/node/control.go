@@ -14,11 +14,10 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/micro"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 	"tributary/cluster/node/coord"
 	"tributary/comm"
-	"tributary/job"
 	"tributary/shard"
 	"tributary/watch"
 )
@@ -39,7 +38,7 @@ func (n *Node) endpoints() []endpoint {
 }
 
 // Answer handles the control request named what in this process, without a connection, and decodes the reply into out.
-// It is the local equivalent of [admin.Ask].
+// It is the local equivalent of [ctl.Ask].
 func (n *Node) Answer(what string, req []byte, out any) error {
 	for _, e := range n.endpoints() {
 		if e.name != what {
@@ -47,7 +46,7 @@ func (n *Node) Answer(what string, req []byte, out any) error {
 		}
 		v, err := e.answer(req)
 		if err != nil {
-			return admin.Refusal(err.Error())
+			return ctl.Refusal(err.Error())
 		}
 		b, err := json.Marshal(v)
 		if err != nil || out == nil {
@@ -67,9 +66,9 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("control service: %w", err)
 	}
-	all := map[string]endpoint{admin.WhereSubject: {name: "where", answer: n.whereIs}, admin.WakeSubject: {name: "wake", answer: n.wake}}
+	all := map[string]endpoint{ctl.WhereSubject: {name: "where", answer: n.whereIs}, ctl.WakeSubject: {name: "wake", answer: n.wake}}
 	for _, e := range n.endpoints() {
-		all[admin.Subject(n.opts.Name)+"."+e.name] = e
+		all[ctl.Subject(n.opts.Name)+"."+e.name] = e
 	}
 	for subject, e := range all {
 		handle := func(r micro.Request) {
@@ -113,10 +112,16 @@ func (n *Node) coordinated(req []byte) (*coordDriver, error) {
 			return cd, nil
 		}
 	}
-	return nil, fmt.Errorf("node %s %s a job %.64q", n.opts.Name, admin.NotHere, req)
+	if why := n.refusal(string(req)); why != "" {
+		return nil, errors.New(why)
+	}
+	return nil, fmt.Errorf("node %s %s a job %.64q", n.opts.Name, ctl.NotHere, req)
 }
 
 func (n *Node) status(req []byte) (any, error) {
+	if why := n.refusal(string(req)); why != "" {
+		return watch.Status{Job: string(req), State: watch.Halted, Reason: why, Coordinator: n.opts.Name}, nil
+	}
 	cd, err := n.coordinated(req)
 	if err != nil {
 		return nil, err
@@ -183,7 +188,7 @@ func (n *Node) reshard(req []byte) (any, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%.20q is not a number of shards", number)
 		}
-		if err := admin.CheckShards(cd.job.pipe, shards); err != nil {
+		if err := n.opts.Compiler.CheckShards(cd.job.rec.Record, shards); err != nil {
 			return nil, err
 		}
 		return cd.c.RequestShards(shards, from, cd.now())
@@ -195,7 +200,7 @@ func (n *Node) whereIs(req []byte) (any, error) {
 		return r.where(), nil
 	}
 	time.Sleep(50 * time.Millisecond) // the first reply wins, so let nodes that know the job go first
-	return admin.Where{}, nil
+	return ctl.Where{}, nil
 }
 
 func (n *Node) wake(req []byte) (any, error) {
@@ -275,17 +280,4 @@ func (n *Node) health([]byte) (any, error) {
 		h.Malformed += s.Malformed
 	}
 	return h, nil
-}
-
-// StatsOf requests the shard statistics of a job from every node that holds one of its shards.
-func StatsOf(ctx context.Context, nc *nats.Conn, rec *job.Record) ([]ShardStats, error) {
-	var all []ShardStats
-	for _, node := range admin.WhereIs(ctx, nc, rec).Nodes() {
-		var part []ShardStats
-		if err := admin.Ask(ctx, nc, node, "stats", []byte(rec.Name), &part); err != nil {
-			return nil, err
-		}
-		all = append(all, part...)
-	}
-	return all, nil
 }

@@ -12,8 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/coord"
 	"tributary/cluster/node/metrics"
 	"tributary/comm"
@@ -51,8 +52,8 @@ func newCoordDriver(r *jobRun, met *metrics.Recorder) *coordDriver {
 }
 
 // begin creates the coordinator state machine from the stored decisions in from, and loads the job's history.
-func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error) {
-	cfg := coord.ConfigOf(d.job.pipe.Plan())
+func (d *coordDriver) begin(ctx context.Context, from *store.Decided) (err error) {
+	cfg := coord.ConfigOf(d.job.pipe)
 	cfg.Nonce, cfg.Node, cfg.Owners, cfg.Submitted = rand.Uint64(), d.job.node.opts.Name, d.job.rec.Owners, d.job.rec.Numerics
 	cfg.Leader, cfg.Silent = d.job.rec.Coordinator, d.silent
 	cfg.Echo, cfg.RestAfter = true, restAfter
@@ -60,12 +61,10 @@ func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error
 		cfg.Copies, cfg.Replace = false, 0
 	}
 	cfg.Reached = d.met.Reached * max(1, cfg.Phases)
-	if cfg.Spec, err = d.job.rec.Encode(); err != nil {
-		return err
-	}
+	cfg.Spec = d.job.rec.Record
 	d.c = coord.New(cfg, from.Record, from.Revision, d.now())
 	d.met.Begins(d.c.Ledger().Timeline)
-	if e, err := d.job.node.opts.Auth.Get(ctx, admin.HistoryKey(d.job.rec.Name)); err == nil {
+	if e, err := d.job.node.opts.Auth.Get(ctx, store.HistoryKey(d.job.rec.Name)); err == nil {
 		d.met.Continue(e.Value)
 	}
 	return nil
@@ -73,7 +72,7 @@ func (d *coordDriver) begin(ctx context.Context, from *admin.Decided) (err error
 
 // Run drives the coordinator, starting from the stored decisions in from. It returns when ctx is done, when another
 // coordinator takes over, or when the job has finished and no longer receives requests.
-func (d *coordDriver) Run(ctx context.Context, from *admin.Decided) error {
+func (d *coordDriver) Run(ctx context.Context, from *store.Decided) error {
 	d.met.Open()
 	d.job.note(d.job.reported, from.Record)
 	defer d.met.Close()
@@ -210,7 +209,7 @@ func (d *coordDriver) keepHistory(ctx context.Context, g *errgroup.Group) {
 		defer cancel()
 		b, err := h.Encode()
 		if err == nil {
-			_, err = bump(ctx, d.job.node.opts.Auth, admin.HistoryKey(d.job.rec.Name), b)
+			_, err = bump(ctx, d.job.node.opts.Auth, store.HistoryKey(d.job.rec.Name), b)
 		}
 		if err != nil {
 			d.job.log.Debug("metrics and events not stored; retrying soon", "err", err)
@@ -272,7 +271,7 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 func (d *coordDriver) propose(ctx context.Context, o *coord.Out) error {
 	ctx2, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	before := admin.Decided{Revision: o.Expect}
+	before := store.Decided{Revision: o.Expect}
 	revision, err := before.Replace(ctx2, d.job.node.opts.Auth, d.job.rec.Name, o.Tail)
 	if err != nil {
 		if rerr := d.recall(ctx); rerr != nil {
@@ -283,7 +282,7 @@ func (d *coordDriver) propose(ctx context.Context, o *coord.Out) error {
 			if why := d.unstored(err); why != "" {
 				d.later(ctx, func() []coord.Out { d.c.Unstored(why); return nil })
 			}
-			admin.Pause(ctx, 200*time.Millisecond)
+			ctl.Sleep(ctx, 200*time.Millisecond)
 		}
 	}
 	d.later(ctx, func() []coord.Out {
@@ -345,7 +344,7 @@ func (d *coordDriver) enlist(ctx context.Context, worker string, nonce uint64) {
 	}
 	ctx2, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	inc, err := bump(ctx2, d.job.node.opts.Auth, admin.WorkerKey(d.job.rec.Name, worker), fmt.Appendf(nil, `{"nonce":%d}`, nonce))
+	inc, err := bump(ctx2, d.job.node.opts.Auth, store.WorkerKey(d.job.rec.Name, worker), fmt.Appendf(nil, `{"nonce":%d}`, nonce))
 	if err != nil {
 		d.job.log.Warn("worker not registered; it will retry", "worker", worker, "err", err)
 		if why := d.unstored(err); why != "" {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 	"tributary/cluster/roster"
 	"tributary/ledger"
 	"tributary/snapshot"
@@ -24,7 +24,7 @@ func (d *hostDriver) listLocked() {
 	}
 	d.listing = true
 	d.work.Go(func() {
-		for d.list() && admin.Pause(d.ctx, 10*time.Millisecond) { // the pause batches shards that save together
+		for d.list() && ctl.Sleep(d.ctx, 10*time.Millisecond) { // the pause batches shards that save together
 		}
 	})
 }
@@ -86,7 +86,7 @@ func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 		if runs && !errors.Is(err, host.ErrComing) {
 			return err
 		}
-		if !admin.Pause(ctx, 10*time.Millisecond) {
+		if !ctl.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -94,13 +94,13 @@ func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 
 // load reads the checkpoint part p for a starting shard. If the local file is missing or unreadable, it first fetches a
 // copy from another server.
-func (d *hostDriver) load(ctx context.Context, store cutStore, p ledger.Part) ([]snapshot.Section, error) {
+func (d *hostDriver) load(ctx context.Context, disk cutStore, p ledger.Part) ([]snapshot.Section, error) {
 	for again := false; ; again = true {
 		absent := d.bring(ctx, p)
 		if absent != nil && !errors.Is(absent, host.ErrNowhere) && !errors.Is(absent, host.ErrDamaged) {
 			return nil, absent
 		}
-		sections, err := store.Load(p.Shard, p.Cut)
+		sections, err := disk.Load(p.Shard, p.Cut)
 		d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Read(p, err, now) })
 		switch {
 		case err == nil || absent == nil && again:

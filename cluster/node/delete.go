@@ -11,11 +11,12 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
 	"tributary/comm"
-	"tributary/job"
+	"tributary/protocol"
 	"tributary/watch"
 )
 
@@ -27,12 +28,12 @@ var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.Event
 // ensures that files of an earlier submission are not mistaken for this job's, and that an outdated store does not
 // damage the files of a later submission.
 func (n *Node) claimFolder(ctx context.Context, name string, e authority.Entry) error {
-	rec, err := job.DecodeRecord(e.Value)
+	rec, err := n.opts.Compiler.Decode(e.Value)
 	if err != nil {
 		return err
 	}
 	err = n.prepareFolder(ctx, rec, e)
-	for errors.Is(err, authority.ErrUnavailable) && !errors.Is(err, authority.ErrFull) && admin.Pause(ctx, firstPause) {
+	for errors.Is(err, authority.ErrUnavailable) && !errors.Is(err, authority.ErrFull) && ctl.Sleep(ctx, firstPause) {
 		err = n.prepareFolder(ctx, rec, e)
 	}
 	if err != nil {
@@ -47,7 +48,7 @@ func (n *Node) claimFolder(ctx context.Context, name string, e authority.Entry) 
 
 // prepareFolder removes the files of a deleted job, checks that the store is not older than the folder, and moves the
 // files of an earlier submission that was not deleted into a subfolder.
-func (n *Node) prepareFolder(ctx context.Context, rec *job.Record, e authority.Entry) error {
+func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority.Entry) error {
 	if _, err := n.removeDeleted(ctx, rec.Name); err != nil {
 		return err
 	}
@@ -55,25 +56,18 @@ func (n *Node) prepareFolder(ctx context.Context, rec *job.Record, e authority.E
 	if err != nil || !c.replaced() {
 		return err
 	}
-	if c.folder.Revision == 0 && !job.SameRecord(origin(c.folder.Record), origin(rec)) {
+	if c.folder.Revision == 0 && !n.opts.Compiler.Same(c.folder.Record.Origin, rec.Origin) {
 		return nil // without a label, checkpoint.Dir.Mark moves the old files shard by shard
 	}
-	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: origin(rec), SameJob: job.SameRecord}
+	dir := checkpoint.Dir{Path: n.folderOf(rec.Name), Job: rec.Origin, SameJob: n.opts.Compiler.Same}
 	return dir.MakeRoom("submission-"+c.folder.Record.SubmissionID().String(), textFiles...)
-}
-
-// origin returns [job.Record.Origin] of rec. It ignores the error, because a record that was decoded can always be
-// encoded.
-func origin(rec *job.Record) []byte {
-	text, _ := rec.Origin()
-	return text
 }
 
 // removeAllDeleted removes the files of all deleted jobs, including jobs that were deleted while this node was down.
 func (n *Node) removeAllDeleted(ctx context.Context) {
-	tombstones, err := n.opts.Auth.List(ctx, admin.DeletedPrefix)
+	tombstones, err := n.opts.Auth.List(ctx, store.DeletedPrefix)
 	for _, e := range tombstones {
-		_, why := n.removeDeleted(ctx, strings.TrimPrefix(e.Key, admin.DeletedPrefix))
+		_, why := n.removeDeleted(ctx, strings.TrimPrefix(e.Key, store.DeletedPrefix))
 		err = errors.Join(err, why)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -102,7 +96,7 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 	if _, err := os.Stat(dir); runs || err != nil {
 		return !runs, nil
 	}
-	if deleted, err := n.deleted(ctx, job, identify(dir, job)); !deleted || err != nil {
+	if deleted, err := n.deleted(ctx, job, n.identify(dir, job)); !deleted || err != nil {
 		return true, err
 	}
 	err = checkpoint.Dir{Path: dir}.Remove()
@@ -123,24 +117,24 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 // deleted reports whether the folder with label l belongs to a deleted job of the given name. In doubt it reports
 // false: a folder without a label belongs to the job that currently has the name.
 func (n *Node) deleted(ctx context.Context, name string, l label) (bool, error) {
-	tombstone, err := n.opts.Auth.Get(ctx, admin.DeletedPrefix+name)
+	tombstone, err := n.opts.Auth.Get(ctx, store.DeletedPrefix+name)
 	if errors.Is(err, authority.ErrNotFound) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	named := l.job != nil && slices.Contains(admin.DeletedSubmissions(tombstone.Value), l.job.SubmissionID())
-	e, err := n.opts.Auth.Get(ctx, admin.JobKey(name))
+	named := l.job != nil && slices.Contains(store.DeletedSubmissions(tombstone.Value), l.job.SubmissionID())
+	e, err := n.opts.Auth.Get(ctx, store.JobKey(name))
 	if err == nil {
-		rec, err := job.DecodeRecord(e.Value)
+		rec, err := n.opts.Compiler.Decode(e.Value)
 		named = named && err == nil && rec.SubmissionID() != l.job.SubmissionID()
 		return named || 0 < l.Revision && l.Revision < tombstone.Revision && tombstone.Revision < e.Revision, nil
 	}
 	if !errors.Is(err, authority.ErrNotFound) {
 		return false, err
 	}
-	lost, err := n.opts.Auth.Get(ctx, admin.LostKey(name))
+	lost, err := n.opts.Auth.Get(ctx, store.LostKey(name))
 	if err != nil && !errors.Is(err, authority.ErrNotFound) {
 		return false, err
 	}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/ctl"
 	"tributary/cluster/roster"
 	"tributary/comm"
 	"tributary/comm/wire"
@@ -28,7 +28,7 @@ const (
 )
 
 // heartbeatSubject returns the NATS subject of a node's heartbeats. The node "*" matches all nodes.
-func heartbeatSubject(node string) string { return admin.Subject(node) + ".heartbeat" }
+func heartbeatSubject(node string) string { return ctl.Subject(node) + ".heartbeat" }
 
 // outbox holds the latest state of each active job, for the server's next heartbeat.
 type outbox struct {
@@ -103,7 +103,7 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 				n.opts.Logger.Debug("not sent", "kind", h.Kind, "err", err)
 			}
 		}
-		if admin.Pause(ctx, untilNext(roster.BeatEvery)) && !awake {
+		if ctl.Sleep(ctx, untilNext(roster.BeatEvery)) && !awake {
 			select {
 			case <-n.outbox.filled:
 			case <-time.After(untilNext(idleBeatEvery)):

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -119,7 +119,7 @@ func (d *hostDriver) tick() error {
 			asleep = h.Asleep()
 			return outs
 		})
-		if asleep || !admin.Pause(d.ctx, untilNext(tickEvery)) {
+		if asleep || !ctl.Sleep(d.ctx, untilNext(tickEvery)) {
 			return nil
 		}
 	}
@@ -241,7 +241,7 @@ func (d *hostDriver) serve(ctx context.Context, x host.Out) {
 		var again time.Duration
 		d.look(func(*host.Host) { again, d.failures = min(firstPause<<min(d.failures, 8), lastPause), d.failures+1 })
 		d.job.failed(fmt.Sprintf("shard %d", x.Shard))(err, again)
-		admin.Pause(ctx, again)
+		ctl.Sleep(ctx, again)
 	}
 	d.call(func(h *host.Host, now time.Duration) []host.Out {
 		if ctx.Err() != nil {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/store"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/ledger"
@@ -61,7 +61,7 @@ func asksCoordinator(m *wire.Message) bool {
 }
 
 // past returns the ledger state of a job that has finished and is not halted, and nil for any other job.
-func past(s *admin.Decided) *ledger.State {
+func past(s *store.Decided) *ledger.State {
 	if led := s.Sum(); led.Finished && !led.Halted {
 		return led
 	}
@@ -137,7 +137,7 @@ func (r *jobRun) coordinate(ctx context.Context) error {
 }
 
 // rest makes the coordinator of a finished job idle. It keeps the job's final status and frees all other state.
-func (d *coordDriver) rest(ctx context.Context, from *admin.Decided) error {
+func (d *coordDriver) rest(ctx context.Context, from *store.Decided) error {
 	if err := d.begin(ctx, from); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, e
 	if !d.rests.Load() {
 		return d.met.News(since), nil
 	}
-	e, err := d.job.node.opts.Auth.Get(ctx, admin.HistoryKey(d.job.rec.Name))
+	e, err := d.job.node.opts.Auth.Get(ctx, store.HistoryKey(d.job.rec.Name))
 	if err != nil {
 		return watch.News{}, fmt.Errorf("metrics and events of job %q: %w", d.job.rec.Name, err)
 	}

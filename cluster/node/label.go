@@ -9,7 +9,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/cluster/authority"
-	"tributary/job"
+	"tributary/protocol"
 )
 
 // labelFile is the file in a job's folder that holds a copy of the job's entry in the store. It identifies the
@@ -19,23 +19,23 @@ const labelFile = "submitted.json"
 type label struct {
 	Revision uint64          `json:"revision"`
 	Record   json.RawMessage `json:"record"`
-	job      *job.Record     // Record, decoded by identify
+	job      *protocol.Job   // Record, decoded by identify
 }
 
 // identify returns the label of the named job's folder dir. If the label is missing or damaged, the job's record is
 // taken from the checkpoints' marker files. The label's job is nil if the folder holds no job of this name.
-func identify(dir, name string) label {
+func (n *Node) identify(dir, name string) label {
 	l := readLabel(dir)
-	if !l.decode(name) {
+	if !l.decode(n.opts.Compiler, name) {
 		l = label{Revision: l.Revision, Record: checkpoint.Dir{Path: dir}.Marked()}
-		l.decode(name)
+		l.decode(n.opts.Compiler, name)
 	}
 	return l
 }
 
 // decode decodes l.Record into l.job, and reports whether it is a valid record of a job with the given name.
-func (l *label) decode(name string) bool {
-	if rec, err := job.DecodeRecord(l.Record); err == nil && rec.Name == name {
+func (l *label) decode(c protocol.Compiler, name string) bool {
+	if rec, err := c.Decode(l.Record); err == nil && rec.Name == name {
 		l.job = rec
 	}
 	return l.job != nil

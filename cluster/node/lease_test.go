@@ -9,6 +9,8 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/store"
+	"tributary/job/plan"
 )
 
 // absentStore does not answer reads between two times.
@@ -39,7 +41,7 @@ func TestLeaseAfterOutage(t *testing.T) {
 				hold(3 * time.Second)
 				defer time.AfterFunc(time.Minute+time.Second, func() { hold(time.Hour) }).Stop()
 			}
-			n, err := NewNode(Options{Name: "ps-1", Auth: store, Wait: 2 * time.Minute})
+			n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "ps-1", Auth: store, Wait: 2 * time.Minute})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 )
 
 // These are the values of Node.leaving, which records whether the node is giving up its jobs.
@@ -19,7 +19,7 @@ const (
 )
 
 // leave tells all jobs to move off this node, and returns the jobs that still depend on it. how is drains or exits.
-func (n *Node) leave(how int32) (left admin.Drained) {
+func (n *Node) leave(how int32) (left ctl.Drained) {
 	if n.leaving.CompareAndSwap(stays, how) {
 		signal(n.retell)
 	} else if how == exits {
@@ -49,7 +49,7 @@ func (n *Node) Leave(ctx context.Context) error {
 		if len(needs) == 0 {
 			return nil
 		}
-		if !n.opts.Control.Connected() || !admin.Pause(ctx, 20*time.Millisecond) {
+		if !n.opts.Control.Connected() || !ctl.Sleep(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("node %s leaves although %s", n.opts.Name, strings.Join(needs, ", and "))
 		}
 	}

@@ -20,19 +20,21 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/comm"
 	"tributary/comm/trace"
-	"tributary/job"
 	"tributary/ledger"
 	"tributary/protocol"
 )
 
 // Options configure a node.
 type Options struct {
-	Name string // unique among the nodes; letters, digits, - and _
-	Dir  string // where this node stores checkpoints and metrics
+	// Compiler turns job records into plans. Package cluster supplies a default.
+	Compiler protocol.Compiler
+	Name     string // unique among the nodes; letters, digits, - and _
+	Dir      string // where this node stores checkpoints and metrics
 	// Data carries tensors, Control everything small, so that a heartbeat never
 	// queues behind a gradient.
 	Data, Control comm.Conn
@@ -67,10 +69,11 @@ type Options struct {
 
 // Node is one parameter-server process.
 type Node struct {
-	opts Options
-	held atomic.Bool // whether the node holds its lease
-	mu   sync.Mutex
-	jobs map[string]*jobRun // guarded by mu
+	opts     Options
+	held     atomic.Bool // whether the node holds its lease
+	mu       sync.Mutex
+	refusals sync.Map           // job name → the reason why this node cannot run the job
+	jobs     map[string]*jobRun // guarded by mu
 
 	lock   string      // ID of the lock on the node's folder
 	second atomic.Bool // another process holds the lease and answers for this name
@@ -108,6 +111,9 @@ func (n *Node) Ready() error {
 func NewNode(o Options) (*Node, error) {
 	if err := comm.ValidToken(o.Name); err != nil {
 		return nil, fmt.Errorf("node name: %w", err)
+	}
+	if o.Compiler == nil {
+		return nil, errors.New("node: Options.Compiler is not set; cluster.NewNode supplies the default")
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -167,7 +173,7 @@ func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.L
 		}
 		err := lease.Renew(ctx)
 		if errors.Is(err, authority.ErrLeaseLost) {
-			l, lerr := n.opts.Auth.Lease(ctx, admin.NodePrefix+n.opts.Name, n.says(), n.opts.LeaseTTL)
+			l, lerr := n.opts.Auth.Lease(ctx, store.NodePrefix+n.opts.Name, n.says(), n.opts.LeaseTTL)
 			if lerr == nil {
 				lease = l
 				n.lease.Store(n.token(l.Revision()))
@@ -184,17 +190,17 @@ func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.L
 // watchJobs watches the jobs in the store, and starts, restarts or stops this node's share of each job as its entry
 // changes.
 func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
-	entries, err := n.opts.Auth.Watch(ctx, admin.JobPrefix)
-	for errors.Is(err, authority.ErrUnavailable) && admin.Pause(ctx, 200*time.Millisecond) {
+	entries, err := n.opts.Auth.Watch(ctx, store.JobPrefix)
+	for errors.Is(err, authority.ErrUnavailable) && ctl.Sleep(ctx, 200*time.Millisecond) {
 		n.opts.Logger.Warn("waiting for the store to list the jobs", "err", err)
-		entries, err = n.opts.Auth.Watch(ctx, admin.JobPrefix)
+		entries, err = n.opts.Auth.Watch(ctx, store.JobPrefix)
 	}
 	if err != nil {
 		return fmt.Errorf("watch jobs: %w", err)
 	}
 	audit := sync.OnceFunc(func() { g.Go(func() error { n.auditEnded(ctx); return nil }) })
 	for e := range entries {
-		name, ok := strings.CutPrefix(e.Key, admin.JobPrefix)
+		name, ok := strings.CutPrefix(e.Key, store.JobPrefix)
 		if !ok { // the marker that follows the initial entries
 			n.removeAllDeleted(ctx)
 			n.reportOrphans(ctx)
@@ -214,12 +220,15 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 			delete(n.jobs, name)
 			n.mu.Unlock()
 		}
+		n.refusals.Delete(name)
 		if e.Deleted {
 			n.removeAllDeleted(ctx)
 			continue
 		}
-		rec, err := job.DecodeRecord(e.Value)
-		if err == nil {
+		rec, err := n.opts.Compiler.Decode(e.Value)
+		if err != nil {
+			n.refuse(name, err)
+		} else {
 			err = n.claimFolder(ctx, name, e)
 		}
 		if err != nil {
@@ -228,6 +237,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 		}
 		run, err := newJobRun(n, rec)
 		if err != nil {
+			n.refuse(name, err)
 			n.opts.Logger.Error("job cannot run here", "job", rec.Name, "err", err)
 			continue
 		}
@@ -253,7 +263,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 // says returns the JSON value of this node's lease, which announces its versions, memory and location, and whether it
 // is leaving.
 func (n *Node) says() []byte {
-	b, err := json.Marshal(admin.Lease{Leaving: n.leaving.Load() != stays, Versions: protocol.OwnVersions(), Memory: n.opts.Memory, Lock: n.lock, Where: n.where()})
+	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Versions: protocol.OwnVersions(), Memory: n.opts.Memory, Lock: n.lock, Where: n.where()})
 	if err != nil {
 		panic(err) // this struct can always be encoded
 	}

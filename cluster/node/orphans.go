@@ -10,8 +10,9 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/ledger"
@@ -34,10 +35,10 @@ func (n *Node) folders() (names []string, err error) {
 
 // orphaned returns the label of a job's folder and reports whether the folder is an orphan.
 func (n *Node) orphaned(ctx context.Context, name string) (l label, is bool, err error) {
-	if _, err = n.opts.Auth.Get(ctx, admin.JobKey(name)); !errors.Is(err, authority.ErrNotFound) {
+	if _, err = n.opts.Auth.Get(ctx, store.JobKey(name)); !errors.Is(err, authority.ErrNotFound) {
 		return l, false, err
 	}
-	if l = identify(n.folderOf(name), name); l.job == nil {
+	if l = n.identify(n.folderOf(name), name); l.job == nil {
 		return l, false, nil
 	}
 	deleted, err := n.deleted(ctx, name, l)
@@ -76,18 +77,18 @@ func (n *Node) reserveOrphans(ctx context.Context) (orphans []string) {
 // does so if the store is outdated, if this process saw the store being lost, or if the job was interrupted. Other
 // names stay free, for scripts that start a new broker for each run.
 func (n *Node) reserve(ctx context.Context, l label) error {
-	lost := admin.LostJob{Submission: l.job.SubmissionID()}
+	lost := store.LostJob{Submission: l.job.SubmissionID()}
 	stored := metrics.ReadProgress(n.folderOf(l.job.Name))
 	switch {
 	case n.wrote(l.Revision) && stored.Timeline > 0:
-		lost.Reason = fmt.Sprintf("the store has no decision of the job, and %s has %s", n.opts.Name, describe(l.job, stored))
+		lost.Reason = fmt.Sprintf("the store has no decision of the job, and %s has %s", n.opts.Name, n.describe(l.job, stored))
 		if err := n.raiseTokens(ctx, max(l.Revision, stored.Decision)); err != nil {
 			return err
 		}
 	case n.opts.LostAt == 0 && !n.interrupted(l):
 		return nil
 	}
-	_, err := n.opts.Auth.CAS(ctx, authority.Op{Key: admin.LostKey(l.job.Name), Value: lost.Encode()})
+	_, err := n.opts.Auth.CAS(ctx, authority.Op{Key: store.LostKey(l.job.Name), Value: lost.Encode()})
 	return err
 }
 
@@ -101,12 +102,12 @@ func (n *Node) interrupted(l label) bool {
 	return len(o.Decided.Cuts) > 0 && !o.Decided.Finished
 }
 
-// orphanPage is the size in bytes at which a reply to an [admin.OrphanRequest] ends its page. Tests lower it.
+// orphanPage is the size in bytes at which a reply to an [ctl.OrphanRequest] ends its page. Tests lower it.
 var orphanPage = 4 << 20
 
-// orphans answers an [admin.OrphanRequest] with one page. Earlier releases send an empty request and get all orphans.
+// orphans answers an [ctl.OrphanRequest] with one page. Earlier releases send an empty request and get all orphans.
 func (n *Node) orphans(req []byte) (any, error) {
-	var q admin.OrphanRequest
+	var q ctl.OrphanRequest
 	if len(req) > 0 {
 		if err := json.Unmarshal(req, &q); err != nil {
 			return nil, fmt.Errorf("request for lost jobs: %w", err)
@@ -143,8 +144,8 @@ func (n *Node) orphans(req []byte) (any, error) {
 }
 
 // orphan describes the folder of the orphaned job with label l: its record, decisions and checkpoint files.
-func (n *Node) orphan(l label) (admin.Orphan, error) {
-	o := admin.Orphan{Record: l.Record, Submitted: l.Revision}
+func (n *Node) orphan(l label) (ctl.Orphan, error) {
+	o := ctl.Orphan{Record: l.Record, Submitted: l.Revision}
 	o.Node, o.Revision = n.opts.Name, max(l.Revision, n.opts.LostAt)
 	r, err := newJobRun(n, l.job)
 	if err != nil {

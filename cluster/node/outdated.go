@@ -7,12 +7,12 @@ import (
 	"math"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
-	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 )
 
 // A server trusts its disk more than the store, which may have been restored from a backup. It compares the two before
@@ -24,22 +24,22 @@ var errOutdated = errors.New("the brokers' store is older than this server's dis
 // comparison holds the state of a job according to its local folder and according to the store, to find out which is
 // newer.
 type comparison struct {
-	folder, store admin.Submission // folder.Record is nil if the folder names no job
+	folder, store store.Submission // folder.Record is nil if the folder names no job
 	stored        ledger.Progress  // in the folder
-	decided       *admin.Decided   // nil if the store's record cannot be read
+	decided       *store.Decided   // nil if the store's record cannot be read
 }
 
 // compare reads the job's state from its local folder and from the store. It reads the folder first, so that a healthy
 // store never appears older.
-func (n *Node) compare(ctx context.Context, rec *job.Record, e authority.Entry) (*comparison, error) {
+func (n *Node) compare(ctx context.Context, rec *protocol.Job, e authority.Entry) (*comparison, error) {
 	dir := n.folderOf(rec.Name)
-	l := identify(dir, rec.Name)
-	c := &comparison{stored: metrics.ReadProgress(dir), store: admin.Submission{Record: rec, Revision: e.Revision}}
-	c.folder = admin.Submission{Record: l.job, Revision: l.Revision, Decision: c.stored.Decision}
+	l := n.identify(dir, rec.Name)
+	c := &comparison{stored: metrics.ReadProgress(dir), store: store.Submission{Record: rec, Revision: e.Revision}}
+	c.folder = store.Submission{Record: l.job, Revision: l.Revision, Decision: c.stored.Decision}
 	if l.job == nil {
 		return c, nil
 	}
-	decided, err := admin.ReadDecided(ctx, n.opts.Auth, rec.Name, ledger.State{})
+	decided, err := store.ReadDecided(ctx, n.opts.Auth, rec.Name, ledger.State{})
 	if errors.Is(err, ledger.ErrDecision) { // the coordinator reports that
 		c.store.Decision = math.MaxUint64
 		return c, nil
@@ -53,7 +53,8 @@ func (c *comparison) replaced() bool { return c.folder.Record != nil && c.folder
 
 // outdated returns a description of how the store is older than the job's folder on the named node, or "" if it is not
 // older.
-func (c *comparison) outdated(node string) string {
+func (c *comparison) outdated(n *Node) string {
+	node := n.opts.Name
 	if c.decided == nil || c.stored.Timeline == 0 || c.replaced() { // without a timeline there is no checkpoint to lose
 		return ""
 	}
@@ -61,16 +62,16 @@ func (c *comparison) outdated(node string) string {
 	switch {
 	case c.folder.Compare(c.store) > 0:
 		return fmt.Sprintf("the store has an earlier submission with %s, and %s has a later one with %s",
-			describe(c.store.Record, inStore), node, describe(c.folder.Record, c.stored))
+			n.describe(c.store.Record, inStore), node, n.describe(c.folder.Record, c.stored))
 	case inStore.Behind(c.stored):
-		return fmt.Sprintf("the store has %s, and %s has %s", describe(c.store.Record, inStore), node, describe(c.folder.Record, c.stored))
+		return fmt.Sprintf("the store has %s, and %s has %s", n.describe(c.store.Record, inStore), node, n.describe(c.folder.Record, c.stored))
 	}
 	return ""
 }
 
 // describe formats a job's progress for messages: its last decision and the step of its latest checkpoint.
-func describe(rec *job.Record, p ledger.Progress) string {
-	pipe, err := plan.Compile(rec)
+func (n *Node) describe(rec *protocol.Job, p ledger.Progress) string {
+	pipe, err := n.opts.Compiler.Compile(rec.Record)
 	if err != nil || p.Step == 0 {
 		return fmt.Sprintf("decision %d", p.Decision)
 	}
@@ -79,20 +80,20 @@ func describe(rec *job.Record, p ledger.Progress) string {
 
 // checkStore compares a job's folder with its entry in the store. If the store is older, it halts the job and
 // returns an error that wraps errOutdated.
-func (n *Node) checkStore(ctx context.Context, rec *job.Record, e authority.Entry) (*comparison, error) {
+func (n *Node) checkStore(ctx context.Context, rec *protocol.Job, e authority.Entry) (*comparison, error) {
 	for {
 		c, err := n.compare(ctx, rec, e)
 		if err != nil {
 			return nil, err
 		}
-		lost := admin.LostJob{Reason: c.outdated(n.opts.Name)}
+		lost := store.LostJob{Reason: c.outdated(n)}
 		if lost.Reason == "" {
 			return c, nil
 		}
 		lost.Submission = c.folder.Record.SubmissionID()
-		err = admin.HaltOutdated(ctx, n.opts.Auth, e, c.decided, lost)
+		err = store.HaltOutdated(ctx, n.opts.Auth, e, c.decided, lost)
 		if err == nil {
-			n.opts.Logger.Error("the job is halted", "job", rec.Name, "why", (&admin.LostError{Job: rec.Name, LostJob: lost}).Explain())
+			n.opts.Logger.Error("the job is halted", "job", rec.Name, "why", (&store.LostError{Job: rec.Name, LostJob: lost}).Explain())
 			err = n.raiseTokens(ctx, max(c.folder.Revision, c.stored.Decision))
 		}
 		if !errors.Is(err, authority.ErrConflict) {
@@ -102,7 +103,7 @@ func (n *Node) checkStore(ctx context.Context, rec *job.Record, e authority.Entr
 		if errors.Is(err, authority.ErrNotFound) || err == nil && now.Revision != e.Revision {
 			return nil, fmt.Errorf("job %q was halted, changed or deleted meanwhile", rec.Name)
 		}
-		if !admin.Pause(ctx, 10*time.Millisecond) {
+		if !ctl.Sleep(ctx, 10*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
@@ -111,18 +112,18 @@ func (n *Node) checkStore(ctx context.Context, rec *job.Record, e authority.Entr
 // haltIfOutdated halts the named job if the store's record of it is older than this node's folder, and then returns an
 // error. It does nothing if the store has no such job.
 func (n *Node) haltIfOutdated(ctx context.Context, name string) error {
-	e, err := n.opts.Auth.Get(ctx, admin.JobKey(name))
+	e, err := n.opts.Auth.Get(ctx, store.JobKey(name))
 	if errors.Is(err, authority.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	rec, err := job.DecodeRecord(e.Value)
+	rec, err := n.opts.Compiler.Decode(e.Value)
 	if err != nil {
 		return nil // the job cannot run here, and watchJobs says so
 	}
-	if deleted, err := n.deleted(ctx, name, identify(n.folderOf(name), name)); deleted || err != nil {
+	if deleted, err := n.deleted(ctx, name, n.identify(n.folderOf(name), name)); deleted || err != nil {
 		return err
 	}
 	_, err = n.checkStore(ctx, rec, e)
@@ -158,13 +159,13 @@ func (n *Node) wrote(revision uint64) bool {
 // at the time in milliseconds and grow more slowly, so the current time exceeds them. known is the highest revision or
 // token that this server has seen.
 func (n *Node) raiseTokens(ctx context.Context, known uint64) error {
-	return admin.RaiseTokens(ctx, n.opts.Auth, max(uint64(time.Now().UnixMilli()), known, n.opts.LostAt))
+	return store.RaiseTokens(ctx, n.opts.Auth, max(uint64(time.Now().UnixMilli()), known, n.opts.LostAt))
 }
 
 // readTokenOffset reads from the store the offset that [Node.token] adds to revisions. If the store does not respond,
 // the next job that starts reads it again.
 func (n *Node) readTokenOffset(ctx context.Context) {
-	if offset, err := admin.TokenOffset(ctx, n.opts.Auth); err == nil {
+	if offset, err := store.TokenOffset(ctx, n.opts.Auth); err == nil {
 		n.tokenOffset.Store(offset)
 	}
 }
@@ -176,38 +177,4 @@ func (n *Node) token(revision uint64) uint64 {
 		return 0
 	}
 	return revision + n.tokenOffset.Load()
-}
-
-// RestoreOutdated restores a job from the folders of servers that are not running, if the store is older than
-// these or lacks the job. folders maps the servers' names to their folders. It returns nil if there is nothing to restore.
-func RestoreOutdated(ctx context.Context, a authority.Authority, name string, folders map[string]string) (*admin.Restoration, error) {
-	nodes := map[string]*Node{}
-	var servers []string
-	for server, dir := range folders {
-		n, err := NewNode(Options{Name: server, Dir: dir, Auth: a, OneMachine: true})
-		if err == nil {
-			err = n.haltIfOutdated(ctx, name)
-		}
-		if err != nil && !errors.Is(err, errOutdated) {
-			return nil, err
-		}
-		nodes[server], servers = n, append(servers, server)
-	}
-	if _, err := admin.Job(ctx, a, name); !errors.Is(err, admin.ErrNoJob) {
-		return nil, err
-	}
-	if err := admin.RaiseTokens(ctx, a, uint64(time.Now().UnixMilli())); err != nil { // there is no lease to show the store's revision
-		return nil, err
-	}
-	ask := func(_ context.Context, server, what string, req []byte, out any) error {
-		return nodes[server].Answer(what, req, out)
-	}
-	all, err := admin.PlanRestoreFrom(ctx, ask, a, servers, name)
-	if err != nil || len(all) == 0 {
-		return nil, err
-	}
-	if all[0].Err != nil {
-		return nil, all[0].Err
-	}
-	return &all[0], all[0].Do(ctx, a)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/ctl"
 	"tributary/comm"
 	"tributary/ledger"
 )
@@ -18,7 +18,7 @@ const (
 
 // arrival parses a request about one shard's part of a job's initial checkpoint, and returns the part, the request and
 // its payload. It validates the names in the request, because they become file names.
-func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q admin.PartRequest, data []byte, err error) {
+func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q ctl.PartRequest, data []byte, err error) {
 	line, data, _ := bytes.Cut(req, []byte{'\n'})
 	if err := json.Unmarshal(line, &q); err != nil {
 		return a, q, nil, fmt.Errorf("part of an initial checkpoint: %w", err)
@@ -39,8 +39,8 @@ func (n *Node) partSums(req []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	sums, err := a.Sums(q.Piece, admin.MaxSums)
-	return admin.PartSums{Sums: sums}, err
+	sums, err := a.Sums(q.Piece, ctl.MaxSums)
+	return ctl.PartSums{Sums: sums}, err
 }
 
 func (n *Node) partPut(req []byte) (any, error) {
@@ -64,7 +64,7 @@ func (n *Node) partWhole(req []byte) (any, error) {
 		a.Dir = run.folder()
 	}
 	whole, err := a.Whole()
-	return admin.PartSealed{Whole: whole}, err
+	return ctl.PartSealed{Whole: whole}, err
 }
 
 // partSeal handles a request to verify and sync an uploaded part of an initial checkpoint. If that takes more than a
@@ -88,12 +88,12 @@ func (n *Node) partSeal(req []byte) (any, error) {
 	select {
 	case <-s.done:
 	case <-time.After(time.Second):
-		return admin.PartSealed{Busy: true}, nil
+		return ctl.PartSealed{Busy: true}, nil
 	}
 	n.mu.Lock()
 	delete(n.seals, a.Name())
 	n.mu.Unlock()
-	return admin.PartSealed{Whole: s.whole}, s.err
+	return ctl.PartSealed{Whole: s.whole}, s.err
 }
 
 // sealing tracks the background verification and sync of an uploaded checkpoint part.

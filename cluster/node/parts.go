@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/ctl"
 	"tributary/cluster/node/metrics"
 )
 
@@ -36,7 +36,7 @@ func keepUp(ctx context.Context, part func(context.Context) error, failed func(w
 			err = errEnded
 		}
 		failed(err, again)
-		if !admin.Pause(ctx, again) {
+		if !ctl.Sleep(ctx, again) {
 			return
 		}
 	}
@@ -60,7 +60,7 @@ var errDeposed = errors.New("another server coordinates the job")
 func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 	ctx, deposed := context.WithCancel(ctx)
 	defer deposed()
-	d := newCoordDriver(r, metrics.New(r.pipe.Plan(), r.report(), r.log))
+	d := newCoordDriver(r, metrics.New(r.pipe, r.report(), r.log))
 	d.silent, d.former = silent, r.where().Coordinator
 	d.candidate.Store(true)
 	r.coordinateWith(d)
@@ -70,7 +70,7 @@ func (r *jobRun) keepCoordinator(ctx context.Context, silent time.Duration) {
 		if errors.Is(err, errDeposed) {
 			deposed()
 		} else if ctx.Err() == nil {
-			met := metrics.New(r.pipe.Plan(), r.report(), r.log)
+			met := metrics.New(r.pipe, r.report(), r.log)
 			met.Waits(fmt.Sprintf("the coordinator, which failed and is restarting: %v", err))
 			r.coordinateWith(newCoordDriver(r, met))
 		}

@@ -15,6 +15,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
+	"tributary/job/plan"
 	"tributary/layout"
 	"tributary/ledger"
 )
@@ -74,7 +75,7 @@ func TestPartsStartAgain(t *testing.T) {
 	s.Data, s.Chunk, s.Optimizer.Rule = job.Data{Name: "none"}, 100, "sgd"
 	s.Workers = 1
 	data, control := net.Connect("data"), net.Connect("control")
-	n, err := NewNode(Options{Name: "ps-1", Dir: t.TempDir(), Auth: auth,
+	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "ps-1", Dir: t.TempDir(), Auth: auth,
 		Data:    &flaky{Conn: data, refuses: map[string]int{comm.ShardAll(s.Name, 1): 2}},
 		Control: &flaky{Conn: control, refuses: map[string]int{comm.CoordAll(s.Name): 1}}})
 	if err != nil {

@@ -9,8 +9,9 @@ import (
 	"os"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 )
 
 // takeLease acquires the lease on the node's name. It immediately deletes the lease of an earlier process in the same
@@ -32,7 +33,7 @@ func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
 		}
 		if err == nil && found == "" && time.Now().After(vacantFrom) {
 			var lease authority.Lease
-			if lease, err = n.opts.Auth.Lease(ctx, admin.NodePrefix+n.opts.Name, n.says(), ttl); err == nil {
+			if lease, err = n.opts.Auth.Lease(ctx, store.NodePrefix+n.opts.Name, n.says(), ttl); err == nil {
 				n.second.Store(false)
 				return lease, nil
 			}
@@ -54,7 +55,7 @@ func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
 				n.opts.Logger.Warn("waiting for another process of this name to end; a copied folder needs another --name", "node", n.opts.Name, "other", holder)
 			}
 		}
-		if !admin.Pause(ctx, pause) {
+		if !ctl.Sleep(ctx, pause) {
 			return nil, ctx.Err()
 		}
 	}
@@ -63,11 +64,11 @@ func (n *Node) takeLease(ctx context.Context) (authority.Lease, error) {
 // endPredecessor deletes the lease on the node's name if it names the folder lock that this process now holds, which
 // proves that the lease's holder has exited. Otherwise it returns a description of the holder for messages.
 func (n *Node) endPredecessor(ctx context.Context) (holder string, err error) {
-	e, err := n.opts.Auth.Get(ctx, admin.NodePrefix+n.opts.Name)
+	e, err := n.opts.Auth.Get(ctx, store.NodePrefix+n.opts.Name)
 	if err != nil {
 		return "", err
 	}
-	var l admin.Lease
+	var l store.Lease
 	if json.Unmarshal(e.Value, &l) != nil || l.Lock == "" || l.Lock != n.lock {
 		return cmp.Or(l.Where, "of an earlier version"), nil
 	}

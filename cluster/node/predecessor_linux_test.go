@@ -11,6 +11,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/job/plan"
 )
 
 // TestPredecessor: a server ends the lease of one that was killed in its folder, but not that
@@ -19,7 +20,7 @@ func TestPredecessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		auth := authority.NewMemory(time.Now)
 		in := func(dir string) *Node {
-			n, err := NewNode(Options{Name: "a", Dir: dir, Auth: auth})
+			n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "a", Dir: dir, Auth: auth})
 			noError(t, err)
 			unlock, err := checkpoint.Lock(dir)
 			noError(t, err)

@@ -7,7 +7,8 @@ import (
 	"os"
 	"time"
 
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
 	"tributary/ledger"
 )
@@ -19,9 +20,9 @@ func (r *jobRun) first() ledger.State {
 
 // readDecided reads the job's decision record from the store. It halts the job if the store has lost decisions while
 // the job ran on this node.
-func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
+func (r *jobRun) readDecided(ctx context.Context) (*store.Decided, error) {
 	known := r.journal.Last()
-	s, err := admin.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
+	s, err := store.ReadDecided(ctx, r.node.opts.Auth, r.rec.Name, r.first())
 	if err == nil && s.Sum().N < known {
 		err = r.node.haltIfOutdated(ctx, r.rec.Name)
 	}
@@ -29,7 +30,7 @@ func (r *jobRun) readDecided(ctx context.Context) (*admin.Decided, error) {
 }
 
 // decided reads the job's decision record, and retries until the store responds or ctx is done.
-func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
+func (r *jobRun) decided(ctx context.Context) (*store.Decided, error) {
 	for told := false; ; told = true {
 		s, err := r.readDecided(ctx)
 		if err == nil || errors.Is(err, ledger.ErrDecision) || ctx.Err() != nil {
@@ -38,7 +39,7 @@ func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
 		if !told {
 			r.log.Warn("the job is waiting for the store", "err", err)
 		}
-		if !admin.Pause(ctx, 500*time.Millisecond) {
+		if !ctl.Sleep(ctx, 500*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
@@ -47,9 +48,9 @@ func (r *jobRun) decided(ctx context.Context) (*admin.Decided, error) {
 // convert migrates decisions that an earlier release stored one by one into a single record. It first writes all of
 // them to decisions.jsonl, because the record keeps only the resulting state. It also completes an interrupted
 // migration.
-func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
+func (r *jobRun) convert(ctx context.Context, from *store.Decided) error {
 	if from.Revision > 0 {
-		return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
+		return store.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
 	}
 	ds, err := from.Former()
 	if err != nil || len(ds) == 0 {
@@ -65,7 +66,7 @@ func (r *jobRun) convert(ctx context.Context, from *admin.Decided) error {
 		return fmt.Errorf("convert the decisions of an earlier version: %w", err)
 	}
 	r.log.Info("decisions of an earlier version converted", "number", len(ds))
-	return admin.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
+	return store.DropFormer(ctx, r.node.opts.Auth, r.rec.Name)
 }
 
 // note appends the new decisions in rec to the journal file j. It logs only the first of consecutive write failures.

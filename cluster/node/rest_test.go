@@ -38,7 +38,7 @@ type hall struct {
 func (h *hall) start(name string) (n *Node, stop func()) {
 	h.t.Helper()
 	data, control := h.dial(name+" data"), h.dial(name+" control")
-	n, err := NewNode(Options{Name: name, Dir: filepath.Join(h.dir, name), Data: data, Control: control, Auth: h.auth, LeaseTTL: time.Minute})
+	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: name, Dir: filepath.Join(h.dir, name), Data: data, Control: control, Auth: h.auth, LeaseTTL: time.Minute})
 	if err != nil {
 		h.t.Fatal(err)
 	}

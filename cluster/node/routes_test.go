@@ -12,9 +12,9 @@ import (
 	"tributary/checkpoint"
 	"tributary/comm"
 	"tributary/comm/direct"
-	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/snapshot"
 )
 
@@ -32,15 +32,15 @@ func TestWayOfCopies(t *testing.T) {
 		serving.Go(func() { noError(t, e.Run(ctx)) })
 		server := func(o Options) *transfers {
 			o.Control = broker.Connect(o.Name + " control")
-			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &job.Record{Name: "j"}, pipe: &plan.Pipeline{}, dir: t.TempDir(), text: []byte("{}"), log: slog.New(slog.DiscardHandler)})
+			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: &protocol.Plan{}, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
 			noError(t, err)
 			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })
 			return x
 		}
 		dials, data := 0, broker.Connect("b")
-		a := server(Options{Name: "a", Data: direct.NewServerConn(broker.Connect("a"), inside), Direct: e.Address("")})
-		b := server(Options{Name: "b", Data: data, Dial: func(ctx context.Context, address string) (comm.Conn, error) {
+		a := server(Options{Compiler: plan.Compiler{}, Name: "a", Data: direct.NewServerConn(broker.Connect("a"), inside), Direct: e.Address("")})
+		b := server(Options{Compiler: plan.Compiler{}, Name: "b", Data: data, Dial: func(ctx context.Context, address string) (comm.Conn, error) {
 			dials++
 			return direct.Dial(ctx, address, direct.Client{Credentials: direct.Credentials{Token: token}})
 		}})

@@ -13,13 +13,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/host"
+	"tributary/cluster/internal/ctl"
 	"tributary/cluster/node/metrics"
-	"tributary/job"
-	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/round"
 	"tributary/shard"
 )
@@ -27,10 +26,9 @@ import (
 // jobRun holds this node's state of one job: its record, its folder, and the shards and coordinator that run here.
 type jobRun struct {
 	node *Node
-	rec  *job.Record
-	pipe *plan.Pipeline
+	rec  *protocol.Job
+	pipe *protocol.Plan
 	dir  string
-	text []byte // rec as it was when the job began
 	log  *slog.Logger
 	mine []int // the shards that were assigned to this node at submission
 
@@ -69,16 +67,12 @@ func (n *Node) folderOf(job string) string {
 	return dir
 }
 
-func newJobRun(n *Node, rec *job.Record) (*jobRun, error) {
-	pipe, err := plan.Compile(rec)
+func newJobRun(n *Node, rec *protocol.Job) (*jobRun, error) {
+	pipe, err := n.opts.Compiler.Compile(rec.Record)
 	if err != nil {
 		return nil, err
 	}
-	text, err := rec.Origin()
-	if err != nil {
-		return nil, err
-	}
-	r := &jobRun{node: n, rec: rec, pipe: pipe, text: text, totals: map[int]shard.Stats{}, dir: n.folderOf(rec.Name), log: n.opts.Logger.With("job", rec.Name)}
+	r := &jobRun{node: n, rec: rec, pipe: pipe, totals: map[int]shard.Stats{}, dir: n.folderOf(rec.Name), log: n.opts.Logger.With("job", rec.Name)}
 	r.journal = &metrics.Journal{Dir: r.dir}
 	if r.reported = r.journal; r.report() != r.dir {
 		r.reported = &metrics.Journal{Dir: r.report()}
@@ -100,9 +94,9 @@ func (r *jobRun) report() string {
 }
 
 // where returns the servers that run the job's coordinator and shards, as far as this node knows.
-func (r *jobRun) where() (w admin.Where) {
+func (r *jobRun) where() (w ctl.Where) {
 	if d := r.host.Load(); d != nil {
-		d.look(func(h *host.Host) { w = admin.Where{Coordinator: h.Leader(), Owners: h.Placement().Nodes()} })
+		d.look(func(h *host.Host) { w = ctl.Where{Coordinator: h.Leader(), Owners: h.Placement().Nodes()} })
 	}
 	return w
 }
@@ -185,7 +179,7 @@ func bump(ctx context.Context, a authority.Authority, key string, value []byte) 
 		case err == nil:
 			expect = e.Revision
 		case !errors.Is(err, authority.ErrNotFound):
-			if !admin.Pause(ctx, 200*time.Millisecond) {
+			if !ctl.Sleep(ctx, 200*time.Millisecond) {
 				return 0, why
 			}
 			continue
@@ -195,7 +189,7 @@ func bump(ctx context.Context, a authority.Authority, key string, value []byte) 
 		} else if ctx.Err() == nil || errors.Is(err, authority.ErrFull) {
 			why = err // more informative than a timeout
 		}
-		if !admin.Pause(ctx, 100*time.Millisecond) {
+		if !ctl.Sleep(ctx, 100*time.Millisecond) {
 			return 0, why
 		}
 	}

@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"tributary/checkpoint"
-	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/internal/store"
 	"tributary/comm"
 	"tributary/comm/wire"
-	"tributary/job"
 	"tributary/ledger"
+	"tributary/protocol"
 	"tributary/snapshot"
 )
 
@@ -26,7 +27,7 @@ import (
 
 // folder returns the directory of the job's checkpoints on this node.
 func (r *jobRun) folder() checkpoint.Dir {
-	return checkpoint.Dir{Path: r.dir, Job: r.text, SameJob: job.SameRecord}
+	return checkpoint.Dir{Path: r.dir, Job: r.rec.Origin, SameJob: r.node.opts.Compiler.Same}
 }
 
 // keepFirst turns the initial parameters that were uploaded before the job was submitted into shard k's checkpoint of
@@ -112,7 +113,7 @@ func (n *Node) keepFirsts(ctx context.Context) error {
 		if err := n.removeForgotten(ctx); err != nil && ctx.Err() == nil {
 			n.opts.Logger.Warn("initial parameters without a job are not removed", "err", err)
 		}
-		if !admin.Pause(ctx, time.Minute) {
+		if !ctl.Sleep(ctx, time.Minute) {
 			return nil
 		}
 	}
@@ -122,11 +123,11 @@ func (n *Node) keepFirsts(ctx context.Context) error {
 func (n *Node) removeForgotten(ctx context.Context) error {
 	all, err := checkpoint.Arrivals(n.opts.Dir, forgotten)
 	for _, a := range all {
-		rec, jerr := admin.Job(ctx, n.opts.Auth, strings.TrimSuffix(filepath.Base(a.Dir.Path), besideFile))
+		rec, jerr := n.storedJob(ctx, strings.TrimSuffix(filepath.Base(a.Dir.Path), besideFile))
 		switch {
 		case jerr == nil && rec.Initial == a.Digest && a.Shard < len(rec.Owners) && rec.Owners[a.Shard] == n.opts.Name:
 			continue // the job has not begun
-		case jerr != nil && !errors.Is(jerr, admin.ErrNoJob):
+		case jerr != nil && !errors.Is(jerr, authority.ErrNotFound):
 			return errors.Join(err, jerr)
 		}
 		err = errors.Join(err, a.Remove())
@@ -145,7 +146,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 	if len(stored) == 0 || err != nil {
 		return err
 	}
-	recs, err := admin.Jobs(ctx, n.opts.Auth)
+	recs, err := n.storedJobs(ctx)
 	if err != nil {
 		return err // an unreadable job record may still refer to them
 	}
@@ -174,7 +175,7 @@ func (n *Node) emptyStore(ctx context.Context) error {
 }
 
 // copyParts copies the missing initial parameters of this node's shards of a job from the broker's store to disk.
-func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
+func (n *Node) copyParts(ctx context.Context, rec *protocol.Job) error {
 	r, err := newJobRun(n, rec)
 	if err != nil {
 		return err
@@ -208,19 +209,19 @@ func (n *Node) copyParts(ctx context.Context, rec *job.Record) error {
 
 // hasCuts reports whether the named job has committed a checkpoint.
 func hasCuts(ctx context.Context, a authority.Authority, name string) (bool, error) {
-	s, err := admin.ReadDecided(ctx, a, name, ledger.State{})
+	s, err := store.ReadDecided(ctx, a, name, ledger.State{})
 	led := s.Sum()
 	return len(led.Cuts)+len(led.Left) > 0, err
 }
 
 // allHave reports whether every shard owner of the job has its part of the initial parameters on disk. Servers of
 // earlier releases never do.
-func (n *Node) allHave(ctx context.Context, rec *job.Record) bool {
+func (n *Node) allHave(ctx context.Context, rec *protocol.Job) bool {
 	nc := comm.Raw(n.opts.Control)
 	for k, owner := range rec.Owners {
-		var r admin.PartSealed
-		q := admin.PartRequest{Job: rec.Name, First: rec.Initial, Shard: k}
-		if nc == nil || admin.AskPart(ctx, admin.Over(nc), owner, "part-whole", q, nil, &r) != nil || !r.Whole {
+		var r ctl.PartSealed
+		q := ctl.PartRequest{Job: rec.Name, First: rec.Initial, Shard: k}
+		if nc == nil || ctl.AskPart(ctx, ctl.NATSRequester(nc), owner, "part-whole", q, nil, &r) != nil || !r.Whole {
 			return false
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
 	"tributary/ledger"
 	"tributary/watch"
@@ -15,7 +15,7 @@ import (
 // unreadable handles a decision record that cannot be decoded, which blocks the job. It shows the problem in the job's
 // status and waits, so that the caller can read the record again. If a user resumes the job meanwhile, it rebuilds the
 // record from the local journal.
-func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why error) error {
+func (d *coordDriver) unreadable(ctx context.Context, from *store.Decided, why error) error {
 	name := d.job.rec.Name
 	d.job.log.Error("the coordinator cannot read the job's decisions and is waiting", "err", why)
 	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
@@ -34,7 +34,7 @@ func (d *coordDriver) unreadable(ctx context.Context, from *admin.Decided, why e
 // giveUp replaces the job's unreadable decision record with one that is rebuilt from decisions.jsonl. The job is then
 // halted and can be resumed. The file may lack the latest decision, which may have started a timeline, so one timeline
 // number is skipped.
-func (r *jobRun) giveUp(ctx context.Context, from *admin.Decided, why error) error {
+func (r *jobRun) giveUp(ctx context.Context, from *store.Decided, why error) error {
 	rec, err := metrics.ReadRecord(r.dir, r.first())
 	if err == nil && rec == nil {
 		err = errors.New("there are none")

@@ -8,20 +8,20 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"tributary/cluster/admin"
+	"tributary/cluster/internal/store"
 	"tributary/cluster/node/coord"
 )
 
 // mixed returns the first of the given nodes whose lease shows versions that are incompatible with this node's for the
 // job, and the reason. It ignores nodes without a lease.
 func (r *jobRun) mixed(ctx context.Context, nodes []string) (server string, why error) {
-	servers, err := admin.Servers(ctx, r.node.opts.Auth)
+	servers, err := store.Servers(ctx, r.node.opts.Auth)
 	if err != nil {
 		return "", nil // without the store, no decision can be made anyway
 	}
 	for _, s := range servers {
 		if slices.Contains(nodes, s.Name) {
-			if why := s.Versions.Check("server "+s.Name, "server "+r.node.opts.Name, r.rec.Spec.IsFederated()); why != nil {
+			if why := s.Versions.Check("server "+s.Name, "server "+r.node.opts.Name, r.pipe.Federated); why != nil {
 				return s.Name, why
 			}
 		}
@@ -32,7 +32,7 @@ func (r *jobRun) mixed(ctx context.Context, nodes []string) (server string, why 
 // mayLead reports whether this node is the job's coordinator or may propose to become it. It may replace only the
 // coordinator that its host found silent. It never replaces a live coordinator of an incompatible version, whose
 // servers would lose the job.
-func (d *coordDriver) mayLead(ctx context.Context, from *admin.Decided) bool {
+func (d *coordDriver) mayLead(ctx context.Context, from *store.Decided) bool {
 	leader := cmp.Or(from.Sum().Leader, d.job.rec.Coordinator)
 	if d.candidate.Store(leader != d.job.node.opts.Name); !d.candidate.Load() {
 		return true

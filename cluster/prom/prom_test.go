@@ -38,7 +38,7 @@ func crowded(name string) node.Part {
 	for k := range 5 {
 		late := make([]float64, 4000)
 		late[3], late[k+100] = float64(k), 1
-		p.Shards = append(p.Shards, cluster.ShardStats{Shard: k, Stats: shard.Stats{Pushes: 10, Taken: 7, Duplicates: 1, Awaited: late}})
+		p.Shards = append(p.Shards, node.ShardStats{Shard: k, Stats: shard.Stats{Pushes: 10, Taken: 7, Duplicates: 1, Awaited: late}})
 	}
 	return p
 }

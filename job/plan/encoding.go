@@ -18,8 +18,8 @@ func encoding(name job.EncodingName) wire.Encoding {
 // how returns the job's parameters for encoding pushes, such as the fraction that top-k keeps. It sets no random key.
 func (p *Pipeline) how() *wire.How {
 	how := &wire.How{Keep: cmp.Or(p.Spec.Encoding.Keep, job.DefaultKeep)}
-	if e := p.Spec.Estimator(); e != nil {
-		how.Sum.Weights = make([]float32, e.Vectors)
+	if n, _ := p.Spec.Directions(); n > 0 {
+		how.Sum.Weights = make([]float32, n)
 	}
 	return how
 }

@@ -168,7 +168,12 @@ func (p *Pipeline) window() int {
 // InFlight returns the most bytes of contributions that can be in flight to shard k if workers respect their
 // flow-control windows.
 func (p *Pipeline) InFlight(k int) int64 {
-	return product(int64(p.Ranks), p.depth(), int64(min(p.Window, p.Layout.Shards(p.Shards)[k].Len())), p.stagedBytes()+p.besideBytes())
+	return product(p.inflowBytes(), int64(min(p.Window, p.Layout.Shards(p.Shards)[k].Len())))
+}
+
+// inflowBytes returns the most bytes that can be in flight to a shard for each chunk in a window.
+func (p *Pipeline) inflowBytes() int64 {
+	return product(int64(p.Ranks), p.depth(), p.stagedBytes()+p.besideBytes())
 }
 
 // stagedChunks is how many chunks of one rank and step a shard may hold: all

@@ -1,8 +1,11 @@
 package plan
 
 import (
+	"fmt"
 	"time"
 
+	"tributary/job"
+	"tributary/ledger"
 	"tributary/protocol"
 )
 
@@ -17,9 +20,80 @@ func (p *Pipeline) Plan() *protocol.Plan {
 		MaxServers: s.Servers, ServerTimeout: time.Duration(s.Timeouts.Replace),
 		Measures: s.Measures(), LossMayRise: s.HasWorld(), ShardBytes: server * int64(p.Servers),
 	}
+	plan.InflowBytes = p.inflowBytes()
 	plan.PushBytes, plan.PullBytes = p.StepBytes()
 	if s.Draws() {
 		plan.Cohorts = s.Cohorts()
 	}
 	return plan
+}
+
+// CheckLedgerSize returns an error if the job's decision record could outgrow the message limit of a stock NATS server,
+// which would block the job.
+func (p *Pipeline) CheckLedgerSize() error {
+	const headers = 4 << 10
+	n := ledger.Most(p.Ranks, p.Shards, p.Recent(), p.Spec.Draws())
+	if n+headers <= ledger.MaxRecordBytes {
+		return nil
+	}
+	return fmt.Errorf("submit %q: the decision record of %d ranks on %d shards could take %d bytes, and a NATS server accepts %d in one message: use fewer ranks, fewer shards or less staleness", p.Spec.Name, p.Ranks, p.Shards, n, ledger.MaxRecordBytes)
+}
+
+// Compiler is the [protocol.Compiler] for the records of package job.
+type Compiler struct{}
+
+// Decode implements [protocol.Compiler].
+func (Compiler) Decode(record []byte) (*protocol.Job, error) {
+	r, err := job.DecodeRecord(record)
+	if err != nil {
+		return nil, err
+	}
+	bare := *r
+	bare.Submission = 0
+	j := &protocol.Job{
+		Name: r.Name, Submission: r.Submission, Derived: bare.SubmissionID(), Numerics: r.Numerics, Initial: r.Initial,
+		Owners: r.Owners, Coordinator: r.Coordinator, Amended: r.Began != nil,
+	}
+	if j.Record, err = r.Encode(); err != nil {
+		return nil, err
+	}
+	if j.Origin, err = r.Origin(); err != nil {
+		return nil, err
+	}
+	return j, nil
+}
+
+// Compile implements [protocol.Compiler].
+func (Compiler) Compile(record []byte) (*protocol.Plan, error) {
+	p, err := compileForServer(record)
+	if err != nil {
+		return nil, err
+	}
+	return p.Plan(), nil
+}
+
+// CheckShards implements [protocol.Compiler].
+func (Compiler) CheckShards(record []byte, shards int) error {
+	p, err := compileForServer(record)
+	if err != nil {
+		return err
+	}
+	if err := p.CheckShards(shards); err != nil {
+		return err
+	}
+	return p.On(shards).CheckLedgerSize()
+}
+
+// Same implements [protocol.Compiler].
+func (Compiler) Same(a, b []byte) bool { return job.SameRecord(a, b) }
+
+// compileForServer compiles a record. If the submitter resolved the job's workload, it uses the recorded facts and
+// ignores whatever this program has registered under the same names.
+func compileForServer(record []byte) (*Pipeline, error) {
+	r, err := job.DecodeRecord(record)
+	if err != nil {
+		return nil, err
+	}
+	r.Spec = r.ResolvedSpec()
+	return Compile(r)
 }

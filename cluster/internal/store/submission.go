@@ -1,15 +1,15 @@
-package admin
+package store
 
 import (
 	"cmp"
 
-	"tributary/job"
+	"tributary/protocol"
 )
 
 // Submission is a copy of a job's record, from the store or from a server's folder, with the numbers that distinguish
 // it from other submissions of the same name.
 type Submission struct {
-	Record   *job.Record
+	Record   *protocol.Job
 	Revision uint64 // at which the store had the record; 0: unknown
 	Decision uint64 // number of the latest decision that is known with this copy
 }
@@ -26,13 +26,11 @@ func (s Submission) Compare(o Submission) int {
 		earlier, later = o, s
 	}
 	// Earlier releases stored no ID, and drop the ID when they amend a record.
-	bare := *earlier.Record
-	bare.Submission = 0
-	if bare.SubmissionID() != later.Record.SubmissionID() {
+	if earlier.Record.Derived != later.Record.SubmissionID() {
 		return cmp.Or(order, cmp.Compare(s.Record.SubmissionID(), o.Record.SubmissionID()))
 	}
 	// The jobs are equal. Within one submission the revision changes only when the job is amended or restored.
-	if earlier.Revision == 0 || later.Revision == 0 || earlier.Revision == later.Revision || later.Record.Began != nil || later.restored() {
+	if earlier.Revision == 0 || later.Revision == 0 || earlier.Revision == later.Revision || later.Record.Amended || later.restored() {
 		return 0
 	}
 	return order

@@ -1,4 +1,4 @@
-package admin
+package store
 
 import (
 	"context"
@@ -13,14 +13,14 @@ import (
 // commit adb19cc stored each decision under its own key. A marker that they reject is kept under one of those keys,
 // because they would restart a job that seems to have no decisions.
 
-// formerKey returns the store key under which earlier releases kept a job's decision n.
-func formerKey(job string, n uint64) string { return fmt.Sprintf("log.%s.%010d", job, n) }
+// FormerKey returns the store key under which earlier releases kept a job's decision n.
+func FormerKey(job string, n uint64) string { return fmt.Sprintf("log.%s.%010d", job, n) }
 
-func formerPrefix(job string) string { return "log." + job + "." }
+func FormerPrefix(job string) string { return "log." + job + "." }
 
-// refused is the marker that stops earlier releases. It is stored as decision 2, without a decision 1. An unreadable
+// Refused is the marker that stops earlier releases. It is stored as decision 2, without a decision 1. An unreadable
 // decision 1 would stop them too, but `ps resume` of commit adb19cc would replace it and restart the job.
-var refused = []byte(`"The decisions of this job are in its ledger: a newer version runs it."`)
+var Refused = []byte(`"The decisions of this job are in its ledger: a newer version runs it."`)
 
 // Decided holds a job's decision record as it was read from the store, with its revision.
 type Decided struct {
@@ -58,7 +58,7 @@ func ReadDecided(ctx context.Context, a authority.Authority, job string, first l
 
 // readFormer reads a job's decisions in the format of earlier releases, which used one key per decision.
 func readFormer(ctx context.Context, a authority.Authority, job string, first ledger.State) (*Decided, error) {
-	entries, err := a.List(ctx, formerPrefix(job))
+	entries, err := a.List(ctx, FormerPrefix(job))
 	if err != nil {
 		return nil, fmt.Errorf("read decisions of %q: %w", job, err)
 	}
@@ -95,7 +95,7 @@ func (s *Decided) Replace(ctx context.Context, a authority.Authority, job string
 	if s.Revision > 0 {
 		return a.CAS(ctx, op)
 	}
-	second := authority.Op{Key: formerKey(job, 2), Value: refused}
+	second := authority.Op{Key: FormerKey(job, 2), Value: Refused}
 	var ops []authority.Op
 	for _, e := range s.former[:min(2, len(s.former))] {
 		if e.Key == second.Key {
@@ -110,13 +110,13 @@ func (s *Decided) Replace(ctx context.Context, a authority.Authority, job string
 // DropFormer deletes the decisions that an earlier release stored under separate keys. The job must already have a
 // decision record.
 func DropFormer(ctx context.Context, a authority.Authority, job string) error {
-	entries, err := a.List(ctx, formerPrefix(job))
+	entries, err := a.List(ctx, FormerPrefix(job))
 	if err != nil {
 		return fmt.Errorf("former decisions of %q: %w", job, err)
 	}
 	var ops []authority.Op
 	for i, e := range entries {
-		if e.Key != formerKey(job, 2) {
+		if e.Key != FormerKey(job, 2) {
 			ops = append(ops, authority.Op{Key: e.Key, Delete: true, Expect: e.Revision})
 		}
 		if len(ops) == authority.MaxBatch || i == len(entries)-1 && len(ops) > 0 {
@@ -129,14 +129,14 @@ func DropFormer(ctx context.Context, a authority.Authority, job string) error {
 	return nil
 }
 
-// withdrawal returns the store operations that delete a job's decisions.
-func (s *Decided) withdrawal(ctx context.Context, a authority.Authority, job string) ([]authority.Op, error) {
+// Withdrawal returns the store operations that delete a job's decisions.
+func (s *Decided) Withdrawal(ctx context.Context, a authority.Authority, job string) ([]authority.Op, error) {
 	entries := s.former
 	var ops []authority.Op
 	if s.Revision > 0 {
 		ops = append(ops, authority.Op{Key: RecordKey(job), Delete: true, Expect: s.Revision})
 		var err error
-		if entries, err = a.List(ctx, formerPrefix(job)); err != nil {
+		if entries, err = a.List(ctx, FormerPrefix(job)); err != nil {
 			return nil, fmt.Errorf("former decisions of %q: %w", job, err)
 		}
 	}
@@ -146,10 +146,10 @@ func (s *Decided) withdrawal(ctx context.Context, a authority.Authority, job str
 	return ops, nil
 }
 
-// reopening returns the store operation that appends the decision d to the decisions of a job that has ended.
-func (s *Decided) reopening(job string, d *ledger.Decision) authority.Op {
+// Reopening returns the store operation that appends the decision d to the decisions of a job that has ended.
+func (s *Decided) Reopening(job string, d *ledger.Decision) authority.Op {
 	if len(s.former) > 0 { // the coordinator converts them
-		return authority.Op{Key: formerKey(job, d.N), Value: d.Encode()}
+		return authority.Op{Key: FormerKey(job, d.N), Value: d.Encode()}
 	}
 	return authority.Op{Key: RecordKey(job), Value: s.With(d).Encode(), Expect: s.Revision}
 }

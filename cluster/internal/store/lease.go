@@ -1,0 +1,63 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"tributary/cluster/authority"
+	"tributary/protocol"
+)
+
+// Lease is the JSON value of a node's lease in the store, in which the node announces its versions, memory and
+// location.
+type Lease struct {
+	Versions
+	Leaving bool   `json:"leaving,omitempty"`
+	Memory  int64  `json:"memory,omitempty"`
+	Lock    string `json:"lock,omitempty"`  // ID of the lock on its folder
+	Where   string `json:"where,omitempty"` // process, host and folder, for messages
+}
+
+// Server is a live node, the versions of its program and the memory that it may use.
+type Server struct {
+	Name     string
+	Versions protocol.ProgramVersions
+	Memory   int64 // in bytes; 0 if unknown
+	Leaving  bool  // it takes no jobs
+	silent   bool  // the lease is empty, as in programs up to commit b13a6a2
+}
+
+// Servers returns the nodes whose lease is alive, sorted by name.
+func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
+	entries, err := a.List(ctx, NodePrefix)
+	if err != nil {
+		return nil, fmt.Errorf("list nodes: %w", err)
+	}
+	var servers []Server
+	for _, e := range entries {
+		var l Lease
+		if json.Unmarshal(e.Value, &l) != nil {
+			l.Memory = 0 // an older program's text
+		}
+		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), protocol.ReadVersions(string(e.Value)), l.Memory, l.Leaving, string(e.Value) == "{}"})
+	}
+	return servers, nil
+}
+
+// Nodes returns the names of the nodes whose lease is alive, sorted.
+func Nodes(ctx context.Context, a authority.Authority) ([]string, error) {
+	servers, err := Servers(ctx, a)
+	var names []string
+	for _, s := range servers {
+		names = append(names, s.Name)
+	}
+	return names, err
+}
+
+// Silent reports whether the server's lease is empty, as in programs up to commit b13a6a2.
+func (s Server) Silent() bool { return s.silent }
+
+// Versions gives the field that [Lease] embeds its released name.
+type Versions = protocol.ProgramVersions
