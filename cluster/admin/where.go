@@ -22,7 +22,7 @@ func WhereIs(ctx context.Context, nc *nats.Conn, rec *job.Record) Where {
 	var w Where
 	msg, err := comm.Request(ctx, nc, WhereSubject, []byte(rec.Name))
 	if err != nil || json.Unmarshal(msg.Data, &w) != nil || comm.ValidToken(w.Coordinator) != nil {
-		return Where{rec.Coordinator, rec.Owners}
+		return Where{Coordinator: rec.Coordinator, Owners: rec.Owners}
 	}
 	return w
 }

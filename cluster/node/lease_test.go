@@ -9,7 +9,6 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/internal/store"
 	"tributary/job/plan"
 )
 
