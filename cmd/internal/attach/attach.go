@@ -361,7 +361,8 @@ func (s *server) push(ctx context.Context, q *request) error {
 	if q.Rank < 0 || q.Rank >= s.worker.Plan().Ranks {
 		return fmt.Errorf("%w: rank %d of %d", errUsage, q.Rank, s.worker.Plan().Ranks)
 	}
-	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Loss: float64(q.Loss), Examples: float64(q.Examples), Null: q.Null, State: q.State}
+	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Loss: float64(q.Loss), Examples: float64(q.Examples),
+		Null: q.Null, State: q.State}
 	if !q.Null {
 		c.Grad = s.grads[q.Rank]
 		if c.Rates = q.Rates; s.skipsUnused {

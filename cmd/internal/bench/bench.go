@@ -264,7 +264,8 @@ func (c *benchStepCmd) once(ctx context.Context, params, workers int, way string
 	}
 	for i := range c.Servers {
 		name := fmt.Sprintf("ps-%d", i+1)
-		if err := p.start(nil, append([]string{"serve", "--nats", url, "--name", name, "--dir", filepath.Join(dir, name), "--log-level", "warn", fmt.Sprint("--slow=", max(1, c.slow))}, append(c.notes(name, spec), c.serve...)...)...); err != nil {
+		if err := p.start(nil, append([]string{"serve", "--nats", url, "--name", name, "--dir", filepath.Join(dir, name), "--log-level", "warn",
+			fmt.Sprint("--slow=", max(1, c.slow))}, append(c.notes(name, spec), c.serve...)...)...); err != nil {
 			return r, err
 		}
 	}
@@ -308,7 +309,8 @@ func (c *benchStepCmd) once(ctx context.Context, params, workers int, way string
 	crowd := max(1, c.crowd)
 	for i := 0; i < workers; i += crowd {
 		name, n := fmt.Sprintf("worker-%d", i+1), min(crowd, workers-i)
-		args := append([]string{"worker", "bench", "--nats", url, "--job", spec.Name, "--name", name, fmt.Sprint("--count=", n), "--wait=5m", fmt.Sprint("--until=", until), "--warmup", fmt.Sprint(warmup(until)), "--log-level", "warn"}, route...)
+		args := append([]string{"worker", "bench", "--nats", url, "--job", spec.Name, "--name", name, fmt.Sprint("--count=", n), "--wait=5m",
+			fmt.Sprint("--until=", until), "--warmup", fmt.Sprint(warmup(until)), "--log-level", "warn"}, route...)
 		var out io.ReadCloser
 		if err := p.start(&out, append(args, c.notes(name, spec)...)...); err != nil {
 			return r, err

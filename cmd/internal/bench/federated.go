@@ -260,7 +260,8 @@ func randomImages() *dataset.Set {
 		}
 	}
 	of := func(n int) *dataset.Examples {
-		d := &dataset.Examples{Name: "random", X: make([]float32, n*side*side), Y: make([]int32, n), N: n, Dim: side * side, Classes: classes, Height: side, Width: side}
+		d := &dataset.Examples{Name: "random", X: make([]float32, n*side*side), Y: make([]int32, n), N: n, Dim: side * side, Classes: classes,
+			Height: side, Width: side}
 		for i := range d.Y {
 			class := r.IntN(classes)
 			d.Y[i] = int32(class)

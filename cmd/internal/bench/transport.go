@@ -68,7 +68,8 @@ func (c *benchTransportCmd) Run(ctx context.Context) error {
 					ratios = append(ratios, r/base[i])
 				}
 				m.Name += " against " + baselines[way]
-				m.Baseline, m.Ratio, m.Least, m.Most, m.Turns = stats.Median(base)/1e9, stats.Median(ratios), slices.Min(ratios), slices.Max(ratios), len(ratios)
+				m.Baseline, m.Ratio, m.Least, m.Most, m.Turns = stats.Median(base)/1e9, stats.Median(ratios), slices.Min(ratios), slices.Max(ratios),
+					len(ratios)
 			}
 			all = append(all, m)
 		}

@@ -178,7 +178,8 @@ func describeRule(name string) (ruleInfo, error) {
 		return ruleInfo{}, fmt.Errorf("%s with default hyper-parameters: %w", name, err)
 	}
 	spec := rule.Spec()
-	x := ruleInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Differs: d.Differs, Loss: spec.NeedsLoss, Evaluated: spec.Eval, RowSparse: spec.Runs, Slots: []slotInfo{}}
+	x := ruleInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Differs: d.Differs, Loss: spec.NeedsLoss, Evaluated: spec.Eval,
+		RowSparse: spec.Runs, Slots: []slotInfo{}}
 	if spec.Perturb != nil {
 		x.Perturbed = spec.Perturb.Text
 	}

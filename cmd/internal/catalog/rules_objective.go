@@ -34,7 +34,8 @@ func (c *RulesCmd) printObjectives(w io.Writer) error {
 
 func describeObjective(name string) objectiveInfo {
 	d, _ := objective.Lookup(name)
-	x := objectiveInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, Columns: d.Columns, Classes: d.Classes, Library: d.Library, Hypers: []hyperInfo{}, section: "objective"}
+	x := objectiveInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, Columns: d.Columns, Classes: d.Classes,
+		Library: d.Library, Hypers: []hyperInfo{}, section: "objective"}
 	for _, h := range d.Hypers {
 		x.Hypers = append(x.Hypers, hyperInfo{h.Name, h.Default, h.Range(), h.Doc})
 	}

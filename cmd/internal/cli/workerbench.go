@@ -64,6 +64,7 @@ func (c *WorkerBench) work(ctx context.Context, name string, notes *trace.Log, m
 	if c.Count > 1 { // all of them would say the same
 		wait = func(text string) { log.Info("waiting", "worker", name, "for", text) }
 	}
-	*m, err = worker.Synthetic(ctx, worker.Options{Until: c.Until, Trace: notes, Data: link.Data, Control: link.Control, Job: c.Job, Name: name, Logger: log, OnWait: wait, JoinTimeout: c.Wait}, c.Warmup, c.Copied)
+	*m, err = worker.Synthetic(ctx, worker.Options{Until: c.Until, Trace: notes, Data: link.Data, Control: link.Control, Job: c.Job, Name: name,
+		Logger: log, OnWait: wait, JoinTimeout: c.Wait}, c.Warmup, c.Copied)
 	return errors.Join(err, link.Close())
 }

@@ -35,7 +35,8 @@ func (c *DataCmd) Run() error {
 			return err
 		}
 	}
-	s, err := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing, Ignore: c.Ignore, ZeroBased: c.ZeroBased}.Describe()
+	s, err := dataset.Source{Name: c.Format, Path: c.File, Label: c.Label, Separator: c.Separator, Decimal: c.Decimal, Missing: c.Missing,
+		Ignore: c.Ignore, ZeroBased: c.ZeroBased}.Describe()
 	if c.JSON {
 		return cmp.Or(err, rundir.WriteJSONLine(os.Stdout, s))
 	}

@@ -18,7 +18,8 @@ func SaveGraph(base string, task *worker.Task, params []float32) error {
 	names, rows := task.Schema.FeatureNames(), [][]string{{"cause", "effect", "weight"}}
 	var edges []curves.Edge
 	for _, e := range effects {
-		edges, rows = append(edges, curves.Edge(e)), append(rows, []string{rundir.TextCell(names[e.From]), rundir.TextCell(names[e.To]), strconv.FormatFloat(e.By, 'g', 4, 64)})
+		edges, rows = append(edges, curves.Edge(e)), append(rows, []string{rundir.TextCell(names[e.From]), rundir.TextCell(names[e.To]),
+			strconv.FormatFloat(e.By, 'g', 4, 64)})
 	}
 	return errors.Join(rundir.SaveTable(base+".csv", rows), curves.Graph(base+".png", names, edges))
 }

@@ -110,7 +110,8 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if err != nil {
 			return errors.Join(err, link.Close())
 		}
-		o := cluster.Options{Name: c.Name, Dir: c.Dir, Report: c.Report, Logger: log, LeaseTTL: c.LeaseTTL, Slow: c.Slow, Memory: cmp.Or(int64(c.Capacity), cli.Memory()), OneMachine: c.OneMachine, Trace: notes}
+		o := cluster.Options{Name: c.Name, Dir: c.Dir, Report: c.Report, Logger: log, LeaseTTL: c.LeaseTTL, Slow: c.Slow,
+			Memory: cmp.Or(int64(c.Capacity), cli.Memory()), OneMachine: c.OneMachine, Trace: notes}
 		o.Wait = c.Wait
 		if c.Direct.Direct != "off" {
 			e, address, err := link.Listen(c.DirectAt, c.Broker, log)

@@ -74,7 +74,8 @@ func (c *Cmd) simulateLearners(ctx context.Context, r *simulated) error {
 		return nil
 	}
 	show.Done(&status)
-	if err := errors.Join(checkpoint.WriteFile(filepath.Join(r.dir, watch.RoundsFile), lines.Bytes()), r.save(pipe.Layout, train.Params, &last, time.Since(begin))); err != nil || ctx.Err() != nil {
+	if err := errors.Join(checkpoint.WriteFile(filepath.Join(r.dir, watch.RoundsFile), lines.Bytes()),
+		r.save(pipe.Layout, train.Params, &last, time.Since(begin))); err != nil || ctx.Err() != nil {
 		return err
 	}
 	fmt.Printf("updates        %d counted, %d late; %d were sent early; %d failures in %s\n", res.Counted, res.Late, res.Early, res.Failures, watch.Span(res.Took.Seconds()))

@@ -28,7 +28,8 @@ func (u *Runner) startServer(c *proc.Supervisor, h serve.Host, name string) {
 		if err != nil {
 			return err
 		}
-		err = serve.RunNode(ctx, link, cluster.Options{Name: name, Dir: dir, Report: u.dir, OneMachine: true, Logger: c.Log.With("node", name)}, func(*cluster.Node) {})
+		err = serve.RunNode(ctx, link, cluster.Options{Name: name, Dir: dir, Report: u.dir, OneMachine: true, Logger: c.Log.With("node", name)},
+			func(*cluster.Node) {})
 		return errors.Join(err, link.Close())
 	})
 }
@@ -46,7 +47,8 @@ func (u *Runner) startWorker(c *proc.Supervisor, h serve.Host, name string) {
 			return err
 		}
 		log := c.Log.With("worker", name)
-		res, err := worker.Run(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: u.spec.Name, Name: name, Replace: true, Loaded: u.task.Set, Logger: log})
+		res, err := worker.Run(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: u.spec.Name, Name: name, Replace: true,
+			Loaded: u.task.Set, Logger: log})
 		log.Info("worker ended", "how", res.Ended, "pushed", res.Pushed, "wire", res.Wire)
 		return errors.Join(err, link.Close())
 	})

@@ -89,7 +89,8 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	if r.spec == nil {
 		return m, false // nobody has looked yet
 	}
-	m = message{Judged: r.spec.Measures()[0], Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id), About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
+	m = message{Judged: r.spec.Measures()[0], Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id),
+		About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
 		Reading: min(r.metrics.done(), r.rounds.done()), Say: r.say(), Status: trimmed(r.status)}
 	if !m.Live {
 		m.Seconds, m.TestLoss = r.end.Seconds, r.end.Classifier().TestLoss
@@ -107,7 +108,8 @@ func (r *run) message(v *seen) (m message, ok bool) {
 		v.rounds = r.rounds.newest
 	}
 	m.Last = r.over || !m.Live && m.Reading == 1
-	ok = first || m.Live || m.Last != v.last.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading || m.Say != v.last.Say
+	ok = first || m.Live || m.Last != v.last.Last || len(m.News.Patches)+len(m.News.Events) > 0 || m.Rounds != nil || m.Reading != v.last.Reading ||
+		m.Say != v.last.Say
 	v.last = m
 	return m, ok
 }

@@ -47,7 +47,8 @@ type run struct {
 }
 
 func newRun(s *Server, f *folder, name string) *run {
-	r := &run{server: s, folder: f, job: name, source: rand.Uint64(), metrics: tail{name: rundir.MetricsFile}, events: tail{name: watch.EventsFile}, rounds: rounds{tail: tail{name: rundir.RoundsFile}}}
+	r := &run{server: s, folder: f, job: name, source: rand.Uint64(), metrics: tail{name: rundir.MetricsFile}, events: tail{name: watch.EventsFile},
+		rounds: rounds{tail: tail{name: rundir.RoundsFile}}}
 	if f == nil {
 		r.live = s.Cluster
 	}

@@ -112,7 +112,8 @@ func (s *Server) list(ctx context.Context) []row {
 		for i := range all {
 			x := &all[i]
 			if id := s.idOf(x); id == jobID(x.Job) { // else its folder is in the list
-				s.rows = append(s.rows, row{ID: id, State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step, Time: time.Now(), Curves: x.Step > 0})
+				s.rows = append(s.rows, row{ID: id, State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step,
+					Time: time.Now(), Curves: x.Step > 0})
 			}
 		}
 	}
@@ -120,7 +121,8 @@ func (s *Server) list(ctx context.Context) []row {
 	return s.rows
 }
 
-var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: watch.Fine, watch.Running: watch.Fine, "empty": watch.Fine, killed: watch.Late, watch.Halted: watch.Stuck}
+var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: watch.Fine, watch.Running: watch.Fine, "empty": watch.Fine,
+	killed: watch.Late, watch.Halted: watch.Stuck}
 
 // folders are those that hold a run, the newest first.
 func (s *Server) folders() []*folder {

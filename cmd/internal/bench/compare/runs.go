@@ -206,7 +206,8 @@ func (k *kept) one(ctx context.Context, task *worker.Task, target float64) (*cur
 	defer k.mu.Unlock()
 	k.made++
 	s := task.Spec
-	fmt.Fprintf(os.Stderr, "%s: %s, seed %d, rates %v and %v: %s after %d updates\n", s.Name, cmp.Or(s.Strategy, s.Loss.Rule, s.Optimizer.Rule), s.Seed, s.Federated.Local.LR, s.Optimizer.Hyper["lr"], r.Of.Text(r.settled()), done)
+	fmt.Fprintf(os.Stderr, "%s: %s, seed %d, rates %v and %v: %s after %d updates\n", s.Name, cmp.Or(s.Strategy, s.Loss.Rule, s.Optimizer.Rule),
+		s.Seed, s.Federated.Local.LR, s.Optimizer.Hyper["lr"], r.Of.Text(r.settled()), done)
 	if k.file == nil {
 		return r, nil
 	}
