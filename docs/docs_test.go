@@ -142,15 +142,15 @@ func TestSubjects(t *testing.T) {
 	}
 }
 
-// Keys of the authority, as package admin makes them.
+// Keys of the authority, as package store makes them.
 func TestKeys(t *testing.T) {
-	keys := read(t, "../cluster/admin/keys.go")
+	keys := read(t, "../cluster/internal/store/keys.go")
 	for form, doc := range map[string]string{
 		`NodePrefix = "node."`: "node.NODE", `JobPrefix  = "job."`: "job.JOB", `"ledger." + job`: "ledger.JOB",
 		`"worker.%s.%s"`: "worker.JOB.WORKER", `"history." + job`: "history.JOB",
 	} {
 		if !strings.Contains(keys, form) {
-			t.Errorf("cluster/admin/keys.go no longer has %s; docs/protocol.md must follow", form)
+			t.Errorf("cluster/internal/store/keys.go no longer has %s; docs/protocol.md must follow", form)
 		}
 		mustHave(t, "protocol.md", "| `"+doc+"` |")
 	}
