@@ -60,7 +60,7 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 // fields returns the JSON of each top-level field of s by name, with the rules' defaults filled in.
 func (s *Spec) fields() map[string]json.RawMessage {
 	m := map[string]json.RawMessage{}
-	b, err := json.Marshal(s.spelled())
+	b, err := json.Marshal(s.withDefaults())
 	if err == nil {
 		err = json.Unmarshal(b, &m)
 	}

@@ -18,18 +18,18 @@ func SameRecord(a, b []byte) bool {
 
 // Same reports whether two records describe the same job, ignoring the numerics version and the submission ID.
 func (r *Record) Same(o *Record) bool {
-	a, errA := r.said()
-	b, errB := o.said()
+	a, errA := r.canonical()
+	b, errB := o.canonical()
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
 
-// said returns the record as canonical JSON, which is equal for records that describe the same job.
-func (r *Record) said() ([]byte, error) {
+// canonical returns the record as canonical JSON, which is equal for records that describe the same job.
+func (r *Record) canonical() ([]byte, error) {
 	s := *r
 	s.FrozenTensors, s.SkipsUnused, s.Resolved = 0, false, nil
-	s.Numerics, s.Submission, s.Spec = 0, 0, s.Spec.spelled()
+	s.Numerics, s.Submission, s.Spec = 0, 0, s.Spec.withDefaults()
 	if s.Began != nil {
-		s.Began = s.Began.spelled()
+		s.Began = s.Began.withDefaults()
 	}
 	if s.Data != nil {
 		s.Data = &DataRecord{Digest: s.Data.Digest, Frozen: s.Data.Frozen} // the other fields follow from these
@@ -37,8 +37,8 @@ func (r *Record) said() ([]byte, error) {
 	return json.Marshal(&s)
 }
 
-// spelled returns a copy of s with the aggregation rule's default weighting filled in.
-func (s *Spec) spelled() *Spec {
+// withDefaults returns a copy of s with the aggregation rule's default weighting filled in.
+func (s *Spec) withDefaults() *Spec {
 	c := *s
 	c.Aggregate.By = s.Aggregate.Weighs()
 	return &c

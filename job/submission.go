@@ -33,7 +33,7 @@ func (r *Record) SubmissionID() SubmissionID {
 	if r.Began != nil {
 		origin.Spec, origin.Began = r.Began, nil
 	}
-	text, _ := origin.said() // a record that cannot be encoded cannot be submitted either
+	text, _ := origin.canonical() // a record that cannot be encoded cannot be submitted either
 	sum := sha256.Sum256(text)
 	return SubmissionID(binary.BigEndian.Uint64(sum[:])>>(64-derivedBits) | 1)
 }

@@ -24,7 +24,7 @@ import (
 
 // slowDisk takes its time to remove cuts.
 type slowDisk struct {
-	cutStore
+	checkpointStore
 	dropped chan ledger.Kept
 }
 

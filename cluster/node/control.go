@@ -143,7 +143,7 @@ func (n *Node) history(req []byte) (any, error) {
 			return nil, fmt.Errorf("history: %w", err)
 		}
 	}
-	return cd.news(context.Background(), since)
+	return cd.historySince(context.Background(), since)
 }
 
 func (n *Node) stop(req []byte) (any, error) {

@@ -44,7 +44,8 @@ func (d *hostDriver) list() (wanted bool) {
 	var files roster.Files
 	dir, kept := d.job.folder(), led.Kept()
 	err := errors.Join(dir.DropCopies(&kept, func(k int) bool { return slices.Contains(own, k) }),
-		dir.List(func(id ledger.CutID) bool { return roster.Listed(id, &led) }, func(p ledger.Part, seal uint32) { files = files.With(roster.File{Part: p, Seal: seal}) }))
+		dir.List(func(id ledger.CutID) bool { return roster.Listed(id, &led) },
+			func(p ledger.Part, seal uint32) { files = files.With(roster.File{Part: p, Seal: seal}) }))
 	if err != nil {
 		d.job.log.Debug("checkpoints not listed", "err", err)
 	}
@@ -94,7 +95,7 @@ func (d *hostDriver) bring(ctx context.Context, p ledger.Part) (err error) {
 
 // load reads the checkpoint part p for a starting shard. If the local file is missing or unreadable, it first fetches a
 // copy from another server.
-func (d *hostDriver) load(ctx context.Context, disk cutStore, p ledger.Part) ([]snapshot.Section, error) {
+func (d *hostDriver) load(ctx context.Context, disk checkpointStore, p ledger.Part) ([]snapshot.Section, error) {
 	for again := false; ; again = true {
 		absent := d.bring(ctx, p)
 		if absent != nil && !errors.Is(absent, host.ErrNowhere) && !errors.Is(absent, host.ErrDamaged) {

@@ -71,7 +71,8 @@ func (r *jobRun) checkCopyable(files []checkpoint.File) error {
 		d.look(func(h *host.Host) { kept = slices.Concat(h.Ledger().Cuts, h.Ledger().Left) })
 	}
 	var offered roster.Files
-	if err := r.folder().List(func(ledger.CutID) bool { return true }, func(p ledger.Part, _ uint32) { offered = offered.With(roster.File{Part: p}) }); err != nil {
+	if err := r.folder().List(func(ledger.CutID) bool { return true },
+		func(p ledger.Part, _ uint32) { offered = offered.With(roster.File{Part: p}) }); err != nil {
 		return nil // a running job removes old files meanwhile, and the drain checks again before it ends
 	}
 	for _, f := range files {

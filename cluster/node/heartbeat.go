@@ -42,14 +42,14 @@ type jobBeat struct {
 	at    time.Time
 }
 
-func (o *outbox) put(d *hostDriver, h *wire.Header, tail []byte) {
+func (o *outbox) put(d *hostDriver, h *wire.Header, payload []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.latest) == 0 {
 		o.latest = map[*hostDriver]jobBeat{}
 		signal(o.filled)
 	}
-	o.latest[d] = jobBeat{wire.Append(nil, h, tail), time.Now()}
+	o.latest[d] = jobBeat{wire.Append(nil, h, payload), time.Now()}
 }
 
 func (o *outbox) remove(d *hostDriver) {
@@ -60,21 +60,21 @@ func (o *outbox) remove(d *hostDriver) {
 
 // bundles returns the payloads of the server's next heartbeat, usually just one, and reports whether any job is active.
 // It drops stale job states.
-func (o *outbox) bundles() (tails [][]byte, awake bool) {
+func (o *outbox) bundles() (payloads [][]byte, awake bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var tail []byte
+	var payload []byte
 	for d, b := range o.latest {
 		if time.Since(b.at) > staleAfter {
 			delete(o.latest, d)
 			continue
 		}
-		if len(tail) > 0 && len(tail)+len(b.frame) > bundleBytes {
-			tails, tail = append(tails, tail), nil
+		if len(payload) > 0 && len(payload)+len(b.frame) > bundleBytes {
+			payloads, payload = append(payloads, payload), nil
 		}
-		tail = roster.AppendToBundle(tail, b.frame)
+		payload = roster.AppendToBundle(payload, b.frame)
 	}
-	return append(tails, tail), len(o.latest) > 0
+	return append(payloads, payload), len(o.latest) > 0
 }
 
 // exchangeHeartbeats sends the server's heartbeats and receives those of all servers until ctx ends.
@@ -97,9 +97,9 @@ func (n *Node) exchangeHeartbeats(ctx context.Context) error {
 	defer sub.Unsubscribe()
 	h := wire.Header{Kind: wire.Serving, Job: "ctl", Worker: n.opts.Name}
 	for ctx.Err() == nil {
-		tails, awake := n.outbox.bundles()
-		for _, tail := range tails {
-			if err := n.opts.Control.Publish(heartbeatSubject(n.opts.Name), &h, tail); err != nil {
+		payloads, awake := n.outbox.bundles()
+		for _, payload := range payloads {
+			if err := n.opts.Control.Publish(heartbeatSubject(n.opts.Name), &h, payload); err != nil {
 				n.opts.Logger.Debug("not sent", "kind", h.Kind, "err", err)
 			}
 		}

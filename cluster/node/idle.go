@@ -149,9 +149,9 @@ func (d *coordDriver) rest(ctx context.Context, from *store.Decided) error {
 	return nil
 }
 
-// news returns the job's metrics and events after the mark since. For a finished, idle job it reads them from the
+// historySince returns the job's metrics and events after the mark since. For a finished, idle job it reads them from the
 // store.
-func (d *coordDriver) news(ctx context.Context, since watch.Mark) (watch.News, error) {
+func (d *coordDriver) historySince(ctx context.Context, since watch.Mark) (watch.News, error) {
 	if !d.rests.Load() {
 		return d.met.News(since), nil
 	}

@@ -28,7 +28,8 @@ func (n *Node) arrival(req []byte) (a checkpoint.Arrival, q ctl.PartRequest, dat
 			return a, q, nil, fmt.Errorf("part of an initial checkpoint: %w", err)
 		}
 	}
-	if q.Shard < 0 || q.Shard >= ledger.MaxShards || q.Piece < 0 || q.Piece >= maxPieces || q.Bytes < 0 || q.Bytes > maxPieces*checkpoint.PieceLen || len(data) > checkpoint.PieceLen {
+	if q.Shard < 0 || q.Shard >= ledger.MaxShards || q.Piece < 0 || q.Piece >= maxPieces ||
+		q.Bytes < 0 || q.Bytes > maxPieces*checkpoint.PieceLen || len(data) > checkpoint.PieceLen {
 		return a, q, nil, fmt.Errorf("part of an initial checkpoint: %s with %d bytes is out of bounds", line, len(data))
 	}
 	return checkpoint.Arrival{Dir: checkpoint.Dir{Path: n.folderOf(q.Job)}, Shard: q.Shard, Digest: q.First}, q, data, nil

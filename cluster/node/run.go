@@ -123,7 +123,8 @@ func (r *jobRun) runShard(ctx context.Context, h *hostDriver, k int, from *ledge
 	if cfg.Closing.Who != round.Each { // a single version is updated in place, so it cannot be shared
 		cfg.Alloc = mem.alloc
 	}
-	d := &shardDriver{loop: loop, job: r, host: h, id: k, epoch: cfg.Epoch, from: from, past: past, needed: cfg.Needed, sh: shard.New(cfg), store: r.folder(), inflow: inflow{most: pipe.InFlight(k)}}
+	d := &shardDriver{loop: loop, job: r, host: h, id: k, epoch: cfg.Epoch, from: from, past: past, needed: cfg.Needed,
+		sh: shard.New(cfg), store: r.folder(), inflow: inflow{most: pipe.InFlight(k)}}
 	loop.rests = h.resting.Load
 	defer r.drives(d)()
 	if err := d.Run(ctx); !errors.Is(err, errRest) {

@@ -21,8 +21,8 @@ import (
 	"tributary/snapshot"
 )
 
-// cutStore stores the checkpoint files of this node's shards. [checkpoint.Dir] implements it.
-type cutStore interface {
+// checkpointStore stores the checkpoint files of this node's shards. [checkpoint.Dir] implements it.
+type checkpointStore interface {
 	Mark(shard int) error
 	Save(shard int, id ledger.CutID, sections []snapshot.Section) error
 	Load(shard int, id ledger.CutID) ([]snapshot.Section, error)
@@ -42,7 +42,7 @@ type shardDriver struct {
 	needed  func([]snapshot.Section) []snapshot.Section
 	stop    func(error) // ends Run with a reason
 	sh      *shard.Shard
-	store   cutStore
+	store   checkpointStore
 	loadErr string // the last logged error from loading a checkpoint
 	unsaved bool   // a failure to save a checkpoint has been logged
 	inflow  inflow
@@ -183,8 +183,8 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 		case shard.ToWorker:
 			send := o.Data.Publish
 			if x.Stays {
-				send = func(subject string, h *wire.Header, tail []byte) error {
-					return comm.Share(o.Data, subject, h, tail, 1)
+				send = func(subject string, h *wire.Header, payload []byte) error {
+					return comm.Share(o.Data, subject, h, payload, 1)
 				}
 			}
 			err = send(comm.WorkerSubject(name, x.Worker), &x.H, x.Tail)

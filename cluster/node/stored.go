@@ -191,7 +191,7 @@ func (n *Node) copyParts(ctx context.Context, rec *protocol.Job) error {
 		}
 		if !a.Dir.Serves(k) { // if the job has checkpoints, this is the wrong folder or disk
 			if !known {
-				if recorded, err = hasCuts(ctx, n.opts.Auth, rec.Name); err != nil {
+				if recorded, err = hasCheckpoints(ctx, n.opts.Auth, rec.Name); err != nil {
 					return err
 				}
 				known = true
@@ -207,8 +207,8 @@ func (n *Node) copyParts(ctx context.Context, rec *protocol.Job) error {
 	return nil
 }
 
-// hasCuts reports whether the named job has committed a checkpoint.
-func hasCuts(ctx context.Context, a authority.Authority, name string) (bool, error) {
+// hasCheckpoints reports whether the named job has committed a checkpoint.
+func hasCheckpoints(ctx context.Context, a authority.Authority, name string) (bool, error) {
 	s, err := store.ReadDecided(ctx, a, name, ledger.State{})
 	led := s.Sum()
 	return len(led.Cuts)+len(led.Left) > 0, err

@@ -73,10 +73,10 @@ func (t *transfers) give(q *wire.Header) {
 	t.send(o.Data, q.Worker, h, piece)
 }
 
-func (t *transfers) send(conn comm.Conn, to string, h wire.Header, tail []byte) {
+func (t *transfers) send(conn comm.Conn, to string, h wire.Header, payload []byte) {
 	o := &t.job.node.opts
 	h.Job, h.Submission, h.Worker = t.job.rec.Name, t.job.pipe.Submission, o.Name
-	if err := conn.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, tail); err != nil {
+	if err := conn.Publish(comm.FilesSubject(h.Job, to, o.Name), &h, payload); err != nil {
 		t.job.log.Debug("not sent", "kind", h.Kind, "err", err)
 	}
 }

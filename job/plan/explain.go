@@ -96,7 +96,10 @@ func (p *Pipeline) clients() string {
 		on   bool
 		text string
 	}{{f.Local.Mu > 0, fmt.Sprintf("pulled back with mu %v", f.Local.Mu)}, {f.Local.Momentum > 0, fmt.Sprintf("with momentum %v", f.Local.Momentum)},
-		{f.Local.Adapt > 0, fmt.Sprintf("at points that %d step(s) of rate %v lead to", max(1, f.Local.AdaptSteps), f.Local.Adapt)}, {f.Local.Surrogate > 0, fmt.Sprintf("each step %d steps on a surrogate of the loss", f.Local.Surrogate)}, {f.Local.Stragglers > 0, fmt.Sprintf("fewer epochs with a chance of %v", f.Local.Stragglers)}, {p.Spec.KeepsClients(), "with a state of its own that rounds change"}} {
+		{f.Local.Adapt > 0, fmt.Sprintf("at points that %d step(s) of rate %v lead to", max(1, f.Local.AdaptSteps), f.Local.Adapt)},
+		{f.Local.Surrogate > 0, fmt.Sprintf("each step %d steps on a surrogate of the loss", f.Local.Surrogate)},
+		{f.Local.Stragglers > 0, fmt.Sprintf("fewer epochs with a chance of %v", f.Local.Stragglers)},
+		{p.Spec.KeepsClients(), "with a state of its own that rounds change"}} {
 		if x.on {
 			more += ", " + x.text
 		}

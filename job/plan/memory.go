@@ -192,7 +192,8 @@ func (p *Pipeline) overBudget() string {
 	if p.Memory.Slots > int64(p.Spec.MemoryBudget) {
 		n := p.Agg.Spec().SlotVectors(p.Ranks)
 		return fmt.Sprintf("%s keeps %d vectors × %d parameters × %d bytes = %v, of which one server of %d holds %v: that exceeds the budget of %v: use more servers, fewer ranks, another aggregation or a larger budget",
-			p.Spec.Aggregate.Name(), n, p.Layout.P, bytesF32, job.Bytes(product(int64(n), int64(p.Layout.P), bytesF32)), p.Servers, job.Bytes(p.Memory.Slots), p.Spec.MemoryBudget)
+			p.Spec.Aggregate.Name(), n, p.Layout.P, bytesF32, job.Bytes(product(int64(n), int64(p.Layout.P), bytesF32)),
+			p.Servers, job.Bytes(p.Memory.Slots), p.Spec.MemoryBudget)
 	}
 	return fmt.Sprintf("%d ranks × %d steps × %d shards per server × %d chunks × %v make %v; that is %v on one server and exceeds the budget of %v: use more servers, fewer ranks, longer chunks or a larger budget",
 		p.Ranks, p.depth(), p.perServer(), p.stagedChunks(), job.Bytes(p.stagedBytes()), &p.Memory, job.Bytes(p.Memory.Sum()), p.Spec.MemoryBudget)

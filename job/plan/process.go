@@ -11,9 +11,9 @@ import (
 
 const (
 	sharedPage = 64 << 10 // chunks that are not whole pages are copied, see package shm
-	// cutCopies is the average number of checkpoint copies in a server's memory. For part of the time, one is written
+	// checkpointCopies is the average number of checkpoint copies in a server's memory. For part of the time, one is written
 	// while the next is collected.
-	cutCopies = 1.5
+	checkpointCopies = 1.5
 )
 
 // Processes estimates the memory of one server process and of one worker process, in bytes, excluding the worker's
@@ -51,9 +51,9 @@ func (p *Pipeline) live() (server, worker int64) {
 	params := int64(bytesF32 * p.Layout.P)
 	versions := int64(protocol.Versions(p.Closing, s.Staleness, p.Rule.Spec()))
 	state := p.stateBytes()
-	cut := int64(cutCopies * float64(params+state) / float64(servers))
+	saving := int64(checkpointCopies * float64(params+state) / float64(servers))
 	ranks := int64((p.Ranks + s.Workers - 1) / max(1, s.Workers))
-	server = (versions*params+state)/servers + cut + p.usualStaged() + p.Memory.Sums + p.Memory.Copies + p.Memory.Held + p.Memory.States + p.Memory.Added
+	server = (versions*params+state)/servers + saving + p.usualStaged() + p.Memory.Sums + p.Memory.Copies + p.Memory.Held + p.Memory.States + p.Memory.Added
 	// A worker has as many versions as a server, and by rank and role a gradient for
 	// every step that may be under way.
 	roles := int64(len(p.Rule.Spec().AllRoles()))
