@@ -12,7 +12,6 @@ import (
 
 // Estimates are functions of losses, without servers, models or data.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/rng", "internal/seeded", "internal/vec", "layout", "optim", "role")
 	deptest.Pure(t)
 }
 

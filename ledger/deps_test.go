@@ -8,6 +8,5 @@ import (
 
 // Decisions are plain data.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/bounded")
 	deptest.Pure(t)
 }

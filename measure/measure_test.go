@@ -9,7 +9,6 @@ import (
 )
 
 func TestDeps(t *testing.T) {
-	deptest.Ours(t)
 	deptest.Pure(t)
 }
 

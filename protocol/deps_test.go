@@ -8,6 +8,5 @@ import (
 
 // Workers and servers both carry this.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "aggregate", "aggregate/solve", "comm/wire", "internal/bounded", "internal/rng", "internal/seeded", "internal/vec", "layout", "ledger", "optim", "role", "round")
 	deptest.Pure(t)
 }

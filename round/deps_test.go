@@ -7,6 +7,5 @@ import (
 )
 
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/bounded", "internal/rng", "layout", "ledger")
 	deptest.Pure(t)
 }

@@ -8,6 +8,5 @@ import (
 
 // What to ask next follows from seed and table alone.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "estimate", "internal/rng", "internal/seeded", "internal/vec", "layout", "optim", "role")
 	deptest.Pure(t, "gonum.org/v1/gonum/mat")
 }

@@ -8,6 +8,5 @@ import (
 
 // What a page or a metric reads knows nothing of how it came about.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/bounded", "internal/shell", "ledger", "measure")
 	deptest.Pure(t)
 }

@@ -22,7 +22,7 @@ func TestDecides(t *testing.T) {
 		t.Error(err)
 	}
 	p.Staleness = 20
-	if err := p.CheckLedgerSize(); err == nil || !strings.Contains(err.Error(), "want fewer ranks") {
+	if err := p.CheckLedgerSize(); err == nil || !strings.Contains(err.Error(), "use fewer ranks") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -8,6 +8,5 @@ import (
 
 // Placement is a pure function.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/rng")
 	deptest.Pure(t)
 }

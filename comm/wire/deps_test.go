@@ -8,6 +8,5 @@ import (
 
 // The format knows no transport, so that the pure state machines may use it.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/rng", "internal/seeded", "internal/vec", "role")
 	deptest.Pure(t, "github.com/vmihailenco/msgpack/v5")
 }

@@ -1,6 +1,6 @@
-// Package deptest guards the arrows between packages. A guard is a test inside
-// the package it guards, so that a change of what the package depends on is
-// never answered from the test cache.
+// Package deptest checks what packages depend on. The table of the parts that may import each other is in
+// rules_test.go. The other checks are called by a test of the package that they check, so that the test cache notices
+// changes.
 package deptest
 
 import (
@@ -14,22 +14,6 @@ import (
 	"strings"
 	"testing"
 )
-
-const module = "tributary/"
-
-// Ours fails if the package under test depends, directly or not, on a package
-// of this module that is not among allowed (named without the module), beside
-// itself.
-func Ours(t *testing.T, allowed ...string) {
-	t.Helper()
-	deps := list(t, "-deps", ".")
-	self := deps[len(deps)-1] // go list names a package after all that it depends on
-	for _, p := range deps {
-		if name, ours := strings.CutPrefix(p, module); ours && p != self && !slices.Contains(allowed, name) {
-			t.Errorf("%s depends on %s", self, p)
-		}
-	}
-}
 
 // Without fails if the package under test depends, directly or not, on one of
 // the named packages: what a program that uses it must not carry.

@@ -10,13 +10,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"tributary/internal/deptest"
 )
 
 const token = "secret-1"
-
-func TestDeps(t *testing.T) { deptest.Ours(t) }
 
 func ask(t *testing.T, method, target, host string, head ...string) *httptest.ResponseRecorder {
 	t.Helper()

@@ -8,6 +8,5 @@ import (
 
 // Random numbers depend on nothing.
 func TestDeps(t *testing.T) {
-	deptest.Ours(t)
 	deptest.Pure(t)
 }

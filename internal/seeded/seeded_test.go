@@ -12,7 +12,6 @@ import (
 )
 
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/rng", "internal/vec")
 	deptest.Pure(t)
 }
 

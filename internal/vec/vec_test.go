@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-
-	"tributary/internal/deptest"
 )
 
 // loop is one function of the package as the tests call it: on slices of the
@@ -512,5 +510,3 @@ func FuzzAdamW(f *testing.F) {
 		}
 	})
 }
-
-func TestImports(t *testing.T) { deptest.Ours(t) }

@@ -11,7 +11,6 @@ import (
 )
 
 func TestDeps(t *testing.T) {
-	deptest.Ours(t, "internal/rng", "layout")
 	deptest.Pure(t, "gonum.org/v1/gonum/mat")
 }
 

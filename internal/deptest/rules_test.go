@@ -1,0 +1,91 @@
+package deptest
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// part is a group of packages, and the parts that they may import besides their own.
+type part struct {
+	name    string
+	folders string // Each folder includes those below it, unless a part lists one of these.
+	imports string
+}
+
+// parts is the table of dependency rules. The system and the workloads do not import each other.
+var parts = []part{
+	{"ground", "layout role measure internal", ""},
+	{"rules", "optim aggregate fedopt", "ground"},
+	{"system", `protocol round ledger snapshot watch comm checkpoint shard cluster/node cluster/internal
+		cluster/authority cluster/gossip cluster/host cluster/place cluster/prom cluster/restore cluster/roster`, "ground rules"},
+	{"workloads", "tape train dataset objective estimate prefer world search", "ground rules"},
+	{"jobs", "job client worker cluster", "ground rules system workloads"},
+	{"tools", "sim curves", "ground rules system workloads jobs"},
+	{"commands", "cmd examples", "ground rules system workloads jobs tools"},
+	{"tests", `e2e docs testdata comm/commtest cluster/authority/authoritytest internal/vec/gen
+		internal/deptest internal/golden internal/notices internal/objectivetest internal/pagetest internal/ports`, "ground rules system workloads jobs tools"},
+}
+
+// exceptions maps a package to the one import that it is allowed in spite of the table.
+var exceptions = map[string]string{"fedopt": "round"}
+
+// partOf returns the part that lists the package's folder or its nearest parent, or nil.
+func partOf(pkg string) *part {
+	for ; pkg != "."; pkg = path.Dir(pkg) {
+		if i := slices.IndexFunc(parts, func(p part) bool { return slices.Contains(strings.Fields(p.folders), pkg) }); i >= 0 {
+			return &parts[i]
+		}
+	}
+	return nil
+}
+
+// TestRules checks the imports of every source file, for all platforms. It reads the files itself, so the test cache
+// notices when one changes.
+func TestRules(t *testing.T) {
+	root, checked := os.DirFS("../.."), 0
+	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (d.Name()[0] == '.' || name == "bin" || name == "runs" || name == "python"):
+			return fs.SkipDir
+		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		source, err := fs.ReadFile(root, name)
+		if err != nil {
+			return err
+		}
+		f, err := parser.ParseFile(token.NewFileSet(), name, source, parser.ImportsOnly)
+		if err != nil {
+			return err
+		}
+		from := partOf(path.Dir(name))
+		if from == nil {
+			t.Errorf("%s is in no part: add its folder to the table", name)
+			return nil
+		}
+		for _, im := range f.Imports {
+			imported, _ := strconv.Unquote(im.Path.Value)
+			pkg, ours := strings.CutPrefix(imported, "tributary/")
+			to := partOf(pkg)
+			if !ours || to == nil || exceptions[path.Dir(name)] == pkg {
+				continue
+			}
+			if checked++; to != from && !slices.Contains(strings.Fields(from.imports), to.name) {
+				t.Errorf("%s (%s) imports %s (%s)", name, from.name, pkg, to.name)
+			}
+		}
+		return nil
+	})
+	if err != nil || checked == 0 {
+		t.Fatalf("checked %d imports: %v", checked, err)
+	}
+}
