@@ -43,7 +43,7 @@ func TestCustomWorkloadOnStockServers(t *testing.T) {
 	buildCustom(t)
 	for name, sets := range map[string][]string{
 		"objective": {"objective=balance", "optimizer.hyper.lr=0.001"},
-		"world":     {"world=corridor", "objective=ppo", "batch=64"},
+		"world":     {"world=hallway", "objective=ppo", "batch=64"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,5 +108,5 @@ func TestJobThatServerCannotRun(t *testing.T) {
 	if out := p.output(); !strings.Contains(out, "server ps-1 cannot run the job") || !strings.Contains(out, "my_rule") {
 		t.Errorf("ps status does not give the reason:\n%s", out)
 	}
-	r.command("delete", "unknown", "--force").succeeds()
+	r.command("delete", "unknown", "--force", "--yes").succeeds()
 }

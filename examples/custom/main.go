@@ -1,7 +1,7 @@
 // Command custom trains its own objective or environment on stock servers. It submits a job and then works for it.
 // Copy this folder into your own module, and start one process for each worker:
 //
-//	custom -nats nats://127.0.0.1:4222 -name w1 name=walk world=corridor objective=ppo steps=200 workers=1
+//	custom -nats nats://127.0.0.1:4222 -name w1 name=walk world=hallway objective=ppo steps=200 workers=1
 //
 // The arguments are assignments to job fields, as for ps submit --set.
 package main

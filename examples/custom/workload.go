@@ -8,7 +8,7 @@ import (
 	"tributary/world"
 )
 
-// Only this program registers the objective "balance" and the environment "corridor". The servers have neither.
+// Only this program registers the objective "balance" and the environment "hallway". The servers have neither.
 func init() {
 	objective.Register(objective.Def{
 		Name: "balance", Doc: "the shortest x whose elements add up to 1, with a price that enforces it",
@@ -23,8 +23,8 @@ func init() {
 	})
 
 	const length = 8
-	corridor := world.Def{Name: "corridor", Doc: "an agent walks left or right until it reaches the exit", Games: 8, Steps: 32, Epochs: 4}
-	world.RegisterGame(corridor, func(optim.Values) world.Game {
+	hallway := world.Def{Name: "hallway", Doc: "an agent walks left or right until it reaches the exit", Games: 8, Steps: 32, Epochs: 4}
+	world.RegisterGame(hallway, func(optim.Values) world.Game {
 		return world.Game{State: 1, Inputs: 1, Actions: 2, Limit: 30,
 			Start:   func(s []float64, k world.Key, _ int) { s[0] = float64(k.IntN(0, length)) },
 			Observe: func(s []float64, x []float32) { x[0] = float32(s[0] / length) },
