@@ -228,7 +228,7 @@ class Models(unittest.TestCase):
                 sum(p.sum() for p in model.parameters()).backward()
                 opt.step()
             opt.close()
-        self.assertEqual(seen, [1, 101, 2, 102, 3, 103, 4, 104])
+        self.assertEqual([sorted(seen[i:i + 2]) for i in range(0, len(seen), 2)], [[1, 101], [2, 102], [3, 103], [4, 104]])  # either rank may be ready first
 
     def test_no_stream(self):
         _, model = problem()
