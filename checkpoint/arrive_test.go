@@ -99,7 +99,7 @@ func TestArrival(t *testing.T) {
 	// It stays whatever is dropped later, and counts as a checkpoint for tools.
 	var led ledger.State
 	led.Keep = 1
-	for i, x := range []ledger.Decision{{Kind: ledger.Begin, Timeline: 1}, {Kind: ledger.Cut, Timeline: 1, Step: 5}, {Kind: ledger.Cut, Timeline: 1, Step: 10}} {
+	for i, x := range []ledger.Decision{{Kind: ledger.Begin, Timeline: 1}, {Kind: ledger.Checkpoint, Timeline: 1, Step: 5}, {Kind: ledger.Checkpoint, Timeline: 1, Step: 10}} {
 		x.N = uint64(i + 1)
 		led.Apply(&x)
 	}

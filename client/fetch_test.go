@@ -62,7 +62,7 @@ func (a *archive) decide(d ledger.Decision) {
 }
 
 func (a *archive) finish() *archive {
-	a.decide(ledger.Decision{Kind: ledger.Cut, Step: 7})
+	a.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 7})
 	a.decide(ledger.Decision{Kind: ledger.Finish, Step: 7})
 	return a
 }
@@ -240,7 +240,7 @@ func TestFetchWaits(t *testing.T) {
 	if _, err := fetch(t, a); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not ended") {
 		t.Errorf("a job that is stopping: %v", err)
 	}
-	a.decide(ledger.Decision{Kind: ledger.Cut, Step: 5})
+	a.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 5})
 	s, err := fetch(t, a)
 	if err != nil || s.Step != 5 || s.Params[4] != 1 {
 		t.Errorf("a job that has stopped: %+v, %v", s, err)

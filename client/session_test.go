@@ -492,7 +492,7 @@ func TestFlushed(t *testing.T) {
 		// And what was in the cut that the job went back to, when that is given up, too.
 		x = begin(func(p *plan.Worker) { p.Durable = durable })
 		x.give(1, all()...)
-		x.decide(ledger.Decision{Kind: ledger.Cut, Timeline: 1, Step: 1})
+		x.decide(ledger.Decision{Kind: ledger.Checkpoint, Timeline: 1, Step: 1})
 		to := back
 		to.CutTimeline, to.Step = 1, 1
 		x.decide(to)
@@ -508,7 +508,7 @@ func TestFlushed(t *testing.T) {
 	}
 	x := begin(nil)
 	x.give(1, all()...)
-	x.decide(ledger.Decision{Kind: ledger.Cut, Step: 1})
+	x.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
 	x.decide(ledger.Decision{Kind: ledger.Begin, Timeline: 2, CutTimeline: 1, Step: 1, Epochs: []uint64{10, 11, 12}})
 	if !x.flushed() {
 		t.Error("the cut that the job went back to has it")
@@ -963,7 +963,7 @@ func TestStopped(t *testing.T) {
 	if err := x.s.Err(); err != nil {
 		t.Errorf("before the cut: %v", err)
 	}
-	x.decide(ledger.Decision{Kind: ledger.Cut, Step: 1})
+	x.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
 	if err := x.s.Err(); err != nil {
 		t.Errorf("with a push in flight: %v", err)
 	}
@@ -998,7 +998,7 @@ func TestStopMakesVoid(t *testing.T) {
 	if _, err := x.s.Push(Contribution{Rank: 0, Step: 1, Grad: make([]float32, 48)}, x.now); !errors.Is(err, ErrNotMine) {
 		t.Errorf("push of step 1: %v", err)
 	}
-	x.decide(ledger.Decision{Kind: ledger.Cut, Step: 1})
+	x.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
 	if err := x.s.Err(); !errors.Is(err, ErrStopped) {
 		t.Errorf("stopped: %v", err)
 	}
@@ -1113,7 +1113,7 @@ func TestDurable(t *testing.T) {
 	if x.flushed() {
 		t.Error("acknowledged when applied")
 	}
-	x.decide(ledger.Decision{Kind: ledger.Cut, Step: 1})
+	x.decide(ledger.Decision{Kind: ledger.Checkpoint, Step: 1})
 	if !x.flushed() {
 		t.Error("not acknowledged when recorded")
 	}

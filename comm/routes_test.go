@@ -16,7 +16,7 @@ func TestRoutes(t *testing.T) {
 		"tb.JOB.shard.SHARD.FROM": func(from string) string { return ShardSubject("job", 7, from) },
 		"tb.JOB.worker.WORKER":    func(string) string { return WorkerSubject("job", "w9") },
 		"tb.JOB.params":           func(string) string { return ParamsSubject("job") },
-		"tb.JOB.news":             func(string) string { return NewsSubject("job") },
+		"tb.JOB.news":             func(string) string { return DecisionsSubject("job") },
 		"tb.JOB.coord.FROM":       func(from string) string { return CoordSubject("job", from) },
 		"tb.JOB.alive.FROM":       func(from string) string { return AliveSubject("job", from) },
 	}

@@ -136,7 +136,7 @@ func mustHave(t *testing.T, page, text string) {
 func TestSubjects(t *testing.T) {
 	for _, s := range []string{
 		strings.Replace(comm.ShardSubject("JOB", 77, "FROM"), "77", "SHARD", 1), comm.WorkerSubject("JOB", "WORKER"), comm.ParamsSubject("JOB"),
-		comm.CoordSubject("JOB", "FROM"), comm.NewsSubject("JOB"),
+		comm.CoordSubject("JOB", "FROM"), comm.DecisionsSubject("JOB"),
 	} {
 		mustHave(t, "protocol.md", "| `"+s+"` |")
 	}

@@ -60,7 +60,7 @@ func (r *rig) runToEnd(s *job.Spec, want watch.State) {
 	rec, err := worker.NewRecord(s)
 	for unplaced, again := rec, err == nil; again; { // on a busy machine a lease may lapse for a moment
 		rec, err = admin.Submit(t.Context(), r.auth, unplaced)
-		again = errors.Is(err, admin.ErrTooFewNodes) && admin.Pause(t.Context(), 100*time.Millisecond)
+		again = errors.Is(err, admin.ErrTooFewNodes) && admin.Sleep(t.Context(), 100*time.Millisecond)
 	}
 	if err != nil {
 		t.Error(err)
@@ -76,7 +76,7 @@ func (r *rig) runToEnd(s *job.Spec, want watch.State) {
 	defer cancel()
 	stopped := make(chan error, 1)
 	go func() { // ends with ctx
-		for want == watch.Stopped && admin.Pause(ctx, 50*time.Millisecond) {
+		for want == watch.Stopped && admin.Sleep(ctx, 50*time.Millisecond) {
 			if status, _ := admin.StatusOf(ctx, r.nats, rec); status.State == watch.Running {
 				stopped <- admin.Command(ctx, r.nats, rec, "stop", "", nil)
 				return

@@ -120,7 +120,7 @@ func readSafetensors(name string) (params []byte, shapes map[string][]int, err e
 // readCut merges the shards' files of a cut, each in the folder that dirs has
 // for its owner. Ranges of one name must cover the model without gaps; what has
 // no range stands in every shard that has it with the same bits.
-func readCut(rec *job.Record, dir func(owner string) string, id ledger.CutID) (map[string][]byte, error) {
+func readCut(rec *job.Record, dir func(owner string) string, id ledger.CheckpointID) (map[string][]byte, error) {
 	parts, out := map[string][]snapshot.Section{}, map[string][]byte{}
 	for k, owner := range rec.Owners {
 		sections, err := checkpoint.Dir{Path: dir(owner)}.Load(k, id)

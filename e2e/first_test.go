@@ -251,7 +251,7 @@ func TestBrokerStaysSmall(t *testing.T) {
 	for i := range jobs {
 		name := fmt.Sprintf("job-%d", i)
 		x[0] = float32(i)
-		first := &admin.First{Params: admin.Values(x), Ask: admin.Over(r.nats)}
+		first := &admin.First{Params: admin.Values(x), Ask: admin.NATSRequester(r.nats)}
 		if _, err := admin.SubmitFrom(t.Context(), auth, job.NewRecord(vectorJob(name, n), nil), first); err != nil {
 			t.Fatal(err)
 		}

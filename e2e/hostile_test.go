@@ -25,7 +25,7 @@ func TestHostileBytes(t *testing.T) {
 	r.workers()
 	r.atStep(3)
 	rng := rand.New(rand.NewPCG(1, 0))
-	subjects := []string{comm.ShardSubject(spec.Name, 0, comm.ShardSender(1)), comm.NewsSubject(spec.Name), comm.ParamsSubject(spec.Name),
+	subjects := []string{comm.ShardSubject(spec.Name, 0, comm.ShardSender(1)), comm.DecisionsSubject(spec.Name), comm.ParamsSubject(spec.Name),
 		comm.WorkerSubject(spec.Name, "w1"), comm.CoordSubject(spec.Name, "w1"), comm.CoordSubject(spec.Name, "stranger")}
 	for k := range spec.Shards {
 		subjects = append(subjects, comm.ShardSubject(spec.Name, k, "w1"), comm.ShardSubject(spec.Name, k, "stranger"))

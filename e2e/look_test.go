@@ -23,7 +23,7 @@ func TestFirstCause(t *testing.T) {
 	r := newRig(t, smallJob(t, "name=first", "steps=1000000", "workers=2", "on_loss=wait", "timeouts.worker=2s", "optimizer.schedule={kind: constant}"))
 	r.workers()
 	r.atStep(20)
-	look := &admin.Look{NATS: r.nats, Job: r.rec}
+	look := &admin.StatusPoller{NATS: r.nats, Job: r.rec}
 	other := "ps-1"
 	if r.rec.Coordinator == other {
 		other = "ps-2"

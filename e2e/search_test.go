@@ -22,7 +22,7 @@ func TestSearchSurvivesKills(t *testing.T) {
 		"directions":  short + "estimate=directions --set encoding=seeds",
 		"coordinates": short + "estimate=coordinates", "ranking": short + "estimate=ranking", "particles": short + "estimate=consensus",
 	}
-	for _, way := range search.Ways() {
+	for _, way := range search.Methods() {
 		commands[way.Name] = "tune --over optimizer.hyper.lr=0.001..1 --set model.hidden=[8] --steps 40 --trials 60 --by " + way.Name
 	}
 	for name, command := range commands {

@@ -66,7 +66,7 @@ type Method struct {
 func (m *Method) Seeded() bool { return m.Weigh != nil && !m.Unit }
 
 // LossSurface evaluates the loss of one batch at and near the current parameters.
-type LossSurface = Around
+type LossSurface = LossSurface
 
 // Deprecated: Use [LossSurface].
 type Around interface {

@@ -40,7 +40,7 @@ func TestBuffered(t *testing.T) {
 	server := optim.NewRunner(rule, l, make([]float64, l.P), optim.RunnerOptions{})
 	agg := aggregate.NewRunner(aggregate.InFixedPoint(weigh, 1, 0), l, aggregate.RunnerOptions{Ranks: places})
 
-	gate := round.NewQuorum(round.Patience{Enough: k, Late: true, MaxLag: 10}, places)
+	gate := round.NewQuorum(round.StragglerPolicy{Enough: k, Late: true, MaxLag: 10}, places)
 	who := round.Cohorts{Seed: 3, Clients: 30, Places: places}
 	var last *ledger.Round
 	now, done := time.Duration(0), make([]time.Duration, places)

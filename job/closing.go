@@ -52,9 +52,9 @@ func (s *Spec) Draws() bool {
 }
 
 // StragglerPolicy returns s.Closing in the form that package round takes.
-func (s *Spec) StragglerPolicy() round.Patience {
+func (s *Spec) StragglerPolicy() round.StragglerPolicy {
 	c := &s.Closing
-	return round.Patience{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread,
+	return round.StragglerPolicy{Quorum: c.Quorum, Grace: time.Duration(c.Grace), Deadline: time.Duration(c.Deadline), Spread: c.Spread,
 		Late: c.Late == LateCounts, MaxLag: c.MaxLag, Enough: s.Federated.Trained()}
 }
 

@@ -60,7 +60,7 @@ func (s *Spec) Registered() bool {
 	_, hasObjective := objective.Lookup(s.Loss.Rule)
 	_, hasEstimator := estimate.Lookup(s.Estimate.Rule)
 	_, worldErr := world.Find(s.World.Name)
-	hasMethod := slices.ContainsFunc(search.Ways(), func(w search.Way) bool { return w.Name == s.Search.By })
+	hasMethod := slices.ContainsFunc(search.Methods(), func(w search.Method) bool { return w.Name == s.Search.By })
 	return (hasObjective || s.Loss.IsZero()) && (hasEstimator || s.Estimate.IsZero()) && (worldErr == nil || !s.HasWorld()) && (hasMethod || !s.IsSearch())
 }
 

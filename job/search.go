@@ -85,7 +85,7 @@ func Unsearched(field string) string {
 func (s *Spec) checkSearch(c *checker) {
 	x := &s.Search
 	t := s.Trial()
-	var method search.Way
+	var method search.Method
 	if s.resolved == nil {
 		t.check(c)
 		method = checkSearchMethod(c, x.By)
@@ -176,9 +176,9 @@ func Minimised(m measure.Measure) string {
 
 // checkSearchMethod returns the search method with the given name. If there is none, it reports that and returns the
 // zero value.
-func checkSearchMethod(c *checker, name string) (method search.Way) {
+func checkSearchMethod(c *checker, name string) (method search.Method) {
 	var names []string
-	for _, w := range search.Ways() {
+	for _, w := range search.Methods() {
 		if names = append(names, w.Name); w.Name == name {
 			method = w
 		}

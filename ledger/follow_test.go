@@ -71,9 +71,9 @@ func TestMissed(t *testing.T) {
 	all := []*Decision{
 		{Kind: View, View: 1, Ranks: []Member{a}}, {Kind: Begin, Timeline: 1, Epochs: []uint64{5}},
 		{Kind: Open, View: 2, Ranks: []Member{a}, Round: round(0, 0)}, {Kind: Count, Ranks: []Member{a}}, // heard up to here
-		{Kind: Void}, {Kind: Open, View: 3, Ranks: []Member{a}, Round: round(0, 1)}, {Kind: Close, Step: 0, Ranks: []Member{a}},
+		{Kind: Abort}, {Kind: Open, View: 3, Ranks: []Member{a}, Round: round(0, 1)}, {Kind: Close, Step: 0, Ranks: []Member{a}},
 		{Kind: Open, Step: 1, View: 4, Ranks: []Member{a}, Round: round(1, 0)}, {Kind: Close, Step: 1, Ranks: []Member{a}},
-		{Kind: Cut, Timeline: 1, Step: 2},
+		{Kind: Checkpoint, Timeline: 1, Step: 2},
 		{Kind: Open, Step: 2, View: 5, Ranks: []Member{b}, Round: round(2, 0)}, {Kind: Count, Step: 2, Ranks: []Member{b}},
 		{Kind: View, View: 6, Ranks: []Member{a}},
 		{Kind: Stop, Step: 3},
@@ -100,7 +100,7 @@ func TestMissed(t *testing.T) {
 		}
 		got = append(got, x)
 	}
-	want := []did{{Void, 0, 7, Member{}}, {Close, 0, 8, a}, {Close, 1, 8, a}, {Count, 2, 9, b}, {View, 0, 9, a}, {Cut, 2, 9, Member{}}, {Stop, 3, 9, Member{}}}
+	want := []did{{Abort, 0, 7, Member{}}, {Close, 0, 8, a}, {Close, 1, 8, a}, {Count, 2, 9, b}, {View, 0, 9, a}, {Checkpoint, 2, 9, Member{}}, {Stop, 3, 9, Member{}}}
 	if !slices.Equal(got, want) {
 		t.Errorf("acts on %v\nwant    %v", got, want)
 	}

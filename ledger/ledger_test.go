@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var kinds = []Kind{Begin, View, Open, Void, Close, Cut, Stop, Finish, Halt}
+var kinds = []Kind{Begin, View, Open, Abort, Close, Checkpoint, Stop, Finish, Halt}
 
 func drawDecision(t *rapid.T, n uint64) *Decision {
 	d := &Decision{N: n, Kind: rapid.SampledFrom(kinds).Draw(t, "kind"), Timeline: rapid.Uint64Range(0, 4).Draw(t, "timeline"),
@@ -170,7 +170,7 @@ func apply(t *testing.T, s *State, ds ...Decision) *State {
 
 func TestTimelines(t *testing.T) {
 	s := apply(t, &State{}, Decision{Kind: Begin, Timeline: 1, Epochs: []uint64{4, 5}},
-		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20}, Decision{Kind: Cut, Timeline: 1, Step: 30},
+		Decision{Kind: Checkpoint, Timeline: 1, Step: 10}, Decision{Kind: Checkpoint, Timeline: 1, Step: 20}, Decision{Kind: Checkpoint, Timeline: 1, Step: 30},
 		Decision{Kind: Stop, Step: 30, Reason: "asked to"})
 	if !s.Stopped || s.StopAt != 30 || s.Reason != "asked to" || s.Newest() != (CheckpointID{1, 30}) {
 		t.Errorf("stopped: %+v", s)
@@ -241,7 +241,7 @@ func TestObsolete(t *testing.T) {
 			t.Error("obsolete although no cut is recorded")
 		}
 		for step := uint64(10); step <= 40; step += 10 {
-			apply(t, s, Decision{Kind: Cut, Timeline: 2, Step: step})
+			apply(t, s, Decision{Kind: Checkpoint, Timeline: 2, Step: step})
 		}
 		k := s.Kept()
 		if got := k.Obsolete(c.id); got != c.want {
@@ -254,8 +254,8 @@ func TestObsolete(t *testing.T) {
 // may begin there.
 func TestLeftBehind(t *testing.T) {
 	s := apply(t, &State{Keep: 2}, Decision{Kind: Begin, Timeline: 1},
-		Decision{Kind: Cut, Timeline: 1, Step: 10}, Decision{Kind: Cut, Timeline: 1, Step: 20},
-		Decision{Kind: Cut, Timeline: 1, Step: 30}, Decision{Kind: Finish})
+		Decision{Kind: Checkpoint, Timeline: 1, Step: 10}, Decision{Kind: Checkpoint, Timeline: 1, Step: 20},
+		Decision{Kind: Checkpoint, Timeline: 1, Step: 30}, Decision{Kind: Finish})
 	check := func(what string, cuts, left []CheckpointID) {
 		t.Helper()
 		if !slices.Equal(s.Cuts, cuts) || !slices.Equal(s.Left, left) || s.Newest() != s.Base {
@@ -277,7 +277,7 @@ func TestLeftBehind(t *testing.T) {
 	check("one back", []CheckpointID{{1, 20}}, []CheckpointID{{1, 30}})
 	apply(t, s, Decision{Kind: Begin, Timeline: 4})
 	check("from the start", nil, []CheckpointID{{1, 30}, {1, 20}})
-	apply(t, s, Decision{Kind: Cut, Timeline: 4, Step: 5}, Decision{Kind: Begin, Timeline: 5, CutTimeline: 1, Step: 30})
+	apply(t, s, Decision{Kind: Checkpoint, Timeline: 4, Step: 5}, Decision{Kind: Begin, Timeline: 5, CutTimeline: 1, Step: 30})
 	check("forward again", []CheckpointID{{1, 30}}, []CheckpointID{{1, 20}, {4, 5}})
 }
 

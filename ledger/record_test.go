@@ -43,7 +43,7 @@ func TestRecordSize(t *testing.T) {
 		for step := range steps {
 			r.Apply(&Decision{N: r.N + 1, Kind: Close, Step: step, Ranks: ranks})
 			if step%100 == 99 {
-				r.Apply(&Decision{N: r.N + 1, Kind: Cut, Step: step})
+				r.Apply(&Decision{N: r.N + 1, Kind: Checkpoint, Step: step})
 			}
 		}
 		return len(r.Encode())

@@ -10,7 +10,7 @@ func TestCalls(t *testing.T) {
 	const s, never = time.Second, -1
 	here, near, far, joining := Attendee{true, s}, Attendee{false, 2 * s}, Attendee{false, time.Hour}, Attendee{}
 	for name, x := range map[string]struct {
-		patience Patience
+		patience StragglerPolicy
 		called   uint64
 		live     []Attendee
 		want     time.Duration

@@ -18,7 +18,7 @@ const (
 // Quorum decides when a step closes and which ranks it includes. It is a pure state machine: the coordinator, or a
 // simulation in virtual time, reports arrivals by rank and passes in the time.
 type Quorum struct {
-	p      Patience
+	p      StragglerPolicy
 	step   uint64
 	places []place
 	began  time.Duration // when the step was opened

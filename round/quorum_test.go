@@ -21,7 +21,7 @@ func TestQuorum(t *testing.T) {
 	come := func(rank int, at time.Duration) event { return event{at: at, rank: rank} }
 	for _, c := range []struct {
 		name   string
-		p      Patience
+		p      StragglerPolicy
 		events []event
 		want   Verdict
 		at     time.Duration

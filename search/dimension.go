@@ -10,7 +10,7 @@ import (
 
 // Dimension is one dimension of a search space: a field of the job file, with the numeric range or the list of values to
 // try.
-type Dimension = Over
+type Dimension = Dimension
 
 // Deprecated: Use [Dimension].
 type Over struct {

@@ -46,7 +46,7 @@ func (c *Config) StepCount() uint64 {
 }
 
 // Method is a search method: an algorithm that chooses the settings of trials.
-type Method = Way
+type Method = Method
 
 // Deprecated: Use [Method].
 type Way struct {
@@ -89,7 +89,7 @@ func Methods() []Method {
 
 // Request holds everything that a search method knows when it chooses the next trial. Answers holds the results of the
 // finished trials.
-type Request = Question
+type Request = Request
 
 // Deprecated: Use [Request].
 type Question struct {
@@ -104,7 +104,7 @@ type Question struct {
 }
 
 // Result is the result of a finished trial.
-type Result = Answer
+type Result = Result
 
 // Deprecated: Use [Result].
 type Answer struct {

@@ -109,7 +109,7 @@ func (t *Task) problemMeasures(params []float32, all ...measure.Value) []measure
 		all = nil
 	}
 	if p.Judge != nil {
-		for i, x := range b.lossAdapter.loss.Judged() {
+		for i, x := range b.lossAdapter.loss.Evaluate() {
 			all = append(all, p.Measures[i].Of(x))
 		}
 	}

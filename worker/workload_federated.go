@@ -44,7 +44,7 @@ func newFederatedWorkload(task *Task, p *plan.Worker, buffer bufferFunc) (*feder
 // Prepare implements [workload]. It fetches the server's extra vector, and the states of clients that another worker
 // served before.
 func (r *federatedWorkload) Prepare(ctx context.Context, w *client.Worker, work *client.Work) (err error) {
-	if r.reference, err = w.Beside(ctx, work); err != nil || !r.o.Keeps() {
+	if r.reference, err = w.Reference(ctx, work); err != nil || !r.o.Keeps() {
 		return err
 	}
 	r.forget(work)

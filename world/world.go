@@ -77,7 +77,7 @@ type World interface {
 }
 
 // Sampler is implemented by environments that can show a policy's samples as text.
-type Sampler = Teller
+type Sampler = Sampler
 
 // Deprecated: Use [Sampler].
 type Teller interface {

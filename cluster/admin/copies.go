@@ -17,7 +17,7 @@ import (
 // jobs that have ended with a checkpoint. It queries every live server, because servers exchange no heartbeats about
 // such jobs. A server that does not reply within a second counts as holding no copy.
 func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, statuses ...*watch.Status) error {
-	wanted, parts := map[string]ledger.CutID{}, map[string]int{}
+	wanted, parts := map[string]ledger.CheckpointID{}, map[string]int{}
 	for _, s := range statuses {
 		if !s.Ended() && s.State != watch.Unknown {
 			continue
@@ -67,7 +67,7 @@ func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, stat
 }
 
 // heldParts returns, for each server and job, the parts of the wanted checkpoint that the server has.
-func heldParts(ctx context.Context, nc *nats.Conn, servers []string, wanted map[string]ledger.CutID) ([]map[string][]int, error) {
+func heldParts(ctx context.Context, nc *nats.Conn, servers []string, wanted map[string]ledger.CheckpointID) ([]map[string][]int, error) {
 	req, err := json.Marshal(wanted)
 	if err != nil {
 		return nil, err

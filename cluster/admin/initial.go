@@ -154,7 +154,7 @@ func (s *sending) shard(ctx context.Context, k int, chunks layout.Range) error {
 func (s *sending) pieces(ctx context.Context, k int, chunks layout.Range) (int64, error) {
 	g, ctx := errgroup.WithContext(ctx)
 	u := &upload{s: s, ctx: ctx, g: g, shard: k}
-	err := s.stream(checkpoint.NewStream(u, k, ledger.CutID{}), chunks)
+	err := s.stream(checkpoint.NewStream(u, k, ledger.CheckpointID{}), chunks)
 	if err == nil {
 		err = u.flush()
 	}

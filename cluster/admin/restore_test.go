@@ -24,7 +24,7 @@ func orphanOf(t testing.TB, node string, seed, submitted uint64, steps ...uint64
 	}
 	o := Orphan{Holding: restore.Holding{Node: node}, Record: b, Submitted: submitted}
 	for _, step := range steps {
-		o.Files = append(o.Files, ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: step}})
+		o.Files = append(o.Files, ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: step}})
 	}
 	return o
 }

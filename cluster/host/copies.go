@@ -92,7 +92,7 @@ func (h *Host) kept(p ledger.Part) (n int) {
 	return n
 }
 
-func (h *Host) parts(id ledger.CutID) []ledger.Part {
+func (h *Host) parts(id ledger.CheckpointID) []ledger.Part {
 	parts := make([]ledger.Part, h.led.Parts(id, h.cfg.Shards))
 	for k := range parts {
 		parts[k] = ledger.Part{Cut: id, Shard: k}
@@ -117,7 +117,7 @@ func (h *Host) copy() {
 		for _, id := range slices.Backward(roster.Guarded(&h.led.State)) {
 			checkpoints = append(checkpoints, id)
 		}
-		checkpoints = append(checkpoints, ledger.CutID{})
+		checkpoints = append(checkpoints, ledger.CheckpointID{})
 		if h.beingDrained() { // otherwise checkpoints that were abandoned and then deleted would reappear
 			checkpoints = append(checkpoints, h.led.Left...)
 		}
@@ -138,7 +138,7 @@ func (h *Host) copy() {
 
 // pending returns the checkpoints that are not recorded yet and should be copied. If there are more than backlog, it
 // returns only one: the newest whose copying has begun, or else the newest complete one.
-func (h *Host) pending() (checkpoints []ledger.CutID) {
+func (h *Host) pending() (checkpoints []ledger.CheckpointID) {
 	for _, s := range h.servers.All() {
 		for _, f := range s.Files {
 			if roster.Pending(f.Cut, &h.led.State) && !slices.Contains(checkpoints, f.Cut) {
@@ -146,11 +146,11 @@ func (h *Host) pending() (checkpoints []ledger.CutID) {
 			}
 		}
 	}
-	slices.SortFunc(checkpoints, func(a, b ledger.CutID) int { return cmp.Compare(a.Step, b.Step) })
+	slices.SortFunc(checkpoints, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
 	if len(checkpoints) <= backlog {
 		return checkpoints
 	}
-	var begun, newest []ledger.CutID
+	var begun, newest []ledger.CheckpointID
 	for i, id := range checkpoints {
 		least, most := roster.Copies, 0
 		for _, p := range h.parts(id) {

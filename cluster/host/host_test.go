@@ -20,7 +20,7 @@ func TestDeps(t *testing.T) { deptest.Pure(t) }
 
 const tick = 50 * time.Millisecond
 
-var part = ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 10}}
+var part = ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: 10}}
 
 // scene is a host of a job with one shard and one checkpoint. The test plays the other servers.
 type scene struct {
@@ -35,7 +35,7 @@ func newScene(t *testing.T, me string, others map[string]roster.Files) *scene {
 		t.Fatal(err)
 	}
 	s := &scene{Host: New(Config{Terms: protocol.Terms{Job: "j", Layout: l, Shards: 1}, Self: ledger.Server{Node: me, Process: 1}, Owners: []string{"b"}, Coordinator: "gone"}, 0), others: others}
-	s.Recalled(&ledger.Record{State: ledger.State{N: 3, Timeline: 1, Epochs: []uint64{2}, Cuts: []ledger.CutID{part.Cut}}}, 0)
+	s.Recalled(&ledger.Record{State: ledger.State{N: 3, Timeline: 1, Epochs: []uint64{2}, Cuts: []ledger.CheckpointID{part.Cut}}}, 0)
 	s.Listed(1, nil, 0)
 	return s
 }
@@ -124,7 +124,7 @@ func TestBacklog(t *testing.T) {
 	for waiting, want := range map[uint64]uint64{backlog: 11, 20: 30} {
 		var files roster.Files
 		for i := range waiting {
-			files = files.With(roster.File{Part: ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 11 + i}}})
+			files = files.With(roster.File{Part: ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: 11 + i}}})
 		}
 		s := newScene(t, "a", map[string]roster.Files{"b": files})
 		s.led.Placement = s.Placement()

@@ -23,7 +23,7 @@ var (
 
 // Needs returns the parts of checkpoint id that shard k must read: its own, or all parts if the number of shards has
 // changed since. submitted is the number of shards that the job was submitted with.
-func Needs(led *ledger.State, id ledger.CutID, k, submitted int) (parts []ledger.Part) {
+func Needs(led *ledger.State, id ledger.CheckpointID, k, submitted int) (parts []ledger.Part) {
 	n := led.Parts(id, submitted)
 	for i := range n {
 		if i == k || n != led.Shards(submitted) {

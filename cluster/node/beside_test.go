@@ -38,10 +38,10 @@ func TestDropBesideTheShard(t *testing.T) {
 	disk := slowDisk{dropped: make(chan ledger.Kept)}
 	d := &shardDriver{job: &jobRun{node: &Node{}, rec: &protocol.Job{}, log: slog.New(slog.DiscardHandler)}, store: disk}
 	g, ctx := errgroup.WithContext(t.Context())
-	outs := []shard.Out{{Kind: shard.DropCuts, Kept: ledger.Kept{Timeline: 1}}}
+	outs := []shard.Out{{Kind: shard.DropCheckpoints, Kept: ledger.Kept{Timeline: 1}}}
 	d.do(ctx, g, outs) // does not return if it waits for the disk
 	outs[0] = shard.Out{}
-	d.do(ctx, g, []shard.Out{{Kind: shard.DropCuts, Kept: ledger.Kept{Timeline: 2}}})
+	d.do(ctx, g, []shard.Out{{Kind: shard.DropCheckpoints, Kept: ledger.Kept{Timeline: 2}}})
 	if a, b := <-disk.dropped, <-disk.dropped; a.Timeline+b.Timeline != 3 {
 		t.Errorf("dropped by %+v and %+v", a, b)
 	}

@@ -113,7 +113,7 @@ func (d *coordDriver) Run(ctx context.Context, from *store.Decided) error {
 		defer sub.Unsubscribe()
 	}
 	do := func(outs []coord.Out) { d.do(ctx, g, outs) }
-	d.loop.rests = func() bool { return d.c.Resting(d.now()) && d.met.IsKept() }
+	d.loop.rests = func() bool { return d.c.Idle(d.now()) && d.met.IsKept() }
 	d.runs.Store(true)
 	defer d.runs.Store(false)
 	g.Go(func() error {
@@ -233,7 +233,7 @@ func (d *coordDriver) do(ctx context.Context, g *errgroup.Group, outs []coord.Ou
 		case coord.ToShard:
 			err = o.Control.Publish(comm.ShardSubject(name, x.Shard, comm.Coordinator), &x.H, x.Tail)
 		case coord.ToAll:
-			err = o.Control.Publish(comm.NewsSubject(name), &x.H, x.Tail)
+			err = o.Control.Publish(comm.DecisionsSubject(name), &x.H, x.Tail)
 		case coord.Propose:
 			proposed := *x
 			g.Go(func() error { return d.propose(ctx, &proposed) })

@@ -44,7 +44,7 @@ func (d *hostDriver) list() (wanted bool) {
 	var files roster.Files
 	dir, kept := d.job.folder(), led.Kept()
 	err := errors.Join(dir.DropCopies(&kept, func(k int) bool { return slices.Contains(own, k) }),
-		dir.List(func(id ledger.CutID) bool { return roster.Listed(id, &led) },
+		dir.List(func(id ledger.CheckpointID) bool { return roster.Listed(id, &led) },
 			func(p ledger.Part, seal uint32) { files = files.With(roster.File{Part: p, Seal: seal}) }))
 	if err != nil {
 		d.job.log.Debug("checkpoints not listed", "err", err)

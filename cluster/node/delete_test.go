@@ -53,7 +53,7 @@ func TestDelete(t *testing.T) {
 				_, stop = h.start("a")
 				h.await("its files are removed", onlyForeign)
 			}
-			noError(t, admin.Anew(ctx, h.auth, h.rec))
+			noError(t, admin.Restart(ctx, h.auth, h.rec))
 			if strings.HasSuffix(server, "again") {
 				_, stop = h.start("a")
 			}

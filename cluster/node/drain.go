@@ -66,12 +66,12 @@ func (n *Node) checkCopyable() error {
 // checkCopyable returns an error if one of the files belongs to a retained checkpoint but is not offered to other
 // servers for copying. This is the case for files in the format of the first release.
 func (r *jobRun) checkCopyable(files []checkpoint.File) error {
-	var kept []ledger.CutID
+	var kept []ledger.CheckpointID
 	if d := r.host.Load(); d != nil {
 		d.look(func(h *host.Host) { kept = slices.Concat(h.Ledger().Cuts, h.Ledger().Left) })
 	}
 	var offered roster.Files
-	if err := r.folder().List(func(ledger.CutID) bool { return true },
+	if err := r.folder().List(func(ledger.CheckpointID) bool { return true },
 		func(p ledger.Part, _ uint32) { offered = offered.With(roster.File{Part: p}) }); err != nil {
 		return nil // a running job removes old files meanwhile, and the drain checks again before it ends
 	}

@@ -121,7 +121,7 @@ func TestFirst(t *testing.T) {
 	x := values(n)
 	var puts, before atomic.Int64
 	ctx, kill := context.WithCancel(t.Context())
-	ask := admin.Over(comm.Raw(s.link))
+	ask := admin.NATSRequester(comm.Raw(s.link))
 	counted := func(ctx context.Context, node, what string, req []byte, out any) error {
 		if what == "part-put" && puts.Add(1) == 16 {
 			kill()
@@ -170,7 +170,7 @@ func TestFirstRefused(t *testing.T) {
 	s.serve("ps-2")
 	x := values(1000)
 	x[7] = float32(math.Inf(1))
-	first := &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))}
+	first := &admin.First{Params: admin.Values(x), Ask: admin.NATSRequester(comm.Raw(s.link))}
 	if _, err := admin.SubmitFrom(t.Context(), s.auth, record("bad", 1000), first); !errors.Is(err, wire.ErrNotFinite) || !strings.Contains(err.Error(), `tensor "w" is +Inf at element 7`) {
 		t.Errorf("infinite values: %v", err)
 	}
@@ -223,7 +223,7 @@ func TestDamagedFirst(t *testing.T) {
 	s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(300_000)
-	placed, err := admin.SubmitFrom(t.Context(), s.auth, record("torn", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))})
+	placed, err := admin.SubmitFrom(t.Context(), s.auth, record("torn", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.NATSRequester(comm.Raw(s.link))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func TestJobNamedAsFile(t *testing.T) {
 	s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(1000)
-	if _, err := admin.SubmitFrom(t.Context(), s.auth, record("lock", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))}); err != nil {
+	if _, err := admin.SubmitFrom(t.Context(), s.auth, record("lock", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.NATSRequester(comm.Raw(s.link))}); err != nil {
 		t.Fatal(err)
 	}
 	s.begins("lock", x)
@@ -279,7 +279,7 @@ func TestFirstOutlivesServer(t *testing.T) {
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(3 << 20)
-	ask := admin.Over(comm.Raw(s.link))
+	ask := admin.NATSRequester(comm.Raw(s.link))
 	var puts atomic.Int64
 	some, down := make(chan struct{}), make(chan struct{})
 	first := &admin.First{Params: admin.Values(x), Wait: patience, Ask: func(ctx context.Context, node, what string, req []byte, out any) error {
@@ -326,7 +326,7 @@ func TestForgottenFirst(t *testing.T) {
 	s.serve("ps-2")
 	x := values(1000)
 	// A server that sees the job renames its parts.
-	if _, err := admin.SubmitFrom(t.Context(), beforeJob{s.auth, stop}, record("waits", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.Over(comm.Raw(s.link))}); err != nil {
+	if _, err := admin.SubmitFrom(t.Context(), beforeJob{s.auth, stop}, record("waits", len(x)), &admin.First{Params: admin.Values(x), Ask: admin.NATSRequester(comm.Raw(s.link))}); err != nil {
 		t.Fatal(err)
 	}
 	left := checkpoint.Arrival{Dir: checkpoint.Dir{Path: filepath.Join(s.dir, "ps-1", "gone")}, Digest: "abc"}

@@ -73,7 +73,7 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	if err := r.folder().CleanAll(); err != nil {
 		r.log.Warn("incomplete checkpoints not removed", "err", err)
 	}
-	for _, subject := range []string{comm.NewsSubject(name), comm.ServersSubject(name, "*")} {
+	for _, subject := range []string{comm.DecisionsSubject(name), comm.ServersSubject(name, "*")} {
 		sub, err := o.Control.Subscribe(subject, d.hear)
 		if err != nil {
 			return err

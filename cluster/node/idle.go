@@ -169,7 +169,7 @@ func (d *coordDriver) historySince(ctx context.Context, since watch.Mark) (watch
 // noteRestLocked publishes to this node's shards whether a stopped or halted job is idle, and wakes them when it no
 // longer is. Idle shards keep their memory.
 func (d *hostDriver) noteRestLocked() {
-	switch resting := d.h.Resting(); {
+	switch resting := d.h.Idle(); {
 	case resting == d.resting.Swap(resting):
 	case resting:
 		d.woken = make(chan struct{})

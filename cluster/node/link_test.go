@@ -63,7 +63,7 @@ func newSlowPlace(t *testing.T, params, chunk int, o broker.Options, workers, sl
 	p := &place{t: t, url: b.URL(), job: "slow", decided: make(chan *ledger.Decision, 100), auth: authority.NewMemory(nil), errors: make(errorLines, 100)}
 	t.Cleanup(func() { noError(t, b.Close()) })
 	p.control = p.dial(p.url)
-	if _, err := p.control.Subscribe(comm.NewsSubject(p.job), func(_ string, m *wire.Message) {
+	if _, err := p.control.Subscribe(comm.DecisionsSubject(p.job), func(_ string, m *wire.Message) {
 		if d, err := ledger.Decode(m.Tail); err == nil {
 			p.decided <- d
 		}

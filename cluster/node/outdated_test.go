@@ -118,7 +118,7 @@ func TestOldStore(t *testing.T) {
 		"continued by other servers, with higher numbers": {func(h *hall, n *Node) authority.Authority {
 			h.submit("j", 3)
 			backup := h.backup()
-			h.putRecord(backup, &ledger.Record{State: ledger.State{N: 500, Timeline: 9, Cuts: []ledger.CutID{{Timeline: 9, Step: 1}}}})
+			h.putRecord(backup, &ledger.Record{State: ledger.State{N: 500, Timeline: 9, Cuts: []ledger.CheckpointID{{Timeline: 9, Step: 1}}}})
 			return backup
 		}, "decision 500 and the checkpoint at step 1,"},
 	} {

@@ -93,7 +93,7 @@ func TestPartsStartAgain(t *testing.T) {
 		if !errors.Is(err, admin.ErrTooFewNodes) {
 			t.Fatal(err)
 		}
-		admin.Pause(ctx, time.Millisecond)
+		admin.Sleep(ctx, time.Millisecond)
 	}
 	conn := net.Connect("w")
 	defer func() { noError(t, conn.Close()) }()

@@ -73,7 +73,7 @@ func (h *hall) submit(name string, steps int) {
 
 func (h *hall) await(what string, is func() bool) {
 	h.t.Helper()
-	for end := time.Now().Add(patience); !is(); admin.Pause(h.t.Context(), time.Millisecond) {
+	for end := time.Now().Add(patience); !is(); admin.Sleep(h.t.Context(), time.Millisecond) {
 		if time.Now().After(end) {
 			h.t.Fatalf("not in time: %s", what)
 		}

@@ -45,7 +45,7 @@ func TestWayOfCopies(t *testing.T) {
 			return direct.Dial(ctx, address, direct.Client{Credentials: direct.Credentials{Token: token}})
 		}})
 		for k := range files {
-			p := ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: 5}, Shard: k}
+			p := ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: 5}, Shard: k}
 			raw := bytes.Repeat([]byte{1, 2, byte(k)}, pieces*checkpoint.PieceLen/3)
 			noError(t, errors.Join(a.job.folder().Mark(k), a.job.folder().Save(k, p.Cut, []snapshot.Section{{Name: "rank/0", Raw: raw}})))
 			fetching.Go(func() {

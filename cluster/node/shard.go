@@ -24,8 +24,8 @@ import (
 // checkpointStore stores the checkpoint files of this node's shards. [checkpoint.Dir] implements it.
 type checkpointStore interface {
 	Mark(shard int) error
-	Save(shard int, id ledger.CutID, sections []snapshot.Section) error
-	Load(shard int, id ledger.CutID) ([]snapshot.Section, error)
+	Save(shard int, id ledger.CheckpointID, sections []snapshot.Section) error
+	Load(shard int, id ledger.CheckpointID) ([]snapshot.Section, error)
 	Drop(shard int, kept *ledger.Kept) error
 }
 
@@ -91,7 +91,7 @@ func (d *shardDriver) Run(ctx context.Context) error {
 	}
 	sources := []source{{o.Data, comm.ShardAll(name, d.id)}}
 	if !d.past {
-		sources = append(sources, source{o.Control, comm.NewsSubject(name)})
+		sources = append(sources, source{o.Control, comm.DecisionsSubject(name)})
 	}
 	for _, s := range sources {
 		sub, err := s.conn.Subscribe(s.subject, take)
@@ -127,7 +127,7 @@ func (d *shardDriver) vouched(subject string, m *wire.Message) bool {
 	}
 	name := d.job.rec.Name
 	d.job.log.Warn("refused", "shard", d.id, "subject", subject, "worker", m.Worker, "err", err)
-	if subject == comm.NewsSubject(name) {
+	if subject == comm.DecisionsSubject(name) {
 		return false
 	}
 	h := wire.Header{Kind: wire.Ack, Job: name, Shard: uint32(d.id), Rank: m.Rank, Step: m.Step, Chunk: m.Chunk, Code: wire.ErrForbidden, Text: err.Error()}
@@ -197,11 +197,11 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 			err = o.Control.Publish(comm.CoordSubject(name, comm.ShardSender(d.id)), &x.H, x.Tail)
 		case shard.ToShard:
 			err = o.Data.Publish(comm.ShardSubject(name, x.Shard, comm.ShardSender(d.id)), &x.H, x.Tail)
-		case shard.SaveCut:
+		case shard.SaveCheckpoint:
 			d.save(ctx, g, x.Cut, x)
-		case shard.LoadCut:
+		case shard.LoadCheckpoint:
 			d.load(ctx, g, x.Cut)
-		case shard.DropCuts:
+		case shard.DropCheckpoints:
 			d.drop(g, x.Kept)
 		}
 		span.End(trace.Sent)
@@ -232,7 +232,7 @@ func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
 
 // save writes the shard's part of checkpoint id in the background while training continues, and reports the result to
 // the shard.
-func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.CutID, x *shard.Out) {
+func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.CheckpointID, x *shard.Out) {
 	sections, first := x.Sections, len(d.sh.Ledger().Cuts) == 0
 	g.Go(func() error {
 		var err error
@@ -249,13 +249,13 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.Cut
 		d.later(ctx, func() []shard.Out {
 			if err == nil {
 				d.unsaved = false
-				return d.sh.CutSaved(id, d.now())
+				return d.sh.CheckpointSaved(id, d.now())
 			}
 			if !d.unsaved {
 				d.unsaved = true
 				d.job.log.Error("checkpoint not saved; retrying until the disk has room", "shard", d.id, "step", id.Step, "err", err)
 			}
-			return d.sh.CutNotSaved(id, err)
+			return d.sh.CheckpointNotSaved(id, err)
 		})
 		return nil
 	})
@@ -263,7 +263,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, id ledger.Cut
 
 // load reads checkpoint id in the background and reports the result to the shard. The shard retries after a failure
 // unless the checkpoint is damaged. A repeated error is logged only once.
-func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CutID) {
+func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.CheckpointID) {
 	led := *d.sh.Ledger()
 	g.Go(func() error {
 		sections, err := d.read(ctx, id, &led)
@@ -274,7 +274,7 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 		d.later(ctx, func() []shard.Out {
 			if err == nil {
 				d.loadErr = ""
-				return d.sh.CutLoaded(id, sections, d.now())
+				return d.sh.CheckpointLoaded(id, sections, d.now())
 			}
 			if d.loadErr != err.Error() {
 				d.loadErr = err.Error()
@@ -283,7 +283,7 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 			if d.past { // the job must learn of this, and roll back if it can
 				d.stop(errUnread)
 			}
-			return d.sh.CutUnread(id, damaged, err, d.now())
+			return d.sh.CheckpointNotLoaded(id, damaged, err, d.now())
 		})
 		return nil
 	})
@@ -291,14 +291,14 @@ func (d *shardDriver) load(ctx context.Context, g *errgroup.Group, id ledger.Cut
 
 // read returns the sections of checkpoint id that the shard needs. If the checkpoint was written with a different
 // number of shards, only one shard on this server reads at a time, because each file is loaded whole.
-func (d *shardDriver) read(ctx context.Context, id ledger.CutID, led *ledger.State) (all []snapshot.Section, err error) {
+func (d *shardDriver) read(ctx context.Context, id ledger.CheckpointID, led *ledger.State) (all []snapshot.Section, err error) {
 	parts := host.Needs(led, id, d.id, d.job.pipe.Shards)
 	if led.Parts(id, d.job.pipe.Shards) != len(led.Epochs) {
 		d.job.reading.Lock()
 		defer d.job.reading.Unlock()
 	}
 	for _, p := range parts {
-		if id == (ledger.CutID{}) {
+		if id == (ledger.CheckpointID{}) {
 			if err := d.job.keepFirst(ctx, p.Shard, len(led.Cuts)+len(led.Left) == 0); err != nil {
 				return nil, err
 			}

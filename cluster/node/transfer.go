@@ -62,7 +62,7 @@ var pieces = sync.Pool{New: func() any { return new([checkpoint.PieceLen]byte) }
 func (t *transfers) give(q *wire.Header) {
 	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
 	defer pieces.Put(buf)
-	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CutID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
+	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CheckpointID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
 	h := wire.Header{Kind: wire.Piece, Seq: q.Seq, At: q.At, Hi: uint64(size)}
 	o := &t.job.node.opts
 	if err != nil {

@@ -112,12 +112,12 @@ func survey(t *protocol.Terms, all []Holding) *found {
 	return f
 }
 
-func byAge(a, b ledger.CutID) int {
+func byAge(a, b ledger.CheckpointID) int {
 	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Step, b.Step))
 }
 
 // lacks returns the shards whose part of checkpoint id is on no live server.
-func (f *found) lacks(id ledger.CutID) (shards []int) {
+func (f *found) lacks(id ledger.CheckpointID) (shards []int) {
 	for k := range f.led.Parts(id, f.Shards) {
 		if f.holders[ledger.Part{Cut: id, Shard: k}] == nil {
 			shards = append(shards, k)
@@ -128,7 +128,7 @@ func (f *found) lacks(id ledger.CutID) (shards []int) {
 
 // checkpoints returns the complete checkpoints that lead up to the latest one, and the others, which are retained
 // because an absent server may complete them.
-func (f *found) checkpoints() (whole, left []ledger.CutID) {
+func (f *found) checkpoints() (whole, left []ledger.CheckpointID) {
 	ids := slices.Clone(f.led.Cuts)
 	for p := range f.holders {
 		if id := p.Cut; id.Timeline > f.diverged || id.Timeline >= f.led.Timeline && id.Step > f.led.Newest().Step {
@@ -149,7 +149,7 @@ func (f *found) checkpoints() (whole, left []ledger.CutID) {
 
 // owners returns a node for each shard of checkpoint id: one that holds the shard's file or, if none does, any live
 // one.
-func (f *found) owners(id ledger.CutID) []string {
+func (f *found) owners(id ledger.CheckpointID) []string {
 	owners := make([]string, f.led.Parts(id, f.Shards))
 	for k := range owners {
 		nodes := f.holders[ledger.Part{Cut: id, Shard: k}]

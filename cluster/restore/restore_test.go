@@ -10,9 +10,11 @@ import (
 	"tributary/protocol"
 )
 
-func cut(timeline, step uint64) ledger.CutID { return ledger.CutID{Timeline: timeline, Step: step} }
+func cut(timeline, step uint64) ledger.CheckpointID {
+	return ledger.CheckpointID{Timeline: timeline, Step: step}
+}
 
-func files(shard int, ids ...ledger.CutID) (parts []ledger.Part) {
+func files(shard int, ids ...ledger.CheckpointID) (parts []ledger.Part) {
 	for _, id := range ids {
 		parts = append(parts, ledger.Part{Cut: id, Shard: shard})
 	}
@@ -24,8 +26,8 @@ func TestRecordPrefersTheNewerHistory(t *testing.T) {
 	terms := &protocol.Terms{Job: "j", Shards: 1, Ranks: 1, Steps: 1000, Phases: 1}
 	newest, diverged := cut(1, 100), cut(2, 40)
 	rec, err := Record(terms, []Holding{
-		{Node: "diverged", Files: files(0, diverged), Decided: ledger.State{N: 30, Timeline: 2, Cuts: []ledger.CutID{diverged}}},
-		{Node: "returned", Files: files(0, newest), Decided: ledger.State{N: 15, Timeline: 1, Cuts: []ledger.CutID{newest}}},
+		{Node: "diverged", Files: files(0, diverged), Decided: ledger.State{N: 30, Timeline: 2, Cuts: []ledger.CheckpointID{diverged}}},
+		{Node: "returned", Files: files(0, newest), Decided: ledger.State{N: 15, Timeline: 1, Cuts: []ledger.CheckpointID{newest}}},
 	}, 1000)
 	if err != nil || rec.Base != newest || rec.Timeline <= 2 {
 		t.Errorf("%+v, %v", rec, err)
@@ -33,7 +35,7 @@ func TestRecordPrefersTheNewerHistory(t *testing.T) {
 }
 
 func TestRecord(t *testing.T) {
-	type cuts = []ledger.CutID
+	type cuts = []ledger.CheckpointID
 	const now = 1_800_000_000_000
 	terms := &protocol.Terms{Job: "j", Shards: 2, Ranks: 2, Steps: 100, Phases: 1}
 	a, b, c, last := cut(1, 10), cut(1, 20), cut(2, 15), cut(1, 100)

@@ -114,7 +114,7 @@ func Decode(h *wire.Header, payload []byte) (*Beat, error) {
 	}
 	b.Trouble, b.Files = string(payload[:n]), make(Files, 0, len(payload)/fileLen)
 	for x := range slices.Chunk(payload[n:], fileLen) {
-		p := ledger.Part{Cut: ledger.CutID{Timeline: le.Uint64(x), Step: le.Uint64(x[8:])}, Shard: int(le.Uint32(x[16:]))}
+		p := ledger.Part{Cut: ledger.CheckpointID{Timeline: le.Uint64(x), Step: le.Uint64(x[8:])}, Shard: int(le.Uint32(x[16:]))}
 		if last := len(b.Files) - 1; p.Shard >= ledger.MaxShards || last >= 0 && compare(b.Files[last], p) >= 0 {
 			return nil, ErrBeat
 		}

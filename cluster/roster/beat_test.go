@@ -13,7 +13,7 @@ func TestDeps(t *testing.T) { deptest.Pure(t) }
 
 func FuzzDecode(f *testing.F) {
 	b := &Beat{Server: ledger.Server{Node: "a", Process: 3, Run: 2}, Seq: 5, Flags: Leads | Exits, Memory: 1 << 40, Trouble: "full", Timeline: 2,
-		Files: Files{}.With(File{ledger.Part{Cut: ledger.CutID{Timeline: 2, Step: 9}, Shard: 1}, 7}).With(File{})}
+		Files: Files{}.With(File{ledger.Part{Cut: ledger.CheckpointID{Timeline: 2, Step: 9}, Shard: 1}, 7}).With(File{})}
 	h, payload := b.Encode("j")
 	if got, err := Decode(&h, payload); err != nil || !reflect.DeepEqual(got, b) {
 		f.Fatalf("%+v, %v", got, err)

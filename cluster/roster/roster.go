@@ -136,18 +136,18 @@ func (r *Roster) Holders(p ledger.Part, led *ledger.State, now time.Duration) []
 
 // Pending reports whether checkpoint id may still be recorded: it is in the current timeline and newer than the latest
 // recorded checkpoint.
-func Pending(id ledger.CutID, led *ledger.State) bool {
+func Pending(id ledger.CheckpointID, led *ledger.State) bool {
 	return id.Timeline == led.Timeline && id.Step > led.Newest().Step
 }
 
 // Listed reports whether heartbeats list the files of checkpoint id, which they do for every checkpoint that the job
 // may resume from.
-func Listed(id ledger.CutID, led *ledger.State) bool {
-	return Pending(id, led) || id == ledger.CutID{} || slices.Contains(led.Cuts, id) || slices.Contains(led.Left, id)
+func Listed(id ledger.CheckpointID, led *ledger.State) bool {
+	return Pending(id, led) || id == ledger.CheckpointID{} || slices.Contains(led.Cuts, id) || slices.Contains(led.Left, id)
 }
 
 // Guarded returns the recorded checkpoints whose lost copies are replaced, oldest first.
-func Guarded(led *ledger.State) []ledger.CutID { return led.Cuts }
+func Guarded(led *ledger.State) []ledger.CheckpointID { return led.Cuts }
 
 // Copies is the number of servers that should hold each checkpoint file.
 const Copies = 2

@@ -187,13 +187,13 @@ func (c *claim) train(sets []string, words *strings.Replacer) (*trained, error) 
 	case s.IsFederated():
 		_, m.params, err = federated.Run(ctx, m.Task, federated.Options{}, func(*watch.Round) error { return nil })
 	case c.Curves:
-		m.params, err = m.Alone(ctx, func(e worker.Evaluated) error {
+		m.params, err = m.RunLocal(ctx, func(e worker.Evaluated) error {
 			m.params = e.Params
 			m.curve.X, m.curve.Y = append(m.curve.X, float64(e.Step)), append(m.curve.Y, measures[c.Measure].of(m))
 			return nil
 		})
 	default:
-		m.params, err = m.Alone(ctx, nil)
+		m.params, err = m.RunLocal(ctx, nil)
 	}
 	return m, err
 }
@@ -209,7 +209,7 @@ func (m *trained) save(file string) error {
 		return err
 	}
 	meta := map[string]string{}
-	l, params, err := worker.Remembered(rec, l, m.params)
+	l, params, err := worker.WithContinualState(rec, l, m.params)
 	if err := errors.Join(err, worker.Describe(rec, meta)); err != nil {
 		return err
 	}

@@ -86,7 +86,7 @@ func (r *run) measure(curve *curves.Line, name, sets string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		for i, a := range c.Table(table).Answers() {
+		for i, a := range c.Table(table).Results() {
 			result = min(result, a.Value)
 			curve.X, curve.Y = append(curve.X, float64(i+1)), append(curve.Y, result)
 		}

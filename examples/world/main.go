@@ -54,7 +54,7 @@ func learn(each func(worker.Evaluated) error) error {
 	if err != nil {
 		return err
 	}
-	_, err = task.Alone(context.Background(), each)
+	_, err = task.RunLocal(context.Background(), each)
 	return err
 }
 

@@ -55,7 +55,7 @@ func defaults() map[string]string {
 	walk(reflect.ValueOf(&layout.Tensor{}).Elem(), "model.tensors[].")
 	walk(reflect.ValueOf(&job.Group{}).Elem(), "optimizer.groups[].")
 	walk(reflect.ValueOf(&DefaultSearch).Elem(), "search.")
-	walk(reflect.ValueOf(&search.Over{}).Elem(), "search.over[].")
+	walk(reflect.ValueOf(&search.Dimension{}).Elem(), "search.over[].")
 	walk(reflect.ValueOf(&defaultFederated).Elem(), "federated.")
 	walk(reflect.ValueOf(&defaultFederated.Partition).Elem(), "data.partition.")
 	walk(reflect.ValueOf(&defaultDecentralized).Elem(), "decentralized.")

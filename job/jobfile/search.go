@@ -33,7 +33,7 @@ func checkSearch(s *job.Spec) (ps job.Problems) {
 
 // try returns an error if the searched field o cannot be set in s to each of its listed values, or to the middle of its
 // range.
-func try(s *job.Spec, o *search.Over) error {
+func try(s *job.Spec, o *search.Dimension) error {
 	for x := range max(1, len(o.Values)) {
 		setting := o.At(0.5)
 		if len(o.Values) > 0 {
@@ -48,8 +48,8 @@ func try(s *job.Spec, o *search.Over) error {
 
 // Over parses one dimension of a search of the job s, such as "optimizer.hyper.lr=0.001..1". The range is of integers
 // if the field accepts only integers.
-func Over(s *job.Spec, text string) (search.Over, error) {
-	o, err := search.ParseOver(text)
+func Over(s *job.Spec, text string) (search.Dimension, error) {
+	o, err := search.ParseDimension(text)
 	if o.Field == "" {
 		return o, err
 	}
@@ -80,7 +80,7 @@ func takes(s *job.Spec, field string, x float64) bool {
 // Misspelled returns an error if a search names a rule that does not exist, or a hyper-parameter that the job's rule
 // lacks. It ignores values that are merely out of range, which fail as single trials.
 func Misspelled(s *job.Spec) error {
-	sortsVary := slices.ContainsFunc(s.Search.Over, func(o search.Over) bool { return first(o.Field) == 0 })
+	sortsVary := slices.ContainsFunc(s.Search.Over, func(o search.Dimension) bool { return first(o.Field) == 0 })
 	for _, o := range s.Search.Over {
 		for i, n := 0, max(1, len(o.Values)); i < n; i++ {
 			t, ps := s.Trial(), job.Problems(nil)

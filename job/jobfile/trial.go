@@ -60,7 +60,7 @@ func fullLength(s *job.Spec, assignments []string) (*job.Spec, error) {
 }
 
 func searches(s *job.Spec, field string) bool {
-	return slices.ContainsFunc(s.Search.Over, func(o search.Over) bool { return within(o.Field, field) })
+	return slices.ContainsFunc(s.Search.Over, func(o search.Dimension) bool { return within(o.Field, field) })
 }
 
 // shorten gives the full-length job t the length of a trial of the search s, scales its schedule with it, and validates it.

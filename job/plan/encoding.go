@@ -37,7 +37,7 @@ func (p *Pipeline) StepBytes() (push, pull int64) {
 func (p *Pipeline) besideBytes() (most int64) {
 	roles := int64(len(p.Rule.Spec().AllRoles()))
 	for ci := range p.Layout.Chunks() {
-		most = max(most, roles*int64(protocol.BesideBytes(p.Layout, ci, encoding(p.Spec.Encoding.Push))))
+		most = max(most, roles*int64(protocol.BufferBytes(p.Layout, ci, encoding(p.Spec.Encoding.Push))))
 	}
 	if p.Spec.Encoding.Feedback() {
 		most += int64(p.Layout.ChunkLen) * bytesF32

@@ -158,7 +158,7 @@ func (p *Pipeline) closing() string {
 
 // patience describes the job's straggler policy: how many contributions a step waits for, and for how long.
 func (p *Pipeline) patience() string {
-	x := p.Spec.Patience()
+	x := p.Spec.StragglerPolicy()
 	s := fmt.Sprintf("it waits for %d contributions", cmp.Or(x.Enough, p.Ranks))
 	if x.Quorum > 0 && x.Quorum < cmp.Or(x.Enough, p.Ranks) {
 		s += fmt.Sprintf(", or for %d", x.Quorum)

@@ -15,7 +15,7 @@ func (p *Pipeline) Plan() *protocol.Plan {
 	server, _ := p.live()
 	plan := &protocol.Plan{
 		Terms: p.Terms, Update: p.Update, Numerics: s.Numerics(),
-		Workers: s.Workers, CustomWorkers: s.OwnWorkers(), OnLoss: s.OnLoss, Stragglers: s.Patience(),
+		Workers: s.Workers, CustomWorkers: s.OwnWorkers(), OnLoss: s.OnLoss, Stragglers: s.StragglerPolicy(),
 		WorkerTimeout: time.Duration(s.Timeouts.Worker), StartTimeout: time.Duration(s.Timeouts.Start),
 		MaxServers: s.Servers, ServerTimeout: time.Duration(s.Timeouts.Replace),
 		Measures: s.Measures(), LossMayRise: s.HasWorld(), ShardBytes: server * int64(p.Servers),

@@ -67,9 +67,9 @@ func (w *world) decided(d *ledger.Decision) {
 	case ledger.Open:
 		w.counts.Rounds++
 		w.counts.Late += uint64(d.Round.Late())
-	case ledger.Void:
+	case ledger.Abort:
 		w.counts.Voids++
-	case ledger.Cut:
+	case ledger.Checkpoint:
 		w.counts.Cuts++
 		if w.bad(w.plan.Faults.CutCrash) {
 			// The worst moment: what is under way now is of steps that the next

@@ -99,7 +99,7 @@ func (n *serverNode) checkStore() {
 
 // deletes checks that a server deletes no file of a complete checkpoint that is newer than the store's record,
 // unless the job has really replaced that checkpoint.
-func (a *audit) deletes(id ledger.CutID) {
+func (a *audit) deletes(id ledger.CheckpointID) {
 	w := a.w
 	if led := &w.auth.led; id.Step <= led.Progress().Step && !slices.Contains(led.Cuts, id) {
 		return

@@ -27,6 +27,6 @@ func (w *world) putFirst() {
 			r := w.layout.Chunk(c)
 			parts = append(parts, snapshot.Section{Name: "params", Range: r, F32: given(w.plan.Seed, r)})
 		}
-		w.node(owner).disk[ledger.Part{Cut: ledger.CutID{}, Shard: k}] = checkpoint.Encode(parts)
+		w.node(owner).disk[ledger.Part{Cut: ledger.CheckpointID{}, Shard: k}] = checkpoint.Encode(parts)
 	}
 }

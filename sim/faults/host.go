@@ -121,14 +121,14 @@ func (s *server) fetch(p ledger.Part, from string) {
 }
 
 // load reads what shard k starts from, after fetching what is missing or damaged here.
-func (s *server) load(k int, sh *shard.Shard, id ledger.CutID) {
+func (s *server) load(k int, sh *shard.Shard, id ledger.CheckpointID) {
 	w, led := s.w, sh.Ledger()
 	if s.shards[k] != sh || led.Base != id || k >= len(led.Epochs) {
 		return
 	}
 	if w.now < s.node.away {
 		w.counts.Awaited++
-		s.do(k, sh.CutUnread(id, false, errAway, s.clock()))
+		s.do(k, sh.CheckpointNotLoaded(id, false, errAway, s.clock()))
 		return
 	}
 	var all []snapshot.Section
@@ -147,12 +147,12 @@ func (s *server) load(k int, sh *shard.Shard, id ledger.CutID) {
 			return
 		case err != nil:
 			damaged := errors.Is(absent, host.ErrDamaged) || errors.Is(absent, host.ErrNowhere) && s.node.read(p) != nil
-			s.do(k, sh.CutUnread(id, damaged, fmt.Errorf("%w; %w", err, absent), s.clock()))
+			s.do(k, sh.CheckpointNotLoaded(id, damaged, fmt.Errorf("%w; %w", err, absent), s.clock()))
 			return
 		}
 		all = append(all, cfg.Needed(sections)...)
 	}
-	s.do(k, sh.CutLoaded(id, all, s.clock()))
+	s.do(k, sh.CheckpointLoaded(id, all, s.clock()))
 }
 
 func (w *world) node(name string) *serverNode {

@@ -13,7 +13,7 @@ func (a *audit) lateClients(led *ledger.State, d *ledger.Decision) {
 		return
 	}
 	switch d.Kind {
-	case ledger.Close, ledger.Void:
+	case ledger.Close, ledger.Abort:
 		a.uncounted = a.uncounted[:0]
 		for rank := range led.Round.Clients {
 			if _, counted := led.Counts(rank); !counted && d.Member(rank).Worker == "" {

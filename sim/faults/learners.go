@@ -149,15 +149,15 @@ func (r *replay) decision(d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.Close:
 		r.w.moved = r.w.now
-	case ledger.Cut:
-		err = r.compare(ledger.CutID{Timeline: d.Timeline, Step: d.Step})
+	case ledger.Checkpoint:
+		err = r.compare(ledger.CheckpointID{Timeline: d.Timeline, Step: d.Step})
 	}
 	if err != nil {
 		r.w.fail("replay: %v", err)
 	}
 }
 
-func (r *replay) compare(id ledger.CutID) error {
+func (r *replay) compare(id ledger.CheckpointID) error {
 	outer, err := r.At(id)
 	if err != nil {
 		return err

@@ -131,7 +131,7 @@ func (a *audit) copies(d *ledger.Decision) {
 		return
 	}
 	for k := range w.auth.led.Owners {
-		if !a.copied[ledger.Part{Cut: ledger.CutID{Timeline: d.Timeline, Step: d.Step}, Shard: k}] {
+		if !a.copied[ledger.Part{Cut: ledger.CheckpointID{Timeline: d.Timeline, Step: d.Step}, Shard: k}] {
 			w.fail("the cut at step %d replaces an older one although only one node has its part %d", d.Step, k)
 		}
 	}

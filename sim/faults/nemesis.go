@@ -191,7 +191,7 @@ func (w *world) rescue() {
 			from = fmt.Sprint(id.Step / w.plan.Phases)
 		}
 	}
-	if w.audit.told = true; w.audit.rotten[ledger.CutID{}] { // somebody has a copy
+	if w.audit.told = true; w.audit.rotten[ledger.CheckpointID{}] { // somebody has a copy
 		w.putFirst()
 	}
 	w.counts.GivenUp++

@@ -38,7 +38,7 @@ func (o *office) do(outs []coord.Out) {
 			case ledger.Open:
 				o.opened(d.Round)
 				o.made = append(o.made, d)
-			case ledger.Close, ledger.Void, ledger.Halt:
+			case ledger.Close, ledger.Abort, ledger.Halt:
 				o.open, o.made = nil, append(o.made, d)
 			default:
 			}
@@ -143,7 +143,7 @@ func TestDecidesAsTheCluster(t *testing.T) {
 			}
 			voids, late := 0, 0
 			for i, d := range want {
-				if d.Kind == ledger.Void {
+				if d.Kind == ledger.Abort {
 					voids++
 				}
 				if d.Kind == ledger.Open && d.Round.Asked != nil {

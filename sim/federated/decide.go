@@ -67,7 +67,7 @@ type coming struct {
 
 func newClock(s *job.Spec, who latency) *clock {
 	c := &clock{who: who, comes: make([]coming, s.Places())}
-	c.members = round.NewMembers(s.Patience(), s.Cohorts(), s.Places(), &c.led, nil, 0)
+	c.members = round.NewMembers(s.StragglerPolicy(), s.Cohorts(), s.Places(), &c.led, nil, 0)
 	return c
 }
 

@@ -10,10 +10,10 @@ import (
 
 // judge lets clients evaluate w after round t.
 func (s *simulation) judge(w []float32, t uint64) *watch.Judged {
-	clients := s.task.Judges(t)
-	of := make([]worker.Judgement, len(clients))
-	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.Judge(w, clients[i]) }) // cannot fail: it does not end early
-	return worker.Judged(of)
+	clients := s.task.Evaluators(t)
+	of := make([]worker.ClientEval, len(clients))
+	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.EvalClient(w, clients[i]) }) // cannot fail: it does not end early
+	return worker.SumClientEvals(of)
 }
 
 // evalPart is how many test examples a core takes at a time.

@@ -358,7 +358,7 @@ func TestNeverCloses(t *testing.T) {
 		}
 		kinds[d.Kind]++
 	}
-	if kinds[ledger.Open] != 10 || kinds[ledger.Void] != 9 || kinds[ledger.Halt] != 1 || kinds[ledger.Close] != 0 {
+	if kinds[ledger.Open] != 10 || kinds[ledger.Abort] != 9 || kinds[ledger.Halt] != 1 || kinds[ledger.Close] != 0 {
 		t.Errorf("decisions %v", kinds)
 	}
 }

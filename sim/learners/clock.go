@@ -87,7 +87,7 @@ const longest = 50 * 365 * 24 * time.Hour
 
 // Run simulates the job's rounds with the given learners. train may be nil.
 func Run(ctx context.Context, p *plan.Pipeline, spec job.Learners, train *Training) (Result, error) {
-	c := &clock{pipe: p, spec: spec, train: train, calls: round.Calls{Patience: p.Spec.Patience(), Fragments: p.Closing.Fragments}, arrived: make([][]arrival, p.Phases), down: spec.Count}
+	c := &clock{pipe: p, spec: spec, train: train, calls: round.Calls{Patience: p.Spec.StragglerPolicy(), Fragments: p.Closing.Fragments}, arrived: make([][]arrival, p.Phases), down: spec.Count}
 	speeds, slowest := 0.0, math.Inf(1)
 	for i := range spec.Count {
 		speed := nth(spec.Speed, i, 1)

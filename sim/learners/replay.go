@@ -80,7 +80,7 @@ func (r *Replay) Follow(ds ...*ledger.Decision) error {
 }
 
 // At returns the state of the outer optimizer at the checkpoint id.
-func (r *Replay) At(id ledger.CutID) (*Outer, error) {
+func (r *Replay) At(id ledger.CheckpointID) (*Outer, error) {
 	rounds := r.rounds[id.Timeline]
 	if uint64(len(rounds)) < id.Step {
 		return nil, fmt.Errorf("%d of %d rounds have closed", len(rounds), id.Step)
@@ -93,7 +93,7 @@ func (r *Replay) At(id ledger.CutID) (*Outer, error) {
 }
 
 func (r *Replay) begin(d *ledger.Decision) (err error) {
-	if r.outer, err = r.At(ledger.CutID{Timeline: d.CutTimeline, Step: d.Step}); err != nil {
+	if r.outer, err = r.At(ledger.CheckpointID{Timeline: d.CutTimeline, Step: d.Step}); err != nil {
 		return err
 	}
 	r.rounds[d.Timeline] = slices.Clone(r.rounds[d.CutTimeline][:d.Step])

@@ -59,7 +59,7 @@ func TestFollow(t *testing.T) {
 		defer w.Close()
 		work, err := w.Pull(ctx)
 		for err == nil {
-			if x, err := w.Beside(ctx, &work); err != nil || !allAre(x, work.Version/every*every) {
+			if x, err := w.Reference(ctx, &work); err != nil || !allAre(x, work.Version/every*every) {
 				return fmt.Errorf("reference at version %d: %v, %v", work.Version, x, err)
 			}
 			work, err = w.PushPull(ctx, client.Contribution{Step: work.Step, Version: work.Version, Grad: slices.Repeat([]float32{-1}, n)})

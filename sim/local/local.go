@@ -84,7 +84,7 @@ func (c *Cluster) SubmitFrom(ctx context.Context, r *job.Record, params []float3
 
 func (c *Cluster) submit(ctx context.Context, r *job.Record, first *admin.First) (*job.Record, error) {
 	for r.Spec.Servers == 0 { // it wants all
-		if up, _ := admin.Nodes(ctx, c.auth); len(up) == len(c.nodes) || !admin.Pause(ctx, time.Millisecond) {
+		if up, _ := admin.Nodes(ctx, c.auth); len(up) == len(c.nodes) || !admin.Sleep(ctx, time.Millisecond) {
 			break
 		}
 	}

@@ -17,5 +17,5 @@ type Measured = worker.Evaluated
 // Run trains the task's model in the calling goroutine, without a cluster, and returns the final parameters. It calls
 // each with every evaluation.
 func Run(ctx context.Context, task *worker.Task, each func(Measured) error) ([]float32, error) {
-	return task.Alone(ctx, each)
+	return task.RunLocal(ctx, each)
 }

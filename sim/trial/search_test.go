@@ -23,7 +23,7 @@ func tuned(t *testing.T, by string, workers int) *worker.Task {
 	t.Helper()
 	s := job.Default()
 	s.Search = jobfile.DefaultSearch
-	s.Search.Over = []search.Over{{Field: "optimizer.hyper.lr", From: 0.001, To: 10, Log: true}, {Field: "optimizer.rule", Values: []search.Value{"adamw", "sgd", "lion"}}}
+	s.Search.Over = []search.Dimension{{Field: "optimizer.hyper.lr", From: 0.001, To: 10, Log: true}, {Field: "optimizer.rule", Values: []search.Value{"adamw", "sgd", "lion"}}}
 	for _, set := range []string{"name=tuned", "steps=5", "ranks=2", "batch=8", "search.trials=17", "search.parallel=5", "search.by=" + by, fmt.Sprint("workers=", workers), fmt.Sprint("servers=", min(workers, 2))} {
 		if err := jobfile.Set(s, set); err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func tuned(t *testing.T, by string, workers int) *worker.Task {
 // that of a plain loop: each answer in its own row, each question from all answers of the steps
 // before.
 func TestSearch(t *testing.T) {
-	for _, way := range search.Ways() {
+	for _, way := range search.Methods() {
 		t.Run(way.Name, func(t *testing.T) {
 			t.Parallel()
 			task := tuned(t, way.Name, 1)
@@ -95,7 +95,7 @@ func TestSlowTrials(t *testing.T) {
 }
 
 func TestGrid(t *testing.T) {
-	c := search.Config{By: "grid", Trials: 7, Over: []search.Over{{From: 0.01, To: 1, Log: true}, {Values: []search.Value{"a", "b"}}}}
+	c := search.Config{By: "grid", Trials: 7, Over: []search.Dimension{{From: 0.01, To: 1, Log: true}, {Values: []search.Value{"a", "b"}}}}
 	got, err := c.Next(1, c.Table(make([]float32, 7*len(c.Columns()))), 0, 6)
 	if want := "[[0.01 0] [0.1 0] [1 0] [0.01 1] [0.1 1] [1 1]]"; fmt.Sprint(got) != want {
 		t.Errorf("%v (%v), want %s", got, err, want)

@@ -63,7 +63,7 @@ func trained(t *testing.T, task *worker.Task, leaver int) []float32 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	switch first, ferr := task.First(l); {
+	switch first, ferr := task.InitialParams(l); {
 	case ferr != nil:
 		t.Fatal(ferr)
 	case first != nil:

@@ -20,7 +20,7 @@ func BenchmarkDPO(b *testing.B) {
 				task, err = worker.NewTask(s)
 			}
 			if err == nil {
-				_, err = task.Alone(b.Context(), nil)
+				_, err = task.RunLocal(b.Context(), nil)
 			}
 			if err != nil {
 				b.Fatal(err)

@@ -43,7 +43,7 @@ func trained(t *testing.T, assignments string) []measure.Value {
 	if err != nil {
 		t.Fatal(err)
 	}
-	params, err := task.Alone(t.Context(), nil)
+	params, err := task.RunLocal(t.Context(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +141,7 @@ func TestMistakes(t *testing.T) {
 			task, err = worker.NewTask(s)
 		}
 		if err == nil {
-			_, err = task.Alone(t.Context(), nil)
+			_, err = task.RunLocal(t.Context(), nil)
 		}
 		if t.Log(err); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", sets, err, want)

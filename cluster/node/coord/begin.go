@@ -26,7 +26,7 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		ranks, out := Assign(make([]ledger.Member, c.cfg.Ranks), alive, c.cfg.OnLoss, c.cfg.Needed...)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
-	return c.withNumerics(c.begin(ledger.CutID{}, now))
+	return c.withNumerics(c.begin(ledger.CheckpointID{}, now))
 }
 
 // dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when a shard's
@@ -44,7 +44,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	if !ok {
 		last := c.led.Newest()
 		what, or := fmt.Sprintf("the last checkpoint, at step %d, is", last.Step/c.cfg.Phases), ""
-		if last == (ledger.CutID{}) {
+		if last == (ledger.CheckpointID{}) {
 			what = "the initial parameters are"
 		}
 		if steps := c.choices(); steps != "" {
@@ -70,16 +70,16 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 // newestWhole returns the newest undamaged checkpoint to resume from. It skips damaged checkpoints, but ok is false if
 // all retained ones are damaged: the operator may have a copy, or may not want to start over. ok is also false if a
 // finished job's last checkpoint, which is its model, is damaged.
-func (c *Coordinator) newestWhole() (from ledger.CutID, ok bool) {
+func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
 	checkpoints := c.led.Cuts
 	for len(checkpoints) > 0 && c.damaged[checkpoints[len(checkpoints)-1]] != "" {
 		checkpoints = checkpoints[:len(checkpoints)-1]
 	}
 	switch {
 	case len(c.led.Cuts) == 0: // user-supplied initial parameters can be damaged too
-		return ledger.CutID{}, c.damaged[ledger.CutID{}] == ""
+		return ledger.CheckpointID{}, c.damaged[ledger.CheckpointID{}] == ""
 	case len(checkpoints) == 0, c.led.Finished && len(checkpoints) < len(c.led.Cuts):
-		return ledger.CutID{}, false
+		return ledger.CheckpointID{}, false
 	}
 	return checkpoints[len(checkpoints)-1], true
 }
@@ -115,7 +115,7 @@ func (c *Coordinator) forgetShards() {
 		if owner := c.servers.Get(c.owner(i)); owner != nil {
 			s.seen, s.present = owner.Heard, true
 		}
-		s.saved, s.staged = map[ledger.CutID]bool{}, map[stagedAt]staged{}
+		s.saved, s.staged = map[ledger.CheckpointID]bool{}, map[stagedAt]staged{}
 		s.promised, s.held, s.missing, s.since, s.disk, s.full = 0, false, nil, 0, "", ""
 		s.lo, s.hi = c.led.Base.Step, c.led.Base.Step
 	}

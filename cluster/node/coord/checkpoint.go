@@ -16,10 +16,10 @@ import (
 // the decision that finishes the job.
 func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	newest := c.led.Newest()
-	if newest == (ledger.CutID{Timeline: newest.Timeline, Step: c.cfg.Steps}) && newest.Step > 0 {
+	if newest == (ledger.CheckpointID{Timeline: newest.Timeline, Step: c.cfg.Steps}) && newest.Step > 0 {
 		return &ledger.Decision{Kind: ledger.Finish, Step: c.cfg.Steps}
 	}
-	var saved []ledger.CutID
+	var saved []ledger.CheckpointID
 	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
 	// recorded checkpoint, because its data may already be gone.
 	for id := range c.shards[0].saved {
@@ -30,18 +30,18 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	if len(saved) == 0 {
 		return nil
 	}
-	slices.SortFunc(saved, func(a, b ledger.CutID) int { return cmp.Compare(a.Step, b.Step) })
+	slices.SortFunc(saved, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
 	for _, id := range saved {
 		if !c.cfg.Copies || c.everyPart(id, now, func(holders []string) bool { return len(holders) >= roster.Copies || c.noOther(holders[0], now) }) {
 			c.uncopied = 0
-			return &ledger.Decision{Kind: ledger.Cut, Step: id.Step}
+			return &ledger.Decision{Kind: ledger.Checkpoint, Step: id.Step}
 		}
 	}
 	if c.uncopied == 0 {
 		c.uncopied = max(now, 1)
 	}
 	if last := saved[len(saved)-1]; now-c.uncopied > copyPatience && c.everyPart(last, now, func([]string) bool { return true }) {
-		return &ledger.Decision{Kind: ledger.Cut, Step: last.Step, Single: true}
+		return &ledger.Decision{Kind: ledger.Checkpoint, Step: last.Step, Single: true}
 	}
 	return nil
 }
@@ -51,7 +51,7 @@ const copyPatience = 10 * time.Second
 
 // everyPart reports whether every part of checkpoint id is on at least one live server, and enough accepts the list of
 // those servers.
-func (c *Coordinator) everyPart(id ledger.CutID, now time.Duration, enough func(holders []string) bool) bool {
+func (c *Coordinator) everyPart(id ledger.CheckpointID, now time.Duration, enough func(holders []string) bool) bool {
 	for k := range c.shards {
 		if holders := c.holdersOf(id, k, now); len(holders) == 0 || !enough(holders) {
 			return false
@@ -60,7 +60,7 @@ func (c *Coordinator) everyPart(id ledger.CutID, now time.Duration, enough func(
 	return true
 }
 
-func (c *Coordinator) holdersOf(id ledger.CutID, k int, now time.Duration) []string {
+func (c *Coordinator) holdersOf(id ledger.CheckpointID, k int, now time.Duration) []string {
 	return c.servers.Holders(ledger.Part{Cut: id, Shard: k}, &c.led.State, now)
 }
 
@@ -87,7 +87,7 @@ func (c *Coordinator) oneCopy(now time.Duration) string {
 	return "no other server has taken a copy"
 }
 
-func (c *Coordinator) allSaved(id ledger.CutID) bool {
+func (c *Coordinator) allSaved(id ledger.CheckpointID) bool {
 	for i := range c.shards {
 		if !c.shards[i].saved[id] {
 			return false
@@ -99,6 +99,6 @@ func (c *Coordinator) allSaved(id ledger.CutID) bool {
 // applyCheckpoint forgets the shards' saved checkpoints up to the step of the one that d records.
 func (c *Coordinator) applyCheckpoint(d *ledger.Decision) {
 	for i := range c.shards {
-		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CutID, _ bool) bool { return id.Step <= d.Step })
+		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CheckpointID, _ bool) bool { return id.Step <= d.Step })
 	}
 }

@@ -17,11 +17,11 @@ import (
 // Config describes the job and the node that a [Coordinator] runs for.
 type Config struct {
 	protocol.Terms
-	Workers       int            // number of workers to wait for before the first step
-	Numerics      int            // this program's version of the job's arithmetic
-	Submitted     int            // the same version for the program that submitted the job
-	Patience      round.Patience // straggler policy for steps that are closed by decision
-	Cohorts       round.Cohorts  // how rounds sample clients; with zero Places, every step includes every rank
+	Workers       int                   // number of workers to wait for before the first step
+	Numerics      int                   // this program's version of the job's arithmetic
+	Submitted     int                   // the same version for the program that submitted the job
+	Patience      round.StragglerPolicy // straggler policy for steps that are closed by decision
+	Cohorts       round.Cohorts         // how rounds sample clients; with zero Places, every step includes every rank
 	OnLoss        protocol.OnLoss
 	Needed        []int         // ranks without which no step closes, even where others may be missing
 	WorkerTimeout time.Duration // silence after which a worker counts as lost
@@ -133,11 +133,11 @@ type Coordinator struct {
 	former    string           // the leader at that time
 
 	stop     stopping
-	resume   bool                    // a resume was requested after a stop or a halt
-	members  *round.Members          // the participants of the next step that is closed by decision
-	learners *learners               // nil without fragments
-	from     *ledger.CutID           // the checkpoint to resume from, if the user named one
-	damaged  map[ledger.CutID]string // unreadable checkpoints, with the reason
+	resume   bool                           // a resume was requested after a stop or a halt
+	members  *round.Members                 // the participants of the next step that is closed by decision
+	learners *learners                      // nil without fragments
+	from     *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
+	damaged  map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
 	halt     string
 	lossNext uint64
 	outs     []Out
@@ -147,7 +147,7 @@ type Coordinator struct {
 // nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	cfg.Phases = max(1, cfg.Phases)
-	c := &Coordinator{cfg: cfg, workers: map[string]*worker{}, enlist: map[string]bool{}, started: now, awake: now, damaged: map[ledger.CutID]string{}}
+	c := &Coordinator{cfg: cfg, workers: map[string]*worker{}, enlist: map[string]bool{}, started: now, awake: now, damaged: map[ledger.CheckpointID]string{}}
 	c.members = round.NewMembers(cfg.Patience, cfg.Cohorts, cfg.Ranks, &c.led.State, nil, now)
 	c.led.Keep, c.led.Recent, c.led.Numerics = cfg.Checkpoints, cfg.Recent(), cfg.Submitted
 	c.servers, c.listener, c.idle.since = roster.New(now), roster.NewListener(cfg.Echo, now), now
@@ -183,7 +183,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 		c.started = c.awake
 	case ledger.Halt:
 		c.applyHalt()
-	case ledger.Cut:
+	case ledger.Checkpoint:
 		c.applyCheckpoint(d)
 	}
 	c.members.Decided(d, &was, c.awake)

@@ -553,18 +553,18 @@ func TestCuts(t *testing.T) {
 	o := running(t, nil)
 	o.fromShard(0, wire.Header{Kind: wire.Saved, Step: 20}, nil)
 	o.fromShard(0, wire.Header{Kind: wire.Saved, Step: 10}, nil)
-	if o.last().Kind == ledger.Cut {
+	if o.last().Kind == ledger.Checkpoint {
 		t.Fatal("recorded with one shard of two")
 	}
 	o.fromShard(1, wire.Header{Kind: wire.Saved, Step: 10, Epoch: 5}, nil) // an owner that was deposed
 	o.fromShard(1, wire.Header{Kind: wire.Saved, Step: 10, Timeline: 9}, nil)
-	if o.last().Kind == ledger.Cut {
+	if o.last().Kind == ledger.Checkpoint {
 		t.Fatal("recorded by a message of somebody else or of another timeline")
 	}
 	o.auto = false
 	o.fromShard(1, wire.Header{Kind: wire.Saved, Step: 20}, nil)
 	o.fromShard(1, wire.Header{Kind: wire.Saved, Step: 10}, nil)
-	if o.pending == nil || o.pending.Kind != ledger.Cut || o.pending.Step != 20 {
+	if o.pending == nil || o.pending.Kind != ledger.Checkpoint || o.pending.Step != 20 {
 		t.Fatalf("proposed %+v, want the cut at 20, all there was", o.pending)
 	}
 	o.auto = true
@@ -576,7 +576,7 @@ func TestCuts(t *testing.T) {
 		o.fromShard(k, wire.Header{Kind: wire.Saved, Step: 40}, nil)
 		o.fromShard(k, wire.Header{Kind: wire.Saved, Step: 30}, nil)
 	}
-	if got := o.c.Ledger().Cuts; len(got) < 2 || !slices.IsSortedFunc(got, func(a, b ledger.CutID) int { return int(a.Step) - int(b.Step) }) {
+	if got := o.c.Ledger().Cuts; len(got) < 2 || !slices.IsSortedFunc(got, func(a, b ledger.CheckpointID) int { return int(a.Step) - int(b.Step) }) {
 		t.Errorf("cuts recorded: %v", got)
 	}
 	o.saved(100)
@@ -726,7 +726,7 @@ func TestAmbiguousDecisions(t *testing.T) {
 	o.auto = false
 	o.saved(10)
 	first := o.pending
-	if first == nil || first.Kind != ledger.Cut {
+	if first == nil || first.Kind != ledger.Checkpoint {
 		t.Fatalf("proposed %+v", first)
 	}
 	if hs := o.said(ToAll, wire.News); len(hs) != 0 || o.c.Ledger().Newest().Step != 0 {
@@ -739,7 +739,7 @@ func TestAmbiguousDecisions(t *testing.T) {
 	}
 	// Another coordinator was faster: its decision stands, is told, and ours is
 	// looked at again.
-	theirs := &ledger.Decision{N: first.N, Kind: ledger.Cut, Timeline: 1, Step: 10, Nonce: 99}
+	theirs := &ledger.Decision{N: first.N, Kind: ledger.Checkpoint, Timeline: 1, Step: 10, Nonce: 99}
 	o.answer(theirs)
 	if hs := o.said(ToAll, wire.News); len(hs) != 1 || hs[0].Seq != theirs.N {
 		t.Errorf("told %+v", hs)
@@ -1056,7 +1056,7 @@ func TestDescribe(t *testing.T) {
 		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{Worker: "b"}, {Worker: "a"}, {Worker: "b"}, {}}}, "rank assignment 3: b serves 2 of 4 ranks; a serves 1 of 4 ranks"},
 		{ledger.Decision{Kind: ledger.View, View: 3, Ranks: []ledger.Member{{}}}, "rank assignment 3"},
 		{ledger.Decision{Kind: ledger.Close, Step: 4}, "step 4 closes"},
-		{ledger.Decision{Kind: ledger.Cut, Step: 4}, "the checkpoint at step 4 is saved"},
+		{ledger.Decision{Kind: ledger.Checkpoint, Step: 4}, "the checkpoint at step 4 is saved"},
 		{ledger.Decision{Kind: ledger.Stop, Step: 4, Reason: "asked to"}, "stop at step 4: asked to"},
 		{ledger.Decision{Kind: ledger.Finish, Step: 4}, "finished after 4 steps"},
 		{ledger.Decision{Kind: ledger.Halt, Reason: "NaN"}, "halt: NaN"},
@@ -1220,7 +1220,7 @@ func TestConfigOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.Patience{MaxLag: 10}, Replace: 10 * time.Second, Copies: true}
+	want := Config{Terms: p.Terms, Workers: 3, Numerics: s.Numerics(), OnLoss: job.Wait, WorkerTimeout: 3 * time.Second, StartTimeout: time.Hour, Patience: round.StragglerPolicy{MaxLag: 10}, Replace: 10 * time.Second, Copies: true}
 	c := ConfigOf(p.Plan())
 	if c.Takes = nil; !reflect.DeepEqual(c, want) || c.Job != "big" || c.Ranks != 6 || c.Shards != 1 || c.Steps != 60 || c.Phases != 2 {
 		t.Errorf("%+v, want %+v", c, want)

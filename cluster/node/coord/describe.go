@@ -49,11 +49,11 @@ func Describe(d *ledger.Decision, phases uint64) string {
 			}
 		}
 		return fmt.Sprintf("round %d counts %d clients", made+1, n)
-	case ledger.Void:
+	case ledger.Abort:
 		return fmt.Sprintf("round %d is aborted: too few clients", made+1)
 	case ledger.Close:
 		return fmt.Sprintf("step %d closes", made)
-	case ledger.Cut:
+	case ledger.Checkpoint:
 		if d.Single {
 			return fmt.Sprintf("the checkpoint at step %d is saved, without a second copy", made)
 		}

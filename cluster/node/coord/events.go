@@ -25,7 +25,7 @@ func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached 
 		c.emit(watch.Moved, max(reached, c.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
 	case ledger.View:
 		c.emitRankMoves(was, reached)
-	case ledger.Cut:
+	case ledger.Checkpoint:
 		c.emit(watch.Checkpoint, d.Step, "checkpoint at step %d", d.Step/c.cfg.Phases)
 	case ledger.Stop:
 		c.emit(watch.Stop, d.Step, "stops at step %d: %s", d.Step/c.cfg.Phases, d.Reason)

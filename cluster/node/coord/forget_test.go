@@ -112,7 +112,7 @@ func TestRoundsUseAllWorkers(t *testing.T) {
 	for _, places := range []int{1, 2, 3} {
 		o := running(t, func(c *Config) {
 			c.Ranks = places
-			c.Closing.Who, c.OnLoss, c.Patience, c.Cohorts = round.Decided, job.Reassign, round.Patience{}, round.Cohorts{Seed: 1, Clients: 20, Places: places}
+			c.Closing.Who, c.OnLoss, c.Patience, c.Cohorts = round.Decided, job.Reassign, round.StragglerPolicy{}, round.Cohorts{Seed: 1, Clients: 20, Places: places}
 		})
 		o.join("c", 3)
 		o.join("d", 4)

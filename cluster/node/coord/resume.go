@@ -54,16 +54,16 @@ const FromStart = "start"
 
 // checkpointAt returns the newest checkpoint whose number of updates is from, or the initial state for [FromStart]. It
 // also finds checkpoints of abandoned timelines.
-func (c *Coordinator) checkpointAt(from string) (ledger.CutID, bool) {
+func (c *Coordinator) checkpointAt(from string) (ledger.CheckpointID, bool) {
 	if from == FromStart {
-		return ledger.CutID{}, true
+		return ledger.CheckpointID{}, true
 	}
 	for _, id := range slices.Backward(slices.Concat(c.led.Left, c.led.Cuts)) {
 		if fmt.Sprint(id.Step/c.cfg.Phases) == from {
 			return id, true
 		}
 	}
-	return ledger.CutID{}, false
+	return ledger.CheckpointID{}, false
 }
 
 // choices returns the steps that the job can resume from, newest first and separated by "|", for use in messages.
@@ -74,7 +74,7 @@ func (c *Coordinator) choices() string {
 			steps = append(steps, step)
 		}
 	}
-	if c.damaged[ledger.CutID{}] == "" {
+	if c.damaged[ledger.CheckpointID{}] == "" {
 		steps = append(steps, FromStart)
 	}
 	return strings.Join(steps, "|")

@@ -15,7 +15,7 @@ import (
 )
 
 // rounds is a running job whose rounds ask four of twenty clients.
-func rounds(t *testing.T, p round.Patience) *office {
+func rounds(t *testing.T, p round.StragglerPolicy) *office {
 	t.Helper()
 	return running(t, func(c *Config) {
 		c.Closing.Who, c.OnLoss, c.Patience, c.Cohorts = round.Decided, job.Reassign, p, round.Cohorts{Seed: 1, Clients: 20, Places: 4}
@@ -58,7 +58,7 @@ func (o *office) closed() *ledger.Decision {
 
 // A round asks clients, waits for all of them, and the next one asks others.
 func TestRound(t *testing.T) {
-	o := rounds(t, round.Patience{})
+	o := rounds(t, round.StragglerPolicy{})
 	first := o.opened(0, 0)
 	if names(first.Ranks) != "a1 b2 a1 b2" || len(first.Round.Clients) != 4 || !slices.IsSorted(first.Round.Clients) {
 		t.Fatalf("opened with %+v", first)
@@ -86,7 +86,7 @@ func TestRound(t *testing.T) {
 // Who joins in the middle of a round serves clients of the next one. Those of a worker that
 // is lost go to others at once.
 func TestRoundWorkers(t *testing.T) {
-	o := rounds(t, round.Patience{})
+	o := rounds(t, round.StragglerPolicy{})
 	n := len(o.decided)
 	o.join("c", 3)
 	if len(o.decided) != n {
@@ -111,7 +111,7 @@ func TestRoundWorkers(t *testing.T) {
 // not know yet could join again: those who are late would lose their work, and the first
 // worker to come would serve everybody.
 func TestRoundRestart(t *testing.T) {
-	o := rounds(t, round.Patience{Enough: 2, Late: true, MaxLag: 1})
+	o := rounds(t, round.StragglerPolicy{Enough: 2, Late: true, MaxLag: 1})
 	o.auto = false
 	o.staged(0, 0, 0, 2) // of a
 	o.answer(o.pending)  // the close; the next round was only proposed
@@ -131,7 +131,7 @@ func TestRoundRestart(t *testing.T) {
 // A round to which too few come ends without a step, and is opened again with others; after
 // ten times the job halts, and can be resumed.
 func TestVoid(t *testing.T) {
-	o := rounds(t, round.Patience{Quorum: 3, Deadline: time.Second})
+	o := rounds(t, round.StragglerPolicy{Quorum: 3, Deadline: time.Second})
 	o.tick(0)
 	for o.last().Kind != ledger.Halt {
 		o.staged(0, 0, 0, 1)
@@ -169,7 +169,7 @@ func TestVoid(t *testing.T) {
 // Who comes late stays in the next round with his worker, and the decision that counts him
 // says on which version he computed.
 func TestLate(t *testing.T) {
-	o := rounds(t, round.Patience{Enough: 2, Late: true, MaxLag: 1})
+	o := rounds(t, round.StragglerPolicy{Enough: 2, Late: true, MaxLag: 1})
 	first := o.opened(0, 0)
 	o.staged(0, 0, 1, 2)
 	second := o.opened(1, 0)
@@ -203,7 +203,7 @@ func TestLate(t *testing.T) {
 // short as it may.
 func TestVoidWithoutServer(t *testing.T) {
 	for _, dead := range []string{"server", "worker"} {
-		o := rounds(t, round.Patience{Quorum: 3, Deadline: time.Second})
+		o := rounds(t, round.StragglerPolicy{Quorum: 3, Deadline: time.Second})
 		o.tick(0)
 		n := len(o.decided)
 		for range 4 {
@@ -225,7 +225,7 @@ func TestVoidWithoutServer(t *testing.T) {
 // Who was late and is here when a round ends without result is not asked anew: he counts as
 // soon as it is opened again.
 func TestLateAfterVoid(t *testing.T) {
-	o := rounds(t, round.Patience{Enough: 2, Quorum: 2, Deadline: 8 * time.Second, Late: true, MaxLag: 1})
+	o := rounds(t, round.StragglerPolicy{Enough: 2, Quorum: 2, Deadline: 8 * time.Second, Late: true, MaxLag: 1})
 	first := o.opened(0, 0)
 	o.staged(0, 0, 1, 2)
 	o.opened(1, 0)
@@ -247,7 +247,7 @@ func TestLateAfterVoid(t *testing.T) {
 
 // A job that is to stop opens no further round.
 func TestStopBetweenRounds(t *testing.T) {
-	o := rounds(t, round.Patience{})
+	o := rounds(t, round.StragglerPolicy{})
 	o.requestStop(true)
 	o.held(0)
 	if d := o.last(); d.Kind != ledger.Stop {
@@ -283,7 +283,7 @@ func TestCount(t *testing.T) {
 func TestCountedInVain(t *testing.T) {
 	o := running(t, func(c *Config) {
 		c.Closing.Who, c.OnLoss, c.Tickets, c.Cohorts = round.Decided, job.Reassign, 1, round.Cohorts{Seed: 1, Clients: 20, Places: 4}
-		c.Patience = round.Patience{Enough: 2, Deadline: time.Minute, Late: true, MaxLag: 5}
+		c.Patience = round.StragglerPolicy{Enough: 2, Deadline: time.Minute, Late: true, MaxLag: 5}
 	})
 	o.staged(0, 0, 1, 2)
 	o.opened(1, 0)

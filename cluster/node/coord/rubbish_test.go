@@ -17,11 +17,11 @@ import (
 func TestRubbish(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{Terms: protocol.Terms{Job: "job", Ranks: 3, Shards: 1, Steps: 9, Closing: round.Closing{Who: round.Decided}}, Workers: 1, OnLoss: job.Reassign, WorkerTimeout: timeout,
-			Patience: round.Patience{Enough: 2, Late: rapid.Bool().Draw(t, "late"), MaxLag: 2}, Cohorts: round.Cohorts{Seed: 1, Clients: 9, Places: 3}}
+			Patience: round.StragglerPolicy{Enough: 2, Late: rapid.Bool().Draw(t, "late"), MaxLag: 2}, Cohorts: round.Cohorts{Seed: 1, Clients: 9, Places: 3}}
 		c := New(cfg, nil, 0, time.Hour)
 		for n := range rapid.IntRange(1, 30).Draw(t, "decisions") {
 			d := &ledger.Decision{N: c.led.N + 1, Timeline: 1, Step: uint64(rapid.IntRange(0, 3).Draw(t, "step")), View: uint64(n),
-				Kind: rapid.SampledFrom([]ledger.Kind{ledger.Begin, ledger.View, ledger.Open, ledger.Open, ledger.Void, ledger.Close, ledger.Close, ledger.Cut, ledger.Stop, "other"}).Draw(t, "kind")}
+				Kind: rapid.SampledFrom([]ledger.Kind{ledger.Begin, ledger.View, ledger.Open, ledger.Open, ledger.Abort, ledger.Close, ledger.Close, ledger.Checkpoint, ledger.Stop, "other"}).Draw(t, "kind")}
 			for range rapid.IntRange(0, 5).Draw(t, "ranks") {
 				d.Ranks = append(d.Ranks, ledger.Member{Worker: rapid.SampledFrom([]string{"", "a"}).Draw(t, "worker"), Incarnation: 1})
 			}

@@ -77,7 +77,7 @@ var errNoServer = errors.New("no server is left that could take its shards")
 
 // fitShards places the given number of shards on the live servers that are not leaving, preferring those that hold
 // checkpoint from. It returns each shard's node, or an error if the shards do not fit.
-func (c *Coordinator) fitShards(shards int, from ledger.CutID, now time.Duration) ([]string, error) {
+func (c *Coordinator) fitShards(shards int, from ledger.CheckpointID, now time.Duration) ([]string, error) {
 	same := c.led.Parts(from, c.cfg.Shards) == shards
 	var nodes []place.Node
 	for _, name := range c.servers.Staying(now) {
@@ -123,7 +123,7 @@ func (c *Coordinator) room(s *roster.Server, shards int) int {
 
 // begin returns a decision that starts a new timeline from a checkpoint. It returns nil while a shard's server is
 // silent but not yet lost, or while shards that must be loaded fit on no server.
-func (c *Coordinator) begin(from ledger.CutID, now time.Duration) *ledger.Decision {
+func (c *Coordinator) begin(from ledger.CheckpointID, now time.Duration) *ledger.Decision {
 	unheard := c.Unheard(now)
 	if slices.ContainsFunc(unheard, func(node string) bool { return !c.lost(node, now) }) {
 		return nil

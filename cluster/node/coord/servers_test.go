@@ -31,7 +31,7 @@ func (o *office) serve(d time.Duration, beats ...roster.Beat) {
 
 func files(step uint64, shards ...int) (fs roster.Files) {
 	for _, k := range shards {
-		fs = fs.With(roster.File{Part: ledger.Part{Cut: ledger.CutID{Timeline: 1, Step: step}, Shard: k}})
+		fs = fs.With(roster.File{Part: ledger.Part{Cut: ledger.CheckpointID{Timeline: 1, Step: step}, Shard: k}})
 	}
 	return fs
 }
@@ -70,7 +70,7 @@ func TestSecondCopy(t *testing.T) {
 	both := roster.Beat{Server: ps1, Files: files(10, 0, 1)}
 	full := roster.Beat{Server: ps2, Files: files(10, 1), Trouble: "disk full"}
 	o.serve(time.Minute, both, roster.Beat{Server: ps2, Files: files(10, 1), Flags: roster.Copying})
-	if o.serve(9*time.Second, both, full); o.last().Kind == ledger.Cut {
+	if o.serve(9*time.Second, both, full); o.last().Kind == ledger.Checkpoint {
 		t.Fatal("recorded too early")
 	}
 	o.serve(2*time.Second, both, full)

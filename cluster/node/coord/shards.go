@@ -16,7 +16,7 @@ type shardInfo struct {
 	present  bool
 	gone     bool // it was present and then fell silent, and an event has reported that
 	lo, hi   uint64
-	saved    map[ledger.CutID]bool
+	saved    map[ledger.CheckpointID]bool
 	promised uint64 // number of the newest hold it answered
 	held     bool   // it promised to close no step from heldAt on
 	heldAt   uint64
@@ -80,7 +80,7 @@ func (c *Coordinator) fromShard(m *wire.Message, s *shardInfo, now time.Duration
 		c.promised(m, s)
 	case wire.Saved:
 		if m.Step > c.led.Newest().Step { // otherwise a newer checkpoint has superseded it
-			s.saved[ledger.CutID{Timeline: m.Timeline, Step: m.Step}] = true
+			s.saved[ledger.CheckpointID{Timeline: m.Timeline, Step: m.Step}] = true
 		}
 	}
 }

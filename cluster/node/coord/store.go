@@ -50,7 +50,7 @@ func (c *Coordinator) storeBlocks(w *watch.Wait, now time.Duration) *watch.Wait 
 	if !c.storeIsLate() || w != nil && w.Kind == watch.ForBroker {
 		return w
 	}
-	onlyCheckpoint := c.pending == nil || c.pending.Kind == ledger.Cut
+	onlyCheckpoint := c.pending == nil || c.pending.Kind == ledger.Checkpoint
 	if w == nil && onlyCheckpoint && c.state() == watch.Running && c.reached() < c.cfg.Steps && !c.moving() {
 		return nil
 	}

@@ -26,7 +26,7 @@ func TestUnstored(t *testing.T) {
 	said("")
 	o.auto = false
 	o.saved(10)
-	if o.pending == nil || o.pending.Kind != ledger.Cut {
+	if o.pending == nil || o.pending.Kind != ledger.Checkpoint {
 		t.Fatalf("proposed %+v", o.pending)
 	}
 	o.c.Unstored("disk full")

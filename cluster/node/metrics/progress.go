@@ -33,7 +33,7 @@ func ReadProgress(dir string) (p ledger.Progress) {
 			return before
 		}
 		p.Decision, p.Timeline = max(p.Decision, rec.Last.N), max(p.Timeline, rec.Last.Timeline)
-		if rec.Last.Kind == ledger.Cut {
+		if rec.Last.Kind == ledger.Checkpoint {
 			p.Step = rec.Last.Step
 			break
 		}

@@ -39,7 +39,7 @@ func (s *server) delete(ctx context.Context, name string, force bool) (bool, err
 		if len(live) == 0 {
 			break
 		}
-		if time.Now().After(end) || !admin.Pause(ctx, 100*time.Millisecond) {
+		if time.Now().After(end) || !admin.Sleep(ctx, 100*time.Millisecond) {
 			return false, fmt.Errorf("job %q was not deleted, since it is being trained by %s: end those processes first, or pass force=True",
 				name, watch.List(live))
 		}

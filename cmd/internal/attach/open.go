@@ -193,7 +193,7 @@ func (s *server) longer(ctx context.Context, auth authority.Authority, rec *job.
 		}
 	}
 	s.waiting(fmt.Sprintf("job %q has made %d steps, and continues to %d", rec.Name, stands.Step, spec.Steps))
-	return &now, admin.GoOn(ctx, nc, &now, "")
+	return &now, admin.Continue(ctx, nc, &now, "")
 }
 
 // onlyGradients refuses rules that want more from a worker than one gradient.
@@ -216,7 +216,7 @@ func (s *server) find(ctx context.Context, auth authority.Authority, spec *job.S
 	limited, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
 	for told := false; ; told = true {
-		_, err := admin.Able(limited, auth, spec, max(1, spec.Servers), 0)
+		_, err := admin.EligibleServers(limited, auth, spec, max(1, spec.Servers), 0)
 		if err == nil {
 			rec, made, err = s.submit(ctx, auth, spec, q)
 		}
@@ -243,7 +243,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	rec.FrozenTensors = max(0, q.Frozen)
 	var values *admin.First
 	if q.Values {
-		values = &admin.First{Params: s.Memory, Slots: q.Slots, Ask: admin.Over(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.waiting}
+		values = &admin.First{Params: s.Memory, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.waiting}
 	}
 	if q.Values && len(q.TensorState) > 0 {
 		if err := addTensorState(values, rec, q.TensorState); err != nil {

@@ -25,7 +25,7 @@ func (s *server) shadow(ctx context.Context) (w *work, err error) {
 			x = s.followed.Params
 		}
 	case rule.Beside != "":
-		x, err = s.worker.Beside(ctx, &s.now)
+		x, err = s.worker.Reference(ctx, &s.now)
 	default:
 		x, err = s.worker.EvalParams(ctx, &s.now)
 	}
@@ -122,7 +122,7 @@ func (s *server) await(ctx context.Context, name string) (*plan.Pipeline, error)
 		if !told {
 			s.waiting(fmt.Sprintf("waiting for job %q to be created", name))
 		}
-		if !admin.Pause(ctx, 200*time.Millisecond) {
+		if !admin.Sleep(ctx, 200*time.Millisecond) {
 			return nil, err
 		}
 	}

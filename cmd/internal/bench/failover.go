@@ -159,7 +159,7 @@ func (b *testbed) serve(name string) error {
 
 // until asks for the status until it is as wanted. It shows a step up to 0.1 s late.
 func (b *testbed) until(wanted func(*watch.Status) bool) error {
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end) && admin.Pause(b.ctx, 20*time.Millisecond); {
+	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end) && admin.Sleep(b.ctx, 20*time.Millisecond); {
 		ctx, cancel := context.WithTimeout(b.ctx, 300*time.Millisecond)
 		s, err := admin.StatusOf(ctx, b.link.NATS(), b.rec)
 		cancel()

@@ -64,7 +64,7 @@ func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Autho
 	if err != nil {
 		return nil, err
 	}
-	all, err := admin.PlanRestoreFrom(ctx, admin.Over(link.NATS()), a, servers, c.Jobs...)
+	all, err := admin.PlanRestoreFrom(ctx, admin.NATSRequester(link.NATS()), a, servers, c.Jobs...)
 	if err != nil {
 		return nil, err
 	}

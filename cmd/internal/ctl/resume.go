@@ -58,7 +58,7 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 				s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, "")
 			}
 		} else if unbegun {
-			err = admin.Anew(ctx, a, rec)
+			err = admin.Restart(ctx, a, rec)
 		} else if s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, c.From); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
 			err = errors.New(finished(&s, rec))
 		}
@@ -128,7 +128,7 @@ func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	if err := jobfile.Apply(now.Spec, c.Set...); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(now.Spec.Validate(), rec.Spec.GoOnAs(now.Spec)); err != nil {
+	if err := cmp.Or(now.Spec.Validate(), rec.Spec.CheckAmendment(now.Spec)); err != nil {
 		return nil, jobflags.PrefixError("--set", err)
 	}
 	return now, nil
@@ -154,7 +154,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, jobflags.StepUnit(rec.Spec), rec.Spec.StepsField(), 2*s.Step)
 	}
 	if s.Timeline == 0 { // it never began
-		return now, admin.Anew(ctx, a, now)
+		return now, admin.Restart(ctx, a, now)
 	}
 	made, was, err := admin.Amend(ctx, a, now)
 	if err != nil {
@@ -167,7 +167,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		}
 		fmt.Fprintln(cli.Out, jobflags.DescribeLonger(was, pipe, made))
 	}
-	return now, admin.GoOn(ctx, link.NATS(), now, c.From)
+	return now, admin.Continue(ctx, link.NATS(), now, c.From)
 }
 
 // sayStands says how a job stands that was submitted before, unless it has yet to begin.

@@ -43,7 +43,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		fmt.Fprintln(besides(c.Out), "warning:", text)
 	}
 	c.Timeout += c.ForServers
-	if c.Out != "" || worker.GivesFirst(spec) { // it is silence that is bounded there
+	if c.Out != "" || worker.HasInitialParams(spec) { // it is silence that is bounded there
 		c.Timeout = follow.NoTimeout
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
@@ -60,7 +60,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 			}
 		}
 		placed, err := follow.Submit(ctx, link, a, rec, c.ForServers, cli.Waiting)
-		if errors.Is(err, admin.ErrExists) && old != nil && old.Spec.StepCount() < rec.Spec.StepCount() && old.Spec.GoOnAs(rec.Like(old).Spec) == nil {
+		if errors.Is(err, admin.ErrExists) && old != nil && old.Spec.StepCount() < rec.Spec.StepCount() && old.Spec.CheckAmendment(rec.Like(old).Spec) == nil {
 			return fmt.Errorf("submit: job %q exists with %d %ss: make it longer with ps resume %s --set %s=%d", rec.Name, old.Spec.StepCount(), jobflags.StepUnit(old.Spec), rec.Name, rec.Spec.StepsField(), rec.Spec.StepCount())
 		}
 		if err != nil {

@@ -132,7 +132,7 @@ func Distinct(names []string) []string {
 // firstOf returns the parameters of `model.init`, or those that follow from data, for a job
 // that is new; nil if its seed says with what it begins.
 func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*admin.First, error) {
-	if !worker.GivesFirst(rec.Spec) {
+	if !worker.HasInitialParams(rec.Spec) {
 		return nil, nil
 	}
 	if _, err := admin.Job(ctx, a, rec.Name); !errors.Is(err, admin.ErrNoJob) {
@@ -142,11 +142,11 @@ func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *jo
 	if err != nil {
 		return nil, err
 	}
-	params, err := worker.FirstParams(rec.Spec, p.Layout)
+	params, err := worker.InitialParams(rec.Spec, p.Layout)
 	if err != nil {
 		return nil, err
 	}
-	return &admin.First{Params: admin.Values(params), Ask: admin.Over(link.NATS()), Wait: patience, Waiting: onWait}, nil
+	return &admin.First{Params: admin.Values(params), Ask: admin.NATSRequester(link.NATS()), Wait: patience, Waiting: onWait}, nil
 }
 
 // Submit submits rec and returns the record with its placement. If the cluster has too few servers, it retries for up
@@ -207,15 +207,15 @@ func OrNothing(s string) string {
 
 // NewPoller returns a status poller for the job r. If link takes part in the gossip, the poller uses it to diagnose
 // silent nodes.
-func NewPoller(link *cli.Link, r *job.Record) *admin.Look {
-	l := &admin.Look{NATS: link.NATS(), Job: r}
+func NewPoller(link *cli.Link, r *job.Record) *admin.StatusPoller {
+	l := &admin.StatusPoller{NATS: link.NATS(), Job: r}
 	if link.Seen != nil {
-		l.Fates = func(ctx context.Context) map[string]admin.Fate {
-			fates := map[string]admin.Fate{}
+		l.Fates = func(ctx context.Context) map[string]admin.NodeState {
+			fates := map[string]admin.NodeState{}
 			nodes, _ := link.Seen.Nodes(ctx) // without an answer the list is empty
 			for _, n := range nodes {
 				if n.State != gossip.Alive {
-					fates[n.Name] = admin.Fate{Is: "is " + n.State, Ago: time.Duration(n.Seconds * float64(time.Second))}
+					fates[n.Name] = admin.NodeState{Is: "is " + n.State, Ago: time.Duration(n.Seconds * float64(time.Second))}
 				}
 			}
 			return fates

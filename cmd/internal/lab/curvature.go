@@ -18,7 +18,7 @@ func (c *CurvatureCmd) Run(ctx context.Context) error {
 		return err
 	}
 	for _, m := range all {
-		forks := make([]*worker.Around, c.cores(m.around.Batches())-1)
+		forks := make([]*worker.LossSurface, c.cores(m.around.Batches())-1)
 		for i := range forks {
 			if forks[i], err = m.around.Fork(m.task); err != nil {
 				return err

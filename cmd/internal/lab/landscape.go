@@ -43,7 +43,7 @@ func (f *finishedFlags) cores(pieces int) int {
 type viewed struct {
 	name   string
 	task   *worker.Task
-	around *worker.Around
+	around *worker.LossSurface
 	params []float32
 }
 
@@ -103,7 +103,7 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	m := &viewed{name: path, task: task}
-	if m.around, err = task.Around(f.Examples); err != nil {
+	if m.around, err = task.LossSurface(f.Examples); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if m.params, err = m.around.Read(path); err != nil {

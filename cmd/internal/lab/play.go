@@ -57,7 +57,7 @@ func (c *PlayCmd) play(out io.Writer) error {
 		}
 	} else if c.Out != "" {
 		err = fmt.Errorf("-o: %s has no transitions to draw or store: leave it out to print samples", p.Name)
-	} else if teller, ok := p.World.(world.Teller); ok {
+	} else if teller, ok := p.World.(world.Sampler); ok {
 		lines = append(lines, teller.Tell(p.Models, c.Episodes, k)...)
 	}
 	if err != nil {

@@ -44,7 +44,7 @@ func trainPolicy(sets string) (task *worker.Task, w []float32, err error) {
 	case task.Spec.IsFederated():
 		_, w, err = federated.Run(context.Background(), task, federated.Options{}, func(*watch.Round) error { return nil })
 	default:
-		w, err = task.Alone(context.Background(), nil)
+		w, err = task.RunLocal(context.Background(), nil)
 	}
 	return task, w, err
 }

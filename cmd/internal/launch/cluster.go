@@ -227,6 +227,6 @@ func (l *launcher) awaitOtherMachines() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	defer time.AfterFunc(2*time.Second, func() { l.out.say("waiting up to a minute for the processes of other machines to end") }).Stop()
-	for l.cluster.broker.Clients() > l.cluster.ownClients && admin.Pause(ctx, 50*time.Millisecond) {
+	for l.cluster.broker.Clients() > l.cluster.ownClients && admin.Sleep(ctx, 50*time.Millisecond) {
 	}
 }

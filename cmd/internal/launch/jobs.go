@@ -78,13 +78,13 @@ func (l *launcher) resumeJob(ctx context.Context, j storedJob) error {
 	nc, ended := l.cluster.link.NATS(), j.state.Stopped || j.state.Halted
 	if j.state.Timeline == 0 { // it has not begun
 		if ended {
-			return admin.Anew(ctx, l.cluster.auth, j.rec)
+			return admin.Restart(ctx, l.cluster.auth, j.rec)
 		}
 		return nil
 	}
 	s, err := admin.StatusOf(ctx, nc, j.rec)
 	for ; err != nil || s.Decisions == 0; s, err = admin.StatusOf(ctx, nc, j.rec) { // until the coordinator has read the store
-		if !admin.Pause(ctx, 10*time.Millisecond) {
+		if !admin.Sleep(ctx, 10*time.Millisecond) {
 			return errors.Join(err, ctx.Err())
 		}
 	}

@@ -51,9 +51,9 @@ func SaveModel(path string, l *layout.Layout, params []float32, rec *job.Record)
 	if rec.Spec.IsSearch() {
 		return SaveTensors(path, l, params, map[string]string{"format": "pt"})
 	}
-	l, params, err := worker.Whole(rec, l, params)
+	l, params, err := worker.MergeAdapters(rec, l, params)
 	if err == nil {
-		l, params, err = worker.Remembered(rec, l, params)
+		l, params, err = worker.WithContinualState(rec, l, params)
 	}
 	if err != nil {
 		return fmt.Errorf("save the model: %w", err)

@@ -72,7 +72,7 @@ func (c *BrokerCmd) start(ctx context.Context, o broker.Options, m *gossip.Membe
 		gossips()
 	}
 	for told := time.Now(); len(o.Cluster.Routes) == 0; { // one will do: it tells of the rest
-		if !admin.Pause(ctx, 100*time.Millisecond) {
+		if !admin.Sleep(ctx, 100*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 		if o.Cluster.Routes = m.Routes(); time.Since(told) > 5*time.Second {

@@ -33,7 +33,7 @@ func (c *Cmd) simulateLearners(ctx context.Context, r *simulated) error {
 	if err != nil {
 		return err
 	}
-	first, err := r.task.First(pipe.Layout)
+	first, err := r.task.InitialParams(pipe.Layout)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (u *Runner) searched(s *watch.Status, o *results.Model, took time.Duration)
 	if best == nil {
 		return err
 	}
-	o.Measures, u.result = worker.JudgedAs(u.spec, best), o
+	o.Measures, u.result = worker.TrialMeasures(u.spec, best), o
 	u.log.Info("ended", "state", s.State, "best", best.Number, "took", took)
 	u.show.Printf("digest         %s", checkpoint.Digest(o.Params))
 	return errors.Join(err, results.SaveModel(filepath.Join(u.dir, rundir.ModelFile), u.pipe.Layout, o.Params, u.rec),

@@ -80,7 +80,7 @@ func (u *Runner) firstResiduals(updates uint64) map[uint64]float64 {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	byStep := map[uint64]float64{}
-	_, err = task.Alone(ctx, func(e worker.Evaluated) error {
+	_, err = task.RunLocal(ctx, func(e worker.Evaluated) error {
 		if byStep[e.Step], _ = measure.Find(e.Measures, objective.Residual.Name); e.Step >= updates {
 			cancel()
 		}

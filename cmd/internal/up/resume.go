@@ -59,7 +59,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 	if c.Print {
 		return jobflags.Print(spec)
 	}
-	if err := was.GoOnAs(spec); err != nil {
+	if err := was.CheckAmendment(spec); err != nil {
 		return jobflags.PrefixError("--resume", err)
 	}
 	if s := rundir.ReadSummary(c.Resume); c.From == "" && s.State == "finished" && s.Step == spec.StepCount() {

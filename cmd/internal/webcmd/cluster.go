@@ -31,7 +31,7 @@ type asked struct {
 // oneEye is what looks at one job, for one asker at a time.
 type oneEye struct {
 	sync.Mutex
-	*admin.Look
+	*admin.StatusPoller
 }
 
 // recordsFor is how old the list of jobs may be.
@@ -60,7 +60,7 @@ func (a *asked) eyeOn(ctx context.Context, name string) *oneEye {
 	defer a.mu.Unlock()
 	e := a.eyes[name]
 	if e == nil && i >= 0 {
-		e = &oneEye{Look: follow.NewPoller(a.link, recs[i])}
+		e = &oneEye{StatusPoller: follow.NewPoller(a.link, recs[i])}
 		a.eyes[name] = e
 	}
 	return e

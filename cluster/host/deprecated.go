@@ -1,4 +1,0 @@
-package host
-
-// Deprecated: Use [Host.Idle].
-func (h *Host) Resting() bool { return h.Idle() }
