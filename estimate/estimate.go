@@ -66,10 +66,7 @@ type Method struct {
 func (m *Method) Seeded() bool { return m.Weigh != nil && !m.Unit }
 
 // LossSurface evaluates the loss of one batch at and near the current parameters.
-type LossSurface = LossSurface
-
-// Deprecated: Use [LossSurface].
-type Around interface {
+type LossSurface interface {
 	// Here returns the loss at the current parameters.
 	Here() float64
 	// Loss returns the loss at the current parameters plus step times random vector i.

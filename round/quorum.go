@@ -5,6 +5,21 @@ import (
 	"time"
 )
 
+// StragglerPolicy specifies how many contributions a step or round waits for, and for how long. The zero value waits
+// for every rank that was asked.
+type StragglerPolicy struct {
+	Enough   int           // number of contributions with which the step closes at once; 0 means all
+	Quorum   int           // minimum number of contributions; 0 means Enough
+	Grace    time.Duration // extra time for stragglers once the quorum is reached
+	Deadline time.Duration // maximum duration of a step; 0 means none
+	// Spread, if above 0, makes the deadline adaptive: the median duration of recent contributions plus Spread times
+	// their median absolute deviation.
+	Spread float64
+	// Late lets a contribution that misses its step count in a later one, at most MaxLag steps later.
+	Late   bool
+	MaxLag uint64
+}
+
 // Verdict says whether an open step keeps waiting, closes or fails.
 type Verdict uint8
 

@@ -10,10 +10,7 @@ import (
 
 // Dimension is one dimension of a search space: a field of the job file, with the numeric range or the list of values to
 // try.
-type Dimension = Dimension
-
-// Deprecated: Use [Dimension].
-type Over struct {
+type Dimension struct {
 	Field string  `json:"field" yaml:"field"`
 	From  float64 `json:"from,omitempty" yaml:"from,omitempty"`
 	To    float64 `json:"to,omitempty" yaml:"to,omitempty"`

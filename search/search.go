@@ -46,10 +46,7 @@ func (c *Config) StepCount() uint64 {
 }
 
 // Method is a search method: an algorithm that chooses the settings of trials.
-type Method = Method
-
-// Deprecated: Use [Method].
-type Way struct {
+type Method struct {
 	Name  string
 	Doc   string // one sentence
 	Paper string
@@ -89,10 +86,7 @@ func Methods() []Method {
 
 // Request holds everything that a search method knows when it chooses the next trial. Answers holds the results of the
 // finished trials.
-type Request = Request
-
-// Deprecated: Use [Request].
-type Question struct {
+type Request struct {
 	*Config
 	Number  int // number of the trial to choose, from 0
 	Answers []Result
@@ -104,10 +98,7 @@ type Question struct {
 }
 
 // Result is the result of a finished trial.
-type Result = Result
-
-// Deprecated: Use [Result].
-type Answer struct {
+type Result struct {
 	Number int
 	At     []float64 // the point that was tried, with coordinates in [0, 1]
 	// Value is the measure to minimise. It is +Inf if the trial failed.

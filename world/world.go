@@ -77,10 +77,7 @@ type World interface {
 }
 
 // Sampler is implemented by environments that can show a policy's samples as text.
-type Sampler = Sampler
-
-// Deprecated: Use [Sampler].
-type Teller interface {
+type Sampler interface {
 	// Tell draws n samples from the policy and returns lines of text that describe them.
 	Tell(m *Models, n int, k rng.Key) []string
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -19,6 +20,25 @@ const (
 	// tooOld is the age at which a status counts as stale, so that the coordinator's silence is reported instead.
 	tooOld = 2500 * time.Millisecond
 )
+
+// NodeState describes the state of a node as its peers observed it, such as "is dead", and how long ago they did.
+type NodeState struct {
+	Is  string
+	Ago time.Duration
+}
+
+// StatusPoller polls a job's coordinator for its status and diagnoses what blocks the job, including which process is
+// down if the coordinator does not reply. `ps status`, `ps up` and the live page use it. It is not safe for concurrent
+// use.
+type StatusPoller struct {
+	NATS *nats.Conn
+	Job  *job.Record
+	// Fates, if set, returns what is known about unresponsive nodes, by name.
+	Fates func(ctx context.Context) map[string]NodeState
+
+	last  watch.Status // the last status from the coordinator
+	heard time.Time    // when last was current, or the time of the first poll if there is none
+}
 
 // Status returns the job's status within three seconds, even if a process does not respond. It then returns the last
 // known status, whose Age shows how old it is.

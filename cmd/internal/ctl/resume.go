@@ -11,7 +11,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
-	"tributary/cluster/coord"
+	"tributary/cluster/node/coord"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"

@@ -31,7 +31,7 @@ var DigitsJob []byte
 type Flags struct {
 	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, the built-in digits job." placeholder:"JOB.yaml"`
 	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
-	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, or a CSV or libsvm file. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
+	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, or a CSV, Parquet, JSON or libsvm file. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
 	Print bool     `help:"Print the job with all its fields and exit."`
 
 	BuiltIn []byte `kong:"-"` // BuiltIn is the job to use without a file; nil selects the digits job.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
-	"tributary/cluster/metrics"
+	"tributary/cluster/node/metrics"
 	"tributary/watch"
 )
 

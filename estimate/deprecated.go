@@ -1,0 +1,4 @@
+package estimate
+
+// Deprecated: Use [LossSurface].
+type Around = LossSurface

@@ -1,0 +1,4 @@
+package world
+
+// Deprecated: Use [Sampler].
+type Teller = Sampler
