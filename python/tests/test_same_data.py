@@ -2,6 +2,7 @@
 
 import itertools
 import logging
+import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -46,13 +47,18 @@ class SameData(WithCluster):
     def test_diloco(self):
         fragments = dict(fragments=2, overlap=0, quorum=2, encoding="int4")
         for job, options, own in ("rounds", {}, True), ("learners", fragments, True), ("shares", fragments, False):
+            # Rounds do not wait for a learner that has taken no step. If one closed first, the first gradients would be at different parameters.
+            first_steps = threading.Barrier(2, timeout=120)
+
             def train(model):
                 inner = torch.optim.SGD(model.parameters(), lr=0.01)
                 sync = tributary.DiLoCo(model, inner, job, every=4, steps=4, ranks=2, settings={"workers": 2, "chunk": 8}, nats=self.cluster.nats, **options)
-                for x, y in self.own_batches() if own else sync.loader(dataset(), global_batch=16):
+                for i, (x, y) in enumerate(self.own_batches() if own else sync.loader(dataset(), global_batch=16)):
                     inner.zero_grad()
                     backward(model, x, y)
                     inner.step()
+                    if i == 0:
+                        first_steps.wait()
                     if sync.ended:
                         break
                 sync.close()
