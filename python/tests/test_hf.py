@@ -164,6 +164,23 @@ class HuggingFace(unittest.TestCase):
             trainer.save_model()
             self.assertEqual((self.dir / name / "model.safetensors").exists(), not locked)
 
+    def test_all_processes_load_the_best_model(self):
+        def trainer(folder):  # the highest loss counts as the best, so the best model is not the last
+            args = llama.arguments(self.dir / folder, max_steps=4, save_steps=2, eval_strategy="steps", eval_steps=2,
+                                   load_best_model_at_end=True, metric_for_best_model="loss", greater_is_better=True)
+            return Trainer(llama.llama(), args, train_dataset=llama.examples(), eval_dataset=llama.examples(), data_collator=llama.collate, job=self.job)
+
+        leader, other, elsewhere = trainer("shared"), trainer("shared"), trainer("elsewhere")
+        leader.train()
+        with mock.patch("tributary.hf._claim", return_value=False):
+            other.train()
+            with self.assertLogs("tributary", "WARNING") as logs:
+                elsewhere.train()
+        self.assertEqual(other.state.best_model_checkpoint, str(self.dir / "shared" / "checkpoint-2"))
+        self.assertEqual(distance(other.model, leader.model), 0)
+        self.assertGreater(distance(elsewhere.model, leader.model), 0)
+        self.assertIn("keeps the last weights", logs.output[-1])
+
     def test_each_process_takes_one_gpu(self):
         trainer = self.trainer()
         self.addCleanup(setattr, trainer.args.distributed_state, "device", torch.device("cpu"))

@@ -19,6 +19,7 @@ from . import job_queries, schedulers
 from .arguments import job_name, launcher_ranks
 from .errors import Done, Invalid, Stopped
 from .follower import load
+from .hf_best import BestCheckpoint
 from .hf_forms import Form, Fragments, Rounds, Synchronous
 from .launch import Interrupted
 
@@ -101,6 +102,14 @@ class Trainer(transformers.Trainer):
         self.model_wrapped = model = self.accelerator.prepare(model) if model is self.model else model
         form = self._join(optimizer, options)
         self.optimizer = optimizer if form is None else form.optimizer
+        self._best = BestCheckpoint(self.args.output_dir or "", self.job, self._last_step)
+        try:
+            self._run(form, model, optimizer)
+            return self._finish()
+        finally:
+            self._best.release()
+
+    def _run(self, form: Optional[Form], model: torch.nn.Module, optimizer: torch.optim.Optimizer) -> None:
         try:
             self._begin(form)
             if form is not None:
@@ -113,7 +122,6 @@ class Trainer(transformers.Trainer):
             self.optimizer = optimizer
             if form is not None:
                 form.job.close()
-        return self._finish()
 
     def _refuse_unsupported(self, trial: Any) -> None:
         unsupported = {
@@ -221,6 +229,10 @@ class Trainer(transformers.Trainer):
         """Makes this process the one that logs and saves, or one of the others. `announced` says that callbacks have seen on_train_begin."""
         first_time, self._leads = leads and not self._has_led, leads
         self.state.is_world_process_zero, self.state.is_local_process_zero = self.is_world_process_zero(), self.is_local_process_zero()
+        if leads and self.args.load_best_model_at_end and self.args.should_save:
+            self._best.hold()
+        else:
+            self._best.release()
         if not first_time:
             return
         self._has_led = True
@@ -324,6 +336,21 @@ class Trainer(transformers.Trainer):
             log.warning("job %r: a callback ends the training at step %d, so the job stops at its next checkpoint", self.job, step)
             job_queries.stop(self.job, self._connection)
 
+    def _share_best(self) -> None:
+        """Gives the state of every process the best checkpoint that the leading process has found."""
+        if self._leads:
+            folder, metric = self.state.best_model_checkpoint, self.state.best_metric
+            self._best.publish({"name": folder and os.path.basename(folder), "metric": metric and float(metric), "step": self.state.best_global_step})
+            return
+        best = self._best.wait()
+        folder = os.path.join(self.args.output_dir or "", best["name"]) if best and best["name"] else None
+        if best is None or folder and not os.path.isdir(folder):
+            log.warning("job %r: this process keeps the last weights despite load_best_model_at_end, since it finds no best checkpoint in %s: "
+                        "give all processes an output_dir that they share with the one that serves rank 0", self.job, self.args.output_dir)
+            self.state.best_model_checkpoint = None
+        else:
+            self.state.best_metric, self.state.best_global_step, self.state.best_model_checkpoint = best["metric"], best["step"], folder
+
     def _finish(self) -> TrainOutput:
         if self._leads and self.args.should_save:  # a process that arrives now must not save at the same time
             _claim(self.args.output_dir)
@@ -335,8 +362,10 @@ class Trainer(transformers.Trainer):
             metrics["train_loss"] = loss
         self._memory_tracker.stop_and_update_metrics(metrics)
         self.log(metrics)
-        if self.args.load_best_model_at_end and self._leads and self.state.best_model_checkpoint is not None:
-            self._load_best_model()
+        if self.args.load_best_model_at_end:
+            self._share_best()
+            if self.state.best_model_checkpoint is not None:
+                self._load_best_model()
         self.control = self.callback_handler.on_train_end(self.args, self.state, self.control)
         self._finish_current_push()
         if self.neftune_noise_alpha is not None:
