@@ -258,6 +258,17 @@ class Wrap(unittest.TestCase):
                 train_plain(model, [plain], range(5, 10))
                 self.assert_close(model, twin)
 
+    def test_default_length_is_named(self):
+        model = Net()
+        with self.assertLogs("tributary", "WARNING") as logs:
+            self.wrap(model, optim.AdamW(model.parameters()))
+            opt = self.wrap(model, optim.AdamW(model.parameters()), steps=1)
+            train(model, opt)
+            opt.step()
+        default, finished = [line for line in logs.output if "steps=" in line]
+        self.assertIn("the default of 300 steps", default)
+        self.assertIn("has finished its 1 steps", finished)
+
     def test_finished_job(self):
         model, late = Net(), Net()
         train(model, self.wrap(model, optim.AdamW(model.parameters()), "finished", steps=3))

@@ -69,6 +69,8 @@ class Wrapped(Optimizer):
         self._searched, self._loaded_step, self._instance = False, 0, uuid.uuid4().hex
         first = {k: v for k, v in groups[0].items() if k != "params"}
         super().__init__(model, job, param_groups=groups, state=state, **first, **options)
+        if self.session is not None and self.session.made and options.get("steps") is None and "steps" not in (options.get("settings") or {}):
+            log.warning("job %r ends after the default of %d steps: pass the length of the training as wrap(…, steps=…)", job, self.steps)
         if state.uneven() and self.session is not None and self.session.made:
             log.warning("job %r: in the optimizer's state %s; bias correction continues from %d for all tensors", job, state.uneven(), state.updates)
         self.param_groups, self.defaults = [g for o in optimizers for g in o.param_groups], optimizers[0].defaults
@@ -153,7 +155,8 @@ class Wrapped(Optimizer):
         for optimizer in self._optimizers:  # or their schedulers warn that they step first
             vars(optimizer).update(_opt_called=True, _step_count=1)
         if self.ended and not isinstance(self._end, Stopped):
-            self._once("job %r has finished, and step() changes nothing; to end the loop with the job: if optimizer.ended: break", self.job)
+            self._once("job %r has finished its %d steps, and step() changes nothing: to train longer, pass a larger steps= to wrap(); "
+                       "to end the loop with the job: if optimizer.ended: break", self.job, self.steps)
             return _evaluated(closure, loss)
         self._check()
         self._refuse_changes()
