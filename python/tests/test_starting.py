@@ -2,8 +2,11 @@
 
 import itertools
 import logging
+import os
 import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import numpy as np
 import torch
@@ -40,6 +43,18 @@ class Starting(WithCluster):
         self.assert_close(model, network())
         train(opt, model)
         self.assertEqual(opt.version, 3)
+
+    def test_a_job_of_the_same_launch_is_not_called_old(self):
+        options = dict(steps=5, ranks=2, nats=self.cluster.nats)
+        model = network()
+        first = {name: np.zeros(p.shape) for name, p in model.named_parameters()}
+        with mock.patch.dict(os.environ, TRIBUTARY_LOCAL_WORLD_SIZE="2"), self.assertLogs("tributary", logging.WARNING) as logs:
+            logging.getLogger("tributary").warning("start")
+            tributary.join("siblings", first, rule="adamw", **options).close()
+            with ThreadPoolExecutor(2) as pool:  # neither made the job, and one gets rank 0
+                for opt in list(pool.map(lambda m: tributary.Optimizer(m, "siblings", **options), (model, network()))):
+                    opt.close()
+        self.assertNotIn("made before", "".join(logs.output))
 
     def test_a_job_that_others_train_needs_force(self):
         self.optimizer(network(), "in-use")
