@@ -1,6 +1,7 @@
 """Deleting a job, and the sessions that this process has open."""
 
 import logging
+import os
 import threading
 import weakref
 from typing import Any, Optional
@@ -21,7 +22,8 @@ def register(member: Any, job: str) -> None:
 
 def say_resumed(job: str, step: int, steps: int) -> None:
     """Logs that the parameters are those of an existing job. It is a warning, since Python shows nothing lower by default."""
-    log.warning("job %r exists: resuming at step %d of %d with its parameters; to start over, call tributary.delete(%r) first", job, step, steps, job)
+    advice = "use tributary run --fresh" if os.environ.get("TRIBUTARY_RUN") == "own" else f"call tributary.delete({job!r}) first"
+    log.warning("job %r exists: resuming at step %d of %d with its parameters; to start over, %s", job, step, steps, advice)
 
 
 def delete(job: Optional[str] = None, *, force: bool = False, nats: Optional[str] = None, join: Optional[str] = None,
