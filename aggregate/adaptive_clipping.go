@@ -79,10 +79,11 @@ func (t *threshold) next(now, below float64) float64 {
 	return min(max(float64(now*math.Exp(-float64(t.rate*(below-t.quantile)))), 1e-30), 1e30)
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *adaptiveClipping) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve sets the weights of a mean that zeroes contributions with too large an element and clips those with too large a
+// norm, as far as each is enabled. It writes the adapted thresholds to k.Next.
 func (r *adaptiveClipping) Solve(k *Step) {
 	if k.average(); k.Idle || len(k.Sums) < 2 {
 		return

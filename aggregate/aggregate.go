@@ -239,5 +239,5 @@ type Span[T optim.Float] struct {
 // weighted is a rule whose combination is the weighted sum of the rows.
 type weighted[T optim.Float] struct{ Solver }
 
-// Combine implements [Rule].
+// Combine writes the sum of the rows, weighted by k.Weights, to s.Out.
 func (weighted[T]) Combine(k *Step, s *Span[T]) { vec.Combine(s.Out, s.Rows, k.Weights) }

@@ -86,10 +86,11 @@ const (
 // bloopEps keeps the projection finite.
 const bloopEps = 1e-7
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *bloop[T]) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve computes the weights that add the auxiliary gradient to the mean gradient after projecting out a part along the
+// mean gradient's moving average. It also sets the coefficients that update the averages.
 func (r *bloop[T]) Solve(k *Step) {
 	k.average()
 	if k.Idle {
@@ -136,7 +137,8 @@ func (r *bloop[T]) Solve(k *Step) {
 	k.Weights[k.M] = float64(r.lambda * r.scale)
 }
 
-// Combine implements [Rule].
+// Combine writes the weighted sum of the rows and the updated moving averages to s.Out, and stores those averages, if
+// the rule has any, in s.Next.
 func (r *bloop[T]) Combine(k *Step, s *Span[T]) {
 	vec.Combine(s.Out, s.Rows, k.Weights)
 	if len(s.Slots) == 0 {

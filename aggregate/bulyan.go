@@ -38,10 +38,11 @@ func newBulyan[T optim.Float](v Values) (Rule[T], error) {
 	return &bulyan[T]{spec: Spec{Name: "bulyan", By: v.By, Passes: []Pass{{Sums: Distances}}, Combines: true}, f: f}, err
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *bulyan[T]) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve selects k.M-2f contributions (at least one) by repeatedly taking the one with the best Krum score, and sets the
+// weights of their mean.
 func (r *bulyan[T]) Solve(k *Step) {
 	d := k.distances()
 	part, left, neighbours := make([]float64, k.M), make([]int, k.M), make([][]int, k.M)
@@ -67,5 +68,6 @@ func (r *bulyan[T]) Solve(k *Step) {
 	k.meanOf(part)
 }
 
-// Combine implements [Rule].
+// Combine writes to s.Out, for each coordinate, the mean of the k.M-4f selected values (at least one) nearest to the
+// median.
 func (r *bulyan[T]) Combine(k *Step, s *Span[T]) { r.nearMedian(k, s, max(1, k.M-4*r.f)) }

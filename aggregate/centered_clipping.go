@@ -52,7 +52,7 @@ func newCenteredClipping[T optim.Float](v Values) (Rule[T], error) {
 		v.Float("tau"), moves}, err
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *centeredClipping[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The centre's own coefficient is k.Coef[0].
@@ -85,7 +85,8 @@ func (r *centeredClipping[T]) Solve(k *Step) {
 	k.Coef[0] = c[m]
 }
 
-// Combine implements [Rule].
+// Combine writes the weighted sum of the rows to s.Out. If the rule keeps a center, it adds a multiple of the old
+// center and stores the result as the new one.
 func (r *centeredClipping[T]) Combine(k *Step, s *Span[T]) {
 	vec.Combine(s.Out, s.Rows, k.Weights)
 	if len(s.Slots) > 0 {

@@ -32,7 +32,7 @@ func clip[T optim.Float](r Rule[T], bound float64) Rule[T] {
 	return c
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *clipped[T]) Spec() *Spec { return &r.spec }
 
 // inner is the step as the inner rule sees it. It shares all memory with k.
@@ -45,7 +45,8 @@ func (r *clipped[T]) inner(k *Step) *Step {
 	return &in
 }
 
-// Solve implements [Solver].
+// Solve computes the factor that clips each contribution's norm to r.clip, and runs the inner rule's Solve once that
+// rule has the sums it needs.
 func (r *clipped[T]) Solve(k *Step) {
 	for i, square := range k.Sums[0][:len(k.Rows)] {
 		k.Coef[i] = 1
@@ -85,5 +86,5 @@ func (r *clipped[T]) addSums(pass int, k *Step, s *Span[T], sums []float64) {
 	r.on(k, s, func(k *Step, s *Span[T]) { AddSums(r.rule, pass-1, k, s, sums) })
 }
 
-// Combine implements [Rule].
+// Combine runs the inner rule's Combine on the clipped rows.
 func (r *clipped[T]) Combine(k *Step, s *Span[T]) { r.on(k, s, r.rule.Combine) }

@@ -61,10 +61,11 @@ type fixed[T optim.Float] struct {
 	room float64
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *fixed[T]) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve runs the inner solver, and derives the factors that convert each contribution to 64-bit fixed point and the
+// factor that converts their sum back.
 func (r *fixed[T]) Solve(k *Step) {
 	in := *k
 	in.Coef = nil

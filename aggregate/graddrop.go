@@ -37,7 +37,7 @@ func newGradDrop[T optim.Float](v Values) (Rule[T], error) {
 	return &gradDrop[T]{Spec{Name: "graddrop", Combines: true, Draws: true, Coef: func(rows int) int { return rows }}, leak}, err
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *gradDrop[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The weights are for losses only.
@@ -48,7 +48,8 @@ func (r *gradDrop[T]) Solve(k *Step) {
 	}
 }
 
-// Combine implements [Rule].
+// Combine writes the sum of the rows to s.Out, keeping in each coordinate the values of one randomly drawn sign. The
+// other values count only with their row's leak factor, k.Coef[i].
 func (r *gradDrop[T]) Combine(k *Step, s *Span[T]) {
 	for j := range s.Out {
 		sum, size := 0.0, 0.0

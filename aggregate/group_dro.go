@@ -80,10 +80,11 @@ func newGroupDRO(v Values) (*groupDRO, error) {
 	return r, nil
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *groupDRO) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve weights the groups of ranks by their mean losses, favoring high losses, and divides each group's weight among
+// its contributions by mass.
 func (r *groupDRO) Solve(k *Step) {
 	losses, mass := make([]float64, len(r.sizes)), make([]float64, len(r.sizes))
 	for i := range k.M {

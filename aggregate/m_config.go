@@ -46,7 +46,7 @@ func newMConfig[T optim.Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *mConfig[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. k.Coef has what each average counts in c, and both
@@ -101,7 +101,8 @@ func (r *mConfig[T]) Solve(k *Step) {
 	k.Coef[r.ranks+1] = 1 - math.Pow(r.b2, k.Next[r.ranks])
 }
 
-// Combine implements [Rule].
+// Combine updates the gradient average of each contributing rank, and writes a weighted sum of all ranks' averages,
+// scaled as in Adam, to s.Out.
 func (r *mConfig[T]) Combine(k *Step, s *Span[T]) {
 	clear(s.Out)
 	if len(s.Slots) == 0 {

@@ -37,13 +37,13 @@ func newMeanAroundMedian[T optim.Float](v Values) (Rule[T], error) {
 	return &meanAroundMedian[T]{spec: Spec{Name: "mean_around_median", By: v.By, Combines: true, Values: true}, f: f}, err
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *meanAroundMedian[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The weights are for losses only.
 func (*meanAroundMedian[T]) Solve(k *Step) { k.average() }
 
-// Combine implements [Rule].
+// Combine writes to s.Out, for each coordinate, the mean of the k.M-f values (at least one) nearest to the median.
 func (r *meanAroundMedian[T]) Combine(k *Step, s *Span[T]) {
 	r.nearMedian(k, s, max(1, k.M-r.f))
 }

@@ -28,10 +28,10 @@ func init() {
 // example, the step changes nothing.
 type mean struct{ spec Spec }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *mean) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve sets k.Weights to those of the contributions' mean, weighted by mass.
 func (*mean) Solve(k *Step) { k.average() }
 
 // average fills the weights of the mean by mass.

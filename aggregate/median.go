@@ -33,13 +33,13 @@ func newMedian[T optim.Float](v Values) (Rule[T], error) {
 	return &median[T]{spec: Spec{Name: "median", By: v.By, Combines: true, Values: true}}, nil
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *median[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The weights are for losses only.
 func (*median[T]) Solve(k *Step) { k.average() }
 
-// Combine implements [Rule].
+// Combine writes the per-coordinate median of the rows to s.Out, or the weighted median if the weights differ.
 func (r *median[T]) Combine(k *Step, s *Span[T]) {
 	if !k.even() {
 		r.weighed(k, s, middle)

@@ -27,10 +27,10 @@ type mgda struct {
 	iters   int
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *mgda) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve sets k.Weights to approximate the shortest convex combination of the rows, using Frank-Wolfe iterations.
 func (r *mgda) Solve(k *Step) {
 	g, alpha := Triangle(k.Sums[0]), k.Weights
 	for i := range alpha {

@@ -82,7 +82,7 @@ func newNNM[T optim.Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *nnm[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. For a rule that combines by itself, k.Coef has its
@@ -169,7 +169,8 @@ func mixedSums(mix solve.Matrix, all [][]float64, of Sums) (sums []float64) {
 	return sums
 }
 
-// Combine implements [Rule].
+// Combine replaces each contribution by a mean of its nearest neighbors and combines the results with the inner rule.
+// If the inner rule is a weighted sum, k.Weights already includes the mixing.
 func (r *nnm[T]) Combine(k *Step, s *Span[T]) {
 	if !r.inner.Combines {
 		vec.Combine(s.Out, s.Rows, k.Weights)

@@ -41,7 +41,7 @@ func newProspect[T optim.Float](v Values) (Rule[T], error) {
 		Slots: []Slot{{Name: "gradient", ByRank: true}, {Name: "sum"}}, Coef: func(rows int) int { return rows + 1 }}}, nil
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *prospect[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The weights are λ; k.Coef has the ρ of the contributions
@@ -85,7 +85,8 @@ func (r *prospect[T]) lambda(losses, seen []float64) []float64 {
 	return lambda
 }
 
-// Combine implements [Rule].
+// Combine writes a variance-reduced gradient to s.Out: the stored weighted sum of all ranks' last gradients plus the
+// scaled change from this step's contributions. It stores the new gradients and sum in s.Next.
 func (r *prospect[T]) Combine(k *Step, s *Span[T]) {
 	if len(s.Slots) == 0 {
 		clear(s.Out)

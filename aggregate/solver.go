@@ -16,10 +16,10 @@ type solver struct {
 	solve func(k *Step)
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *solver) Spec() *Spec { return &r.spec }
 
-// Solve implements [Solver].
+// Solve computes the step's weights by calling the rule's solve function.
 func (r *solver) Solve(k *Step) { r.solve(k) }
 
 // matrix is the part of t that belongs to the first n rows.

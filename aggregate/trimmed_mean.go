@@ -48,7 +48,7 @@ func newTrimmedMean[T optim.Float](v Values) (Rule[T], error) {
 	return r, err
 }
 
-// Spec implements [Solver].
+// Spec returns the description of the aggregation rule.
 func (r *trimmedMean[T]) Spec() *Spec { return &r.spec }
 
 // Solve implements [Solver]. The weights are for losses only.
@@ -63,7 +63,8 @@ func (r *trimmedMean[T]) trim(m int) int {
 	return min(f, (m-1)/2)
 }
 
-// Combine implements [Rule].
+// Combine writes to s.Out the per-coordinate mean of the rows without the largest and smallest values. If the weights
+// differ, it trims and averages by weight.
 func (r *trimmedMean[T]) Combine(k *Step, s *Span[T]) {
 	f := r.trim(k.M)
 	if !k.even() {

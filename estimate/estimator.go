@@ -61,10 +61,10 @@ func (e *Estimator) Grad(params, grad []float32, loss func(x []float32) float64)
 	return l
 }
 
-// Here implements [LossSurface].
+// Here returns the loss at the unchanged parameters.
 func (e *Estimator) Here() float64 { return e.here(e.params) }
 
-// Loss implements [LossSurface].
+// Loss returns the loss at a copy of the parameters that is moved by step along direction i.
 func (e *Estimator) Loss(i int, step float64) float64 {
 	copy(e.moved, e.params)
 	e.add(e.moved, i, float32(step))
@@ -118,7 +118,7 @@ type draws struct {
 	one []float32
 }
 
-// Vector implements [Draws].
+// Vector writes random direction i to dst.
 func (d *draws) Vector(dst []float64, i int) {
 	if len(d.one) != len(dst) {
 		d.one = make([]float32, len(dst))
@@ -128,7 +128,7 @@ func (d *draws) Vector(dst []float64, i int) {
 	widen(dst, d.one)
 }
 
-// Perm implements [Draws].
+// Perm fills p with random permutation number i, which is determined by the key and i.
 func (d *draws) Perm(p []int, i int) { d.Key.WithString("order").With(uint64(i)).Perm(p) }
 
 func (e *Estimator) move(params, grad []float32) float64 {

@@ -123,10 +123,11 @@ func (r *adafactor[T]) declare(name string) {
 	r.spec.Phases[0].Passes = []Pass{{Reduce: first}, {Reduce: []Reduction{{Name: "step", Op: Sum, Over: Tensor}}}, {}}
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adafactor[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the weight of the new squared gradients and the step's learning rate, which depends only on
+// the step number in relative mode.
 func (r *adafactor[T]) Prepare(_ int, k *Step) {
 	t := float64(k.T)
 	rate := k.LR
@@ -149,7 +150,8 @@ const (
 	adaShrink        // 1 − λ·ρ
 )
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor computes a matrix's factored second moments after pass 0. Before the last pass it also stores the
+// tensor's clipped step size and weight decay factor in ts.Coef.
 func (r *adafactor[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	if pass == 0 {
 		return
@@ -209,7 +211,8 @@ func (r *adafactor[T]) factor(fresh float64, ts *TensorState, keep bool) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of Adafactor on the span. Pass 0 sums squares, pass 1 sums the squared update for clipping, and
+// pass 2 writes the new parameters to s.Out.
 func (r *adafactor[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]))

@@ -51,15 +51,15 @@ func newAdagrad[T Float](v Values) (Rule[T], error) {
 	return &adagrad[T]{spec, v.Float("lr_decay"), v.Float("weight_decay"), v.Float("eps")}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adagrad[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the decayed learning rate in k.Coef.
 func (r *adagrad[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR/(1+float64(float64(k.T-1)*r.lrDecay)))
 }
 
-// Apply implements [Rule].
+// Apply adds the squared gradient to the running sum and writes the parameters after an Adagrad step to s.Out.
 func (r *adagrad[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]), len(s.Slots[0]))
 	c := vec.AdagradCoef[T]{Step: T(k.Coef[0]), Decay: T(r.wd), Eps: T(r.eps)}

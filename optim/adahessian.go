@@ -50,16 +50,17 @@ func newAdaHessian[T Float](v Values) (Rule[T], error) {
 	return &adaHessian[T]{adamValues(v), v.Float("hessian_power"), spec}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adaHessian[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores AdaHessian's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *adaHessian[T]) Prepare(_ int, k *Step) {
 	root := Pow(biasCorrection(r.b2, k.T), -r.power/2)
 	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.T), root, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an AdaHessian step to s.Out. The step is AdamW's, with the Hessian diagonal in
+// place of the gradient in the second moment.
 func (r *adaHessian[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.G[HessDiag]), len(s.Slots[0]), len(s.Slots[1]))

@@ -48,17 +48,18 @@ func newAdam[T Float](v Values) (Rule[T], error) {
 	return &adam[T]{adamValues(v), elementWise("adam", moments()...)}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adam[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores Adam's bias-corrected step size and second-moment bias correction in k.Coef.
 func (r *adam[T]) Prepare(_ int, k *Step) {
 	step := k.LR / biasCorrection(r.b1, k.T)
 	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
 	k.Coef = append(k.Coef[:0], step, root)
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after an Adam step to s.Out. Weight decay is added to the
+// gradient.
 func (r *adam[T]) Apply(_ int, k *Step, s *Span[T]) {
 	c := adamCoef[T](&r.adamHyper, k, T(r.wd))
 	if s.Tensor.Info.NoDecay {

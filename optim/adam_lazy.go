@@ -50,15 +50,15 @@ func newAdamLazy[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adamLazy[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the step size, which includes both of Adam's bias corrections, in k.Coef.
 func (r *adamLazy[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], hatStep(k.LR, r.b1, r.b2, k.T))
 }
 
-// Apply implements [Rule].
+// Apply updates the span's moments and writes its parameters after an Adam step without weight decay to s.Out.
 func (r *adamLazy[T]) Apply(_ int, k *Step, s *Span[T]) {
 	hatApply(&r.adamHyper, T(k.Coef[0]), 1, s)
 }

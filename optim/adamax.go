@@ -41,15 +41,16 @@ func newAdaMax[T Float](v Values) (Rule[T], error) {
 	return &adaMax[T]{adamValues(v), elementWise("adamax", Slot{Name: "m"}, Slot{Name: "u"})}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adaMax[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the bias-corrected step size in k.Coef.
 func (r *adaMax[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.T))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an AdaMax step to s.Out. The step divides the first moment by a decaying maximum of
+// the gradient's magnitude.
 func (r *adaMax[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

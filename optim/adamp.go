@@ -49,22 +49,23 @@ func newAdamP[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adamP[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores AdamP's step size, second-moment bias correction and weight decay rate in k.Coef.
 func (r *adamP[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR/biasCorrection(r.b1, k.T), 1/math.Sqrt(biasCorrection(r.b2, k.T)), float64(k.LR*r.wd))
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor decides before pass 1 whether to project the tensor's update orthogonally to its weights.
 func (r *adamP[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	if pass == 1 {
 		r.projection.decide(ts)
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of AdamP on the span. Pass 0 collects the per-row sums that decide on projection, and pass 1
+// writes the parameters after the possibly projected Adam step to s.Out.
 func (r *adamP[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

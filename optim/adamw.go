@@ -46,17 +46,17 @@ func newAdamW[T Float](v Values) (Rule[T], error) {
 	return &adamW[T]{adamValues(v), elementWise("adamw", moments()...)}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adamW[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores AdamW's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *adamW[T]) Prepare(_ int, k *Step) {
 	step := k.LR / biasCorrection(r.b1, k.T)
 	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
 	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after an Adam step with decoupled weight decay to s.Out.
 func (r *adamW[T]) Apply(_ int, k *Step, s *Span[T]) {
 	c := adamCoef[T](&r.adamHyper, k, T(k.Coef[2]))
 	if s.Tensor.Info.NoDecay {

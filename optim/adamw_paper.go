@@ -42,10 +42,11 @@ func newAdamWPaper[T Float](v Values) (Rule[T], error) {
 	return &adamWPaper[T]{adamValues(v), v.Float("lr"), elementWise("adamw_paper", moments()...)}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *adamWPaper[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the bias-corrected step size and the weight decay factor in k.Coef. The decay scales with the
+// schedule's multiplier, not with the learning rate itself.
 func (r *adamWPaper[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], hatStep(k.LR, r.b1, r.b2, k.T), 1-float64(multiplier(k.LR, r.lr)*r.wd))
 }
@@ -56,7 +57,7 @@ func hatStep(lr, b1, b2 float64, t uint64) float64 {
 	return float64(lr*math.Sqrt(biasCorrection(b2, t))) / biasCorrection(b1, t)
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after an Adam step with decoupled weight decay to s.Out.
 func (r *adamWPaper[T]) Apply(_ int, k *Step, s *Span[T]) {
 	shrink := T(k.Coef[1])
 	if s.Tensor.Info.NoDecay {

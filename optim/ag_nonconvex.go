@@ -98,7 +98,7 @@ func nextAlpha(alpha float64) float64 {
 	return 2 / (1 + math.Sqrt(1+4/float64(alpha*alpha)))
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *agNonconvex[T]) Spec() *Spec { return &r.spec }
 
 // Indices of the scalars of a step.
@@ -108,7 +108,8 @@ const (
 	agNext         // α of the next step
 )
 
-// Prepare implements [Rule].
+// Prepare stores the long and short step sizes and the next mixing weight in k.Coef, restarting the acceleration if the
+// steps have begun to shrink. In pass 1 it also saves the rule's state in k.Next.
 func (r *agNonconvex[T]) Prepare(pass int, k *Step) {
 	next, restart := nextAlpha(k.Model[agAlpha]), k.Model[agRestart]
 	if t := float64(k.T + 1); k.Model[agBefore] > k.Model[agMoved] && t-restart >= 3 {
@@ -121,7 +122,8 @@ func (r *agNonconvex[T]) Prepare(pass int, k *Step) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of the accelerated proximal gradient step. Pass 0 sums the squared length of the move, and pass 1
+// updates both iterates and writes their mixture to s.Out.
 func (r *agNonconvex[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

@@ -61,17 +61,18 @@ func newAMSGradW[T Float](v Values) (Rule[T], error) {
 
 func amsgradSlots() []Slot { return append(moments(), Slot{Name: "vm"}) }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *amsgrad[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores AMSGrad's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *amsgrad[T]) Prepare(_ int, k *Step) {
 	step := k.LR / biasCorrection(r.b1, k.T)
 	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
 	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an AMSGrad step to s.Out. The step is Adam's, with the largest second moment so far
+// in the denominator.
 func (r *amsgrad[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]), len(s.Slots[2]))

@@ -53,10 +53,10 @@ func cautious(name string, slots ...Slot) Spec {
 	return spec
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *cautiousAdamW[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the step size, bias-corrected if so configured, and the weight decay factor in k.Coef.
 func (r *cautiousAdamW[T]) Prepare(_ int, k *Step) {
 	step := k.LR
 	if r.correct {
@@ -65,7 +65,8 @@ func (r *cautiousAdamW[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], step, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of cautious AdamW. Pass 0 counts the elements whose momentum agrees in sign with the gradient,
+// and pass 1 takes the Adam step only in those, scaled up to compensate.
 func (r *cautiousAdamW[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

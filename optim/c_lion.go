@@ -45,15 +45,16 @@ func newCautiousLion[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *cautiousLion[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the weight decay factor in k.Coef.
 func (r *cautiousLion[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of cautious Lion. Pass 0 counts the elements whose update agrees in sign with the gradient, and
+// pass 1 takes the Lion step only in those, scaled up to compensate.
 func (r *cautiousLion[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]))

@@ -128,7 +128,7 @@ type clip[T Float] struct {
 	only   func(*layout.Tensor) bool // nil: all
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *clip[T]) Spec() *Spec { return &r.spec }
 
 // own is the number of clipping's own passes in a phase.
@@ -176,7 +176,8 @@ func (r *clip[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	k.Reduced, ts.Reduced = model, tensor
 }
 
-// Apply implements [Rule].
+// Apply clips the span's gradient in place, by value and by norm as configured. The first passes sum the norms, and the
+// remaining passes run the wrapped rule.
 func (r *clip[T]) Apply(pass int, k *Step, s *Span[T]) {
 	if k.Phase != r.phase {
 		r.rule.Apply(pass, k, s)

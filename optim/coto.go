@@ -90,7 +90,7 @@ func newCoTo[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *coto[T]) Spec() *Spec { return &r.spec }
 
 // adapterPair is what the names of a pair's tensors have in common, and whether the tensor is
@@ -131,7 +131,7 @@ func (r *coto[T]) rests(k *Step, tensor string, ahead int) bool {
 	return ok && r.first(pair, k.T+uint64(ahead)) > -k.Reduced[0][0][ahead]
 }
 
-// Prepare implements [Rule].
+// Prepare runs the base rule's Prepare for the passes after pass 0, which belongs to CoTo itself.
 func (r *coto[T]) Prepare(pass int, k *Step) {
 	if pass == 0 {
 		return
@@ -142,7 +142,8 @@ func (r *coto[T]) Prepare(pass int, k *Step) {
 	k.Reduced = all
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the base rule's PrepareTensor for the passes after pass 0, unless the tensor belongs to an adapter
+// that is inactive in this step.
 func (r *coto[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	if pass == 0 || r.rests(k, ts.Info.Name, 0) {
 		return
@@ -153,7 +154,9 @@ func (r *coto[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	k.Reduced, ts.Reduced = model, tensor
 }
 
-// Apply implements [Rule].
+// Apply collects the adapters' random draws in pass 0, and in later passes runs the base rule on the stored weights of
+// the active tensors. The last pass copies those weights to s.Out, or writes zeros to switch off an adapter for the
+// next step.
 func (r *coto[T]) Apply(pass int, k *Step, s *Span[T]) {
 	name := s.Tensor.Info.Name
 	pair, zero, ok := adapterPair(name)

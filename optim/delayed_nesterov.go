@@ -37,10 +37,11 @@ func newDelayedNesterov[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *delayedNesterov[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the weight of the momentum in k.Coef. That weight changes in the last step of
+// each period.
 func (r *delayedNesterov[T]) Prepare(_ int, k *Step) {
 	a := r.activation
 	if k.T%r.period == 0 {
@@ -49,7 +50,8 @@ func (r *delayedNesterov[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, float64(a*r.momentum))
 }
 
-// Apply implements [Rule].
+// Apply accumulates the gradient, folds the accumulated mean into the momentum once per period, and writes the
+// parameters after a step along gradient and momentum to s.Out.
 func (r *delayedNesterov[T]) Apply(_ int, k *Step, s *Span[T]) {
 	m, delta := s.Slots[0], s.Slots[1]
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]), len(m), len(delta))

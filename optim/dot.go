@@ -56,7 +56,7 @@ func newDOT[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *dot[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]. At the first update the buffers are zero, so
@@ -69,7 +69,8 @@ func (r *dot[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, task, kd, one, keep)
 }
 
-// Apply implements [Rule].
+// Apply takes a momentum step for the task gradient and one for the distillation gradient, each with its own buffer,
+// and writes the result to s.Out. It skips a gradient that is absent.
 func (r *dot[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.Slots[0]), len(s.Slots[1]))

@@ -42,16 +42,16 @@ func newEXAdam[T Float](v Values) (Rule[T], error) {
 	return &exadam[T]{adamValues(v), elementWise("exadam", moments()...)}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *exadam[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores EXAdam's step size, bias correction terms and weight decay factor in k.Coef.
 func (r *exadam[T]) Prepare(_ int, k *Step) {
 	p1, p2 := powInt(r.b1, k.T), powInt(r.b2, k.T)
 	k.Coef = append(k.Coef[:0], k.LR/(1-p1), 1/(1-p2), p1, p2, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after an EXAdam step to s.Out.
 func (r *exadam[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

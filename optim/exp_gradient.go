@@ -30,13 +30,13 @@ func newExpGradient[T Float](Values) (Rule[T], error) {
 	return keepIn[T](r, Set{Kind: softmax}), nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *expGradient[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef.
 func (r *expGradient[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR) }
 
-// Apply implements [Rule].
+// Apply takes a gradient step on the logarithms of the parameters and writes the resulting logarithms to s.Out.
 func (r *expGradient[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]))
 	vec.SubScaled(s.Out, logarithms(s.Out, s.W), T(k.Coef[0]), s.G[Grad])

@@ -32,15 +32,16 @@ func newFedDyn[T Float](v Values) (Rule[T], error) {
 		Phases: []Phase{{Needs: []Role{Delta}, Passes: []Pass{{}}}}}}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *fedDyn[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the learning rate, alpha times the share of participating clients, and 1/alpha.
 func (r *fedDyn[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, float64(r.alpha*k.Share), 1/r.alpha)
 }
 
-// Apply implements [Rule].
+// Apply updates FedDyn's server state from the clients' mean change, corrects that change by the state, and writes the
+// parameters moved by it to s.Out.
 func (r *fedDyn[T]) Apply(_ int, k *Step, s *Span[T]) {
 	delta, h := s.G[Delta], s.Slots[0]
 	checkLen(len(s.W), len(s.Out), len(delta), len(h))

@@ -64,10 +64,10 @@ func newFTRL[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *ftrl[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef and, unless it is zero, 1/rate and beta/rate.
 func (r *ftrl[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR)
 	if k.LR != 0 {
@@ -75,7 +75,8 @@ func (r *ftrl[T]) Prepare(_ int, k *Step) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply updates the FTRL-Proximal accumulators and writes the L1- and L2-regularized parameters that follow from them
+// to s.Out. A zero learning rate changes nothing.
 func (r *ftrl[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

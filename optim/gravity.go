@@ -56,16 +56,17 @@ func newGravity[T Float](v Values) (Rule[T], error) {
 	return &gravity[T]{spec, v.Float("beta")}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *gravity[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and this step's averaging factor for the velocity in k.Coef.
 func (r *gravity[T]) Prepare(_ int, k *Step) {
 	t := float64(k.T)
 	k.Coef = append(k.Coef[:0], k.LR, (float64(r.beta*t)+1)/(t+2))
 }
 
-// Apply implements [Rule].
+// Apply finds the tensor's largest gradient magnitude in pass 0. Pass 1 averages the gradient, damped using that
+// maximum, into the velocity and writes the new parameters to s.Out.
 func (r *gravity[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]))

@@ -378,7 +378,7 @@ func evaluated(s *Spec) string {
 	return "its slot " + s.Eval
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *groups[T]) Spec() *Spec { return &r.spec }
 
 // rate is the learning rate of a group when that of the default group is lr.
@@ -389,7 +389,7 @@ func (r *groups[T]) rate(p *groupPart[T], lr float64) float64 {
 	return float64(multiplier(lr, r.base) * p.lr)
 }
 
-// Prepare implements [Rule].
+// Prepare fills in the Step of each parameter group whose rule takes part in pass c, and runs that rule's Prepare.
 func (r *groups[T]) Prepare(c int, k *Step) {
 	if len(k.Groups) != len(r.parts) {
 		k.Groups = make([]Step, len(r.parts))
@@ -449,7 +449,7 @@ func (r *groups[T]) PrepareTensor(c int, k *Step, ts *TensorState) {
 	PrepareTensor(p.rule, pass, &k.Groups[ts.Info.Group], sub)
 }
 
-// Apply implements [Rule].
+// Apply runs the rule of the span's parameter group on the span, if that rule takes part in pass c.
 func (r *groups[T]) Apply(c int, k *Step, s *Span[T]) {
 	group := s.Tensor.Info.Group
 	p := &r.parts[group]

@@ -45,18 +45,18 @@ type phased[T Float] struct {
 	phases []Rule[T]
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *phased[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare runs Prepare of the current phase's rule.
 func (r *phased[T]) Prepare(pass int, k *Step) { r.phases[k.Phase].Prepare(pass, k) }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs PrepareTensor of the current phase's rule, if it has one.
 func (r *phased[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	PrepareTensor(r.phases[k.Phase], pass, k, ts)
 }
 
-// Apply implements [Rule].
+// Apply runs Apply of the current phase's rule.
 func (r *phased[T]) Apply(pass int, k *Step, s *Span[T]) { r.phases[k.Phase].Apply(pass, k, s) }
 
 // onePhase shows a phase of a rule as a rule.
@@ -66,7 +66,7 @@ type onePhase[T Float] struct {
 	phase int
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *onePhase[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]. k is the group's own.
@@ -75,7 +75,7 @@ func (r *onePhase[T]) Prepare(pass int, k *Step) {
 	r.Rule.Prepare(pass, k)
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the wrapped rule's PrepareTensor, if it has one.
 func (r *onePhase[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	PrepareTensor(r.Rule, pass, k, ts)
 }

@@ -133,13 +133,14 @@ func (r *l2oPA[T]) read(weights Settings) (err error) {
 	return err
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *l2oPA[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef.
 func (r *l2oPA[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR) }
 
-// Apply implements [Rule].
+// Apply writes the parameters after a step of the learned proximal optimizer to s.Out. The full variant needs two
+// gradients, so on odd steps it only saves the gradient and outputs the second point.
 func (r *l2oPA[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.G[Grad]), len(s.Out))
 	for _, x := range s.Slots {

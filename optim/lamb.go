@@ -64,7 +64,7 @@ func newLAMB[T Float](v Values) (Rule[T], error) {
 	return &lamb[T]{adamValues(v), spec}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *lamb[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]. Both passes use the same scalars.
@@ -72,7 +72,8 @@ func (r *lamb[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1/biasCorrection(r.b1, k.T), 1/biasCorrection(r.b2, k.T))
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of LAMB. Pass 0 sums the squares of the weights and of the Adam update, and pass 1 scales the
+// update by the tensor's ratio of these two norms and writes the new parameters to s.Out.
 func (r *lamb[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

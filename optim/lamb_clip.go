@@ -78,10 +78,10 @@ func (r *lambClip[T]) adapts(t *layout.Tensor) bool {
 	return r.alwaysAdapt || r.wd != 0 && !t.NoDecay
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *lambClip[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the learning rate, both bias corrections and the factor that clips the global gradient norm.
 func (r *lambClip[T]) Prepare(pass int, k *Step) {
 	clip := 1.0
 	if r.clipPass >= 0 && pass > r.clipPass {
@@ -93,7 +93,8 @@ func (r *lambClip[T]) Prepare(pass int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1/biasCorrection(r.b1, k.T), 1/biasCorrection(r.b2, k.T), clip)
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of LAMB with gradient clipping. Earlier passes sum the squares for the gradient norm and for each
+// tensor's trust ratio, and the last pass writes the new parameters to s.Out.
 func (r *lambClip[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

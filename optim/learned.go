@@ -101,7 +101,7 @@ func makeLearned[T Float](name string, v Values) (*learned[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *learned[T]) Spec() *Spec { return &r.spec }
 
 // learnedTimes are the scales of the features of time.
@@ -200,7 +200,8 @@ func (r *learned[T]) moments(ts *TensorState, keep bool) {
 // safeRoot is 1/√x, of 10⁻⁹ at least.
 func safeRoot(x float64) float64 { return 1 / math.Sqrt(max(x, 1e-9)) }
 
-// Apply implements [Rule].
+// Apply runs one pass of the learned optimizer. Earlier passes collect statistics of the input features, and the last
+// feeds each parameter's normalized features to the network and writes the new parameter to s.Out.
 func (r *learned[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]))

@@ -47,15 +47,16 @@ func newLion[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *lion[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the weight decay factor in k.Coef.
 func (r *lion[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after a Lion step, which follows the sign of a mix of momentum and gradient, to s.Out,
+// and updates the momentum.
 func (r *lion[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]), len(s.Slots[0]))
 	c := vec.LionCoef[T]{

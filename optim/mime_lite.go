@@ -42,13 +42,14 @@ func newMimeLite[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *mimeLite[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef.
 func (r *mimeLite[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR) }
 
-// Apply implements [Rule].
+// Apply writes the parameters moved by the clients' mean change to s.Out, and updates the server's momentum from the
+// full-batch gradient.
 func (r *mimeLite[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Delta]), len(s.G[FullGrad]), len(s.Slots[0]))
 	vec.AddScaled(s.Out, s.W, T(k.Coef[0]), s.G[Delta])

@@ -57,13 +57,14 @@ func newMoEBias[T Float](Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *moeBias[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef.
 func (r *moeBias[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR) }
 
-// Apply implements [Rule].
+// Apply balances the experts' loads, which arrive in place of a gradient. Pass 0 sums them, and pass 1 lowers the bias
+// of each expert above the mean load by the learning rate and raises it for each below.
 func (r *moeBias[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n, load := len(s.W), s.G[Grad]
 	checkLen(n, len(load))

@@ -52,10 +52,11 @@ func newMoMo[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *moMo[T]) Spec() *Spec { return &r.sp }
 
-// Prepare implements [Rule].
+// Prepare stores MoMo's averaging factor, its adaptive step size (known only in pass 1) and the weight decay divisor in
+// k.Coef.
 func (r *moMo[T]) Prepare(pass int, k *Step) {
 	tau := 0.0
 	if pass == 1 {
@@ -64,7 +65,8 @@ func (r *moMo[T]) Prepare(pass int, k *Step) {
 	k.Coef = append(k.Coef[:0], r.smoothing(k.T), tau, 1+float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of MoMo. Pass 0 sums the inner products that determine the step size, and pass 1 updates the
+// gradient average and writes the new parameters to s.Out.
 func (r *moMo[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]))

@@ -52,10 +52,11 @@ func newMoMoAdam[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *moMoAdam[T]) Spec() *Spec { return &r.sp }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the adaptive step size (known only in pass 1), the second-moment bias correction, and the
+// factor and step size for tensors with weight decay.
 func (r *moMoAdam[T]) Prepare(pass int, k *Step) {
 	tau := 0.0
 	if pass == 1 {
@@ -69,7 +70,8 @@ func (r *moMoAdam[T]) Prepare(pass int, k *Step) {
 	k.Coef = append(k.Coef[:0], tau, 1/biasCorrection(r.b2, k.T), shrink, step)
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of MoMo-Adam. Pass 0 sums the inner products that determine the step size, and pass 1 updates
+// both moments and writes the new parameters to s.Out.
 func (r *moMoAdam[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

@@ -96,7 +96,7 @@ func newMuon[T Float](v Values) (Rule[T], error) {
 // isMatrix reports whether Muon's own step is for t.
 func isMatrix(t *layout.Tensor) bool { return len(t.Shape) == 2 || len(t.Shape) == 4 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *muon[T]) Spec() *Spec { return &r.spec }
 
 // Indices of the scalars of a step.
@@ -108,7 +108,8 @@ const (
 	muonAuxShrink
 )
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the learning rate and weight decay factor for matrices, and the AdamW coefficients for all
+// other tensors.
 func (r *muon[T]) Prepare(_ int, k *Step) {
 	lr := float64(r.auxLR * multiplier(k.LR, r.lr))
 	k.Coef = append(k.Coef[:0], k.LR, 1-float64(k.LR*r.wd),
@@ -121,7 +122,8 @@ type muonWork[T Float] struct {
 	direction []T // orthogonal factor of the step
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor orthogonalizes a matrix's gathered update before pass 1, and stores a step scale that depends on its
+// shape in ts.Coef.
 func (r *muon[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	if pass == 0 || !isMatrix(ts.Info) {
 		return
@@ -140,7 +142,8 @@ func (r *muon[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of Muon. For a matrix, pass 0 gathers the momentum update and pass 1 steps along its
+// orthogonalized form; other tensors take an AdamW step in pass 1.
 func (r *muon[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]))

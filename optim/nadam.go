@@ -45,7 +45,7 @@ func newNAdam[T Float](v Values) (Rule[T], error) {
 	return &nadam[T]{adamValues(v), v.Float("momentum_decay"), spec}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *nadam[T]) Spec() *Spec { return &r.spec }
 
 // mu is the momentum of update t.
@@ -53,7 +53,8 @@ func (r *nadam[T]) mu(t uint64) float64 {
 	return float64(r.b1 * (1 - float64(0.5*Pow(0.96, float64(float64(t)*r.psi)))))
 }
 
-// Prepare implements [Rule].
+// Prepare stores NAdam's weights of the gradient and the first moment, and the second-moment bias correction, in
+// k.Coef. It saves the running product of the momentum factors in k.Next.
 func (r *nadam[T]) Prepare(_ int, k *Step) {
 	now, next := r.mu(k.T), r.mu(k.T+1)
 	pi := float64(k.Model[0] * now)
@@ -63,7 +64,7 @@ func (r *nadam[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], ofGrad, ofMoment, 1/biasCorrection(r.b2, k.T))
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after an Adam step with Nesterov momentum to s.Out.
 func (r *nadam[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

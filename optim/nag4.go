@@ -46,10 +46,10 @@ func newNAG4[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *nag4[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the factors of the accelerated step for a constant gamma.
 func (r *nag4[T]) Prepare(_ int, k *Step) {
 	k.Coef = nagFactors(k.Coef[:0], k.LR, r.mu, r.gamma)
 }
@@ -61,7 +61,7 @@ func nagFactors(coef []float64, a, mu, gamma float64) []float64 {
 	return append(coef, gamma/(gamma+amu), amu/(gamma+amu), a/(gamma+amu), 1/(1+a), a/(1+a))
 }
 
-// Apply implements [Rule].
+// Apply updates the auxiliary iterate and writes the parameters after an accelerated gradient step to s.Out.
 func (r *nag4[T]) Apply(_ int, k *Step, s *Span[T]) {
 	nagApply(k.Coef, s)
 }

@@ -48,17 +48,18 @@ func newNAGGS[T Float](v Values) (Rule[T], error) {
 	return &nagGS[T]{spec, v.Float("mu")}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *nagGS[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the factors of the accelerated step for the current gamma, and saves the next gamma in
+// k.Next.
 func (r *nagGS[T]) Prepare(_ int, k *Step) {
 	gamma := k.Model[0]
 	k.Coef = nagFactors(k.Coef[:0], k.LR, r.mu, gamma)
 	k.Next[0] = (gamma + float64(k.LR*r.mu)) / (1 + k.LR)
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after a NAG-GS step to s.Out. The first step leaves them unchanged.
 func (r *nagGS[T]) Apply(_ int, k *Step, s *Span[T]) {
 	if k.T == 1 {
 		checkLen(len(s.W), len(s.Out), len(s.G[Grad]), len(s.Slots[0]))

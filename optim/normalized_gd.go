@@ -64,10 +64,11 @@ func newNormalizedGD[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *normalizedGD[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the momentum factor and the step size in k.Coef. In pass 1 the step size normalizes or clips the
+// update by the norm from pass 0.
 func (r *normalizedGD[T]) Prepare(pass int, k *Step) {
 	mu, step := r.momentum, 0.0
 	if k.T == 1 {
@@ -103,7 +104,8 @@ func finite[T Float](x float64) T {
 	return T(math.MaxFloat32)
 }
 
-// Apply implements [Rule].
+// Apply sums the squares of the direction, which is the gradient or its moving average, in pass 0. Pass 1 writes the
+// parameters after a normalized or clipped step to s.Out.
 func (r *normalizedGD[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]))

@@ -92,7 +92,7 @@ func newO2NC[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *o2nc[T]) Spec() *Spec { return &r.spec }
 
 // ends reports whether an epoch ends with step t.
@@ -104,7 +104,8 @@ func (r *o2nc[T]) chosen(t uint64) bool {
 	return t <= r.epoch || r.ends(t) && rng.New(r.seed, "o2nc epoch").IntN(e, int(e)) == 0
 }
 
-// Prepare implements [Rule].
+// Prepare stores the step's coefficients in k.Coef, including the random position of the next gradient and, in pass 1,
+// the factor that keeps the increment within the radius or resets it.
 func (r *o2nc[T]) Prepare(pass int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1, r.uniform(k.T+1), 1/float64((k.T-1)%r.epoch+1), 0)
 	if pass == 0 {
@@ -121,7 +122,8 @@ func (r *o2nc[T]) Prepare(pass int, k *Step) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply sums the squared norm of the next increment in pass 0. Pass 1 advances the iterate, updates the increment and
+// the average, and writes a random point along the new increment to s.Out.
 func (r *o2nc[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[o2ncX]), len(s.Slots[o2ncDelta]), len(s.Slots[o2ncMean]), len(s.Slots[o2ncAnswer]))

@@ -87,10 +87,11 @@ func newOASIS[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *oasis[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the averaging factor of the Hessian diagonal and the step size, which the adaptive variant
+// derives from the measured curvature.
 func (r *oasis[T]) Prepare(pass int, k *Step) {
 	keep, step := r.b2, k.LR
 	if k.T == 1 {
@@ -124,7 +125,8 @@ func (r *oasis[T]) curvature(k *Step) float64 {
 	return next
 }
 
-// Apply implements [Rule].
+// Apply updates the average Hessian diagonal and writes the parameters after a gradient step divided by its magnitude
+// to s.Out. The adaptive variant does so in pass 1, after measuring the curvature in pass 0.
 func (r *oasis[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.G[HessDiag]), len(s.Slots[0]))

@@ -83,7 +83,7 @@ func newOptEx[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *optEx[T]) Spec() *Spec { return &r.spec }
 
 // at is the place of update t in its chain, and the pairs that its prediction knows: numbers
@@ -187,7 +187,9 @@ func solvePositive(a []float64, n int, b func(i int) *float64) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of OptEx, which extends a gradient step by steps along gradients predicted from recent points.
+// Earlier passes sum the distances to those points, and the last records the current point and writes the result to
+// s.Out.
 func (r *optEx[T]) Apply(pass int, k *Step, s *Span[T]) {
 	w, g, p := s.W, s.G[Grad], s.Scratch[0]
 	n := len(w)

@@ -118,7 +118,7 @@ func (r optimistic[T]) within(c Set) Rule[T] {
 	return &r
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *optimistic[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]: step size and pull of z, then those of w.
@@ -136,14 +136,16 @@ func (r *optimistic[T]) Prepare(pass int, k *Step) {
 	}
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor projects the gathered tensor onto the constraint set before pass 1, if the set couples the tensor's
+// elements.
 func (r *optimistic[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	if pass == 1 && r.set.coupled() {
 		r.set.projectGathered(ts, ts.Reduced[0][0])
 	}
 }
 
-// Apply implements [Rule].
+// Apply moves the base iterate by the gradient, within the constraint set, and writes a further, optimistic step from
+// it to s.Out. This happens in the last pass; an earlier pass only collects sums or gathers the tensor.
 func (r *optimistic[T]) Apply(pass int, k *Step, s *Span[T]) {
 	z, g := s.Slots[0], s.G[Grad]
 	checkLen(len(s.W), len(z), len(g))

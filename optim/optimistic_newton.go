@@ -59,10 +59,10 @@ func (r newton[T]) within(c Set) (Rule[T], error) {
 	return &r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *newton[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare empties k.Coef, because the rule needs no model-wide coefficients.
 func (r *newton[T]) Prepare(_ int, k *Step) { k.Coef = k.Coef[:0] }
 
 // PrepareTensor implements [TensorPreparer]. It leaves the new w, then the new z, in ts.Coef.
@@ -90,7 +90,8 @@ func (r *newton[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply gathers the base iterate and the gradient in pass 0. Pass 1 copies the new parameters and base iterate, which
+// were computed for the whole tensor, to s.Out and the slot.
 func (r *newton[T]) Apply(pass int, _ *Step, s *Span[T]) {
 	z, g := s.Slots[0], s.G[Grad]
 	checkLen(len(s.W), len(z), len(g))

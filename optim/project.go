@@ -65,13 +65,13 @@ type projected[T Float] struct {
 	scratch []int // arrays of the rule's own, by phase; the copies follow
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *projected[T]) Spec() *Spec { return &r.spec }
 
 // last is the inner rule's last pass.
 func (r *projected[T]) last(k *Step) int { return len(r.rule.Spec().Phases[k.Phase].Passes) - 1 }
 
-// Prepare implements [Rule].
+// Prepare runs the wrapped rule's Prepare. In the extra projection pass it repeats that of the rule's last pass.
 func (r *projected[T]) Prepare(pass int, k *Step) {
 	if pass > r.last(k) {
 		copy(k.Next, k.Model)
@@ -79,7 +79,8 @@ func (r *projected[T]) Prepare(pass int, k *Step) {
 	r.rule.Prepare(min(pass, r.last(k)), k)
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the wrapped rule's PrepareTensor and, in the extra projection pass, projects the gathered tensor
+// onto the constraint set.
 func (r *projected[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	last := r.last(k)
 	if PrepareTensor(r.rule, min(pass, last), k, ts); pass > last {
@@ -87,7 +88,8 @@ func (r *projected[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs the wrapped rule and projects its result onto the constraint set. It clamps to a box at once; for a set
+// that couples elements, it gathers the result and writes the projection to s.Out in an extra pass.
 func (r *projected[T]) Apply(pass int, k *Step, s *Span[T]) {
 	switch last := r.last(k); {
 	case pass < last:

@@ -53,13 +53,14 @@ func newRMSprop[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *rmsprop[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate in k.Coef.
 func (r *rmsprop[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR) }
 
-// Apply implements [Rule].
+// Apply updates the average squared gradient and writes the parameters after an RMSprop step to s.Out, with centering
+// and momentum if so configured.
 func (r *rmsprop[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n, last := len(s.W), len(r.spec.Slots)-1
 	checkLen(n, len(s.Out), len(s.G[Grad]))

@@ -75,15 +75,16 @@ func newExtragradient[T Float](v Values) (Rule[T], error) {
 	return (&staged[T]{ahead: []float64{1, 1}, anchored: v.Bool("anchored")}).named("extragradient"), nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *staged[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the current stage's step size and the anchor's weight, 1/(k.T+1), in k.Coef.
 func (r *staged[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], float64(k.LR*r.ahead[k.Phase]), 1/float64(k.T+1))
 }
 
-// Apply implements [Rule].
+// Apply runs one stage of a multi-stage step and writes the next stage's point, or the final parameters, to s.Out.
+// Depending on the method, it accumulates the stages' weighted gradients or pulls toward an anchor.
 func (r *staged[T]) Apply(_ int, k *Step, s *Span[T]) {
 	from, g := s.W, s.G[Grad]
 	checkLen(len(from), len(s.Out), len(g))

@@ -155,10 +155,10 @@ func samPoint(v Values) (near Perturbation, err error) {
 	return near, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sam[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the scale of SAM's ascent step in k.Coef in phase 0, and runs the base rule's Prepare in phase 1.
 func (r *sam[T]) Prepare(pass int, k *Step) {
 	switch {
 	case k.Phase == 1:
@@ -170,14 +170,15 @@ func (r *sam[T]) Prepare(pass int, k *Step) {
 	}
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the base rule's PrepareTensor in phase 1, and does nothing in phase 0.
 func (r *sam[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	if k.Phase == 1 {
 		PrepareTensor(r.base, pass, k, ts)
 	}
 }
 
-// Apply implements [Rule].
+// Apply moves the selected tensors up the gradient in phase 0, after a pass that sums the gradient's norm if the move
+// is normalized. In phase 1 it runs the base rule.
 func (r *sam[T]) Apply(pass int, k *Step, s *Span[T]) {
 	if k.Phase == 1 {
 		r.base.Apply(pass, k, s)
@@ -200,10 +201,10 @@ func (r *sam[T]) Apply(pass int, k *Step, s *Span[T]) {
 	vec.AddScaled(s.Out, s.W, finite[T](k.Coef[0]), s.G[Grad])
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *perturbed[T]) Spec() *Spec { return &r.spec }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the wrapped rule's PrepareTensor, if it has one.
 func (r *perturbed[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	PrepareTensor(r.Rule, pass, k, ts)
 }

@@ -49,10 +49,11 @@ func newSANIA[T Float](name string, v Values) *sania[T] {
 	return &sania[T]{spec: spec, lr: v.Float("lr"), floor: v.Float("eps"), isSqrt: v.Bool("is_sqrt")}
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sania[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the floor of the squared-gradient statistic and, in pass 1, the Polyak step size that
+// follows from the loss.
 func (r *sania[T]) Prepare(pass int, k *Step) {
 	c := 1.0
 	if !r.adaGrad {
@@ -83,7 +84,8 @@ func polyak(loss, n float64) float64 {
 	return 1
 }
 
-// Apply implements [Rule].
+// Apply sums the gradient's squared norm under the preconditioner in pass 0. Pass 1 updates the preconditioner and
+// writes the parameters after a preconditioned step to s.Out.
 func (r *sania[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]))

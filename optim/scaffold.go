@@ -37,13 +37,13 @@ func newScaffold[T Float](v Values) (Rule[T], error) {
 		Phases: []Phase{{Needs: []Role{Delta, Control}, Passes: []Pass{{}}}}}}, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *scaffold[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the share of participating clients in k.Coef.
 func (r *scaffold[T]) Prepare(_ int, k *Step) { k.Coef = append(k.Coef[:0], k.LR, k.Share) }
 
-// Apply implements [Rule].
+// Apply writes the parameters moved by the clients' mean change to s.Out, and updates the server's control variate.
 func (r *scaffold[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Delta]), len(s.G[Control]), len(s.Slots[0]))
 	vec.AddScaled(s.Out, s.W, T(k.Coef[0]), s.G[Delta])

@@ -39,7 +39,7 @@ func newScheduleFree(name string, v Values, beta float64, slots ...Slot) schedul
 	return r
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *scheduleFree) Spec() *Spec { return &r.spec }
 
 // prepare returns the rate lrₜ and the weight c, and moves the scalars on.

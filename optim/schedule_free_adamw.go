@@ -52,13 +52,15 @@ func newScheduleFreeAdamW[T Float](v Values) (Rule[T], error) {
 	return &scheduleFreeAdamW[T]{newScheduleFree("schedule_free_adamw", v, b1, slots...), b2, v.Float("eps"), inner, v.Bool("decay_at_z")}, nil
 }
 
-// Prepare implements [Rule].
+// Prepare stores the step size, the second-moment bias correction, the averaging weight and the weight decay rate in
+// k.Coef.
 func (r *scheduleFreeAdamW[T]) Prepare(_ int, k *Step) {
 	lr, c := r.prepare(k)
 	k.Coef = append(k.Coef[:0], lr/biasCorrection(r.inner, k.T), 1/biasCorrection(r.b2, k.T), c, float64(lr*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply takes an AdamW step on the base iterate, folds it into the running average, and writes the interpolation of the
+// two to s.Out.
 func (r *scheduleFreeAdamW[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]), len(s.Slots[2]))

@@ -36,13 +36,14 @@ func newScheduleFreeSGD[T Float](v Values) (Rule[T], error) {
 	return &scheduleFreeSGD[T]{newScheduleFree("schedule_free_sgd", v, v.Float("momentum"))}, nil
 }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate, the averaging weight and the weight decay rate in k.Coef.
 func (r *scheduleFreeSGD[T]) Prepare(_ int, k *Step) {
 	lr, c := r.prepare(k)
 	k.Coef = append(k.Coef[:0], lr, c, float64(lr*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply takes an SGD step on the base iterate, folds it into the running average, and writes the interpolation of the
+// two to s.Out.
 func (r *scheduleFreeSGD[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

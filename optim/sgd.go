@@ -65,7 +65,7 @@ func newSGD[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sgd[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]. At the first update u is zero, so μ = 0 and
@@ -78,7 +78,8 @@ func (r *sgd[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, mu, keep)
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an SGD step to s.Out, with weight decay and plain or Nesterov momentum if so
+// configured.
 func (r *sgd[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]))
 	c := vec.SGDCoef[T]{Sign: T(r.sign), Decay: T(r.wd), LR: T(k.Coef[0]), Mu: T(k.Coef[1]), Keep: T(k.Coef[2]),

@@ -56,22 +56,23 @@ func newSGDP[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sgdP[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the weight decay rate, divided by 1-momentum, in k.Coef.
 func (r *sgdP[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, float64(k.LR*r.wd)/(1-r.momentum))
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor decides before pass 1 whether to project the tensor's update orthogonally to its weights.
 func (r *sgdP[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	if pass == 1 {
 		r.projection.decide(ts)
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of SGDP on the span. Pass 0 collects the per-row sums that decide on projection, and pass 1
+// writes the parameters after the possibly projected momentum step to s.Out.
 func (r *sgdP[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]))

@@ -62,7 +62,7 @@ func newSGDW[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sgdw[T]) Spec() *Spec { return &r.spec }
 
 // Prepare implements [Rule]. At the first update u is zero, so μ = 0 and
@@ -75,7 +75,7 @@ func (r *sgdw[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, mu, keep, 1-float64(multiplier(k.LR, r.lr)*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an SGD step with decoupled weight decay to s.Out, with momentum if so configured.
 func (r *sgdw[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]))

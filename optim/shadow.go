@@ -102,15 +102,15 @@ type shadow[T Float] struct {
 	every        uint64 // 0: it stays
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *shadow[T]) Spec() *Spec { return &r.spec }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor runs the wrapped rule's PrepareTensor, if it has one.
 func (r *shadow[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	PrepareTensor(r.Rule, pass, k, ts)
 }
 
-// Apply implements [Rule].
+// Apply runs the wrapped rule and, after the step's last pass, updates the shadow copy of the parameters.
 func (r *shadow[T]) Apply(pass int, k *Step, s *Span[T]) {
 	r.Rule.Apply(pass, k, s)
 	last := len(r.spec.Phases) - 1

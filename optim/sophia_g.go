@@ -75,15 +75,16 @@ func newSophiaG[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *sophiaG[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the learning rate and the weight decay factor in k.Coef.
 func (r *sophiaG[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], k.LR, 1-float64(k.LR*r.wd))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after a Sophia step to s.Out: the momentum divided by the Hessian estimate, clamped to
+// [-1, 1]. It then updates that estimate if the step carries a Hessian sample.
 func (r *sophiaG[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	q := s.G[HessGrad]

@@ -80,10 +80,11 @@ func newSPIDER[T Float](v Values) (Rule[T], error) {
 // refresh reports whether step t takes a full gradient.
 func (r *spider[T]) refresh(t uint64) bool { return (t-1)%r.period == 0 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *spider[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the step size in k.Coef. The normalized variant divides it by the norm of the gradient estimate in
+// pass 1.
 func (r *spider[T]) Prepare(pass int, k *Step) {
 	step := k.LR
 	if r.normalized && pass == 1 {
@@ -92,7 +93,8 @@ func (r *spider[T]) Prepare(pass int, k *Step) {
 	k.Coef = append(k.Coef[:0], step)
 }
 
-// Apply implements [Rule].
+// Apply resets the gradient estimate to the full gradient or corrects it by a difference of gradients, and writes the
+// parameters after a step along it to s.Out. The normalized variant first sums the estimate's squares in pass 0.
 func (r *spider[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Slots[0]))

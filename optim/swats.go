@@ -91,10 +91,11 @@ func newSWATS[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *swats[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the step size of Adam, or of SGD after the switch, in k.Coef. In pass 1 of an Adam step it also
+// decides whether to switch to SGD.
 func (r *swats[T]) Prepare(pass int, k *Step) {
 	if k.Model[swatsPhase] != 0 {
 		rate := float64(k.Model[swatsRate] * (k.LR / k.Model[swatsLR]))
@@ -124,7 +125,8 @@ func (r *swats[T]) estimate(step float64, k *Step) bool {
 	return k.T > 1 && rate > 0 && math.Abs(rate-gamma) < r.switchEps+float64(r.switchRel*math.Abs(gamma))
 }
 
-// Apply implements [Rule].
+// Apply writes the parameters after an Adam step, or a momentum SGD step after the switch, to s.Out in pass 1. Before
+// the switch, pass 0 sums the inner products that estimate SGD's learning rate.
 func (r *swats[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

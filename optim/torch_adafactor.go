@@ -51,13 +51,15 @@ func newTorchAdafactor[T Float](v Values) (Rule[T], error) {
 	return torchAdafactor[T]{r}, nil
 }
 
-// Prepare implements [Rule].
+// Prepare stores in k.Coef the weight of the new squared gradients, the learning rate capped at 1/sqrt(k.T), and the
+// weight decay factor.
 func (r torchAdafactor[T]) Prepare(_ int, k *Step) {
 	t := float64(k.T)
 	k.Coef = append(k.Coef[:0], Pow(t, r.decayRate), min(k.LR, 1/math.Sqrt(t)), 1-float64(k.LR*r.wd))
 }
 
-// PrepareTensor implements [TensorPreparer].
+// PrepareTensor computes the roots of a matrix's factored second moments after pass 0. Before the last pass it also
+// stores the tensor's clipped step size and weight decay factor in ts.Coef.
 func (r torchAdafactor[T]) PrepareTensor(pass int, k *Step, ts *TensorState) {
 	if pass > 0 && hasRows(ts.Info) {
 		r.roots(k.Coef[0], ts)
@@ -104,7 +106,8 @@ func (r torchAdafactor[T]) roots(fresh float64, ts *TensorState) {
 	}
 }
 
-// Apply implements [Rule].
+// Apply runs one pass of PyTorch's Adafactor on the span. Pass 0 sums squares, pass 1 sums the squared update for
+// clipping, and pass 2 writes the new parameters to s.Out.
 func (r torchAdafactor[T]) Apply(pass int, k *Step, s *Span[T]) {
 	n, matrix := len(s.W), hasRows(s.Tensor.Info)
 	checkLen(n, len(s.G[Grad]))

@@ -55,15 +55,16 @@ func newYogi[T Float](v Values) (Rule[T], error) {
 	return r, nil
 }
 
-// Spec implements [Rule].
+// Spec returns the description of the update rule.
 func (r *yogi[T]) Spec() *Spec { return &r.spec }
 
-// Prepare implements [Rule].
+// Prepare stores the step size, which includes both bias corrections, in k.Coef.
 func (r *yogi[T]) Prepare(_ int, k *Step) {
 	k.Coef = append(k.Coef[:0], hatStep(k.LR, r.b1, r.b2, k.T))
 }
 
-// Apply implements [Rule].
+// Apply updates both moments and writes the parameters after a Yogi step to s.Out, followed by a proximal step for any
+// L1 or L2 penalty.
 func (r *yogi[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]))

@@ -49,10 +49,10 @@ type SubmissionID uint64
 // String returns the ID as 16 hexadecimal digits.
 func (id SubmissionID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 
-// MarshalText implements [encoding.TextMarshaler].
+// MarshalText returns the ID in hexadecimal, as String does.
 func (id SubmissionID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText implements [encoding.TextUnmarshaler].
+// UnmarshalText parses an ID of up to 16 hexadecimal digits.
 func (id *SubmissionID) UnmarshalText(text []byte) error {
 	n, err := strconv.ParseUint(string(text), 16, 64)
 	if err != nil {

@@ -101,10 +101,10 @@ func (a *Adapters) check(kind string) error {
 	return nil
 }
 
-// Whole implements [Merger].
+// Whole returns the underlying model, without adapters.
 func (m *adapted) Whole() Model { return m.model }
 
-// Merge implements [Merger].
+// Merge returns a new parameter vector for the underlying model, with the adapters in params merged into its weights.
 func (m *adapted) Merge(params []float32) []float32 {
 	w := make([]float32, len(m.w))
 	m.merge(w, params)
@@ -145,22 +145,24 @@ func (m *adapted) gradient(grad, g, params []float32) {
 	}
 }
 
-// Name implements [Model].
+// Name returns the underlying model's name together with the adapters' rank.
 func (m *adapted) Name() string {
 	return fmt.Sprintf("%s with adapters of rank %d", m.model.Name(), m.pairs[0].rank)
 }
 
-// Tensors implements [Model].
+// Tensors returns the tensors of the adapted model's parameter vector.
 func (m *adapted) Tensors() []layout.Tensor { return m.tensors }
 
-// Grad implements [Model].
+// Grad writes the gradient of the loss on n examples with respect to the adapter parameters params to grad. It returns
+// the loss and the number of correct predictions.
 func (m *adapted) Grad(params, x []float32, y []int32, n int, grad []float32) (loss float64, correct int) {
 	loss, correct = m.model.Grad(m.merge(m.w, params), x, y, n, m.g)
 	m.gradient(grad, m.g, params)
 	return loss, correct
 }
 
-// GradSoft implements [Model].
+// GradSoft writes the gradient of the distillation loss against the teacher's scores, targets, with respect to the
+// adapter parameters params to grad, and returns that loss.
 func (m *adapted) GradSoft(params, x, targets []float32, temperature float64, n int, grad []float32) (loss float64) {
 	loss = m.model.GradSoft(m.merge(m.w, params), x, targets, temperature, n, m.g)
 	m.gradient(grad, m.g, params)
@@ -188,22 +190,25 @@ func (m *adapted) HVP(params, v, x []float32, y []int32, n int, out []float32) {
 	}
 }
 
-// Eval implements [Model].
+// Eval returns the loss and the number of correct predictions on n examples, with the adapters in params merged into
+// the model.
 func (m *adapted) Eval(params, x []float32, y []int32, n int) (loss float64, correct int) {
 	return m.model.Eval(m.merge(m.w, params), x, y, n)
 }
 
-// Scores implements [Model].
+// Scores writes the scores of the n examples in x to out, with the adapters in params merged into the model.
 func (m *adapted) Scores(params, x []float32, n int, out []float32) {
 	m.model.Scores(m.merge(m.w, params), x, n, out)
 }
 
-// ByInputs implements [Model].
+// ByInputs backpropagates by, the derivatives with respect to the scores, through the model with its adapters merged,
+// and writes the derivatives with respect to the inputs x to grad.
 func (m *adapted) ByInputs(params, x, by []float32, n int, grad []float32) {
 	m.model.ByInputs(m.merge(m.w, params), x, by, n, grad)
 }
 
-// SampleLabels implements [Model].
+// SampleLabels draws a label for each of the n examples from the predictions of the model with its adapters merged, and
+// writes it to y. u(i) is example i's uniform draw.
 func (m *adapted) SampleLabels(params, x []float32, n int, u func(i int) float64, y []int32) {
 	m.model.SampleLabels(m.merge(m.w, params), x, n, u, y)
 }

@@ -5,7 +5,8 @@ import (
 	"math"
 )
 
-// GradSoft implements [Model].
+// GradSoft returns the mean cross-entropy between the teacher's scores, targets, and the network's at the given
+// temperature, and writes its gradient to grad.
 func (m *network) GradSoft(params, x, targets []float32, temperature float64, n int, grad []float32) (loss float64) {
 	want("elements of the gradient", len(grad), m.total())
 	want("scores of the teacher", len(targets), n*m.classes)

@@ -35,11 +35,12 @@ func (l *Near) Value(scores, by []float32, n int) (sum float64) {
 	return sum / float64(n)
 }
 
-// Tensors implements [Loss].
+// Tensors returns nil, because this loss has no parameters of its own.
 func (*Near) Tensors() []layout.Tensor { return nil }
 
-// Answer implements [Loss].
+// Answer leaves the scores unchanged.
 func (*Near) Answer(_, _ []float32) {}
 
-// Take implements [Loss].
+// Take returns the loss of the scores in s and writes its derivatives to s.ByScores. It uses only the number of labels
+// in y.
 func (l *Near) Take(y []int32, s *Scored) float64 { return l.Value(s.Scores, s.ByScores, len(y)) }

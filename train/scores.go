@@ -2,7 +2,7 @@ package train
 
 import "math"
 
-// Scores implements [Model].
+// Scores writes the network's output scores for the n examples in x to out.
 func (m *network) Scores(params, x []float32, n int, out []float32) {
 	want("scores", len(out), n*m.answers)
 	m.run(dual{v: params}, x, n, nil, func(lo, hi int, scores, _ dual) {
@@ -18,7 +18,8 @@ func Likeliest(scores []float32) (class int, probability float64) {
 	return class, 1 / sum
 }
 
-// SampleLabels implements [Model].
+// SampleLabels draws a label for each of the n examples from the network's predicted distribution and writes it to y.
+// u(i) is example i's uniform draw.
 func (m *network) SampleLabels(params, x []float32, n int, u func(i int) float64, y []int32) {
 	want("labels", len(y), n)
 	m.run(dual{v: params}, x, n, nil, func(lo, hi int, scores, _ dual) {

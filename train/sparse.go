@@ -22,7 +22,8 @@ type sparse struct {
 	seen []bool // workspace of Touched, one for each feature
 }
 
-// Touched implements [RowSparse].
+// Touched appends to dst the parameter ranges that the n examples in x can give a gradient: the weights of their
+// nonzero features, and the biases.
 func (m *sparse) Touched(x []float32, n int, dst []layout.Range) []layout.Range {
 	want("inputs", len(x), n*m.dim)
 	if n == 0 {

@@ -11,7 +11,7 @@ import (
 
 var _ train.Featured = (*lossAdapter)(nil)
 
-// Outputs implements [train.Featured].
+// Outputs returns the number of features that the loss wants from its encoder, or 0 if it has no encoder.
 func (c *lossAdapter) Outputs() int {
 	if c.loss.Encoder == nil {
 		return 0

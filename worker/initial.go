@@ -123,7 +123,8 @@ func (t *Task) firstBatch() []int {
 // starter is a loss that writes the initial values of the objective's own tensors in place of their gradients.
 type starter struct{ *lossAdapter }
 
-// Take implements [train.Loss].
+// Take runs the loss's initialization on the first batch and writes the initial values of the loss's own tensors in
+// place of their gradients. It returns 0.
 func (c starter) Take(y []int32, s *train.Scored) float64 {
 	clear(s.ByScores)
 	c.each(c.begin(y), s, c.give)

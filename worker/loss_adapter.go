@@ -201,7 +201,7 @@ func checkColumns(l *objective.Loss, d *dataset.Examples) error {
 	return fmt.Errorf("objective: %s needs %s, %s %s: %s", l.Name, strings.Join(l.Columns, " and "), d.Name, what, try)
 }
 
-// Tensors implements [train.Loss].
+// Tensors returns the tensors that belong to the loss itself and not to the model.
 func (c *lossAdapter) Tensors() []layout.Tensor { return c.tensors }
 
 // take writes the features and labels of the given examples, followed by their copies, to x and y, and loads their side
@@ -255,7 +255,8 @@ func (c *lossAdapter) begin(y []int32) (n int) {
 	return n
 }
 
-// Take implements [train.Loss].
+// Take returns the loss of a batch with labels y and writes its gradients into s. If s.Along is set, it also writes the
+// gradients' derivatives along that direction.
 func (c *lossAdapter) Take(y []int32, s *train.Scored) float64 {
 	n := c.begin(y)
 	c.each(n, s, c.give)
@@ -296,7 +297,8 @@ func (c *lossAdapter) Take(y []int32, s *train.Scored) float64 {
 	return value
 }
 
-// Answer implements [train.Loss].
+// Answer converts the model's scores in place to the loss's predictions, using the loss's parameters own. It does
+// nothing if the loss defines no such conversion.
 func (c *lossAdapter) Answer(scores, own []float32) {
 	if c.loss.Answer == nil {
 		return

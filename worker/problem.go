@@ -15,7 +15,8 @@ import (
 
 // This file supports objectives that are games, causal graphs or decision problems; see [objective.Problem].
 
-// Sees implements [train.Featured].
+// Sees reports whether the loss reads the model's features. If so, it records their width and resizes the loss's own
+// tensors to match.
 func (c *lossAdapter) Sees(width int) bool {
 	if !c.loss.Problem.Features {
 		return false

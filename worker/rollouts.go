@@ -95,7 +95,7 @@ func (p *policy) parameters() []float32 {
 	return p.params
 }
 
-// Scores implements [world.Model].
+// Scores returns the policy's outputs for the inputs x. The next call overwrites the result.
 func (p *policy) Scores(x []float32) []float32 {
 	n := len(x) / p.inputs
 	p.scores = slices.Grow(p.scores[:0], n*p.outputs)[:n*p.outputs]
@@ -103,7 +103,7 @@ func (p *policy) Scores(x []float32) []float32 {
 	return p.scores
 }
 
-// Own implements [world.Model].
+// Own returns the parameters that belong to the loss, which follow those of the layers.
 func (p *policy) Own() []float32 { return p.parameters()[p.own:] }
 
 // steady is a policy whose parameters seldom change. It reuses its last scores if the inputs and parameters are the
@@ -113,7 +113,8 @@ type steady struct {
 	x, at []float32 // x and at are the inputs and parameters of the cached scores.
 }
 
-// Scores implements [world.Model].
+// Scores returns the policy's outputs for the inputs x, reusing the last result if neither x nor the layers' parameters
+// have changed.
 func (s *steady) Scores(x []float32) []float32 {
 	same := func(a, b []float32) bool { return bytes.Equal(wire.Bytes32(a), wire.Bytes32(b)) }
 	if w := s.parameters()[:s.own]; !same(s.x, x) || !same(s.at, w) {

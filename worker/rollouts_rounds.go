@@ -39,7 +39,7 @@ type surface struct {
 	params  []float32
 }
 
-// Grad implements [objective.Surface].
+// Grad returns the loss and its gradient on the named part of the data, at the parameters moved by step.
 func (s surface) Grad(part string, step []float64) (loss float64, grad []float64) {
 	w := slices.Clone(s.params)
 	for i, x := range step {
@@ -49,7 +49,7 @@ func (s surface) Grad(part string, step []float64) (loss float64, grad []float64
 	return loss, grad
 }
 
-// HVP implements [objective.Surface].
+// HVP returns the product of v with the Hessian of the loss on the named part of the data.
 func (s surface) HVP(part string, v []float64) []float64 {
 	along := make([]float32, len(v))
 	narrow(along, v)

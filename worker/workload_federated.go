@@ -100,7 +100,7 @@ func (r *federatedWorkload) Evaluate(updates uint64, params []float32) []measure
 	return values
 }
 
-// Pace implements [workload].
+// Pace marks the workload's steps as slow, with the default patience.
 func (r *federatedWorkload) Pace() pace { return pace{slow: true, patience: defaultPatience} }
 
 // Refused returns the reason why the servers will reject a client's update (it is not finite or too large), or "" if

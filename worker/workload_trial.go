@@ -188,7 +188,7 @@ func (s *trialWorkload) Evaluate(_ uint64, table []float32) []measure.Value {
 	return TrialMeasures(s.spec, best)
 }
 
-// Pace implements [workload].
+// Pace marks the workload's steps as slow, with the patience for searches.
 func (s *trialWorkload) Pace() pace { return pace{slow: true, patience: searchPatience} }
 
 // TrialMeasures converts a row of a search's results table into the metrics that the searched job would report, with

@@ -26,7 +26,8 @@ type Player interface {
 	Film(e Episode) [][]Stroke
 }
 
-// Play implements [Player].
+// Play plays games with the model m and returns n episodes. If greedy is set, it takes the best-scored actions instead
+// of sampling them.
 func (w *games) Play(m Model, n int, k rng.Key, greedy bool) []Episode {
 	all := make([]Episode, (n+w.Team-1)/w.Team*w.Team)
 	w.newPlay(m, len(all), 1, k).finish(greedy, func(g int, m Move) {
@@ -36,7 +37,7 @@ func (w *games) Play(m Model, n int, k rng.Key, greedy bool) []Episode {
 	return all[:n]
 }
 
-// Film implements [Player].
+// Film returns one drawing for each move of the episode, or nil if the game cannot be drawn.
 func (w *games) Film(e Episode) (frames [][]Stroke) {
 	if w.Draw == nil {
 		return nil

@@ -91,7 +91,7 @@ func (w *games) layOut() {
 	w.spec.Columns = append(w.spec.Columns, Column{Name: "episodes", Rows: s.Games, Cols: 1 + w.State, Shared: true})
 }
 
-// Spec implements [World].
+// Spec returns the world's description.
 func (w *games) Spec() *Spec { return &w.spec }
 
 // Sample implements [World]. Episodes continue where the rollout before left them.
@@ -155,7 +155,7 @@ func oneIf(b bool) float32 {
 	return 0
 }
 
-// Inputs implements [World].
+// Inputs appends the batch's observations to x, followed by the next observations if the loss needs them.
 func (w *games) Inputs(x []float32, batch *Rollout) []float32 {
 	if x = append(x, batch.Column("observations")...); w.next {
 		x = append(x, batch.Column("next_observations")...)
@@ -163,7 +163,7 @@ func (w *games) Inputs(x []float32, batch *Rollout) []float32 {
 	return x
 }
 
-// Derive implements [World].
+// Derive adds to b the columns that follow from the model's scores, and from the target model's scores if b has them.
 func (w *games) Derive(b *objective.Batch, _ *Rollout, _ *Models) {
 	w.derive(b, "", w.next)
 	if w.OneHot {

@@ -208,7 +208,7 @@ type upload struct {
 	known bool
 }
 
-// Write implements [io.Writer].
+// Write buffers b and uploads each piece as it becomes full.
 func (u *upload) Write(b []byte) (int, error) {
 	all := len(b)
 	for len(b) > 0 {

@@ -369,7 +369,7 @@ func (j *JetStream) saw(rev uint64) {
 	}
 }
 
-// Lease implements [Authority].
+// Lease acquires key with the given value and returns a lease that expires after ttl unless it is renewed.
 func (j *JetStream) Lease(ctx context.Context, key string, value []byte, ttl time.Duration) (Lease, error) {
 	return newLease(ctx, j, key, value, ttl)
 }

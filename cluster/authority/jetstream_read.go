@@ -70,7 +70,7 @@ func (j *JetStream) fetch(ctx context.Context, get func(context.Context) (*jetst
 	return j.newRecord(m.Subject, m.Sequence, m.Header, m.Data), nil
 }
 
-// Get implements [Authority].
+// Get returns the current entry of key, or [ErrNotFound].
 func (j *JetStream) Get(ctx context.Context, key string) (Entry, error) {
 	e, _, err := j.readNonce(ctx, key)
 	return e, err
@@ -97,7 +97,7 @@ func (j *JetStream) readNonce(ctx context.Context, key string) (Entry, string, e
 	return r.Entry, r.nonce, nil
 }
 
-// List implements [Authority].
+// List returns the entries whose keys start with prefix, sorted by key.
 func (j *JetStream) List(ctx context.Context, prefix string) ([]Entry, error) {
 	if err := checkPrefix(prefix); err != nil {
 		return nil, fmt.Errorf("list: %w", err)

@@ -46,7 +46,7 @@ type write struct {
 	maybe  bool     // an attempt got no reply, so the change may have been applied
 }
 
-// CAS implements [Authority].
+// CAS writes or deletes op.Key if its revision is op.Expect, and returns the new revision.
 func (j *JetStream) CAS(ctx context.Context, op Op) (uint64, error) { return j.casNonce(ctx, op, "") }
 
 func (j *JetStream) casNonce(ctx context.Context, op Op, nonce string) (uint64, error) {

@@ -69,10 +69,11 @@ func newLease(ctx context.Context, s leaser, key string, value []byte, ttl time.
 	}
 }
 
-// Revision implements [Lease].
+// Revision returns the revision of the lease's key after its last known write.
 func (l *lease) Revision() uint64 { return l.rev.Load() }
 
-// Renew implements [Lease].
+// Renew rewrites the lease's key to restart its time to live. It returns [ErrLeaseLost] if the lease has been lost or
+// released.
 func (l *lease) Renew(ctx context.Context) error {
 	ctx, cancel := l.store.bound(ctx)
 	defer cancel()
@@ -142,7 +143,7 @@ func (l *lease) settle(ctx context.Context, err error) (again bool, _ error) {
 	return false, err // the outcome is unknown; the next call checks again
 }
 
-// Release implements [Lease].
+// Release deletes the lease's key. It returns [ErrLeaseLost] if it finds that another holder has taken the key.
 func (l *lease) Release(ctx context.Context) error {
 	ctx, cancel := l.store.bound(ctx)
 	defer cancel()

@@ -116,7 +116,7 @@ func ended(ctx context.Context) error {
 	return nil
 }
 
-// Get implements [Authority].
+// Get returns the current entry of key, or [ErrNotFound].
 func (m *Memory) Get(ctx context.Context, key string) (Entry, error) {
 	e, _, err := m.readNonce(ctx, key)
 	return e, err
@@ -137,7 +137,7 @@ func (m *Memory) readNonce(ctx context.Context, key string) (Entry, string, erro
 	return it.Entry, it.nonce, nil
 }
 
-// CAS implements [Authority].
+// CAS writes or deletes op.Key if its revision is op.Expect, and returns the new revision.
 func (m *Memory) CAS(ctx context.Context, op Op) (uint64, error) { return m.casNonce(ctx, op, "") }
 
 func (m *Memory) casNonce(ctx context.Context, op Op, nonce string) (uint64, error) {
@@ -147,7 +147,7 @@ func (m *Memory) casNonce(ctx context.Context, op Op, nonce string) (uint64, err
 	return m.commit(ctx, []Op{op}, nonce)
 }
 
-// Batch implements [Authority].
+// Batch applies all of the compare-and-swap operations in ops or none of them, and returns the resulting revision.
 func (m *Memory) Batch(ctx context.Context, ops []Op) (uint64, error) {
 	if err := checkBatch(ops); err != nil {
 		return 0, fmt.Errorf("batch: %w", err)
@@ -218,7 +218,8 @@ func (w *memWatch) wakeUp() {
 	}
 }
 
-// Watch implements [Authority].
+// Watch returns a channel that delivers the current entries under prefix in revision order, then a zero Entry, then
+// later changes. The channel is closed when ctx ends.
 func (m *Memory) Watch(ctx context.Context, prefix string) (<-chan Entry, error) {
 	if err := cmp.Or(checkPrefix(prefix), ended(ctx)); err != nil {
 		return nil, fmt.Errorf("watch: %w", err)
@@ -266,7 +267,7 @@ func (m *Memory) feed(ctx context.Context, w *memWatch, out chan<- Entry) {
 	}
 }
 
-// Lease implements [Authority].
+// Lease acquires key with the given value and returns a lease that expires after ttl unless it is renewed.
 func (m *Memory) Lease(ctx context.Context, key string, value []byte, ttl time.Duration) (Lease, error) {
 	return newLease(ctx, m, key, value, ttl)
 }

@@ -55,7 +55,8 @@ func (j *JetStream) objects(ctx context.Context) (jetstream.ObjectStore, error) 
 	return s, nil
 }
 
-// PutValues implements [Values].
+// PutValues stores the initial parameters read from r under name in the broker's object store. It does nothing if name
+// exists already.
 func (j *JetStream) PutValues(ctx context.Context, name string, r io.Reader) error {
 	s, err := j.objects(ctx)
 	if err != nil {
@@ -72,7 +73,8 @@ func (j *JetStream) PutValues(ctx context.Context, name string, r io.Reader) err
 	return nil
 }
 
-// OpenValues implements [Values].
+// OpenValues returns a reader of the initial parameters stored under name, or [ErrNotFound]. The caller must close the
+// reader.
 func (j *JetStream) OpenValues(ctx context.Context, name string) (io.ReadCloser, error) {
 	s, err := j.js.ObjectStore(ctx, j.o.Bucket+"-values")
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
@@ -104,7 +106,7 @@ func (r *objectReader) Close() error {
 	return r.ReadCloser.Close()
 }
 
-// ListValues implements [StoredValues].
+// ListValues returns the name and storage time of every stored set of initial parameters.
 func (j *JetStream) ListValues(ctx context.Context) (all []Stored, err error) {
 	s, err := j.js.ObjectStore(ctx, j.o.Bucket+"-values")
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
@@ -123,7 +125,7 @@ func (j *JetStream) ListValues(ctx context.Context) (all []Stored, err error) {
 	return all, nil
 }
 
-// DeleteValues implements [StoredValues].
+// DeleteValues deletes the initial parameters stored under name. A missing name is not an error.
 func (j *JetStream) DeleteValues(ctx context.Context, name string) error {
 	s, err := j.js.ObjectStore(ctx, j.o.Bucket+"-values")
 	if err == nil {
@@ -135,7 +137,7 @@ func (j *JetStream) DeleteValues(ctx context.Context, name string) error {
 	return nil
 }
 
-// PutValues implements [Values].
+// PutValues stores the initial parameters read from r under name, in memory.
 func (m *Memory) PutValues(_ context.Context, name string, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	if err != nil {
@@ -150,7 +152,7 @@ func (m *Memory) PutValues(_ context.Context, name string, r io.Reader) error {
 	return nil
 }
 
-// OpenValues implements [Values].
+// OpenValues returns a reader of the initial parameters stored under name, or [ErrNotFound].
 func (m *Memory) OpenValues(_ context.Context, name string) (io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -166,7 +168,7 @@ type stored struct {
 	at time.Time
 }
 
-// ListValues implements [StoredValues].
+// ListValues returns the name and storage time of every stored set of initial parameters.
 func (m *Memory) ListValues(context.Context) (all []Stored, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -176,7 +178,7 @@ func (m *Memory) ListValues(context.Context) (all []Stored, err error) {
 	return all, nil
 }
 
-// DeleteValues implements [StoredValues].
+// DeleteValues deletes the initial parameters stored under name. A missing name is not an error.
 func (m *Memory) DeleteValues(_ context.Context, name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

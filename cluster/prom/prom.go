@@ -44,14 +44,14 @@ type collector struct {
 	now    func() time.Time
 }
 
-// Describe implements [prometheus.Collector].
+// Describe sends the Prometheus descriptor of every metric to the channel.
 func (c *collector) Describe(to chan<- *prometheus.Desc) {
 	for _, m := range All {
 		to <- m.desc
 	}
 }
 
-// Collect implements [prometheus.Collector].
+// Collect sends the current traffic counters, and the metrics of running and recently ended jobs, to the channel.
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	s := c.source()
 	if s == nil {

@@ -162,7 +162,7 @@ type routedSub struct {
 	direct  map[*Conn]comm.Subscription // guarded by router.mu
 }
 
-// Unsubscribe implements [comm.Subscription].
+// Unsubscribe ends the subscription on the broker and on all direct connections.
 func (s *routedSub) Unsubscribe() error {
 	r := s.router
 	r.mu.Lock()

@@ -24,7 +24,8 @@ func NewServerConn(broker comm.Conn, inside *comm.Memory) *ServerConn {
 	return &ServerConn{Conn: broker, local: inside.Connect("direct endpoint"), port: inside.Port()}
 }
 
-// Publish implements [comm.Conn].
+// Publish sends a message to the directly connected subscribers of subject, or through the broker if there are none.
+// Address messages always go through the broker.
 func (g *ServerConn) Publish(subject string, h *wire.Header, payload []byte) error {
 	if h.Kind == wire.Address { // it carries an access token, so the broker must authorize its reader
 		return g.Conn.Publish(subject, h, payload)
@@ -35,7 +36,8 @@ func (g *ServerConn) Publish(subject string, h *wire.Header, payload []byte) err
 	return g.Conn.Publish(subject, h, payload)
 }
 
-// Share implements [comm.Sharer].
+// Share sends a message to the directly connected subscribers of subject, and also through the broker if they are fewer
+// than listeners.
 func (g *ServerConn) Share(subject string, h *wire.Header, payload []byte, listeners int) error {
 	if n, err := g.directly(subject, h, payload, true); n >= listeners || err != nil {
 		return err
@@ -90,7 +92,7 @@ type both [2]comm.Subscription
 
 func (b both) Unsubscribe() error { return errors.Join(b[0].Unsubscribe(), b[1].Unsubscribe()) }
 
-// Stats implements [comm.Conn].
+// Stats returns the combined counters of broker traffic and direct traffic.
 func (g *ServerConn) Stats() comm.Stats {
 	s, near := g.Conn.Stats(), g.local.Stats()
 	s.MsgsOut += g.msgsOut.Load()
@@ -102,7 +104,7 @@ func (g *ServerConn) Stats() comm.Stats {
 	return s
 }
 
-// Close implements [comm.Conn].
+// Close closes both the local connection, which receives direct messages, and the broker connection.
 func (g *ServerConn) Close() error { return errors.Join(g.local.Close(), g.Conn.Close()) }
 
 // Deprecated: use [ServerConn].

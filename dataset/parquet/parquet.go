@@ -26,7 +26,7 @@ const (
 	batchCells = 1 << 15
 )
 
-// reader implements [dataset.ColumnReader].
+// reader reads the rows of a Parquet file in batches, one row group after another.
 type reader struct {
 	groups  []parquet.RowGroup // The row groups that have not been started.
 	left    int64              // The rows of the current group that have not been read.

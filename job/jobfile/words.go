@@ -147,7 +147,7 @@ var defaultDecentralized = func() job.Decentralized {
 	return d
 }()
 
-// setRule copies the name and the step sizes of the rule r into the section d.
+// setRule copies the name, the step size and mixing schedules, and the noise of the rule r into the section d.
 func setRule(d *job.Decentralized, r fedopt.NetworkRule) {
 	d.Rule, d.Local.LR, d.Power, d.K0, d.Mix, d.MixPower, d.Noise = r.Name, r.LR, r.Power, r.K0, r.Mix, r.MixPower, r.Noise
 }

@@ -42,7 +42,7 @@ func (p *Pipeline) CheckLedgerSize() error {
 // Compiler is the [protocol.Compiler] for the records of package job.
 type Compiler struct{}
 
-// Decode implements [protocol.Compiler].
+// Decode parses an encoded job record and returns the job's identity and placement, without compiling a plan.
 func (Compiler) Decode(record []byte) (*protocol.Job, error) {
 	r, err := job.DecodeRecord(record)
 	if err != nil {
@@ -63,7 +63,7 @@ func (Compiler) Decode(record []byte) (*protocol.Job, error) {
 	return j, nil
 }
 
-// Compile implements [protocol.Compiler].
+// Compile compiles an encoded job record into the plan that servers run.
 func (Compiler) Compile(record []byte) (*protocol.Plan, error) {
 	p, err := compileForServer(record)
 	if err != nil {
@@ -72,7 +72,8 @@ func (Compiler) Compile(record []byte) (*protocol.Plan, error) {
 	return p.Plan(), nil
 }
 
-// CheckShards implements [protocol.Compiler].
+// CheckShards returns an error if the job in record does not compile, cannot run on the given number of shards, or
+// would need too large a ledger on them.
 func (Compiler) CheckShards(record []byte, shards int) error {
 	p, err := compileForServer(record)
 	if err != nil {
@@ -84,7 +85,7 @@ func (Compiler) CheckShards(record []byte, shards int) error {
 	return p.On(shards).CheckLedgerSize()
 }
 
-// Same implements [protocol.Compiler].
+// Same reports whether the encoded records a and b describe the same job.
 func (Compiler) Same(a, b []byte) bool { return job.SameRecord(a, b) }
 
 // compileForServer compiles a record. If the submitter resolved the job's workload, it uses the recorded facts and

@@ -77,7 +77,8 @@ func (m *Model) BeginSums(t uint64) {
 // Holds reports whether the shard holds any of a tensor's parameters.
 func (m *Model) Holds(tensor int) bool { return m.tens[tensor].Info != nil }
 
-// Reduce stores the totals of pass n over all shards, and prepares the scalars of the next pass.
+// Reduce stores the totals of pass n over all shards: the model-wide totals in sc, and the per-tensor totals in m. It
+// then prepares the scalars of the next pass.
 func (m *Model) Reduce(sc *Step, n int, totals *optim.Totals) {
 	sc.K.Reduced[n] = totals.Model()
 	for i := range m.tens {

@@ -15,7 +15,7 @@ type batch struct {
 	moves  []int // of all tokens
 }
 
-// Derive implements [world.World].
+// Derive adds the logits, the tokens and the other columns that the loss needs for the rollout r to the batch to.
 func (w *letters) Derive(to *objective.Batch, r *world.Rollout, m *world.Models) {
 	w.meet(m)
 	w.view(r)

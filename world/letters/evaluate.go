@@ -104,7 +104,7 @@ func (w *letters) overall(p *policy, f func(c chain) float64) (mean float64) {
 	return mean
 }
 
-// Evaluate implements [world.World].
+// Evaluate returns the value of each of the world's metrics for the model's policy.
 func (w *letters) Evaluate(m *world.Models) []float64 {
 	p, values := w.judged(m), make([]float64, len(w.gauges))
 	for i, g := range w.gauges {
@@ -121,7 +121,8 @@ func spelled[T int | float32](tokens []T) (text string) {
 	return text
 }
 
-// Tell implements [world.Sampler].
+// Tell returns lines of text that show n sampled answers with their ratings and, unless the oracle is "cycle", a
+// summary of the policy's progress.
 func (w *letters) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 	p := w.judged(m)
 	for i := range n {

@@ -57,7 +57,7 @@ func word(name, doc string, choices ...string) optim.Hyper {
 	return optim.Hyper{Name: name, Default: choices[0], Choices: choices, Doc: doc}
 }
 
-// letters implements [world.World].
+// letters is the world in which a policy answers prompts with sequences of letters, which are then rated.
 type letters struct {
 	world.Setup
 	truth
@@ -154,7 +154,7 @@ func (w *letters) check() error {
 	return nil
 }
 
-// Spec implements [world.World].
+// Spec returns the world's description.
 func (w *letters) Spec() *world.Spec { return &w.spec }
 
 // Inputs implements [world.World]. There are fewer states than a batch has tokens, so the model

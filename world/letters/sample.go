@@ -61,7 +61,8 @@ func (w *letters) loadReference(m *world.Models) *policy {
 	return w.reference.load(m.Reference.Scores(w.x))
 }
 
-// Sample implements [world.World].
+// Sample fills r with games, each a group of sampled answers to a random prompt with their labels. It returns an error
+// if the filter on solved prompts leaves no prompt.
 func (w *letters) Sample(r *world.Rollout, m *world.Models, at world.Moment) error {
 	w.meet(m)
 	asked := w.survey.asked

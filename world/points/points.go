@@ -61,7 +61,7 @@ func newPoints(s world.Setup) (world.World, error) {
 	return w, nil
 }
 
-// Spec implements [world.World].
+// Spec returns the world's description.
 func (w *points) Spec() *world.Spec { return &w.spec }
 
 // put stores a row of a rollout.
@@ -77,7 +77,7 @@ func stored(r *world.Rollout) (all []noisy) {
 	return all
 }
 
-// Sample implements [world.World].
+// Sample fills r with pairs of noised points and their target noise, or with single denoising steps in stepwise mode.
 func (w *points) Sample(r *world.Rollout, m *world.Models, at world.Moment) error {
 	if w.stepwise {
 		w.sampleSteps(r, w.denoiser(m.Now, m), at.Key)
@@ -141,12 +141,13 @@ func (w *points) sampleSteps(r *world.Rollout, predict denoiser, k rng.Key) {
 	})
 }
 
-// Inputs implements [world.World].
+// Inputs appends the model's inputs for the batch's noisy points to x.
 func (w *points) Inputs(x []float32, batch *world.Rollout) []float32 {
 	return w.inputs(x, stored(batch))
 }
 
-// Derive implements [world.World].
+// Derive adds to b the preference pairs and the predictions of the current and the reference model, as noise or, in
+// stepwise mode, as means of the next denoising step.
 func (w *points) Derive(b *objective.Batch, batch *world.Rollout, m *world.Models) {
 	t, all := b.Tape(), stored(batch)
 	var chosen, chances []float64
@@ -193,7 +194,8 @@ func blobOf(p point) int {
 	return slices.IndexFunc(blobs[:], func(centre point) bool { return math.Sqrt(squared(p-centre)) < 3*spread })
 }
 
-// Evaluate implements [world.World].
+// Evaluate generates points with the current model and returns the share that lands in the preferred blob and the share
+// that lands in no blob.
 func (w *points) Evaluate(m *world.Models) []float64 {
 	count := map[int]float64{}
 	for _, p := range w.generate(w.denoiser(m.Now, m), tried, rng.New(w.Seed, "points"), nil) {
@@ -202,7 +204,7 @@ func (w *points) Evaluate(m *world.Models) []float64 {
 	return []float64{count[0] / tried, count[-1] / tried}
 }
 
-// Tell implements [world.Sampler].
+// Tell generates n points with the current model and returns a line for each, with its coordinates and its blob.
 func (w *points) Tell(m *world.Models, n int, k rng.Key) (lines []string) {
 	names := [...]string{"no blob", "upper right blob, the preferred one", "upper left blob", "lower left blob", "lower right blob"}
 	for _, p := range w.generate(w.denoiser(m.Now, m), n, k, nil) {

@@ -29,10 +29,11 @@ type probe struct {
 	step   float32
 }
 
-// Here implements [estimate.Around].
+// Here returns the loss at the unchanged parameters.
 func (e *estimation) Here() float64 { return e.Loss(0, 0) }
 
-// Loss implements [estimate.Around].
+// Loss asks the caller to evaluate the loss with the parameters moved by step along direction i, waits, and returns
+// that loss.
 func (e *estimation) Loss(i int, step float64) float64 {
 	e.yield(probe{i, float32(step)}) // returns at once if the estimate was given up
 	return e.loss

@@ -37,7 +37,8 @@ type oneEye struct {
 // recordsFor is how old the list of jobs may be.
 const recordsFor = 2 * time.Second
 
-// Records implements [web.Cluster].
+// Records returns the records of the cluster's jobs, which it caches for recordsFor. On an error it also returns the
+// previous records.
 func (a *asked) Records(ctx context.Context) ([]*job.Record, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -66,7 +67,8 @@ func (a *asked) eyeOn(ctx context.Context, name string) *oneEye {
 	return e
 }
 
-// Look implements [web.Cluster].
+// Look returns the status of the named job and, if since is not nil, the job's history after that mark. The history is
+// nil if the status is stale or the request fails.
 func (a *asked) Look(ctx context.Context, name string, since *watch.Mark) (watch.Status, *watch.News) {
 	e := a.eyeOn(ctx, name)
 	if e == nil {
