@@ -57,8 +57,8 @@ func init() {
 	})
 }
 
-// configCut is what part of the largest eigenvalue counts as zero in the Gram
-// matrix of the contributions at length 1.
+// configCut is the fraction of the largest eigenvalue below which an eigenvalue counts as zero, in the Gram matrix of
+// the contributions scaled to length 1.
 const configCut = 1e-12
 
 // configDirection is the y for which Σ yᵢ·gᵢ has products with the contributions,
@@ -148,7 +148,7 @@ func configPair(k *Step) {
 	}
 }
 
-// aboutConfig is what there is to say of config and config_pair and m_config.
+// aboutConfig documents the rules config, config_pair and m_config.
 var aboutConfig = about{
 	"The direction x at the same angle to every contribution, x ∝ pinv(U)·u with the gᵢ at length 1 as rows of U, and as long as the sum of the projections on it (Liu, Chu and Thuerey, arXiv:2408.11104). length takes instead the sum of cosines times a mean of the norms. Eigenvalues up to 10⁻¹² of the largest count as 0; that decides what parallel and opposite gradients give. config_pair has the closed form for two ranks. m_config does it with a running average per rank, so that ranks may take turns, and scales as Adam does (algorithm 1): use it with sgd without momentum.",
 	[]string{

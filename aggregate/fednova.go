@@ -59,9 +59,8 @@ func fedNova(k *Step, momentum, prox float64) {
 	}
 }
 
-// localMass is how often a constant gradient is in the sum of so many local steps:
-// n without momentum and prox, Σ (1−prox)ʲ with prox, and Σₖ Σⱼ momentumʲ (j < k ≤ n)
-// with momentum.
+// localMass returns how many times a constant gradient counts in the sum of n = steps local steps: n without momentum
+// and prox, Σ (1−prox)ʲ with prox, and Σₖ Σⱼ momentumʲ (j < k ≤ n) with momentum.
 func localMass(steps uint64, momentum, prox float64) float64 {
 	n := float64(steps)
 	if momentum > 0 {
@@ -70,8 +69,7 @@ func localMass(steps uint64, momentum, prox float64) float64 {
 	return powers(1-prox, steps)
 }
 
-// powers is Σ xʲ for j below n, by doubling: n is what somebody sent, and may be
-// anything.
+// powers returns Σ xʲ for j below n. It works by doubling, because n comes from a worker and may be arbitrarily large.
 func powers(x float64, n uint64) float64 {
 	if x == 1 {
 		return float64(n)

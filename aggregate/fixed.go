@@ -89,7 +89,7 @@ func (r *fixed[T]) Solve(k *Step) {
 	k.Coef[k.M] = k.Weights[top] / factors[top]
 }
 
-// greatest is what no |Σ ownᵢ·inᵢ| exceeds.
+// greatest returns an upper bound on the magnitude of any element of the weighted sum Σ ownᵢ·inᵢ.
 func (r *fixed[T]) greatest(k *Step) float64 {
 	sum := 0.0
 	if r.spec.Shortens {

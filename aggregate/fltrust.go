@@ -26,8 +26,8 @@ func init() {
 	})
 }
 
-// flTrust weighs contribution i by Tᵢ·‖g₀‖/‖gᵢ‖ / Σ T with Tᵢ = max(0, cos(gᵢ, g₀)). If
-// nobody is trusted, nothing changes.
+// flTrust weighs contribution i by Tᵢ·‖g₀‖/‖gᵢ‖ / Σ T with Tᵢ = max(0, cos(gᵢ, g₀)). If no contribution is trusted, the
+// step is idle.
 func flTrust(k *Step) {
 	dots, total := Triangle(k.Sums[0]), 0.0
 	own := math.Sqrt(dots.At(k.M, k.M))

@@ -97,7 +97,7 @@ func gem(k *Step, strength, ridge float64) {
 	}
 }
 
-// aboutGem is what there is to say of gem and a_gem.
+// aboutGem documents the rules gem and a_gem.
 var aboutGem = about{
 	"The mean g of the ranks that contribute is projected so that it harms no *memory* rank: g + Σ vₖ·mₖ, v = argmin ‖g + Σ vₖ·mₖ‖² with v ≥ 0, plus strength on each v (the same paper). a_gem has one memory m and a closed form: g − min(0, g·m)/(m·m)·m (Chaudhry et al., arXiv:1812.00420, equation 11).",
 	[]string{

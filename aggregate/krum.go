@@ -50,7 +50,8 @@ func init() {
 // krumRanks is how many ranks f faulty ones need.
 func krumRanks(f int) int { return 2*f + 3 }
 
-// newKrum makes the rule that keeps so many contributions, of 0 all but f.
+// newKrum returns a rule that averages the keep contributions with the best Krum scores. If keep is 0, it averages all
+// but f.
 func newKrum(name string, v Values, f, keep int) Solver {
 	return &solver{Spec{Name: name, By: v.By, Passes: []Pass{{Sums: Distances}}}, func(k *Step) {
 		scores := krumScores(k, k.distances(), f, v.String("variant"))
@@ -66,9 +67,8 @@ func newKrum(name string, v Values, f, keep int) Solver {
 	}}
 }
 
-// krumScores is how far each contribution is from its nearest others. By examples,
-// neighbours count until they have the mass of so many average ones, the last in
-// part, each by its mass.
+// krumScores returns each contribution's total distance to its nearest neighbors. When weighting by examples, neighbors
+// count by their mass until it equals that of the required number of average contributions; the last counts in part.
 func krumScores(k *Step, d solve.Matrix, f int, variant string) []float64 {
 	many := max(1, k.M-f-2)
 	if variant == "byzfl" {
@@ -92,7 +92,7 @@ func krumScores(k *Step, d solve.Matrix, f int, variant string) []float64 {
 	return scores
 }
 
-// aboutKrum is what there is to say of krum and multi_krum.
+// aboutKrum documents the rules krum and multi_krum.
 var aboutKrum = about{
 	"The contribution with the least sum of squared distances to its m − f − 2 nearest others, or the mean of the keep best (Blanchard et al., arXiv:1703.02757). variant has the scores of two public libraries that differ: byzfl (mean over m − f − 1) and torchjd (distances, not squared).",
 	[]string{

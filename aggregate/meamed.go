@@ -48,8 +48,8 @@ func (r *meanAroundMedian[T]) Combine(k *Step, s *Span[T]) {
 	r.nearMedian(k, s, max(1, k.M-r.f))
 }
 
-// nearMedian makes the combination, in every coordinate, the mean of so many values
-// nearest to the median of the contributions whose weight is not 0.
+// nearMedian writes to s.Out, for each coordinate, the mean of the values nearest to the median; many is their number.
+// It ignores contributions whose weight is 0.
 func (c *columns[T]) nearMedian(k *Step, s *Span[T], many int) {
 	if !k.even() {
 		part := float64(many) / float64(k.M)

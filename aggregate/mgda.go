@@ -66,7 +66,7 @@ func (r *mgda) Solve(k *Step) {
 	}
 }
 
-// aboutMgda is what there is to say of mgda and min_norm.
+// aboutMgda documents the rules mgda and min_norm.
 var aboutMgda = about{
 	"The shortest vector in the convex hull of the contributions, min ‖Σ αᵢ·gᵢ‖ with α ≥ 0 and Σα = 1 (Désidéri, 2012; Sener and Koltun, arXiv:1810.04650, algorithm 2). mgda searches it by Frank-Wolfe and stops early, as its reference does; min_norm finds it exactly (Wolfe, 1976).",
 	[]string{

@@ -44,7 +44,7 @@ type nnm[T optim.Float] struct {
 	pool        sync.Pool // of *mixture[T]
 }
 
-// mixture is what a rule that combines by itself is given.
+// mixture holds the step and the mixed rows that are passed to an inner rule with its own Combine.
 type mixture[T optim.Float] struct {
 	step Step
 	span Span[T]

@@ -58,7 +58,7 @@ func clipMean(k *Step, c float64) {
 	}
 }
 
-// aboutNormClipping is what there is to say of norm_clipping and arc.
+// aboutNormClipping documents the rules norm_clipping and arc.
 var aboutNormClipping = about{
 	"The mean, with contributions longer than c shortened to it (Sun et al., arXiv:1911.07963). arc finds c: the 2f·(m − f)/m longest are shortened to the norm of the next (Allouah et al., arXiv:2405.14432).",
 	[]string{

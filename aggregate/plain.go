@@ -72,7 +72,7 @@ func softmax(x []float64) []float64 {
 	return y
 }
 
-// aboutSum is what there is to say of sum and constant and random.
+// aboutSum documents the rules sum, constant and random.
 var aboutSum = about{
 	"Σ gᵢ, Σ wᵢ·gᵢ with fixed weights, and the mean with weights drawn per step, the softmax of normal draws (Lin et al., arXiv:2111.10603), a baseline that is hard to beat.",
 	[]string{

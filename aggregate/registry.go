@@ -47,7 +47,7 @@ type Def struct {
 	Name  string
 	Doc   string // one sentence
 	Paper string // where the rule comes from
-	// Formula is what the rule does, in a paragraph.
+	// Formula describes the rule in one paragraph.
 	Formula string
 	// Notes say what the rule assumes, how examples weigh, what it does not protect
 	// against, and where it differs from the paper and from public implementations.

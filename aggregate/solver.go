@@ -67,8 +67,8 @@ func (v Values) byRank(rule, name string) (optim.List, error) {
 	return l, nil
 }
 
-// shares is what each contribution counts: its mass as a part of all, times m and
-// the preference if there is one.
+// shares returns each contribution's fraction of the total mass. If preference is not empty, each fraction is
+// multiplied by k.M and by the rank's preference.
 func (k *Step) shares(preference optim.List) []float64 {
 	total := solve.Sum(k.Mass)
 	if k.Idle = !(total > 0); k.Idle {
@@ -102,9 +102,9 @@ func order(x []float64) []int {
 	return at
 }
 
-// take says how much of each contribution counts, from 0 to 1, if they are taken
-// in the given order until they have the mass of so many average ones. The last
-// one counts in part. Of equal masses it takes exactly the first so many.
+// take returns how much of each contribution counts, from 0 to 1, when they are taken in the given order until their
+// mass is many times the average mass. The last one counts in part. With equal masses, it takes exactly the first many
+// entries.
 func (k *Step) take(order []int, many int) []float64 {
 	part := make([]float64, k.M)
 	left := float64(many) * solve.Sum(k.Mass) / float64(k.M)

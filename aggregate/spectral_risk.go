@@ -48,7 +48,7 @@ func spectralWeights(v Values, losses []float64) []float64 {
 	return riskWeights(losses, spectrum(v, n), float64(float64(n)*v.Float("shift_cost")), v.String("penalty"))
 }
 
-// spectrum is what the losses weigh from the least to the greatest.
+// spectrum returns the weights of n losses sorted from least to greatest, under the configured risk measure.
 func spectrum(v Values, n int) []float64 {
 	var below func(x float64) float64 // the mass of the part x of lowest losses
 	switch v.String("risk") {

@@ -43,7 +43,7 @@ func (s *Spec) names(rank int) bool {
 // Complete reports whether the step can be solved: it has at least one contribution and the vectors of all named ranks.
 func (k *Step) Complete(spec *Spec) bool { return k.M > 0 && len(k.Rows) == k.M+len(spec.Named) }
 
-// mass is what a contribution weighs.
+// mass returns a contribution's weight: its number of examples if the rule weighs by examples, and 1 otherwise.
 func (s *Spec) mass(m *Meta) float64 {
 	switch {
 	case s.By != ByExamples:

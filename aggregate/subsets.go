@@ -128,7 +128,7 @@ func topVariance(d solve.Matrix, set []int, enough float64) float64 {
 	return solve.TopEigenvalue(centred)
 }
 
-// aboutMda is what there is to say of mda and smea.
+// aboutMda documents the rules mda and smea.
 var aboutMda = about{
 	"The mean of the m − f contributions that lie closest together: with the least distance between the two furthest (mda; Rousseeuw, 1985), or the least variance in the direction of the greatest (smea; Allouah et al., arXiv:2302.04787). The first in rank order of equals.",
 	[]string{

@@ -2,9 +2,9 @@ package dataset
 
 import "tributary/internal/rng"
 
-// applicants are of two groups. Their last job follows from the group more than from what
-// they can do, and who decided in the past preferred one group. Each has a copy that is of
-// the other group and has a job as people there have.
+// applicants is a synthetic data set of job applicants from two groups. An applicant's last job depends more on the
+// group than on skill, and past decisions favored one group. Each applicant has a counterpart in the other group, with
+// a job typical of that group.
 var applicants = recipe{
 	name: "applicants", dim: 7, classes: []string{"refused", "accepted"}, n: 5000,
 	beside: []Beside{{Name: "group", Width: 1}, copies("counterpart", 1)},

@@ -24,7 +24,7 @@ func (d *Examples) Column(name string) *Beside {
 	return nil
 }
 
-// picked is what the examples with the given indices have.
+// picked returns the side data of the examples with the given indices.
 func (d *Examples) picked(indices []int) []Beside {
 	out := slices.Clone(d.Beside)
 	for i := range out {
@@ -40,7 +40,7 @@ func (b *Beside) Gather(numbers []float64, copies []float32, dim int, indices []
 	return rows(numbers, b.Data, b.Width, indices), rows(copies, b.Copies, b.Width*dim, indices)
 }
 
-// rows appends rows of x, each of so many numbers, to dst; none if there is no x.
+// rows appends the rows of x with the given indices, each width elements long, to dst. It appends nothing if x is nil.
 func rows[T any](dst, x []T, width int, indices []int) []T {
 	if x == nil {
 		return dst

@@ -234,7 +234,7 @@ func (c *column) isIndex() bool { return c.counts && c.numbers >= 10 }
 // strangers is how many words stand among numbers.
 func (c *column) strangers() int { return c.words - c.odd - c.nothing }
 
-// slips reports whether a column is of numbers, but for so many words.
+// slips reports whether a column is numeric except for the given number of stray words.
 func (c *column) slips(words int) bool {
 	return c.strangers() > 0 && c.words+c.numbers >= 10*words && c.manyLevels()
 }

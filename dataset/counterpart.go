@@ -15,7 +15,7 @@ type likeness struct {
 	numbers float32 // by how much each number may, features being from 0 to 1
 }
 
-// usual is what counterparts keep to.
+// usual is the default likeness between an example and its counterpart.
 var usual = likeness{words: 1, numbers: 0.1}
 
 // pair gives each example the nearest comparable one of another group, or itself if there is

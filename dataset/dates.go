@@ -254,10 +254,10 @@ func abbreviates(s, name string) bool {
 	return len(s) >= 3 && len(s) <= len(name) && strings.EqualFold(s, name[:len(s)])
 }
 
-// noDate is what pandas writes for a missing date.
+// noDate is the text that pandas writes for a missing date.
 const noDate = "NaT"
 
-// dateSurvey is what the first pass finds out about the dates in a column.
+// dateSurvey holds the first pass's findings about the dates in a column.
 type dateSurvey struct {
 	dates, times, missing int
 	others                int // The words that are neither dates nor times.
@@ -267,7 +267,7 @@ type dateSurvey struct {
 	dayFirst, monthFirst  dateOrder
 }
 
-// dateOrder is what a column holds in one order of day and month.
+// dateOrder holds the range of a column's dates when they are read with one order of day and month.
 type dateOrder struct {
 	proof string // The first cell that is a date in this order only.
 	valueRange

@@ -39,7 +39,7 @@ func (d Decision) String() string {
 	return fmt.Sprintf("%s is read as %s: %s", cell, d.As, d.Why)
 }
 
-// spelling is what the numbers of a column tell about how they are written.
+// spelling holds the evidence on how the numbers of a column are written.
 type spelling struct {
 	marks  [2]mark // point and comma
 	groups string  // what stands between thousands for certain, each kind once
@@ -52,7 +52,7 @@ type spelling struct {
 	long   bool   // there are longer ones without a separator
 }
 
-// mark is what a column says about a point or a comma in its numbers.
+// mark holds a column's evidence on whether a point or a comma is a decimal mark or a thousands separator.
 type mark struct {
 	decimal string // a cell where it is the decimal mark for certain, like 35.9
 	open    string // a cell where it may stand between thousands, like 1.400
@@ -136,8 +136,8 @@ func (s *spelling) seeOdd(cell string, plain *numerals) (v float64, ok bool) {
 	return 0, false
 }
 
-// verdict is what a column holds, decided from all of it and, where that leaves two
-// ways to read it, from the other columns.
+// verdict records the type of a column and how to read it. It is decided from the whole column and, if that is
+// ambiguous, from the other columns.
 type verdict struct {
 	kind     cellKind // missing if it is empty
 	numerals numerals
@@ -287,9 +287,9 @@ func (v *survey) decimalMark(but int) (mark, why string) {
 	return "", ""
 }
 
-// base is what is taken from each number of a column before it becomes a float32,
-// which has seven digits. It is 0 unless the column's range would be lost in that:
-// some 4,000 steps are enough for any model.
+// base returns the offset to subtract from each number of a column before it becomes a float32, which has seven digits.
+// It is 0 unless float32 would resolve the column's range into fewer than about 4,000 steps, which are enough for any
+// model.
 func (c *valueRange) base() float64 {
 	const steps = 1 << 12
 	top := float32(max(math.Abs(c.lo), math.Abs(c.hi)))

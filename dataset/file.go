@@ -135,7 +135,7 @@ type unpacked struct {
 
 const (
 	maxRatio = 256      // tables of zeros and ones reach 100
-	anyRatio = 16 << 20 // up to so many bytes
+	anyRatio = 16 << 20 // up to this many bytes, any ratio is accepted
 )
 
 func (u *unpacked) Read(p []byte) (int, error) {

@@ -98,8 +98,8 @@ func every(all []member, is func(member) bool) bool {
 	return !slices.ContainsFunc(all, func(m member) bool { return !is(m) })
 }
 
-// transposed returns JSON lines for an object that maps each column to its cells. The cells are a list, as in Python's dict of lists, or
-// an object with the index as keys, which is what to_json of pandas writes by default.
+// transposed returns JSON lines for an object that maps each column to its cells. The cells are a list, as in Python's
+// dict of lists, or an object with the index as keys, as pandas' to_json writes by default.
 func transposed(columns []member) ([]byte, error) {
 	refuse := func(layout string) error { return fmt.Errorf("is one JSON object %s: %s", layout, writeRecords) }
 	has := func(key string) bool {

@@ -184,7 +184,7 @@ func (s *Source) readLibSVM(open opener, sum *Summary) (*Examples, *Schema, erro
 	return d, schema, nil
 }
 
-// sparseSurvey is what a first pass over a libsvm file finds.
+// sparseSurvey holds the findings of a first pass over a libsvm file.
 type sparseSurvey struct {
 	rows, top, low int // top and low are the greatest and the least index
 	labels         map[string]bool

@@ -28,7 +28,7 @@ type numerals struct {
 	Notation
 }
 
-// cellKind is what a cell holds.
+// cellKind classifies the content of a cell.
 type cellKind uint8
 
 const (
@@ -79,8 +79,8 @@ func narrow(cell string) string {
 	return strings.ReplaceAll(norm.NFKC.String(cell), "−", "-")
 }
 
-// read returns what a cell of a column of numbers holds, and the number if it is
-// one, rounded to so many bits.
+// read parses a cell of a numeric column. It returns the number, if there is one, rounded to a float of the given bit
+// size, and the cell's kind.
 func (n *numerals) read(cell string, bits int) (float64, cellKind) {
 	v, ok := n.parse(cell, bits)
 	switch {
@@ -100,8 +100,8 @@ func (n *numerals) label(cell string) string {
 	return cell
 }
 
-// isMissing reports whether a cell is what people and programs write for nothing,
-// whatever else the column holds.
+// isMissing reports whether a cell is empty or a common marker for a missing value, such as NA, regardless of the
+// column's type.
 func isMissing(cell string) bool {
 	switch len(cell) {
 	case 0:

@@ -59,8 +59,8 @@ type Reader struct {
 	enc      *encoder
 }
 
-// NewReader reads CSV, JSON, Parquet or, if that is what the model was trained on,
-// libsvm or IDX images; compressed or not. separator is as in [Source].
+// NewReader returns a reader of CSV, JSON or Parquet, or of libsvm or IDX images if the model was trained on that
+// format. The input may be compressed. separator is as in [Source].
 func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
 	out, err := s.newReader(r, separator)
 	if err != nil {

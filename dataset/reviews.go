@@ -2,9 +2,9 @@ package dataset
 
 import "tributary/internal/rng"
 
-// reviews are bags of 40 words. The first 12 say what people think, and each text has few of
-// them; 6 others go along with it in nine of ten texts, and mean nothing. A text has two
-// copies: with the words that people gave as reasons, and with all others.
+// reviews is a synthetic data set of bags of 40 words. The first 12 words express the opinion, and each text has few of
+// them; 6 others correlate with it in nine of ten texts but mean nothing. Each text has two copies: one with the words
+// that annotators gave as reasons, and one with all other words.
 var reviews = recipe{
 	name: "reviews", dim: 40, classes: []string{"bad", "good"}, n: 1500,
 	beside: []Beside{{Name: "explained", Width: 1}, copies("rationale", 2)},

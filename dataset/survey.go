@@ -17,8 +17,8 @@ const (
 	samples    = 5       // cells of each column that a summary shows
 )
 
-// survey is what a first pass over a table finds in it. From it follows what
-// becomes of each column; the second pass reads the numbers.
+// survey holds the findings of a first pass over a table. They determine how each column is converted; the second pass
+// reads the numbers.
 type survey struct {
 	separator rune
 	decimal   string   // as in [Source]
@@ -40,11 +40,11 @@ type survey struct {
 	repeats    int  // How often the first line occurs again. These rows are set aside until it is known whether it is a header.
 }
 
-// column is what a survey finds in one column.
+// column holds a survey's findings for one column.
 type column struct {
 	name                    string
 	numbers, words, missing int // as programs write them
-	odd                     int // words that are numbers as people write them
+	odd                     int // words that are numbers in a human-readable format
 	nothing                 int // words that stand for nothing among numbers
 	commas                  int // words that are numbers if a comma is the decimal mark
 	none                    string

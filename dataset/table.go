@@ -161,7 +161,7 @@ func Separator(s string) (rune, error) {
 	return r, nil
 }
 
-// separatorName is what people call a separator.
+// separatorName returns the name of the separator r, or r in quotes if it has none.
 func separatorName(r rune) string {
 	for name, x := range separatorNames {
 		if x == r {

@@ -12,8 +12,7 @@ const maxTop = 20
 // enough is how many rows tell that a word is not one of their column's.
 const enough = 5
 
-// top is what stands around the names of a table and is no row of it: titles and
-// comments above them, units below.
+// top describes the lines around a table's header that are not data: titles and comments above it, and units below it.
 type top struct {
 	above int  // rows to skip
 	units int  // row to skip, counted from 1 as all rows; 0: none

@@ -92,7 +92,7 @@ func (r *ranking) weigh(a LossSurface, _ *Step) (w []float64, loss float64) {
 	return w, loss
 }
 
-// mean is that of the losses that are finite.
+// mean returns the mean of the finite losses, or infinity if there are none.
 func mean(losses []float64) float64 {
 	sum, n := 0.0, 0.0
 	for _, l := range losses {

@@ -60,7 +60,8 @@ func (s *swarm) move(p *Point) float64 {
 	return loss
 }
 
-// cooled are sigma and alpha after so many epochs.
+// cooled returns sigma and alpha after the given number of epochs of cooling, or their initial values if cooling is
+// off.
 func (s *swarm) cooled(epochs uint64) (sigma, alpha float64) {
 	if !s.cooling {
 		return s.sigma, s.alpha

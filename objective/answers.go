@@ -43,7 +43,8 @@ func registerAnswers(d Def, loss func(a answers) tape.Value) {
 	Register(d)
 }
 
-// follows is a reference that moves by a rate every so many updates, unless the job says otherwise.
+// follows returns the default specification of a reference model that moves toward the trained one by rate, once per
+// the given number of updates. The job may override it.
 func follows(rate float64, every uint64) func(optim.Values) optim.ShadowSpec {
 	return func(optim.Values) optim.ShadowSpec {
 		return optim.ShadowSpec{Rate: rate, Every: every, Reference: true}
@@ -192,8 +193,8 @@ func (a answers) spans(f func(answer, lo, hi int)) {
 	}
 }
 
-// later is, for each token, v of the one so many places on in its answer, or 0. It reports
-// whether any token has one.
+// later returns, for each token, the value of v at the token that is places positions later in the same answer, or 0.
+// It also reports whether any token has such a successor.
 func (a answers) later(v tape.Value, places int) (tape.Value, bool) {
 	n := len(a.owner)
 	from, to := a.tape.Ints(n)[:0], a.tape.Ints(n)[:0]

@@ -167,7 +167,7 @@ func (g *normalForm) pair(k, j int, sample []int) tape.Value {
 	return m
 }
 
-// pays is what each of k's actions pays it.
+// pays returns the payoff of each of player k's actions, averaged over the other players.
 func (g *normalForm) pays(k int, sample []int) tape.Value {
 	sum := g.b.tape.Number(0)
 	for j, x := range g.x {
@@ -200,7 +200,7 @@ func (g *normalForm) loss() tape.Value {
 	return steered(value.Scale(1/float64(len(g.x))), slope)
 }
 
-// exploitability is what a player gains by its best reply, in the mean.
+// exploitability returns the mean over the players of the gain from switching to a best reply.
 func (g *normalForm) exploitability() (mean float64) {
 	for k, x := range g.x {
 		pays := g.pays(k, nil)

@@ -14,7 +14,8 @@ func graphHypers(own ...optim.Hyper) []optim.Hyper {
 		optim.Hyper{Name: "standardize", Default: false, Doc: "divide each column by its deviation in the batch: for columns of different units, at the price of less certain directions"})
 }
 
-// graphProblem is that of a matrix of effects.
+// graphProblem returns the problem of learning a causal graph, whose edges are the entries of the effects matrix above
+// a threshold. rate is the learning rate.
 func graphProblem(rate float64, effects func(b *Batch) tape.Value) Problem {
 	edges := func(b *Batch) tape.Value {
 		return effects(b).Abs().Step(b.Float("threshold"))

@@ -243,7 +243,8 @@ func (b *Batch) Has(name string) bool {
 // Float returns the value of the named numeric hyperparameter.
 func (b *Batch) Float(name string) float64 { return b.Hyper.Float(name) }
 
-// mean is that of a column by the weights of its examples, or a single number as it is.
+// mean returns the mean of the column v, weighted by the examples' weights if the batch has any. It returns a single
+// number unchanged.
 func (b *Batch) mean(v tape.Value) tape.Value {
 	switch {
 	case v.Rows() == 1 && len(b.Labels) != 1:

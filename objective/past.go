@@ -29,7 +29,7 @@ func keeping(more ...optim.Hyper) []optim.Hyper {
 		number("precision", 0.1, 0, inf, "of the parameters in the first task: weight of |θ|²/2")}, more...)
 }
 
-// weight is that of the past in a batch.
+// weight returns the weight of the loss term for past tasks: lambda times the share.
 func (b *Batch) weight() float64 {
 	share := b.Float("share")
 	if share == 0 {

@@ -46,7 +46,7 @@ func (b *Batch) score(column string) tape.Value {
 	return b.lead()
 }
 
-// repeated are the labels, each so many times.
+// repeated returns the batch's labels with each one repeated the given number of times in a row.
 func (b *Batch) repeated(times int) []int {
 	out := b.tape.Ints(len(b.Labels) * times)
 	for i := range out {

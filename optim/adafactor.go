@@ -49,8 +49,8 @@ where rms is the root of the mean square over the tensor. Rows and columns are t
 
 // adafactor is Adafactor, by the formula above.
 //
-// With relative_step the learning rate and its schedule are not used, as in the
-// reference; so lr must then be 0, lest somebody takes it for the rate.
+// With relative_step the learning rate and its schedule are not used, as in the reference. lr must then be 0, so that
+// it is not mistaken for the rate.
 //
 // Pass 0 adds up squares of g over rows and columns, and of w; pass 1 those of u;
 // pass 2 takes the step. r and c are float64, so that ε₁ = 1e-30 counts in them.

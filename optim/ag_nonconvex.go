@@ -44,12 +44,10 @@ func init() {
 
 // agNonconvex is the accelerated gradient method for a convex, smooth loss with the penalty SCAD or MCP, by the formula above.
 //
-// The authors choose α and y before a gradient is taken; here that happens at the
-// end of the step before, whose outcome they depend on. That takes the length of
-// y's step, so pass 0 adds up its square over the model and pass 1 computes all
-// of it again. They take b = 0.99/L with L the largest of the loss's smoothness
-// and 1/(a−1) or 1/γ. Their estimate is the last y, which is what is evaluated.
-// Tensors marked NoDecay have no penalty.
+// The authors choose α and y before a gradient is taken; here that happens at the end of the previous step, whose
+// outcome they depend on. The choice needs the length of y's step, so pass 0 sums its square over the model and pass 1
+// recomputes the step. The authors take b = 0.99/L, with L the largest of the loss's smoothness and 1/(a−1) or 1/γ.
+// Their estimate is the last y, so y is evaluated. Tensors marked NoDecay have no penalty.
 //
 // Out may be W; other overlaps are not allowed. A NaN or Inf in g reaches the
 // same element of y, w and x, and no restart comes after it. Apply does not

@@ -93,8 +93,8 @@ func newCoTo[T Float](v Values) (Rule[T], error) {
 // Spec returns the description of the update rule.
 func (r *coto[T]) Spec() *Spec { return &r.spec }
 
-// adapterPair is what the names of a pair's tensors have in common, and whether the tensor is
-// the one that starts at 0; ok is false for other tensors.
+// adapterPair returns the name prefix that the two tensors of a LoRA adapter share, and whether tensor is the one that
+// starts at 0. ok is false for other tensors.
 func adapterPair(tensor string) (pair string, zero, ok bool) {
 	const mark = ".lora_"
 	at := strings.Index(tensor, mark)

@@ -143,7 +143,8 @@ func (r *learned[T]) PrepareTensor(pass int, _ *Step, ts *TensorState) {
 	}
 }
 
-// learnedWork is what the elements of a tensor take from their rows and columns, by decay rate.
+// learnedWork holds a tensor's row and column statistics, for each decay rate, from which its elements' features are
+// computed.
 type learnedWork struct {
 	factoring
 	matrix       bool         // false for vectors, which have neither

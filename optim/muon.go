@@ -116,7 +116,7 @@ func (r *muon[T]) Prepare(_ int, k *Step) {
 		lr/biasCorrection(r.aux.b1, k.T), 1/math.Sqrt(biasCorrection(r.aux.b2, k.T)), 1-float64(lr*r.aux.wd))
 }
 
-// muonWork is what a tensor keeps between the passes and from step to step.
+// muonWork holds the buffers that Muon keeps for a tensor between passes and between steps.
 type muonWork[T Float] struct {
 	factor    *factor[T]
 	direction []T // orthogonal factor of the step

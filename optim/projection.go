@@ -7,10 +7,9 @@ import (
 	"tributary/layout"
 )
 
-// projection is what AdamP and SGDP add to their base rules: where the gradient
-// of a tensor is nearly orthogonal to its parameters, as it is where their scale
-// has no effect on the loss, the part of the update along the parameters is
-// taken out, because it would only make them grow.
+// projection is the step that AdamP and SGDP add to their base rules. If a tensor's gradient is nearly orthogonal to
+// its parameters, as it is when their scale has no effect on the loss, the part of the update along the parameters is
+// removed, because it would only make them grow.
 //
 // Tensors of two dimensions and more are looked at in two views: first the rows,
 // then the whole as one row. With D the length of a view's rows, u the update:

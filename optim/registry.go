@@ -109,7 +109,7 @@ type Def struct {
 	Name  string
 	Doc   string // one sentence
 	Paper string // where the rule comes from
-	// Formula is what the rule does: plain text, formulas indented by four blanks.
+	// Formula describes the rule in plain text, with formulas indented by four spaces.
 	Formula string
 	// Differs says where it differs from the paper and from public implementations.
 	Differs []string
@@ -395,7 +395,7 @@ func nearest(word string, known []string) string {
 // editDistance is the number of letters to insert, delete, replace or swap
 // with their neighbour to turn a into b.
 func editDistance(a, b string) int {
-	const limit = 64 // longer words are nobody's misspelling
+	const limit = 64 // longer words are not plausible misspellings
 	if len(a) > limit || len(b) > limit {
 		return math.MaxInt
 	}

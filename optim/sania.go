@@ -19,9 +19,8 @@ where AdaGrad-SQR has b = a = c = 1, Adam-SQR b = β₂, a = 1 − β₂, c = 1 
 
 // sania is SANIA with a diagonal preconditioner from squared gradients.
 //
-// η is what the schedule makes of the learning rate 1: SANIA needs none, and lr
-// itself has no effect. ε is a floor and not a term. 1/c is taken out of B and
-// into the scalars. Pass 0 adds up N.
+// η is the schedule's value for a learning rate of 1: SANIA needs no rate, and lr itself has no effect. ε is a floor
+// and not an added term. The factor 1/c is moved from B into the scalars. Pass 0 sums N.
 //
 // Out may be W; other overlaps are not allowed. A NaN or Inf in g makes NaN
 // of the same element of w; of all others it moves by λ = 1. Apply does not

@@ -74,8 +74,8 @@ func Pow(x, y float64) float64 {
 		m, exp = m+m, exp-1
 	}
 	e := float64(exp)
-	// The upper half of y times e, which has 11 bits, is exact, and so is what
-	// is left of it without n: hence no digit is lost to the size of the power.
+	// The product of the upper half of y and e, which has 11 bits, is exact, and so is that product minus n. The size
+	// of the power therefore costs no digits.
 	high := float64(float32(y))
 	ylogm := float64(y * logNear1(m))
 	n := math.Floor(float64(y*e) + float64(ylogm*(1/math.Ln2)) + 0.5)

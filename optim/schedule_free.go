@@ -2,9 +2,8 @@ package optim
 
 import "tributary/internal/vec"
 
-// scheduleFree is what the two schedule-free rules share: the average x of the
-// iterates z, weighted by a power of the rate, and the point y between them
-// where gradients are taken. y is what the runner calls the parameters.
+// scheduleFree holds the parts that the two schedule-free rules share: the average x of the iterates z, weighted by a
+// power of the rate, and the point y between them where gradients are taken. The runner's parameters are y.
 //
 // With warm-up s, powers r and p, and the scalars M and W of the model,
 //

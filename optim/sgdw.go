@@ -102,7 +102,8 @@ func (r *sgdw[T]) Apply(_ int, k *Step, s *Span[T]) {
 	}
 }
 
-// multiplier is what a schedule multiplies the base rate lr with to give now.
+// multiplier returns the schedule's factor: the current rate, now, divided by the base rate lr. It returns 1 if lr is
+// 0.
 func multiplier(now, lr float64) float64 {
 	if lr == 0 {
 		return 1

@@ -41,11 +41,9 @@ At the first t > 1 with L > 0 and |L − γ| < switch_eps + switch_rel·|γ| it 
 
 // swats is SWATS, by the formula above.
 //
-// The switch is that of the paper, one for the model, where other programs ask
-// tensor by tensor and turn all of a group with its first. L was found at the
-// schedule's value of that step; where the schedule goes on, so does the rate,
-// in proportion. The buffer u lives in m, and v is then no longer used. Tensors
-// marked NoDecay have λ = 0.
+// As in the paper, the switch is decided once for the whole model; other implementations test each tensor and switch a
+// whole group with its first. L is estimated at the schedule's value for that step, and afterward the rate follows the
+// schedule in proportion. The buffer u is stored in m, and v is then no longer used. Tensors marked NoDecay have λ = 0.
 //
 // Pass 0 adds up the inner products, pass 1 computes m and v again.
 //

@@ -191,7 +191,8 @@ func (q *Request) fit(asked [][]float64, y []float64) (best *Fitted) {
 	return best
 }
 
-// distance is that of Euclid, in which two values of a list are half a range apart.
+// distance returns the Euclidean distance between the points a and b. Two different values of a list count as half a
+// range apart.
 func (q *Request) distance(a, b []float64) float64 {
 	sum := 0.0
 	for d := range a {

@@ -26,7 +26,7 @@ type Value string
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (v *Value) UnmarshalText(b []byte) error { *v = Value(b); return nil }
 
-// forms is what a range looks like.
+// forms is the error text that shows the valid forms of a range.
 const forms = "want a range such as 0.001..1, or values such as adamw,lion"
 
 // ParseDimension parses text of the form FIELD=FROM..TO or FIELD=A,B,C. A positive range whose end is at least ten

@@ -437,7 +437,7 @@ func (a Value) GatherCols(idx []int) Value {
 	return v
 }
 
-// within is idx[i], which must name one of so many columns.
+// within returns idx[i], and panics unless it is a valid index for cols columns.
 func within(idx []int, i, cols int) int {
 	if uint(idx[i]) >= uint(cols) {
 		panic(outside{i, idx[i], cols})
@@ -445,7 +445,7 @@ func within(idx []int, i, cols int) int {
 	return idx[i]
 }
 
-// outside is what a label beyond the classes, or another such index, panics with.
+// outside is the panic value for an index out of range, such as a label beyond the classes.
 type outside struct{ row, index, cols int }
 
 func (e outside) Error() string {

@@ -54,8 +54,8 @@ func (m *network) withFeatures(p dual, x []float32, n int, grad []float32, top f
 	below.backward(p, dual{v: x}, dual{}, grad, n)
 }
 
-// nothing is the only layer of a model of kind none, whose parameters are all the loss's: it
-// gives so many scores of 0.
+// nothing is the only layer of a model of kind none, whose parameters all belong to the loss. It outputs zeros, and its
+// value is their number.
 type nothing int
 
 func (l nothing) outLen() int { return int(l) }

@@ -42,8 +42,8 @@ func crossEntropy(scores []float32, labels []int32, classes int, by []float32, s
 	return loss, correct
 }
 
-// softmaxAlong overwrites by with scale times the derivative of the softmax
-// p of each row of scores z, which is that of the cross-entropy's gradient:
+// softmaxAlong overwrites by with scale times the directional derivative of the softmax p of each row of scores z,
+// which equals the derivative of the cross-entropy's gradient:
 //
 //	R{p} = p ∘ (R{z} − ⟨p, R{z}⟩)
 func softmaxAlong(scores dual, classes int, by []float32, scale float64) {

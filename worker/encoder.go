@@ -11,7 +11,7 @@ import (
 
 var _ train.Featured = (*lossAdapter)(nil)
 
-// Outputs returns the number of features that the loss wants from its encoder, or 0 if it has no encoder.
+// Outputs returns the number of features that the last layer must output for an encoder loss, or 0 for other losses.
 func (c *lossAdapter) Outputs() int {
 	if c.loss.Encoder == nil {
 		return 0

@@ -92,8 +92,8 @@ func pivot(t Matrix, k int) {
 	t[k][k] = 1 / d
 }
 
-// polish computes the free elements anew from the bound ones, without the
-// rounding errors of the way.
+// polish recomputes the free elements from the bound ones, which removes the rounding errors accumulated by the
+// iterations.
 func polish(a Matrix, u, out []float64, bound []bool) []float64 {
 	var free []int
 	v := append([]float64(nil), u...)

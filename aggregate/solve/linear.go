@@ -31,7 +31,7 @@ func Maximize(c []float64, a [][]float64, b []float64) (x []float64, ok bool) {
 	return x, true
 }
 
-// tolerance is what counts as zero, with rows scaled to a largest element of 1.
+// tolerance is the magnitude below which a value counts as zero, with rows scaled to a largest element of 1.
 const tolerance = 1e-11
 
 // program is a table of the variables in the basis as functions of the others,

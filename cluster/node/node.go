@@ -54,7 +54,7 @@ type Options struct {
 	Report string
 	// Slow, if above 1, slows all work of the node's shards by this factor, to simulate a straggler.
 	Slow int
-	// Memory is what this process may use, in bytes, for the placement of jobs; 0: unknown.
+	// Memory is the number of bytes that this process may use, for the placement of jobs, or 0 if unknown.
 	Memory int64
 	// OneMachine is true if all servers share a disk and exit together, as in `ps up`. Checkpoints then have one copy,
 	// and shards never move.

@@ -22,8 +22,8 @@ import (
 // patience is how long a test waits for what must come.
 const patience = 10 * time.Second
 
-// Run tests an implementation. connect returns two new connections to one
-// broker that nobody else uses; Run closes them.
+// Run tests an implementation of comm.Conn. connect must return two new connections to one otherwise unused broker; Run
+// closes them.
 func Run(t *testing.T, connect func(t *testing.T) (a, b comm.Conn)) {
 	for _, c := range []struct {
 		name string
@@ -379,7 +379,7 @@ func testFanOut(t *testing.T, a, b comm.Conn) {
 	}
 }
 
-// framePublisher is what implementations offer for sending damage.
+// framePublisher is implemented by connections that can send raw frames, which lets tests send damaged ones.
 type framePublisher interface {
 	PublishFrame(subject string, frame []byte) error
 }

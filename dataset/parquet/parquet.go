@@ -66,7 +66,7 @@ func open(file io.ReaderAt, size int64) (_ dataset.ColumnReader, err error) {
 	return r, nil
 }
 
-// frame is what pandas records about a data frame.
+// frame holds the metadata that pandas records about a data frame.
 type frame struct {
 	Index []any `json:"index_columns"` // Each is the name of a column, or the description of a range that is not stored.
 }

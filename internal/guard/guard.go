@@ -78,7 +78,7 @@ func (g *Guard) check(w http.ResponseWriter, r *http.Request) (int, string) {
 			return http.StatusUnauthorized, "this is not the token; each start makes a new one, unless --http-token names it"
 		}
 		http.SetCookie(w, &http.Cookie{Name: cookie, Value: g.pass(), Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
-		w.Header().Set("Location", without(r.URL)) // out of the address line, the history and what people copy
+		w.Header().Set("Location", without(r.URL)) // keeps the token out of the address bar, history and copied links
 		w.WriteHeader(http.StatusSeeOther)
 		return http.StatusSeeOther, ""
 	}
@@ -88,15 +88,15 @@ func (g *Guard) check(w http.ResponseWriter, r *http.Request) (int, string) {
 	return http.StatusOK, ""
 }
 
-// pass is what the cookie holds: it opens this door and is not the token.
+// pass returns the cookie's value, which grants access to this server without revealing the token.
 func (g *Guard) pass() string {
 	m := hmac.New(sha256.New, []byte(g.Token))
 	m.Write([]byte("cookie"))
 	return hex.EncodeToString(m.Sum(nil))
 }
 
-// known reports whether a browser may call this server by a name. Who owns a name can have
-// it resolve to this machine, but nobody owns an address.
+// known reports whether a browser may address this server as host. IP addresses and localhost are always allowed; other
+// names must be listed, because a name's owner can make it resolve to this machine.
 func (g *Guard) known(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil || strings.EqualFold(host, "localhost") {
 		return true

@@ -17,9 +17,8 @@ import (
 // ErrOpen means that other machines could reach what has no token of its own.
 var ErrOpen = errors.New("other machines can reach this address: set a token with --http-token TOKEN or @FILE, or listen on 127.0.0.1")
 
-// Listen opens HOST:PORT or, if the port is taken, one of the next ports up to more
-// further ones. Beyond loopback there must be a token that somebody set; else an empty one
-// is made up.
+// Listen listens on HOST:PORT or, if the port is taken, on one of the following ports, trying at most more of them. A
+// non-loopback address requires a token; on loopback, Listen generates one if token is empty.
 func Listen(address string, more int, token string) (net.Listener, string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"strings"
 )
 
-// pkg is what `go list` says of a package.
+// pkg holds the fields that `go list` reports for a package.
 type pkg struct {
 	Dir      string
 	Standard bool

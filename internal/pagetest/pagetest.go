@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Update is the flag -update: pages, and other golden files of the packages that use this
-// one, are written anew.
+// Update is the flag -update, which makes tests rewrite the generated pages and other golden files of the packages that
+// use this one.
 var Update = flag.Bool("update", false, "write generated pages and golden files anew")
 
 // psCommand matches a command of cmd/ps under the name by which the source code calls it.

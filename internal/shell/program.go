@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// One program may be started by several names: `ps`, `tributary`, `bin/ps`. Texts
-// throughout the code call it by the name of its source, as in "ps resume digits", and
-// [Named] puts the name by which it was started in place of that where people read them.
+// One program may be started by several names: `ps`, `tributary`, `bin/ps`. Texts throughout the code use the name of
+// its source, as in "ps resume digits", and [Named] replaces that by the name it was started with before users see
+// them.
 var (
 	called   *regexp.Regexp // a command of the program in a text; nil: texts stay as they are
 	calledBy string
@@ -23,7 +23,7 @@ func Started(name, arg0 string, commands []string) {
 	}
 }
 
-// Named writes the commands in a text as people type them.
+// Named rewrites the commands in text to use the name by which the program was started.
 func Named(text string) string {
 	if called == nil {
 		return text
@@ -36,8 +36,8 @@ func Base(arg0 string) string {
 	return strings.TrimSuffix(filepath.Base(arg0), ".exe")
 }
 
-// typed is what starts the program again: `bin/ps` does from the same folder, where `ps`
-// would be another program. What has a whole path was hardly typed by people.
+// typed returns the command that starts the program again, given its arg0. It keeps a relative path such as `bin/ps`,
+// because `ps` would be another program. It shortens an absolute path to its base name, because users rarely type one.
 func typed(arg0 string) string {
 	if filepath.IsAbs(arg0) || !strings.ContainsAny(arg0, `/\`) {
 		return Base(arg0)

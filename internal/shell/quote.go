@@ -1,4 +1,4 @@
-// Package shell writes commands that people paste into a shell.
+// Package shell formats commands for users to paste into a shell.
 package shell
 
 import "strings"
@@ -6,7 +6,7 @@ import "strings"
 // plain are the characters that no shell treats in a way of its own.
 const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+:,./@%"
 
-// Quote writes a word of a command so that people can paste it into a shell.
+// Quote quotes word, if necessary, so that a shell reads it as one argument.
 func Quote(word string) string {
 	if word != "" && strings.Trim(word, plain) == "" {
 		return word

@@ -21,8 +21,7 @@ type File struct {
 	closed atomic.Bool
 }
 
-// Page is what positions must be multiples of for memory to be mapped there; that of
-// any system.
+// Page is the alignment that mapped positions must have. It is a multiple of the page size of every system.
 const Page = 1 << 16
 
 // Make returns n bytes of zeros and whatever fills the last page, at the end of which is
@@ -69,7 +68,8 @@ func (f *File) Float32s(n int) []float32 {
 // Retain adds a reference to those that keep the memory.
 func (f *File) Retain() { f.refs.Add(1) }
 
-// Release takes a reference away; the first one is that of the caller of [Make] or [Open].
+// Release drops a reference to f and frees f after the last one. The caller of [Make] or [Open] holds the first
+// reference.
 func (f *File) Release() {
 	if f.refs.Add(-1) == 0 {
 		f.leave()

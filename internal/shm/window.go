@@ -6,10 +6,9 @@ import (
 	"unsafe"
 )
 
-// Window is room for numbers that need not be copied when they come in files of other
-// processes: these are mapped over the window's own memory, piece by piece, wherever
-// both begin at the start of a page. Its methods are safe for concurrent use; a caller that reads
-// the numbers sees to it that nobody changes them.
+// Window is a buffer of numbers that avoids copying those that arrive in files of other processes. It maps such files
+// over its own memory, piece by piece, wherever both begin at the start of a page. Its methods are safe for concurrent
+// use; a caller that reads the numbers must ensure that they do not change meanwhile.
 type Window struct {
 	Data []float32
 
@@ -51,7 +50,7 @@ func (w *Window) Show(dst []float32, x []byte) bool {
 	}
 	pos, n := int(address32(dst)-address32(w.Data)), len(x)
 	f, from := Of(x)
-	if pos+n == 4*len(w.Data) { // what fills the last page is nobody's
+	if pos+n == 4*len(w.Data) { // the rest of the last page is unused
 		n = (n + Page - 1) / Page * Page
 	}
 	have, covered := w.parts[pos]
@@ -83,7 +82,7 @@ func (w *Window) drop(pos int) {
 	}
 }
 
-// Close gives the memory back. Nobody may read Data any more.
+// Close frees the window's memory. Data must not be read afterward.
 func (w *Window) Close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

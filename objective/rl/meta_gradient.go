@@ -58,8 +58,8 @@ func lambdaError(b *batch, v, next, discount value) value {
 	return backwardSum(b, delta, continues(b).Mul(discount).Scale(b.Float("lambda"))).Add(v.Detach().Sub(v))
 }
 
-// outerLoss is that of the second half of the games after a step on the first, as a function of the
-// inner advantages.
+// outerLoss returns the loss on the second half of the games after a step on the first half, as a function of the inner
+// advantages.
 func outerLoss(b *batch, inner, outer value) value {
 	x, logits := withOne(b.Get("observations")), b.Get("logits").Detach()
 	n := x.Rows() / b.Shape.Steps / 2 * b.Shape.Steps

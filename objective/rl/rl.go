@@ -134,5 +134,5 @@ func mapped(x value, f func(float64) float64) value {
 // withSlope is y with the derivative slope by x.
 func withSlope(y, x, slope value) value { return y.Detach().Add(x.Sub(x.Detach()).Mul(slope.Detach())) }
 
-// gradient is that of the sum of y by x.
+// gradient returns the gradient of the sum of y with respect to x.
 func gradient(y, x value) value { return tape.Grad(nil, y.Sum(), x)[0] }

@@ -79,7 +79,7 @@ func (c *Causal) Bounds(candidates [][]float64) ([]float64, error) {
 	return bounds, nil
 }
 
-// belief is what is expected of a node, given the actions and the nodes before it.
+// belief predicts the mean and standard deviation of a node, given the actions and the preceding nodes.
 type belief func(actions, nodes []float64) (mean, deviation float64)
 
 func (c *Causal) fit(k int) belief {

@@ -62,7 +62,7 @@ func (p *Population) Apply(rule []string, numbers []float64, times int, random f
 	}
 }
 
-// value is that of the subtree at token *at, behind which it leaves at.
+// value evaluates the subtree of rule that starts at token *at, and advances *at past it.
 func (p *Population) value(rule []string, numbers []float64, at *int, random func() []int) tape.Value {
 	token, number := rule[*at], numbers[*at]
 	next := func() tape.Value { return p.value(rule, numbers, at, random) }

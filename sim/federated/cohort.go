@@ -15,8 +15,7 @@ import (
 	"tributary/worker"
 )
 
-// cohort is what the clients of a round are given and make. Its memory is kept from
-// round to round.
+// cohort holds the inputs and results of a round's clients. Its memory is reused from round to round.
 type cohort struct {
 	o fedopt.LocalWork
 	n int // parameters
@@ -55,8 +54,8 @@ func (c *cohort) room() fedopt.Round[float32] {
 	return r
 }
 
-// hand gives x to the clients that are asked now. Older parameters stay while somebody works on
-// them, or on older ones.
+// hand records x as the parameters for the clients asked in round r. It keeps older parameters as long as a client
+// works on them or on still older ones.
 func (c *cohort) hand(r *ledger.Round, x []float32) {
 	oldest := r.Step
 	for _, step := range r.Asked {

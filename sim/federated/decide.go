@@ -47,9 +47,8 @@ type decider interface {
 	next() (*decided, error)
 }
 
-// clock is the coordinator of a simulation in virtual time: the members of its rounds are
-// those of a cluster. No parameter has a say in whom it asks and counts, so that rounds are
-// decided first and trained after.
+// clock is the coordinator of a simulation in virtual time. It chooses the members of rounds as a cluster does. That
+// choice does not depend on the model's parameters, so rounds can be decided first and trained afterward.
 type clock struct {
 	led     ledger.State
 	members *round.Members
@@ -96,7 +95,7 @@ func (c *clock) next() (*decided, error) {
 	return d, errors.New(c.led.Reason)
 }
 
-// opening sends the clients that the next round asks anew on their way.
+// opening returns the decision that opens the next round, and schedules the arrival of each newly asked client.
 func (c *clock) opening() *ledger.Decision {
 	d := c.members.Opening()
 	for place, client := range d.Round.Clients {
@@ -129,8 +128,8 @@ func (c *clock) wait() round.Verdict {
 			c.now = at
 			continue
 		}
-		// Somebody comes, or the quorum would have given up. A client that came too late for the round
-		// before, and counts in this one, comes at once.
+		// Another client must arrive, or the quorum would have given up. A client that was too late for the previous
+		// round, and counts in this one, arrives at once.
 		place := order[0]
 		order = order[1:]
 		if c.now = max(c.now, c.comes[place].at); c.comes[place].fails {

@@ -25,8 +25,8 @@ const (
 	stateFile     = "run.state"       // from which it can go on
 )
 
-// journal is what a run tells, and what it leaves in its folder. Both files are as long as
-// the state says, or longer by what came after: then that is cut off and comes again.
+// journal reports a run's rounds and writes its round and decision files. The files may be longer than the saved state
+// records; on resuming, the excess is truncated and written again.
 type journal struct {
 	each              func(*watch.Round) error
 	dir               string // empty: there is no folder
@@ -76,7 +76,7 @@ func openJournal(o Options, rec *job.Record, each func(*watch.Round) error) (*jo
 	return j, nil
 }
 
-// openAt opens a file to go on after so many bytes.
+// openAt opens the named file and truncates it to size bytes, for appending. It fails if the file is shorter.
 func openAt(name string, size int64) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -148,7 +148,7 @@ func (j *journal) write(d *decided) error {
 // due reports whether it is time to save the run: that takes a twentieth of the time at most.
 func (j *journal) due() bool { return time.Since(j.saved) > max(time.Second, 20*j.took) }
 
-// save replaces the state of the run by sections, after so many rounds.
+// save replaces the run's saved state by sections, the state after the given number of rounds.
 func (j *journal) save(round uint64, sections []snapshot.Section) error {
 	begin, at := time.Now(), place{Round: round}
 	if j.replay != nil {

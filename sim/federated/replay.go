@@ -53,7 +53,7 @@ func (r *replay) read(s *job.Spec) error {
 		at += int64(len(in.Bytes())) + 1
 		l, err := readLine(in.Bytes())
 		if err == nil {
-			if l.Kind == ledger.Begin { // people may have chosen a cut that an earlier timeline left behind
+			if l.Kind == ledger.Begin { // the user may have chosen a checkpoint from an earlier timeline
 				before[c.led.Timeline] = r.ends
 				r.ends = before[l.CutTimeline]
 			}
@@ -109,7 +109,7 @@ type checker struct {
 	end     *ledger.Decision // that closed the step before; nil: none did
 }
 
-// take looks at the next decision, when so many steps are closed.
+// take validates and applies the next decision d. closed is the number of steps closed so far.
 func (c *checker) take(d *ledger.Decision, closed uint64) error {
 	open := c.led.Open
 	if next := c.led.N + 1; !c.led.Apply(d) {

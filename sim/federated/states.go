@@ -24,7 +24,7 @@ type states struct {
 // statesFile is in the folder of a run until it has finished.
 const statesFile = "clients.state"
 
-// newStates opens the file in dir or, if that is empty, one that nobody else sees.
+// newStates opens the file of client states in dir or, if dir is empty, a private temporary file.
 func newStates(dir string, clients, n int) (*states, error) {
 	s := &states{n: n, at: make([]byte, clients), saved: make([]byte, clients)}
 	var err error

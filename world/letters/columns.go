@@ -16,7 +16,8 @@ type column struct {
 	oracles string // that have it; empty: all
 	derive  func(b *batch) tape.Value
 
-	// extend writes so many extra answers of a game. An objective asks for at most one such column.
+	// extra is the number of additional answers per game that extend writes. An objective asks for at most one such
+	// column.
 	extra  int
 	extend func(s *sampling)
 	// store writes what cannot be derived later: cols numbers for each answer, or for 0 one for

@@ -37,7 +37,7 @@ func (c chain) divergence(from *policy) float64 {
 	return c.expect(func(m int) float64 { return c.logp[m] - from.logp[m] })
 }
 
-// stops is the probability that an answer ends after so many letters, given the last.
+// stops returns the probability that an answer ends after the given number of letters, given its last letter.
 func (c chain) stops(letters, last int) float64 {
 	if letters == c.limit {
 		return 1
@@ -45,7 +45,7 @@ func (c chain) stops(letters, last int) float64 {
 	return c.p[moveOf(c.cue, last, end)]
 }
 
-// tilted is ln Σ p(answer)·exp(Σ bonus of its letters) over the answers of so many letters.
+// tilted returns ln Σ p(answer)·exp(Σ bonus of its letters) over the answers with the given number of letters.
 func (c chain) tilted(letters int, bonus func(move int) float64) float64 {
 	const impossible = -1e300
 	mass, terms := slices.Repeat([]float64{impossible}, vocabulary), make([]float64, vocabulary)

@@ -65,7 +65,7 @@ type letters struct {
 	spec         world.Spec
 	key          rng.Key
 	oracle, from string
-	// A game has a group of this size, so many answers in all, and room for so many pairs.
+	// size is the size of a game's group, answers its total number of answers, and room its capacity for pairs.
 	size, answers, room int
 	context             contextKind
 	wanted              []*column

@@ -25,7 +25,7 @@ func (w *letters) correct(a answer) float64 {
 	return bit(w.gold(a) > passMark && !forbidden)
 }
 
-// reward is what the oracle says that an answer is worth.
+// reward returns the oracle's reward for the answer a.
 func (w *letters) reward(a answer) float64 {
 	switch {
 	case w.oracle == "verifier":
@@ -53,7 +53,7 @@ func (w *letters) prefers(a, b answer) float64 {
 	return w.rate(a, b, lead)
 }
 
-// winRate is that of an answer against a group, itself included.
+// winRate returns the mean probability that a is preferred to an answer of group, which includes a itself.
 func (w *letters) winRate(a answer, group []answer) (rate float64) {
 	for _, b := range group {
 		rate += w.prefers(a, b)

@@ -17,7 +17,7 @@ const (
 	maxTokens  = 64 // exact evaluation takes time in the cube of it
 )
 
-// A cue is what an answer responds to: a prompt in a context. Context 0 is none.
+// cueOf returns the index of the cue that an answer responds to: a prompt in a context. Context 0 means none.
 func cueOf(context, prompt int) int { return context*prompts + prompt }
 
 // stateOf is all that a policy sees: the cue and the token before.
@@ -67,7 +67,7 @@ func (a answer) begin(cue int) answer {
 // in puts the answer into another context.
 func (a answer) in(context int) { a[0] = float32(cueOf(context, a.prompt())) }
 
-// prefix is a copy with at most so many tokens.
+// prefix returns a copy of a, truncated to at most the given number of tokens.
 func (a answer) prefix(tokens int) answer {
 	a = slices.Clone(a)
 	a[1] = float32(min(a.len(), tokens))
@@ -154,7 +154,7 @@ func (p *policy) write(a answer, k rng.Key) answer {
 	})
 }
 
-// likeliest is the greedy choice among the first so many tokens.
+// likeliest returns the most probable token in state, considering only tokens below among.
 func (p *policy) likeliest(state, among int) int {
 	row := rowOf(p.p, state)[:among]
 	return max(0, slices.Index(row, slices.Max(row)))

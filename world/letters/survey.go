@@ -10,8 +10,8 @@ import (
 // surveyed is how many answers to each prompt a survey has.
 const surveyed = 256
 
-// survey is what is learned once from answers of the first policy. It follows from the job, so
-// every worker has the same.
+// survey holds statistics that are computed once from answers of the initial policy. They depend only on the job, so
+// they are the same on every worker.
 type survey struct {
 	answers         []answer // prompt by prompt
 	solved          [prompts]float64

@@ -63,7 +63,8 @@ func (p Process) Q(s int, v []float64, gamma float64) []float64 {
 // maxSweeps ends an iteration that does not settle.
 const maxSweeps = 20000
 
-// iterate applies backup to values of 0, so many times or until nothing changes.
+// iterate starts from state values of 0 and applies backup to all states, sweeps times or until nothing changes. It
+// returns the values.
 func (p Process) iterate(sweeps int, backup func(s int, v []float64) float64) []float64 {
 	v, before := make([]float64, p.States()), []float64(nil)
 	for ; sweeps > 0 && !slices.Equal(v, before); sweeps-- {

@@ -47,7 +47,7 @@ func (d diffusion) noised(clean, noise point, level int) noisy {
 	return noisy{scaled(d.signal[level], clean) + scaled(d.noise[level], noise), level}
 }
 
-// variance is that of a blob at a level.
+// variance returns the variance of a blob at the given noise level.
 func (d diffusion) variance(level int) float64 {
 	return squared(complex(spread*d.signal[level], d.noise[level]))
 }

@@ -66,7 +66,7 @@ func (c *benchEncodingsCmd) fields(e job.Encoding) []string {
 		fmt.Sprintf("encoding={push: %s, pull: %s}", e.Push, e.Pull)}, c.Set...)
 }
 
-// bytes is what one rank sends and one worker gets in a step.
+// bytes returns the number of bytes that one rank sends plus those that one worker receives in a step with encoding e.
 func (c *benchEncodingsCmd) bytes(data string, e job.Encoding) (int64, error) {
 	s, err := (&jobflags.Flags{Set: c.fields(e), Data: data}).Load()
 	if err != nil {

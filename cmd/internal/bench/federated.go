@@ -36,7 +36,7 @@ type benchFederatedCmd struct {
 	Job  string `hidden:"" help:"Run this job once, and print its peak memory."`
 }
 
-// The jobs that are measured. The first is that of published comparisons.
+// These are the jobs that are measured. The first is the one used in published comparisons.
 const (
 	smallFederated = `
 model: {kind: softmax}

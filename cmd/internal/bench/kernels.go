@@ -106,7 +106,7 @@ func (c *benchKernelsCmd) Run(ctx context.Context) error {
 	return nil
 }
 
-// figure is a range times unit with so many decimals.
+// figure formats the median, minimum and maximum of r, multiplied by unit, with the given number of decimals.
 func figure(r kernelbench.Range, unit float64, decimals int) string {
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, r.Median*unit, decimals, r.Min*unit, decimals, r.Max*unit)
 }

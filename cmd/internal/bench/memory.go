@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// sample is what was seen of some processes together at a moment.
+// sample is one measurement of a group of processes, with its time.
 type sample struct {
 	at time.Duration
 	n  int

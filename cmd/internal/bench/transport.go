@@ -115,7 +115,7 @@ func (c *benchTransportCmd) once(ctx context.Context, way string, size int) (flo
 // Subjects of messages, and of what gives credit back for them.
 const there, back = "bench.there", "bench.back"
 
-// underWay is what a sender has under way, as workers do.
+// underWay is the number of bytes that a sender keeps in flight, as workers do.
 const underWay = 8 << 20
 
 // take prints where it can be reached and receives until it is killed.

@@ -95,7 +95,7 @@ func (c *RulesCmd) list(w io.Writer, names []string, unknown error, describe fun
 	return err
 }
 
-// ruleInfo is what can be said about a rule with its default hyper-parameters.
+// ruleInfo describes an update rule with its default hyper-parameters.
 type ruleInfo struct {
 	Name string `json:"name"`
 	Doc  string `json:"doc"`

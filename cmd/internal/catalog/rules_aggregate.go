@@ -12,8 +12,7 @@ import (
 // aggregationRanks is the number of ranks for which rules are described.
 const aggregationRanks = 8
 
-// aggregationInfo is what can be said about an aggregation rule with its default
-// hyper-parameters, for a job with Ranks ranks.
+// aggregationInfo describes an aggregation rule with its default hyper-parameters, for a job with Ranks ranks.
 type aggregationInfo struct {
 	Name    string      `json:"name"`
 	Doc     string      `json:"doc"`

@@ -9,7 +9,7 @@ import (
 	"tributary/objective"
 )
 
-// objectiveInfo is what can be said about an objective.
+// objectiveInfo describes an objective for the catalog.
 type objectiveInfo struct {
 	Name    string      `json:"name"`
 	Doc     string      `json:"doc"`

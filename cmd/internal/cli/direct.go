@@ -76,8 +76,8 @@ func (d Direct) Dialer(l *Link, b Broker, name string) func(context.Context, str
 	}
 }
 
-// allowed is what an endpoint lets pass. Access tokens are for a worker's subjects, so only those get at
-// checkpoint files who have the server's own credentials.
+// allowed returns an error unless a direct endpoint permits publishing or subscribing to subject. Access tokens cover
+// only a worker's subjects, so checkpoint files are reachable only with the server's own credentials.
 func allowed(publish bool, subject string) error {
 	if comm.MatchesAny([]string{comm.FilesSubject("*", "*", "*")}, subject) && !strings.ContainsAny(subject, "*>") {
 		return nil

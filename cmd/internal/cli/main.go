@@ -27,10 +27,10 @@ const (
 	exitAborted = 130 // by a second Ctrl-C
 )
 
-// noValue is what the parser says of a flag at the end of the line that lacks its value.
+// noValue matches the parser's error for a flag at the end of the line that lacks its value.
 var noValue = regexp.MustCompile(`: expected .* but got "EOL" \(<EOL>\)$`)
 
-// unknownFlag is what the parser says of a flag that the command lacks.
+// unknownFlag matches the parser's error for a flag that the command does not have.
 var unknownFlag = regexp.MustCompile(`^unknown flag --([a-z_-]+)`)
 
 // misread says why a command line cannot be read. Fields of a job are no flags, but
@@ -121,8 +121,7 @@ func forgetLinks() {
 	}
 }
 
-// Say writes an error for people: one line, or one per problem if it has
-// several.
+// Say writes err to w for the user, one line per problem, each prefixed with name.
 func Say(w io.Writer, name string, err error) {
 	for line := range strings.SplitSeq(strings.TrimSpace(err.Error()), "\n") {
 		fmt.Fprintf(named{w}, "%s: %s\n", name, line)
@@ -132,8 +131,8 @@ func Say(w io.Writer, name string, err error) {
 // Out is standard output for texts that name commands.
 var Out io.Writer = named{os.Stdout}
 
-// named passes texts on with this program's commands as people type them. What is
-// written at a time holds them whole.
+// named is a writer that rewrites this program's commands to use the name by which the user started it. A command must
+// not be split across writes.
 type named struct{ io.Writer }
 
 func (w named) Write(b []byte) (int, error) {

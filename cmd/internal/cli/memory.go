@@ -36,8 +36,8 @@ func tuneMemory() {
 	}
 }
 
-// pace sets the percentage by which the heap may grow anew after each collection,
-// which is when its mark is found to be garbage.
+// pace resets the percentage by which the heap may grow after each garbage collection. It detects a collection by its
+// marker object becoming garbage.
 type pace struct{ percent int }
 
 func (p *pace) set() {
@@ -51,12 +51,12 @@ func (p *pace) set() {
 	runtime.AddCleanup(new([16]byte), (*pace).set, p)
 }
 
-// percentFor is the growth allowed to a heap of which so many bytes live.
+// percentFor returns the percentage by which a heap with the given number of live bytes may grow.
 func percentFor(live uint64) int {
 	return max(garbagePercent, int(100*garbageBytes/max(live, smallHeap)))
 }
 
-// Memory is what this process may use, in bytes; 0 means unknown.
+// Memory returns the number of bytes that this process may use, or 0 if unknown.
 func Memory() int64 { return memory(os.DirFS("/")) }
 
 // memory is the machine's, or less if a container or the service manager sets a limit.

@@ -16,8 +16,8 @@ import (
 // nil.
 var ErrStopped = errors.New("stopped by a signal")
 
-// sameCtrlC is how long a second Ctrl-C counts as the first one: a terminal, a
-// shell and a wrapper may each pass it on, as people may press twice.
+// sameCtrlC is how long a second Ctrl-C counts as the first one. A terminal, a shell and a wrapper may each forward the
+// signal, and the user may press twice.
 const sameCtrlC = time.Second
 
 // signalled returns a context that the first SIGINT, SIGTERM or SIGHUP ends, with
@@ -95,7 +95,7 @@ func (e ended) code() int {
 	return exitFailure
 }
 
-// exitCode says how a command ended, and whether its error is news to people.
+// exitCode returns the exit code for a command that ended with err, and whether err should be shown to the user.
 func exitCode(ctx context.Context, err error) (code int, tell bool) {
 	var by ended
 	cut := errors.As(context.Cause(ctx), &by)

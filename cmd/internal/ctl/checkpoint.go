@@ -29,7 +29,7 @@ func (c *checkpointFlags) find() ([]checkpoint.File, error) {
 	return files, err
 }
 
-// step is the cut's in updates, as people count.
+// step returns the checkpoint's step counted in updates, as users count it, and not in phases.
 func step(f *checkpoint.File) uint64 {
 	if b, err := f.Record(); err == nil {
 		if rec, err := job.DecodeRecord(b); err == nil {

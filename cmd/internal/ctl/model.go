@@ -80,8 +80,8 @@ func (c *ModelCmd) adapters(ctx context.Context, link *cli.Link, rec *job.Record
 	return nil
 }
 
-// besides is where a command talks to people when its result goes to a file, of which
-// - is standard output.
+// besides returns the writer for messages to the user when a command's result goes to file. It is standard error if
+// file is "-", which means standard output.
 func besides(file string) io.Writer {
 	if file == "-" {
 		return os.Stderr

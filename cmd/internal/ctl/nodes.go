@@ -85,7 +85,7 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 
 // records are the jobs and the live servers, as the broker knows them.
 func (c *NodesCmd) records(ctx context.Context) (recs []*job.Record, servers []admin.Server, err error) {
-	if c.Seen != nil { // the list is there: a broker that is away keeps nobody waiting
+	if c.Seen != nil { // the list is known, so do not wait for an absent broker
 		limited, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		ctx = limited
@@ -139,7 +139,7 @@ func hosted(n gossip.Node, recs []*job.Record) listed {
 	return l
 }
 
-// hosts is what a node hosts, in words.
+// hosts describes in words the shards that a node hosts and the jobs that it coordinates.
 func (l *listed) hosts() string {
 	var parts []string
 	for name, shards := range l.Shards {

@@ -34,7 +34,7 @@ type ResumeCmd struct {
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
 	if len(c.Set) > 0 || c.Shards != nil {
-		c.Timeout = max(c.Timeout, 30*time.Second) // servers begin their parts anew
+		c.Timeout = max(c.Timeout, 30*time.Second) // servers restart their parts
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
@@ -106,7 +106,7 @@ func (c *ResumeCmd) givesUp(s *watch.Status) bool {
 	return (waits || s.State == watch.Finished) && len(c.Set) == 1 && strings.HasPrefix(c.Set[0], "timeouts.replace=") && c.From == "" && c.Shards == nil
 }
 
-// giveUp changes such a job. Its servers begin their parts anew, from its latest checkpoint.
+// giveUp amends the job with the new timeouts.replace. Its servers restart their parts from the latest checkpoint.
 func (c *ResumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	now, err := c.changed(ctx, a, rec)
 	if err != nil {

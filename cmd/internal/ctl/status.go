@@ -165,8 +165,8 @@ func (c *StatusCmd) printShard(w io.Writer, x watch.Shard) {
 	fmt.Fprintln(w)
 }
 
-// verdict says whom the job waits for, however short, or what else is to be said. Commands
-// find the broker that this one has found.
+// verdict prints what the job is waiting for, however briefly, or any other remark on its state. Suggested commands
+// include the address of the broker that this command uses.
 func (c *StatusCmd) verdict(w io.Writer, s *watch.Status) {
 	hint := func(text, command string) {
 		if command != "" && (c.NATS != "" || len(c.Join) > 0) {
@@ -177,7 +177,7 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status) {
 		}
 	}
 	if x := s.WaitingFor; x != nil {
-		since := "" // where nobody knows, or just now
+		since := "" // empty if the wait is unknown or has just begun
 		if x.Seconds >= 0.5 {
 			since = ", for " + watch.Span(x.Seconds)
 		}

@@ -34,8 +34,8 @@ type Progress struct {
 	game     bool      // whose loss says nothing
 }
 
-// A plain line comes every lineEvery while the job moves, and again when it
-// waits for somebody.
+// lineEvery is the interval between plain progress lines while the job advances. A line is also printed when the job
+// starts to wait.
 const lineEvery = 2 * time.Second
 
 // NewProgress returns a Progress that writes to standard output. If plain is true, it prints separate lines even on a
@@ -85,7 +85,7 @@ func (p *Progress) Status(s *watch.Status) {
 // another line: a worker may be late now and then.
 const lateAgain = time.Minute
 
-// verdict says once whom the job waits for, or what else is wrong.
+// verdict prints, without repeating itself, what the job is waiting for or what else is wrong.
 func (p *Progress) verdict(s *watch.Status) {
 	switch v := s.Verdict(); {
 	case p.search != nil && trying(s):

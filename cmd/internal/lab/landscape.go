@@ -34,7 +34,7 @@ type finishedFlags struct {
 	Cores    int      `help:"Cores to use (default: all). The result is the same."`
 }
 
-// cores is how many goroutines share so many pieces of work.
+// cores returns the number of goroutines to use for the given number of pieces of work.
 func (f *finishedFlags) cores(pieces int) int {
 	return min(cmp.Or(max(0, f.Cores), runtime.GOMAXPROCS(0)), pieces)
 }

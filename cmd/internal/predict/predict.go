@@ -26,7 +26,7 @@ type Cmd struct {
 }
 
 const (
-	batchRows   = 256     // classified at once at most, if so many are there
+	batchRows   = 256     // the most rows that are classified at once
 	batchValues = 1 << 20 // in them
 )
 

@@ -87,8 +87,8 @@ func MakeDir(dir, name string) (string, error) {
 	}
 }
 
-// noFolder says where a folder was wanted: in a container that may be a place where
-// nobody can write.
+// noFolder returns an error that gives the absolute path of the run folder that could not be created. In a container,
+// that path may not be writable.
 func noFolder(dir string, err error) error {
 	var path *fs.PathError
 	if errors.As(err, &path) {
@@ -104,7 +104,7 @@ func noFolder(dir string, err error) error {
 // unlock is called or the process exits.
 func Lock(dir string) (unlock func() error, err error) {
 	l := flock.New(filepath.Join(dir, LockFile))
-	// A page that finds out whether somebody is at work has it for an instant.
+	// A web page that checks whether the run is active holds the lock for an instant.
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
 	switch mine, err := l.TryLockContext(ctx, 5*time.Millisecond); {

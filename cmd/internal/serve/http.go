@@ -28,8 +28,8 @@ type metricsFlags struct {
 // tokenFile has the token for read-only access, where none was set.
 const tokenFile = "http-token"
 
-// serve answers until ctx ends, if there is an address. dir is the process's folder, others
-// are the secrets that HTTP must not share, and ready is what `ps health` says.
+// serve serves metrics over HTTP until ctx ends, if an address is set. dir is the process's folder, others are the
+// secrets that the HTTP token must differ from, and ready supplies the answer to `ps health`.
 func (f *metricsFlags) serve(ctx context.Context, dir string, others []cli.Secret, source func() prom.Source, ready func() error, log *slog.Logger) error {
 	if f.Metrics == "" {
 		return nil

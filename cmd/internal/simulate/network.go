@@ -6,8 +6,8 @@ import (
 	"tributary/watch"
 )
 
-// announceNetwork says, before nodes without a server begin, who hears whom and
-// how fast that makes them agree.
+// announceNetwork prints, before a decentralized run starts, how the nodes are connected and how fast that lets them
+// agree.
 func (r *simulated) announceNetwork() {
 	d := &r.spec.Decentralized
 	rule, top, err := r.spec.NewNetwork()

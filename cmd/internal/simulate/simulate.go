@@ -185,8 +185,7 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 	return r.save(l, w, &last, time.Since(begin))
 }
 
-// announce says, before a run begins, what it trains on, with whom and how, and what memory
-// that takes.
+// announce prints, before a run starts, its data, its participants, its method and the memory that it needs.
 func (r *simulated) announce() error {
 	s := r.spec
 	for _, decided := range r.task.Summary.Changes() {

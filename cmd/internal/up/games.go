@@ -69,7 +69,8 @@ func (u *Runner) ranAway() error {
 	return u.residuals((&results.Model{Pipeline: u.pipe, Step: math.MaxUint64}).Series(byStep))
 }
 
-// firstResiduals are those of a game that leaves the finite numbers within so many updates, else nil.
+// firstResiduals reruns a game and returns its residuals by step if it diverges within the given number of updates.
+// Otherwise it returns nil.
 func (u *Runner) firstResiduals(updates uint64) map[uint64]float64 {
 	spec := *u.spec
 	spec.Eval.Every = 1
@@ -92,7 +93,7 @@ func (u *Runner) firstResiduals(updates uint64) map[uint64]float64 {
 	return byStep
 }
 
-// calmer is what helps a game that runs away.
+// calmer is the advice printed for a game that diverges.
 const calmer = "lower optimizer.hyper.lr, or take the rule extragradient, optimistic or aog"
 
 // residuals draws those of a game by step, and says so if it has run away.

@@ -21,8 +21,7 @@ type Cluster interface {
 	// Look says how a job stands, also when it does not answer, and, if since is not
 	// nil, what became of it after that mark; nil: not known.
 	Look(ctx context.Context, job string, since *watch.Mark) (watch.Status, *watch.News)
-	// Processes lists what is known of brokers and servers apart from jobs; nil if
-	// nobody knows.
+	// Processes returns the known state of brokers and servers, apart from jobs, or nil if it is unknown.
 	Processes(ctx context.Context) []Process
 }
 
@@ -44,7 +43,7 @@ type held struct {
 	Coordinates bool   `json:"coordinates"`
 }
 
-// clusterMessage is what the page of the cluster hears.
+// clusterMessage is the update that is sent to the cluster's web page.
 type clusterMessage struct {
 	Say   watch.Verdict `json:"say"`
 	Nodes []Process     `json:"nodes"`

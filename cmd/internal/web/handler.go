@@ -53,7 +53,7 @@ var assets = sync.OnceValue(func() map[string]asset {
 		if err != nil {
 			panic(err)
 		}
-		b = []byte(shell.Named(string(b))) // it tells people what to type
+		b = []byte(shell.Named(string(b))) // the text contains commands for the user to type
 		var packed bytes.Buffer
 		z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 	"tributary/watch"
 )
 
-// message is what a page hears of a run: how it stands, and what is new.
+// message is the update that is sent to a run's web page: the run's status and its new data.
 type message struct {
 	Run      string          `json:"run"`
 	Name     string          `json:"name"`
@@ -38,7 +38,7 @@ type status struct {
 	AllWorkers int       `json:"all_workers"` // also those that are gone
 	AllNodes   int       `json:"all_nodes"`
 	Places     []*place  `json:"places,omitempty"`
-	Cut        *struct{} `json:"cut,omitempty"`    // not for people
+	Cut        *struct{} `json:"cut,omitempty"`    // hidden from users
 	Shards     *struct{} `json:"shards,omitempty"` // the nodes have them
 }
 
@@ -70,7 +70,7 @@ func costliest[T any](all []T, cost func(T) float64) []T {
 	return all[:shown]
 }
 
-// seen is what a viewer has of a run.
+// seen records how much of a run has been sent to a viewer.
 type seen struct {
 	mark   watch.Mark
 	rounds uint64
@@ -87,7 +87,7 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.spec == nil {
-		return m, false // nobody has looked yet
+		return m, false // the run has not been read yet
 	}
 	m = message{Judged: r.spec.Measures()[0], Run: r.id, Name: cmp.Or(r.status.Job, r.job, r.id),
 		About: about(r.spec, cmp.Or(r.end.Parameters, r.parameters)), Unit: r.unit(), Live: r.live != nil || r.end.live,
@@ -129,7 +129,7 @@ func told(events []watch.Event) []watch.Event {
 	return few
 }
 
-// unit is what the run counts.
+// unit returns "round" for a federated or decentralized run, and "step" otherwise.
 func (r *run) unit() string {
 	if r.spec.IsFederated() || r.spec.IsDecentralized() {
 		return "round"

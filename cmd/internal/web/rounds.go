@@ -110,7 +110,7 @@ func (r *rounds) add(c column) {
 	}
 }
 
-// since is what came after a round; nil if nothing did.
+// since returns the rounds after the given one, or all rounds if whole is set. It returns nil if there are none.
 func (r *rounds) since(round uint64, whole bool) *roundNews {
 	if whole {
 		round = 0

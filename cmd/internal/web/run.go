@@ -19,8 +19,8 @@ import (
 	"tributary/watch"
 )
 
-// run is one run as far as it was looked at: by its files, if there are any here, and by
-// asking the job itself while it lives. Nothing is read or asked while nobody looks.
+// run holds the known state of one run, from its local files, if any, and from querying the job while it is live. It is
+// refreshed only while it has viewers.
 type run struct {
 	id     string
 	folder *folder // nil: a job of the cluster without one here
@@ -58,8 +58,8 @@ func newRun(s *Server, f *folder, name string) *run {
 // fresh is how old what was read may be: one look serves all viewers.
 const fresh = 300 * time.Millisecond
 
-// look reads and asks, unless somebody else just has. With brief it leaves the curves.
-// With last the server ends; if the run is its home, then because that has ended.
+// look refreshes the run from its files and its job, unless it has just been refreshed. brief skips the curves. last
+// means that the web server is stopping; if this is the server's own run, the reason is that the run has ended.
 func (r *run) look(ctx context.Context, brief, last bool) {
 	last = last && r.folder != nil && r.server.isHome(r.folder)
 	r.mu.Lock()
@@ -128,7 +128,7 @@ func (r *run) measured(line []byte) {
 	}
 }
 
-// forget begins anew with files that are others than they were.
+// forget discards the run's history and read positions, because its files have been replaced.
 func (r *run) forget() {
 	r.source++
 	r.history = watch.History{}

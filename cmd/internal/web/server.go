@@ -43,7 +43,7 @@ type Server struct {
 	mu      sync.Mutex // guards the next ones
 	found   []*folder
 	foundAt time.Time
-	runs    map[string]*run // that somebody looks at
+	runs    map[string]*run // the runs that have viewers
 
 	streams atomic.Int32
 	ending  chan struct{}

@@ -88,8 +88,8 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// topic is what a viewer asked for: a function that sends what is new and says whether
-// that was all. It is nil if there is no such thing; else done must be called at the end.
+// topic returns, for the subject of request r, a function that sends the new data and reports whether that was all.
+// next is nil if the subject does not exist; otherwise the caller must call done at the end.
 func (s *Server) topic(r *http.Request) (next func(ctx context.Context, last bool, send func(any)) (over bool), done func()) {
 	q := r.URL.Query()
 	if q.Has("cluster") {

@@ -26,9 +26,8 @@ type tail struct {
 	size int64  // of the file, as last seen
 }
 
-// read hands out the new whole lines, which are valid during the call. It stops after
-// readFor and resumes from there next time. anew says that the file is another one, or was
-// cut, so that all before counts for nothing.
+// read calls line for each new complete line, which is valid only during the call. It stops after readFor and resumes
+// from there next time. It returns true if the file was replaced or truncated, which invalidates all earlier lines.
 func (t *tail) read(f *folder, line func([]byte)) (anew bool) {
 	file, err := f.open(t.name)
 	if err != nil {

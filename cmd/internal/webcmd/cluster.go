@@ -28,7 +28,7 @@ type asked struct {
 	eyes map[string]*oneEye // by job; guarded by mu
 }
 
-// oneEye is what looks at one job, for one asker at a time.
+// oneEye watches one job. Its mutex admits one caller at a time.
 type oneEye struct {
 	sync.Mutex
 	*admin.StatusPoller

@@ -148,9 +148,9 @@ func function(name, signature string) {
 	asm.Pragma("noescape")
 }
 
-// prefetch asks for the memory so many bytes after m, once for a line. The
-// processor foresees loads in sequence by itself, but only within a page of
-// 4 KiB; many short runs of many slices, as in a shard's spans, gain a tenth.
+// prefetch emits a prefetch of the memory ahead bytes after m, once per cache line. The processor predicts sequential
+// loads itself, but only within a 4 KiB page; many short runs over many slices, as in a shard's spans, become a tenth
+// faster.
 func prefetch(m Mem, ahead int) {
 	const line = 64
 	if m.Disp%line == 0 {

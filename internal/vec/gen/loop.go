@@ -41,7 +41,7 @@ func (k *kernel) names() (all []string) {
 	return all
 }
 
-// mark is that of a slice.
+// mark returns the mark that the kernel's declaration gives the named slice, or "" if there is none.
 func (k *kernel) mark(slice string) string {
 	for _, s := range strings.Fields(k.slices) {
 		if mark, name := unmark(s); name == slice {
@@ -237,7 +237,7 @@ func (l *loop) sgdGradient(w Op) reg.VecVirtual {
 	return l.add(l.mul(l.c("Sign"), l.ld("grad")), l.mul(l.c("Decay"), w))
 }
 
-// adamStep brings both moments up to date and is what Adam subtracts.
+// adamStep emits code that updates both moments, and returns the register with the step that Adam subtracts.
 func (l *loop) adamStep(g Op) reg.VecVirtual {
 	m := l.ema("B1", l.ld("m"), "A1", g)
 	v := l.emaSquare("B2", l.ld("v"), "A2", g)

@@ -1,7 +1,5 @@
-// Package barestep is a synchronous AdamW step with nothing around it: chunks
-// of numbers over TCP, each behind four bytes that number it; no header, no check, no
-// repetition, no process that may die. It is what a step of the product is held
-// against.
+// Package barestep implements a minimal synchronous AdamW step as a baseline for the product's step. It sends chunks of
+// numbers over TCP, each after a four-byte index, with no header, validation, retransmission or failure handling.
 package barestep
 
 import (
@@ -19,7 +17,7 @@ import (
 	"tributary/internal/vec"
 )
 
-// Size is that of a run; both sides must agree on it.
+// Size holds the dimensions of a run. Server and workers must agree on it.
 type Size struct {
 	Params  int `help:"Parameters." required:""`
 	Workers int `help:"Workers." required:""`

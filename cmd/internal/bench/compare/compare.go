@@ -113,7 +113,7 @@ func readComparisons(file string) ([]comparison, error) {
 	return all, nil
 }
 
-// problem is what the comparison lacks; empty if nothing.
+// problem returns a description of what the comparison lacks, or "" if it is valid.
 func (x *comparison) problem() string {
 	bad := len(x.Seeds) < 2 || slices.Contains(x.Seeds, x.Tune)
 	for i, seed := range x.Seeds {

@@ -27,7 +27,7 @@ import (
 	"tributary/worker"
 )
 
-// curve is what a run measured.
+// curve holds the measurements of one run.
 type curve struct {
 	Key      string          `json:"key"` // digest of the job's record, and of where the run ends
 	AccSteps []float64       `json:"acc_steps"`

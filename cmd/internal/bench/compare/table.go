@@ -67,7 +67,7 @@ func (x *comparison) print() {
 	fmt.Printf(" --seeds %d    # %s\n", len(x.Seeds), best.Name)
 }
 
-// measure is what the variants are judged by.
+// measure returns the metric by which the variants are judged.
 func (x *comparison) measure() measure.Measure { return x.Variants[0].runs[0].measure() }
 
 // format says how its values are printed.
@@ -81,7 +81,8 @@ func (x *comparison) format() (scale float64, number, unit string) {
 	return 1, "%.3f", ""
 }
 
-// mean is what variants are ordered by.
+// mean returns the score that orders the variants: the mean final metric of v's runs or, if there is a target, the
+// negated mean number of rounds to reach it.
 func (x *comparison) mean(v *variant) float64 {
 	if x.Target > 0 {
 		return -stat.Mean(valuesOf(v.runs, func(r *curve) float64 { return r.rounds(x.Target) }), nil)

@@ -92,7 +92,7 @@ func GramPass(m, n, rounds int) GramResult {
 	})
 }
 
-// AggregationResult is what a rule costs for each million parameters.
+// AggregationResult holds the cost of an aggregation rule per million parameters.
 type AggregationResult struct {
 	Rule  string `json:"rule"`
 	Ranks int    `json:"ranks"`
@@ -101,12 +101,12 @@ type AggregationResult struct {
 	Sums    Range `json:"sums_seconds_per_million"`
 	Solve   Range `json:"solve_seconds"`
 	Combine Range `json:"combine_seconds_per_million"`
-	// Bytes is what the rule keeps from step to step for each parameter.
+	// Bytes is the size per parameter of the state that the rule keeps between steps.
 	Bytes int `json:"bytes_per_parameter"`
 }
 
-// Aggregation measures a rule with its default hyper-parameters on one thread. The
-// error says why there is none for so many ranks.
+// Aggregation measures a rule with its default hyper-parameters on one thread. It returns an error if the rule cannot
+// be built for m ranks.
 func Aggregation(name string, m, n, rounds int) (AggregationResult, error) {
 	rule, err := aggregate.New[float32](aggregate.Config{Rule: name}, m)
 	if err != nil {

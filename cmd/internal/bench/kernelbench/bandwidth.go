@@ -141,8 +141,8 @@ func filled(n int, x float32) []float32 {
 	return v
 }
 
-// AloneC is the median bandwidth in bytes per second of so many passes of the
-// compiled loop in a fresh process.
+// AloneC returns the median bandwidth, in bytes per second, over the given number of passes of the compiled loop in a
+// fresh process.
 func AloneC(ctx context.Context, program string, n, threads, passes int) (float64, error) {
 	w, err := NewBandwidth(ctx, program, n, threads)
 	if err != nil {

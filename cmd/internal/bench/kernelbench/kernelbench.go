@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// updateBytes is what a[i] += s·b[i] moves per element.
+// updateBytes is the number of bytes that a[i] += s·b[i] moves per element.
 const updateBytes = 12
 
 // Range is the median of several figures, the least and the greatest.

@@ -18,8 +18,8 @@ import (
 // parameters are cut into.
 const Side = 512
 
-// model is what one thread updates with a rule: matrices of its own, worked
-// on as a shard works, in spans of at most optim.SpanLen elements.
+// model holds the matrices that one thread updates with a rule. Like a shard, it works in spans of at most
+// optim.SpanLen elements.
 type model struct {
 	rule    optim.Rule[float32]
 	spec    *optim.Spec
@@ -62,7 +62,7 @@ func newRule(name string) (optim.Rule[float32], error) {
 	return optim.New[float32](words[0], hyper)
 }
 
-// newModel returns a model of so many matrices that has taken some steps.
+// newModel returns a model with the given number of matrices, warmed up by a few steps of the named rule.
 func newModel(name string, matrices int) (*model, error) {
 	m, err := freshModel(name, matrices)
 	if err != nil {
@@ -332,9 +332,9 @@ const (
 	enough      = 5 * time.Second
 )
 
-// Rule measures a rule on so many matrices, at least one for each thread, which
-// the threads share; of each figure there are as many as rounds, or fewer, but
-// three at least, where they would take longer than some seconds.
+// Rule measures an update rule on the given number of matrices, which are divided among the threads; each thread needs
+// at least one. It takes rounds samples of each figure, or fewer (but at least three) if they would take more than a
+// few seconds.
 func Rule(name string, matrices, threads, rounds int, mem *Bandwidth) (RuleResult, error) {
 	res := RuleResult{Rule: name, Threads: threads}
 	models := make([]*model, threads)
