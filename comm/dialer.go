@@ -38,7 +38,8 @@ type redialer struct {
 	avoidUntil time.Time // guarded by mu
 }
 
-// Dial implements nats.CustomDialer.
+// Dial closes the previous connection and opens a new one for the NATS client. If d.find is set, it supplies the
+// address.
 func (d *redialer) Dial(network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
 	defer cancel()

@@ -59,7 +59,7 @@ const (
 // Fixed reports whether the server keeps its values of the buffer and ignores the values that ranks push.
 func (m Merge) Fixed() bool { return m == Keep || m == Local }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText parses the name of a merge mode: mean, mean_nonneg, max, keep or local.
 func (m *Merge) UnmarshalText(b []byte) error {
 	switch *m = Merge(b); *m {
 	case Mean, MeanNonneg, Greatest, Keep, Local:

@@ -150,10 +150,10 @@ type HyperError struct {
 	Text       string // the whole message
 }
 
-// Error implements error.
+// Error returns the error's text.
 func (e *HyperError) Error() string { return e.Text }
 
-// Unwrap implements errors.Is.
+// Unwrap returns [ErrHyper], so that errors.Is matches it.
 func (e *HyperError) Unwrap() error { return ErrHyper }
 
 // within turns problems of an inner rule's hyper-parameters into problems of

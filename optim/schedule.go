@@ -104,7 +104,7 @@ type ScheduleError struct {
 	Text  string
 }
 
-// Error implements error.
+// Error returns the error's text, prefixed with the field's name if there is one.
 func (e *ScheduleError) Error() string {
 	if e.Field == "" {
 		return e.Text
@@ -112,7 +112,7 @@ func (e *ScheduleError) Error() string {
 	return e.Field + ": " + e.Text
 }
 
-// Unwrap implements errors.Is.
+// Unwrap returns [ErrSchedule], so that errors.Is matches it.
 func (e *ScheduleError) Unwrap() error { return ErrSchedule }
 
 // New makes the schedule with base rate lr for a job of total updates. The

@@ -23,7 +23,7 @@ type Dimension struct {
 // Value is one of the listed values of a [Dimension], as text in the syntax of a job file.
 type Value string
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText stores the text b unchanged.
 func (v *Value) UnmarshalText(b []byte) error { *v = Value(b); return nil }
 
 // forms is the error text that shows the valid forms of a range.

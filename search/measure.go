@@ -13,7 +13,8 @@ type Limit struct {
 	Most    float64
 }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText parses a limit such as "seconds < 20" or "accuracy > 0.9". It stores a lower limit as an upper limit on
+// the negated measure.
 func (l *Limit) UnmarshalText(b []byte) error {
 	name, most, ok := strings.Cut(string(b), "<")
 	least := !ok
@@ -30,7 +31,7 @@ func (l *Limit) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// MarshalText implements encoding.TextMarshaler.
+// MarshalText formats the limit as String does.
 func (l Limit) MarshalText() ([]byte, error) { return []byte(l.String()), nil }
 
 // String formats the limit as it is written in a job file, such as "accuracy > 0.9".

@@ -46,7 +46,8 @@ func (d *shardDriver) admit(m *wire.Message) bool {
 // paced adapts a shard to its loop. It subtracts each handled push from the queued bytes, and applies [Options.Slow].
 type paced struct{ *shardDriver }
 
-// Handle implements machine.
+// Handle passes m to the shard, traces it, and returns the shard's outgoing messages. It subtracts a push's bytes from
+// the pending inflow.
 func (p paced) Handle(m *wire.Message, now time.Duration) []shard.Out {
 	if m.Kind == wire.Push {
 		p.inflow.bytes.Add(-int64(len(m.Tail)))
@@ -56,7 +57,7 @@ func (p paced) Handle(m *wire.Message, now time.Duration) []shard.Out {
 	return p.slowly(func() []shard.Out { return p.sh.Handle(m, now) })
 }
 
-// Tick implements machine.
+// Tick advances the shard's time to now and returns the shard's outgoing messages.
 func (p paced) Tick(now time.Duration) []shard.Out {
 	return p.slowly(func() []shard.Out { return p.sh.Tick(now) })
 }

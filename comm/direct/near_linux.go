@@ -69,7 +69,7 @@ type descriptors struct {
 // maxWaiting is the maximum number of descriptors that may arrive before their FILE lines.
 const maxWaiting = 64
 
-// Read implements io.Reader.
+// Read reads from the Unix socket into b, and queues any file descriptors that arrive with the data.
 func (d *descriptors) Read(b []byte) (int, error) {
 	if d.oob == nil {
 		d.oob = make([]byte, unix.CmsgSpace(4*4))
