@@ -227,7 +227,7 @@ func TestPlay(t *testing.T) {
 		{"continued", "", "", "--set model.init=FILE"}, {"continued", "", "model.init=moved", "reward began at"}, {".", "", "", "folder of a run"},
 		{"pole", "pole.gif", "", "mean of 3"}, {"moved", "", "", "in letters\n"}, {"pole", "", "world.hyper.agents=2", "terminated"},
 		{"pole", "", "world.name=pendulum", "trained in cartpole and cannot play pendulum"}, {"pole", "", "steps=3", "world.hyper only"}, {"pole", "x.png", "", "want a .gif"},
-		{"chain", "x.gif", "", "no picture"}, {"moved", "x.csv", "", "no moves"}, {"digits", "", "", "is no policy"},
+		{"chain", "x.gif", "", "no picture"}, {"moved", "x.csv", "", "no transitions"}, {"digits", "", "", "is no policy"},
 	} {
 		var out strings.Builder
 		err := (&PlayCmd{Models: []string{x.model}, Episodes: 3, Out: x.out, Set: strings.Fields(x.set)}).play(&out)
