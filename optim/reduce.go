@@ -149,8 +149,8 @@ type Totals struct {
 	end     int           // first parameter not yet added
 }
 
-// NewTotals returns empty totals for pass p. Per-tensor totals are kept only for the tensors for which holds returns
-// true, so that a shard stores only those of its own tensors. If holds is nil, all are kept.
+// NewTotals returns the totals of pass p's reductions, each at its starting value. Totals per tensor are kept only for
+// tensors that are not buffers and for which holds returns true. A nil holds accepts every tensor.
 func NewTotals(p *Pass, l *layout.Layout, holds func(tensor int) bool) *Totals {
 	tt := &Totals{l: l, reduce: p.Reduce, tensors: make([][][]float64, len(l.Tensors)), model: make([][]float64, len(p.Reduce))}
 	for ri := range p.Reduce {

@@ -27,8 +27,10 @@ func NewListener(echo bool, now time.Duration) Listener {
 	return Listener{Echo: echo, now: now, received: now}
 }
 
-// Advance moves the clock to now, and returns the time that the caller must subtract from every peer's time since its
-// last heartbeat. Once a connection turns out to deliver nothing, that includes all time since its last message.
+// Advance moves the clock to now and returns the time during which this process could not receive heartbeats, which the
+// caller subtracts from every peer's silence. Without a connection that is all time since the last call, and otherwise
+// the part of it beyond [LongestGap]. If Echo is set and no message has arrived for echoWithin, it is all time since
+// the last message.
 func (l *Listener) Advance(connected bool, now time.Duration) (excused time.Duration) {
 	gap := max(0, now-l.now)
 	l.now = now

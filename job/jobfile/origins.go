@@ -69,7 +69,7 @@ func unsaid(out []Origin, path, rule string, hypers []optim.Hyper, known map[str
 	return out
 }
 
-// ofStrategy reports whether a strategy sets the field.
+// ofStrategy reports whether the federated strategy called name sets the job field at the dotted path.
 func ofStrategy(name, path string) bool {
 	if path == "federated.invite" || path == "closing.late" {
 		st, err := fedopt.Find(name)

@@ -12,8 +12,8 @@ import (
 	"tributary/snapshot"
 )
 
-// AppendChunk appends copies of chunk ci's parameters, optimizer state and aggregation state to parts, as sections of a
-// checkpoint at version v.
+// AppendChunk appends to parts, as checkpoint sections, copies of chunk ci's parameters at version v and at the earlier
+// versions that the job keeps, and of its optimizer and aggregation state.
 func (m *Model) AppendChunk(parts []snapshot.Section, ci int, v uint64) []snapshot.Section {
 	r := m.chunk(ci)
 	add := func(name string, v uint64) {

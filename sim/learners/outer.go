@@ -104,7 +104,8 @@ func (r *Replica) Load(fragment int, shared []float32) {
 	}
 }
 
-// Merge merges the newly committed shared parameters of a fragment into the replica.
+// Merge updates each chunk of the fragment in r.X with [Terms.Merge], from the newly committed parameters in shared and
+// from what the replica sent for that chunk, which it then forgets. shared is indexed like the whole model.
 func (r *Replica) Merge(fragment int, shared []float32) {
 	for c, at := range r.terms.ChunksOf(fragment) {
 		r.terms.Merge(c, r.X[at.Lo:at.Hi], shared[at.Lo:at.Hi], r.sent[c])
