@@ -26,6 +26,9 @@ func (s *Shard) isEarly(m *wire.Message) bool {
 	if m.Known <= s.led.N || m.Worker == "" || m.Timeline != s.led.Timeline || s.phase != running {
 		return false
 	}
+	if m.Kind == wire.Push && s.cfg.Clients > 0 && m.Step > s.led.Next { // a late client's update for the round after the open one
+		return true
+	}
 	return m.View > s.led.View || m.Kind == wire.Push && m.Rank < uint32(s.cfg.Ranks) && !s.led.Admitted(int(m.Rank), 2*s.cfg.Tickets)
 }
 
