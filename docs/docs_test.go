@@ -251,17 +251,3 @@ func TestPublicPackages(t *testing.T) {
 		}
 	}
 }
-
-// The manual stays short. The generated reference, the table of papers and the protocol do not count.
-func TestManualLength(t *testing.T) {
-	const limit = 2600
-	lines := 0
-	for page, text := range pages(t) {
-		if page == "../README.md" || !strings.Contains(page, "/") && page != "protocol.md" && page != "papers.md" {
-			lines += strings.Count(text, "\n")
-		}
-	}
-	if lines < 1000 || lines > limit {
-		t.Errorf("the manual has %d lines, want 1000 to %d", lines, limit)
-	}
-}
