@@ -46,7 +46,7 @@ func read(t *testing.T, name string) string {
 }
 
 var (
-	fence   = regexp.MustCompile("(?s)\n```.*?\n```")
+	fence   = regexp.MustCompile("(?s)\n *```.*?\n *```")
 	link    = regexp.MustCompile(`\[([^\]\[]*)\]\(([^()\s]+)\)`)
 	goName  = regexp.MustCompile("^`(?:[A-Za-z_]\\w*\\.)?([A-Za-z_]\\w*)`$")
 	heading = regexp.MustCompile(`(?m)^#+ +(.*)$`)
@@ -227,7 +227,7 @@ func TestPublicPackages(t *testing.T) {
 	if m == nil {
 		t.Fatal(".ci/api does not set release and private")
 	}
-	mustHave(t, "compatibility.md", "compatible with commit "+m[1])
+	mustHave(t, "compatibility.md", " | "+m[1]+" |")
 	private := regexp.MustCompile(`^(` + m[2] + `)$|(^|/)internal(/|$)`)
 	for path := range imports(t) {
 		if private.MatchString(path) {

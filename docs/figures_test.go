@@ -52,12 +52,18 @@ func TestFiguresAreFound(t *testing.T) {
 	}
 }
 
-// The manual describes the present product. Only the pages on formats and compatibility name commits.
+// The manual describes the present product. Only the page on formats and the table of versions name commits.
 func TestNoCommits(t *testing.T) {
-	commit := regexp.MustCompile(`\s([0-9a-f]{7})\b`)
+	commit := regexp.MustCompile(`\s([0-9a-f]{7,8})\b`)
 	for page, text := range pages(t) {
-		if strings.Contains(page, "/") && page != "../README.md" || page == "protocol.md" || page == "compatibility.md" {
+		if strings.Contains(page, "/") && page != "../README.md" || page == "protocol.md" {
 			continue
+		}
+		if page == "compatibility.md" {
+			text = regexp.MustCompile(`(?s)\| commits \|.*?\n\n`).ReplaceAllString(text, "")
+		}
+		if strings.Contains(strings.Join(strings.Fields(text), " "), "previous release") {
+			t.Errorf("%s speaks of the previous release: name a version, or give only today's state", page)
 		}
 		for _, m := range commit.FindAllStringSubmatch(text, -1) {
 			if strings.ContainsAny(m[1], "abcdef") && strings.ContainsAny(m[1], "0123456789") {

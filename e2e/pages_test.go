@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-var shell = regexp.MustCompile("(?sm)^```sh\n(.*?)^```$")
+var shell = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```$")
 
 // TestPages runs the commands of each page as a new user would: from top to bottom, in a
 // fresh clone. Blocks marked sh are run, others are not. It belongs to `make test-pages`.
