@@ -1,0 +1,55 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, test, slow, pages, python, browser, prometheus, compose]
+    # .ci/run installs Debian's packages as root. The pages need namespaces, and compose needs a container engine.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --volume /var/lib/docker
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
+      - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
+      - if: matrix.stage == 'python'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run ${{ matrix.stage }}
+
+  release:
+    if: startsWith(github.ref, 'refs/tags/v')
+    needs: check
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: go.mod
+      - name: The tag names the package's version
+        run: grep -x "__version__ = \"${GITHUB_REF_NAME#v}\"" python/tributary/__init__.py
+      - name: Wheels and source archive
+        run: |
+          for system in linux_amd64 linux_arm64 darwin_amd64 darwin_arm64; do make wheel SYSTEM=$system; done
+          make sdist
+      - name: Image
+        run: make image && docker save tributary | gzip > "dist/tributary-${GITHUB_REF_NAME#v}-image.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ github.ref_name }}
+          path: dist/

@@ -1,0 +1,77 @@
+# The benchmarks behind docs/benchmarks.md and docs/reference. The Makefile includes this file.
+
+.PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
+.PHONY: bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
+.PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels
+
+# JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
+LINES = $(if $(filter 1,$(JSON)),--json)
+TURNS ?= 10
+
+bench: ## micro-benchmarks
+	$(GO) test -run '^$$' -bench . -skip Long -benchmem ./...
+
+bench-page: ## what looking at a run costs, for docs/benchmarks.md; needs chromium
+	TRIBUTARY_BROWSER=1 TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestPageFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
+
+bench-python: build ## Python workers against Go's, for docs/benchmarks.md
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_memory.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench.py
+
+bench-loss: build ## a DPO step through tributary.loss against the same loss in torch
+	TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/bench_loss.py
+
+bench-deepfm: build ## a DeepFM step and its AUC with a table on a server, against torch in one process
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/bench_deepfm.py
+
+bench-overlap: build ## a GPT's step with overlap, without it and under DDP on a slow link; needs unshare, ip and tc; TURNS=3
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_overlap.py --turns $(TURNS)
+
+bench-join: build ## time from tributary.join to the first step with 124 M parameters, against one step; TURNS=3
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_join.py --turns $(TURNS)
+
+bench-clients: build ## federated Python clients: through the broker against tributary.join, and simulate against a plain loop
+	for figure in broker simulate; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_clients.py $$figure || exit; done
+
+bench-start: build ## time to the first step: tributary run against torchrun with DDP, for docs/benchmarks.md; TURNS=3
+	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/bench_start.py --turns $(TURNS)
+
+bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretrained model, for docs/reference/method-benchmarks.md; needs a current torch
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco_claim.py
+
+bench-diloco: build ## the experiments and DiLoCo figures of docs/reference/method-benchmarks.md; SIZE=reduced
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco.py --size $(or $(SIZE),full)
+
+bench-step: ## the table of docs/benchmarks.md: whole steps, separate processes in turns; JSON=1, TURNS=3
+	$(GO) run ./cmd/ps bench step --params 1,10,25 --runs $(TURNS) $(LINES)
+
+bench-transport: ## tensors over every way between two processes, beside plain frames over TCP; JSON=1, TURNS=3
+	$(GO) run ./cmd/ps bench transport --turns $(TURNS) $(LINES)
+
+bench-scale: ## the tables and pictures of docs/benchmarks.md
+	$(GO) run ./cmd/ps bench scale --out docs
+
+bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/benchmarks.md
+	$(GO) run ./cmd/ps bench encodings
+
+bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1, TURNS=3
+	$(GO) run ./cmd/ps bench federated --runs $(TURNS) $(LINES)
+
+bench-sites: ## registered clients: traffic when not invited, bytes when cut off, the coordinator's memory
+	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestClientFigures ./e2e | grep -E 'RESULT|FAIL|ok'
+
+bench-mixed: ## federated rounds with one worker behind the broker and two direct, against all behind the broker
+	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
+
+bench-federated-results: data ## the tables and pictures of docs/reference/federated-results.md; broken off, it goes on
+	$(GO) run ./cmd/ps bench compare examples/federated/results.yaml --keep runs/federated-results.jsonl --out docs/pictures
+
+papers: build ## the tables of docs/reference/papers.md: claims of papers beside what is seen here
+	bin/ps bench compare examples/papers/results.yaml --keep runs/papers.jsonl --out docs/pictures
+	bin/ps bench compare examples/papers/preferences.yaml --keep runs/papers.jsonl --out docs/pictures
+	$(GO) run ./examples/papers -out docs/pictures
+	bin/ps bench compare examples/papers/policies.yaml --keep runs/papers.jsonl --out docs/pictures
+	$(GO) run ./examples/search papers docs/pictures
+
+bench-kernels: ## update rules against the bandwidth of memory
+	$(GO) run ./cmd/ps bench kernels
