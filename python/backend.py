@@ -1,18 +1,23 @@
-"""What pip calls to build the package from a clone (PEP 517): it compiles the worker and
+"""What pip calls to build the package from a clone or a source archive (PEP 517): it compiles the worker and
 the server, and wheel.py does the rest."""
 
+import gzip
+import io
 import os
 import pathlib
 import platform
 import shutil
 import subprocess
 import sys
+import tarfile
 import tempfile
 from typing import Any, Optional
 
+import project
 import wheel
 
-ROOT = pathlib.Path(__file__).resolve().parents[1]
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE / "go" if (HERE / "go").is_dir() else HERE.parent  # A source archive has the Go module in the folder go.
 
 
 def _system() -> str:
@@ -24,12 +29,18 @@ def _system() -> str:
     return system
 
 
+def _commit() -> str:
+    """Returns the commit of the sources, or "" if it is unknown."""
+    if (ROOT / "COMMIT").exists():
+        return (ROOT / "COMMIT").read_text()
+    if not shutil.which("git") or not (ROOT / ".git").exists():
+        return ""
+    return subprocess.run(["git", "describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"], cwd=ROOT, capture_output=True, text=True).stdout.strip()
+
+
 def _stamp() -> str:
     """Linker flags with which --version names the release and the commit, as in the Makefile."""
-    commit = ""
-    if shutil.which("git") and (ROOT / ".git").exists():
-        commit = subprocess.run(["git", "describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"], cwd=ROOT, capture_output=True, text=True).stdout.strip()
-    return f"-X tributary/cmd/internal/cli.release={wheel.VERSION} -X tributary/cmd/internal/cli.builtFrom={commit}"
+    return f"-X tributary/cmd/internal/cli.release={wheel.VERSION} -X tributary/cmd/internal/cli.builtFrom={_commit()}"
 
 
 def _worker(folder: str) -> str:
@@ -66,5 +77,26 @@ def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: A
     return path.parent.name
 
 
+def _go_sources() -> set[pathlib.Path]:
+    """Returns the files of this module that the programs are compiled from, on any system."""
+    go = os.environ.get("GO") or shutil.which("go") or sys.exit("tributary: a source archive is made with Go, which is not installed here")
+    kinds = "GoFiles", "IgnoredGoFiles", "SFiles", "HFiles", "IgnoredOtherFiles", "EmbedFiles"
+    each = "".join('{{range .' + kind + '}}{{$.Dir}}/{{.}}{{"\\n"}}{{end}}' for kind in kinds)
+    command = [go, "list", "-deps", "-f", "{{if and .Module .Module.Main}}" + each + "{{end}}", "./cmd/ps", "./cmd/worker", "./internal/notices"]
+    listed = subprocess.run(command, cwd=ROOT, env={**os.environ, "CGO_ENABLED": "0"}, stdout=subprocess.PIPE, text=True, check=True).stdout
+    return {ROOT / "go.mod", ROOT / "go.sum", *(pathlib.Path(line) for line in listed.splitlines() if line and not line.endswith("_test.go"))}
+
+
 def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:
-    sys.exit("tributary: the package is built from a whole clone of the repository, and has no source archive of its own")
+    own = [HERE / name for name in ("pyproject.toml", "README.md", "backend.py", "project.py", "wheel.py")] + list(HERE.glob("tributary/*.py"))
+    files = {str(path.relative_to(HERE)): path.read_bytes() for path in own}
+    files.update({f"go/{path.resolve().relative_to(ROOT)}": path.read_bytes() for path in _go_sources()})
+    files.update({"go/COMMIT": _commit().encode(), "PKG-INFO": project.core_metadata(wheel.VERSION).encode()})
+    top = f"tributary_ps-{wheel.VERSION}"
+    os.makedirs(sdist_directory, exist_ok=True)
+    with gzip.GzipFile(os.path.join(sdist_directory, f"{top}.tar.gz"), "wb", mtime=0) as packed, tarfile.open(fileobj=packed, mode="w") as archive:
+        for name, data in sorted(files.items()):
+            entry = tarfile.TarInfo(f"{top}/{name}")
+            entry.size, entry.mtime = len(data), 315532800  # With a fixed time, equal files make equal archives.
+            archive.addfile(entry, io.BytesIO(data))
+    return f"{top}.tar.gz"

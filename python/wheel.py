@@ -1,6 +1,6 @@
 """Builds the wheel: `python3 python/wheel.py bin/worker dist linux_amd64`.
 
-The standard library is enough. The wheel holds the programs of the worker and of the
+Its metadata come from pyproject.toml. The wheel holds the programs of the worker and of the
 server, which is TRIBUTARY_PS or `ps` beside the worker, so there is one for each system.
 """
 
@@ -12,6 +12,8 @@ import re
 import sys
 import zipfile
 
+import project
+
 VERSION = re.findall(r'__version__ = "(.*)"', (pathlib.Path(__file__).parent / "tributary" / "__init__.py").read_text())[0]
 TAGS = {
     "linux_amd64": ["manylinux_2_17_x86_64", "manylinux2014_x86_64", "musllinux_1_1_x86_64"],
@@ -21,37 +23,12 @@ TAGS = {
 }
 
 
-ABOUT = """# Tributary
-
-A parameter server for training on many machines. `tributary run -n 4 train.py` runs a server and four copies of a script:
-
-```python
-import tributary
-
-opt = tributary.Optimizer(model, "digits", rule="adamw", lr=3e-3, steps=600, ranks=4)
-for x, y in opt.loader(dataset, batch_size=32):      # ends with the job
-    loss = loss_fn(model(x), y)
-    opt.zero_grad(); loss.backward(); opt.step()
-```
-"""
-
-
 def metadata(system, version):
     """The text files that describe the wheel."""
     info = f"tributary_ps-{version}.dist-info"
     return {
-        f"{info}/METADATA": f"""Metadata-Version: 2.1
-Name: tributary-ps
-Version: {version}
-Summary: A parameter server for training on many machines
-Requires-Python: >=3.9
-Requires-Dist: numpy
-Provides-Extra: torch
-Requires-Dist: torch>=1.13; extra == "torch"
-Description-Content-Type: text/markdown
-
-{ABOUT}""",
-        f"{info}/entry_points.txt": "[console_scripts]\ntributary = tributary.__main__:main\n",
+        f"{info}/METADATA": project.core_metadata(version),
+        f"{info}/entry_points.txt": project.entry_points(),
         f"{info}/WHEEL": "Wheel-Version: 1.0\nGenerator: tributary\nRoot-Is-Purelib: false\n" + "".join(f"Tag: py3-none-{t}\n" for t in TAGS[system]),
     }
 

@@ -73,9 +73,10 @@ class Wheel(unittest.TestCase):
         commands, script = re.findall(r"```\w+\n(.*?)```", readme, re.S)[:2]
         self.assertEqual(len(commands.splitlines()), 2)
         wheel = self.build()
-        wheel.rename(self.dir / "empty" / wheel.name)
+        (self.dir / "empty" / "dist").mkdir()
+        wheel.rename(self.dir / "empty" / "dist" / wheel.name)
         (self.dir / "empty" / "train.py").write_text(script)
-        out = run(commands)
+        out = run('make() { test "$*" = wheel; }\n' + commands)  # the page tests run the real make wheel
         self.assertEqual(len(re.findall(r"^\[[0-3]\] accuracy (?:0.9|1.0)", out, re.M)), 4, out)
         self.assertFalse((self.dir / "env" / "bin" / "ps").exists())
         versions = run("""python -c 'import importlib.metadata as m, tributary; print(m.version("tributary-ps"), tributary.__version__)'""")
@@ -91,6 +92,15 @@ class Wheel(unittest.TestCase):
         commit = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
         self.assertRegex(run("tributary --version"), rf"^tributary \d[\d.]+, commit {commit[:12]}")
         self.assertRegex(run(f"tributary run '{ROOT.resolve()}/examples/numpy/digits.py'"), "accuracy 0.[89]")
+
+    def test_source_archive(self):
+        """The archive alone is enough for pip to build the package, with the metadata of pyproject.toml."""
+        subprocess.run([sys.executable, "-c", "import sys, backend; backend.build_sdist(sys.argv[1])", self.dir], cwd=ROOT / "python", check=True)
+        run = self.shell()
+        run("pip install ../tributary_ps-*.tar.gz")
+        self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")
+        requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
+        self.assertEqual(requires.strip(), str(["numpy", 'torch>=1.13; extra == "torch"']))
 
     def test_from_a_clone(self):
         """pip builds the package from the repository, or says what that needs."""
