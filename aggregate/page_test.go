@@ -50,7 +50,7 @@ func classOf(t *testing.T, name string, s *Spec, ranks int) string {
 // tables that follow from the rules.
 func TestPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Aggregation rules\n\nAll rules of `aggregate.rule`, as `ps rules --aggregate NAME` explains them. [How to choose](../aggregation.md).\n\n" +
+	b.WriteString("# Aggregation rules\n\nAll rules of `aggregate.rule`, as `tributary rules --aggregate NAME` explains them. [How to choose](../aggregation.md).\n\n" +
 		"For 8 ranks and default hyper-parameters: *class* is what the weights follow from ([classes](../aggregation.md#on-a-sharded-model)),\n" +
 		"*up* are bytes to the solver per block, *down* bytes from it to each other shard, *slots* vectors as long as the model that are\n" +
 		"kept. *Scales* says whether gradients twice as long give a result twice as long, and if not what stands fixed.\n")

@@ -19,13 +19,13 @@ func Denial(err error, file *credentials.File) error {
 	}
 	advice := "allow it in the broker's permissions for this user, or use other credentials"
 	if file != nil && file.Role != "" {
-		advice = fmt.Sprintf("%s allows only %s; if that should be enough, an administrator updates the roles with this version of ps keys DIR --address …",
+		advice = fmt.Sprintf("%s allows only %s; if that should be enough, an administrator updates the roles with this version of tributary keys DIR --address …",
 			file.Path, file.Allows())
 	}
 	return &explained{fmt.Sprintf("the broker denies %s: %s", what, advice), []error{err}}
 }
 
-// denied handles a permission error. It gives up if the process cannot work: its file is from `ps keys`, whose roles
+// denied handles a permission error. It gives up if the process cannot work: its file is from `tributary keys`, whose roles
 // have all that their holders need, or a worker cannot reach its coordinator. With permissions that users wrote
 // themselves, other subjects may be dispensable, so it logs each of them once.
 func (c *natsConn) denied(err error) {

@@ -89,10 +89,10 @@ func certificateProblem(err error, leaf *x509.Certificate, file *credentials.Fil
 	case now.Before(leaf.NotBefore):
 		return fmt.Sprintf("has a certificate that is not valid before %s, and %s: set the clock", credentials.FormatTime(leaf.NotBefore), clock)
 	case now.After(leaf.NotAfter):
-		return fmt.Sprintf("has a certificate that expired at %s, and %s: set the clock, or renew it (ps keys DIR --add broker --renew)",
+		return fmt.Sprintf("has a certificate that expired at %s, and %s: set the clock, or renew it (tributary keys DIR --add broker --renew)",
 			credentials.FormatTime(leaf.NotAfter), clock)
 	case fromKeys && !pinned:
-		return "uses TLS and admits only holders of a credentials file: add --creds FILE, which ps keys DIR --add NAME creates"
+		return "uses TLS and admits only holders of a credentials file: add --creds FILE, which tributary keys DIR --add NAME creates"
 	case pinned && file.Proxy:
 		return fmt.Sprintf("has a certificate that this machine does not trust (%v): %s expects a proxy with a certificate for its host name", err, file.Path)
 	case fromKeys:
@@ -100,7 +100,7 @@ func certificateProblem(err error, leaf *x509.Certificate, file *credentials.Fil
 			file.Path)
 	case pinned:
 		return fmt.Sprintf("has an unknown certificate, of %.80q, which the authority in %s did not sign: check the address; "+
-			"a proxy that terminates TLS needs files from ps keys --proxy", leaf.Subject.String(), file.Path)
+			"a proxy that terminates TLS needs files from tributary keys --proxy", leaf.Subject.String(), file.Path)
 	}
 	return fmt.Sprintf("has an unknown certificate (%v): name its authority with --ca FILE, and dial a name that the certificate lists", err)
 }

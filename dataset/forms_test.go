@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// described reads a text as ps data does.
+// described reads a text as tributary data does.
 func described(t *testing.T, text string, s Source) (*Summary, error) {
 	t.Helper()
 	s.Name = "csv"

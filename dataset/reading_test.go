@@ -350,7 +350,7 @@ func TestLimitsComeBeforeReading(t *testing.T) {
 	}
 }
 
-// Version 1 of the rules still gives the digests that `ps data` of release a10900b printed for tables that are read differently now.
+// Version 1 of the rules still gives the digests that `tributary data` of release a10900b printed for tables that are read differently now.
 func TestEarlierReading(t *testing.T) {
 	for _, c := range []struct{ name, text, digest string }{
 		{"index", table(60, ",age,pay,c\n", indexed(func(i int) int { return i * 37 % 60 })), "816c419dc2d34c2c"},

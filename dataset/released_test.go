@@ -155,11 +155,11 @@ func randomTable(seed uint64) releasedTable {
 	return t
 }
 
-var corpus = flag.String("corpus", "", "folder to write the tables of TestReleased to, with the arguments of ps data")
+var corpus = flag.String("corpus", "", "folder to write the tables of TestReleased to, with the arguments of tributary data")
 
 // TestReleased: tables that earlier releases read rightly keep their digests, by
 // which workers and stored jobs know their data. testdata/released.txt has them as
-// `ps data` of release b13a6a2 printed them, for the files that -corpus writes.
+// `tributary data` of release b13a6a2 printed them, for the files that -corpus writes.
 func TestReleased(t *testing.T) {
 	f, err := os.Open("testdata/released.txt")
 	if err != nil {

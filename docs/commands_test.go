@@ -1,29 +1,39 @@
 package docs
 
 import (
+	"io/fs"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
-
-	"tributary/internal/pagetest"
 )
 
-// Pages, examples and the Python package call the program tributary: in a shell, `ps serve` runs the system's ps.
+// formerName matches a command of cmd/ps under the program's former name.
+var formerName = regexp.MustCompile(`(^|[^\w./-])ps (up|run|serve|broker|submit|nodes|jobs|status|web|explain|rules|fields|stop|resume|restore|delete|doctor|lookup|` +
+	`drain|rebalance|model|decisions|data|predict|play|health|keys|tune|landscape|curvature|simulate|faults|bench|worker|checkpoint|completion)\b`)
+
+// Pages and source files call the program tributary, because in a shell `ps` is the system's list of processes.
 func TestCommandName(t *testing.T) {
 	texts := pages(t)
-	for _, pattern := range []string{"../python/tributary/*.py", "../examples/*/*.py", "../examples/*/*.yaml"} {
-		names, err := filepath.Glob(pattern)
-		if err != nil || len(names) == 0 {
-			t.Fatalf("%s: %d files, %v", pattern, len(names), err)
+	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && (slices.Contains([]string{"testdata", "tests", "runs", "bin"}, d.Name()) || strings.HasPrefix(d.Name(), ".") && path != ".."):
+			return filepath.SkipDir
+		case slices.Contains([]string{".go", ".py", ".yaml", ".js", ".html"}, filepath.Ext(path)) && !strings.HasSuffix(path, "_test.go"):
+			texts[path] = read(t, path)
 		}
-		for _, name := range names {
-			texts[name] = read(t, name)
-		}
+		return nil
+	})
+	if err != nil || texts[filepath.Join("..", "cmd", "ps", "main.go")] == "" {
+		t.Fatalf("the source files were not found: %v", err)
 	}
 	for name, text := range texts {
 		for i, line := range strings.Split(text, "\n") {
-			if want := pagetest.Installed(line); want != line {
-				t.Errorf("%s:%d: write: %s", name, i+1, want)
+			if strings.Contains(line, "ps ") && formerName.MatchString(line) {
+				t.Errorf("%s:%d: write: %s", name, i+1, formerName.ReplaceAllString(line, "${1}tributary $2"))
 			}
 		}
 	}

@@ -22,7 +22,7 @@ func (r *rig) orphaned(n int) {
 	r.t.Helper()
 	for name, p := range r.procs {
 		await(r.t, patience, say(name+" names ps restore"), func() bool {
-			return !strings.HasPrefix(name, "ps-") || strings.Count(p.output(), "continue them with: ps restore") >= n
+			return !strings.HasPrefix(name, "ps-") || strings.Count(p.output(), "continue them with: tributary restore") >= n
 		})
 	}
 }

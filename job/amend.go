@@ -18,7 +18,7 @@ var kept = map[string]string{
 	"name":    "its checkpoints and metrics are stored under it",
 	"model":   "its checkpoints hold the parameters of this one",
 	"servers": "it is fixed at submit; with servers: 0 a job takes all that join",
-	"shards":  "only ps resume --shards changes it, on a cluster",
+	"shards":  "only tributary resume --shards changes it, on a cluster",
 	"chunk":   "its checkpoints are split into chunks by it",
 	"chunks":  "its checkpoints are split into chunks by it",
 }

@@ -84,7 +84,7 @@ var sections = []struct {
 }{
 	{"decentralized", (*Spec).IsDecentralized, refusedBy{KindFederated: "a job is federated or decentralized, not both", KindRollout: needsData}},
 	{"search", func(s *Spec) bool { return s.Kind().HasRounds() },
-		refusedBy{KindSearch: "trials are jobs with steps, and this one has rounds: compare those with ps simulate"}},
+		refusedBy{KindSearch: "trials are jobs with steps, and this one has rounds: compare those with tributary simulate"}},
 	{"search", (*Spec).OwnWorkers, refusedBy{KindSearch: "trials train built-in models, and this one is a list of tensors: want another model.kind"}},
 	{"diloco", (*Spec).HasFragments, inRounds(learnersUseGradients)},
 

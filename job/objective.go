@@ -18,7 +18,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	l, err := s.loss()
 	switch {
 	case s.Loss.Rule == "":
-		c.bad("objective.rule", "is missing beside the objective's other fields: name one (ps rules --objective), or leave these out for cross-entropy")
+		c.bad("objective.rule", "is missing beside the objective's other fields: name one (tributary rules --objective), or leave these out for cross-entropy")
 		return
 	case errors.Is(err, objective.ErrUnknown) && strings.Contains(strings.ToLower(s.Loss.Rule), "cross"):
 		c.bad("objective.rule", "cross-entropy is the loss of a job without an objective: leave it out")
@@ -33,7 +33,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 		c.bad("objective.rule", "%s has the gradient 0 everywhere: it measures models and trains none", l.Name)
 		return
 	case l.Library:
-		c.bad("objective.rule", "%s is for workers of one's own, written in Go: the built-in one lacks what it takes (ps rules --objective %s)", l.Name, l.Name)
+		c.bad("objective.rule", "%s is for workers of one's own, written in Go: the built-in one lacks what it takes (tributary rules --objective %s)", l.Name, l.Name)
 		return
 	case rule == nil:
 		return
@@ -46,7 +46,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	case l.Encoder != nil && (s.Model.Adapters != (Adapters{}) || s.Distill.Teacher != "" || s.Eval.Curvature):
 		c.bad("objective.rule", "%s has the model put out features, and model.adapters, distill and eval.curvature need scores of classes: leave these out", l.Name)
 	case l.Memory != nil && l.Encoder != nil && kind == KindFederated:
-		c.bad("objective.hyper", "%s keeps a queue for every rank, and clients have no room for that: want its form without one (ps rules --objective %[1]s)", l.Name)
+		c.bad("objective.hyper", "%s keeps a queue for every rank, and clients have no room for that: want its form without one (tributary rules --objective %[1]s)", l.Name)
 	case l.Memory != nil && kind.HasRounds():
 		c.bad("objective.rule", "%s remembers something of the examples of every rank, and clients have no room for that: want another objective, such as ldr", l.Name)
 	case kind == KindDecentralized && (l.Carries() || l.Shadow != nil):

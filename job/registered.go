@@ -84,7 +84,7 @@ func (s *Spec) checkRegistered(c *checker) {
 		return
 	}
 	if d.Schema == "" {
-		c.bad("data.schema", "a built-in model needs the columns of its clients' files: write them with ps data sample.csv -o schema.json")
+		c.bad("data.schema", "a built-in model needs the columns of its clients' files: write them with tributary data sample.csv -o schema.json")
 	}
 	if def, ok := objective.Lookup(s.Loss.Rule); s.Model.Kind == NoModel || ok && def.Start != nil {
 		c.bad("objective", "%s needs training data where the job is submitted, and registered clients keep theirs: want another objective", s.Loss.Rule)

@@ -75,11 +75,11 @@ func Unsearched(field string) string {
 	case section == "data":
 		return "all trials have the same data"
 	case section == "seed":
-		return "that would find the luckiest seed, not the best job: ps up --seeds shows how much seeds differ"
+		return "that would find the luckiest seed, not the best job: tributary up --seeds shows how much seeds differ"
 	case section == "name" || section == "search":
 		return "it says what the search is"
 	case section == "federated" || section == "decentralized" || section == "strategy":
-		return "trials are jobs with steps: compare rounds with ps simulate"
+		return "trials are jobs with steps: compare rounds with tributary simulate"
 	}
 	return "the result of a trial does not depend on it"
 }
@@ -110,7 +110,7 @@ func (s *Spec) checkSearch(c *checker) {
 	}
 	if p := &x.Landscape; !p.IsZero() && !x.RunsCommand() {
 		if !(p.Points >= 2 && p.Examples > 0 && p.Range > 0 && x.Trials == p.Points*p.Points) || s.Closing.Impatient() {
-			c.bad("search.landscape", "want points, examples, a range, a trial for every point and no quorum, as ps landscape --cluster submits it")
+			c.bad("search.landscape", "want points, examples, a range, a trial for every point and no quorum, as tributary landscape --cluster submits it")
 		}
 		return
 	}

@@ -24,7 +24,7 @@ func (s *Spec) HasWorld() bool { return !s.World.IsZero() }
 // NewSource creates the rollout sampler for the job's environment and objective.
 func (s *Spec) NewSource() (*world.Source, error) {
 	if d, ok := objective.Lookup(s.Loss.Rule); s.Loss.Rule == "" || ok && d.Policy == nil {
-		return nil, errors.New("has no labels: want an objective of policies, such as ppo for games or dpo for preferences (ps rules --objective)")
+		return nil, errors.New("has no labels: want an objective of policies, such as ppo for games or dpo for preferences (tributary rules --objective)")
 	}
 	l, err := s.loss()
 	if err != nil {
@@ -88,7 +88,7 @@ func (s *Spec) checkRollout(c *checker, source *world.Source, federated bool) {
 	}
 	switch l := source.Loss(); {
 	case l.Policy.Step != nil && !federated:
-		c.bad("objective.rule", "%s takes its step in a round: want a section federated, as ps up --set world=%s --set objective=%s --print has it", l.Name, w.Name, l.Name)
+		c.bad("objective.rule", "%s takes its step in a round: want a section federated, as tributary up --set world=%s --set objective=%s --print has it", l.Name, w.Name, l.Name)
 	case l.Policy.Pooled != nil && l.Policy.Pooled(l.Hyper()) && (s.Staleness != 0 || w.Epochs*spec.Units < 2*batch):
 		c.bad("objective.hyper", "statistics of all ranks travel with the first batch of a rollout: want staleness 0, no rounds and two or more batches a rollout, or normalize: rank")
 	}

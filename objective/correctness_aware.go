@@ -18,7 +18,7 @@ func init() {
 where a are the probabilities of the four likeliest classes and w gives right and wrong answers the same weight.`,
 		Notes: []string{
 			"The model gets no gradient: begin with its file (model.init), on examples that it was not trained on, with optimizer.hyper.weight_decay 0.",
-			"Evaluation and ps predict take the calibrated probabilities; which class is the likeliest stays.",
+			"Evaluation and tributary predict take the calibrated probabilities; which class is the likeliest stays.",
 			"With copies: true, a comes from three transformed copies of an example, as in the paper. Without, the example's own scores stand for them.",
 			"Images are shifted, blurred and given noise, where the authors rotate them and change their colours. Rows of a table get noise of three strengths.",
 			"With w it helps on data that differ from those of the training and hurts on others, where balanced: false is better.",

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"tributary/comm/wire"
+	"tributary/internal/shell"
 	"tributary/ledger"
 	"tributary/measure"
 	"tributary/table"
@@ -41,10 +42,11 @@ const tablesFull = "the embedding tables are full"
 // FullReason returns the reason for which a job halts when its tables have reached their memory limit.
 func (t *Terms) FullReason() string { return t.FullReasonFor(0) }
 
-// FullReasonFor is like [Terms.FullReason], and advises a limit above the one that the rows need already.
+// FullReasonFor is like [Terms.FullReason], and advises a limit above the one that the rows need already. Ledgers
+// store this text, so it does not change; [shell.Named] updates the program's name when the text is shown.
 func (t *Terms) FullReasonFor(needed int64) string {
-	return fmt.Sprintf("%s, and all steps are saved: continue with `ps resume %s --set embedding_memory=%dMiB`",
-		t.fullAtLimit(), t.Job, measure.LargerMiB(t.EmbeddingMemory, needed))
+	return fmt.Sprintf("%s, and all steps are saved: continue with `%s resume %s --set embedding_memory=%dMiB`",
+		t.fullAtLimit(), shell.FormerProgram, t.Job, measure.LargerMiB(t.EmbeddingMemory, needed))
 }
 
 func (t *Terms) fullAtLimit() string {

@@ -127,7 +127,7 @@ func (r *Replica) diskInput() (input, bool) {
 	case backup.n != d.n:
 	case own.code == wire.OK && backup.code == wire.OK && own.seal != backup.seal:
 		text := fmt.Sprintf("shard %d: %s and %s have written different checkpoints at step %d, so one of them has computed or stored a wrong value: "+
-			"compare their files gen-%d-%d.shard-%[1]d.db with ps checkpoint, and check both machines",
+			"compare their files gen-%d-%d.shard-%[1]d.db with tributary checkpoint, and check both machines",
 			r.cfg.Shard.ID, r.cfg.Self.Node, r.peer, r.sh.UserStep(d.id.Step), d.id.Timeline, d.id.Step)
 		return input{kind: diverged, x: d.id.Timeline, y: d.id.Step, text: text}, true
 	case backup.code == wire.ErrGone || own.code == wire.OK:

@@ -31,7 +31,7 @@ type Closing struct {
 // Atomic reports whether all chunks close together.
 func (c Closing) Atomic() bool { return c != Closing{} }
 
-// String returns the name of the commit mode, as the manual and `ps explain` show it.
+// String returns the name of the commit mode, as the manual and `tributary explain` show it.
 func (c Closing) String() string {
 	name := [...]string{"streaming", "atomic, by decision", "asynchronous"}[c.Who]
 	switch {

@@ -55,7 +55,7 @@ func (x *benchTable) update(batch [][]int64) (rows int) {
 	return rows
 }
 
-// BenchmarkBucket times the operations on rows. `ps bench tables` compares updates with a Go map.
+// BenchmarkBucket times the operations on rows. `tributary bench tables` compares updates with a Go map.
 func BenchmarkBucket(b *testing.B) {
 	for _, c := range []struct {
 		rows   int

@@ -46,5 +46,5 @@ func (s *Status) EmbeddingsVerdict() (v Verdict, warns bool) {
 
 // moreMemory returns the command that resumes the job with at least twice the memory for its tables.
 func (s *Status) moreMemory() string {
-	return shell.Named(fmt.Sprintf("ps resume %s --set embedding_memory=%dMiB", shell.Quote(s.Job), measure.LargerMiB(s.Embeddings.Limit, s.Embeddings.Needed())))
+	return shell.Named(fmt.Sprintf("tributary resume %s --set embedding_memory=%dMiB", shell.Quote(s.Job), measure.LargerMiB(s.Embeddings.Limit, s.Embeddings.Needed())))
 }

@@ -54,17 +54,17 @@ type Classifier struct {
 	scores []float32
 }
 
-// OpenClassifier reads a model file as `ps up` and `ps model` write it.
+// OpenClassifier reads a model file as `tributary up` and `tributary model` write it.
 func OpenClassifier(path string) (*Classifier, error) {
 	meta, err := checkpoint.ReadMetadata(path)
 	if err != nil {
 		return nil, err
 	}
 	if meta[metaPolicy] != "" {
-		return nil, fmt.Errorf("%s is a policy and classifies nothing: try ps play", path)
+		return nil, fmt.Errorf("%s is a policy and classifies nothing: try tributary play", path)
 	}
 	if meta[metaModel] == "" || meta[metaData] == "" {
-		return nil, fmt.Errorf("%s does not say how rows become examples: want the model of a job with data, saved by ps up, ps model or ps simulate", path)
+		return nil, fmt.Errorf("%s does not say how rows become examples: want the model of a job with data, saved by tributary up, tributary model or tributary simulate", path)
 	}
 	var spec job.Model
 	c := &Classifier{}

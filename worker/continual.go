@@ -32,7 +32,7 @@ func continualLayout(l *objective.Loss, model train.Model) (*layout.Layout, int,
 	ts := own.Tensors
 	for _, t := range l.Past(l.Hyper(), own.P) {
 		if t.Len > maxContinualLen {
-			return nil, 0, fmt.Errorf("objective: %s would keep %d numbers for %d parameters, want up to %d: a smaller model, or a hyper-parameter that keeps fewer (ps rules --objective %s)", l.Name, t.Len, own.P, maxContinualLen, l.Name)
+			return nil, 0, fmt.Errorf("objective: %s would keep %d numbers for %d parameters, want up to %d: a smaller model, or a hyper-parameter that keeps fewer (tributary rules --objective %s)", l.Name, t.Len, own.P, maxContinualLen, l.Name)
 		}
 		t.Name = "past." + t.Name
 		ts = append(ts[:len(ts):len(ts)], t)

@@ -29,7 +29,7 @@ func (t *Task) LossSurface(examples int) (*LossSurface, error) {
 		return nil, fmt.Errorf("a model of the objective %s puts out features, which have no cross-entropy: want one of another objective", d.Name)
 	}
 	if t.World != nil {
-		return nil, errors.New("the loss around a model is taken on data, and this job has a world: try ps play")
+		return nil, errors.New("the loss around a model is taken on data, and this job has a world: try tributary play")
 	}
 	m, err := train.NewModel(t.model, train.Shape(t.Train.Shape())) // without tensors of an objective's own
 	if err != nil {

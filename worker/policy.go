@@ -33,7 +33,7 @@ func describePolicy(s *job.Spec, meta map[string]string) error {
 // file at path, records.
 func policyJob(path string, meta map[string]string) (*job.Spec, error) {
 	if meta[metaPolicy] == "" {
-		return nil, fmt.Errorf("%s is no policy: want the model of a job with a world; ps predict applies models of data", path)
+		return nil, fmt.Errorf("%s is no policy: want the model of a job with a world; tributary predict applies models of data", path)
 	}
 	var d policyRecord
 	if err := json.Unmarshal([]byte(meta[metaPolicy]), &d); err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrLocalData is returned where the data of a job with registered clients would be needed, which only the clients have.
-var ErrLocalData = errors.New("data.name is local, so only the job's clients have its data: run it with ps submit, or simulate it with a data file in place of local")
+var ErrLocalData = errors.New("data.name is local, so only the job's clients have its data: run it with tributary submit, or simulate it with a data file in place of local")
 
 // schemaTask returns the task of a job with registered clients. It has the model that the schema implies, and no examples.
 func schemaTask(s *job.Spec, schemaJSON []byte) (*Task, error) {
@@ -24,7 +24,7 @@ func schemaTask(s *job.Spec, schemaJSON []byte) (*Task, error) {
 		err = fmt.Errorf("it describes %s, and clients read tables or libsvm files", schema.Format)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("data.schema: %s: %w: write it with ps data sample.csv -o schema.json", s.Data.Schema, err)
+		return nil, fmt.Errorf("data.schema: %s: %w: write it with tributary data sample.csv -o schema.json", s.Data.Schema, err)
 	}
 	set, err := schema.NoExamples()
 	if err != nil {

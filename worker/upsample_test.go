@@ -11,7 +11,7 @@ import (
 	"tributary/layout"
 )
 
-// described is a model file as ps up writes it, with the first parameters of a job.
+// described is a model file as tributary up writes it, with the first parameters of a job.
 func described(t *testing.T, s *job.Spec) string {
 	rec, err := NewRecord(s)
 	if err != nil {

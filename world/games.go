@@ -38,7 +38,7 @@ func newGames(g Game, s Setup) (*games, error) {
 	w := &games{Game: g, setup: s, next: needs("next_logits"), imitates: needs(rl.Expert + "actions")}
 	switch {
 	case w.imitates && !s.Stored:
-		return nil, fmt.Errorf("%s imitates stored moves: want world.stored, a file as ps play -o FILE.csv writes it", s.Loss.Name)
+		return nil, fmt.Errorf("%s imitates stored moves: want world.stored, a file as tributary play -o FILE.csv writes it", s.Loss.Name)
 	case s.Stored && needs("old_logp"):
 		return nil, fmt.Errorf("%s learns from the policy's own moves: leave out world.stored, or try the objective cloning or mahalo", s.Loss.Name)
 	}

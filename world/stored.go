@@ -51,7 +51,7 @@ func (s *Source) ReadMoves(file []byte) ([]Move, error) {
 	if s.config.Name == Logged && !w.actionsOnly {
 		return w.readMoves(file, s.loss.Name+" needs reward, terminated, truncated and next_observation_0, … too; the objective cloning does not")
 	}
-	return w.readMoves(file, fmt.Sprintf("want moves of %s, with observations of %d numbers, as ps play -o FILE.csv writes them", s.config.Name, w.spec.Inputs))
+	return w.readMoves(file, fmt.Sprintf("want moves of %s, with observations of %d numbers, as tributary play -o FILE.csv writes them", s.config.Name, w.spec.Inputs))
 }
 
 // gamesOf returns the part of w that takes stored moves, or nil if it takes none.
@@ -88,7 +88,7 @@ func (w *games) readMoves(file []byte, advice string) ([]Move, error) {
 		row, err := rows.Read()
 		switch {
 		case err == io.EOF && len(moves) == 0:
-			return nil, errors.New("no moves below the header: ps play -o FILE.csv writes some")
+			return nil, errors.New("no moves below the header: tributary play -o FILE.csv writes some")
 		case err == io.EOF && !w.actionsOnly && !slices.ContainsFunc(moves, func(m Move) bool { return m.Reward != rl.NoReward }):
 			return nil, errors.New("no move has a reward: fill in the column reward for some of them")
 		case err == io.EOF:

@@ -122,7 +122,7 @@ func Continue(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) 
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return fmt.Errorf("job %q was changed but has not resumed yet; try again with: ps resume %s (%w)", rec.Name, rec.Name, errors.Join(err, ctx.Err()))
+			return fmt.Errorf("job %q was changed but has not resumed yet; try again with: tributary resume %s (%w)", rec.Name, rec.Name, errors.Join(err, ctx.Err()))
 		}
 	}
 }

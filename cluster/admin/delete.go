@@ -71,7 +71,7 @@ func PlanDeletion(ctx context.Context, a authority.Authority, job string, force 
 		return nil, fmt.Errorf("%w; --force deletes the job without reading this", err)
 	}
 	if led := s.Sum(); !led.Finished && !led.Halted && (!led.AtStop() || led.Moving) {
-		return nil, fmt.Errorf("job %q %w: stop it first with ps stop %s; if it cannot stop, add --force", job, ErrRunning, job)
+		return nil, fmt.Errorf("job %q %w: stop it first with tributary stop %s; if it cannot stop, add --force", job, ErrRunning, job)
 	}
 	if s.Revision > 0 { // a resume meanwhile is a conflict
 		d.ops = append(d.ops, authority.Op{Key: RecordKey(job), Expect: s.Revision, Delete: true})
@@ -88,7 +88,7 @@ func (d *Deletion) Do(ctx context.Context, a authority.Authority, ended func()) 
 		}
 	}
 	if _, err := a.Batch(ctx, d.ops); errors.Is(err, authority.ErrConflict) {
-		return fmt.Errorf("job %q has changed meanwhile; nothing was deleted: look at ps status %s", d.job, d.job)
+		return fmt.Errorf("job %q has changed meanwhile; nothing was deleted: look at tributary status %s", d.job, d.job)
 	} else if err != nil {
 		return fmt.Errorf("delete job %q: %w", d.job, err)
 	}

@@ -32,7 +32,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 		return fmt.Errorf("no server %q is alive: there is %s", node, cmp.Or(strings.Join(names, ", "), "none"))
 	}
 	if !slices.ContainsFunc(servers, func(s Server) bool { return s.Name != node && !s.Leaving }) {
-		return fmt.Errorf("no other server could take the jobs of %s: start one with ps serve", node)
+		return fmt.Errorf("no other server could take the jobs of %s: start one with tributary serve", node)
 	}
 	told, checked, unblocked := time.Now(), time.Now(), time.Now()
 	for {
@@ -55,7 +55,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 			waiting(fmt.Sprintf("waiting for %s: %s", node, left))
 		}
 		if !Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("%s is still being drained: %s; ps status JOB says why", node, left)
+			return fmt.Errorf("%s is still being drained: %s; tributary status JOB says why", node, left)
 		}
 	}
 }

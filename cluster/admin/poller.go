@@ -28,7 +28,7 @@ type NodeState struct {
 }
 
 // StatusPoller polls a job's coordinator for its status and diagnoses what blocks the job, including which process is
-// down if the coordinator does not reply. `ps status`, `ps up` and the live page use it. It is not safe for concurrent
+// down if the coordinator does not reply. `tributary status`, `tributary up` and the live page use it. It is not safe for concurrent
 // use.
 type StatusPoller struct {
 	NATS *nats.Conn

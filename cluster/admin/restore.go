@@ -163,7 +163,7 @@ func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 		ops = append(ops, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true})
 	}
 	if _, err = a.Batch(ctx, ops); errors.Is(err, authority.ErrConflict) {
-		return fmt.Errorf("it was restored or submitted meanwhile: see ps status %s", name)
+		return fmt.Errorf("it was restored or submitted meanwhile: see tributary status %s", name)
 	}
 	return err
 }

@@ -70,9 +70,9 @@ func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, ne
 		alive += ", and " + strings.Join(older, ", ") + " must be upgraded for this job"
 	}
 	if s.HasBackups() && need == s.Replicas {
-		return nil, fmt.Errorf("%w: with `replicas: 2` it wants %d, %s; start more with `ps serve`, or set `replicas: 1`", ErrTooFewNodes, need, alive)
+		return nil, fmt.Errorf("%w: with `replicas: 2` it wants %d, %s; start more with `tributary serve`, or set `replicas: 1`", ErrTooFewNodes, need, alive)
 	}
-	return nil, fmt.Errorf("%w: it wants %d, %s; start more with `ps serve`, or set `servers`", ErrTooFewNodes, need, alive)
+	return nil, fmt.Errorf("%w: it wants %d, %s; start more with `tributary serve`, or set `servers`", ErrTooFewNodes, need, alive)
 }
 
 // CheckFirst returns an error that wraps [ErrVersion] if a live node runs the first release, commit 84be7ef, which

@@ -64,7 +64,7 @@ func Rebalance(ctx context.Context, nc *nats.Conn, rec *job.Record) error {
 			return err
 		}
 		if !Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("job %q has not moved yet; see what it waits for: ps status %s", rec.Name, rec.Name)
+			return fmt.Errorf("job %q has not moved yet; see what it waits for: tributary status %s", rec.Name, rec.Name)
 		}
 	}
 }

@@ -164,7 +164,7 @@ func (j *JetStream) attach(ctx context.Context) error {
 	}
 	switch {
 	case errors.Is(err, nats.ErrNoResponders), errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
-		return permanent{fmt.Errorf("the server has no JetStream; enable JetStream (nats-server -js) or use ps broker: %w", err)}
+		return permanent{fmt.Errorf("the server has no JetStream; enable JetStream (nats-server -js) or use tributary broker: %w", err)}
 	case err != nil:
 		return err
 	}

@@ -230,7 +230,7 @@ func TestJetStreamWithoutJetStream(t *testing.T) {
 	}
 	t.Cleanup(nc.Close)
 	_, err = authority.OpenJetStream(t.Context(), nc, authority.JetStreamOptions{})
-	if err == nil || !strings.Contains(err.Error(), "enable JetStream (nats-server -js) or use ps broker") {
+	if err == nil || !strings.Contains(err.Error(), "enable JetStream (nats-server -js) or use tributary broker") {
 		t.Errorf("OpenJetStream = %v", err)
 	}
 	nc.Close()

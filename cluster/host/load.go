@@ -83,7 +83,7 @@ func (h *Host) conflict(p ledger.Part, holders []string) error {
 		case want == 0:
 			first, want = node, seal
 		case seal != 0 && seal != want:
-			return fmt.Errorf("%s and %s have different files gen-%d-%d.shard-%d.db: remove the one that is damaged (ps checkpoint verify) or from another run", first, node, p.Cut.Timeline, p.Cut.Step, p.Shard)
+			return fmt.Errorf("%s and %s have different files gen-%d-%d.shard-%d.db: remove the one that is damaged (tributary checkpoint verify) or from another run", first, node, p.Cut.Timeline, p.Cut.Step, p.Shard)
 		}
 	}
 	return nil

@@ -54,7 +54,7 @@ func (n *Node) checkCopyable() error {
 			err = r.checkCopyable(files)
 		case readLabel(dir).Record != nil || checkpoint.Dir{Path: dir}.Marked() != nil:
 			err = fmt.Errorf("%s has checkpoints of job %q, which the brokers' store lacks or this server cannot run, so they would not be copied; "+
-				"run ps restore %[2]s first, or remove %s if you no longer need it", n.opts.Name, name, dir)
+				"run tributary restore %[2]s first, or remove %s if you no longer need it", n.opts.Name, name, dir)
 		}
 		if err != nil {
 			return err

@@ -40,7 +40,7 @@ func (n *Node) storedJobs(ctx context.Context) ([]*protocol.Job, error) {
 // refuse notes that this program cannot run the named job, so that requests about the job report the reason. It writes
 // nothing to the store: other servers, or this one after an upgrade, may be able to run the job.
 func (n *Node) refuse(name string, why error) {
-	n.refusals.Store(name, fmt.Sprintf("server %s cannot run the job: %v; restart the server with a program that can, or remove the job with ps delete %s --force",
+	n.refusals.Store(name, fmt.Sprintf("server %s cannot run the job: %v; restart the server with a program that can, or remove the job with tributary delete %s --force",
 		n.opts.Name, why, name))
 }
 

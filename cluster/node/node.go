@@ -62,14 +62,14 @@ type Options struct {
 	Slow int
 	// Memory is the number of bytes that this process may use, for the placement of jobs, or 0 if unknown.
 	Memory int64
-	// OneMachine is true if all servers share a disk and exit together, as in `ps up`. Checkpoints then have one copy,
+	// OneMachine is true if all servers share a disk and exit together, as in `tributary up`. Checkpoints then have one copy,
 	// and shards never move.
 	OneMachine bool
 	// LostAt is the highest revision of a store that was lost while this process ran, or 0 if none was lost.
 	LostAt uint64
 	// Wait is how long a starting node waits for an unresponsive store. The default is four times LeaseTTL.
 	Wait time.Duration
-	// Release names the release of the program in `ps nodes`.
+	// Release names the release of the program in `tributary nodes`.
 	Release string
 	// Trace, if set, records when this node receives, handles and sends tensors.
 	Trace *trace.Log

@@ -49,7 +49,7 @@ func (n *Node) orphaned(ctx context.Context, name string) (l label, is bool, err
 // restore them.
 func (n *Node) reportOrphans(ctx context.Context) {
 	if names := n.reserveOrphans(ctx); len(names) > 0 {
-		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: ps restore", "jobs", strings.Join(names, ","))
+		n.opts.Logger.Warn("the brokers' store lacks jobs that this server has; continue them with: tributary restore", "jobs", strings.Join(names, ","))
 	}
 }
 
@@ -149,7 +149,7 @@ func (n *Node) orphan(l label) (ctl.Orphan, error) {
 	o.Node, o.Revision = n.opts.Name, max(l.Revision, n.opts.LostAt)
 	r, err := newJobRun(n, l.job)
 	if err != nil {
-		return o, nil // ps restore gets the same error and continues with other jobs
+		return o, nil // tributary restore gets the same error and continues with other jobs
 	}
 	o.Reached = metrics.LastStep(r.report())
 	if decided, err := metrics.ReadRecord(r.dir, r.first()); err == nil && decided != nil {

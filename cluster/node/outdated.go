@@ -131,7 +131,7 @@ func (n *Node) haltIfOutdated(ctx context.Context, name string) error {
 }
 
 // inspectStore halts the jobs whose records in the store are older than this node's folders, and reserves the names of
-// jobs that the store lacks. A node calls it before it acquires its lease, so that `ps restore` and `ps submit` see the
+// jobs that the store lacks. A node calls it before it acquires its lease, so that `tributary restore` and `tributary submit` see the
 // result as soon as the node is alive.
 func (n *Node) inspectStore(ctx context.Context) {
 	names, _ := n.folders() // an unavailable disk is reported elsewhere

@@ -136,7 +136,7 @@ func TestOldStore(t *testing.T) {
 			for range 2 {
 				n, stop = h.startAlive()
 				_, err := admin.Submit(ctx, h.auth, h.rec)
-				for _, text := range []string{"is halted", c.says, "the checkpoint at step 3)", "ps restore j"} {
+				for _, text := range []string{"is halted", c.says, "the checkpoint at step 3)", "tributary restore j"} {
 					if !strings.Contains(fmt.Sprint(err), text) {
 						t.Errorf("submitting the job again: %v; want %q", err, text)
 					}
@@ -180,7 +180,7 @@ func TestOldStoreUnderRunningJob(t *testing.T) {
 	h.await("the job ends here", func() bool { return n.run([]byte("j")) == nil })
 }
 
-// TestGiveUpAfterOldStore: `ps delete --force` removes a folder whose label has a higher revision than the tombstone.
+// TestGiveUpAfterOldStore: `tributary delete --force` removes a folder whose label has a higher revision than the tombstone.
 func TestGiveUpAfterOldStore(t *testing.T) {
 	h := newHall(t)
 	backup := h.backup()

@@ -111,7 +111,7 @@ func (h *hall) serve(ctx context.Context, o client.Options) error {
 	}
 }
 
-// model reads the model as `ps model` does.
+// model reads the model as `tributary model` does.
 func (h *hall) model() *client.Snapshot {
 	h.t.Helper()
 	conn := h.dial("reader")

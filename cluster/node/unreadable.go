@@ -19,7 +19,7 @@ func (d *coordDriver) unreadable(ctx context.Context, from *store.Decided, why e
 	name := d.job.rec.Name
 	d.job.log.Error("the coordinator cannot read the job's decisions and is waiting", "err", why)
 	d.met.WaitsFor(&watch.Wait{Kind: watch.ForCoordinator, Names: []string{d.job.node.opts.Name}, Text: fmt.Sprintf("its coordinator, which cannot go on: %v", why),
-		Hint: "If a newer version wrote it, run that version. Otherwise discard the record and resume from the latest checkpoint:", Command: "ps resume " + name})
+		Hint: "If a newer version wrote it, run that version. Otherwise discard the record and resume from the latest checkpoint:", Command: "tributary resume " + name})
 	select {
 	case <-d.wake:
 		if d.resumed.Swap(false) {

@@ -36,7 +36,7 @@ func TestUnreadableDecision(t *testing.T) {
 	defer stop()
 	var w *watch.Wait
 	h.await("the status names the record", func() bool { w = h.status(n).WaitingFor; return w != nil && strings.Contains(w.Text, key) })
-	if w.Command != "ps resume torn" {
+	if w.Command != "tributary resume torn" {
 		t.Errorf("the command is %q", w.Command)
 	}
 	if _, err := n.resume([]byte("torn")); err != nil {

@@ -1,5 +1,5 @@
 // Package restore determines where a job continues after the coordination store was lost or reverted to an old copy,
-// using what the servers have on their disks. It is pure: `ps restore` and the fault simulation run the same code.
+// using what the servers have on their disks. It is pure: `tributary restore` and the fault simulation run the same code.
 package restore
 
 import (

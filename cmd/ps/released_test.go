@@ -18,7 +18,7 @@ import (
 )
 
 // releasedFiles are those of released versions: job files, written by people or by
-// `ps up --print`, the commands with their flags, the fields of `ps status --json`, and the metrics.
+// `tributary up --print`, the commands with their flags, the fields of `tributary status --json`, and the metrics.
 func releasedFiles(t *testing.T, pattern string) []string {
 	t.Helper()
 	names, err := filepath.Glob("testdata/released/*/" + pattern)
@@ -112,7 +112,7 @@ func TestReleasedStatus(t *testing.T) {
 		}
 		for field := range strings.FieldsSeq(string(text)) {
 			if !fields[field] {
-				t.Errorf("%s: ps status --json has no %s", name, field)
+				t.Errorf("%s: tributary status --json has no %s", name, field)
 			}
 		}
 	}

@@ -108,7 +108,7 @@ func (o Options) claimStore() error {
 	case was == is, was == "" && is == alone:
 		return nil
 	case was != "":
-		return fmt.Errorf("%w: %s belongs to %.160q, and this is %s; start it as before, or with an empty --dir (ps restore brings jobs to a new cluster)",
+		return fmt.Errorf("%w: %s belongs to %.160q, and this is %s; start it as before, or with an empty --dir (tributary restore brings jobs to a new cluster)",
 			ErrOtherCluster, o.StoreDir, was, is)
 	}
 	return writeSynced(file, []byte(is+"\n"))
@@ -146,7 +146,7 @@ func clientAdvice(line string) string {
 	case strings.Contains(line, "HTTP request to an HTTPS server"):
 		return ignored // a client's watchdog probes the WebSocket port
 	case strings.Contains(line, "TLS handshake") && (strings.HasSuffix(line, "EOF") || strings.HasSuffix(line, "connection reset by peer")):
-		return ignored // a liveness probe or `ps doctor` has only opened the port
+		return ignored // a liveness probe or `tributary doctor` has only opened the port
 	case strings.Contains(line, "TLS handshake"):
 		return "a connection failed its TLS handshake: it was silent, sent plain text, or has the credentials of another cluster"
 	case strings.Contains(line, "authentication error"), strings.Contains(line, "Authentication Timeout"):

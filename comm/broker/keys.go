@@ -39,7 +39,7 @@ func (o Options) secure(s *server.Options) error {
 	if k == nil {
 		if !loopback(o.Host) {
 			o.Logger.Warn("the broker listens beyond this machine without TLS, so the network can read its secret and all models; " +
-				"create keys with ps keys DIR --address HOST:PORT, and start it with --keys DIR/broker")
+				"create keys with tributary keys DIR --address HOST:PORT, and start it with --keys DIR/broker")
 		}
 		return nil
 	}
@@ -89,8 +89,8 @@ func (o Options) checkStoreKeys() (unclaimed bool, err error) {
 	default:
 		how = "with the --keys of another cluster"
 	}
-	return false, fmt.Errorf("%w: %s was written %s; to switch, start the cluster as before, run ps stop for each job, "+
-		"restart the brokers with an empty --dir and the servers with their folders, and run ps restore", ErrOtherKeys, o.StoreDir, how)
+	return false, fmt.Errorf("%w: %s was written %s; to switch, start the cluster as before, run tributary stop for each job, "+
+		"restart the brokers with an empty --dir and the servers with their folders, and run tributary restore", ErrOtherKeys, o.StoreDir, how)
 }
 
 // keysWatch is the state of the periodic check of a broker's keys.

@@ -41,7 +41,7 @@ func (f *File) renewal() string {
 	if f.Role == "" {
 		return "ask their issuer for a new file"
 	}
-	return "an administrator replaces them with: ps keys DIR --add " + f.Name + " --renew"
+	return "an administrator replaces them with: tributary keys DIR --add " + f.Name + " --renew"
 }
 
 // Warnings returns one line for each problem that does not prevent the use of the file at the time now: it expires

@@ -107,7 +107,7 @@ func Parse(text []byte) (*File, error) {
 	compact := string(bytes.Join(bytes.Fields(text), nil))
 	f := &File{JWT: jwtSection.find(compact), Seed: seedSection.find(compact)}
 	if f.JWT == "" && f.Seed == "" && !f.takeOtherLabels(text) {
-		return nil, errors.New("it contains no NATS credentials; use a .creds file, which ps keys DIR --add NAME creates")
+		return nil, errors.New("it contains no NATS credentials; use a .creds file, which tributary keys DIR --add NAME creates")
 	}
 	claims, err := jwt.DecodeUserClaims(f.JWT)
 	if err != nil {

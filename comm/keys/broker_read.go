@@ -36,7 +36,7 @@ func ReadBroker(dir string, now time.Time) (*Broker, error) {
 	for _, name := range []string{certificateFile, brokerCredsFile, operatorFile, systemFile, accountFile} {
 		var err error
 		if texts[name], err = os.ReadFile(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s has no %s; copy the whole folder DIR/broker, which ps keys DIR --address HOST:PORT creates", dir, name)
+			return nil, fmt.Errorf("%s has no %s; copy the whole folder DIR/broker, which tributary keys DIR --address HOST:PORT creates", dir, name)
 		} else if err != nil {
 			return nil, err
 		}
@@ -81,7 +81,7 @@ func (b *Broker) certificateDates() *credentials.File {
 func (b *Broker) Warnings(account string, now time.Time) []string {
 	lines := slices.Concat(b.certificateDates().Warnings(now), b.Creds.Warnings(now))
 	if claims, err := jwt.DecodeAccountClaims(account); err == nil && lacksSubjects(claims) {
-		lines = append(lines, "the workers' permissions lack subjects that this version uses; on the trusted machine, run this version of: ps keys DIR --address "+
+		lines = append(lines, "the workers' permissions lack subjects that this version uses; on the trusted machine, run this version of: tributary keys DIR --address "+
 			strings.Join(b.Creds.Addresses, ","))
 	}
 	return lines

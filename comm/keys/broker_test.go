@@ -269,7 +269,7 @@ func TestStoreOfOtherKeys(t *testing.T) {
 				continue
 			}
 			_, err := broker.Start(broker.Options{StoreDir: dir, Keys: is})
-			if wantError(t, err, "run ps stop"); !errors.Is(err, broker.ErrOtherKeys) || !maps.EqualFunc(before, contents(t, dir), bytes.Equal) {
+			if wantError(t, err, "run tributary stop"); !errors.Is(err, broker.ErrOtherKeys) || !maps.EqualFunc(before, contents(t, dir), bytes.Equal) {
 				t.Errorf("%v; or the store has changed", err)
 			}
 		}

@@ -49,7 +49,7 @@ func gzipped(b []byte) []byte {
 	return out.Bytes()
 }
 
-// predicted returns the features and the class of each row, as ps predict reads them.
+// predicted returns the features and the class of each row, as tributary predict reads them.
 func predicted(s *dataset.Schema, in io.Reader) (all []float32, err error) {
 	r, err := s.NewReader(in, "")
 	for x := make([]float32, s.Dim()); err == nil; {

@@ -14,7 +14,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job_name }} has waited for {{ $value | humanizeDuration }}: {{ $labels.kind }}"
-          description: "`ps status {{ $labels.job_name }}` names who is waited for."
+          description: "`tributary status {{ $labels.job_name }}` names who is waited for."
 
       - alert: TributaryRankSlow
         expr: max by (job_name, rank) (rate(tributary_rank_awaited_seconds_total[5m])) > 0.25
@@ -22,7 +22,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "Rank {{ $labels.rank }} of {{ $labels.job_name }} is slowing the job down"
-          description: "They wait for it {{ $value | humanizePercentage }} of the time. `ps status {{ $labels.job_name }}` says which worker has it."
+          description: "They wait for it {{ $value | humanizePercentage }} of the time. `tributary status {{ $labels.job_name }}` says which worker has it."
 
       # The job must have run half an hour ago. One with checkpoint.every: 0 takes only the
       # last one: silence this alert for it.
@@ -34,7 +34,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job_name }} has recorded no checkpoint for half an hour"
-          description: "If a server dies, more than that is computed again. `ps status {{ $labels.job_name }}` says what is wrong."
+          description: "If a server dies, more than that is computed again. `tributary status {{ $labels.job_name }}` says what is wrong."
 
       - alert: TributaryNoBackup
         expr: max by (job_name) (tributary_job_shards_without_backup) > 0
@@ -42,11 +42,11 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.job_name }} has shards without a backup: {{ $value }}"
-          description: "Another server failure may roll the job back. `ps status {{ $labels.job_name }}` says why there is no repair."
+          description: "Another server failure may roll the job back. `tributary status {{ $labels.job_name }}` says why there is no repair."
 
       - alert: TributaryJobHalted
         expr: tributary_job_state{state="halted"} == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.job_name }} halted"
-          description: "`ps status {{ $labels.job_name }}` says why; after fixing the cause, `ps resume {{ $labels.job_name }}`."
+          description: "`tributary status {{ $labels.job_name }}` says why; after fixing the cause, `tributary resume {{ $labels.job_name }}`."

@@ -25,7 +25,7 @@ tests:
           - exp_labels: {severity: page, job_name: digits, kind: server}
             exp_annotations:
               summary: "digits has waited for 3m 0s: server"
-              description: "`ps status digits` names who is waited for."
+              description: "`tributary status digits` names who is waited for."
       - {eval_time: 5m, alertname: TributaryJobWaits, exp_alerts: []}
 
   - name: a rank that is slowing the job down, seen by two servers
@@ -42,7 +42,7 @@ tests:
           - exp_labels: {severity: ticket, job_name: digits, rank: "3"}
             exp_annotations:
               summary: Rank 3 of digits is slowing the job down
-              description: "They wait for it 40% of the time. `ps status digits` says which worker has it."
+              description: "They wait for it 40% of the time. `tributary status digits` says which worker has it."
 
   - name: no checkpoint, but not of a job that has just begun or stands still
     interval: 1m
@@ -64,7 +64,7 @@ tests:
           - exp_labels: {severity: ticket, job_name: stuck}
             exp_annotations:
               summary: stuck has recorded no checkpoint for half an hour
-              description: "If a server dies, more than that is computed again. `ps status stuck` says what is wrong."
+              description: "If a server dies, more than that is computed again. `tributary status stuck` says what is wrong."
 
   - name: a job that stays without backups, and one that is repaired
     interval: 1m
@@ -79,7 +79,7 @@ tests:
           - exp_labels: {severity: ticket, job_name: exposed}
             exp_annotations:
               summary: "exposed has shards without a backup: 2"
-              description: "Another server failure may roll the job back. `ps status exposed` says why there is no repair."
+              description: "Another server failure may roll the job back. `tributary status exposed` says why there is no repair."
 
   - name: a job that halted
     interval: 1m
@@ -94,4 +94,4 @@ tests:
           - exp_labels: {severity: page, job_name: digits, state: halted}
             exp_annotations:
               summary: digits halted
-              description: "`ps status digits` says why; after fixing the cause, `ps resume digits`."
+              description: "`tributary status digits` says why; after fixing the cause, `tributary resume digits`."

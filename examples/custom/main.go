@@ -3,7 +3,7 @@
 //
 //	custom -nats nats://127.0.0.1:4222 -name w1 name=walk world=hallway objective=ppo steps=200 workers=1
 //
-// The arguments are assignments to job fields, as for ps submit --set.
+// The arguments are assignments to job fields, as for tributary submit --set.
 package main
 
 import (

@@ -15,17 +15,9 @@ import (
 // use this one.
 var Update = flag.Bool("update", false, "write generated pages and golden files anew")
 
-// psCommand matches a command of cmd/ps under the name by which the source code calls it.
-var psCommand = regexp.MustCompile(`(^|[^\w./-])ps (up|run|serve|broker|submit|nodes|jobs|status|web|explain|rules|fields|stop|resume|restore|delete|` +
-	`drain|rebalance|model|decisions|data|predict|play|health|keys|tune|landscape|curvature|simulate|faults|bench|worker|checkpoint|completion)\b`)
-
-// Installed rewrites the commands in a text to the name that pip installs: in a shell, `ps` is the system's list of processes.
-func Installed(text string) string { return psCommand.ReplaceAllString(text, "${1}tributary $2") }
-
-// Keep fails unless the file has the text, with its commands as [Installed] writes them. With -update it writes the file.
+// Keep fails unless the file has the text. With -update it writes the file.
 func Keep(t *testing.T, path, text string) {
 	t.Helper()
-	text = Installed(text)
 	before, err := os.ReadFile(path)
 	if err == nil && string(before) == text {
 		return

@@ -6,21 +6,29 @@ import (
 	"strings"
 )
 
-// One program may be started by several names: `ps`, `tributary`, `bin/ps`. Texts throughout the code use the name of
-// its source, as in "ps resume digits", and [Named] replaces that by the name it was started with before users see
-// them.
+// Program is the name by which messages call the main program, as in "tributary resume digits". A user may have started
+// it as `bin/tributary` or `python -m tributary`, so [Named] puts that in its place before the user sees the message.
+const Program = "tributary"
+
+// FormerProgram is the program's name before 0.2.0. It remains in the reasons that ledgers store, and in the messages of
+// older servers.
+const FormerProgram = "ps"
+
 var (
-	called   *regexp.Regexp // a command of the program in a text; nil: texts stay as they are
+	called   *regexp.Regexp // matches a command of the program in a text; if nil, texts stay as they are
 	calledBy string
 )
 
-// Started says how this program, which texts call name, was started, and which commands
-// it has. It comes before anything is said.
+// Started records how the program was started and which commands it has. Messages call the program name. Call Started
+// before printing anything.
 func Started(name, arg0 string, commands []string) {
-	called, calledBy = nil, typed(arg0)
-	if calledBy != name {
-		called = regexp.MustCompile(`(^|[^\w./-])` + regexp.QuoteMeta(name) + ` (` + strings.Join(commands, "|") + `|--help)\b`)
+	calledBy = typed(arg0)
+	// calledBy matches too, so that a text with "python -m tributary" can be rewritten twice.
+	names := regexp.QuoteMeta(calledBy) + "|" + regexp.QuoteMeta(name)
+	if name == Program {
+		names += "|" + FormerProgram
 	}
+	called = regexp.MustCompile(`(^|[^\w./-])(?:` + names + `) (` + strings.Join(commands, "|") + `|--help)\b`)
 }
 
 // Named rewrites the commands in text to use the name by which the program was started.

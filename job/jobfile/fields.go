@@ -12,7 +12,7 @@ import (
 	"tributary/search"
 )
 
-// Field documents one field of a job file, for `ps fields` and docs/reference/job-fields.md.
+// Field documents one field of a job file, for `tributary fields` and docs/reference/job-fields.md.
 type Field struct {
 	Path    string `json:"path"`    // such as optimizer.rule; items of lists as in model.tensors[].name
 	Default string `json:"default"` // "none" for an empty string or list

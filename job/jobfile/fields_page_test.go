@@ -8,10 +8,10 @@ import (
 	"tributary/internal/pagetest"
 )
 
-// docs/reference/job-fields.md is the output of `ps fields` as a page.
+// docs/reference/job-fields.md is the output of `tributary fields` as a page.
 func TestFieldsPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Job fields\n\nAll fields of a [job file](../jobs.md), as `ps fields` prints them. The sections `federated` and\n`decentralized` are absent by default; their defaults apply once a file has them.\n")
+	b.WriteString("# Job fields\n\nAll fields of a [job file](../jobs.md), as `tributary fields` prints them. The sections `federated` and\n`decentralized` are absent by default; their defaults apply once a file has them.\n")
 	section := ""
 	for _, f := range Fields() {
 		s, _, nested := strings.Cut(f.Path, ".")

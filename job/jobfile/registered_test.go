@@ -45,7 +45,7 @@ func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 		builtInClients + "federated: {clients: 4097}":                       "up to 4096 clients can register",
 		builtInClients + "federated: {config: {a: 1}}":                      "federated.config: is passed to your own code",
 		builtInClients + "federated: {}\non_loss: wait":                     "on_loss: has no meaning",
-		"data: local\nfederated: {}":                                        "ps data sample.csv -o schema.json",
+		"data: local\nfederated: {}":                                        "tributary data sample.csv -o schema.json",
 		"data: {name: digits, schema: s.json}":                              "data.schema: has no meaning for digits",
 		customClients + "federated: {config: {lr: 1}}":                      "follows from federated.local.lr",
 		customClients + "federated: {}\nstrategy: SCAFFOLD":                 "strategy: SCAFFOLD changes the local steps",

@@ -84,7 +84,7 @@ func (p *Pipeline) ExplainAlone() string {
 		clients = s.Decentralized.Nodes
 	}
 	fmt.Fprintf(&b, "%-14s %s: %d rounds with %d clients or nodes\n", "job", s.Name, p.Steps/p.Phases, clients)
-	fmt.Fprintf(&b, "%-14s %v\n", "runs in", fmt.Sprintf("ps simulate: %v", s.OnCluster()))
+	fmt.Fprintf(&b, "%-14s %v\n", "runs in", fmt.Sprintf("tributary simulate: %v", s.OnCluster()))
 	fmt.Fprintf(&b, "%-14s %d parameters in %d tensors\n", "model", l.P, len(l.Tensors))
 	if !s.IsDecentralized() {
 		fmt.Fprintf(&b, "%-14s %d of %d train in each round; %s\n", "clients", s.Federated.Trained(), clients, p.clients())
@@ -377,7 +377,7 @@ func (p *Pipeline) reproducible() []string {
 		why = append(why, "as far as workers push the same bits again after a loss (recompute: false says they may not)")
 	}
 	if s.Encoding.Feedback() {
-		why = append(why, "while no worker is lost between two checkpoints: the residuals of its ranks restart at 0 (ef_resets in ps status)")
+		why = append(why, "while no worker is lost between two checkpoints: the residuals of its ranks restart at 0 (ef_resets in tributary status)")
 	}
 	if len(why) == 0 {
 		why = append(why, "yes, bit for bit: for any number of shards, servers and workers, any order of arrival, retries and crashes")

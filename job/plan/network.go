@@ -45,7 +45,7 @@ func (p *Pipeline) connectNodes(r *job.Record) error {
 	p.Network = peers.NewNetwork(mixer, p.Layout.P, p.Stride)
 	if n := int64(p.Network.StateLen) * bytesF32; n > protocol.MaxStateBytes {
 		return job.Problems{{Path: "model", Text: fmt.Sprintf("under %s a node has a state of %s (%d bytes), and a cluster keeps up to %v (%d bytes) for each: "+
-			"want at most %d parameters, or ps simulate", rule.Name, Rounded(n), n, job.Bytes(protocol.MaxStateBytes), protocol.MaxStateBytes,
+			"want at most %d parameters, or tributary simulate", rule.Name, Rounded(n), n, job.Bytes(protocol.MaxStateBytes), protocol.MaxStateBytes,
 			protocol.MaxStateBytes*int64(p.Layout.P)/n)}}
 	}
 	if rounds := s.Decentralized.Rounds; rounds%p.Stride != 0 {
@@ -92,6 +92,6 @@ func (p *Pipeline) explainNodes(row func(name, format string, args ...any)) {
 	p.explainBackups(row)
 	row("checkpoints", "%s", strings.Replace(p.checkpoints(), " steps ", " rounds ", 1))
 	row("on loss", "%s", p.onLoss())
-	row("reproducible", "bitwise identical to ps simulate for any number of workers, servers and shards, also after failures\n"+
+	row("reproducible", "bitwise identical to tributary simulate for any number of workers, servers and shards, also after failures\n"+
 		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")
 }

@@ -48,7 +48,7 @@ func (w *world) dropRecord() {
 	w.after(w.between(0, 5*time.Second), w.restore)
 }
 
-// restore is `ps restore` with the servers that are there, again and again until it succeeds.
+// restore is `tributary restore` with the servers that are there, again and again until it succeeds.
 func (w *world) restore() {
 	a := &w.auth
 	var all []restore.Holding

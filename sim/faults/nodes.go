@@ -122,7 +122,7 @@ func (x *worker) contribution(rank int, state []byte) client.Contribution {
 	return c
 }
 
-// nodesTwin compares the remaining checkpoints of a decentralized job with a [fedopt.Network], which ps simulate uses.
+// nodesTwin compares the remaining checkpoints of a decentralized job with a [fedopt.Network], which tributary simulate uses.
 func (a *audit) nodesTwin() {
 	w, p := a.w, &a.w.plan
 	if p.Stride == 0 || len(a.rotten) > 0 || w.fault != "" {

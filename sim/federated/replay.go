@@ -62,7 +62,7 @@ func (r *replay) read(s *job.Spec) error {
 			err = c.take(l.Decision, uint64(len(r.ends)))
 		}
 		if err != nil && isRecord(in.Bytes()) {
-			return fmt.Errorf("line %d: this server missed decision %d: merge the files of all servers with ps decisions FILE… > all.jsonl", n, c.led.N+1)
+			return fmt.Errorf("line %d: this server missed decision %d: merge the files of all servers with tributary decisions FILE… > all.jsonl", n, c.led.N+1)
 		}
 		if err != nil && n == 1 {
 			return errors.New("it does not begin like a decisions.jsonl: want that file of a run")

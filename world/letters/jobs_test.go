@@ -15,7 +15,7 @@ import (
 	"tributary/worker"
 )
 
-// jobOf is the job of `ps up` with these assignments.
+// jobOf is the job of `tributary up` with these assignments.
 func jobOf(assignments string) (*job.Spec, error) {
 	all := strings.Fields(assignments)
 	s, err := jobfile.ForWorld(all)

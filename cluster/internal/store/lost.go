@@ -38,7 +38,7 @@ func DecodeLost(value []byte) (l LostJob) {
 	return l
 }
 
-// LostError reports that the store has lost a job or has an outdated copy of it, so that the job needs `ps restore`.
+// LostError reports that the store has lost a job or has an outdated copy of it, so that the job needs `tributary restore`.
 type LostError struct {
 	Job string
 	LostJob
@@ -57,7 +57,7 @@ func (e *LostError) Explain() string {
 }
 
 func (e *LostError) wayOut() string {
-	return fmt.Sprintf("continue it with ps restore %s, or give it up with ps delete %[1]s --force", e.Job)
+	return fmt.Sprintf("continue it with tributary restore %s, or give it up with tributary delete %[1]s --force", e.Job)
 }
 
 // HaltOutdated halts a job whose records in the store are older than a server's folder. It atomically replaces the

@@ -19,7 +19,7 @@ func FormerKey(job string, n uint64) string { return fmt.Sprintf("log.%s.%010d",
 func FormerPrefix(job string) string { return "log." + job + "." }
 
 // Refused is the marker that stops earlier releases. It is stored as decision 2, without a decision 1. An unreadable
-// decision 1 would stop them too, but `ps resume` of commit adb19cc would replace it and restart the job.
+// decision 1 would stop them too, but `tributary resume` of commit adb19cc would replace it and restart the job.
 var Refused = []byte(`"The decisions of this job are in its ledger: a newer version runs it."`)
 
 // Decided holds a job's decision record as it was read from the store, with its revision.

@@ -36,7 +36,7 @@ func (s Submission) Compare(o Submission) int {
 	return order
 }
 
-// restored reports whether the job was restored with `ps restore`, which shows in its very large decision numbers.
+// restored reports whether the job was restored with `tributary restore`, which shows in its very large decision numbers.
 func (s Submission) restored() bool {
 	const timeAsRevision = 1e12 // revisions begin at the time in milliseconds
 	return s.Decision >= timeAsRevision

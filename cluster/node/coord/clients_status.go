@@ -74,6 +74,6 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 		return w
 	}
 	w.Hint += "Start one at each site with:"
-	w.Command = "ps worker run --job " + c.cfg.Job + " --name SITE --data FILE"
+	w.Command = "tributary worker run --job " + c.cfg.Job + " --name SITE --data FILE"
 	return w
 }

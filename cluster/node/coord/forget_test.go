@@ -81,9 +81,9 @@ func TestWaitNamesTheCommand(t *testing.T) {
 		for k := range o.epochs {
 			o.fromShard(k, wire.Header{Kind: wire.Alive}, nil)
 		}
-		w, want, text := o.c.Status(o.now).WaitingFor, "ps worker run --job job --name b", "b, lost"
+		w, want, text := o.c.Status(o.now).WaitingFor, "tributary worker run --job job --name b", "b, lost"
 		if both {
-			want, text = "ps worker run --job job --name a", "none is alive"
+			want, text = "tributary worker run --job job --name a", "none is alive"
 		}
 		if w == nil || w.Command != want || !strings.HasSuffix(w.Text, text) {
 			t.Errorf("both lost %v: %+v, want the command %s", both, w, want)

@@ -109,7 +109,7 @@ func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
 	if err == nil {
 		return nil
 	}
-	w := &watch.Wait{Kind: watch.ForServer, Names: gone, Text: "another server: " + err.Error(), Hint: "The job continues by itself when there is one:", Command: "ps serve"}
+	w := &watch.Wait{Kind: watch.ForServer, Names: gone, Text: "another server: " + err.Error(), Hint: "The job continues by itself when there is one:", Command: "tributary serve"}
 	for _, node := range gone {
 		w.Seconds = max(w.Seconds, c.servers.Silence(node, now).Seconds())
 	}

@@ -55,7 +55,7 @@ func (c *Coordinator) storeBlocks(w *watch.Wait, now time.Duration) *watch.Wait 
 		return nil
 	}
 	store := &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.writes.since).Seconds(), Text: "the brokers' store, which does not answer",
-		Hint: "Check each broker with ps health; a cluster of brokers needs a majority. The job continues by itself when the store is back."}
+		Hint: "Check each broker with tributary health; a cluster of brokers needs a majority. The job continues by itself when the store is back."}
 	if c.unstored != "" {
 		store.Text, store.Hint = "the brokers' store: "+c.unstored, "The job continues by itself when there is room."
 	}

@@ -244,7 +244,7 @@ func (c *Coordinator) addRestartHint(w *watch.Wait, names []string) {
 // addStartHint sets w's hint to why followed by hint, and its command to one that starts a worker, under name if that
 // is not empty. For a user's own program it gives advice instead of a command.
 func (c *Coordinator) addStartHint(w *watch.Wait, why, hint, name string) {
-	w.Hint, w.Command = why+hint, "ps worker run --job "+c.cfg.Job
+	w.Hint, w.Command = why+hint, "tributary worker run --job "+c.cfg.Job
 	if name != "" {
 		w.Command += " --name " + name
 	}

@@ -32,7 +32,7 @@ import (
 // Options are what the parent's child works with.
 type Options struct {
 	Offline       bool // There is no cluster, so the parent can only simulate.
-	OneServer     bool // `ps run` started the cluster, which never has a second server.
+	OneServer     bool // `tributary run` started the cluster, which never has a second server.
 	Data, Control comm.Conn
 	Authority     func(context.Context) (authority.Authority, error)
 	Socket        io.ReadWriter // to the parent; its end is the parent's

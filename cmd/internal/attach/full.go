@@ -14,7 +14,7 @@ import (
 )
 
 // continueFull resumes a job that has halted because its tables are full, if the parent describes the same job with a
-// larger embedding_memory. It does what ps resume --set does, for scripts whose cluster ends with them. Several
+// larger embedding_memory. It does what tributary resume --set does, for scripts whose cluster ends with them. Several
 // processes may call it at once. It returns the job's current record.
 func (s *server) continueFull(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
 	larger := spec.TableMemory() > rec.Spec.TableMemory()

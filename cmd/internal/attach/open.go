@@ -167,7 +167,7 @@ func slotsOf(r *optim.Spec) []string {
 }
 
 // longer makes a job that has finished longer, if all that the parent wants otherwise are
-// more steps, as ps resume --set does. Several processes may do so at once.
+// more steps, as tributary resume --set does. Several processes may do so at once.
 func (s *server) longer(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
 	var given struct{ Steps uint64 }
 	if err := json.Unmarshal(named, &given); err != nil {

@@ -206,7 +206,7 @@ func (c *benchFailoverCmd) benchStepOf(program string) throughput {
 	}
 }
 
-// builtIn measures the job of `ps up` on a cluster of processes, for three seconds after one second of warm-up.
+// builtIn measures the job of `tributary up` on a cluster of processes, for three seconds after one second of warm-up.
 func builtIn(program string, sets ...string) throughput {
 	return func(ctx context.Context) (speed float64, err error) {
 		err = withTestbed(ctx, program, sets, func(b *testbed) error {

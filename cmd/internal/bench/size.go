@@ -54,7 +54,7 @@ func (c *benchSizeCmd) Run(ctx context.Context) error {
 		return printMeasures(os.Stdout, all)
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(w, "measure\tvalue\tunit\tps explain\testimate/measured")
+	fmt.Fprintln(w, "measure\tvalue\tunit\ttributary explain\testimate/measured")
 	for _, b := range all {
 		if fmt.Fprintf(w, "%s\t%.2f\t%s", b.Name, b.Value, b.Unit); b.Baseline > 0 {
 			fmt.Fprintf(w, "\t%.2f\t%.2f\n", b.Baseline, b.Ratio)
@@ -121,5 +121,5 @@ func (c *benchSizeCmd) run(ctx context.Context, name string, params int) (rows [
 		return nil, "", err
 	}
 	peak, digest, err := x.export()
-	return append(rows, benchmark{Name: "peak of ps model", Value: float64(peak) / x.modelBytes(), Unit: "of the model's size"}), digest, err
+	return append(rows, benchmark{Name: "peak of tributary model", Value: float64(peak) / x.modelBytes(), Unit: "of the model's size"}), digest, err
 }

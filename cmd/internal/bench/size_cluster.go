@@ -177,11 +177,11 @@ func (x *sized) recoverAndReshard() ([]benchmark, error) {
 	resharded := peakOf(pid)
 	return []benchmark{
 		{Name: "peak of the restarted server", Value: float64(resumed) / float64(x.pipe.Layout.P), Unit: "bytes per parameter"},
-		{Name: "growth of the server in ps resume --shards", Value: float64(resharded-before) / x.modelBytes(), Unit: "of the model's size"},
+		{Name: "growth of the server in tributary resume --shards", Value: float64(resharded-before) / x.modelBytes(), Unit: "of the model's size"},
 	}, upTo(sizeSteps, sizeSteps)
 }
 
-// export saves the finished job's model with `ps model`, and returns that command's peak memory and the digest.
+// export saves the finished job's model with `tributary model`, and returns that command's peak memory and the digest.
 func (x *sized) export() (peak int64, digest string, err error) {
 	out, peak, err := x.output("model", x.rec.Name, "--out", filepath.Join(x.dir, "model.safetensors"))
 	if err != nil {
@@ -192,7 +192,7 @@ func (x *sized) export() (peak int64, digest string, err error) {
 			return peak, digest, nil
 		}
 	}
-	return 0, "", fmt.Errorf("ps model printed no digest: %s", out)
+	return 0, "", fmt.Errorf("tributary model printed no digest: %s", out)
 }
 
 // peakOf returns the peak resident memory of a running process in bytes, or 0 if it is not known.

@@ -24,7 +24,7 @@ func (c *FieldsCmd) Run() error { return c.print(os.Stdout) }
 func (c *FieldsCmd) print(w io.Writer) error {
 	all := matching(jobfile.Fields(), strings.TrimSuffix(c.Prefix, "."))
 	if i := strings.LastIndex(c.Prefix, "."); len(all) == 0 && i > 0 {
-		return fmt.Errorf("no field of a job begins with %q; ps fields %s lists those around it", c.Prefix, c.Prefix[:i])
+		return fmt.Errorf("no field of a job begins with %q; tributary fields %s lists those around it", c.Prefix, c.Prefix[:i])
 	}
 	if len(all) == 0 {
 		return fmt.Errorf("no field of a job begins with %q or mentions it", c.Prefix)

@@ -39,7 +39,7 @@ func TestOptimizersPage(t *testing.T) {
 		rules.WriteString(markdownList(x.Differs))
 	}
 	pagetest.Keep(t, "../../../docs/reference/optimizers.md", "# Update rules\n\n"+
-		"All update rules, as `ps rules NAME` explains them: formula, hyper-parameters, and where each differs from its\n"+
+		"All update rules, as `tributary rules NAME` explains them: formula, hyper-parameters, and where each differs from its\n"+
 		"paper and from public implementations. [How to choose](../optimizers.md). *State* is in bytes per parameter,\n"+
 		"beside the four of the parameter itself. Passes with sums are global reductions.\n\n"+
 		"| rule | | pushed | passes | state | sparse gradients |\n| --- | --- | --- | --- | --- | --- |\n"+table.String()+rules.String())
@@ -48,7 +48,7 @@ func TestOptimizersPage(t *testing.T) {
 // docs/reference/objectives.md says of every objective what it says of itself.
 func TestObjectivesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Objectives\n\nAll losses of `objective`, as `ps rules --objective NAME` explains them. [How to choose](../objectives.md).\n")
+	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../objectives.md).\n")
 	for _, name := range objective.Names() {
 		x := describeObjective(name)
 		if x.Formula == "" || x.From == "" {
@@ -67,7 +67,7 @@ func TestObjectivesPage(t *testing.T) {
 
 // docs/reference/worlds.md says of every world what it says of itself.
 func TestWorldsPage(t *testing.T) {
-	page := "# Worlds\n\nAll values of `world`, as `ps rules --world NAME` explains them. [How policies are trained](../policies.md).\n"
+	page := "# Worlds\n\nAll values of `world`, as `tributary rules --world NAME` explains them. [How policies are trained](../policies.md).\n"
 	for _, name := range world.Names() {
 		x := describeWorld(name)
 		page += fmt.Sprintf("\n## `%s`\n\n%s. %s\n\n%s", name, pagetest.Escape(sentence(x.Doc)), x.Formula, hyperTable(x.Hypers))
@@ -78,7 +78,7 @@ func TestWorldsPage(t *testing.T) {
 // docs/reference/estimates.md says of every estimate what it says of itself.
 func TestEstimatesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Estimates\n\nAll values of `estimate`, as `ps rules --estimate NAME` explains them.\n")
+	b.WriteString("# Estimates\n\nAll values of `estimate`, as `tributary rules --estimate NAME` explains them.\n")
 	for _, name := range estimate.Names() {
 		x := describeEstimate(name)
 		if x.Formula == "" || x.From == "" {
@@ -94,7 +94,7 @@ func TestEstimatesPage(t *testing.T) {
 // docs/reference/strategies.md says of every strategy which fields it stands for.
 func TestStrategiesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Federated strategies\n\nAll values of `strategy`, as `ps rules --strategy` prints them. Explicit fields of a job file win.\n" +
+	b.WriteString("# Federated strategies\n\nAll values of `strategy`, as `tributary rules --strategy` prints them. Explicit fields of a job file win.\n" +
 		"[How to choose](../federated.md#strategies).\n\n| strategy | | stands for |\n| --- | --- | --- |\n")
 	for i := range fedopt.Strategies {
 		x := describeStrategy(&fedopt.Strategies[i])

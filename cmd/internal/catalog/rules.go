@@ -56,7 +56,7 @@ func (c *RulesCmd) print(w io.Writer) error {
 		r, err := describeRule(name)
 		return &r, err
 	}
-	return c.list(w, optim.Names(), optim.ErrUnknownRule, describe, "Pushes, passes and state are those of the default hyper-parameters. More on one: ps rules NAME")
+	return c.list(w, optim.Names(), optim.ErrUnknownRule, describe, "Pushes, passes and state are those of the default hyper-parameters. More on one: tributary rules NAME")
 }
 
 // described is a rule as it is printed: in a list, on a page of its own, or as JSON.
@@ -290,7 +290,7 @@ func (x *ruleInfo) page(w io.Writer) error {
 	if err := tw.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintln(w, "\nPushes, passes and state are those of the defaults; a job's own: ps explain JOB.yaml")
+	fmt.Fprintln(w, "\nPushes, passes and state are those of the defaults; a job's own: tributary explain JOB.yaml")
 	if x.Formula != "" {
 		fmt.Fprintf(w, "\n%s\n", wrap(x.Formula))
 	}

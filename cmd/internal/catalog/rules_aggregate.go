@@ -31,7 +31,7 @@ func (c *RulesCmd) printAggregations(w io.Writer) error {
 		r, err := describeAggregation(name)
 		return &r, err
 	}
-	return c.list(w, aggregate.Names(), aggregate.ErrUnknownRule, describe, "More on one: ps rules --aggregate NAME. What each is for: docs/aggregation.md")
+	return c.list(w, aggregate.Names(), aggregate.ErrUnknownRule, describe, "More on one: tributary rules --aggregate NAME. What each is for: docs/aggregation.md")
 }
 
 func describeAggregation(name string) (aggregationInfo, error) {

@@ -12,7 +12,7 @@ func (c *RulesCmd) printEstimates(w io.Writer) error {
 		x := describeEstimate(name)
 		return &x, nil
 	}
-	return c.list(w, estimate.Names(), estimate.ErrUnknown, describe, "A job file names one as estimate: NAME. Without one gradients are computed. More on one: ps rules --estimate NAME")
+	return c.list(w, estimate.Names(), estimate.ErrUnknown, describe, "A job file names one as estimate: NAME. Without one gradients are computed. More on one: tributary rules --estimate NAME")
 }
 
 // describeEstimate says of an estimate what is said of an objective.

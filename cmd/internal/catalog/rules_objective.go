@@ -32,7 +32,7 @@ func (c *RulesCmd) printObjectives(w io.Writer) error {
 		x := describeObjective(name)
 		return &x, nil
 	}
-	return c.list(w, objective.Names(), objective.ErrUnknown, describe, "A job file names one as objective: NAME. Without one the loss is cross-entropy. More on one: ps rules --objective NAME")
+	return c.list(w, objective.Names(), objective.ErrUnknown, describe, "A job file names one as objective: NAME. Without one the loss is cross-entropy. More on one: tributary rules --objective NAME")
 }
 
 func describeObjective(name string) objectiveInfo {

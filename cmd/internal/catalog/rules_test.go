@@ -10,7 +10,7 @@ import (
 	"tributary/optim"
 )
 
-// rulesText is what `ps rules` prints.
+// rulesText is what `tributary rules` prints.
 func rulesText(t *testing.T, c RulesCmd) string {
 	t.Helper()
 	var b strings.Builder

@@ -10,7 +10,7 @@ import (
 // printWorlds lists the worlds, or explains the named one.
 func (c *RulesCmd) printWorlds(w io.Writer) error {
 	describe := func(name string) (described, error) { return describeWorld(name), nil }
-	return c.list(w, world.Names(), world.ErrUnknown, describe, "A job file names one as world: NAME; ps up --set world=NAME trains in it. More on one: ps rules --world NAME")
+	return c.list(w, world.Names(), world.ErrUnknown, describe, "A job file names one as world: NAME; tributary up --set world=NAME trains in it. More on one: tributary rules --world NAME")
 }
 
 // describeWorld says of a world what is said of an objective.

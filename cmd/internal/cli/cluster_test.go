@@ -50,8 +50,8 @@ func TestMember(t *testing.T) {
 	}{
 		{"encrypted", "0.0.0.0", good, ""},
 		{"on this machine", "localhost", "", ""},
-		{"open to all", "0.0.0.0:7946", "", "make one with ps keys DIR and give --gossip-key @DIR/gossip.key, or listen on 127.0.0.1"},
-		{"short key", "127.0.0.1", "c2hvcnQ=", "--gossip-key is not 16, 24 or 32 bytes in base64; ps keys DIR makes one"},
+		{"open to all", "0.0.0.0:7946", "", "make one with tributary keys DIR and give --gossip-key @DIR/gossip.key, or listen on 127.0.0.1"},
+		{"short key", "127.0.0.1", "c2hvcnQ=", "--gossip-key is not 16, 24 or 32 bytes in base64; tributary keys DIR makes one"},
 		{"no key at all", "127.0.0.1", "correct horse", "--gossip-key is not 16, 24 or 32 bytes in base64"},
 		{"name of a machine", "example.org", good, "want an IP address of this machine, 0.0.0.0 for all"},
 		{"port", "127.0.0.1:70000", good, "want HOST or HOST:PORT"},

@@ -35,7 +35,7 @@ func serveHealth(t *testing.T, dir string, state func() error) (stop func()) {
 	}
 }
 
-// check compares what ps health would say; "" means that it serves.
+// check compares what tributary health would say; "" means that it serves.
 func check(t *testing.T, dir, want string) {
 	t.Helper()
 	if err := AskHealth(dir); err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {

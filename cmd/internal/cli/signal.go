@@ -26,7 +26,7 @@ func signalled() (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 8)
 	// A closed pipe makes writes fail; without SIGPIPE here it would end the process,
-	// and `ps up | tee log` would lose its run with tee.
+	// and `tributary up | tee log` would lose its run with tee.
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
 	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it
 		signal.Notify(signals, syscall.SIGHUP)
@@ -110,7 +110,7 @@ func exitCode(ctx context.Context, err error) (code int, tell bool) {
 	case cut && errors.Is(err, context.Canceled):
 		return by.code(), err.Error() != context.Canceled.Error() // which is no news
 	case errors.As(err, &path) && path.Path == os.Stdout.Name() && errors.Is(err, syscall.EPIPE):
-		return exitSignal + int(syscall.SIGPIPE), false // `ps predict … | head` has seen enough
+		return exitSignal + int(syscall.SIGPIPE), false // `tributary predict … | head` has seen enough
 	}
 	return exitFailure, true
 }

@@ -2,7 +2,7 @@ package cli
 
 import "tributary/comm/trace"
 
-// Trace has a process note what happens to tensors, for `ps bench step --trace`.
+// Trace has a process note what happens to tensors, for `tributary bench step --trace`.
 type Trace struct {
 	TraceLog  string `help:"File for a trace of tensor events." hidden:"" placeholder:"FILE"`
 	TraceFrom uint64 `help:"First step to trace." hidden:""`

@@ -13,7 +13,7 @@ import (
 	"tributary/worker"
 )
 
-// WorkerBench is `worker bench`: a part of `ps bench step`.
+// WorkerBench is `worker bench`: a part of `tributary bench step`.
 type WorkerBench struct {
 	Job    string `help:"Name of the job." required:"" placeholder:"NAME"`
 	Name   string `help:"Name of this worker." required:"" placeholder:"NAME"`

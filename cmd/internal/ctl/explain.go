@@ -56,7 +56,7 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 
 // explain prints how the job rec runs, and what it takes of the memory of those servers that own its shards.
 func (c *ExplainCmd) explain(rec *job.Record, servers []admin.Server) error {
-	if err := rec.Spec.OnCluster(); err != nil { // and so in ps simulate alone
+	if err := rec.Spec.OnCluster(); err != nil { // and so in tributary simulate alone
 		p, err := plan.CompileAlone(rec)
 		if err != nil {
 			return err

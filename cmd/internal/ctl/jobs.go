@@ -53,9 +53,9 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 		}
 		lost, lerr := admin.Lost(ctx, a)
 		if err = errors.Join(err, lerr); len(lost) > 0 {
-			defer fmt.Fprintf(cli.Out, "lost with the brokers' store: %s; continue with: ps restore\n", watch.List(lost))
+			defer fmt.Fprintf(cli.Out, "lost with the brokers' store: %s; continue with: tributary restore\n", watch.List(lost))
 		} else if len(all) == 0 {
-			fmt.Fprintln(cli.Out, "no jobs; submit one with: ps submit JOB.yaml")
+			fmt.Fprintln(cli.Out, "no jobs; submit one with: tributary submit JOB.yaml")
 		}
 		if len(all) == 0 {
 			return err

@@ -118,7 +118,7 @@ func takeModel(ctx *follow.Patience, link *cli.Link, rec *job.Record, out string
 	var task *worker.Task
 	if eval && !rec.Spec.HasRegisteredClients() { // Only the clients have data.
 		if task, err = worker.NewTask(rec.Spec); err != nil && !errors.Is(err, worker.ErrOwnModel) {
-			return fmt.Errorf("%w; ps model --no-eval saves the model without measuring it", err)
+			return fmt.Errorf("%w; tributary model --no-eval saves the model without measuring it", err)
 		}
 	}
 	var o *results.Model

@@ -71,7 +71,7 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 		return errors.Join(err, json.NewEncoder(os.Stdout).Encode(all))
 	}
 	if len(all) == 0 {
-		fmt.Fprintln(cli.Out, "no parameter servers; start one with: ps serve", c.At())
+		fmt.Fprintln(cli.Out, "no parameter servers; start one with: tributary serve", c.At())
 		return nil
 	}
 	w := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)

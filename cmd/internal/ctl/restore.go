@@ -69,16 +69,16 @@ func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Autho
 		return nil, err
 	}
 	if len(servers) == 0 {
-		return nil, fmt.Errorf("no parameter server is alive: start them with their folders, ps serve --dir DIR %s", c.At())
+		return nil, fmt.Errorf("no parameter server is alive: start them with their folders, tributary serve --dir DIR %s", c.At())
 	}
 	for _, name := range c.Jobs {
 		if slices.ContainsFunc(all, func(r admin.Restoration) bool { return r.Job.Name == name }) {
 			continue
 		}
 		if _, err := admin.Job(ctx, a, name); err == nil {
-			return nil, fmt.Errorf("job %q is not lost: see ps status %[1]s", name)
+			return nil, fmt.Errorf("job %q is not lost: see tributary status %[1]s", name)
 		}
-		return nil, fmt.Errorf("no job %q on %s: ps restore without a name lists what is there", name, watch.List(servers))
+		return nil, fmt.Errorf("no job %q on %s: tributary restore without a name lists what is there", name, watch.List(servers))
 	}
 	fmt.Fprintln(cli.Out, "servers asked:", strings.Join(servers, ", "))
 	if len(all) == 0 {

@@ -111,7 +111,7 @@ func (c *ResumeCmd) checkRoom(ctx context.Context, a authority.Authority, rec *j
 	if wanted > limit && int64(wanted) >= needed || now.Spec.StepCount() <= s.Step {
 		return nil
 	}
-	return fmt.Errorf("job %q would halt again, because its embedding tables are full at an embedding_memory of %v: continue with ps resume %s --set embedding_memory=%dMiB",
+	return fmt.Errorf("job %q would halt again, because its embedding tables are full at an embedding_memory of %v: continue with tributary resume %s --set embedding_memory=%dMiB",
 		rec.Name, wanted, shell.Quote(rec.Name), measure.LargerMiB(int64(limit), needed))
 }
 
@@ -146,7 +146,7 @@ func (c *ResumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.
 	if _, _, err := admin.Amend(ctx, a, now); err != nil {
 		return jobflags.PrefixError("--set", err)
 	}
-	fmt.Fprintf(cli.Out, "job %q has timeouts.replace %v; see ps status %[1]s\n", rec.Name, time.Duration(now.Spec.Timeouts.Replace))
+	fmt.Fprintf(cli.Out, "job %q has timeouts.replace %v; see tributary status %[1]s\n", rec.Name, time.Duration(now.Spec.Timeouts.Replace))
 	return nil
 }
 
@@ -172,7 +172,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		return nil, err
 	}
 	if !s.Ended() {
-		return nil, fmt.Errorf("job %q is %s, and must be stopped before it can change: ps stop %s", rec.Name, s.State, rec.Name)
+		return nil, fmt.Errorf("job %q is %s, and must be stopped before it can change: tributary stop %s", rec.Name, s.State, rec.Name)
 	}
 	now, err := c.changed(ctx, a, rec)
 	if err != nil {
@@ -212,7 +212,7 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 	case s.State == watch.Finished:
 		fmt.Fprintln(w, finished(&s, rec))
 	case s.Ended():
-		fmt.Fprintf(w, "job %q was submitted before and is %s at step %d of %d; resume with: ps resume %s\n", rec.Name, s.State, s.Step, s.Steps, shell.Quote(rec.Name))
+		fmt.Fprintf(w, "job %q was submitted before and is %s at step %d of %d; resume with: tributary resume %s\n", rec.Name, s.State, s.Step, s.Steps, shell.Quote(rec.Name))
 	default:
 		fmt.Fprintf(w, "job %q was submitted before and is %s, at step %d of %d\n", rec.Name, s.State, s.Step, s.Steps)
 	}
@@ -223,8 +223,8 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 func finished(s *watch.Status, rec *job.Record) string {
 	name := shell.Quote(rec.Name)
 	if rec.Spec.IsSearch() {
-		return fmt.Sprintf("job %q has finished. Save its trials and the best job: ps model %s. %s", rec.Name, name, jobflags.MoreTrials)
+		return fmt.Sprintf("job %q has finished. Save its trials and the best job: tributary model %s. %s", rec.Name, name, jobflags.MoreTrials)
 	}
-	return fmt.Sprintf("job %q has finished after %d %ss. Save its model: ps model %s; make it longer: ps resume %s --set %s=%d; run it again: ps resume %s --from start",
+	return fmt.Sprintf("job %q has finished after %d %ss. Save its model: tributary model %s; make it longer: tributary resume %s --set %s=%d; run it again: tributary resume %s --from start",
 		rec.Name, s.Step, jobflags.StepUnit(rec.Spec), name, name, rec.Spec.StepsField(), 2*s.Step, name)
 }

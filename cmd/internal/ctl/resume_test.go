@@ -10,7 +10,7 @@ import (
 
 // What is recommended can serve the job.
 func TestWorkersOf(t *testing.T) {
-	for kind, want := range map[string]string{"mlp": "ps worker run --job j", "tensors": "for PyTorch, its script"} {
+	for kind, want := range map[string]string{"mlp": "tributary worker run --job j", "tensors": "for PyTorch, its script"} {
 		s := job.Default()
 		s.Name, s.Model.Kind = "j", kind
 		if got := (&follow.ClusterFlags{}).WorkersHint(job.NewRecord(s, nil)); !strings.Contains(got, want) || strings.Contains(got, "worker run") != (kind == "mlp") {

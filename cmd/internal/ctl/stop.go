@@ -30,7 +30,7 @@ func (c *StopCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: ps resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
+		fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: tributary resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
 		return nil
 	})
 }

@@ -61,7 +61,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		}
 		placed, err := follow.Submit(ctx, link, a, rec, c.ForServers, cli.Waiting)
 		if errors.Is(err, admin.ErrExists) && old != nil && old.Spec.StepCount() < rec.Spec.StepCount() && old.Spec.CheckAmendment(rec.Like(old).Spec) == nil {
-			return fmt.Errorf("submit: job %q exists with %d %ss: make it longer with ps resume %s --set %s=%d", rec.Name, old.Spec.StepCount(), jobflags.StepUnit(old.Spec), rec.Name, rec.Spec.StepsField(), rec.Spec.StepCount())
+			return fmt.Errorf("submit: job %q exists with %d %ss: make it longer with tributary resume %s --set %s=%d", rec.Name, old.Spec.StepCount(), jobflags.StepUnit(old.Spec), rec.Name, rec.Spec.StepsField(), rec.Spec.StepCount())
 		}
 		if err != nil {
 			return err

@@ -114,7 +114,7 @@ func (c *checker) checkBroker(ctx context.Context, r *report, address string) co
 	}
 	b := c.Broker
 	b.NATS, b.Wait = address, 0
-	conn, err := b.Dial(ctx, "ps doctor", noLog)
+	conn, err := b.Dial(ctx, "tributary doctor", noLog)
 	switch {
 	case errors.Is(err, comm.ErrTLS):
 		r.add(failure, "tls", "", "%v", err)
@@ -171,12 +171,12 @@ func (c *checker) checkTLS(r *report, target string, nc *nats.Conn) {
 		r.add(passed, "tls", target, "no TLS, and the connection stays on this machine")
 		return
 	case err != nil:
-		r.add(warning, "tls", target, "no TLS, so the network can read the credentials and all models; create keys with ps keys DIR --address HOST:PORT")
+		r.add(warning, "tls", target, "no TLS, so the network can read the credentials and all models; create keys with tributary keys DIR --address HOST:PORT")
 		return
 	}
 	expires := state.PeerCertificates[0].NotAfter
 	if expires.Sub(c.now()) <= credentials.WarnBefore {
-		r.add(warning, "tls", target, "the certificate expires at %s; renew it (ps keys DIR --add broker --renew)", credentials.FormatTime(expires))
+		r.add(warning, "tls", target, "the certificate expires at %s; renew it (tributary keys DIR --add broker --renew)", credentials.FormatTime(expires))
 		return
 	}
 	r.add(passed, "tls", target, "%s, with a trusted certificate that is valid until %s", tls.VersionName(state.Version), credentials.FormatTime(expires))

@@ -31,7 +31,7 @@ const (
 	maxClockOffset = 5 * time.Second
 )
 
-const noServer = "no parameter server is alive; start one with: ps serve %s"
+const noServer = "no parameter server is alive; start one with: tributary serve %s"
 
 // checkStore checks JetStream, and reports whether the coordination store can be read. It does not create the store.
 func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) bool {
@@ -49,7 +49,7 @@ func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) boo
 	}
 	switch {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
-		r.add(failure, "jetstream", "", "the broker has no JetStream for this account; enable it (nats-server -js), or use ps broker")
+		r.add(failure, "jetstream", "", "the broker has no JetStream for this account; enable it (nats-server -js), or use tributary broker")
 	case account != nil && account.API.Level < leastAPILevel:
 		r.add(failure, "jetstream", "", "NATS %s is too old for the store; upgrade it to 2.12 or later", nc.ConnectedServerVersion())
 	case errors.Is(err, jetstream.ErrStreamNotFound):
@@ -78,7 +78,7 @@ func checkReplicas(r *report, info *jetstream.StreamInfo) bool {
 			if peer.Current && !peer.Offline {
 				current++
 			} else {
-				r.add(warning, "jetstream", peer.Name, "its replica is offline or behind; start it, and stop no other broker until ps health passes there")
+				r.add(warning, "jetstream", peer.Name, "its replica is offline or behind; start it, and stop no other broker until tributary health passes there")
 			}
 		}
 	}
@@ -147,7 +147,7 @@ func (c *checker) checkServer(ctx context.Context, r *report, nc *nats.Conn, nam
 		r.add(failure, "servers", "", "%v; read its log, and restart it if it has ended", err)
 		return
 	case !health.OK:
-		r.add(failure, "servers", name, "one of its connections to the broker is down; run ps doctor on its machine")
+		r.add(failure, "servers", name, "one of its connections to the broker is down; run tributary doctor on its machine")
 	case health.Time.IsZero():
 		r.add(skipped, "servers", name, "its release reports neither its clock nor its direct port; upgrade it")
 		return

@@ -104,7 +104,7 @@ func TestClusterWithKeys(t *testing.T) {
 	operator, worker := cli.Broker{Creds: folder.Path(keys.Operator)}, cli.Broker{Creds: folder.Path("a")}
 
 	for range 2 { // the first run has not created the store
-		expect(t, examine(t, Cmd{Broker: operator}, 0), "ok jetstream .*will create the store", "warning servers .*ps serve --creds")
+		expect(t, examine(t, Cmd{Broker: operator}, 0), "ok jetstream .*will create the store", "warning servers .*tributary serve --creds")
 	}
 	startServer(t, operator)
 	expect(t, examine(t, Cmd{Broker: operator}, 0), "ok expiry", "ok port", "ok tls .*TLS 1.3", "ok login", "ok permissions .*JetStream",

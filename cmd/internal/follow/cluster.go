@@ -44,14 +44,14 @@ func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	case registered && rec.Spec.OwnWorkers():
 		return "s" + watch.OwnClients[1:]
 	case registered:
-		return "start a client at each site with: " + c.Addressed("ps worker run --job "+rec.Name+" --name SITE --data FILE")
+		return "start a client at each site with: " + c.Addressed("tributary worker run --job "+rec.Name+" --name SITE --data FILE")
 	case rec.Spec.OwnWorkers():
 		return "s" + watch.OwnWorkers[1:]
 	}
 	if file := c.CredsFile(); file != nil && file.Role != "" {
-		return fmt.Sprintf("start workers with: ps worker run --job %s --creds NAME.creds%s (ps keys DIR --add NAME creates the file)", rec.Name, CommandSuffix(rec.Spec))
+		return fmt.Sprintf("start workers with: tributary worker run --job %s --creds NAME.creds%s (tributary keys DIR --add NAME creates the file)", rec.Name, CommandSuffix(rec.Spec))
 	}
-	return fmt.Sprintf("start workers with: ps worker run --job %s %s%s", rec.Name, c.At(), CommandSuffix(rec.Spec))
+	return fmt.Sprintf("start workers with: tributary worker run --job %s %s%s", rec.Name, c.At(), CommandSuffix(rec.Spec))
 }
 
 // Addressed returns command with the flags that reach this cluster. A worker's command gets a placeholder for the
@@ -74,7 +74,7 @@ func CommandSuffix(s *job.Spec) string {
 // WithCluster connects to the cluster, calls f with the connection and the store under the timeout, and disconnects.
 func (c *ClusterFlags) WithCluster(ctx context.Context, f func(context.Context, *cli.Link, authority.Authority) error) error {
 	log := cli.Log{Level: "error"}.New()
-	link, err := c.Connect(ctx, "ps command", log)
+	link, err := c.Connect(ctx, "tributary command", log)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func LoadJob(ctx context.Context, a authority.Authority, name string) (*job.Reco
 		names[i] = r.Name
 	}
 	if lerr != nil || len(names) == 0 {
-		return nil, fmt.Errorf("%w; ps jobs lists the existing jobs", err)
+		return nil, fmt.Errorf("%w; tributary jobs lists the existing jobs", err)
 	}
 	return nil, fmt.Errorf("%w: there is %s", err, watch.List(names))
 }

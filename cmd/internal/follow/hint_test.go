@@ -22,7 +22,7 @@ func TestSitesAreNotToldToUseTheAdministratorsFile(t *testing.T) {
 	if got := c.WorkersHint(job.NewRecord(s, nil)); !strings.HasSuffix(got, "--job study --data FILE --creds NAME.creds") {
 		t.Errorf("the hint for sites is %q", got)
 	}
-	if got := c.Addressed("ps resume study"); !strings.Contains(got, "operator.creds") {
+	if got := c.Addressed("tributary resume study"); !strings.Contains(got, "operator.creds") {
 		t.Errorf("the hint for the administrator is %q", got)
 	}
 }

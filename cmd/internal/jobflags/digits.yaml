@@ -1,4 +1,4 @@
-# The job that `ps up` runs: a small network learns handwritten digits.
+# The job that `tributary up` runs: a small network learns handwritten digits.
 # docs/jobs.md explains every field.
 name: digits
 model: {kind: mlp, hidden: [128]}

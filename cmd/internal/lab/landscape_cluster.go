@@ -63,7 +63,7 @@ func (c *LandscapeCmd) onCluster(ctx context.Context, m *viewed, grid search.Pla
 		}
 		rows := rec.Spec.Search.Table(o.Params).Rows()
 		if len(rows) < len(z) {
-			return fmt.Errorf("job %q was stopped after %d of %d points: ps resume %[1]s, then this command again", placed.Name, len(rows), len(z))
+			return fmt.Errorf("job %q was stopped after %d of %d points: tributary resume %[1]s, then this command again", placed.Name, len(rows), len(z))
 		}
 		for i, r := range rows {
 			if z[i] = r.Measured["loss"]; r.Fault != search.Fine {

@@ -19,7 +19,7 @@ import (
 	"tributary/worker"
 )
 
-// BenchmarkPolicyOverhead compares the CPU time of ps up with the same updates in one goroutine.
+// BenchmarkPolicyOverhead compares the CPU time of tributary up with the same updates in one goroutine.
 func BenchmarkPolicyOverhead(b *testing.B) {
 	for _, ranks := range []string{"ranks=1", "ranks=2"} {
 		b.Run(ranks, func(b *testing.B) {

@@ -35,7 +35,7 @@ type TuneCmd struct {
 func (c *TuneCmd) Help() string {
 	return `To tune your own script, put its command after --. Each trial runs it with arguments such as --lr=0.01, and reads a line such as loss=0.25 from its output:
 
-    ps tune --over lr=0.0001..1 --trials 20 -- python train.py`
+    tributary tune --over lr=0.0001..1 --trials 20 -- python train.py`
 }
 
 // Run runs the search on this machine and saves the job file of the best trial.
@@ -63,7 +63,7 @@ func (c *TuneCmd) load() (*job.Spec, error) {
 	case len(c.Command) > 0:
 		return c.loadCommandSearch()
 	case c.Timeout != 0:
-		return nil, errors.New("--timeout limits the trials of a command, as in: ps tune --over lr=0.0001..1 --timeout 10m -- python train.py")
+		return nil, errors.New("--timeout limits the trials of a command, as in: tributary tune --over lr=0.0001..1 --timeout 10m -- python train.py")
 	}
 	return c.LoadChecked(func(s *job.Spec) error { // The search is not complete yet.
 		if s.Search.RunsCommand() {

@@ -22,7 +22,7 @@ import (
 	"tributary/internal/shell"
 )
 
-// Names in the folder of `ps run`. They lie outside clusterDir, so other machines' copies stay valid after --fresh.
+// Names in the folder of `tributary run`. They lie outside clusterDir, so other machines' copies stay valid after --fresh.
 const (
 	keysDir         = "keys"
 	brokerTokenFile = "token"

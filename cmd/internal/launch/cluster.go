@@ -26,19 +26,19 @@ import (
 	"tributary/comm/broker"
 )
 
-// Names in the folder of `ps run`.
+// Names in the folder of `tributary run`.
 const (
 	clusterDir = "cluster" // has the folders of the broker and the server; --fresh deletes nothing else
 	runServer  = "ps-1"
 )
 
-// runCluster is the cluster for which the scripts of `ps run` work.
+// runCluster is the cluster for which the scripts of `tributary run` work.
 type runCluster struct {
 	access cli.Broker // how processes on this machine reach the cluster
 	link   *cli.Link
 	auth   authority.Authority // nil with a worker's file
 
-	// The other fields are only set if `ps run` has started the cluster.
+	// The other fields are only set if `tributary run` has started the cluster.
 	broker      *broker.Broker
 	ownClients  int               // connections of this process to the broker
 	flags       string            // with which other commands reach the cluster, without secrets
@@ -50,7 +50,7 @@ type runCluster struct {
 // join connects to a cluster that exists. A wrong address or token is then one error, not a traceback in every process.
 func (r *runCluster) join(ctx context.Context, access cli.Broker, log *slog.Logger) (err error) {
 	r.access = access
-	if r.link, err = access.Connect(ctx, "ps run", log); err != nil {
+	if r.link, err = access.Connect(ctx, "tributary run", log); err != nil {
 		return err
 	}
 	if !access.CredsFile().IsWorker() {
@@ -74,10 +74,10 @@ func (l *launcher) takeFolder() (release func(), err error) {
 	dir := l.cmd.Dir
 	state := filepath.Join(dir, clusterDir)
 	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
-		return nil, fmt.Errorf("%s holds a run of ps up: choose another --dir", dir)
+		return nil, fmt.Errorf("%s holds a run of tributary up: choose another --dir", dir)
 	}
 	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) { // other errors show when it is written
-		return nil, fmt.Errorf("%s was not created by ps run: choose another --dir", state)
+		return nil, fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
 	}
 	if _, err := rundir.MakeDir(dir, ""); err != nil {
 		return nil, err
@@ -119,7 +119,7 @@ func (l *launcher) startCluster(ctx context.Context) error {
 		return err
 	}
 	h := serve.Host{Broker: r.broker, Log: l.log}
-	if r.link, err = h.Connect(ctx, "ps run"); err != nil {
+	if r.link, err = h.Connect(ctx, "tributary run"); err != nil {
 		return err
 	}
 	if r.auth, err = r.link.Authority(ctx); err != nil {

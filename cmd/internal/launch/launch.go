@@ -65,7 +65,7 @@ func (c *Cmd) complete() error {
 	}
 	switch {
 	case len(c.Script) == 0 && !c.EOF:
-		return errors.New("the script is missing, as in: ps run -n 4 train.py")
+		return errors.New("the script is missing, as in: tributary run -n 4 train.py")
 	case c.Nproc < 1:
 		return fmt.Errorf("-n %d: want 1 or more processes", c.Nproc)
 	case c.Ranks < 0:
@@ -75,9 +75,9 @@ func (c *Cmd) complete() error {
 	case c.joins() && c.Host != "":
 		return errors.New("--host starts a cluster, and --nats, --join or --creds (or their TRIBUTARY_ variables) name one that exists: leave out one of them")
 	case c.joins() && c.Fresh:
-		return errors.New("--fresh does not delete jobs of the cluster that --nats, --join or --creds names: start over with ps delete JOB")
+		return errors.New("--fresh does not delete jobs of the cluster that --nats, --join or --creds names: start over with tributary delete JOB")
 	case c.Nproc > 1 && c.CredsFile().WorkerName() != "":
-		return fmt.Errorf("-n %d: %s allows only one worker; use -n 1, or a file from ps keys DIR --add NAME --pool", c.Nproc, c.Creds)
+		return fmt.Errorf("-n %d: %s allows only one worker; use -n 1, or a file from tributary keys DIR --add NAME --pool", c.Nproc, c.Creds)
 	case c.Job != "" && c.Job != jobNameOf(c.Job):
 		return fmt.Errorf("--job %q: want up to 63 lower-case letters, digits, - and _, such as %s", c.Job, jobNameOf(c.Job))
 	}
@@ -97,7 +97,7 @@ func jobNameOf(text string) string {
 	return cmp.Or(name[:min(len(name), 63)], "job")
 }
 
-// launcher is one `ps run` while it runs.
+// launcher is one `tributary run` while it runs.
 type launcher struct {
 	cmd     *Cmd
 	out     *console
@@ -164,7 +164,7 @@ func (l *launcher) connect(ctx context.Context) error {
 		return err
 	}
 	if !c.EOF {
-		l.out.say("%s, state in %s; to see the jobs: ps jobs %s", processCount(c.Nproc), c.Dir, l.cluster.flags)
+		l.out.say("%s, state in %s; to see the jobs: tributary jobs %s", processCount(c.Nproc), c.Dir, l.cluster.flags)
 	}
 	if c.Host != "" {
 		l.invite()
@@ -189,7 +189,7 @@ func (l *launcher) invite() {
 	if l.cluster.secretFile != "" {
 		l.out.say("other machines need a copy of %s", l.cluster.secretFile)
 	}
-	l.out.say("on other machines: ps run -n %d --ranks %d --job %s %s %s", c.Nproc, c.Ranks, c.Job, l.cluster.workerFlags, strings.Join(words, " "))
+	l.out.say("on other machines: tributary run -n %d --ranks %d --job %s %s %s", c.Nproc, c.Ranks, c.Job, l.cluster.workerFlags, strings.Join(words, " "))
 	if c.Ranks <= c.Nproc {
 		l.out.say("they only get work if the job has more than %d ranks: set --ranks, or ranks= in the script, to the number of all processes", c.Nproc)
 	}

@@ -33,8 +33,8 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"leave out one of them":     func(c *Cmd) { c.Host, c.NATS = "127.0.0.1", "nats://127.0.0.1:0" },
 		"--fresh does not delete":   func(c *Cmd) { c.Fresh, c.NATS = true, "nats://127.0.0.1:0" },
 		"name the interpreter":      func(c *Cmd) { c.Python = "./no-python" },
-		"holds a run of ps up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },
-		"was not created by ps run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
+		"holds a run of tributary up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },
+		"was not created by tributary run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
 		"--max-restarts -1: want 0": func(c *Cmd) { c.MaxRestarts = -1 },
 	} {
 		c := &Cmd{Nproc: 1, Python: self, Script: []string{"train.py"}}
@@ -114,7 +114,7 @@ func TestIgnoredFlags(t *testing.T) {
 func TestFullTablesAdviseTheScriptsSetting(t *testing.T) {
 	terms := &protocol.Terms{Job: "ads", EmbeddingMemory: 1 << 20}
 	got := haltedError("ads", &watch.Status{Reason: terms.FullReasonFor(5 << 20)}).Error()
-	if !strings.Contains(got, `settings={"embedding_memory": "8MiB"}`) || strings.Contains(got, "ps resume") {
+	if !strings.Contains(got, `settings={"embedding_memory": "8MiB"}`) || strings.Contains(got, "tributary resume") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -28,7 +28,7 @@ func (c *Cmd) command() ([]string, error) {
 	script := c.Script[0]
 	info, err := os.Stat(script)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("the script %s does not exist; options come first, as in: ps run -n 4 train.py ARGUMENTS", script)
+		return nil, fmt.Errorf("the script %s does not exist; options come first, as in: tributary run -n 4 train.py ARGUMENTS", script)
 	}
 	if err != nil {
 		return nil, err

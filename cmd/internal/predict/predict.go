@@ -19,7 +19,7 @@ import (
 
 // Cmd is the command `predict`, which applies a trained model to the rows of a file.
 type Cmd struct {
-	Model     string `arg:"" help:"Model file, as ps up, ps model and ps simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
+	Model     string `arg:"" help:"Model file, as tributary up, tributary model and tributary simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
 	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, libsvm or IDX images; - is standard input." placeholder:"FILE"`
 	Separator string `help:"Separator of a CSV file (default: detected)." placeholder:"CHAR"`
 	JSON      bool   `name:"json" help:"Print JSON lines instead of CSV."`

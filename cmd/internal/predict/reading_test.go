@@ -139,16 +139,16 @@ func TestNamesFromFilesStayText(t *testing.T) {
 		}
 	}
 	if !strings.Contains(warnings, `warning: column "w\a": 60 of 60 cells are words that training did not have`) {
-		t.Errorf("ps predict warns %q", warnings)
+		t.Errorf("tributary predict warns %q", warnings)
 	}
 	cells, _ = printedBy(t, func() error { return (&Cmd{Model: dir, File: path}).Run(t.Context()) })
 	rows, err := csv.NewReader(strings.NewReader(cells)).ReadAll()
 	if err != nil || rows[1][0] != "'=1+1" || rows[2][0] != `\x1b[31mred\u009b` {
-		t.Errorf("ps predict prints %.80q, %v", cells, err)
+		t.Errorf("tributary predict prints %.80q, %v", cells, err)
 	}
 	var second struct{ Class string }
 	if err := json.Unmarshal(bytes.Split([]byte(lines), []byte("\n"))[1], &second); err != nil || second.Class != classes[1] {
-		t.Errorf("ps predict --json has the class %q, %v", second.Class, err)
+		t.Errorf("tributary predict --json has the class %q, %v", second.Class, err)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"tributary/worker"
 )
 
-// SearchPrefix is the prefix of the names of the jobs that `ps tune` creates.
+// SearchPrefix is the prefix of the names of the jobs that `tributary tune` creates.
 const SearchPrefix = "tune-"
 
 // SaveSearch writes the trial table, the plot and the best job of a hyperparameter search to files whose names begin
@@ -59,7 +59,7 @@ func SaveSearch(prefix string, task *worker.Task, params []float32, say func(str
 	}
 	say("best           trial %d: %s", best.Number, settingsText(x, best))
 	say("held out       %s", measuredText(x, best))
-	say("train it with  ps up %s", shell.Quote(prefix+rundir.BestFile))
+	say("train it with  tributary up %s", shell.Quote(prefix+rundir.BestFile))
 	return best, checkpoint.WriteFile(prefix+rundir.BestFile, text)
 }
 

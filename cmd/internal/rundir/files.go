@@ -18,9 +18,9 @@ const (
 	CurvesFile  = "curves.png"        // CurvesFile is the plot of the loss and of the main measure.
 	SummaryFile = "summary.json"      // SummaryFile holds a [Summary], once the run has ended.
 	MetricsFile = metrics.MetricsFile // MetricsFile has one JSON object per reported value. The coordinator writes it.
-	LogFile     = "log.jsonl"         // LogFile is the log of `ps up`.
+	LogFile     = "log.jsonl"         // LogFile is the log of `tributary up`.
 	LockFile    = "lock"              // LockFile is locked by the process that is using the folder.
-	PortFile    = "port"              // PortFile holds the port of the run's broker, so that `ps web` can query the live job.
+	PortFile    = "port"              // PortFile holds the port of the run's broker, so that `tributary web` can query the live job.
 
 	RoundsFile = watch.RoundsFile // RoundsFile has one JSON object per federated round.
 	StateFile  = "run.state"      // StateFile holds the state from which a simulation resumes.

@@ -29,7 +29,7 @@ type metricsFlags struct {
 const tokenFile = "http-token"
 
 // serve serves metrics over HTTP until ctx ends, if an address is set. dir is the process's folder, others are the
-// secrets that the HTTP token must differ from, and ready supplies the answer to `ps health`.
+// secrets that the HTTP token must differ from, and ready supplies the answer to `tributary health`.
 func (f *metricsFlags) serve(ctx context.Context, dir string, others []cli.Secret, source func() prom.Source, ready func() error, log *slog.Logger) error {
 	if f.Metrics == "" {
 		return nil

@@ -119,10 +119,10 @@ func (c *KeysCmd) open() (*keys.Folder, error) {
 		return folder, nil
 	}
 	fmt.Fprintf(cli.Out, `keys for the brokers at %s are in %s; keep %s on this machine, and copy only what each process needs:
-  ps broker --keys %s --host 0.0.0.0%s
-  ps serve --creds %s
-  ps submit JOB.yaml --creds %s
-create a file for each worker with: ps keys %s --add NAME
+  tributary broker --keys %s --host 0.0.0.0%s
+  tributary serve --creds %s
+  tributary submit JOB.yaml --creds %s
+create a file for each worker with: tributary keys %s --add NAME
 `, strings.Join(folder.Addresses(), ", "), c.Dir, filepath.Join(c.Dir, "private"), path(keys.Brokers), c.portFlag(folder.Addresses()[0]),
 		path(keys.Server), path(keys.Operator), shell.Quote(c.Dir))
 	return folder, nil
@@ -165,7 +165,7 @@ func (c *KeysCmd) add(folder *keys.Folder) error {
 func (c *KeysCmd) publish(ctx context.Context, folder *keys.Folder, consequence, flags string) error {
 	missed, err := folder.Publish(ctx, c.NATS)
 	if err != nil {
-		return cmp.Or(ctx.Err(), fmt.Errorf("%w, so %s; when a broker runs, repeat: ps keys %s %s (add --nats URL if it has another address)",
+		return cmp.Or(ctx.Err(), fmt.Errorf("%w, so %s; when a broker runs, repeat: tributary keys %s %s (add --nats URL if it has another address)",
 			err, consequence, shell.Quote(c.Dir), flags))
 	}
 	for _, err := range missed {

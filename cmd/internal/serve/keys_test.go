@@ -41,7 +41,7 @@ func TestKeysMistakes(t *testing.T) {
 		"want HOST:PORT":                              {Dir: absent, Address: []string{"http://localhost"}},
 		"may hold only":                               {Dir: absent, Address: unused, Add: "a.b"},
 		"add --renew":                                 {Dir: dir, Add: "site"},
-		"repeat: ps keys " + dir + " --revoke server": {Dir: dir, Revoke: "server"},
+		"repeat: tributary keys " + dir + " --revoke server": {Dir: dir, Revoke: "server"},
 	} {
 		if err := c.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

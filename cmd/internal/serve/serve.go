@@ -165,7 +165,7 @@ func RunNode(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cl
 		if !errors.Is(err, authority.ErrStoreLost) {
 			return err
 		}
-		o.Logger.Error("the brokers' store is lost; checkpoints stay on this disk for ps restore")
+		o.Logger.Error("the brokers' store is lost; checkpoints stay on this disk for tributary restore")
 		if o.LostAt, err = link.Reopen(ctx, o.Logger); err != nil {
 			return err
 		}

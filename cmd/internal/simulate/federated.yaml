@@ -1,4 +1,4 @@
-# The job that `ps simulate` runs, with FedAvg and with FedYogi: fifty clients
+# The job that `tributary simulate` runs, with FedAvg and with FedYogi: fifty clients
 # who see few of the digits each, ten of them in a round.
 # docs/federated.md explains it, docs/jobs.md every field.
 name: federated

@@ -96,7 +96,7 @@ func (c *Cmd) runs() ([]*simulated, error) {
 		if r.dir = c.Dir; len(runs) > 1 {
 			r.dir = filepath.Join(c.Dir, r.name)
 		}
-		if _, err := rundir.Create(r.dir, r.spec, "ps simulate"); err != nil {
+		if _, err := rundir.Create(r.dir, r.spec, "tributary simulate"); err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +127,7 @@ func newSimulated(s *job.Spec) (*simulated, error) {
 		}
 		r.curves = []curves.Measured{{Name: r.name}}
 	default:
-		return nil, fmt.Errorf("job %q has no clients: want a section federated or decentralized, or use ps up", s.Name)
+		return nil, fmt.Errorf("job %q has no clients: want a section federated or decentralized, or use tributary up", s.Name)
 	}
 	return r, nil
 }
@@ -165,7 +165,7 @@ func (c *Cmd) resumed() ([]*simulated, error) {
 	var runs []*simulated
 	for _, file := range files {
 		if dir := filepath.Dir(file); rundir.Exists(filepath.Join(dir, rundir.LogFile)) {
-			return nil, fmt.Errorf("--resume: %s is a run of ps up: resume with ps up --resume %s", dir, shell.Quote(dir))
+			return nil, fmt.Errorf("--resume: %s is a run of tributary up: resume with tributary up --resume %s", dir, shell.Quote(dir))
 		}
 		s, err := (&jobflags.Flags{File: file, Saved: true}).Load()
 		if err != nil {
@@ -176,7 +176,7 @@ func (c *Cmd) resumed() ([]*simulated, error) {
 			return nil, err
 		}
 		if s.IsDecentralized() {
-			return nil, fmt.Errorf("--resume: %s has nodes without a server, which cannot resume: run ps simulate %s", c.Resume, shell.Quote(file))
+			return nil, fmt.Errorf("--resume: %s has nodes without a server, which cannot resume: run tributary simulate %s", c.Resume, shell.Quote(file))
 		}
 		if r.dir, r.Summary = filepath.Dir(file), rundir.ReadSummary(filepath.Dir(file)); len(files) > 1 {
 			r.rename(filepath.Base(r.dir))

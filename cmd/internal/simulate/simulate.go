@@ -93,7 +93,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		return err
 	}
 	if cut && runs[0].spec.IsFederated() {
-		fmt.Fprintf(cli.Out, "resume with    ps simulate --resume %s\n", shell.Quote(c.Dir))
+		fmt.Fprintf(cli.Out, "resume with    tributary simulate --resume %s\n", shell.Quote(c.Dir))
 	}
 	if c.Replay != "" && !cut {
 		if err := sayReplayed(c.Replay); err != nil {

@@ -90,14 +90,14 @@ func TestSimulateMistakes(t *testing.T) {
 		}
 		return dir
 	}
-	if err := (&up.Cmd{Resume: of("rounds.jsonl")}).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "is a simulation: resume with ps simulate --resume") {
-		t.Errorf("ps up went on with a simulation: %v", err)
+	if err := (&up.Cmd{Resume: of("rounds.jsonl")}).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "is a simulation: resume with tributary simulate --resume") {
+		t.Errorf("tributary up went on with a simulation: %v", err)
 	}
 	for _, x := range []struct {
 		c    Cmd
 		want string
 	}{
-		{Cmd{Seeds: 1, Resume: of("log.jsonl")}, "is a run of ps up: resume with ps up --resume"},
+		{Cmd{Seeds: 1, Resume: of("log.jsonl")}, "is a run of tributary up: resume with tributary up --resume"},
 		{Cmd{Seeds: 1, Replay: "nowhere.jsonl", File: job("federated: {rounds: 2}")}, "--replay: stat nowhere.jsonl: no such file"},
 		{Cmd{}, "--seeds: got 0, want 1 or more"},
 		{Cmd{Seeds: 1, Replay: "decisions.jsonl"}, "--replay is for one federated job"},

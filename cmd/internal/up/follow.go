@@ -59,7 +59,7 @@ func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 
 // again is the command that goes on with this run.
 func (u *Runner) again() string {
-	return "ps up --resume " + shell.Quote(u.dir) + follow.CommandSuffix(u.spec)
+	return "tributary up --resume " + shell.Quote(u.dir) + follow.CommandSuffix(u.spec)
 }
 
 // status asks within this run's own life: a signal must not end the question.

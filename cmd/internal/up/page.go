@@ -29,6 +29,6 @@ func (u *Runner) watched(ctx context.Context, f func() error) error {
 	if perr := p.Close(); perr != nil {
 		u.log.Warn("page", "err", perr)
 	}
-	u.show.Printf("look again     ps web %s", shell.Quote(u.dir))
+	u.show.Printf("look again     tributary web %s", shell.Quote(u.dir))
 	return err
 }

@@ -44,7 +44,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 		return errors.New("--resume takes the job from its folder: leave out the job file, --data, --dir and --seeds")
 	}
 	if rundir.Exists(filepath.Join(c.Resume, watch.RoundsFile)) && !rundir.Exists(filepath.Join(c.Resume, rundir.LogFile)) {
-		return fmt.Errorf("--resume: %s is a simulation: resume with ps simulate --resume %s", c.Resume, shell.Quote(c.Resume))
+		return fmt.Errorf("--resume: %s is a simulation: resume with tributary simulate --resume %s", c.Resume, shell.Quote(c.Resume))
 	}
 	file := filepath.Join(c.Resume, rundir.JobFile)
 	was, err := (&jobflags.Flags{File: file, Saved: true}).Load()
@@ -67,7 +67,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 			return nil
 		}
 		fmt.Printf("%s has finished after %d steps%s\n", c.Resume, s.Step, results.MeasuresClause(s.AllMeasures()))
-		fmt.Fprintf(cli.Out, "make it longer  ps up --resume %s --set %s=%d\n", shell.Quote(c.Resume), spec.StepsField(), 2*s.Step)
+		fmt.Fprintf(cli.Out, "make it longer  tributary up --resume %s --set %s=%d\n", shell.Quote(c.Resume), spec.StepsField(), 2*s.Step)
 		return nil
 	}
 	if c.Resume, err = filepath.Abs(c.Resume); err != nil {

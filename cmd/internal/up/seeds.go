@@ -20,7 +20,7 @@ func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
 		return errors.New("--seeds runs jobs of one name, each with its own broker: leave out --nats and TRIBUTARY_NATS (or --creds)")
 	}
 	if c.Web {
-		return errors.New("--web shows a single run: leave it out, and look at all of them with ps web, also while they train")
+		return errors.New("--web shows a single run: leave it out, and look at all of them with tributary web, also while they train")
 	}
 	dir := ""
 	var all results.SeedStats

@@ -83,7 +83,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 // so that the corrected command can use the same folder.
 func (u *Runner) Begin(ctx context.Context, dir string) (err error) {
 	undo := rundir.PrepareUndo(dir)
-	if u.dir, err = rundir.Create(dir, u.spec, "ps up"); err != nil {
+	if u.dir, err = rundir.Create(dir, u.spec, "tributary up"); err != nil {
 		return err
 	}
 	if err = u.whole(ctx); err != nil && !u.started && !errors.Is(err, cli.ErrStopped) {
@@ -315,7 +315,7 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 	if u.cmd.external() && u.cmd.Resume == "" {
 		// The job could land on servers that are not this run's.
 		if nodes, err := admin.Nodes(ctx, auth); err != nil || len(nodes) > 0 {
-			return errors.Join(err, fmt.Errorf("the broker at %s has servers already (%s), and ps up brings its own: submit the job to them with ps submit, or leave out --nats and TRIBUTARY_NATS (or --creds)",
+			return errors.Join(err, fmt.Errorf("the broker at %s has servers already (%s), and tributary up brings its own: submit the job to them with tributary submit, or leave out --nats and TRIBUTARY_NATS (or --creds)",
 				comm.Redact(u.link.NATS().ConnectedUrl()), strings.Join(nodes, ", ")))
 		}
 	}

@@ -63,7 +63,7 @@ func (f *folder) small(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(file, maxSmall))
 }
 
-// locked reports whether a `ps up` is at work in the folder; known is false if none ever was.
+// locked reports whether a `tributary up` is at work in the folder; known is false if none ever was.
 func (f *folder) locked() (locked, known bool) {
 	file, err := f.open(rundir.LockFile)
 	if err != nil {
@@ -79,7 +79,7 @@ func (f *folder) locked() (locked, known bool) {
 }
 
 // find lists the runs in folders, the newest first: each folder may be a run, hold runs,
-// or hold folders that do, as `ps up --seeds` and `ps simulate` make them.
+// or hold folders that do, as `tributary up --seeds` and `tributary simulate` make them.
 func find(folders []string) []*folder {
 	var all []*folder
 	taken := map[string]bool{}
@@ -156,7 +156,7 @@ func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
 type end struct {
 	rundir.Summary
 	time   time.Time // when it last wrote something
-	live   bool      // a `ps up` is at work in it
+	live   bool      // a `tributary up` is at work in it
 	rounds bool      // it has no steps
 }
 
@@ -205,10 +205,10 @@ const killed = "killed"
 
 // resume is the command that goes on with a run.
 func (f *folder) resume() string {
-	command := "ps up"
+	command := "tributary up"
 	if state, err := f.open(rundir.StateFile); err == nil {
 		state.Close() // only looked for
-		command = "ps simulate"
+		command = "tributary simulate"
 	}
 	return shell.Named(command + " --resume " + shell.Quote(f.at()))
 }

@@ -171,7 +171,7 @@ func (r *run) say() watch.Verdict {
 	if r.over && s.State == killed {
 		v = watch.Verdict{Level: watch.Stuck, Text: "Ended at " + at + " without a result", Hint: "The terminal shows the reason. Resume with:", Command: r.folder.resume()}
 	} else if r.over {
-		v.Hint, v.Command = "This page ends with the run. Look again with:", shell.Named("ps web "+shell.Quote(r.folder.at()))
+		v.Hint, v.Command = "This page ends with the run. Look again with:", shell.Named("tributary web "+shell.Quote(r.folder.at()))
 	}
 	return v
 }

@@ -32,7 +32,7 @@ type Server struct {
 	Folders []string // each is a run or holds some; they may come to be later
 	Cluster Cluster  // may be nil
 	Home    string   // folder of the run that the first page shows; empty: all runs
-	// Dial finds the cluster of the `ps up` that is at work in a folder, and how to hang
+	// Dial finds the cluster of the `tributary up` that is at work in a folder, and how to hang
 	// up; nil, also as a result, if it cannot be asked.
 	Dial func(folder string) (c Cluster, hangUp func())
 
@@ -137,7 +137,7 @@ func (s *Server) folders() []*folder {
 // jobID names a job of the cluster in addresses.
 func jobID(name string) string { return "@" + name }
 
-// idOf names the page of a cluster's job: that of its folder, if a `ps up` here is at work
+// idOf names the page of a cluster's job: that of its folder, if a `tributary up` here is at work
 // in it.
 func (s *Server) idOf(x *watch.Status) string {
 	if f := s.folderAt(x.Dir); f != nil && x.Dir != "" {

@@ -112,7 +112,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		}
 	}
 	if c.NamesCluster() {
-		link, err := c.Connect(ctx, "ps web", log)
+		link, err := c.Connect(ctx, "tributary web", log)
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 		if cmp.Or(err, perr) != nil {
 			return nil, nil
 		}
-		link, err := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}.Connect(ctx, "ps web", log)
+		link, err := cli.Broker{NATS: fmt.Sprintf("nats://127.0.0.1:%d", port), Wait: time.Second}.Connect(ctx, "tributary web", log)
 		if err != nil {
 			return nil, nil
 		}

@@ -39,7 +39,7 @@ type comparison struct {
 	Job      string   // file, beside the one that says so; empty: the built-in job
 	Set      []string // assignments for all variants
 	Tune     uint64
-	Seeds    []uint64 // without a gap, as ps simulate --seeds has them
+	Seeds    []uint64 // without a gap, as tributary simulate --seeds has them
 	Target   float64  // accuracy at which a run ends; 0: none
 	Variants []variant
 

@@ -42,7 +42,7 @@ const digitsComparison = `
     - {name: slow, grid: {federated.local.lr: [1e-6], optimizer.hyper.lr: [1]}}
 `
 
-// The best point of a grid is taken, runs are as those of ps simulate, and none is made
+// The best point of a grid is taken, runs are as those of tributary simulate, and none is made
 // twice, but for one whose line was cut.
 func TestCompare(t *testing.T) {
 	dir := t.TempDir()

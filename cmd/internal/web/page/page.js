@@ -43,7 +43,7 @@ async function route() {
   if (old()) return;
   if (runs.length) { leave = runsPage(main, runs, rest ? rest.split(',').map(decoded) : null, new URLSearchParams(query).get('over')); return; }
   const s = new Sentence();
-  s.say('fine', 'No runs here yet', 'Start one with ps up; this page finds it.');
+  s.say('fine', 'No runs here yet', 'Start one with tributary up; this page finds it.');
   main.replaceChildren(s.box);
   link('', ''); tab({ text: 'Runs' });
   again(5000);
