@@ -26,16 +26,16 @@ func TestRunRefusesMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, change := range map[string]func(*Cmd){
-		"the script is missing":     func(c *Cmd) { c.Script = nil },
-		"trian.py does not exist":   func(c *Cmd) { c.Script = []string{"trian.py"} },
-		"want 1 or more processes":  func(c *Cmd) { c.Nproc = 0 },
-		"such as my-model":          func(c *Cmd) { c.Job = "My model" },
-		"leave out one of them":     func(c *Cmd) { c.Host, c.NATS = "127.0.0.1", "nats://127.0.0.1:0" },
-		"--fresh does not delete":   func(c *Cmd) { c.Fresh, c.NATS = true, "nats://127.0.0.1:0" },
-		"name the interpreter":      func(c *Cmd) { c.Python = "./no-python" },
+		"the script is missing":            func(c *Cmd) { c.Script = nil },
+		"trian.py does not exist":          func(c *Cmd) { c.Script = []string{"trian.py"} },
+		"want 1 or more processes":         func(c *Cmd) { c.Nproc = 0 },
+		"such as my-model":                 func(c *Cmd) { c.Job = "My model" },
+		"leave out one of them":            func(c *Cmd) { c.Host, c.NATS = "127.0.0.1", "nats://127.0.0.1:0" },
+		"--fresh does not delete":          func(c *Cmd) { c.Fresh, c.NATS = true, "nats://127.0.0.1:0" },
+		"name the interpreter":             func(c *Cmd) { c.Python = "./no-python" },
 		"holds a run of tributary up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },
 		"was not created by tributary run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
-		"--max-restarts -1: want 0": func(c *Cmd) { c.MaxRestarts = -1 },
+		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = -1 },
 	} {
 		c := &Cmd{Nproc: 1, Python: self, Script: []string{"train.py"}}
 		change(c)

@@ -34,13 +34,13 @@ func TestKeysMistakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, c := range map[string]KeysCmd{
-		"add --add NAME":                              {Dir: absent, Pool: true},
-		"has no signing keys":                         {Dir: absent, Add: "site"},
-		"--revoke goes only with":                     {Dir: absent, Revoke: "a", Add: "b"},
-		"add --address HOST:PORT":                     {Dir: absent, Proxy: true},
-		"want HOST:PORT":                              {Dir: absent, Address: []string{"http://localhost"}},
-		"may hold only":                               {Dir: absent, Address: unused, Add: "a.b"},
-		"add --renew":                                 {Dir: dir, Add: "site"},
+		"add --add NAME":          {Dir: absent, Pool: true},
+		"has no signing keys":     {Dir: absent, Add: "site"},
+		"--revoke goes only with": {Dir: absent, Revoke: "a", Add: "b"},
+		"add --address HOST:PORT": {Dir: absent, Proxy: true},
+		"want HOST:PORT":          {Dir: absent, Address: []string{"http://localhost"}},
+		"may hold only":           {Dir: absent, Address: unused, Add: "a.b"},
+		"add --renew":             {Dir: dir, Add: "site"},
 		"repeat: tributary keys " + dir + " --revoke server": {Dir: dir, Revoke: "server"},
 	} {
 		if err := c.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
