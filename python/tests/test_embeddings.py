@@ -1,5 +1,6 @@
 """Embedding modules with real servers, beside torch's sparse modules in one process."""
 
+import concurrent.futures
 import copy
 import importlib.util
 import itertools
@@ -177,8 +178,53 @@ class LikeTorch(Case):
         self.addCleanup(opt.close)
         self.compare(model, opt, lambda p: torch.optim.Adagrad(p, lr=0.05), lambda o: torch.optim.lr_scheduler.LambdaLR(o, lambda t: t / 40), offsets=True)
 
+    def test_one_cycle_peaks_at_the_tables_rate(self):
+        def one_cycle(o, peak):
+            return torch.optim.lr_scheduler.OneCycleLR(o, peak, total_steps=11, cycle_momentum=False)
+
+        table = tributary.Embedding(1, rule="sgd", lr=0.5, init={"kind": "zeros"})
+        inner, plain = torch.optim.SGD(table.parameters(), lr=7), torch.optim.SGD([torch.zeros(1)], lr=7)
+        schedulers, want = [one_cycle(inner, 0.1), one_cycle(plain, 0.5)], 0.0
+        with self.assertLogs("tributary") as logs:
+            opt = tributary.wrap(table, inner, "one-cycle", steps=10, settings={"shards": 1})
+            self.addCleanup(opt.close)
+            while not opt.ended:
+                opt.seed_unit()
+                table([1]).sum().backward()
+                want -= plain.param_groups[0]["lr"]
+                for x in (opt, plain, *schedulers):
+                    x.step()
+        self.assertAlmostEqual(table([1]).item(), want, 5)
+        self.assertNotIn("above its own lr", str(logs.output))
+
 
 class Loops(Case):
+    def test_loops_that_mean_something_else_for_a_table(self):
+        def penalizes(model, opt, rank, step):
+            opt.zero_grad()
+            for _ in range(2):
+                (loss_of(model, rank, step) + sum(p.square().sum() for p in model.user.parameters())).div(2).backward()
+            opt.step()
+
+        def freezes(model, opt, rank, step):
+            model.user.requires_grad_(step < 2)
+            plain_step(model, opt, rank, step)
+
+        def speeds_up(model, opt, rank, step):
+            opt.param_groups[0]["lr"] = 0.1 * step
+            plain_step(model, opt, rank, step)
+
+        for step, options, text in ((penalizes, {}, "a penalty over them misses it"), (freezes, {"expire": 9}, "expire=9 still deletes"),
+                                    (speeds_up, {}, "trains above its own lr")):
+            model = Net(**options)
+            opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), step.__name__.replace("_", "-"), steps=4, settings={"shards": 2})
+            self.addCleanup(opt.close)
+            with self.assertLogs("tributary") as logs:
+                while not opt.ended:
+                    step(model, opt, *opt.unit)
+            self.assertEqual(sum("table 'user'" in line and text in line for line in logs.output), 1, logs.output)
+        torch.testing.assert_close(map_tensors(exported("penalizes"))["user.rows"], map_tensors(exported(self.train()[1].job))["user.rows"])
+
     def test_habits_change_no_bit(self):
         def discards(zero):
             def step(model, opt, rank, step):
@@ -328,7 +374,9 @@ class AfterTheJob(Case):
         with self.assertLogs("tributary"):
             tributary.wrap(restarted, torch.optim.SGD(restarted.parameters(), lr=0.1), "ended", steps=3)
         whole.load_state_dict(tensors)
-        parts.load_state_dict(dense)
+        with self.assertLogs("tributary") as logs:
+            parts.load_state_dict(dense)
+        self.assertIn("has no rows for table 'user', which stays empty", logs.output[0])
         parts.user = tributary.Embedding.load(file, "user")
         parts.more["tags"].load(file, "more.tags")
         saved = Net()
@@ -352,6 +400,39 @@ class AfterTheJob(Case):
         parts.more["tags"] = tributary.EmbeddingBag(3)
         frozen = self.train(model=parts)[1]
         self.assertEqual([name for name in map_tensors(exported(frozen.job)) if name.endswith(".ids")], ["more.tags.ids"])
+
+    def test_threads_and_a_job_that_continues(self):
+        for job, settings in (("continued", {}), ("continued-async", {"staleness": -1})):
+            model, opt = self.train(job=job, steps=3, ranks=2, settings=settings)
+            loaded, want = Net(), model.user(IDS)
+            tributary.load(job, loaded)
+            with concurrent.futures.ThreadPoolExecutor(4) as pool:
+                for served in (model, loaded):
+                    self.assertTrue(all(pool.map(lambda k: torch.equal(served.user(IDS[k:]), want[k:]), range(20))))
+            with self.refused("a trace cannot read table 'user' from the servers", tributary.TributaryError):
+                torch.jit.trace(loaded.user, IDS)
+            opt.close()
+            self.assertTrue(torch.equal(model.user(IDS), want))
+            with self.assertLogs("tributary"):
+                longer, _ = self.train(job=job, steps=9, ranks=2, settings=settings)
+            for old in (model, loaded):
+                with self.refused("has continued, and its rows no longer fit", tributary.TributaryError):
+                    old.user(IDS)
+            tributary.load(job, loaded)
+            self.assertTrue(torch.equal(loaded.user(IDS), longer.user(IDS)))
+
+    def test_unsorted_rows_and_traces(self):
+        rows, order = torch.arange(10.0).view(5, 2), torch.tensor([3, 1, 4, 2])
+        rows[0] = 0
+        batches = [torch.tensor(x) for x in ([[1, 0], [3, 4]], [[1, 2], [3, 4]], [[0, 0], [4, 0], [2, 2]])]
+        pairs = [(tributary.EmbeddingBag(2, mode=mode, padding_idx=0), torch.nn.EmbeddingBag.from_pretrained(rows, mode=mode, padding_idx=0))
+                 for mode in ("mean", "max")]
+        for ours, theirs in (*pairs, (tributary.Embedding(2, padding_idx=0), torch.nn.Embedding.from_pretrained(rows))):
+            ours.requires_grad_(False).load_state_dict({"ids": order, "rows": rows[order]})
+            for example, request in itertools.product(batches[:2], batches):
+                self.assertEqual(torch.jit.trace(ours, example)(request).tolist(), theirs(request).tolist())
+        with self.refused("has several rows for the id 3"):
+            ours.load_state_dict({"ids": torch.tensor([3, 1, 3]), "rows": rows[:3]})
 
     def test_another_job_of_the_same_name(self):
         model, _ = self.train(job="reused", steps=1)

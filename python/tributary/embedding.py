@@ -15,6 +15,8 @@ from .row_gradients import RowGradients
 
 log = logging.getLogger("tributary")
 
+ROOT_NAME = "embedding"  # of the table of a module that is the whole model
+
 # Options of torch's modules that have no meaning here, with what to do instead.
 TORCH_OPTIONS = {
     "num_embeddings": "a table takes any int64 id, and needs only dim=",
@@ -90,13 +92,13 @@ class Table(torch.nn.Module):
                                  "or read trained rows with tributary.load(job, model) or Embedding.load(file)")
         ids, index = torch.unique(_as_ids(input, self._source.name), return_inverse=True)
         padding = None
-        if self.padding_idx is not None and bool((ids == self.padding_idx).any()):  # Its row is appended, so that it gets no gradient.
-            at, padding = int(torch.searchsorted(ids, self.padding_idx)), len(ids) - 1
-            ids, index = ids[ids != self.padding_idx], torch.where(index == at, padding, index - (index > at).long())
+        if self.padding_idx is not None:  # Its row is put first and gets no gradient. No branch depends on the ids, so that a trace is right.
+            kept, padding = ids != self.padding_idx, 0
+            ids, index = ids[kept], torch.take(kept.cumsum(0) * kept, index)
         rows = self._source.read(ids, self.training).to(self.anchor.device, self.anchor.dtype)
         if not isinstance(self._source, StoredRows):
             rows = self._gradients.track(self.anchor, ids, rows)
-        return rows if padding is None else F.pad(rows, (0, 0, 0, 1)), index.to(rows.device), padding
+        return rows if padding is None else F.pad(rows, (0, 0, 1, 0)), index.to(rows.device), padding
 
     def _uncompiled_lookup(self) -> Callable:
         compiler = getattr(torch, "compiler", None)
@@ -144,6 +146,9 @@ class Table(torch.nn.Module):
             self._serve(StoredRows(prefix[:-1], *(state_dict[key] for key in own)))
         else:
             own = []
+            if getattr(self._source, "job", None) is None:  # torch does not tell a module whether the load is strict, and the rows may follow
+                log.warning("the state_dict has no rows for table %r, which %s: load the tensors that tributary.export writes, "
+                            "or call the module's load(file)", prefix[:-1] or ROOT_NAME, "stays empty" if self._source is None else "keeps its old rows")
         unexpected_keys.extend(key for key in state_dict if key.startswith(prefix) and key not in own)
 
     def _warn_of_missing_rows(self) -> None:

@@ -52,17 +52,22 @@ def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
 
 
 class StoredRows:
-    """An exported table: ascending ids, and a row for each."""
+    """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
 
     def __init__(self, name: str, ids: torch.Tensor, rows: torch.Tensor) -> None:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
             raise Invalid(f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape {tuple(rows.shape)}: "
                           "want int64 ids and one row for each, as tributary model exports them")
-        self.name, self.ids, self.rows = name, ids.cpu(), rows.cpu()
+        self.name, self.ids, self.rows = name, ids.cpu().contiguous(), rows.detach().cpu()
+        if (self.ids[1:] <= self.ids[:-1]).any():
+            self.ids, order = self.ids.sort()
+            self.rows = self.rows[order]
+            for twice in self.ids[1:][self.ids[1:] == self.ids[:-1]][:1].tolist():
+                raise Invalid(f"table {name!r} has several rows for the id {twice}: want one row for each id")
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns the rows of the ids, with zeros for an id that has none."""
         if not len(self.ids):
-            return self.rows.new_zeros(len(ids), self.rows.shape[1])
+            return self.rows.new_zeros(ids.shape[0], self.rows.shape[1])
         at = torch.searchsorted(self.ids, ids).clamp_(max=len(self.ids) - 1)
         return self.rows[at].masked_fill_((self.ids[at] != ids)[:, None], 0)

@@ -13,12 +13,13 @@ class Description(NamedTuple):
     steps: int
     ranks: int
     before: int  # the updates behind the optimizer state that it began with
+    base_rate: float  # the learning rate to which its schedule and its tables' rates refer
 
 
 def describe(job: str, connection: dict) -> Optional[Description]:
     """Returns the size of a job, or None if there is no such job."""
     answer = _ask("describe", job, connection)
-    return Description(answer["steps"], answer["count"], answer.get("before", 0)) if "steps" in answer else None
+    return Description(answer["steps"], answer["count"], answer.get("before", 0), answer.get("base_lr", 0.0)) if "steps" in answer else None
 
 
 def stop(job: str, connection: dict) -> None:

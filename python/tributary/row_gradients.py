@@ -1,6 +1,8 @@
 """Collects the gradients of the rows that a step has read from one table."""
 
-from typing import Any, Optional
+import functools
+import weakref
+from typing import Any, Callable, Optional
 
 import torch
 
@@ -12,6 +14,9 @@ class RowGradients:
     optimizer, `GradScaler` and `clip_grad_norm_`.
     """
 
+    _hooked = 0  # the id of the parameter that has the hook
+    misused = False  # whether a loss was computed from the empty parameter itself, as a penalty over parameters() is
+
     def __init__(self) -> None:
         self._ids: Optional[torch.Tensor] = None  # distinct and ascending
         self._version = 0  # of the gradient after the last backward pass
@@ -19,7 +24,17 @@ class RowGradients:
 
     def track(self, anchor: torch.Tensor, ids: torch.Tensor, rows: torch.Tensor) -> torch.Tensor:
         """Returns the rows as a tensor whose gradient is collected."""
+        if anchor.requires_grad and self._hooked != id(anchor):
+            self._hooked = id(anchor)
+            anchor.register_hook(functools.partial(self._note_own_gradient, weakref.ref(anchor)))
         return _Lookup.apply(anchor, self, ids, [rows])
+
+    def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
+        """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to them."""
+        if grad is not None:  # a lookup gives the parameter none
+            self.misused, earlier = True, self.take(anchor())
+            if earlier is not None:
+                self.add(anchor(), *earlier)
 
     def take(self, anchor: torch.Tensor) -> Optional[tuple[torch.Tensor, torch.Tensor]]:
         """Returns the ids and their gradients, or None if there are none, and forgets them."""

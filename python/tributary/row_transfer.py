@@ -10,6 +10,10 @@ from .errors import Invalid, TributaryError
 from .worker import Worker
 
 
+class RowsGone(TributaryError):
+    """The servers no longer have the rows of the version that a lookup asked for."""
+
+
 def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: Any) -> np.ndarray:
     """Returns the rows of the ids, using the memory from byte `at` on."""
     ids = _integers(table, ids)
@@ -18,7 +22,9 @@ def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: An
         return rows
     _settle(worker)
     at_rows = _write(worker, at, ids)
-    worker.ask("lookup", at=at, tables=[{"table": table, "dim": dim, "count": ids.size}], **fields)
+    answer = worker.ask("lookup", at=at, tables=[{"table": table, "dim": dim, "count": ids.size}], **fields)
+    if "error" in answer:
+        raise RowsGone(answer["error"])
     view, done = memoryview(rows).cast("B"), 0
     while done < len(view):
         done += os.preadv(worker.memory, [view[done:done + (1 << 30)]], at_rows + done)

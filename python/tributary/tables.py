@@ -3,21 +3,21 @@
 import contextlib
 import logging
 import os
+import threading
 import weakref
 from typing import Any, Iterable, Iterator, Optional
 
 import numpy as np
 import torch
 
-from .embedding import Table
+from .embedding import ROOT_NAME, Table
 from .errors import Invalid, JobDiffers, TributaryError
 from .exported import StoredRows
-from .row_transfer import lookup
+from .job_queries import CONNECTION, describe
+from .row_transfer import RowsGone, lookup
 from .worker import Worker, flags
 
 log = logging.getLogger("tributary")
-
-ROOT_NAME = "embedding"  # of the table of a module that is the whole model
 
 
 def modules_of(model: torch.nn.Module) -> dict[str, Table]:
@@ -57,6 +57,8 @@ class Tables:
     def __init__(self, model: torch.nn.Module) -> None:
         self.modules = job_modules(model)
         self.anchors = [m.anchor for m in self.modules.values()]
+        self._reader: Optional[JobReader] = None
+        self._warned: set[tuple[str, str]] = set()
         for name, m in self.modules.items():
             if isinstance(m._source, StoredRows):
                 raise Invalid(f"table {name!r} serves saved rows, and a job cannot begin with them: "
@@ -86,17 +88,51 @@ class Tables:
                 log.warning("table %r has its own update rule, and ignores the settings of its parameter group: "
                             "give them to the module, as in tributary.Embedding(dim, rule=\"adagrad\", lr=0.05)", names[id(params[0])])
 
+    def follow_peak(self, optimizers: Iterable[Any], job: str, options: dict) -> bool:
+        """Whether the tables have their own rates at the peak of a OneCycleLR. Jobs that were stored with its first rate as their base keep that."""
+        first = [float(g["initial_lr"]) for o in optimizers for g in getattr(o, "param_groups", ()) if "max_lr" in g and "initial_lr" in g]
+        if not self.modules or not first:
+            return False
+        found = describe(job, {k: options[k] for k in CONNECTION if k in options})
+        return found is None or found.base_rate not in first
+
     def connect(self, optimizer: Any, connection: dict) -> None:
         """Makes the modules read through the optimizer's session."""
         for name, m in self.modules.items():
             if isinstance(m._source, JobRows) and m._source.job != optimizer.job:
                 log.warning("job %r has its own table %r: the rows of job %r are not copied into it", optimizer.job, name, m._source.job)
-        _connect(self.modules, JobReader(optimizer.job, optimizer.session._submission, connection, optimizer))
+        self._reader = JobReader(optimizer.job, optimizer.session._submission, connection, optimizer)
+        _connect(self.modules, self._reader)
+
+    def leave(self, optimizer: Any) -> None:
+        """Notes the version at which the model's other parameters stay when the optimizer leaves a job that has ended."""
+        if self._reader is not None and optimizer._parameters and optimizer.ended:
+            self._reader.version = optimizer.version
 
     def take(self) -> dict[str, tuple[np.ndarray, np.ndarray]]:
         """Returns the ids and gradients of each table that has some, and forgets them."""
+        self._warn_of_loop()
         taken = {name: m._gradients.take(m.anchor) for name, m in self.modules.items()}
         return {name: (x[0].numpy(), x[1].detach().to("cpu", torch.float32).numpy()) for name, x in taken.items() if x is not None}
+
+    def _warn_of_loop(self) -> None:
+        """Warns of what the loop does that means something else for a table than for torch's modules."""
+        optimizer = self._reader.optimizer() if self.modules and self._reader else None
+        base = optimizer._due.lr[0] if optimizer and optimizer._next_rates else 0
+        for name, m in self.modules.items():
+            if m._gradients.misused:
+                self._warn(name, "has no rows among parameters(), so a penalty over them misses it: give the module weight_decay=, or penalize its output")
+            if not m.anchor.requires_grad and m._description.get("expire"):
+                self._warn(name, "is frozen, and expire=%d still deletes each row that many steps after its last gradient: leave out expire=, "
+                           "or export the table and give Embedding.load(file) to a second job", m._description["expire"])
+            if optimizer and base and optimizer._next_rates[0] > 1.001 * base:
+                self._warn(name, "follows the schedule in proportion, and now trains above its own lr, since the rate has risen above %g: "
+                           "give the optimizer the schedule's highest rate as lr, or lower the module's lr", base)
+
+    def _warn(self, name: str, text: str, *args: Any) -> None:
+        if (name, text) not in self._warned:
+            self._warned.add((name, text))
+            log.warning("table %r " + text, name, *args)
 
 
 def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
@@ -107,7 +143,10 @@ def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: d
         here = modules[name].dim if name in modules else "none"
         if there.get(name, "none") != here:
             raise JobDiffers(f"table {name!r} has dim {there.get(name, 'none')} in job {job!r}, and {here} in this model: want the model that the job trains")
-    _connect(modules, JobReader(job, answer.get("submission"), connection))
+    reader = JobReader(job, answer.get("submission"), connection)
+    if answer.get("tensors"):
+        reader.version = answer["version"]
+    _connect(modules, reader)
 
 
 def _connect(modules: dict[str, Table], reader: "JobReader") -> None:
@@ -117,13 +156,16 @@ def _connect(modules: dict[str, Table], reader: "JobReader") -> None:
 
 
 class JobReader:
-    """Reads rows through an optimizer's session. Once the optimizer is closed or gone, it starts a worker process that only reads."""
+    """Reads rows through an optimizer's session. Once the optimizer is closed or gone, it starts a worker process that only reads,
+    and that threads take turns with."""
 
     def __init__(self, job: str, submission: Optional[str], connection: dict, optimizer: Any = None) -> None:
         self.job, self._submission = job, submission
         self._flags, self._environment = flags(**connection), dict(os.environ)  # they name the cluster
         self._optimizer = None if optimizer is None else weakref.ref(optimizer)  # the model must not keep its ranks from other workers
         self._worker: Optional[Worker] = None
+        self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
+        self.version: Optional[int] = None  # of the model's other parameters, once they no longer follow the job
 
     def optimizer(self) -> Any:
         """Returns the optimizer while it is a member of the job, and None otherwise."""
@@ -135,12 +177,22 @@ class JobReader:
         optimizer = self.optimizer()
         if optimizer is not None:
             self._check_open(optimizer.session._worker)
-            return optimizer.session.lookup(table, ids, evaluate=not training or optimizer.ended)
+            if not optimizer.ended or optimizer.session._worker.thread == threading.get_ident():
+                return optimizer.session.lookup(table, ids, evaluate=not training or optimizer.ended)
+        with self._locks.setdefault(os.getpid(), threading.Lock()):
+            try:
+                return self._read_alone(table, dim, ids)
+            except RowsGone:
+                raise TributaryError(f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step {self.version}: "
+                                     "call tributary.load(job, model) again when the job has ended, or serve a file of tributary.export") from None
+
+    def _read_alone(self, table: str, dim: int, ids: np.ndarray) -> np.ndarray:
         if self._worker is None or self._worker.pid != os.getpid():
             self._worker = Worker(self._flags, self._environment)
             self._worker.greet()
         self._check_open(self._worker)
-        return lookup(self._worker, 0, table, dim, ids, eval=True, name=self.job, submission=self._submission)
+        self._worker.thread = threading.get_ident()
+        return lookup(self._worker, 0, table, dim, ids, eval=True, name=self.job, submission=self._submission, as_of=self.version)
 
     def _check_open(self, worker: Worker) -> None:
         if worker.socket is None and worker.pid == os.getpid():
@@ -162,4 +214,7 @@ class JobRows:
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns a row for each of the ids."""
+        if torch.jit.is_tracing():
+            raise TributaryError(f"a trace cannot read table {self.name!r} from the servers, and would keep this batch's rows for all inputs: "
+                                 "save the rows with tributary.export(file), and call the module's load(file) first")
         return torch.from_numpy(self._reader.read(self.name, self._dim, ids.numpy(), training))

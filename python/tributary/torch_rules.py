@@ -61,11 +61,14 @@ def class_name(optimizer: Any) -> str:
                   "other rules are in tributary.Optimizer(…, rule=…), and tributary.DiLoCo runs any optimizer")
 
 
-def translate(optimizer: torch.optim.Optimizer, group: dict) -> tuple[Translation, dict]:
-    """Returns the translation of a parameter group and its hyper-parameters. It refuses options that the rule computes differently."""
+def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False) -> tuple[Translation, dict]:
+    """Returns the translation of a parameter group and its hyper-parameters. It refuses options that the rule computes differently.
+    With `peak`, the base rate under OneCycleLR is its highest rate, and not its first."""
     name = class_name(optimizer)
     options = {k: plain(group[k]) for k in optimizer.defaults if k in group and k not in IGNORED}
     options["lr"] = plain(group.get("initial_lr", group["lr"]))  # a scheduler may have changed lr
+    if peak and "max_lr" in group:
+        options["lr"] = plain(group["max_lr"])
     if name == "torch.Adam" and options.get("decoupled_weight_decay"):
         name = "torch.AdamW"
     translation = TRANSLATIONS[name]

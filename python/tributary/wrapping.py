@@ -69,7 +69,7 @@ class Wrapped(Optimizer):
     def __init__(self, model: torch.nn.Module, optimizers: Sequence[torch.optim.Optimizer], job: str, **options: Any) -> None:
         self._optimizers = optimizers
         self._translations: list[Translation] = []
-        groups, group_of, state = self._translate(unwrap(model))
+        groups, group_of, state = self._translate(unwrap(model), Tables(unwrap(model)).follow_peak(optimizers, job, options))
         if "rule" in options:
             outer = {k: options.pop(k) for k in list(options) if k not in OWN_OPTIONS}
             groups = [_with_rule(g, **outer) for g in groups]
@@ -89,7 +89,7 @@ class Wrapped(Optimizer):
         self._fixed = [{k: plain(g[k]) for k in o.defaults if k in g and k not in ("lr", *IGNORED)} for o in optimizers for g in o.param_groups]
         self._show_rates()
 
-    def _translate(self, model: torch.nn.Module) -> tuple[list[dict], list[Optional[int]], TensorState]:
+    def _translate(self, model: torch.nn.Module, peak: bool) -> tuple[list[dict], list[Optional[int]], TensorState]:
         """Returns the job's groups, the job's group for each of torch's (None if it trains nothing), and the state."""
         names = {id(p): own_name(n) for n, p in model.named_parameters()}
         groups: list[dict] = []
@@ -98,7 +98,7 @@ class Wrapped(Optimizer):
         many = sum(len(getattr(o, "param_groups", ())) for o in self._optimizers) > MOST_GROUPS
         for optimizer in self._optimizers:
             for group in getattr(optimizer, "param_groups", [{}]):
-                translation, hyper = translate(optimizer, group)
+                translation, hyper = translate(optimizer, group, peak)
                 params = [p for p in group["params"] if p.requires_grad and p.numel()]
                 for p in params:
                     if id(p) not in names:

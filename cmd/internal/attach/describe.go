@@ -19,7 +19,8 @@ func (s *server) describe(ctx context.Context, name string) (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates}, nil
+	lr, err := rec.Spec.BaseLR()
+	return &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates, tableReply: tableReply{BaseLR: lr}}, err
 }
 
 // stop asks a job to stop at a checkpoint.

@@ -29,6 +29,8 @@ type tableRequest struct {
 	Eval bool `json:"eval"`
 	// Submission is that of the job with which the parent's model was trained, in a lookup without open.
 	Submission string `json:"submission"`
+	// AsOf is the step of the parent's other parameters, in a lookup without open. Without it the newest rows are read.
+	AsOf *uint64 `json:"as_of"`
 }
 
 // tablePart describes Count ids of a table in the parent's memory, which a row or a gradient for each follows.
@@ -42,6 +44,7 @@ type tablePart struct {
 type tableReply struct {
 	Tables     map[string]int `json:"tables,omitempty"` // the length of a row, by name
 	Submission string         `json:"submission,omitempty"`
+	BaseLR     float64        `json:"base_lr,omitempty"` // the job's rate at which tables have their own, in describe
 }
 
 // tableState is what the server keeps for a job with tables.
@@ -107,7 +110,7 @@ func (s *server) lookup(ctx context.Context, q *request) error {
 	for i, p := range parts {
 		lookups[i] = client.Lookup{Table: p.Table, IDs: p.IDs, Rows: p.Grads}
 	}
-	if err := s.readRows(ctx, lookups, q.Eval); err != nil {
+	if err := s.readRows(ctx, lookups, &q.tableRequest); err != nil {
 		return err
 	}
 	at := q.At
@@ -122,13 +125,16 @@ func (s *server) lookup(ctx context.Context, q *request) error {
 }
 
 // readRows fills the lookups from the servers.
-func (s *server) readRows(ctx context.Context, lookups []client.Lookup, eval bool) error {
+func (s *server) readRows(ctx context.Context, lookups []client.Lookup, q *tableRequest) error {
 	switch {
 	case s.worker == nil:
 		ctx, cancel := context.WithTimeout(ctx, s.downloadTime(len(s.rows)))
 		defer cancel()
+		if q.AsOf != nil {
+			return s.reader().LookupAt(ctx, s.pipe, *q.AsOf, lookups)
+		}
 		return s.reader().Lookup(ctx, s.pipe, lookups)
-	case eval:
+	case q.Eval:
 		return s.worker.LookupEval(ctx, lookups)
 	case len(s.now.Ranks) == 0:
 		return fmt.Errorf("%w: a lookup for training needs work: pull first", errUsage)
