@@ -84,3 +84,24 @@ func TestWorkerEndsWhenItsJobWasMadeLonger(t *testing.T) {
 		t.Errorf("got %v, want ErrAmended", x.s.Err())
 	}
 }
+
+// A delayed reply to an earlier join must not take the worker back to that incarnation (C8).
+func TestWelcomeWithLowerIncarnationIsIgnored(t *testing.T) {
+	x := memberOf(t)
+	welcome := func(code wire.Code, incarnation uint64) {
+		x.hear(wire.Header{Kind: wire.Welcome, Submission: 7, Worker: "me", Seq: 77, Code: code, Incarnation: incarnation}, nil)
+	}
+	welcome(wire.OK, 4)
+	if h, _ := x.s.Beat(); h.Incarnation != 5 {
+		t.Errorf("a member of incarnation 5 has gone to %d", h.Incarnation)
+	}
+	welcome(wire.ErrStaleInc, 0)
+	welcome(wire.OK, 4)
+	if h, member := x.s.Beat(); member {
+		t.Errorf("a worker that had incarnation 5 has joined again with %d", h.Incarnation)
+	}
+	welcome(wire.OK, 6)
+	if h, member := x.s.Beat(); !member || h.Incarnation != 6 {
+		t.Errorf("member %v with incarnation %d, want a member with 6", member, h.Incarnation)
+	}
+}

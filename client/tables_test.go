@@ -218,3 +218,22 @@ func TestRowsIgnoreDenseSettings(t *testing.T) {
 		}
 	}
 }
+
+// Workers never get the version at which a table is full, whether shards broadcast it or a worker asks for it. The job
+// therefore halts at the same step in every run.
+func TestFullTableWithholdsItsVersion(t *testing.T) {
+	s := tableJob("sgd")
+	s.Shards, s.EmbeddingMemory = 1, 1<<10 // No chunk has room for a row, so version 1 is full.
+	r := newRig(t, s, 1)
+	worker := r.sessions[0]
+	r.train(1, r.withTable)
+	if !r.shards[0].Applied(0, 0, 0) {
+		t.Fatal("step 0 was not applied")
+	}
+	for _, how := range []string{"a broadcast", "a pull"} {
+		if work, ok := r.take(worker); ok {
+			t.Fatalf("%s gave the worker step %d on full tables", how, work.Step)
+		}
+		r.tick()
+	}
+}
