@@ -3,6 +3,7 @@ package gossip
 import (
 	"math/rand/v2"
 	"net/netip"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
@@ -51,6 +52,26 @@ func (m *Member) join(list *memberlist.Memberlist, known []netip.AddrPort, kerr 
 	}
 	if m.alone.Swap(&err) == nil {
 		m.log.Warn("alone in the cluster so far", "err", err)
+	}
+}
+
+// syncWithAll exchanges member lists with every live peer, or with those that it reaches within leaveTime. Gossip alone
+// sends an update to a few random peers, and so now and then misses one.
+func (m *Member) syncWithAll(list *memberlist.Memberlist) {
+	deadline := time.Now().Add(leaveTime)
+	var g errgroup.Group
+	g.SetLimit(maxParallelJoins)
+	for _, n := range m.table.nodes() {
+		if n.State != Alive || n.Addr == m.at || time.Now().After(deadline) {
+			continue
+		}
+		g.Go(func() error {
+			_, err := list.Join([]string{n.Addr.String()})
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		m.log.Debug("gossip", "err", err)
 	}
 }
 

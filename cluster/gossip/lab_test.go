@@ -18,6 +18,7 @@ type wires struct {
 	ports     map[netip.AddrPort]*port // guarded by mu
 	unplugged map[netip.AddrPort]bool  // guarded by mu
 	side      map[netip.AddrPort]int   // who is on different ones does not reach the other; guarded by mu
+	lossy     netip.AddrPort           // packets to this address are lost, while streams arrive; guarded by mu
 }
 
 func newWires() *wires {
@@ -38,6 +39,19 @@ func (n *wires) cut(away ...netip.AddrPort) {
 	for _, a := range away {
 		n.side[a] = 1
 	}
+}
+
+// losePackets drops all packets to one address, or to none if at is zero.
+func (n *wires) losePackets(at netip.AddrPort) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lossy = at
+}
+
+func (n *wires) loses(to netip.AddrPort) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.lossy == to
 }
 
 func (n *wires) link(at netip.AddrPort) memberlist.Transport {
@@ -75,7 +89,7 @@ func (p *port) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 func (p *port) WriteTo(b []byte, addr string) (time.Time, error) {
-	if to := p.reach(addr); to != nil {
+	if to := p.reach(addr); to != nil && !p.net.loses(to.at) {
 		select {
 		case to.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(p.at), Timestamp: time.Now()}:
 		default: // as networks do
