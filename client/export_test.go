@@ -3,14 +3,14 @@ package client
 import (
 	"bytes"
 	"testing"
-	"testing/synctest"
 
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 )
 
 // A chunk that is lost holds the others back: the model is written in order, and no more than a window waits in memory.
 func TestExport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := newArchive(t, false).finish()
 		want, err := Fetch(t.Context(), a, a, a.pipe)
 		if err != nil {

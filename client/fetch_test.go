@@ -7,11 +7,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/internal/rng"
 	"tributary/job"
 	"tributary/job/plan"
@@ -116,7 +116,7 @@ func (a *archive) Publish(subject string, h *wire.Header, _ []byte) error {
 // fetch reads in virtual time, at most one minute of it.
 func fetch(t *testing.T, a *archive) (s *Snapshot, err error) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		s, err = Fetch(ctx, a, a, a.pipe)

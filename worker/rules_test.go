@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -18,6 +17,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/client"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
@@ -210,7 +210,7 @@ func travels(p *plan.Pipeline, g []float32) []float32 {
 
 // inCluster trains the job with real servers and workers. Time is virtual, so waiting for heartbeats costs nothing.
 func inCluster(t *testing.T, s *job.Spec) (params []float32) {
-	synctest.Test(t, func(t *testing.T) { params = inClusterNow(t, s) })
+	bubble.Test(t, func(t *testing.T) { params = inClusterNow(t, s) })
 	return params
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
@@ -25,7 +25,7 @@ func TestFirstFollowsTheLink(t *testing.T) {
 	}
 	rec.Owners = []string{"ps-1"}
 	for takes, want := range map[time.Duration]int{4 * time.Second: 1, 50 * time.Millisecond: sendPieces} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var mu sync.Mutex
 			var underWay, most int
 			count := func(n int) {

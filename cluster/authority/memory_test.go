@@ -3,16 +3,16 @@ package authority_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/cluster/authority"
 	"tributary/cluster/authority/authoritytest"
+	"tributary/internal/bubble"
 )
 
 // The bubble's clock is the real one to Memory, so keys expire by themselves.
 func TestMemory(t *testing.T) {
-	authoritytest.Run(t, func(*testing.T) authority.Authority { return authority.NewMemory(nil) }, synctest.Test)
+	authoritytest.Run(t, func(*testing.T) authority.Authority { return authority.NewMemory(nil) }, bubble.Test)
 }
 
 func TestMemoryClock(t *testing.T) {

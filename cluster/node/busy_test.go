@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/protocol"
@@ -33,7 +33,7 @@ func TestReassure(t *testing.T) {
 		params      int
 		busy, heard bool
 	}{{100, false, false}, {100, true, true}, {largeShard, false, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			conn := &recorder{}
 			pipe := &protocol.Plan{Terms: protocol.Terms{Layout: &layout.Layout{P: c.params}}}
 			d := &shardDriver{loop: newLoop[shard.Out](1), host: &hostDriver{}, epoch: 7, shards: 1,

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/watch"
 )
 
@@ -28,7 +28,7 @@ type idleHall struct {
 }
 
 func inIdleHall(t *testing.T, test func(*idleHall)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h := &idleHall{hall: &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()},
 			nodes: map[string]*Node{}, stops: map[string]func(){}, sent: map[string]int{}}
 		observer := h.dial("observer")

@@ -4,11 +4,11 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/internal/bubble"
 	"tributary/job/plan"
 )
 
@@ -29,7 +29,7 @@ func (s absentStore) Get(ctx context.Context, key string) (authority.Entry, erro
 // server's name for a second process.
 func TestLeaseAfterOutage(t *testing.T) {
 	for _, held := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) { // in virtual time
+		bubble.Test(t, func(t *testing.T) { // in virtual time
 			store := absentStore{authority.NewMemory(nil), time.Now(), time.Now().Add(time.Minute)}
 			if held {
 				store.from = store.from.Add(time.Second)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/client"
@@ -14,6 +13,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -23,7 +23,7 @@ import (
 // What fails at once starts again after growing pauses; what ran for long before it
 // failed starts again soon.
 func TestKeepUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var pauses []time.Duration
 		runs := 0

@@ -5,19 +5,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/internal/bubble"
 	"tributary/job/plan"
 )
 
 // TestPredecessor: a server ends the lease of one that was killed in its folder, but not that
 // of one in the folder that its own was copied from.
 func TestPredecessor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		auth := authority.NewMemory(time.Now)
 		in := func(dir string) *Node {
 			n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: "a", Dir: dir, Auth: auth})

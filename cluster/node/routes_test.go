@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"tributary/checkpoint"
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
@@ -75,7 +75,7 @@ func TestWayOfCopies(t *testing.T) {
 
 // A copy may take longer than an access token lasts, so the server renews the token until the copy has ended.
 func TestTokenIsRenewedDuringCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		broker := comm.NewMemory()
 		control, holder := broker.Connect("b"), broker.Connect("a")
 		defer control.Close()

@@ -15,6 +15,7 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 )
 
 // served is an endpoint with one client, which is a pipe.
@@ -73,7 +74,7 @@ func (s *served) over() bool {
 // A worker uses its own subjects with its token, and no others; another's token, or a made up
 // one, opens nothing.
 func TestAccess(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := serveOne(nil)
 		s.say(`CONNECT {"job":"j","worker":"a","access":%q}`, s.Admit("j", "a"))
 		allowed := []string{"SUB tb.j.worker.a 1", "SUB tb.j.params 2", "PUB tb.j.shard.0.a 0\r\n", "PUB tb.j.shard.7.a 0\r\n"}
@@ -101,7 +102,7 @@ func TestAccess(t *testing.T) {
 // A connection ends when its worker stops asking through the broker, in which nobody but the
 // broker can hinder it; but not while the server itself has lost the broker.
 func TestUnconfirmed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var away atomic.Bool
 		s := serveOne(func() bool { return !away.Load() })
 		token := s.Admit("j", "a")
@@ -132,7 +133,7 @@ func TestUnconfirmed(t *testing.T) {
 
 // Of two workers of one process one may be shut out.
 func TestUnconfirmedMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := serveOne(nil)
 		for _, w := range []string{"a", "b"} {
 			s.say(`CONNECT {"job":%q,"worker":"w","access":%q}`, w, s.Admit(w, "w"))
@@ -153,7 +154,7 @@ func TestUnconfirmedMember(t *testing.T) {
 
 // A worker confirms its routes while it computes, until it leaves.
 func TestRouterConfirms(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		broker := comm.NewMemory()
 		node := broker.Connect("node")
 		asked := 0

@@ -12,11 +12,12 @@ import (
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 )
 
 // After --renew, the new holder of a name asks for tokens. That must not keep the revoked holder connected.
 func TestTokenIsNotRenewedByAnotherSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := serveOne(nil)
 		revoked := s.Grant(AccessRequest{Job: "j", Name: "w", Session: 1})
 		s.say(`CONNECT {"job":"j","worker":"w","access":%q}`, revoked)
@@ -49,7 +50,7 @@ type reconnecting struct {
 func (c *reconnecting) Stats() comm.Stats { return comm.Stats{Reconnects: c.count.Load()} }
 
 func TestRouterChangesItsSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		broker := comm.NewMemory()
 		shard, conn := broker.Connect("shard"), &reconnecting{Conn: broker.Connect("w")}
 		defer shard.Close()
@@ -88,7 +89,7 @@ func TestRouterChangesItsSession(t *testing.T) {
 // A connection that sends nothing is closed, with or without TLS.
 func TestSilentConnectionIsClosed(t *testing.T) {
 	for _, secure := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			e := &Endpoint{opts: EndpointOptions{Logger: slog.New(slog.DiscardHandler)}, links: map[*link]struct{}{}}
 			if secure {
 				var err error

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"tributary/comm"
+	"tributary/internal/bubble"
 )
 
 // A client that was cut off is not taken for a listener: what is for it must go
@@ -16,7 +17,7 @@ import (
 func TestSilentClient(t *testing.T) {
 	for name, answers := range map[string]bool{"silent": false, "answers": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				broker := comm.NewMemory()
 				e := &Endpoint{opts: EndpointOptions{Logger: slog.New(slog.DiscardHandler)}, port: broker.Port(), links: map[*link]struct{}{}}
 				near, far := net.Pipe()

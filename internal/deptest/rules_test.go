@@ -30,7 +30,7 @@ var parts = []part{
 	{"tools", "sim curves", "ground rules system workloads jobs"},
 	{"commands", "cmd examples", "ground rules system workloads jobs tools"},
 	{"tests", `e2e docs testdata comm/commtest cluster/authority/authoritytest internal/vec/gen
-		internal/deptest internal/golden internal/notices internal/objectivetest internal/pagetest internal/ports`, "ground rules system workloads jobs tools"},
+		internal/bubble internal/deptest internal/golden internal/notices internal/objectivetest internal/pagetest internal/ports`, "ground rules system workloads jobs tools"},
 }
 
 // exceptions maps a package to the one import that it is allowed in spite of the table.

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"tributary/client"
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/search"
@@ -104,7 +104,7 @@ func TestGrid(t *testing.T) {
 
 // A worker outwaits the trial of another that takes longer than any step of training would.
 func TestWorkersWaitForSlowTrials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		task := taskWith(t, "steps=2; workers=2; servers=1; search={trials: 4, parallel: 2, over: [{field: batch, values: [4, 8]}]}")
 		c, err := local.Start(t.Context(), local.Options{})
 		if err != nil {

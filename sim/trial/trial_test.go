@@ -6,13 +6,13 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/internal/objectivetest"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -38,7 +38,7 @@ func (l *leaving) Publish(subject string, h *wire.Header, tail []byte) error {
 // onCluster trains a job on servers and workers, of whom one leaves halfway, unless it is 0.
 // Time is virtual, so waiting for heartbeats costs nothing.
 func onCluster(t *testing.T, task *worker.Task, leaver int) (params []float32) {
-	synctest.Test(t, func(t *testing.T) { params = trained(t, task, leaver) })
+	bubble.Test(t, func(t *testing.T) { params = trained(t, task, leaver) })
 	return params
 }
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"tributary/internal/bubble"
 )
 
 func TestObey(t *testing.T) {
@@ -32,7 +34,7 @@ func TestObey(t *testing.T) {
 		"a closed pipe, then Ctrl-C":    {[]sent{{0, syscall.SIGPIPE}, {time.Hour, os.Interrupt}}, []string{"end"}},
 		"Ctrl-C with tee, which closes": {[]sent{{0, os.Interrupt}, {us, syscall.SIGPIPE}, {2 * time.Second, syscall.SIGPIPE}}, []string{"end"}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var got []string
 			signals, done := make(chan os.Signal, 8), make(chan struct{})
 			go obey(signals, done, func(os.Signal) { got = append(got, "end") }, func() { got = append(got, "abort") })

@@ -5,15 +5,15 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"tributary/internal/bubble"
 	"tributary/watch"
 )
 
 // The timeout counts from the last progress, not from the start.
 func TestPatience(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var lines []string
 		p := NewPatience(t.Context(), 30*time.Second, func(line string) { lines = append(lines, line) })
 		defer p.End()
