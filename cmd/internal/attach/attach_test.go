@@ -16,7 +16,7 @@ import (
 	"tributary/job/jobfile"
 )
 
-// socket is a parent who has said all he will say.
+// socket is a parent whose requests are all written in advance.
 type socket struct {
 	io.Reader
 	bytes.Buffer
@@ -24,7 +24,7 @@ type socket struct {
 
 func (s *socket) Read(b []byte) (int, error) { return s.Reader.Read(b) }
 
-// talk returns the answers to some lines where there is no cluster.
+// talk returns the replies to some lines, without a cluster.
 func talk(t testing.TB, lines string) (out []reply, err error) {
 	s := &socket{Reader: strings.NewReader(lines)}
 	err = Serve(context.Background(), Options{Socket: s, Logger: slog.New(slog.DiscardHandler),
@@ -43,7 +43,7 @@ func TestServeRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range []string{"before open", "cannot unmarshal", "invalid character", "before open", "nme", "no authority"} {
+	for i, want := range []string{"no operation", "cannot unmarshal", "invalid character", "before open", "nme", "no authority"} {
 		if i >= len(got) || !strings.Contains(got[i].Error, want) {
 			t.Errorf("answer %d: %+v, want something about %q", i, got, want)
 		}

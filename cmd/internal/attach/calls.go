@@ -24,11 +24,11 @@ type federatedRequest struct {
 	Result     callResult        `json:"result"`     // return
 }
 
-// federatedReply holds the fields of the answers to them.
+// federatedReply holds the fields of the replies to those requests.
 type federatedReply struct {
 	Call   *call  `json:"call,omitempty"`
-	Digest string `json:"digest,omitempty"` // of the final parameters, which are in the parent's memory
-	Dir    string `json:"dir,omitempty"`    // of a simulated run
+	Digest string `json:"digest,omitempty"` // the digest of the final parameters, which are in the parent's memory
+	Dir    string `json:"dir,omitempty"`    // the folder of a simulated run
 }
 
 // call asks the parent to run some of the user's code. The parent answers with the request "return".
@@ -60,17 +60,12 @@ type parent struct {
 	warned map[string]bool // by subject
 }
 
-// withCalls returns the function that serves a request during which the child calls the parent, or nil for other requests.
-func withCalls(op string) func(*parent, context.Context, *request) (reply, error) {
-	switch op {
-	case "simulate":
-		return (*parent).simulate
-	case "submit":
-		return (*parent).submitFederated
-	case "client":
-		return (*parent).runClient
-	}
-	return nil
+// opReturn is the request with which the parent answers a call.
+const opReturn = "return"
+
+// strayReturn refuses a result for which no call is waiting.
+func (s *server) strayReturn(context.Context, *request) (reply, error) {
+	return reply{}, errUsage.errorf("%q without a call", opReturn)
 }
 
 // serveCalls answers q with serve, and returns when the parent has closed the socket. That also cancels serve's context.
@@ -86,11 +81,7 @@ func (s *server) serveCalls(ctx context.Context, in *bufio.Scanner, q *request, 
 		}
 	}()
 	p := &parent{server: s, lines: lines, warned: map[string]bool{}}
-	var r reply
-	err := s.authorize(q)
-	if err == nil {
-		r, err = serve(p, ctx, q)
-	}
+	r, err := serve(p, ctx, q)
 	if err != nil {
 		r = refusal(err)
 	}
@@ -98,14 +89,6 @@ func (s *server) serveCalls(ctx context.Context, in *bufio.Scanner, q *request, 
 	for range lines {
 		_ = p.send(&reply{Error: fmt.Sprintf("no request may follow %q", q.Op), Kind: "usage"})
 	}
-}
-
-// send writes an answer with the pending warning.
-func (p *parent) send(r *reply) error {
-	if text := p.warning.Swap(nil); text != nil {
-		r.Warning = *text
-	}
-	return p.say(r)
 }
 
 // warnOnce adds a warning to the next answer, unless there was one about the same subject.
@@ -127,8 +110,8 @@ func (p *parent) call(ctx context.Context, c call, params []float32) (callResult
 		return callResult{}, fmt.Errorf("%w: the parent is gone: %w", worker.ErrSiteUnusable, ctx.Err())
 	}
 	var q request
-	if err := json.Unmarshal([]byte(line), &q); err != nil || q.Op != "return" {
-		return callResult{}, fmt.Errorf("%w: %w: want the request \"return\" after a call, got %.40q", worker.ErrSiteUnusable, errUsage, line)
+	if err := json.Unmarshal([]byte(line), &q); err != nil || q.Op != opReturn {
+		return callResult{}, errUsage.errorf("%w: want the request %q after a call, got %.40q", worker.ErrSiteUnusable, opReturn, line)
 	}
 	if q.Result.Failed {
 		return callResult{}, errCallFailed
@@ -159,9 +142,9 @@ func (p *parent) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[flo
 	switch f := &p.spec.Federated; {
 	case err != nil:
 	case result.Examples > f.MaxExamples:
-		err = usageError{fmt.Errorf("fit returned %.0f examples, and federated.max_examples is %.0f: raise that field", result.Examples, f.MaxExamples)}
+		err = errUsage.errorf("fit returned %.0f examples, and federated.max_examples is %.0f: raise that field", result.Examples, f.MaxExamples)
 	case result.Loss == nil && f.Local.Loss == job.LossAtStart:
-		err = usageError{errors.New(`the job weights clients by their loss: return the loss of the received parameters from fit, as the metric "loss"`)}
+		err = errUsage.errorf(`the job weights clients by their loss: return the loss of the received parameters from fit, as the metric "loss"`)
 	default:
 		err = p.readParams(r.Delta)
 	}
@@ -178,7 +161,7 @@ func (p *parent) Evaluate(ctx context.Context, c worker.SiteCall, params []float
 	return p.trimmed(result), err
 }
 
-// trimmed returns a result without the metrics that an answer cannot carry, and warns of those.
+// trimmed returns a result without the metrics that an answer cannot carry, and warns about them.
 func (p *parent) trimmed(r callResult) measure.Answer {
 	a := measure.Answer{Examples: r.Examples, Metrics: r.Metrics}
 	if r.Loss != nil {
@@ -190,9 +173,3 @@ func (p *parent) trimmed(r callResult) measure.Answer {
 	}
 	return a
 }
-
-// usageError gives an error the kind of [errUsage] without changing its text.
-type usageError struct{ error }
-
-// Unwrap returns the error and [errUsage].
-func (e usageError) Unwrap() []error { return []error{e.error, errUsage} }

@@ -19,7 +19,7 @@ import (
 // parent's memory. It gets the job's record from the coordinator, and never opens the coordination store.
 func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error) {
 	if p.name, err = p.clientName(q); err != nil {
-		return r, usageError{err}
+		return r, errUsage.wrap(err)
 	}
 	res, err := worker.RunSite(ctx, worker.SiteOptions{
 		Options: worker.Options{Data: p.Data, Control: p.Control, Job: q.Name, Name: p.name, Replace: q.Replace,
@@ -62,7 +62,7 @@ func (p *parent) clientName(q *request) (string, error) {
 // checkJob returns an error unless the parent's client fits the job.
 func (p *parent) checkJob(ctx context.Context, rec *job.Record) error {
 	if !rec.Spec.OwnWorkers() || !rec.Spec.HasRegisteredClients() {
-		return usageError{errors.New("its clients do not run their own code: join it with worker run, or create a job with tributary.submit")}
+		return errUsage.errorf("its clients do not run their own code: join it with worker run, or create a job with tributary.submit")
 	}
 	p.spec = rec.Spec
 	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors}, nil)

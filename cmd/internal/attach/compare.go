@@ -16,12 +16,12 @@ import (
 	"tributary/optim"
 )
 
-// free are the fields in which a job may differ from what the parent describes:
-// tensors are compared one by one, and the others are for the process that makes the job, or may have been raised since.
-var free = []string{"model", "servers", "workers", "rank_state", "embedding_memory"}
+// uncompared lists the fields in which an existing job may differ from the parent's description. The model's tensors are
+// compared separately. The other fields apply only when the job is created, or may have been raised since.
+var uncompared = []string{"model", "servers", "workers", "rank_state", "embedding_memory"}
 
-// compiled is what torch.compile puts into the names of tensors: jobs that were made with
-// it are those of a parent that leaves it out.
+// compiled is the prefix that torch.compile adds to the names of tensors. Comparisons ignore it, so that a script can
+// join a job with or without compiling its model.
 const compiled = "_orig_mod."
 
 const (
@@ -29,20 +29,19 @@ const (
 	maxValueLength   = 60 // characters of a value in a message
 )
 
-// sameJob says how the job that stands differs from the one that the parent
-// described, a line for each difference: in the tensors, and in what the parent
-// named.
+// sameJob returns an error with a line for each difference between the existing job (there) and the parent's description
+// (here). It compares the tensors, and the fields that the parent has given in named.
 func sameJob(there, here *job.Spec, named json.RawMessage) error {
 	errs := compareTensors(there.Model.Tensors, here.Model.Tensors)
 	fields := map[string]json.RawMessage{}
 	if err := json.Unmarshal(named, &fields); err != nil {
 		return err
 	}
-	stored, begun := *there, *here // as the process that made the job said
-	begun.Optimizer.Updates = there.Optimizer.Updates
-	if begun.Chunk == 0 { // from the model's size
+	stored, begun := *there, *here
+	begun.Optimizer.Updates = there.Optimizer.Updates // The process that created the job has set it.
+	if begun.Chunk == 0 {                             // The default depends on the model's size.
 		begun.Chunk = there.Chunk
-	} else if here.HasTables() { // the greatest length, which the record lowers
+	} else if here.HasTables() { // The field is an upper limit, which the record may lower.
 		begun.Chunk = job.NewRecord(here, nil).Spec.Chunk
 	}
 	if there.HasFragments() && there.Aggregate.Hyper == nil && !bytes.Contains(fields["aggregate"], []byte(`"hyper"`)) {
@@ -56,7 +55,7 @@ func sameJob(there, here *job.Spec, named json.RawMessage) error {
 	for i := range x.NumField() {
 		f := x.Type().Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		if _, ok := fields[name]; !ok && name != "diloco" && name != "embeddings" || slices.Contains(free, name) {
+		if _, ok := fields[name]; !ok && name != "diloco" && name != "embeddings" || slices.Contains(uncompared, name) {
 			continue
 		}
 		a, aerr := json.Marshal(x.Field(i).Interface())
@@ -69,8 +68,8 @@ func sameJob(there, here *job.Spec, named json.RawMessage) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: job %q exists, and differs; choose another name or the same settings, or start over with tributary.delete(%[2]q)\n%w",
-		errOther, there.Name, errors.Join(errs...))
+	return errOther.errorf("job %q exists, and differs; choose another name or the same settings, or start over with tributary.delete(%[1]q)\n%w",
+		there.Name, errors.Join(errs...))
 }
 
 // compareTensors returns an error for each of the first tensors that differ, and one for the others.

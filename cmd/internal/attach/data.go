@@ -14,25 +14,26 @@ import (
 )
 
 // agreeOnData stores how the first learner of a job reads its data, and refuses a learner that
-// reads it otherwise: their streams would overlap or leave examples out. The check needs the store, so a learner with a
+// reads it differently: their streams would overlap or leave examples out. The check needs the store, so a learner with a
 // worker's file skips it.
-func (s *server) agreeOnData(ctx context.Context, mine map[string]string) error {
+func (s *server) agreeOnData(ctx context.Context, q *request) (reply, error) {
+	mine := q.Data
 	if s.WorkerFile != nil {
-		return nil
+		return reply{}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
 	auth, err := s.Authority(ctx)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
 	value, err := json.Marshal(mine)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
 	key := admin.DataKey(s.record)
 	if _, err = auth.CAS(ctx, authority.Op{Key: key, Value: value}); err == nil {
-		return nil
+		return reply{}, nil
 	}
 	entry, getErr := auth.Get(ctx, key)
 	var theirs map[string]string
@@ -40,7 +41,7 @@ func (s *server) agreeOnData(ctx context.Context, mine map[string]string) error 
 		getErr = json.Unmarshal(entry.Value, &theirs)
 	}
 	if getErr != nil {
-		return fmt.Errorf("job %q: compare the data with that of other learners: %w", s.record.Name, errors.Join(err, getErr))
+		return reply{}, fmt.Errorf("job %q: compare the data with that of other learners: %w", s.record.Name, errors.Join(err, getErr))
 	}
 	var differences []string
 	for _, name := range slices.Sorted(maps.Keys(mine)) {
@@ -49,8 +50,8 @@ func (s *server) agreeOnData(ctx context.Context, mine map[string]string) error 
 		}
 	}
 	if len(differences) == 0 {
-		return nil
+		return reply{}, nil
 	}
-	return fmt.Errorf("%w: the first learner of job %q read other data: %s; give loader() the same data set and arguments everywhere, or start another job",
-		errOther, s.record.Name, strings.Join(differences, ", "))
+	return reply{}, errOther.errorf("the first learner of job %q read other data: %s; give loader() the same data set and arguments everywhere, or start another job",
+		s.record.Name, strings.Join(differences, ", "))
 }

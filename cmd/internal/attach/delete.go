@@ -13,38 +13,39 @@ import (
 	"tributary/watch"
 )
 
-// leaveTime is how long delete waits for a job's workers to go. It is above the default of
+// leaveTime is how long delete waits for a job's workers to leave. It is above the default of
 // timeouts.worker, after which a killed worker counts as lost.
 const leaveTime = 3 * time.Second
 
-// delete deletes a job and reports whether it existed. Without force it refuses a job that has workers.
-func (s *server) delete(ctx context.Context, name string, force bool) (bool, error) {
+// delete deletes a job. The reply says whether it existed. Without force it refuses a job that has workers.
+func (s *server) delete(ctx context.Context, q *request) (reply, error) {
+	name := q.Name
 	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
 	defer cancel()
 	if err := comm.ValidToken(name); err != nil {
-		return false, fmt.Errorf("%w: name: %w", errUsage, err)
+		return reply{}, errUsage.errorf("name: %w", err)
 	}
 	auth, err := s.Authority(ctx)
 	if err != nil {
-		return false, err
+		return reply{}, err
 	}
 	rec, err := admin.Job(ctx, auth, name)
 	if errors.Is(err, admin.ErrNoJob) {
-		return false, nil
+		return reply{}, nil
 	} else if err != nil {
-		return false, err
+		return reply{}, err
 	}
-	for end := time.Now().Add(leaveTime); !force; {
+	for end := time.Now().Add(leaveTime); !q.Force; {
 		live := s.liveWorkers(ctx, rec)
 		if len(live) == 0 {
 			break
 		}
 		if time.Now().After(end) || !admin.Sleep(ctx, 100*time.Millisecond) {
-			return false, fmt.Errorf("job %q was not deleted, since it is being trained by %s: end those processes first, or pass force=True",
+			return reply{}, fmt.Errorf("job %q was not deleted, since it is being trained by %s: end those processes first, or pass force=True",
 				name, watch.List(live))
 		}
 	}
-	return true, s.remove(ctx, auth, name)
+	return reply{Deleted: true}, s.remove(ctx, auth, name)
 }
 
 // liveWorkers returns the names of the workers that train a job. A job whose servers do not answer has none.
@@ -83,20 +84,20 @@ func (s *server) remove(ctx context.Context, auth authority.Authority, name stri
 }
 
 // discard leaves and deletes the job that the parent has joined, unless a learner has begun to
-// train it. It reports whether it did.
-func (s *server) discard(ctx context.Context) (bool, error) {
+// train it. The reply says whether it deleted the job.
+func (s *server) discard(ctx context.Context, _ *request) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
 	defer cancel()
 	auth, err := s.Authority(ctx)
 	if err != nil {
-		return false, err
+		return reply{}, err
 	}
 	if _, err := auth.Get(ctx, admin.DataKey(s.record)); !errors.Is(err, authority.ErrNotFound) {
-		return false, err
+		return reply{}, err
 	}
 	if status, err := admin.StatusOf(ctx, comm.Raw(s.Control), s.record); err != nil || status.Step > 0 {
-		return false, err
+		return reply{}, err
 	}
 	s.close()
-	return true, s.remove(ctx, auth, s.record.Name)
+	return reply{Deleted: true}, s.remove(ctx, auth, s.record.Name)
 }

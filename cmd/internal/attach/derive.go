@@ -1,7 +1,7 @@
 package attach
 
 import (
-	"fmt"
+	"context"
 	"iter"
 	"math"
 	"slices"
@@ -19,7 +19,7 @@ const hvp = "hvp"
 type query struct {
 	What   string `json:"what"`
 	Params int    `json:"params"`          // the region with the point
-	Moved  bool   `json:"moved,omitempty"` // the point is not that of the work
+	Moved  bool   `json:"moved,omitempty"` // The point differs from the parameters of the current work.
 	Out    int    `json:"out"`             // the region for the result
 	Seed   uint32 `json:"seed,omitempty"`  // for the labels of hess_grad
 }
@@ -62,7 +62,7 @@ func derives(rule *optim.Spec) bool {
 	return rule.Perturb != nil || rule.Compete != (optim.Competition{}) || !slices.Equal(rule.AllRoles(), []optim.Role{optim.Grad})
 }
 
-// dropDerivation gives up the current derivation, if there is one.
+// dropDerivation cancels the current derivation, if there is one.
 func (s *server) dropDerivation() {
 	if s.derivation != nil {
 		s.derivation.stop()
@@ -71,10 +71,11 @@ func (s *server) dropDerivation() {
 }
 
 // beginDerivation starts the derivation of a rank and returns its first query.
-func (s *server) beginDerivation(rank int) (*query, error) {
+func (s *server) beginDerivation(ctx context.Context, q *request) (reply, error) {
+	rank := q.Rank
 	s.dropDerivation()
 	if !slices.Contains(s.now.Ranks, rank) {
-		return nil, fmt.Errorf("%w: rank %d is not in the work that was pulled last", errUsage, rank)
+		return reply{}, errUsage.errorf("rank %d is not in the work that was pulled last", rank)
 	}
 	d := &derivation{s: s, rank: rank, vectors: map[optim.Role][]float32{}}
 	d.next, d.stop = iter.Pull(func(yield func(*query) bool) {
@@ -82,25 +83,25 @@ func (s *server) beginDerivation(rank int) (*query, error) {
 		d.run()
 	})
 	s.derivation = d
-	return s.nextQuery()
+	return s.nextQuery(ctx, q)
 }
 
-// nextQuery takes the parent's result for the last query and returns the next query, or nil after the last one.
-func (s *server) nextQuery() (*query, error) {
+// nextQuery takes the parent's result for the last query and returns the next query, or an empty reply after the last one.
+func (s *server) nextQuery(context.Context, *request) (reply, error) {
 	d := s.derivation
 	if d == nil || d.done {
-		return nil, fmt.Errorf("%w: a derivative, but no query waits for one", errUsage)
+		return reply{}, errUsage.errorf("got a derivative, but no query is waiting for one")
 	}
 	q, more := d.next()
 	if d.err != nil {
 		s.dropDerivation()
-		return nil, d.err
+		return reply{}, d.err
 	}
 	d.done = !more
-	return q, nil
+	return reply{Query: q}, nil
 }
 
-// run computes the vectors. The gradient at the work's parameters comes first and those at other points last, so that
+// run computes the vectors. The gradient at the work's parameters comes first and gradients at other points last, so that
 // the parent can answer the queries in between from one forward pass.
 func (d *derivation) run() {
 	now, p := &d.s.now, d.s.worker.Plan()
@@ -141,15 +142,15 @@ func (d *derivation) run() {
 }
 
 // ask has the parent write a derivative at point into the rank's buffer for a role, and returns that buffer. If the
-// derivation has failed or was given up, it returns at once.
+// derivation has failed or was canceled, it returns at once.
 func (d *derivation) ask(q query, role optim.Role, point []float32) []float32 {
 	s := d.s
 	out, region, err := s.bufferFor(d.rank, role)
 	q.Out, q.Moved = region, &point[0] != &s.now.Params[0]
 	if err == nil && len(s.now.Prev) > 0 && &point[0] == &s.now.Prev[0] {
-		q.Params, err = s.show(point)
+		q.Params, err = s.mapParams(point)
 	} else if err == nil {
-		q.Params, err = s.lay(point)
+		q.Params, err = s.share(point)
 	}
 	if d.fail(err); d.err == nil {
 		d.yield(&q)
@@ -163,7 +164,7 @@ func (d *derivation) fail(err error) {
 	}
 }
 
-// gradient makes the gradient at point the vector of a role, and returns it.
+// gradient asks the parent for the gradient at point, stores it as the vector of role, and returns it.
 func (d *derivation) gradient(role optim.Role, point []float32) []float32 {
 	d.vectors[role] = d.ask(query{What: optim.Grad.String()}, role, point)
 	negate(d.vectors[role], d.s.rivals)
@@ -172,7 +173,7 @@ func (d *derivation) gradient(role optim.Role, point []float32) []float32 {
 
 // times returns the product of the Hessian and v. The result is valid until the next call.
 func (d *derivation) times(v []float32) []float32 {
-	_, err := d.s.lay(v)
+	_, err := d.s.share(v)
 	d.fail(err)
 	return d.ask(query{What: hvp}, optim.HessDiag, d.s.now.Params)
 }
@@ -193,8 +194,8 @@ func (d *derivation) hessianDiagonal() {
 	}
 }
 
-// perturb replaces grad with the gradient at the point that [optim.Perturbation] describes. The values of buffers stay
-// those of the first forward pass.
+// perturb replaces grad with the gradient at the point that [optim.Perturbation] describes. Buffers keep their
+// values from the first forward pass.
 func (d *derivation) perturb(grad []float32) {
 	now, p := &d.s.now, d.s.worker.Plan()
 	trained, rho := layout.Parts(p.Layout.Tensors, false), p.Rule.Perturb.Rho(now.Update)

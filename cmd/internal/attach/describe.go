@@ -8,32 +8,32 @@ import (
 	"tributary/comm"
 )
 
-// describe returns the length and the ranks of a job without joining it, or nil if there is no such job.
-func (s *server) describe(ctx context.Context, name string) (*opened, error) {
+// describe returns the length and the ranks of a job without joining it, or an empty reply if there is no such job.
+func (s *server) describe(ctx context.Context, q *request) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
-	rec, err := s.readRecord(ctx, name)
+	rec, err := s.readRecord(ctx, q.Name)
 	if errors.Is(err, admin.ErrNoJob) {
-		return nil, nil
+		return reply{}, nil
 	}
 	if err != nil {
-		return nil, err
+		return reply{}, err
 	}
 	lr, err := rec.Spec.BaseLR()
-	return &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates, tableReply: tableReply{BaseLR: lr}}, err
+	return reply{opened: &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates, tableReply: tableReply{BaseLR: lr}}}, err
 }
 
 // stop asks a job to stop at a checkpoint.
-func (s *server) stop(ctx context.Context, name string) error {
+func (s *server) stop(ctx context.Context, q *request) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
 	auth, err := s.Authority(ctx)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
-	rec, err := admin.Job(ctx, auth, name)
+	rec, err := admin.Job(ctx, auth, q.Name)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
-	return admin.Command(ctx, comm.Raw(s.Control), rec, "stop", "", nil)
+	return reply{}, admin.Command(ctx, comm.Raw(s.Control), rec, "stop", "", nil)
 }

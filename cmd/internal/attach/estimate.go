@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"slices"
@@ -12,15 +13,15 @@ import (
 )
 
 // estimation is the estimate of one rank's gradient from losses that the parent computes. The
-// method runs as a coroutine, which pauses at each point whose loss it wants.
+// method runs as a coroutine, which pauses at each point whose loss it needs.
 type estimation struct {
 	rank    int
 	vectors seeded.Vectors
 	next    func() (probe, bool)
 	stop    func()
 	yield   func(probe) bool
-	loss    float64   // the parent's last answer; in the end the estimate's loss
-	weights []float32 // nil until the end
+	loss    float64   // the parent's latest answer; once the estimate is finished, its loss
+	weights []float32 // nil until the estimate is finished
 }
 
 // probe is the point at the parameters plus step times a vector.
@@ -35,11 +36,11 @@ func (e *estimation) Here() float64 { return e.Loss(0, 0) }
 // Loss asks the caller to evaluate the loss with the parameters moved by step along direction i, waits, and returns
 // that loss.
 func (e *estimation) Loss(i int, step float64) float64 {
-	e.yield(probe{i, float32(step)}) // returns at once if the estimate was given up
+	e.yield(probe{i, float32(step)}) // returns at once if the estimate was canceled
 	return e.loss
 }
 
-// dropEstimate gives up the estimate at hand, if any.
+// dropEstimate cancels the estimate in progress, if there is one.
 func (s *server) dropEstimate() {
 	if s.estimate != nil {
 		s.estimate.stop()
@@ -47,12 +48,13 @@ func (s *server) dropEstimate() {
 	}
 }
 
-// beginEstimate starts that of a rank, and returns its first point.
-func (s *server) beginEstimate(rank int) (*work, error) {
+// beginEstimate starts to estimate a rank's gradient, and returns the first point whose loss it needs.
+func (s *server) beginEstimate(ctx context.Context, q *request) (reply, error) {
+	rank := q.Rank
 	s.dropEstimate()
 	method := s.pipe.Spec.Estimator()
 	if method == nil || !slices.Contains(s.now.Ranks, rank) {
-		return nil, fmt.Errorf("%w: estimate wants a job with estimate: directions, and a rank of the last pull", errUsage)
+		return reply{}, errUsage.errorf("estimate needs a job with estimate: directions, and a rank of the last pull")
 	}
 	e := &estimation{rank: rank, vectors: s.worker.Plan().Vectors(rank, s.now.Step)}
 	step := estimate.Step{Update: s.now.Update, Rank: rank, Ranks: s.pipe.Ranks, Rate: s.pipe.LR(s.now.Update)}
@@ -65,33 +67,33 @@ func (s *server) beginEstimate(rank int) (*work, error) {
 		}
 	})
 	s.estimate = e
-	return s.nextPoint(0)
+	return s.nextPoint(ctx, &request{})
 }
 
 // nextPoint takes the loss at the last point and writes the next one into the parent's memory,
-// piece by piece, so that no further copy of the model exists. It returns nil after the last.
-func (s *server) nextPoint(loss float64) (*work, error) {
+// piece by piece, so that no further copy of the model exists. After the last point the reply is empty.
+func (s *server) nextPoint(_ context.Context, q *request) (reply, error) {
 	e := s.estimate
 	if e == nil || e.weights != nil {
-		return nil, fmt.Errorf("%w: a loss, but no estimate waits for one", errUsage)
+		return reply{}, errUsage.errorf("got a loss, but no estimate is waiting for one")
 	}
-	e.loss = loss
+	e.loss = float64(q.Loss)
 	p, more := e.next()
 	if !more {
-		return nil, nil
+		return reply{}, nil
 	}
 	piece := make([]float32, min(1<<16, len(s.now.Params)))
 	for at := 0; at < len(s.now.Params); at += len(piece) {
 		x := piece[:copy(piece, s.now.Params[at:])]
 		e.vectors.Add(x, at, p.vector, p.step)
 		if _, err := s.Memory.WriteAt(raw(x), 4*int64(at)); err != nil {
-			return nil, fmt.Errorf("memory shared with the parent: %w", err)
+			return reply{}, fmt.Errorf("memory shared with the parent: %w", err)
 		}
 	}
-	return &work{Step: s.now.Step, Version: s.now.Version}, nil
+	return reply{work: &work{Step: s.now.Step, Version: s.now.Version}}, nil
 }
 
-// estimated puts a finished estimate of c's rank in the place of its gradient.
+// estimated replaces the gradient in c with the finished estimate of its rank, if there is one.
 func (s *server) estimated(c *client.Contribution) {
 	if e := s.estimate; e != nil && e.rank == c.Rank && e.weights != nil {
 		if c.Weights, c.Loss = e.weights, e.loss; s.worker.Plan().Push != wire.Seeds {

@@ -3,31 +3,28 @@ package attach
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"time"
 
 	"tributary/client"
 	"tributary/job"
 	"tributary/ledger"
-	"tributary/table"
 )
 
-// learnerRequest are the fields of a learner's requests. Its parameters pass through the parent's memory.
+// learnerRequest holds the fields of a learner's requests. The learner's parameters pass through the parent's memory.
 type learnerRequest struct {
-	Overlap int    `json:"overlap"` // learn; negative: it never waits
+	Overlap int    `json:"overlap"` // learn: if negative, the learner never waits
 	Saved   string `json:"saved"`   // open and learn: the state to resume from, if any
 	Tokens  uint64 `json:"tokens"`  // stepped, with Loss
 	Source  uint32 `json:"source"`  // stepped: see [client.Learner]
-	// Data, with data, says how the parent reads its data set.
+	// Data, in the request data, describes how the parent reads its data set.
 	Data map[string]string `json:"data"`
-	// Leave, with model, ends the session first. Else the broker sends each chunk to it, too.
+	// Leave, in the request model, ends the session first. Otherwise the broker sends each chunk to the session too.
 	Leave bool `json:"leave"`
 }
 
-// learnerReply are the fields of their answers.
+// learnerReply holds the fields of the replies to a learner's requests.
 type learnerReply struct {
-	Chunk   int            `json:"chunk,omitempty"` // its length
+	Chunk   int            `json:"chunk,omitempty"` // the number of values in a chunk
 	Changed []int          `json:"changed,omitempty"`
 	Due     []int          `json:"due,omitempty"`
 	Streams ledger.Streams `json:"streams,omitempty"`
@@ -35,15 +32,15 @@ type learnerReply struct {
 	Saved   string         `json:"saved,omitempty"`
 }
 
-// learner serves a parent in a job with fragments.
+// learner is the state of a parent that is a learner in a job with fragments.
 type learner struct {
-	first  string // digest of the job's first parameters
-	source uint32 // that the parent named last
+	first  string // the digest of the job's initial parameters
+	source uint32 // the Source of the parent's latest step
 	params []float32
 	due    []int // fragments that the parent writes before its next exchange
 }
 
-// savedLearner is a learner's state with the job that it is of.
+// savedLearner is a learner's state with the identity of its job.
 type savedLearner struct {
 	Job        string              `json:"job"`
 	First      string              `json:"first"`
@@ -51,62 +48,71 @@ type savedLearner struct {
 	Submission job.SubmissionID    `json:"submission,omitempty"` // absent in the files of earlier releases
 }
 
-// learn answers a learner's request.
-func (s *server) learn(ctx context.Context, q *request) (r learnerReply, err error) {
-	w, l := s.worker, &s.learner
-	switch q.Op {
-	case "learn":
-		if s.Learns != nil {
-			s.Learns()
-		}
-		l.params, r.Chunk = make([]float32, s.pipe.Layout.P), s.pipe.Layout.ChunkLen
-		return r, w.WithLearner(ctx, func(x *client.Learner) error {
-			x.Overlap = q.Overlap
-			return s.resume(x, q.Saved)
-		})
-	case "save":
-		err = w.WithLearner(ctx, func(x *client.Learner) error {
-			b, err := json.Marshal(savedLearner{s.pipe.Job, l.first, x.State(), job.SubmissionID(s.pipe.Submission)})
-			r.Saved = string(b)
-			return err
-		})
-		return r, err
-	case "stepped":
-		if q.Source != l.source {
-			l.source = q.Source
-			err = w.WithLearner(ctx, func(x *client.Learner) error { x.Source = q.Source; return nil })
-		}
-		if err == nil {
-			err = w.Stepped(ctx, q.Tokens, float64(q.Loss))
-		}
-	case "drain":
-		err = w.WithLearner(ctx, func(x *client.Learner) error { x.Drain(); return nil })
-	case "exchange":
-		r.Changed, err = s.exchange(ctx)
+// learn makes the parent a learner, which resumes from its saved state if it has one.
+func (s *server) learn(ctx context.Context, q *request) (r reply, err error) {
+	if s.Learns != nil {
+		s.Learns()
+	}
+	s.learner.params, r.Chunk = make([]float32, s.pipe.Layout.P), s.pipe.Layout.ChunkLen
+	return r, s.worker.WithLearner(ctx, func(x *client.Learner) error {
+		x.Overlap = q.Overlap
+		return s.resume(x, q.Saved)
+	})
+}
+
+// save returns the learner's state as text for the parent's file.
+func (s *server) save(ctx context.Context, _ *request) (r reply, err error) {
+	err = s.worker.WithLearner(ctx, func(x *client.Learner) error {
+		b, err := json.Marshal(savedLearner{s.pipe.Job, s.learner.first, x.State(), job.SubmissionID(s.pipe.Submission)})
+		r.Saved = string(b)
+		return err
+	})
+	return r, err
+}
+
+// due returns the fragments that the parent must exchange before its next inner step, or else that step's data streams.
+func (s *server) due(ctx context.Context, _ *request) (reply, error) {
+	due, err := s.worker.Due(ctx)
+	s.learner.due = due.Fragments
+	return reply{learnerReply: learnerReply{Due: due.Fragments, Streams: due.Streams, Rounds: due.Rounds}}, err
+}
+
+// stepped records an inner step, and replies like [server.due].
+func (s *server) stepped(ctx context.Context, q *request) (r reply, err error) {
+	if q.Source != s.learner.source {
+		s.learner.source = q.Source
+		err = s.worker.WithLearner(ctx, func(x *client.Learner) error { x.Source = q.Source; return nil })
+	}
+	if err == nil {
+		err = s.worker.Stepped(ctx, q.Tokens, float64(q.Loss))
 	}
 	if err != nil {
 		return r, err
 	}
-	due, err := w.Due(ctx)
-	l.due, r.Due, r.Streams, r.Rounds = due.Fragments, due.Fragments, due.Streams, due.Rounds
-	return r, err
+	return s.due(ctx, q)
 }
 
-// errOtherFile: a learner's file cannot belong to the job.
-var errOtherFile = errors.New("the file is of another job")
+// drain calls [client.Learner.Drain], and replies like [server.due].
+func (s *server) drain(ctx context.Context, q *request) (reply, error) {
+	if err := s.worker.WithLearner(ctx, func(x *client.Learner) error { x.Drain(); return nil }); err != nil {
+		return reply{}, err
+	}
+	return s.due(ctx, q)
+}
 
-// refuseForNewJob says why a learner's saved state cannot belong to a job that does not exist yet.
+// refuseForNewJob returns an error that says why a learner's saved state cannot belong to a job that does not exist yet.
 func refuseForNewJob(text, name string) error {
 	var saved savedLearner
 	if err := json.Unmarshal([]byte(text), &saved); err != nil {
-		return fmt.Errorf("%w: %w", errOtherFile, err)
+		return errOtherFile.wrap(err)
 	}
 	if saved.Job != name {
-		return fmt.Errorf("%w: it is of job %q, not of %q", errOtherFile, saved.Job, name)
+		return errOtherFile.errorf("it is of job %q, not of %q", saved.Job, name)
 	}
-	return fmt.Errorf("%w: it is of an earlier job %q, which no longer exists", errOtherFile, name)
+	return errOtherFile.errorf("it is of an earlier job %q, which no longer exists", name)
 }
 
+// resume restores l from the parent's saved state, after checking that the state belongs to the joined job.
 func (s *server) resume(l *client.Learner, text string) error {
 	if text == "" {
 		return nil
@@ -125,19 +131,21 @@ func (s *server) resume(l *client.Learner, text string) error {
 		err = l.Resume(saved.State)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", errUsage, err)
+		return errUsage.wrap(err)
 	}
 	return nil
 }
 
-func (s *server) exchange(ctx context.Context) ([]int, error) {
+// exchange sends the fragments that are due, and writes the changed fragments to the parent's memory. It replies like
+// [server.due], and adds which fragments have changed.
+func (s *server) exchange(ctx context.Context, q *request) (reply, error) {
 	l := &s.learner
 	if l.params == nil {
-		return nil, fmt.Errorf("%w: exchange before learn", errUsage)
+		return reply{}, errUsage.errorf("exchange before learn")
 	}
 	move := func(fragments []int, io func([]byte, int64) (int, error)) error {
-		for _, q := range fragments {
-			for _, r := range s.pipe.ChunksOf(q) {
+		for _, f := range fragments {
+			for _, r := range s.pipe.ChunksOf(f) {
 				if _, err := io(raw(l.params[r.Lo:r.Hi]), 4*int64(r.Lo)); err != nil {
 					return fmt.Errorf("memory shared with the parent: %w", err)
 				}
@@ -146,36 +154,16 @@ func (s *server) exchange(ctx context.Context) ([]int, error) {
 		return nil
 	}
 	if err := move(l.due, s.Memory.ReadAt); err != nil {
-		return nil, err
+		return reply{}, err
 	}
 	changed, err := s.worker.Exchange(ctx, l.params, l.due)
-	if err != nil {
-		return nil, err
-	}
-	return changed, move(changed, s.Memory.WriteAt)
-}
-
-// load lays out the newest model of a job, without joining it.
-func (s *server) load(ctx context.Context, q *request) (r reply, err error) {
-	pipe, err := s.await(ctx, q.Name)
 	if err == nil {
-		err = checkKnowsTables(pipe.Spec, q)
+		err = move(changed, s.Memory.WriteAt)
 	}
 	if err != nil {
-		return r, err
+		return reply{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.downloadTime(pipe.Layout.P))
-	defer cancel()
-	x, err := s.reader().Fetch(ctx, pipe)
-	if err != nil {
-		return r, err
-	}
-	r.opened, r.work = &opened{Tensors: table.Unpadded(pipe.Layout.Tensors), tableReply: describeTables(pipe)}, &work{Version: x.Step}
-	r.Params, err = s.lay(x.Params)
+	r, err := s.due(ctx, q)
+	r.Changed = changed
 	return r, err
-}
-
-// downloadTime is how long a model may take: servers may be coming back, and the link have 1 Mbit/s.
-func (s *server) downloadTime(params int) time.Duration {
-	return max(s.Patience, time.Minute) + time.Duration(params)*32*time.Microsecond
 }

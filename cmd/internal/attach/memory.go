@@ -11,9 +11,8 @@ import (
 	"tributary/optim"
 )
 
-// mapping has the parent map a part of a file, whose descriptor comes with the line. A
-// region is memory of its own there: its first mapping is all of it, later ones go over
-// that.
+// mapping tells the parent to map a part of a file, whose descriptor is sent with the line. A region is a range of the
+// parent's address space. Its first mapping creates the whole region, and later mappings replace parts of it.
 type mapping struct {
 	Region int `json:"region"`
 	At     int `json:"at"`
@@ -23,14 +22,14 @@ type mapping struct {
 
 // region is memory that the parent has mapped.
 type region struct {
-	id     int // the descriptor here of its own file
-	change uint64
+	id     int    // this process's descriptor of the region's own file
+	change uint64 // the latest change of the mappings that the parent has seen; see [client.Worker.Parts]
 }
 
 var errMemory = errors.New("attached processes are not supported on this system; Linux and macOS are")
 
-// show has the parent map the parameters of some work and returns their region.
-func (s *server) show(params []float32) (int, error) {
+// mapParams tells the parent to map the parameters of the current work, and returns their region.
+func (s *server) mapParams(params []float32) (int, error) {
 	known := s.regions[&params[0]]
 	parts, change := s.worker.Parts(params, known.change)
 	if change == 0 {
@@ -40,7 +39,7 @@ func (s *server) show(params []float32) (int, error) {
 		known = region{parts[0].FD, change}
 	}
 	for _, p := range parts {
-		if err := s.hand(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
+		if err := s.sendMapping(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
 			return 0, err
 		}
 	}
@@ -48,14 +47,14 @@ func (s *server) show(params []float32) (int, error) {
 	return known.id, nil
 }
 
-// bufferFor has the parent map the memory for a rank's vector of a role, and returns that memory and its region.
+// bufferFor tells the parent to map the memory for a rank's vector of a role, and returns that memory and its region.
 func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
 	b := s.worker.Buffer(rank, role)
 	if b.FD < 0 {
 		return b.Data, 0, errMemory
 	}
 	if _, ok := s.regions[&b.Data[0]]; !ok {
-		if err := s.hand(mapping{Region: b.FD, Len: 4 * len(b.Data)}, b.FD); err != nil {
+		if err := s.sendMapping(mapping{Region: b.FD, Len: 4 * len(b.Data)}, b.FD); err != nil {
 			return b.Data, 0, err
 		}
 		s.regions[&b.Data[0]] = region{id: b.FD}
@@ -63,8 +62,8 @@ func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
 	return b.Data, b.FD, nil
 }
 
-// hand sends a mapping and its file.
-func (s *server) hand(m mapping, fd int) error {
+// sendMapping sends a mapping with the descriptor of its file.
+func (s *server) sendMapping(m mapping, fd int) error {
 	to, ok := s.Socket.(*net.UnixConn)
 	if !ok {
 		return errMemory
@@ -78,11 +77,11 @@ func (s *server) hand(m mapping, fd int) error {
 	return shm.Send(to, append(line, '\n'), fd)
 }
 
-// lay returns the region of x: that of the work at hand, or the parent's own memory, to
-// which other parameters are copied.
-func (s *server) lay(x []float32) (int, error) {
+// share makes x readable for the parent, and returns its region. The parameters of the current work are mapped. Any
+// other vector is copied to the parent's own memory, which is region 0.
+func (s *server) share(x []float32) (int, error) {
 	if unsafe.SliceData(x) == unsafe.SliceData(s.now.Params) {
-		return s.show(x)
+		return s.mapParams(x)
 	}
 	if _, err := s.Memory.WriteAt(raw(x), 0); err != nil {
 		return 0, fmt.Errorf("memory shared with the parent: %w", err)
@@ -102,6 +101,7 @@ func (s *server) freeValues() error {
 	return nil
 }
 
+// raw returns the bytes of x without copying them.
 func raw(x []float32) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(x))), 4*len(x))
 }

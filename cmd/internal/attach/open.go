@@ -25,31 +25,51 @@ import (
 	"tributary/watch"
 )
 
-// opened is what the parent learns of the job.
+// opened describes a job to the parent.
 type opened struct {
 	Tensors []layout.Tensor `json:"tensors"`
-	Made    bool            `json:"made"` // by this request
+	Made    bool            `json:"made"` // This request created the job.
 	Total   uint64          `json:"steps"`
-	Count   int             `json:"count"` // of ranks
-	// Slots are the rule's, by name; null if some have other than a value per parameter.
+	Count   int             `json:"count"` // the number of ranks
+	// Slots names the rule's state tensors; see [slotsOf].
 	Slots  []string `json:"slots"`
-	Before uint64   `json:"before,omitempty"` // updates behind those that the job began with
+	Before uint64   `json:"before,omitempty"` // the updates that the job's initial optimizer state had already seen
 	Prefix int      `json:"prefix,omitempty"` // the length of a chunk, if the parent may push prefixes
 	ruleReply
 	tableReply
 }
 
-// errOther: the job of this name is another one than the parent describes.
-var errOther = errors.New("the job is another one")
-
-// open joins a job, which it makes if there is none of the name.
-func (s *server) open(ctx context.Context, q *request) (*opened, error) {
-	spec, err := jobfile.Parse(q.Job)
-	if err != nil { // the parent wrote no file, in which lines could be counted
-		return nil, fmt.Errorf("%w: %s", errUsage, strings.ReplaceAll(err.Error(), "line 1: ", ""))
+// open joins a job, which it creates if no job has the name.
+func (s *server) open(ctx context.Context, q *request) (r reply, err error) {
+	if s.worker != nil {
+		return r, errUsage.errorf("this process has already opened a job")
 	}
-	if err := comm.ValidToken(q.Worker); err != nil && q.Worker != "" { // before there is a job
-		return nil, fmt.Errorf("%w: worker: %w", errUsage, err)
+	if s.WorkerFile != nil && q.AnyName {
+		q.Worker = cmp.Or(s.WorkerFile.Name, q.Worker)
+	}
+	r.opened, err = s.join(ctx, q)
+	return r, err
+}
+
+// parseJob parses the parent's description of a job. Its errors have no line numbers, because the user wrote no file.
+func parseJob(described json.RawMessage) (*job.Spec, error) {
+	spec, err := jobfile.Parse(described)
+	if problems := (job.Problems{}); errors.As(err, &problems) {
+		for i := range problems {
+			problems[i].Line = 0
+		}
+	}
+	return spec, err
+}
+
+// join checks the parent's description of a job, finds or creates the job, and joins it as a worker.
+func (s *server) join(ctx context.Context, q *request) (*opened, error) {
+	spec, err := parseJob(q.Job)
+	if err != nil {
+		return nil, err
+	}
+	if err := comm.ValidToken(q.Worker); err != nil && q.Worker != "" { // checked before the job is created
+		return nil, errUsage.errorf("worker: %w", err)
 	}
 	if err := checkKnowsTables(spec, q); err != nil {
 		return nil, err
@@ -58,11 +78,11 @@ func (s *server) open(ctx context.Context, q *request) (*opened, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRule(spec, rule.Spec(), &q.ruleRequest); err != nil { // before there is such a job
+	if err := checkRule(spec, rule.Spec(), &q.ruleRequest); err != nil { // checked before the job is created
 		return nil, err
 	}
 	if has := slotsOf(rule.Spec()); len(q.Slots) > 0 && !isState(rule.Spec(), q.Slots) {
-		return nil, fmt.Errorf("%w: the optimizer state belongs to another rule: it has %s, and %s has %s", errUsage, strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
+		return nil, errUsage.errorf("the optimizer state belongs to another rule: it has %s, and %s has %s", strings.Join(q.Slots, ", "), rule.Spec().Name, cmp.Or(strings.Join(has, ", "), "none, or of other shapes"))
 	}
 	rec, made, err := s.find(ctx, spec, q)
 	if err != nil {
@@ -77,7 +97,7 @@ func (s *server) open(ctx context.Context, q *request) (*opened, error) {
 		}
 	}
 	if !made && s.WorkerFile == nil {
-		if rec, err = s.longer(ctx, rec, spec, q.Job); err != nil {
+		if rec, err = s.extendJob(ctx, rec, spec, q.Job); err != nil {
 			return nil, err
 		}
 		if rec, err = s.continueFull(ctx, rec, spec, q.Job); err != nil {
@@ -90,7 +110,7 @@ func (s *server) open(ctx context.Context, q *request) (*opened, error) {
 	if s.pipe, err = plan.Compile(rec); err != nil {
 		return nil, err
 	}
-	if q.Values && s.pipe.Closing.Fragments == 0 { // learners exchange their parameters there
+	if q.Values && s.pipe.Closing.Fragments == 0 { // Learners keep the memory, to exchange their parameters.
 		if err := s.freeValues(); err != nil {
 			return nil, err
 		}
@@ -144,8 +164,8 @@ func withRanks(described json.RawMessage, ranks int) (*job.Spec, json.RawMessage
 	return spec, described, err
 }
 
-// isState reports whether slots of these names are the state of a rule. Its shadow may be
-// missing: that begins as the parameters.
+// isState reports whether the named tensors are the whole state of rule r. The shadow model may be missing, because
+// it starts as a copy of the parameters.
 func isState(r *optim.Spec, names []string) bool {
 	has := slotsOf(r)
 	if has != nil && r.Shadow != nil && len(names) == r.Shadow.Slot {
@@ -154,7 +174,7 @@ func isState(r *optim.Spec, names []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(has)))
 }
 
-// slotsOf are the names of the slots of a rule, or nil if some have no value per parameter.
+// slotsOf returns the names of a rule's state tensors, or nil if one of them does not have one value per parameter.
 func slotsOf(r *optim.Spec) []string {
 	names := []string{}
 	for i := range r.Slots {
@@ -166,9 +186,9 @@ func slotsOf(r *optim.Spec) []string {
 	return names
 }
 
-// longer makes a job that has finished longer, if all that the parent wants otherwise are
-// more steps, as tributary resume --set does. Several processes may do so at once.
-func (s *server) longer(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
+// extendJob continues a finished job if the parent describes the same job with more steps, as `tributary resume --set`
+// does. Several processes may call it at once. It returns the job's current record.
+func (s *server) extendJob(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
 	var given struct{ Steps uint64 }
 	if err := json.Unmarshal(named, &given); err != nil {
 		return nil, err
@@ -178,12 +198,12 @@ func (s *server) longer(ctx context.Context, rec *job.Record, spec *job.Spec, na
 		return rec, nil
 	}
 	now, amended := *rec, *rec.Spec
-	now.Spec, now.Submission = &amended, rec.SubmissionID() // that of an earlier release follows from the old settings
+	now.Spec, now.Submission = &amended, rec.SubmissionID() // In an older record, the id is computed from the settings, which change here.
 	if amended.Steps = max(amended.Steps, spec.Steps); amended.Optimizer.Schedule.Kind == "table" {
 		amended.Optimizer.Schedule = spec.Optimizer.Schedule
 	}
 	if sameJob(now.Spec, spec, named) != nil {
-		return rec, nil // the caller says how it differs
+		return rec, nil // The caller reports the differences.
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
@@ -192,24 +212,24 @@ func (s *server) longer(ctx context.Context, rec *job.Record, spec *job.Spec, na
 		return nil, err
 	}
 	nc := comm.Raw(s.Control)
-	stands, err := admin.StatusOf(ctx, nc, rec)
+	status, err := admin.StatusOf(ctx, nc, rec)
 	switch {
-	case more && (err != nil || stands.State != watch.Finished):
+	case more && (err != nil || status.State != watch.Finished):
 		return rec, nil
-	case !more && (err != nil || stands.State != watch.Stopped || stands.Reason != admin.MadeLonger):
+	case !more && (err != nil || status.State != watch.Stopped || status.Reason != admin.MadeLonger):
 		return rec, nil
 	}
-	if _, _, err := admin.Amend(ctx, auth, &now); err != nil { // somebody may have been faster
+	if _, _, err := admin.Amend(ctx, auth, &now); err != nil { // Another process may have amended it first.
 		if rec, err = admin.Job(ctx, auth, rec.Name); err != nil || rec.Spec.Steps != spec.Steps {
 			return rec, err
 		}
 	}
-	s.waiting(fmt.Sprintf("job %q has made %d steps, and continues to %d", rec.Name, stands.Step, spec.Steps))
+	s.waiting(fmt.Sprintf("job %q has made %d steps, and continues to %d", rec.Name, status.Step, spec.Steps))
 	return &now, admin.Continue(ctx, nc, &now, "")
 }
 
-// find returns the record of the job. A new one begins with the parent's values
-// and uses all servers that live, unless the parent says how many.
+// find returns the job's record, and creates the job if it does not exist. A new job starts from the parent's parameters.
+// It uses all live servers, unless the parent gives their number.
 func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job.Record, made bool, err error) {
 	if s.WorkerFile != nil {
 		rec, err = s.askCoordinator(ctx, spec.Name, q.Worker)
@@ -228,7 +248,7 @@ func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job
 		return nil, false, err
 	}
 	if s.OneServer && spec.HasBackups() {
-		return nil, false, fmt.Errorf("%w: backups need two servers, and tributary run starts one: leave out replicas, or give tributary run a cluster with --nats", errUsage)
+		return nil, false, errUsage.errorf("backups need two servers, and tributary run starts one: leave out replicas, or give tributary run a cluster with --nats")
 	}
 	limited, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
@@ -237,7 +257,7 @@ func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job
 		if err == nil {
 			rec, made, err = s.submit(ctx, auth, spec, q)
 		}
-		if !errors.Is(err, admin.ErrTooFewNodes) { // a server may have gone in between
+		if !errors.Is(err, admin.ErrTooFewNodes) { // A server may have left since the check.
 			return rec, made, err
 		}
 		if !told {
@@ -254,7 +274,7 @@ func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job
 	}
 }
 
-// submit makes the job, unless another process does.
+// submit creates the job, unless another process creates it first.
 func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job.Spec, q *request) (rec *job.Record, made bool, err error) {
 	if q.Saved != "" {
 		return nil, false, refuseForNewJob(q.Saved, spec.Name)
@@ -277,7 +297,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	}
 	placed, err := admin.SubmitFrom(ctx, auth, rec, values)
 	if errors.Is(err, wire.ErrNotFinite) {
-		return nil, false, fmt.Errorf("%w: %v", errUsage, err)
+		return nil, false, errUsage.errorf("%v", err)
 	}
 	if errors.Is(err, admin.ErrExists) { // another process of the same script was faster
 		rec, err = admin.Job(ctx, auth, spec.Name)

@@ -22,13 +22,19 @@ func (s *server) prefixLen() int {
 
 // pushPrefix sends the start of a gradient while the parent computes the rest. The parent waits for no answer: the
 // rank's push reports the same errors.
-func (s *server) pushPrefix(ctx context.Context, q *request) {
-	if s.worker == nil || s.prefixLen() == 0 {
-		return
+func (s *server) pushPrefix(ctx context.Context, q *request) (reply, error) {
+	if s.prefixLen() == 0 {
+		return reply{}, nil
 	}
 	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Grad: s.grads[q.Rank], Examples: float64(q.Examples),
 		Rates: q.Rates, State: q.State}
 	if err := s.worker.PushPrefix(ctx, c, q.Ready); err != nil {
 		s.Logger.Debug("the prefix is not sent", "err", err)
 	}
+	return reply{}, nil
+}
+
+// revoke reports that a rank's prefix has changed after it was sent; see [client.Worker.Revoke].
+func (s *server) revoke(ctx context.Context, q *request) (reply, error) {
+	return reply{}, s.worker.Revoke(ctx, q.Rank, q.Why)
 }

@@ -3,7 +3,6 @@ package attach
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -32,7 +31,7 @@ type ruleReply struct {
 // ruleState is what the server keeps for rules that need more than one gradient, and for games.
 type ruleState struct {
 	rule       ruleReply
-	derivation *derivation    // of a rank of the current work, or nil
+	derivation *derivation    // the derivation in progress, or nil
 	buffers    []layout.Range // the values that are not trained
 	rivals     []layout.Range // one for each tensor of the maximizing player
 	states     map[int][]byte // by rank: its state before the current update, for rules with several phases
@@ -52,17 +51,17 @@ func checkRule(spec *job.Spec, rule *optim.Spec, q *ruleRequest) error {
 	case len(q.Maximize) > 0 && !rule.Game:
 		why = "cannot maximize: sgd and the rules for games, such as extragradient, can"
 	case len(q.Maximize) == 0 && rule.Compete != (optim.Competition{}):
-		return fmt.Errorf(`%w: the rule %s needs a player that maximizes the loss: pass param_groups=[{"params": …, "maximize": True}], or join(…, maximize=[names])`,
-			errUsage, rule.Name)
+		return errUsage.errorf(`the rule %s needs a player that maximizes the loss: pass param_groups=[{"params": …, "maximize": True}], or join(…, maximize=[names])`,
+			rule.Name)
 	default:
 		for _, name := range q.Maximize {
 			if !slices.ContainsFunc(spec.Model.Tensors, func(t layout.Tensor) bool { return t.Name == name && !t.Buffer }) {
-				return fmt.Errorf("%w: maximize names %q, which is not a trained tensor of the job", errUsage, name)
+				return errUsage.errorf("maximize names %q, which is not a trained tensor of the job", name)
 			}
 		}
 		return nil
 	}
-	return fmt.Errorf("%w: the rule %s %s; tributary rules lists the others", errUsage, rule.Name, why)
+	return errUsage.errorf("the rule %s %s; tributary rules lists the others", rule.Name, why)
 }
 
 // serveRule prepares the server for the rule of the job that it has joined.
@@ -113,8 +112,8 @@ func (s *server) followRule(c *client.Contribution) error {
 	if d := s.derivation; d != nil && d.rank == c.Rank && d.done {
 		c.Extra = d.vectors
 	} else if s.rule.Derives {
-		return fmt.Errorf("%w: the rule %s needs more than the gradient at the parameters (%s): call step(rank, closure) in place of push(rank, grads)",
-			errUsage, s.rule.Rule, strings.Join(needs(s.worker.Plan().Rule, s.now.Roles), ", "))
+		return errUsage.errorf("the rule %s needs more than the gradient at the parameters (%s): call step(rank, closure) in place of push(rank, grads)",
+			s.rule.Rule, strings.Join(needs(s.worker.Plan().Rule, s.now.Roles), ", "))
 	} else {
 		negate(c.Grad, s.rivals)
 	}

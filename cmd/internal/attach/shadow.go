@@ -13,15 +13,15 @@ import (
 	"tributary/job/plan"
 )
 
-// shadow lays out the shadow that goes with the work handed out last, or that of the job's end.
-func (s *server) shadow(ctx context.Context) (w *work, err error) {
+// shadow returns the shadow model of the current step, or the final one if the job has ended.
+func (s *server) shadow(ctx context.Context, _ *request) (r reply, err error) {
 	rule := s.pipe.Rule.Spec()
 	var x []float32
 	switch {
 	case rule.Shadow == nil:
-		return nil, fmt.Errorf("%w: job %q: %w", errUsage, s.pipe.Spec.Name, client.ErrNoShadow)
+		return r, errUsage.errorf("job %q: %w", s.pipe.Spec.Name, client.ErrNoShadow)
 	case len(s.now.Ranks) == 0: // the last pull said that the job has ended
-		if _, err = s.newest(ctx); err == nil {
+		if _, err = s.updateFollowed(ctx); err == nil {
 			x = s.followed.Params
 		}
 	case rule.Beside != "":
@@ -30,28 +30,27 @@ func (s *server) shadow(ctx context.Context) (w *work, err error) {
 		x, err = s.worker.EvalParams(ctx, &s.now)
 	}
 	if err != nil {
-		return nil, err
+		return r, err
 	}
-	w = &work{Step: s.now.Step, Version: s.now.Version}
-	w.Params, err = s.lay(x)
-	return w, err
+	return s.valuesReply(s.now.Step, s.now.Version, x)
 }
 
-// follow says which is the newest shadow of a job, and lays it out unless the parent has it.
-func (s *server) follow(ctx context.Context, name string) (r reply, err error) {
+// follow returns the version of a job's latest shadow model, and its values unless the parent already has them.
+func (s *server) follow(ctx context.Context, q *request) (r reply, err error) {
+	name := q.Name
 	if s.pipe == nil {
 		if s.pipe, err = s.await(ctx, name); err != nil {
 			return r, err
 		}
 	}
-	if err := s.lookAgain(ctx, name); err != nil {
+	if err := s.rereadRecord(ctx, name); err != nil {
 		return r, err
 	}
 	had := s.followed
-	if r.Final, err = s.newest(ctx); errors.Is(err, client.ErrResubmitted) {
-		s.revision = 0 // a store that was restored from a backup may repeat it
-		if was := s.pipe.Submission; s.lookAgain(ctx, name) == nil && s.pipe.Submission != was {
-			return s.follow(ctx, name)
+	if r.Final, err = s.updateFollowed(ctx); errors.Is(err, client.ErrResubmitted) {
+		s.revision = 0 // A store that was restored from a backup may repeat revisions.
+		if was := s.pipe.Submission; s.rereadRecord(ctx, name) == nil && s.pipe.Submission != was {
+			return s.follow(ctx, q)
 		}
 	}
 	if err != nil {
@@ -60,14 +59,14 @@ func (s *server) follow(ctx context.Context, name string) (r reply, err error) {
 	r.work = &work{Version: s.followed.Step}
 	if s.followed != had {
 		r.opened = &opened{Tensors: s.pipe.Layout.Tensors}
-		r.Params, err = s.lay(s.followed.Params)
+		r.Params, err = s.share(s.followed.Params)
 	}
 	return r, err
 }
 
-// lookAgain notices that the job that is followed was deleted or changed, or that another has
-// taken its name.
-func (s *server) lookAgain(ctx context.Context, name string) error {
+// rereadRecord reads the record of the followed job again, to notice that the job was deleted or amended, or that another
+// job has taken its name.
+func (s *server) rereadRecord(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
 	auth, err := s.Authority(ctx)
@@ -78,7 +77,7 @@ func (s *server) lookAgain(ctx context.Context, name string) error {
 	if errors.Is(err, authority.ErrNotFound) {
 		return fmt.Errorf("job %q was deleted: there is nothing to follow until it is created again", name)
 	}
-	if err != nil || e.Revision == s.revision { // the broker may be coming back, which reading waits for
+	if err != nil || e.Revision == s.revision { // The broker may be restarting, and the read of the model waits for it.
 		return nil
 	}
 	rec, err := job.DecodeRecord(e.Value)
@@ -92,9 +91,9 @@ func (s *server) lookAgain(ctx context.Context, name string) error {
 	return err
 }
 
-// newest brings s.followed up to date and reports whether the job has ended.
-func (s *server) newest(ctx context.Context) (final bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute)) // servers may be coming back
+// updateFollowed brings s.followed up to date and reports whether the job has ended.
+func (s *server) updateFollowed(ctx context.Context) (final bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute)) // Servers may be restarting.
 	defer cancel()
 	x, final, err := s.reader().Follow(ctx, s.pipe, s.followed)
 	if err == nil {
@@ -103,7 +102,7 @@ func (s *server) newest(ctx context.Context) (final bool, err error) {
 	return final, err
 }
 
-// await waits until another process has made a job.
+// await waits until another process has created the job, and compiles it.
 func (s *server) await(ctx context.Context, name string) (*plan.Pipeline, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()

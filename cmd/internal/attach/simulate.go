@@ -14,7 +14,6 @@ import (
 
 	"tributary/cmd/internal/rundir"
 	"tributary/job"
-	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/measure"
 	"tributary/privacy"
@@ -33,17 +32,17 @@ type simulationOptions struct {
 // newFederatedJob returns the record and the initial parameters of the job that the parent describes. The parameters come
 // from the file model.init, or else from the parent's memory.
 func (p *parent) newFederatedJob(q *request) (*job.Record, []float32, error) {
-	spec, err := jobfile.Parse(q.Job)
-	if err != nil { // The parent wrote no file in which lines could be counted.
-		return nil, nil, usageError{errors.New(strings.ReplaceAll(err.Error(), "line 1: ", ""))}
+	spec, err := parseJob(q.Job)
+	if err != nil {
+		return nil, nil, err
 	}
 	if !spec.OwnWorkers() || !spec.HasRegisteredClients() {
-		return nil, nil, usageError{errors.New("the job needs model.kind: tensors and data.name: local")}
+		return nil, nil, errUsage.errorf("the job needs model.kind: tensors and data.name: local")
 	}
 	rec := job.NewRecord(spec, nil)
 	pipe, err := plan.CompileAlone(rec)
 	if err != nil {
-		return nil, nil, usageError{err}
+		return nil, nil, errUsage.wrap(err)
 	}
 	p.spec = rec.Spec
 	if spec.Model.Init != "" {
@@ -51,7 +50,7 @@ func (p *parent) newFederatedJob(q *request) (*job.Record, []float32, error) {
 		return rec, initial, err
 	}
 	if info, err := p.Memory.Stat(); err != nil || info.Size() < 4*int64(pipe.Layout.P) {
-		return nil, nil, usageError{fmt.Errorf("the parent's memory lacks the %d initial parameters", pipe.Layout.P)}
+		return nil, nil, errUsage.errorf("the parent's memory lacks the %d initial parameters", pipe.Layout.P)
 	}
 	initial := make([]float32, pipe.Layout.P)
 	return rec, initial, p.readParams(initial)
@@ -65,7 +64,7 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 		return r, err
 	}
 	if r.Dir, err = runFolder(q.Simulation, rec.Spec); err != nil {
-		return r, usageError{err}
+		return r, errUsage.wrap(err)
 	}
 	unlock, err := rundir.Lock(r.Dir)
 	if err != nil {
@@ -113,10 +112,10 @@ func runFolder(o simulationOptions, spec *job.Spec) (string, error) {
 		return "", fmt.Errorf("%s holds an earlier run: choose another dir=, or continue an interrupted run with resume=True", o.Dir)
 	}
 	dir, err := rundir.Create(o.Dir, spec, "")
-	if err != nil {
-		return "", errors.New(strings.ReplaceAll(err.Error(), "--dir", "dir="))
+	if folder := (*rundir.FolderError)(nil); errors.As(err, &folder) {
+		folder.Option = "dir="
 	}
-	return dir, nil
+	return dir, err
 }
 
 // warnOfRejected tells the parent of the first update that a round left out for its size.

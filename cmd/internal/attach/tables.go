@@ -27,20 +27,20 @@ type tableRequest struct {
 	At     int64       `json:"at"`
 	// Eval asks for the newest rows, with zeros for an id without one.
 	Eval bool `json:"eval"`
-	// Submission is that of the job with which the parent's model was trained, in a lookup without open.
+	// Submission identifies the job that trained the parent's model, in a lookup without open.
 	Submission string `json:"submission"`
 	// AsOf is the step of the parent's other parameters, in a lookup without open. Without it the newest rows are read.
 	AsOf *uint64 `json:"as_of"`
 }
 
-// tablePart describes Count ids of a table in the parent's memory, which a row or a gradient for each follows.
+// tablePart describes Count ids of a table in the parent's memory. A row or a gradient for each id follows the ids.
 type tablePart struct {
 	Table string `json:"table"`
 	Dim   int    `json:"dim"`
 	Count int    `json:"count"`
 }
 
-// tableReply describes the tables of a job, if it has some.
+// tableReply describes the tables of a job, if it has any.
 type tableReply struct {
 	Tables     map[string]int `json:"tables,omitempty"` // the length of a row, by name
 	Submission string         `json:"submission,omitempty"`
@@ -69,7 +69,7 @@ func submissionText(id uint64) string { return strconv.FormatUint(id, 10) }
 // checkKnowsTables returns an error if the job has tables and the parent is too old to read and train them.
 func checkKnowsTables(spec *job.Spec, q *request) error {
 	if spec.HasTables() && q.Protocol < tablesProtocol {
-		return fmt.Errorf("%w: job %q has embedding tables, which this version of the Python package tributary lacks: upgrade the package", errUsage, spec.Name)
+		return errUsage.errorf("job %q has embedding tables, which this version of the Python package tributary lacks: upgrade the package", spec.Name)
 	}
 	return nil
 }
@@ -96,32 +96,32 @@ func padFirst(first *admin.First, rec *job.Record) error {
 }
 
 // lookup reads the ids from the parent's memory, and writes their rows after them.
-func (s *server) lookup(ctx context.Context, q *request) error {
+func (s *server) lookup(ctx context.Context, q *request) (reply, error) {
 	if s.worker == nil {
 		if err := s.readJobOfTables(ctx, q); err != nil {
-			return err
+			return reply{}, err
 		}
 	}
 	parts, err := s.readParts(q, false)
 	if err != nil {
-		return err
+		return reply{}, err
 	}
 	lookups := make([]client.Lookup, len(parts))
 	for i, p := range parts {
 		lookups[i] = client.Lookup{Table: p.Table, IDs: p.IDs, Rows: p.Grads}
 	}
 	if err := s.readRows(ctx, lookups, &q.tableRequest); err != nil {
-		return err
+		return reply{}, err
 	}
 	at := q.At
 	for _, l := range lookups {
 		at += 8 * int64(len(l.IDs))
 		if _, err := s.Memory.WriteAt(raw(l.Rows), at); err != nil {
-			return fmt.Errorf("memory shared with the parent: %w", err)
+			return reply{}, fmt.Errorf("memory shared with the parent: %w", err)
 		}
 		at += 4 * int64(len(l.Rows))
 	}
-	return nil
+	return reply{}, nil
 }
 
 // readRows fills the lookups from the servers.
@@ -137,7 +137,7 @@ func (s *server) readRows(ctx context.Context, lookups []client.Lookup, q *table
 	case q.Eval:
 		return s.worker.LookupEval(ctx, lookups)
 	case len(s.now.Ranks) == 0:
-		return fmt.Errorf("%w: a lookup for training needs work: pull first", errUsage)
+		return errUsage.errorf("a lookup for training needs work: pull first")
 	}
 	// If the work was abandoned, the rows are zeros and the worker drops its pushes, so the parent's loop can continue.
 	if err := s.worker.Lookup(ctx, &s.now, lookups); !errors.Is(err, client.ErrNotMine) {
@@ -160,7 +160,7 @@ func (s *server) readJobOfTables(ctx context.Context, q *request) error {
 		}
 	}
 	if q.Submission != submissionText(s.pipe.Submission) {
-		return fmt.Errorf("%w: job %q was deleted with the rows of this model, and another job has its name: tributary.load reads that one", errOther, q.Name)
+		return errOther.errorf("job %q was deleted with the rows of this model, and another job has its name: tributary.load reads that one", q.Name)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (s *server) readParts(q *request, gradients bool) ([]client.EmbeddingGrad, 
 			_, err = s.Memory.ReadAt(raw(p.Grads), at)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: the memory does not hold %d ids of table %q: %w", errUsage, t.Count, t.Table, err)
+			return nil, errUsage.errorf("the memory does not hold %d ids of table %q: %w", t.Count, t.Table, err)
 		}
 		parts[i], at = p, at+4*int64(len(p.Grads))
 	}
@@ -200,11 +200,11 @@ func (s *server) checkParts(q *request) (ids, values int, err error) {
 	for _, t := range q.Tables {
 		switch described, ok := s.pipe.Spec.Embeddings[t.Table]; {
 		case !ok:
-			return 0, 0, fmt.Errorf("%w: job %q has no table %.40q", errUsage, s.pipe.Spec.Name, t.Table)
+			return 0, 0, errUsage.errorf("job %q has no table %.40q", s.pipe.Spec.Name, t.Table)
 		case t.Dim != described.Dim:
-			return 0, 0, fmt.Errorf("%w: got rows of dim %d for table %q, want dim %d", errUsage, t.Dim, t.Table, described.Dim)
+			return 0, 0, errUsage.errorf("got rows of dim %d for table %q, want dim %d", t.Dim, t.Table, described.Dim)
 		case q.At < 0 || t.Count < 0 || t.Count > int(info.Size()/8)-ids:
-			return 0, 0, fmt.Errorf("%w: the memory does not hold %d ids of table %q", errUsage, t.Count, t.Table)
+			return 0, 0, errUsage.errorf("the memory does not hold %d ids of table %q", t.Count, t.Table)
 		}
 		ids, values = ids+t.Count, values+t.Count*t.Dim
 	}

@@ -46,7 +46,7 @@ func addTensorState(first *admin.First, rec *job.Record, entries []stateEntry) e
 	for _, e := range entries {
 		t, slot, err := findSlot(spec, byName[e.Tensor], e)
 		if err != nil {
-			return fmt.Errorf("%w: the optimizer state does not fit the job: %w", errUsage, err)
+			return errUsage.errorf("the optimizer state does not fit the job: %w", err)
 		}
 		name := "tensor/" + t.Name + "/" + spec.Slots[slot].Name
 		switch spec.Slots[slot].In(t).Class {
@@ -107,10 +107,10 @@ func findSlot(spec *optim.Spec, t *layout.Tensor, e stateEntry) (*layout.Tensor,
 func readSection(memory io.ReaderAt, name string, at, n int) (snapshot.Section, error) {
 	x := make([]float32, n)
 	if _, err := memory.ReadAt(raw(x), 4*int64(at)); err != nil {
-		return snapshot.Section{}, fmt.Errorf("%w: optimizer state %s: %w", errUsage, name, err)
+		return snapshot.Section{}, errUsage.errorf("optimizer state %s: %w", name, err)
 	}
 	if wire.FirstNonFinite(x) >= 0 {
-		return snapshot.Section{}, fmt.Errorf("%w: optimizer state %s is not finite", errUsage, name)
+		return snapshot.Section{}, errUsage.errorf("optimizer state %s is not finite", name)
 	}
 	section := snapshot.Section{Name: name, F64: make([]float64, n)}
 	for i := range x {

@@ -22,26 +22,6 @@ type WorkerFile struct {
 	Refuse func(action string) error
 }
 
-// adminActions names, in the terms of the Python package, the requests that a worker's file does not allow.
-var adminActions = map[string]string{"load": "tributary.load", "follow": "tributary.follow", "delete": "tributary.delete", "stop": "stopping a job",
-	"submit": "tributary.submit"}
-
-// authorize returns an error if the process's credentials do not allow the request. It sets the worker name under
-// which the request and later ones use the broker.
-func (s *server) authorize(q *request) error {
-	f := s.WorkerFile
-	if f == nil {
-		return nil
-	}
-	if action, ok := adminActions[q.Op]; ok && (q.Op != "load" || !q.AsWorker) {
-		return fmt.Errorf("%w: %w", errUsage, f.Refuse(action))
-	}
-	if q.Op == "open" && q.AnyName {
-		q.Worker = cmp.Or(f.Name, q.Worker)
-	}
-	return nil
-}
-
 // reader returns a reader with the name of the worker that has joined, or else with a name that the credentials allow.
 func (s *server) reader() client.Reader {
 	r := client.Reader{Data: s.Data, Control: s.Control, Name: s.name}
@@ -57,7 +37,7 @@ func (s *server) askCoordinator(ctx context.Context, name, worker string) (*job.
 	r := s.reader()
 	r.Name = cmp.Or(worker, r.Name)
 	if err := s.WorkerFile.Check(name, r.Name); err != nil {
-		return nil, fmt.Errorf("%w: %w", errUsage, err)
+		return nil, errUsage.wrap(err)
 	}
 	const advice = "a worker's file cannot create a job: check its name, or start it with an administrator's file"
 	limited, cancel := context.WithTimeout(ctx, s.Patience)

@@ -97,8 +97,23 @@ func noFolder(dir string, err error) error {
 	if abs, aerr := filepath.Abs(dir); aerr == nil {
 		dir = abs
 	}
-	return fmt.Errorf("the run's folder %s cannot be made: %w; choose a writable folder with --dir", dir, err)
+	return &FolderError{Dir: dir, Err: err, Option: "--dir"}
 }
+
+// FolderError reports that a run's folder cannot be created.
+type FolderError struct {
+	Dir    string
+	Err    error
+	Option string // the flag or argument with which the user chooses the folder
+}
+
+// Error implements error.
+func (e *FolderError) Error() string {
+	return fmt.Sprintf("the run's folder %s cannot be made: %v; choose a writable folder with %s", e.Dir, e.Err, e.Option)
+}
+
+// Unwrap returns the cause.
+func (e *FolderError) Unwrap() error { return e.Err }
 
 // Lock takes the exclusive lock on the run folder dir, and fails if another process holds it. The lock is held until
 // unlock is called or the process exits.

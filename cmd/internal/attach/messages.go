@@ -1,0 +1,101 @@
+package attach
+
+import (
+	"encoding/json"
+	"strconv"
+)
+
+// request is one line from the parent. Each comment names the operations that read the fields below it.
+type request struct {
+	Op string `json:"op"`
+
+	// open
+	Job    json.RawMessage `json:"job"`    // a job file as JSON, with the tensors in the order of the memory
+	Worker string          `json:"worker"` // the worker's name
+	Values bool            `json:"values"` // The shared memory begins with the initial parameters for a new job.
+	Slots  []string        `json:"slots"`  // the rule's state tensors whose initial values follow the parameters
+	// TensorState describes optimizer state that follows the parameters tensor by tensor, in place of Slots.
+	TensorState []stateEntry `json:"tensor_state"`
+	// AnyRanks says that the ranks in Job are a launcher's default, so an existing job keeps its own number.
+	AnyRanks bool `json:"any_ranks"`
+	// AnyName says that Worker is a default, which the name in a worker's credentials file replaces.
+	AnyName bool `json:"any_name"`
+	Frozen  int  `json:"frozen"` // the number of tensors in the parent's model that the job does not train
+
+	// load: AsWorker says that the parent reads the job as one of its workers, which a worker's file allows.
+	AsWorker bool `json:"as_worker"`
+
+	// delete: Force deletes the job even if it has workers.
+	Force bool `json:"force"`
+
+	// push: the gradient is in the buffer that the latest pull named for Rank. estimate, derive, revoke and state also
+	// read Rank, and loss reads Loss.
+	Rank     int    `json:"rank"`
+	Loss     number `json:"loss"`
+	Examples number `json:"examples"`
+	Null     bool   `json:"null"`
+	State    []byte `json:"state"`
+	Pull     bool   `json:"pull"` // The push is followed by a pull, whose result is the reply.
+	// Unused and Rates are the fields of a [client.Contribution].
+	Unused []int     `json:"unused"`
+	Rates  []float64 `json:"rates"`
+
+	// slot: the index of one of the rule's state tensors.
+	Slot int `json:"slot"`
+
+	// report: the metric Name has Value at Step. state reads Step. For operations without a session, Name is the job.
+	Step  uint64 `json:"step"`
+	Name  string `json:"name"`
+	Value number `json:"value"`
+
+	learnerRequest
+	ruleRequest
+	prefixRequest
+	federatedRequest
+	tableRequest
+}
+
+// number is a float that is sent as a string, because a loss can be NaN, which JSON lacks.
+type number float64
+
+// UnmarshalText implements [encoding.TextUnmarshaler].
+func (n *number) UnmarshalText(text []byte) error {
+	x, err := strconv.ParseFloat(string(text), 64)
+	*n = number(x)
+	return err
+}
+
+// reply answers a request. Lines that have only Waiting or only Map may precede it.
+type reply struct {
+	Waiting string   `json:"waiting,omitempty"`
+	Map     *mapping `json:"map,omitempty"`
+
+	Error string `json:"error,omitempty"`
+	Kind  string `json:"kind,omitempty"` // selects the parent's exception; see [kinds]
+
+	Warning string `json:"warning,omitempty"` // a message for the user, which any reply may have
+	Deleted bool   `json:"deleted,omitempty"`
+
+	Protocol int  `json:"protocol,omitempty"`
+	Final    bool `json:"final,omitempty"` // The followed job has ended.
+	*opened
+	*work
+	learnerReply
+	federatedReply
+	State []byte `json:"state,omitempty"`
+	Query *query `json:"query,omitempty"`
+}
+
+// work describes the step that the parent computes next.
+type work struct {
+	Step    uint64 `json:"step"`
+	Version uint64 `json:"version"`
+	Ranks   []int  `json:"ranks"`
+	Gained  []int  `json:"gained,omitempty"`
+	Params  int    `json:"params"`            // the region that holds the parameters; 0 is the parent's own memory
+	Buffers []int  `json:"buffers,omitempty"` // for each of Ranks, the region into which the parent writes the gradient
+	// LR holds the learning rates of this update: first the default group's, then one for each of the job's groups.
+	LR []float64 `json:"lr,omitempty"`
+	// Needs names the queries that a derivation of this work may have.
+	Needs []string `json:"needs,omitempty"`
+}

@@ -1,0 +1,77 @@
+package attach
+
+import (
+	"context"
+	"errors"
+
+	"tributary/client"
+	"tributary/optim"
+)
+
+// pull waits for the next step, and maps its parameters and a gradient buffer for each rank into the parent.
+func (s *server) pull(ctx context.Context, _ *request) (r reply, err error) {
+	s.dropEstimate()
+	s.dropDerivation()
+	if s.now, err = s.worker.Pull(ctx); err != nil {
+		return r, err
+	}
+	if err = s.loadStates(ctx); err != nil {
+		return r, err
+	}
+	w := &work{Step: s.now.Step, Version: s.now.Version, Ranks: s.now.Ranks, Gained: s.now.Gained, Needs: needs(s.worker.Plan().Rule, s.now.Roles)}
+	if w.Params, err = s.mapParams(s.now.Params); err != nil {
+		return r, err
+	}
+	s.grads = map[int][]float32{}
+	for _, rank := range w.Ranks {
+		grad, region, err := s.bufferFor(rank, optim.Grad)
+		if err != nil {
+			return r, err
+		}
+		s.grads[rank], w.Buffers = grad, append(w.Buffers, region)
+	}
+	w.LR, err = s.pipe.Spec.Optimizer.Rates(s.pipe.LR(s.now.Update))
+	return reply{work: w}, err
+}
+
+// push sends a rank's gradient, and then pulls if the request asks for that.
+func (s *server) push(ctx context.Context, q *request) (reply, error) {
+	err := s.pushGradient(ctx, q)
+	if q.Pull && (err == nil || errors.Is(err, client.ErrNotMine)) {
+		return s.pull(ctx, q)
+	}
+	return reply{}, err
+}
+
+func (s *server) pushGradient(ctx context.Context, q *request) error {
+	if q.Rank < 0 || q.Rank >= s.worker.Plan().Ranks {
+		return errUsage.errorf("rank %d of %d", q.Rank, s.worker.Plan().Ranks)
+	}
+	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Loss: float64(q.Loss), Examples: float64(q.Examples),
+		Null: q.Null, State: q.State}
+	if !q.Null {
+		c.Grad = s.grads[q.Rank]
+		if c.Rates = q.Rates; s.skipsUnused {
+			c.Unused = q.Unused
+		}
+		s.estimated(&c)
+		var err error
+		if c.Embeddings, err = s.readParts(q, true); err != nil {
+			return err
+		}
+	}
+	if err := s.followRule(&c); err != nil {
+		return err
+	}
+	return s.worker.Push(ctx, c)
+}
+
+// report sends a metric to the coordinator.
+func (s *server) report(ctx context.Context, q *request) (reply, error) {
+	return reply{}, s.worker.Report(ctx, q.Step, q.Name, float64(q.Value))
+}
+
+// flush waits until every push is acknowledged at the job's durability level.
+func (s *server) flush(ctx context.Context, _ *request) (reply, error) {
+	return reply{}, s.worker.Flush(ctx)
+}
