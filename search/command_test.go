@@ -24,6 +24,23 @@ func TestTrialArguments(t *testing.T) {
 	}
 }
 
+func TestEverySettingReachesTheCommand(t *testing.T) {
+	c := &Config{Steps: 50, Version: Version, Over: []Dimension{{Field: "lr", From: 0, To: 1}, {Field: "amp", Values: []Value{"", "--amp"}}}}
+	for command, want := range map[string][2]string{
+		"train":                {"train --lr=0.25 --steps=50", "train --lr=0.25 --amp --steps=50"},
+		"train -r {lr}":        {"train -r 0.25 --steps=50", "train -r 0.25 --amp --steps=50"},
+		"train {amp} n{steps}": {"train n50 --lr=0.25", "train --amp n50 --lr=0.25"},
+		"sh -ec $@{steps}":     {"sh -ec $@50 sh --lr=0.25", "sh -ec $@50 sh --lr=0.25 --amp"},
+	} {
+		for amp := range want {
+			trial := Trial{Config: c, Settings: []float32{0.25, float32(amp)}}
+			if got := trial.Arguments(strings.Fields(command)); !slices.Equal(got, strings.Fields(want[amp])) {
+				t.Errorf("%s becomes %q, want %s", command, got, want[amp])
+			}
+		}
+	}
+}
+
 func TestCheckNames(t *testing.T) {
 	for field, ok := range map[string]bool{"lr": true, "model.width": true, "-c": false, "a b": false, "a=b": false, "Accuracy": false, "failed": false} {
 		c := Config{Minimise: "-accuracy", Over: []Dimension{{Field: field}}}

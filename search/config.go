@@ -101,8 +101,26 @@ const (
 	optimism   = 1.0 // deviations
 	firstDrawn = 5   // trials before there is a model of them
 	candidates = 200
-	mostFitted = 200 // answers, the best ones
+	mostFitted = 48 // answers; the cost of a fit grows with their cube
 )
+
+// fitted returns the answers to which the surrogate model is fitted. Of too many, these are the best ones and an even
+// sample of the rest, without which the model would take poor regions for unexplored ones.
+func (q *Request) fitted() []Result {
+	most, best := mostFitted, mostFitted/2
+	if q.Version < StrictVersion {
+		most, best = 200, 200
+	}
+	if len(q.Answers) <= most {
+		return q.Answers
+	}
+	known := slices.Clone(q.Answers)
+	slices.SortStableFunc(known, func(a, b Result) int { return cmp.Compare(a.Value, b.Value) })
+	for i := best; i < most; i++ {
+		known[i] = known[best+(i+1-best)*(len(known)-best)/(most-best)-1]
+	}
+	return known[:most]
+}
 
 // guided fits a process to the answers and returns the candidate that choose wants, which is
 // told the best value that keeps all limits. Open questions count as answered as expected.
@@ -110,13 +128,14 @@ func (q *Request) guided(choose func(b *Belief, best float64) int) []float64 {
 	if len(q.Answers) < firstDrawn {
 		return q.Draw(0)
 	}
-	known := slices.Clone(q.Answers)
-	if len(known) > mostFitted {
-		slices.SortStableFunc(known, func(a, b Result) int { return cmp.Compare(a.Value, b.Value) })
-		known = known[:mostFitted]
+	if q.model == nil {
+		q.known = q.fitted()
 	}
-	asked, answers, best := q.data(known)
-	f := q.fit(asked, answers[0])
+	asked, answers, best := q.data(q.known)
+	if q.model == nil {
+		q.model = q.fit(asked, answers[0])
+	}
+	f := q.model
 	if f == nil {
 		return q.Draw(0)
 	}

@@ -158,5 +158,8 @@ func (o *Dimension) Text(setting float32) string {
 	if o.Whole {
 		return strconv.FormatFloat(float64(setting), 'f', 0, 32)
 	}
+	if x := math.Abs(float64(setting)); x >= 1e6 && x < 1e15 { // A script may parse it as an integer.
+		return strconv.FormatFloat(float64(setting), 'f', -1, 32)
+	}
 	return strconv.FormatFloat(float64(setting), 'g', -1, 32)
 }

@@ -36,14 +36,18 @@ type Config struct {
 	// Timeout is the number of seconds after which a trial of Command has failed. 0 means an hour without output.
 	Timeout float64 `json:"timeout,omitempty" yaml:"timeout,omitempty"`
 	// Defaults lists the fields whose values are dropped when a trial uses a different rule or model. All other values
-	// apply to every trial.
+	// apply to every trial. For a command it lists [GoalField] if the user named no goal.
 	Defaults []string `json:"defaults,omitempty" yaml:"defaults,omitempty,flow"`
 	// Version selects how trials are chosen and built. Stored searches keep their version, and therefore their results.
 	Version int `json:"version,omitempty" yaml:"version,omitempty"`
 }
 
 // Version is the [Config.Version] of new searches. Version 0 may repeat settings while others are untried.
-const Version = 1
+const Version = 2
+
+// StrictVersion is the first version that passes every setting to a command, refuses output that can be read in several
+// ways, and fits its surrogate model to a sample of the results.
+const StrictVersion = 2
 
 // StepCount returns the number of steps that the search job needs to run all trials, Parallel at a time.
 func (c *Config) StepCount() uint64 {
@@ -100,6 +104,8 @@ type Request struct {
 	Key  rng.Key // random key derived from the job's seed
 
 	tried settingsSet // settings of finished and open trials; nil in version 0
+	known []Result    // the answers to which model is fitted
+	model *Fitted     // the surrogate model, which the trials of a step share
 }
 
 // Result is the result of a finished trial.
@@ -141,10 +147,11 @@ func (c *Config) Next(seed uint64, table *Table, first, n int) ([][]float32, err
 	if !ok {
 		return nil, fmt.Errorf("search: unknown method %q", c.By)
 	}
-	q := Request{Config: c, Answers: table.Results(), Key: key(seed)}
+	rows := table.Rows()
+	q := Request{Config: c, Answers: c.results(rows), Key: key(seed)}
 	if c.Version > 0 {
 		q.tried = settingsSet{}
-		for _, r := range table.Rows() {
+		for _, r := range rows {
 			q.tried.add(r.Settings)
 		}
 	}

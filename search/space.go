@@ -30,7 +30,8 @@ func (c *Config) Size() float64 {
 // Repeats reports whether the search method trains settings again on purpose, with new seeds.
 func (c *Config) Repeats() bool { return methods[c.By].Seeds }
 
-// Gaps returns warnings for the user if the trials cannot cover the search space, or if some trials must repeat others.
+// Gaps returns warnings for the user if the trials cannot cover the search space, if some trials must repeat others, or if
+// a setting may not reach a command.
 func (c *Config) Gaps() (all []string) {
 	size, listed := c.Size(), 1.0
 	for i := range c.Over {
@@ -48,6 +49,7 @@ func (c *Config) Gaps() (all []string) {
 	case trials > size && !c.Repeats():
 		all = append(all, fmt.Sprintf("the search space has %.0f points, so %.0f of the %d trials repeat others", size, trials-size, c.Trials))
 	}
+	all = append(all, c.unreached()...)
 	if c.By == "grid" {
 		for d, n := range c.grid() {
 			if n == 1 {

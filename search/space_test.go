@@ -2,6 +2,7 @@ package search
 
 import (
 	"fmt"
+	"hash/crc32"
 	"math"
 	"testing"
 )
@@ -48,6 +49,25 @@ func TestNoSettingsTwiceWhileOthersAreUntried(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// The checksum is that of the settings that commit 2a5541f5 chose.
+func TestVersion1KeepsItsTrials(t *testing.T) {
+	c := &Config{By: "config", Trials: 64, Parallel: 4, Over: []Dimension{{From: 1, To: 9, Whole: true}, {From: 0, To: 30, Whole: true}}, Minimise: "loss", Version: 1}
+	if got := crc32.ChecksumIEEE(fmt.Append(nil, run(t, c, 1))); got != 1609717540 {
+		t.Errorf("the checksum is %d", got)
+	}
+}
+
+func TestSurrogateIsFittedToBestAndWorst(t *testing.T) {
+	q := Request{Config: &Config{Version: Version}}
+	for n := range 1000 {
+		q.Answers = append(q.Answers, Result{Value: float64(n * 7 % 1000)})
+	}
+	known := q.fitted()
+	if len(known) != mostFitted || known[mostFitted/2-1].Value != mostFitted/2-1 || known[mostFitted-1].Value != 999 {
+		t.Errorf("the model is fitted to %v", known)
 	}
 }
 

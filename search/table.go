@@ -71,6 +71,7 @@ const (
 	Broken          // another error, which the worker's log reports
 	Hung            // the command exceeded its time limit
 	NoScore         // the command did not report a measure
+	Unclear         // the command printed several numbers that could be the measure, or a score without a direction
 )
 
 // Row is one finished trial as the [Table] stores it.
@@ -122,11 +123,12 @@ func (t *Table) Rows() []Row {
 }
 
 // Results returns the finished trials in the form that search methods use.
-func (t *Table) Results() []Result {
-	rows := t.Rows()
+func (t *Table) Results() []Result { return t.conf.results(t.Rows()) }
+
+func (c *Config) results(rows []Row) []Result {
 	all := make([]Result, len(rows))
 	for i := range rows {
-		all[i] = rows[i].result(t.conf)
+		all[i] = rows[i].result(c)
 	}
 	return all
 }

@@ -77,6 +77,8 @@ func commandFault(c *search.Config, fault search.Fault) string {
 	case search.NoScore:
 		name, _ := search.Shown(c.Minimise)
 		return fmt.Sprintf("the command did not report every measure: want a line such as %s=0.25, or tributary.report", name)
+	case search.Unclear:
+		return "it is unclear which number of the output is meant, or whether higher is better: name it with --minimise or --maximise"
 	case search.NotFinite:
 		return "the command reported a number that is not finite"
 	}

@@ -144,6 +144,9 @@ func probes(s *job.Spec) (all []probe) {
 // does not fit into a trial. The error is a [job.Problems].
 func (c *Combined) PrepareSearch() error {
 	s := c.Spec
+	if x := &s.Search; x.RunsCommand() && x.Version >= search.StrictVersion && x.NamesGoal() && x.Minimise == DefaultSearch.Minimise && !c.Given(search.GoalField) {
+		x.Defaults = append(slices.Clip(x.Defaults), search.GoalField)
+	}
 	if s.Search.Version == 0 || s.Search.RunsCommand() {
 		return nil
 	}

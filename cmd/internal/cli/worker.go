@@ -46,6 +46,9 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if r, ok := runner.(*trials.Runner); ok {
+		r.Say = func(text string) { fmt.Fprintln(Out, text) }
+	}
 	link, err := c.Direct.Connect(ctx, c.Broker, name, log)
 	if err != nil {
 		return err

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"tributary/cmd/internal/jobflags"
@@ -20,7 +22,7 @@ import (
 // TuneCmd is the command `tune`, which searches the hyperparameters of a job.
 type TuneCmd struct {
 	jobflags.Flags
-	Over     []string      `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion; may be repeated." sep:"none" placeholder:"FIELD=RANGE"`
+	Over     []string      `help:"A field to search: a range as in optimizer.hyper.lr=0.001..1, or values as in optimizer.rule=adamw,lion. For a command, amp=flag tries it with and without --amp. May be repeated." sep:"none" placeholder:"FIELD=RANGE"`
 	Trials   *int          `help:"Number of trials (default: 40); at most one for each point of the search space." placeholder:"N"`
 	By       string        `help:"How the next trial is chosen: config, improvement, random, grid, race, swarm or consensus (default: config)." placeholder:"WAY"`
 	Steps    uint64        `help:"Length of a trial (default: that of the job)." placeholder:"N"`
@@ -131,6 +133,12 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 	if c.Maximise != "" {
 		x.Minimise = "-" + c.Maximise
 	}
+	if x.RunsCommand() { // A space in a name matches any separator in the output, as an underscore does.
+		x.Minimise = strings.ReplaceAll(x.Minimise, " ", "_")
+		for i := range x.Keep {
+			x.Keep[i].Measure = strings.ReplaceAll(x.Keep[i].Measure, " ", "_")
+		}
+	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
@@ -139,6 +147,9 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 	}
 	if err := c.Combined.PrepareSearch(); err != nil {
 		return nil, jobflags.PrefixError("search", err)
+	}
+	if c.Minimise != "" || c.Maximise != "" {
+		x.Defaults = slices.DeleteFunc(x.Defaults, func(field string) bool { return field == search.GoalField })
 	}
 	if err := jobfile.Misspelled(s); err != nil {
 		return nil, fmt.Errorf("--over %w", err)

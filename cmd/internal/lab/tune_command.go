@@ -3,8 +3,8 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
-	"strconv"
 	"strings"
 
 	"tributary/job"
@@ -42,15 +42,20 @@ func (c *TuneCmd) loadCommandSearch() (*job.Spec, error) {
 	return s, nil
 }
 
-// commandDimension parses a setting of a command. A range is of integers if both ends are written as integers, except 0..1 and the like.
+// commandDimension parses a setting of a command. NAME=flag is an option without a value. A range is of integers if both
+// ends are integers without a decimal point, except 0..1.
 func commandDimension(text string) (search.Dimension, error) {
+	if name, ok := strings.CutSuffix(text, "=flag"); ok {
+		return search.Dimension{Field: name, Values: []search.Value{"", search.Value("--" + name)}}, nil
+	}
 	o, err := search.ParseDimension(text)
 	if err != nil || len(o.Values) > 0 {
 		return o, err
 	}
-	from, to, _ := strings.Cut(text[strings.LastIndexAny(text, "=:")+1:], "..")
-	_, errFrom := strconv.Atoi(strings.TrimSpace(from))
-	_, errTo := strconv.Atoi(strings.TrimSpace(to))
-	o.Whole = errFrom == nil && errTo == nil && o.To-o.From > 1
+	ends := text[strings.LastIndexAny(text, "=:")+1:]
+	o.Whole = strings.Count(ends, ".") == 2 && o.From == math.Trunc(o.From) && o.To == math.Trunc(o.To) && (o.From != 0 || o.To != 1)
+	if o.Check() != nil && (o.From >= 1000 || strings.ContainsAny(ends, "eE")) { // Settings have four digits, so large ones are integers anyway.
+		o.Whole = false
+	}
 	return o, o.Check()
 }

@@ -35,6 +35,7 @@ func SaveSearch(prefix string, task *worker.Task, params []float32, say func(str
 	}
 	if x.RunsCommand() {
 		sayFailedOutput(prefix, rows, say)
+		sayUnusedSettings(x, rows, say)
 	}
 	best, feasible := table.Best(task.Spec.Seed)
 	if best == nil {

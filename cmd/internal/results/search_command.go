@@ -3,6 +3,7 @@ package results
 import (
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 
 	"tributary/checkpoint"
@@ -34,9 +35,28 @@ func saveBestCommand(prefix string, s *job.Spec, best *search.Row, say func(stri
 	}
 	trial := search.Trial{Config: &x, Number: best.Number, Seed: x.Seed(s.Seed, best.Number), Settings: best.Settings}
 	say("best           trial %d: %s, in %s", best.Number, settingsText(&x, best), prefix+bestSettingsFile)
-	say("reported       %s", measuredText(&x, best))
+	direction := "lower"
+	if _, sign := search.Shown(x.Minimise); sign < 0 {
+		direction = "higher"
+	}
+	say("reported       %s; %s is better", measuredText(&x, best), direction)
 	say("train it with  %s", shell.Join(trial.Arguments(x.Command)))
 	return checkpoint.WriteFile(prefix+bestSettingsFile, append(text, '\n'))
+}
+
+// sayUnusedSettings prints a warning if the results suggest that the command does not take its settings as they are passed.
+func sayUnusedSettings(x *search.Config, rows []search.Row, say func(string, ...any)) {
+	if slices.ContainsFunc(rows, func(r search.Row) bool { return r.Fault != rows[0].Fault || r.Measured[x.Minimise] != rows[0].Measured[x.Minimise] }) {
+		return
+	}
+	if rows[0].Fault == search.Fine && search.Distinct(rows) > 1 {
+		say("warning: all trials have the same result: check that the command reads its settings")
+	}
+	for _, o := range x.Over {
+		if rows[0].Fault == search.Broken && slices.ContainsFunc(o.Values, func(v search.Value) bool { return strings.EqualFold(string(v), "true") }) {
+			say("warning: if --%s takes no value, search it with --over %[1]s=flag", o.Field)
+		}
+	}
 }
 
 // sayFailedOutput prints the last line that the first failed trial of a command wrote, if its output is on this machine.

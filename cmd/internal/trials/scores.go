@@ -2,10 +2,13 @@ package trials
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"tributary/search"
@@ -17,35 +20,73 @@ const reportPrefix = "tributary.report:"
 // maxLine is the length beyond which the rest of a line is not searched for measures.
 const maxLine = 1 << 16
 
-// scores finds the measures of a trial in its output, in forms such as `loss=0.25`, `loss: 0.25`, `loss 0.25` and
-// `"loss": 0.25`. The last value counts, but a line of tributary.report wins over other lines.
+// These are the parts of the pattern of a measure.
+const (
+	joint   = `(?:[_/.@-]| +\(?|['"\]]?: *\{?['"]?|\] )` // between the words of a name
+	assign  = `(?:['")]?\s*[=:│|]\s*['"]?|\s+)`
+	wrapper = `(?:tensor\(|np\.float\d+\()?`
+	number  = `[-+]?(?:(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?|nan\b|inf(?:inity)?\b)`
+	grouped = `[-+]?[1-9]\d{0,2}(?:,\d{3})+\b(?:\.\d+)?` // such as 1,320.25
+)
+
+var (
+	terminalCode = regexp.MustCompile(`\x1b(?:\[[0-?]*[ -/]*[@-~]|[()][0-9A-B])`)
+	word         = regexp.MustCompile(`[\pL\d]+`)
+	// secondNumber follows a number that has a decimal comma, or that is one of several in a list or in a table's row.
+	secondNumber = regexp.MustCompile(`^(?:[,.]|\s*│\s*-?)\d|^(?:\s{4,}` + number + `)+\s*$`)
+)
+
+// scores finds the measures of a trial in its output, in forms such as `loss=0.25`, `val loss: 0.25`, `"loss": 0.25`
+// and `│ loss │ 0.25 │`. The last line counts, but a line of tributary.report wins over other lines.
 type scores struct {
+	config  *search.Config
 	columns []column // the searched measure, the others, and last the unnamed score
 	line    []byte   // the incomplete last line
+	last    string   // the last line that is not empty
 }
 
+// column collects the values of one measure.
 type column struct {
-	name     string // as in the table: negated measures begin with a minus sign
-	pattern  *regexp.Regexp
-	value    float64
-	found    bool
-	reported bool // value is from tributary.report
+	name    string // as in the table: negated measures begin with a minus sign
+	word    string // a word of the name in lower case; lines without it are skipped
+	pattern *regexp.Regexp
+	reading
+	names []string // the longer names that end in this one, such as val_loss for loss
 }
+
+// reading is a value in the output.
+type reading struct {
+	source    source
+	value     float64
+	qualifier string // the word before the measure's name, with its joint
+	name      string // as a user would pass it to --minimise
+	line      string
+	doubt     string // why the value may not be the one that is meant
+}
+
+// source ranks the ways in which a value is printed. A later value replaces an earlier one of the same or a lower rank.
+type source int
+
+const (
+	absent   source = iota
+	joined          // the name is the end of an identifier, as in val_loss
+	printed         // the name stands alone, or after another word
+	reported        // the line is from tributary.report
+)
 
 func newScores(c *search.Config) *scores {
-	s := &scores{}
-	for _, name := range c.Measured() {
+	s := &scores{config: c}
+	for _, name := range append(c.Measured(), "score") {
 		shown, _ := search.Shown(name)
-		s.columns = append(s.columns, column{name: name, pattern: patternOf(shown)})
+		words := word.FindAllString(strings.ToLower(shown), -1)
+		pattern := `(?:^|[^\pL\d])((?:[\pL\d]+[_/.@-])+|\pL[\pL\d]*` + joint + `)?(` + strings.Join(words, joint) + `(?:[ _-]score)?)` +
+			assign + wrapper + `(` + grouped + `|` + number + `)`
+		if c.Version < search.StrictVersion {
+			pattern = `(?:^|[^\w./@-])()(` + regexp.QuoteMeta(shown) + `)(?:['"]?\s*[=:]\s*['"]?|\s+)` + wrapper + `(` + number + `)`
+		}
+		s.columns = append(s.columns, column{name: name, word: words[0], pattern: regexp.MustCompile(`(?i)` + pattern)})
 	}
-	s.columns = append(s.columns, column{pattern: patternOf("score")})
 	return s
-}
-
-// patternOf returns the pattern that matches the name of a measure and captures the number after it.
-func patternOf(name string) *regexp.Regexp {
-	const number = `[-+]?(?:(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?|nan\b|inf(?:inity)?\b)`
-	return regexp.MustCompile(`(?i)(?:^|[^\w./@-])` + regexp.QuoteMeta(name) + `(?:['"]?\s*[=:]\s*['"]?|\s+)(?:tensor\(|np\.float\d+\()?(` + number + `)`)
 }
 
 // Write implements [io.Writer]. A carriage return ends a line too, because progress bars print no other.
@@ -63,41 +104,158 @@ func (s *scores) Write(b []byte) (int, error) {
 }
 
 func (s *scores) endLine() {
-	line := s.line
-	_, after, reported := bytes.Cut(line, []byte(reportPrefix))
-	if s.line = s.line[:0]; reported {
+	line, strict := string(s.line), s.config.Version >= search.StrictVersion
+	if s.line = s.line[:0]; strict {
+		line = strings.ReplaceAll(terminalCode.ReplaceAllString(line, ""), "−", "-")
+		line = strings.TrimRight(line, "\b ")
+		line = line[strings.LastIndexByte(line, '\b')+1:] // Keras erases its progress bar with backspaces.
+	}
+	s.last = cmp.Or(strings.TrimSpace(line), s.last)
+	_, after, isReport := strings.Cut(line, reportPrefix)
+	if isReport {
 		line = after
 	}
+	lower := strings.ToLower(line)
 	for i := range s.columns {
 		c := &s.columns[i]
-		if all := c.pattern.FindAllSubmatch(line, -1); all != nil && (reported || !c.reported) {
-			value, err := strconv.ParseFloat(string(all[len(all)-1][1]), 64)
-			if c.value, c.found, c.reported = value, true, reported; err != nil { // such as -nan
-				c.value = math.NaN()
-			}
+		if !strings.Contains(lower, c.word) {
+			continue
+		}
+		all := c.candidates(line, isReport, strict)
+		if len(all) == 0 {
+			continue
+		}
+		r := all[len(all)-1]
+		if strict {
+			r = choose(all, i > 0 || s.config.NamesGoal())
+		}
+		if r.line = s.last; r.source >= c.source {
+			c.reading = r
 		}
 	}
+}
+
+// candidates returns the values that the line has for the column.
+func (c *column) candidates(line string, isReport, strict bool) (all []reading) {
+	for _, at := range c.pattern.FindAllStringSubmatchIndex(line, -1) {
+		start, end := at[4], at[7]
+		if at[2] >= 0 {
+			start = at[2]
+		}
+		r := reading{source: printed, qualifier: line[start:at[4]], name: strings.ToLower(strings.Join(word.FindAllString(line[start:at[5]], -1), "_"))}
+		switch isJoined := r.qualifier != "" && strings.Contains("_/.@-", r.qualifier[len(r.qualifier)-1:]); {
+		case isJoined && isReport: // The caller of tributary.report chose another name.
+			continue
+		case isJoined:
+			r.source = joined
+		case isReport:
+			r.source = reported
+		}
+		var err error
+		if r.value, err = strconv.ParseFloat(strings.ReplaceAll(line[at[6]:end], ",", ""), 64); err != nil { // such as -nan
+			r.value = math.NaN()
+		}
+		if strict && !isReport && secondNumber.MatchString(line[end:]) {
+			r.doubt = "has more than one number after " + r.name + ": print one number, with a decimal point"
+		}
+		if r.qualifier != "" && !slices.Contains(c.names, r.name) && len(c.names) < 8 {
+			c.names = append(c.names, r.name)
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// choose returns the candidate of a line that is meant, or one with a doubt. If the user named the measure, a
+// candidate with exactly that name wins.
+func choose(all []reading, named bool) reading {
+	best := slices.MaxFunc(all, func(a, b reading) int { return cmp.Compare(a.source, b.source) }).source
+	all = slices.DeleteFunc(all, func(r reading) bool { return r.source < best })
+	if named && slices.ContainsFunc(all, func(r reading) bool { return r.qualifier == "" }) {
+		all = slices.DeleteFunc(all, func(r reading) bool { return r.qualifier != "" })
+	}
+	r := all[len(all)-1]
+	var names []string
+	for _, other := range all {
+		names = append(names, other.name)
+	}
+	switch names = slices.Compact(names); {
+	case len(names) > 1:
+		r.doubt = "has " + nameOne(names)
+	case slices.ContainsFunc(all[1:], func(other reading) bool { return other.value != all[0].value }):
+		r.doubt = "has " + r.name + " more than once: print the result on a line of its own, or call tributary.report"
+	}
+	return r
+}
+
+// nameOne lists names, and asks the user to choose one of them.
+func nameOne(names []string) string {
+	return fmt.Sprintf("%s: name one of them, as in --minimise %s or --maximise %[2]s", strings.Join(names, " and "), names[0])
+}
+
+// goal returns the column of the searched measure. A score takes its place, unless the measure is printed by its own name.
+func (s *scores) goal() (c column, isScore bool) {
+	c, score := s.columns[0], s.columns[len(s.columns)-1]
+	if score.source < printed || score.source <= c.source || c.source == joined && score.qualifier != "" {
+		return c, false
+	}
+	if score.name = c.name; score.source == printed && score.qualifier != "" && !s.config.NamesGoal() {
+		score.doubt = fmt.Sprintf("has a score and no loss: say which is better, with --maximise %s or --minimise %[1]s", score.reading.name)
+	}
+	return score, true
 }
 
 // result returns the outcome of a command that ended successfully after the given time.
 func (s *scores) result(took time.Duration) result {
 	s.endLine()
-	measured := map[string]float64{}
-	score := s.columns[len(s.columns)-1]
-	for i, c := range s.columns[:len(s.columns)-1] {
-		if i == 0 && score.found && (!c.found || score.reported && !c.reported) { // The measure's own name wins over score.
-			c.value, c.found, c.reported = score.value, true, score.reported
-		}
+	goal, isScore := s.goal()
+	res := result{Measured: map[string]float64{}, Read: describe(&goal, isScore && !s.config.NamesGoal())}
+	for i, c := range append([]column{goal}, s.columns[1:len(s.columns)-1]...) {
 		name, sign := search.Shown(c.name)
 		switch {
-		case name == search.Seconds && !c.reported:
-			c.value = took.Seconds()
-		case !c.found:
-			return result{Fault: search.NoScore, Reason: fmt.Sprintf("the command printed no line such as %s=0.25", name)}
+		case name == search.Seconds && c.source != reported:
+			if c.value = took.Seconds(); i == 0 {
+				res.Read = ""
+			}
+		case c.source == absent:
+			return result{Fault: search.NoScore, Reason: fmt.Sprintf("the command printed no line such as %s=0.25, and ended with %s: "+
+				"name the measure that it prints with --minimise or --maximise", name, quote(s.last))}
+		case c.source == joined && len(c.names) > 1:
+			return result{Fault: search.Unclear, Reason: "the command printed " + nameOne(c.names)}
+		case c.doubt != "":
+			return result{Fault: search.Unclear, Reason: "the line " + quote(c.line) + " " + c.doubt}
 		case math.IsNaN(c.value) || math.IsInf(c.value, 0):
 			return result{Fault: search.NotFinite, Reason: fmt.Sprintf("the command reported %s=%v", name, c.value)}
 		}
-		measured[c.name] = sign * c.value
+		res.Measured[c.name] = sign * c.value
 	}
-	return result{Measured: measured}
+	return res
+}
+
+// describe tells the user which number is searched, and in which direction. assumed is true if the direction is only the default.
+func describe(c *column, assumed bool) string {
+	_, sign := search.Shown(c.name)
+	flag, better := "--minimise", "lower"
+	if sign < 0 {
+		flag, better = "--maximise", "higher"
+	}
+	text := fmt.Sprintf("read %s %v from the line %s; %s is better", c.reading.name, c.value, quote(c.line), better)
+	others := slices.DeleteFunc(slices.Clone(c.names), func(name string) bool { return name == c.reading.name })
+	switch {
+	case assumed:
+		text += "\nwarning: the score is taken for a loss; if a higher score is better, start again with --maximise score"
+	case len(others) > 0 && c.source != reported:
+		text += fmt.Sprintf("\nwarning: the output also has %s; to search by another, start again with %s NAME", strings.Join(others, " and "), flag)
+	}
+	return text
+}
+
+// quote quotes the end of a line, without runs of spaces.
+func quote(line string) string {
+	const most = 160
+	runes := []rune(strings.Join(strings.Fields(line), " "))
+	if len(runes) > most {
+		runes = append([]rune("…"), runes[len(runes)-most:]...)
+	}
+	return strconv.Quote(string(runes))
 }

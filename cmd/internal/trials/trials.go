@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"tributary/checkpoint"
@@ -31,6 +32,10 @@ const silenceLimit = time.Hour
 type Runner struct {
 	command []string
 	dir     string
+
+	// Say, if set, is told how the result of the runner's first trial was read.
+	Say  func(string)
+	said sync.Once
 }
 
 // New returns a Runner for command that writes to the folder dir. It returns an error if the program does not exist.
@@ -38,7 +43,7 @@ func New(command []string, dir string) (*Runner, error) {
 	if _, err := exec.LookPath(command[0]); err != nil {
 		return nil, fmt.Errorf("cannot run %s: %w; name a program and its arguments, as in: -- python train.py", command[0], errors.Unwrap(err))
 	}
-	return &Runner{command, dir}, nil
+	return &Runner{command: command, dir: dir}, nil
 }
 
 // Command returns the program and its arguments.
@@ -55,20 +60,47 @@ type result struct {
 	Measured   map[string]float64 `json:"measured,omitempty"`
 	Fault      search.Fault       `json:"fault,omitempty"`
 	Reason     string             `json:"reason,omitempty"`
+	Read       string             `json:"read,omitempty"` // the line, the number and the direction, for the user
+}
+
+// storedResult returns the result of a trial from the folder dir, and reports whether there is one.
+func storedResult(dir string, number int) (res result, ok bool) {
+	stored, err := os.ReadFile(resultFile(dir, number))
+	return res, err == nil && json.Unmarshal(stored, &res) == nil
+}
+
+func resultFile(dir string, number int) string {
+	return filepath.Join(dir, fmt.Sprintf("%d.json", number))
+}
+
+// FirstReading describes how the result of one of the first n trials in dir was read. It returns "" while none has a
+// result. It returns an error if the user must first say which number is meant, because all trials would then fail.
+func FirstReading(dir string, n int) (text string, err error) {
+	for number := range n {
+		switch res, _ := storedResult(dir, number); {
+		case res.Read != "":
+			return fmt.Sprintf("trial %d: %s", number, res.Read), nil
+		case res.Fault == search.Unclear && err == nil:
+			err = fmt.Errorf("trial %d: %s", number, res.Reason)
+		case res.Fault == search.NoScore && text == "":
+			text = fmt.Sprintf("warning: trial %d: %s", number, res.Reason)
+		}
+	}
+	return text, err
 }
 
 // Run returns the stored result of the trial if there is one, and otherwise runs the command.
 func (r *Runner) Run(ctx context.Context, submission job.SubmissionID, t *search.Trial) (map[string]float64, error) {
-	file := filepath.Join(r.dir, fmt.Sprintf("%d.json", t.Number))
-	var res result
-	stored, err := os.ReadFile(file)
-	if err != nil || json.Unmarshal(stored, &res) != nil || res.Submission != submission || !slices.Equal(res.Values, t.Environment()) {
+	res, ok := storedResult(r.dir, t.Number)
+	if !ok || res.Submission != submission || !slices.Equal(res.Values, t.Environment()) {
+		var err error
 		if res, err = r.execute(ctx, t); err != nil {
 			return nil, fmt.Errorf("trial %d: %w", t.Number, err)
 		}
 		res.Submission, res.Values = submission, t.Environment()
-		if stored, err = json.Marshal(res); err == nil {
-			err = checkpoint.WriteFile(file, stored)
+		stored, err := json.Marshal(res)
+		if err == nil {
+			err = checkpoint.WriteFile(resultFile(r.dir, t.Number), stored)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("trial %d: %w", t.Number, err)
@@ -76,6 +108,9 @@ func (r *Runner) Run(ctx context.Context, submission job.SubmissionID, t *search
 	}
 	if res.Fault != search.Fine {
 		return nil, &worker.TrialError{Fault: res.Fault, Reason: res.Reason + "; its output is in " + LogFile(r.dir, t.Number)}
+	}
+	if r.Say != nil && res.Read != "" {
+		r.said.Do(func() { r.Say(fmt.Sprintf("trial %d: %s", t.Number, res.Read)) })
 	}
 	return res.Measured, nil
 }

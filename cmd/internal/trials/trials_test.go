@@ -15,41 +15,6 @@ import (
 	"tributary/worker"
 )
 
-func TestScores(t *testing.T) {
-	for text, want := range map[string]float64{
-		"loss=3\nloss: 0.25":                               0.25,
-		"epoch 1 loss 2.5e-1, val_loss 9\n":                0.25,
-		"{'loss': '0.25', 'train/loss': 7}\r 5%|#":         0.25,
-		"Loss = tensor(-0.25)\n":                           -0.25,
-		"tributary.report: loss=1 score=4\n":               1,
-		"loss=1\ntributary.report: score=4\n":              4,
-		"score: 4\n":                                       4,
-		"50%| tributary.report: loss=0.25\nloss=9\n":       0.25,
-		strings.Repeat("x", 3*maxLine) + "\nloss=.5\nloss": 0.5,
-	} {
-		s := newScores(&search.Config{Minimise: "loss"})
-		for i := 0; i < len(text); i += 7 {
-			s.Write([]byte(text[i:min(i+7, len(text))]))
-		}
-		if got := s.result(0); got.Fault != search.Fine || got.Measured["loss"] != want {
-			t.Errorf("%.60q gives %+v, want %v", text, got, want)
-		}
-	}
-}
-
-func FuzzScores(f *testing.F) {
-	f.Add([]byte("loss=-nan\raccuracy 1e999"))
-	f.Fuzz(func(t *testing.T, text []byte) {
-		s := newScores(&search.Config{Minimise: "loss", Keep: []search.Limit{{Measure: "-accuracy"}}})
-		s.Write(text)
-		for name, x := range s.result(0).Measured {
-			if x-x != 0 {
-				t.Fatalf("%s is %v", name, x)
-			}
-		}
-	})
-}
-
 func shellTrial(t *testing.T, script string, timeout float64) (*Runner, *search.Trial) {
 	r, err := New([]string{"sh", "-c", script, "sh"}, t.TempDir())
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
+	"tributary/cmd/internal/trials"
 	"tributary/internal/shell"
 	"tributary/watch"
 )
@@ -27,8 +28,18 @@ func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 	lost := 0                 // workers that ended with an error
 	var idle <-chan time.Time // from when all have
 	look := follow.NewPoller(u.link, u.rec)
+	unread := u.spec.Search.RunsCommand() // The user has not yet seen how a trial's result is read.
 	for {
 		s := look.Status(context.WithoutCancel(ctx)) // a signal must not end the question
+		if unread {
+			text, err := trials.FirstReading(u.trialsDir(), u.spec.Search.Parallel)
+			if err != nil {
+				return err
+			}
+			if unread = text == ""; !unread {
+				u.show.Printf("%s", text)
+			}
+		}
 		u.show.Status(&s)
 		if s.Age > follow.Silence.Seconds() {
 			return fmt.Errorf("gave up after %v: waiting for %s", follow.Silence, s.WaitingFor)
