@@ -44,7 +44,7 @@ func TestStoredSearchKeepsItsTrials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, err := ParseSaved([]byte(strings.Replace(string(b), "  version: 1\n", "", 1)))
+	stored, err := ParseSaved([]byte(strings.Replace(string(b), "  version: 2\n", "", 1)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,6 +54,12 @@ func TestStoredSearchKeepsItsTrials(t *testing.T) {
 	}
 	if old := job.NewRecord(stored, nil); !job.NewRecord(s, nil).Like(old).Same(old) {
 		t.Error("the same file is another job than the stored one")
+	}
+	const command = "search: {command: [train], over: [{field: lr, from: 0, to: 1}]"
+	s, _ = combined(t, command+"}")
+	stored, _ = combined(t, command+", version: 1}")
+	if old := job.NewRecord(stored, nil); s.Search.NamesGoal() || !job.NewRecord(s, nil).Like(old).Same(old) {
+		t.Errorf("%+v is another search than the stored %+v", s.Search, stored.Search)
 	}
 }
 

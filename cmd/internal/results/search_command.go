@@ -46,7 +46,9 @@ func saveBestCommand(prefix string, s *job.Spec, best *search.Row, say func(stri
 
 // sayUnusedSettings prints a warning if the results suggest that the command does not take its settings as they are passed.
 func sayUnusedSettings(x *search.Config, rows []search.Row, say func(string, ...any)) {
-	if slices.ContainsFunc(rows, func(r search.Row) bool { return r.Fault != rows[0].Fault || r.Measured[x.Minimise] != rows[0].Measured[x.Minimise] }) {
+	if slices.ContainsFunc(rows, func(r search.Row) bool {
+		return r.Fault != rows[0].Fault || r.Measured[x.Minimise] != rows[0].Measured[x.Minimise]
+	}) {
 		return
 	}
 	if rows[0].Fault == search.Fine && search.Distinct(rows) > 1 {
