@@ -16,7 +16,8 @@ const (
 	MaxNoise = 1000.0
 )
 
-// orders are the Rényi orders over which epsilon is minimized. They are the defaults of Opacus.
+// orders are the Rényi orders over which epsilon is minimized: the defaults of Opacus, which end at 63, and the larger
+// ones that an epsilon below about 0.5 needs.
 var orders = func() (all []float64) {
 	for tenths := 11; tenths < 110; tenths++ {
 		all = append(all, float64(tenths)/10)
@@ -24,8 +25,14 @@ var orders = func() (all []float64) {
 	for order := 12; order < 64; order++ {
 		all = append(all, float64(order))
 	}
-	return all
+	for power := firstLargeOrder; power < 4096; power *= 2 {
+		all = append(all, float64(power), 1.25*float64(power), 1.5*float64(power), 1.75*float64(power))
+	}
+	return append(all, 4096)
 }()
+
+// firstLargeOrder is the order from which all are integers, and too large to integrate quickly.
+const firstLargeOrder = 64
 
 // Accountant computes the privacy cost of repeating the sampled Gaussian mechanism (Mironov et al., arXiv:1908.10530).
 // It is read-only.
@@ -58,6 +65,12 @@ func divergences(rate, noise float64, orders []float64) []float64 {
 		}
 		return result
 	}
+	for n := len(orders); n > 0 && orders[n-1] >= firstLargeOrder; n-- {
+		result[n-1], orders = binomialDivergence(rate, noise, int(orders[n-1])), orders[:n-1]
+	}
+	if len(orders) == 0 {
+		return result
+	}
 	step := min(noise, variance) / 2
 	point := func(j int) float64 { return float64(j)*step - reach*noise }
 	points := func(a float64) int { return int((a+2*reach*noise)/step) + 1 }
@@ -80,6 +93,23 @@ func divergences(rate, noise float64, orders []float64) []float64 {
 	return result
 }
 
+// binomialDivergence returns the divergence at the integer order a, where the expectation is a finite sum. The terms'
+// binomial weights add up to 1, so it sums only their excess over 1, which loses no digits under large noise.
+func binomialDivergence(rate, noise float64, a int) float64 {
+	logWeight, odds := float64(a)*math.Log1p(-rate), rate/(1-rate)
+	largest, sum := 0.0, 0.0 // The excess is sum·exp(largest).
+	for k := 1; k <= a; k++ {
+		logWeight += math.Log(odds * float64(a-k+1) / float64(k))
+		exponent := float64(k*(k-1)) / (2 * noise * noise)
+		if term := logWeight + exponent; term > largest {
+			largest, sum = term, sum*math.Exp(largest-term)-math.Expm1(-exponent)
+		} else if term > largest-100 {
+			sum -= math.Exp(term-largest) * math.Expm1(-exponent)
+		}
+	}
+	return (largest + math.Log1p(sum+math.Expm1(-largest))) / float64(a-1)
+}
+
 // Epsilon returns the epsilon that the given number of rounds spend at delta. It converts the divergences as in
 // Theorem 21 of Balle et al., arXiv:1905.09982.
 func (c *Accountant) Epsilon(rounds uint64, delta float64) float64 {
@@ -87,7 +117,7 @@ func (c *Accountant) Epsilon(rounds uint64, delta float64) float64 {
 		return 0
 	}
 	epsilon := math.Inf(1)
-	for i, a := range orders {
+	for i, a := range orders[:len(c.divergences)] {
 		epsilon = min(epsilon, float64(rounds)*c.divergences[i]-math.Log(delta*a)/(a-1)+math.Log((a-1)/a))
 	}
 	return max(0, epsilon)

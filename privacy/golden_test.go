@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"tributary/aggregate"
@@ -56,8 +57,13 @@ func TestGoldenEpsilon(t *testing.T) {
 		t.Fatal("the file has no cases")
 	}
 	for _, c := range file.Cases {
-		if got := NewAccountant(c.Q, c.Noise).Epsilon(c.Steps, c.Delta); !(math.Abs(got-c.Want) <= 1e-9) {
+		all := NewAccountant(c.Q, c.Noise)
+		opacus := Accountant{all.divergences[:slices.Index(orders, firstLargeOrder)]} // The file has only its orders.
+		if got := opacus.Epsilon(c.Steps, c.Delta); !(math.Abs(got-c.Want) <= 1e-9) {
 			t.Errorf("%s: epsilon %.12f, want %.12f", c.Name, got, c.Want)
+		}
+		if got := all.Epsilon(c.Steps, c.Delta); !(got <= c.Want+1e-9) || c.Want > 0.5 && got < c.Want-1e-9 {
+			t.Errorf("%s: epsilon %.12f with all orders, and %.12f with those of Opacus", c.Name, got, c.Want)
 		}
 	}
 	for _, c := range file.Divergences {

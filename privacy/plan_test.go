@@ -11,7 +11,7 @@ import (
 func TestDivergencesAtIntegerOrders(t *testing.T) {
 	for _, noise := range []float64{MinNoise, 0.4, 1, 7, MaxNoise} {
 		for _, rate := range []float64{1e-6, 0.1, 0.999} {
-			orders := []float64{2, 9, 63}
+			orders := []float64{2, 9, 63, 64, 320}
 			for i, got := range divergences(rate, noise, orders) {
 				a, logBinomial := orders[i], 0.0
 				var terms []float64
@@ -28,6 +28,14 @@ func TestDivergencesAtIntegerOrders(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestSmallEpsilon needs an order above 63. The orders of dp-accounting, which has 128 and 256, give a multiplier of 3.72.
+func TestSmallEpsilon(t *testing.T) {
+	p, err := NewPlan(Settings{Epsilon: 0.2, Delta: 1e-9, Clip: 1, Clients: 1000, Expected: 10, Rounds: 10})
+	if err != nil || p.Noise > 3.72 || p.Noise < 2.5 {
+		t.Errorf("%+v, %v", p, err)
 	}
 }
 
@@ -59,7 +67,7 @@ func TestPlan(t *testing.T) {
 	}
 	for _, s.Noise = range []float64{0, 1.2} {
 		var budget *BudgetError
-		s.Epsilon = 0.01
+		s.Epsilon = 0.001
 		if _, err := NewPlan(s); !errors.As(err, &budget) {
 			t.Fatalf("noise %v: %v", s.Noise, err)
 		}
