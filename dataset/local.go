@@ -34,12 +34,16 @@ func (s *Schema) NoExamples() (*Set, error) {
 // missing cell. missing is as in [Source], except that it defaults to [MissingMean]; means are those of s. A row whose
 // label is not a class of s is left out. The notes report everything that was replaced or left out.
 func (s *Schema) ReadExamples(path, missing string) (d *Examples, notes []string, err error) {
+	return s.readExamples(path, "", missing)
+}
+
+func (s *Schema) readExamples(path, separator, missing string) (d *Examples, notes []string, err error) {
 	strict := *s
 	strict.Filled = s.Filled && (missing == "" || missing == MissingMean)
 	d = &Examples{Name: filepath.Base(path), Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
 	var unlabelled, unknown, incomplete int
 	var unknownLabel string
-	r, err := strict.eachRow(path, "", func(r *Reader, row Row, x []float32) error {
+	r, err := strict.eachRow(path, separator, func(r *Reader, row Row, x []float32) error {
 		switch {
 		case row.Class < 0 && row.Label == "":
 			unlabelled++

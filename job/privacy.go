@@ -104,10 +104,26 @@ func (s *Spec) PrivacyWarnings() (all []string) {
 	if s.Privacy.Delta*float64(f.Clients) >= 1 {
 		all = append(all, fmt.Sprintf("privacy.delta is %v, which would allow publishing one of the %d clients: want a much smaller one", s.Privacy.Delta, f.Clients))
 	}
+	if err := s.CheckPrivateSchema(); err != nil {
+		all = append(all, err.Error())
+	}
 	if f.FractionEvaluate > 0 {
 		all = append(all, "federated.fraction_evaluate has no effect: the clients of a private job do not evaluate, because their answers would have no noise")
 	}
 	return all
+}
+
+// CheckPrivateSchema returns an error if the job is private and would derive its schema from the rows that it protects.
+// A cluster refuses to start such a job, but continues one that it has stored.
+func (s *Spec) CheckPrivateSchema() error {
+	const leak = "the model of a private job would publish a schema that follows from the protected data, such as rare words and extreme values: "
+	switch traits := s.Data.traits(); {
+	case !s.IsPrivate() || !traits.NeedsPath || s.Data.Schema != "":
+		return nil
+	case !traits.Takes("schema"):
+		return Problems{{Path: "data.name", Text: leak + "want a table with data.schema, or your own clients"}}
+	}
+	return Problems{{Path: "data.schema", Text: leak + "write one from public rows with tributary data sample.csv -o schema.json, and set data.schema"}}
 }
 
 // checkPrivacy checks the section privacy. rule is the update rule, or nil if that is invalid.

@@ -80,6 +80,9 @@ func SubmitFrom(ctx context.Context, a authority.Authority, rec *job.Record, fir
 
 // placeJob gives a new job its submission ID and its servers, and compiles it for those.
 func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, *plan.Pipeline, error) {
+	if err := rec.Spec.CheckPrivateSchema(); err != nil {
+		return nil, nil, err
+	}
 	placed := *rec
 	placed.Owners, placed.Submission = nil, job.NewSubmissionID(time.Now(), rand.Uint64())
 	placed.Resolve()

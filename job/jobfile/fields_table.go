@@ -45,7 +45,7 @@ var about = []Field{
 	{Path: "data.label", Range: "name of a column, first, last, or its number from 1", Meaning: "Column of a csv file to predict; none means the last one."},
 	{Path: "data.target", Range: "path of a file",
 		Meaning: "dann, cdan: examples of the target domain, with the columns of data.path, on every worker. Labels are optional and only serve as the test set."},
-	{Path: "data.schema", Range: "path of a file", Meaning: "local: the columns, ranges and words of the clients' files, as tributary data -o writes them. It is read where the job is submitted."},
+	{Path: "data.schema", Range: "path of a file", Meaning: "local, csv, libsvm: the columns, ranges and words, as tributary data -o writes them. A private job needs it. For local it is read only where the job is submitted."},
 	{Path: "data.separator", Range: "one character, or tab, space, comma, semicolon", Meaning: "Separator of a csv file; none: detected."},
 	{Path: "data.decimal", Range: "point, comma", Meaning: "Decimal mark of a csv file; the other one may separate thousands. None: detected."},
 	{Path: "data.missing", Range: "error, mean, drop", Meaning: "Missing cells of a csv file: an error (also with none), the column's mean in the training part, or the row is left out. For local, none means the mean in the schema."},
