@@ -3,10 +3,14 @@ package comm
 import (
 	"context"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"tributary/comm/credentials"
 )
 
 // socket is a connection to a broker that counts its successful reads.
@@ -32,6 +36,8 @@ type redialer struct {
 	find    func(context.Context) (string, error) // if set, its result replaces the address
 	current atomic.Pointer[socket]
 	dialing atomic.Bool
+	// webSocket is true if the connection uses WebSocket, and therefore the proxy of the environment.
+	webSocket bool
 
 	mu         sync.Mutex
 	avoided    string    // the address of a silent broker; guarded by mu
@@ -57,13 +63,28 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 	if d.avoids(address) {
 		return nil, fmt.Errorf("the broker at %s was silent a moment ago", address)
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	conn, err := d.open(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	s := &socket{Conn: conn, address: address}
 	d.current.Store(s)
 	return s, nil
+}
+
+// maxBackoff is the longest pause between two connection attempts. It is below refusalGap.
+const maxBackoff = 4 * time.Second
+
+// backoff returns the pause after the given number of failed attempts of a site, which is about a tenth of the outage so
+// far. The jitter keeps many sites from returning at once.
+func backoff(attempts int) time.Duration {
+	pause := min(float64(100*time.Millisecond)*math.Pow(1.1, float64(attempts)), float64(maxBackoff))
+	return time.Duration(pause * (1 - rand.Float64()/4))
+}
+
+// backsOff reports whether the client may be one of many sites. Servers keep retrying quickly, because jobs wait for them.
+func backsOff(urls string, file *credentials.File) bool {
+	return file.IsWorker() || credentials.IsWebSocket(urls)
 }
 
 // leave closes s, so that nats.go reconnects, and briefly blocks new connections to the same address.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -111,7 +112,7 @@ const greetingWait = time.Second
 // attempt connects once. It returns errWantsTLS if the client began in plain text at a port that expects TLS.
 func (o *Options) attempt(ctx context.Context, url string) (*nats.Conn, error) {
 	dialer := &redialer{find: o.Find}
-	opts := append(append(ConnOptions(o.Name), nats.SetCustomDialer(dialer)), o.Extra...)
+	opts := slices.Concat(ConnOptions(o.Name), dialer.options(url), o.Extra)
 	if o.Find != nil {
 		opts = append(opts, nats.SetCustomDialer(dialer), nats.SkipHostLookup(), nats.IgnoreDiscoveredServers())
 	}
@@ -127,6 +128,11 @@ func (o *Options) attempt(ctx context.Context, url string) (*nats.Conn, error) {
 		return nc, nil
 	}
 	s := dialer.current.Load()
+	if s != nil && dialer.webSocket {
+		if proxy, _ := WebSocketProxy(s.address); proxy != nil {
+			return nil, err // The test for TLS would bypass the proxy.
+		}
+	}
 	if errors.Is(context.Cause(ctx), errWantsTLS) || s != nil && strings.HasPrefix(url, "ws://") && explain(err, "", nil) == nil && expectsTLS(ctx, s.address) {
 		return nil, errWantsTLS
 	}

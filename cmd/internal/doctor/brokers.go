@@ -109,7 +109,7 @@ func (c *checker) checkBroker(ctx context.Context, r *report, address string) co
 		r.add(failure, "name", target, "this is not the address of a broker; want nats://HOST:PORT, tls://HOST:PORT or wss://HOST:PORT")
 		return nil
 	}
-	if !c.checkPort(ctx, r, target, u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme], "4222")) {
+	if !c.checkRoute(ctx, r, target, u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme], "4222"), credentials.IsWebSocket(address)) {
 		return nil
 	}
 	b := c.Broker
@@ -131,6 +131,27 @@ func (c *checker) checkBroker(ctx context.Context, r *report, address string) co
 	c.checkTLS(r, target, nc)
 	r.add(passed, "login", target, "the broker (NATS %s) admits this client", nc.ConnectedServerVersion())
 	return conn
+}
+
+// checkRoute reports whether the port accepts connections, through the proxy of the environment if one applies.
+func (c *checker) checkRoute(ctx context.Context, r *report, target, host, port string, webSocket bool) bool {
+	proxy, err := comm.WebSocketProxy(net.JoinHostPort(host, port))
+	if !webSocket || proxy == nil && err == nil {
+		return c.checkPort(ctx, r, target, host, port)
+	}
+	var conn net.Conn
+	if err == nil {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		conn, err = comm.Tunnel(ctx, proxy, net.JoinHostPort(host, port))
+	}
+	if err != nil {
+		r.add(failure, "proxy", target, "%v", err)
+		return false
+	}
+	conn.Close() // nothing was sent
+	r.add(passed, "proxy", target, "connected through %s", proxy.Host)
+	return true
 }
 
 // checkPort resolves host, and reports whether the port accepts connections at one of its addresses.
