@@ -57,7 +57,7 @@ def batch_norm_client(number):
 
 
 def run_site(job, number, folder):
-    np.savez(f"{folder}/site-{number}.npz", *tributary.run_client(job, batch_norm_client(number), name=f"site-{number}", number=number))
+    np.savez(f"{folder}/site-{number}.npz", *tributary.run_client(job, batch_norm_client(number), name=f"site-{number}", number=number, reproducible=True))
 
 
 if __name__ == "__main__":

@@ -1,8 +1,10 @@
 """tributary.submit and tributary.run_client, with a real broker and server."""
 
 import concurrent.futures
+import math
 import os
 import pathlib
+import random
 import re
 import signal
 import subprocess
@@ -73,6 +75,26 @@ class Clients(ClusterCase):
         model = self.cluster.path("norm.safetensors")
         self.assertIn(simulated.digest, self.cluster.ps("model", "norm", "-o", model))
         self.assertEqual(pathlib.Path(model).read_bytes(), pathlib.Path(simulated.dir, "model.safetensors").read_bytes())
+
+    def test_a_sites_noise_is_secret(self):
+        def noisy():
+            def train(model, config):
+                seeds.append(config["seed"])
+                model.weight.data.copy_(torch.tensor([torch.randn(()), np.random.randn(), random.random()]))
+                torch.manual_seed(torch.initial_seed())
+                guessed.append(float(torch.randn(())))
+                return {"examples": 1}
+
+            return tributary.TorchClient(torch.nn.Linear(3, 1, bias=False), train)
+
+        seeds, guessed, job = [], [], dict(federated=federated(1, 1), initial_parameters=[np.zeros((1, 3), np.float32)])
+        public = self.simulate(lambda _: noisy(), **job).arrays[0]
+        site = in_thread(tributary.run_client, "noisy", noisy(), name="early", wait=math.inf)
+        tributary.submit("noisy", noisy(), **job)
+        secret = site.result(100)[0]
+        self.assertTrue((secret != public).all() and seeds[0] != seeds[1])
+        self.assertEqual(guessed[0], public[0, 0])
+        self.assertNotEqual(guessed[1], secret[0, 0])  # A seed of 32 bits could be searched.
 
     def test_rounds_continue_without_a_failing_client(self):
         class Adding:

@@ -5,6 +5,7 @@
 
 import math
 import numbers
+import secrets
 from typing import Any, Mapping, Optional, Sequence
 
 import numpy as np
@@ -72,6 +73,15 @@ def start_worker(flags: Sequence[str]) -> Worker:
     return worker
 
 
+def wait_flag(wait: Optional[float]) -> Optional[str]:
+    """Returns the value of the Go worker's flag --wait for a number of seconds."""
+    if wait is None:
+        return None
+    if isinstance(wait, bool) or not isinstance(wait, numbers.Real) or not wait > 0:
+        raise Invalid(f"wait={wait!r}: want a number of seconds above 0, or math.inf")
+    return f"{min(float(wait), 1e9):.6f}s"
+
+
 def ask_with_job(worker: Worker, op: str, job: dict, **fields: Any) -> dict:
     """Sends a request with a job file, whose values come from the user and may have no form in JSON."""
     _check_plain(job, "")
@@ -101,11 +111,15 @@ def _number(value: Any) -> Optional[float]:
     return float(value) if isinstance(value, numbers.Real) else None
 
 
+class SecretSeed(int):
+    """A seed that nobody else knows. Its 31 bits could be searched, so `TorchClient` draws whole generator states in its place."""
+
+
 class Calls:
     """Answers the Go worker's calls of `fit` and `evaluate`. Parameters pass through the memory that both processes share."""
 
-    def __init__(self, worker: Worker, arrays: Arrays) -> None:
-        self.worker, self.arrays = worker, arrays
+    def __init__(self, worker: Worker, arrays: Arrays, secret_seeds: bool = False) -> None:
+        self.worker, self.arrays, self.secret_seeds = worker, arrays, secret_seeds
 
     def _vector(self) -> np.ndarray:
         return np.frombuffer(self.worker.region(0), np.float32, self.arrays.size)
@@ -120,6 +134,8 @@ class Calls:
         for name in ("lr", "proximal_mu"):  # JSON does not tell 1.0 from 1
             if type(config.get(name)) is int:
                 config[name] = float(config[name])
+        if self.secret_seeds:
+            config["seed"] = SecretSeed(secrets.randbits(31))
         if call["method"] == "evaluate" and not hasattr(client, "evaluate"):
             return 0.0, 0, {}
         return getattr(client, call["method"])(self.parameters(), config)

@@ -8,7 +8,7 @@ import numpy as np
 
 from .arguments import job_name
 from .client_arrays import Arrays, BadUpdate
-from .client_calls import Calls, ask_with_job, checked_client, new_job, own_parameters, start_worker
+from .client_calls import Calls, ask_with_job, checked_client, new_job, own_parameters, start_worker, wait_flag
 from .errors import Invalid
 from .worker import flags
 
@@ -38,14 +38,19 @@ def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]]
     return created
 
 
-def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Optional[int] = None, replace: bool = False, nats: Optional[str] = None,
-               join: Optional[str] = None, token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> list[np.ndarray]:
+def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Optional[int] = None, replace: bool = False,
+               reproducible: bool = False, wait: Optional[float] = None, nats: Optional[str] = None, join: Optional[str] = None,
+               token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> list[np.ndarray]:
     """Takes part in a federated job until it has finished, and returns the final arrays.
 
     `client` is a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. `name` identifies this site
     across restarts; it defaults to the name in the file `creds`. A new name gets the next free client number, or `number`.
     `replace=True` takes over from a process with the same name, such as one on a machine that has just failed.
-    If the job is stopped early, a warning is logged and its latest arrays are returned.
+    If the job is stopped early, a warning is logged and its latest arrays are returned. `wait` is the number of seconds to wait
+    for a broker and for the job to be submitted, by default 30; `math.inf` sets no limit.
+
+    `config["seed"]` is a secret that never leaves this process, so that nobody can subtract the noise that the client adds.
+    With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
 
     If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
     without it. Arrays of the wrong shape raise `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
@@ -54,9 +59,9 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
     if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
         raise Invalid(f"number={number!r}: want a client number, from 0")
     own = Arrays.of(client, own_parameters(client))
-    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)))
     try:
-        calls = Calls(worker, own)
+        calls = Calls(worker, own, secret_seeds=not reproducible)
         reply = worker.ask("client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace))
         while "call" in reply:
             call, answer = reply["call"], {}

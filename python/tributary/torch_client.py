@@ -1,10 +1,13 @@
 """A federated client made of a PyTorch model and its training loop."""
 
+import random
+import secrets
 from typing import Any, Callable, Mapping, Optional, Sequence
 
 import numpy as np
 import torch
 
+from .client_calls import SecretSeed
 from .errors import Invalid
 from .model import own_name, real, set_value, tensors_of, unwrap
 from .seeds import generators, seed_all
@@ -19,7 +22,8 @@ class TorchClient:
     `train(model, config)` trains the model in place. It returns a dict with `examples`, which weights the client, and
     optionally `loss` and other metrics. `evaluate(model, config)` returns such a dict, with `loss`. Before each call the
     model gets the job's parameters and its training or evaluation mode, and torch, numpy and `random` are seeded with
-    `config["seed"]`. Under FedProx, `train` has to add the proximal term with `config["proximal_mu"]`.
+    `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term with
+    `config["proximal_mu"]`.
 
     The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here.
     """
@@ -75,9 +79,25 @@ class TorchClient:
     def _run(self, loop: Loop, name: str, keys: Sequence[str], parameters: Sequence[np.ndarray], config: dict) -> dict:
         self.set_parameters(parameters)
         self.model.zero_grad(set_to_none=True)
-        if "seed" in config:
-            seed_all(config["seed"], generators(p.device for p in self.model.parameters()))
+        own = generators(p.device for p in self.model.parameters())
+        if isinstance(config.get("seed"), SecretSeed):
+            _seed_secretly(own)
+        elif "seed" in config:
+            seed_all(config["seed"], own)
         result = loop(self.model, config)
         if not isinstance(result, Mapping) or any(key not in result for key in keys):
             raise Invalid(f'{name} returned {result!r:.60}: want a dict with {" and ".join(keys)}, such as {{"examples": len(data), "loss": loss}}')
         return dict(result)
+
+
+def _seed_secretly(own: Sequence[Any]) -> None:
+    """Seeds numpy, `random` and the given torch generators from the operating system."""
+    for generator in own:
+        generator.manual_seed(secrets.randbits(63))
+    words = np.frombuffer(secrets.token_bytes(4 * 624), np.uint32)
+    # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 624 words of 64 bits follow a header of 24 bytes.
+    state = torch.get_rng_state()
+    state.numpy()[24:24 + 8 * 624].view(np.uint64)[:] = words
+    torch.set_rng_state(state)
+    np.random.seed(np.frombuffer(secrets.token_bytes(32), np.uint32))
+    random.seed(secrets.randbits(256))
