@@ -58,6 +58,7 @@ var (
 	sent            = metric("sent_bytes_total", "counter", "Bytes sent by this process, for all jobs.")
 	dropped         = metric("dropped_messages_total", "counter", "Messages dropped because this process was too slow; they are requested again.")
 	checkpointWrite = metric("checkpoint_write_seconds", "histogram", "Time to write one shard's part of a checkpoint.", Label)
+	certificateDays = metric("broker_certificate_days_left", "gauge", "Days until the certificate of this broker expires, if it has --keys. No client can connect afterward.")
 
 	failovers     = metric("job_failovers_total", "counter", "Failovers: backups were promoted or removed, and the job continued without a rollback.", Label)
 	lastFailover  = metric("job_last_failover_seconds", "gauge", "Duration of the latest failover, from the server's last message. The cause is silent, restarted or stalled.", Label, "cause")

@@ -28,6 +28,7 @@ const (
 )
 
 // Source provides the job states and traffic counters that the metrics are read from. *[node.Node] implements it.
+// The source of a process with a broker also has the method CertificateExpiry() time.Time.
 type Source interface {
 	Parts(context.Context) []node.Part
 	Traffic() node.Traffic
@@ -67,6 +68,9 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	out.put(sent, float64(t.Out))
 	if t.Dropped != nil {
 		out.put(dropped, float64(*t.Dropped))
+	}
+	if b, ok := s.(interface{ CertificateExpiry() time.Time }); ok && !b.CertificateExpiry().IsZero() {
+		out.put(certificateDays, b.CertificateExpiry().Sub(c.now()).Hours()/24)
 	}
 	for _, p := range s.Parts(ctx) {
 		if p.Ended.IsZero() || c.now().Sub(p.Ended) < keptAfter {

@@ -312,7 +312,7 @@ func (b *Broker) URL() string { return b.srv.ClientURL() }
 // Ready returns nil while the broker serves, can store and, in a cluster, holds a current replica of the store.
 // Otherwise it returns the reason.
 func (b *Broker) Ready() error {
-	if err := cmp.Or(b.cannotStore(), b.outvoted()); err != nil {
+	if err := cmp.Or(b.CheckCertificate(), b.cannotStore(), b.outvoted()); err != nil {
 		return err
 	}
 	if h := b.srv.Healthz(nil); h.Status != "ok" {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nats-server/v2/server"
+
+	"tributary/comm/keys"
 )
 
 // ErrOtherKeys is wrapped by Start if the store was written without keys and the broker has some, or the reverse, or
@@ -95,7 +97,8 @@ func (o Options) checkStoreKeys() (unclaimed bool, err error) {
 
 // keysWatch is the state of the periodic check of a broker's keys.
 type keysWatch struct {
-	account string // the JWT at the last check
+	account string             // the JWT at the last check
+	claims  *jwt.AccountClaims // the account as revokeRetired last applied it
 	next    time.Time
 	logged  map[string]bool
 }
@@ -113,16 +116,55 @@ func (b *Broker) watchKeys(now time.Time) {
 	}
 	defer file.Close()
 	account, err := b.srv.AccountResolver().Fetch(k.Account)
-	if err != nil || account == w.account && now.Before(w.next) || file.Sync() != nil {
+	if err != nil {
+		return
+	}
+	b.revokeRetired(account, now)
+	if account == w.account && now.Before(w.next) || file.Sync() != nil {
 		return
 	}
 	w.account, w.next = account, now.Add(time.Hour)
-	for _, line := range k.Warnings(account, now) {
+	lines := k.Warnings(account, now)
+	if k.KeepAccount(account) != nil {
+		lines = append(lines, "the latest revocations are only in the store, because "+k.Dir+" is read-only; copy DIR/broker there again, so that they survive a lost store")
+	}
+	for _, line := range lines {
 		if !w.logged[line] {
 			w.logged[line] = true
 			b.opts.Logger.Warn(line)
 		}
 	}
+}
+
+// revokeRetired disconnects and refuses the holders of renewed files whose time is over. account is the current JWT.
+func (b *Broker) revokeRetired(account string, now time.Time) {
+	claims, err := jwt.DecodeAccountClaims(account)
+	if err != nil || !keys.RevokeRetired(claims, now) {
+		return
+	}
+	if applied := b.keys.claims; applied != nil && applied.ID == claims.ID && len(applied.Revocations) == len(claims.Revocations) {
+		return
+	}
+	if live, err := b.srv.LookupAccount(claims.Subject); err == nil {
+		b.srv.UpdateAccountClaims(live, claims)
+		b.keys.claims = claims
+	}
+}
+
+// CertificateExpiry returns when the broker's certificate expires, or the zero time if it has no keys.
+func (b *Broker) CertificateExpiry() time.Time {
+	if b.opts.Keys == nil {
+		return time.Time{}
+	}
+	return b.opts.Keys.Certificate.Leaf.NotAfter
+}
+
+// CheckCertificate returns an error if the broker's certificate has expired, so that no client can connect any more.
+func (b *Broker) CheckCertificate() error {
+	if b.opts.Keys == nil {
+		return nil
+	}
+	return b.opts.Keys.CheckCertificate(time.Now())
 }
 
 // WebSocketURL returns the address of the WebSocket port. It must be called only if [Options.WebSocket] is set.

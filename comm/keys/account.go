@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/nats-io/jwt/v2"
@@ -23,16 +25,21 @@ func (f *Folder) accountClaims() *jwt.AccountClaims {
 		c.SigningKeys.AddScopedSigner(scope)
 	}
 	for _, key := range f.registry.Revoked {
-		// NATS revokes the JWTs issued before this time. Keys are never reused, so the revocation need not depend on a clock.
-		c.RevokeAt(key, time.Unix(math.MaxUint32, 0))
+		revoke(c, key)
+	}
+	for _, key := range slices.Sorted(maps.Keys(f.registry.Retiring)) {
+		c.Tags.Add(fmt.Sprintf(retirementTag, f.registry.Retiring[key].Until.Unix(), key))
 	}
 	return c
 }
 
+// revoke revokes all JWTs of a key. Keys are never reused, so the revocation need not depend on a clock.
+func revoke(c *jwt.AccountClaims, key string) { c.RevokeAt(key, time.Unix(math.MaxUint32, 0)) }
+
 // sameRules reports whether two versions of an account have the same roles and revocations.
 func sameRules(a, b *jwt.AccountClaims) bool {
 	rules := func(c *jwt.AccountClaims) []byte {
-		text, _ := json.Marshal([]any{&c.SigningKeys, c.Revocations}) // these types always marshal
+		text, _ := json.Marshal([]any{&c.SigningKeys, c.Revocations, c.Tags}) // these types always marshal
 		return text
 	}
 	return bytes.Equal(rules(a), rules(b))
@@ -41,6 +48,7 @@ func sameRules(a, b *jwt.AccountClaims) bool {
 // updateAccount signs the account again if its roles or revocations have changed, and saves the registry and the
 // brokers' copy of the account.
 func (f *Folder) updateAccount() error {
+	f.revokeRetiring(func(r retiring) bool { return !time.Now().Before(r.Until) })
 	claims := f.accountClaims()
 	old, err := jwt.DecodeAccountClaims(f.registry.Account)
 	if exists := err == nil; !exists || !sameRules(old, claims) {

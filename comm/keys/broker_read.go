@@ -66,8 +66,30 @@ func ReadBroker(dir string, now time.Time) (*Broker, error) {
 		}
 		b.Account, b.Accounts[claims.Subject] = claims.Subject, token(name)
 	}
-	return b, b.certificateDates().Check(now)
+	if text, err := os.ReadFile(filepath.Join(dir, latestFile)); err == nil && b.isLater(string(text)) {
+		b.Accounts[b.Account] = string(text)
+	}
+	return b, b.CheckCertificate(now)
 }
+
+// isLater reports whether account is a later version of the cluster's account than the one that was read.
+func (b *Broker) isLater(account string) bool {
+	have, _ := jwt.DecodeAccountClaims(b.Accounts[b.Account]) // ReadBroker has checked it.
+	claims, err := jwt.DecodeAccountClaims(account)
+	return err == nil && claims.Issuer == have.Issuer && claims.Subject == have.Subject && claims.IssuedAt > have.IssuedAt
+}
+
+// KeepAccount saves a later version of the cluster's account in the folder, so that its revocations survive the loss of
+// the broker's store.
+func (b *Broker) KeepAccount(account string) error {
+	if !b.isLater(account) {
+		return nil
+	}
+	return writeFile(filepath.Join(b.Dir, latestFile), []byte(account))
+}
+
+// CheckCertificate returns an error unless the brokers' certificate is valid at the time now.
+func (b *Broker) CheckCertificate(now time.Time) error { return b.certificateDates().Check(now) }
 
 // certificateDates returns a stand-in for the brokers' certificate, so that it gets the checks and messages of a
 // credentials file.

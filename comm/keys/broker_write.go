@@ -27,6 +27,7 @@ const (
 	operatorFile    = "operator.jwt"
 	systemFile      = "system.jwt"
 	accountFile     = "account.jwt"
+	latestFile      = "latest.jwt"    // the latest version of the account that a broker has received, if it can write here
 	includedFile    = "accounts.conf" // the three JWTs, for nats.conf
 )
 

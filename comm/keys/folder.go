@@ -78,6 +78,8 @@ type registry struct {
 	Parties   map[string]party `json:"parties"`
 	Revoked   []string         `json:"revoked,omitempty"` // public keys, sorted
 	Account   string           `json:"account"`           // the latest JWT of the cluster's account
+	// Retiring holds, by public key, the renewed files that still work.
+	Retiring map[string]retiring `json:"retiring,omitempty"`
 	// Unsent is true while no broker has confirmed the latest change of Account.
 	Unsent bool `json:"unsent,omitempty"`
 }

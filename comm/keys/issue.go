@@ -2,6 +2,7 @@ package keys
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -25,6 +26,8 @@ type Party struct {
 	Name string
 	Jobs []string // nil means all jobs
 	Pool bool     // may work under any name
+	// OldUntil, in a renewal, is the time until which the old file works. The zero value revokes it at once.
+	OldUntil time.Time
 	// Options without addresses give the party the cluster's addresses.
 	Options
 }
@@ -36,6 +39,7 @@ type party struct {
 	Jobs      []string         `json:"jobs,omitempty"`
 	Addresses []string         `json:"addresses,omitempty"` // if they differ from the cluster's
 	Proxy     bool             `json:"proxy,omitempty"`
+	Valid     time.Duration    `json:"valid,omitempty"` // its lifetime; earlier releases did not record it
 }
 
 func parseAddress(address string, proxy bool) (string, error) {
@@ -98,17 +102,27 @@ func (f *Folder) Add(p Party) (*credentials.File, error) {
 }
 
 // Renew replaces a party's file and revokes the old one; [Folder.Publish] tells the brokers. The new file has the
-// jobs, role and addresses of the old one unless p gives others. For [Brokers] it replaces the certificate, and
-// returns no file.
+// jobs, role, addresses and lifetime of the old one unless p gives others. For [Brokers] it replaces the certificate,
+// and returns no file.
 func (f *Folder) Renew(p Party) (*credentials.File, error) {
 	if err := p.Validate(); err != nil {
 		return nil, err
 	}
-	if p.Name == Brokers {
-		return nil, f.writeBrokerFiles(Options{Valid: cmp.Or(p.Valid, MaxValid)}, true)
+	if p.Valid = cmp.Or(p.Valid, min(f.lifetime(p.Name), MaxValid), MaxValid); p.Name == Brokers {
+		return nil, f.writeBrokerFiles(Options{Valid: p.Valid}, true)
 	}
-	old := f.registry.Parties[p.Name]
-	if err := f.Revoke(p.Name); err != nil {
+	old, issued := f.registry.Parties[p.Name]
+	var err error
+	switch {
+	case !issued || p.OldUntil.IsZero():
+		err = f.Revoke(p.Name)
+	case slices.Contains(f.registry.Revoked, old.Key):
+		err = fmt.Errorf("the old file of %s is revoked, and cannot work any longer: leave out --overlap", p.Name)
+	default:
+		f.retire(old.Key, retiring{p.Name, p.OldUntil})
+		err = f.updateAccount()
+	}
+	if err != nil {
 		return nil, err
 	}
 	if p.Pool = p.Pool || old.Role == credentials.Pool; len(p.Jobs) == 0 {
@@ -118,6 +132,24 @@ func (f *Folder) Renew(p Party) (*credentials.File, error) {
 		p.Addresses, p.Proxy = old.Addresses, old.Proxy
 	}
 	return f.issue(p)
+}
+
+// lifetime returns for how long a party's file or the brokers' certificate was issued, or 0 if that is unknown.
+func (f *Folder) lifetime(name string) time.Duration {
+	if name == Brokers {
+		c, err := tls.LoadX509KeyPair(f.brokerFile(certificateFile), f.brokerFile(certificateFile))
+		if err != nil {
+			return 0
+		}
+		return c.Leaf.NotAfter.Sub(c.Leaf.NotBefore) - backdate
+	}
+	valid := f.registry.Parties[name].Valid
+	if file, err := credentials.Read(f.Path(name)); valid == 0 && err == nil {
+		if claims, err := jwt.DecodeUserClaims(file.JWT); err == nil && claims.Expires > claims.IssuedAt {
+			valid = time.Duration(claims.Expires-claims.IssuedAt) * time.Second
+		}
+	}
+	return valid
 }
 
 // issue records a new file and then writes it, so that no file exists that cannot be revoked.
@@ -132,7 +164,7 @@ func (f *Folder) issue(p Party) (*credentials.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.registry.Parties[p.Name] = party{Key: key, Role: file.Role, Jobs: p.Jobs, Addresses: o.Addresses, Proxy: o.Proxy}
+	f.registry.Parties[p.Name] = party{Key: key, Role: file.Role, Jobs: p.Jobs, Addresses: o.Addresses, Proxy: o.Proxy, Valid: o.Valid}
 	if err := f.save(); err != nil {
 		return nil, err
 	}
@@ -180,10 +212,12 @@ func (f *Folder) Revoke(name string) error {
 		return fmt.Errorf("%s has issued no credentials to %q; it knows %.300s", f.dir, name, strings.Join(names, ", "))
 	}
 	f.addRevoked(old.Key)
+	f.revokeRetiring(func(r retiring) bool { return r.Name == name })
 	return f.updateAccount()
 }
 
 func (f *Folder) addRevoked(key string) {
+	delete(f.registry.Retiring, key)
 	if i, found := slices.BinarySearch(f.registry.Revoked, key); !found {
 		f.registry.Revoked = slices.Insert(f.registry.Revoked, i, key)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -46,7 +47,7 @@ func (f *Folder) Publish(ctx context.Context, urls []string) (missed []error, er
 		wg.Wait()
 	}
 	forEach(func(i int) {
-		if conns[i], errs[i] = nats.Connect(urls[i], append(comm.CredsOptions(system, urls[i]), nats.Name("keys"), nats.NoReconnect())...); errs[i] == nil {
+		if conns[i], errs[i] = nats.Connect(urls[i], connectOptions(system, urls[i])...); errs[i] == nil {
 			known[i], errs[i] = f.lookUp(ctx, conns[i])
 		}
 	})
@@ -69,6 +70,21 @@ func (f *Folder) Publish(ctx context.Context, urls []string) (missed []error, er
 	}
 	f.registry.Unsent = false
 	return missed, f.save()
+}
+
+func connectOptions(file *credentials.File, urls string) []nats.Option {
+	return slices.Concat(comm.CredsOptions(file, urls), comm.ProxyOptions(urls), []nats.Option{nats.Name("keys"), nats.NoReconnect()})
+}
+
+// Connect returns an administrator's connection to a broker at urls, or at the cluster's addresses if urls is empty. Its
+// credentials are never stored.
+func (f *Folder) Connect(urls []string) (*nats.Conn, error) {
+	file := &credentials.File{Name: Operator, Role: credentials.Administrator}
+	if _, err := f.sign(file); err != nil {
+		return nil, err
+	}
+	at := cmp.Or(strings.Join(urls, ","), strings.Join(file.Addresses, ","))
+	return nats.Connect(at, connectOptions(file, at)...)
 }
 
 // systemUser returns credentials for the brokers' system account. They are never stored.
@@ -111,6 +127,11 @@ func (f *Folder) catchUp(known []*jwt.AccountClaims) error {
 		}
 		for key := range theirs.Revocations {
 			f.addRevoked(key)
+		}
+		for key, until := range retirements(theirs) {
+			if _, known := f.registry.Retiring[key]; !known {
+				f.retire(key, retiring{Until: until})
+			}
 		}
 		if theirs.IssuedAt >= own.IssuedAt && !sameRules(theirs, own) {
 			if err := waitUntilAfter(theirs.IssuedAt); err != nil {

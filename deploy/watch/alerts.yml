@@ -50,3 +50,10 @@ groups:
         annotations:
           summary: "{{ $labels.job_name }} halted"
           description: "`tributary status {{ $labels.job_name }}` says why; after fixing the cause, `tributary resume {{ $labels.job_name }}`."
+
+      - alert: TributaryCertificateExpires
+        expr: tributary_broker_certificate_days_left < 30
+        labels: {severity: ticket}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires; days left: {{ $value | printf \"%.0f\" }}"
+          description: "Run `tributary keys DIR --add broker --renew`, copy DIR/broker to the brokers, and restart them one by one."

@@ -95,3 +95,17 @@ tests:
             exp_annotations:
               summary: digits halted
               description: "`tributary status digits` says why; after fixing the cause, `tributary resume digits`."
+
+  - name: a certificate that expires
+    interval: 1m
+    input_series:
+      - {series: 'tributary_broker_certificate_days_left{instance="broker"}', values: "30 29"}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: TributaryCertificateExpires, exp_alerts: []}
+      - eval_time: 1m
+        alertname: TributaryCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: broker}
+            exp_annotations:
+              summary: "The certificate of broker expires; days left: 29"
+              description: "Run `tributary keys DIR --add broker --renew`, copy DIR/broker to the brokers, and restart them one by one."

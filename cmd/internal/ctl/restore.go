@@ -54,6 +54,10 @@ func (c *RestoreCmd) Run(ctx context.Context) error {
 			}
 			fmt.Fprintf(cli.Out, "job %q is restored at %s %d\n", r.Job.Name, jobflags.StepUnit(r.Job.Spec), r.Step)
 		}
+		if file := c.CredsFile(); file != nil && file.Authority != nil && len(all) > 0 {
+			fmt.Fprintln(cli.Out, "one step remains:", admin.ResendRevocations)
+			failed = errors.Join(failed, admin.SetRevocationsInDoubt(ctx, a, true))
+		}
 		return failed
 	})
 }

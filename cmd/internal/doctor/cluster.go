@@ -89,7 +89,7 @@ func checkReplicas(r *report, info *jetstream.StreamInfo) bool {
 // checkServers checks all live servers at the same time. members is nil if the gossip is unknown.
 func (c *checker) checkServers(ctx context.Context, r *report, conn comm.Conn, members []gossip.Node) {
 	nc := comm.Raw(conn)
-	servers, err := c.liveServers(ctx, nc)
+	servers, err := c.readStore(ctx, r, nc)
 	if err != nil {
 		r.add(failure, "servers", "", "%v; read the brokers' logs", err)
 		return
@@ -110,7 +110,8 @@ func (c *checker) checkServers(ctx context.Context, r *report, conn comm.Conn, m
 	*r = append(*r, slices.Concat(reports...)...)
 }
 
-func (c *checker) liveServers(ctx context.Context, nc *nats.Conn) ([]admin.Server, error) {
+// readStore returns the live servers, and reports revocations that may have been lost.
+func (c *checker) readStore(ctx context.Context, r *report, nc *nats.Conn) ([]admin.Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	store, err := authority.OpenJetStream(ctx, nc, authority.JetStreamOptions{})
@@ -118,6 +119,9 @@ func (c *checker) liveServers(ctx context.Context, nc *nats.Conn) ([]admin.Serve
 		return nil, err
 	}
 	defer store.Close() // only read
+	if doubt, _ := admin.RevocationsInDoubt(ctx, store); doubt { // The next read reports an error.
+		r.add(warning, "revocations", "", "the store was restored: %s", admin.ResendRevocations)
+	}
 	return admin.Servers(ctx, store)
 }
 

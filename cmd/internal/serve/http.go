@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"tributary/cluster"
 	"tributary/cluster/prom"
@@ -86,9 +87,19 @@ func endpoints(source func() prom.Source, ready func() error) http.Handler {
 // brokerSource is a broker as a source of metrics: it has no jobs.
 type brokerSource struct{ b *broker.Broker }
 
+func (s brokerSource) CertificateExpiry() time.Time { return s.b.CertificateExpiry() }
+
 func (s brokerSource) Parts(context.Context) []cluster.Part { return nil }
 
 func (s brokerSource) Traffic() cluster.Traffic {
 	in, out := s.b.Traffic()
 	return cluster.Traffic{In: in, Out: out}
 }
+
+// embeddingSource is a server with an embedded broker as a source of metrics.
+type embeddingSource struct {
+	*cluster.Node
+	b *broker.Broker
+}
+
+func (s embeddingSource) CertificateExpiry() time.Time { return s.b.CertificateExpiry() }

@@ -20,13 +20,16 @@ type KeysCmd struct {
 
 	Address []string `help:"Create TLS keys and credentials for the brokers at these addresses; with --add, the addresses for that file." env:"-" placeholder:"HOST:PORT,…"`
 	Proxy   bool     `help:"A proxy terminates TLS at --address: clients use WebSocket and verify its host name with the system's authorities." env:"-"`
-	Valid   validity `help:"How long new files are valid, as in 90d (default: 10y)." env:"-" placeholder:"DURATION"`
+	Valid   validity `help:"How long new files are valid, as in 90d (default: 10y, or with --renew as long as the old one was)." env:"-" placeholder:"DURATION"`
 	Add     string   `help:"Create NAME.creds, which allows working under that name." env:"-" placeholder:"NAME"`
 	Job     []string `help:"Limit the added file to these jobs." env:"-" placeholder:"JOB,…"`
 	Pool    bool     `help:"Let the added file work under any name, for replicas that share it; they can impersonate each other." env:"-"`
 	Renew   bool     `help:"Replace the file of --add, also of server, operator or broker, and revoke the old credentials." env:"-"`
-	Revoke  string   `help:"Revoke the file of this name; running brokers disconnect its holders." env:"-" placeholder:"NAME"`
-	NATS    []string `name:"nats" help:"Brokers to send a revocation to (default: those of --address)." placeholder:"URL"`
+	Overlap validity `help:"With --renew, let the old file work for this long, as in 7d, so that its holder has time to switch." env:"-" placeholder:"DURATION"`
+	Revoke  string   `help:"Revoke the file of this name; running brokers disconnect its holders, and federated jobs free its place." env:"-" placeholder:"NAME"`
+	// Revocations repeats what --revoke and --renew have sent.
+	Revocations bool     `help:"Send all revocations to the brokers again, as after a lost store." env:"-"`
+	NATS        []string `name:"nats" help:"Brokers to send a revocation to (default: those of --address)." placeholder:"URL"`
 }
 
 // Run changes the folder as the flags say.
@@ -34,7 +37,7 @@ func (c *KeysCmd) Run(ctx context.Context) error {
 	if err := c.checkFlags(); err != nil {
 		return err
 	}
-	if len(c.Address) > 0 || c.Add != "" || c.Revoke != "" {
+	if len(c.Address) > 0 || c.Add != "" || c.Revoke != "" || c.Revocations {
 		return c.manage(ctx)
 	}
 	return c.shareSecrets()

@@ -44,8 +44,12 @@ func (c *KeysCmd) checkFlags() error {
 	switch {
 	case c.Add == "" && (len(c.Job) > 0 || c.Pool || c.Renew):
 		return errors.New("--job, --pool and --renew describe the file of one party: add --add NAME")
+	case c.Overlap != 0 && (!c.Renew || c.Add == keys.Brokers):
+		return errors.New("--overlap says how long a party's old file works: add --add NAME --renew; the brokers' old certificate works until they restart")
 	case c.Revoke != "" && (c.Add != "" || len(c.Address) > 0 || c.Proxy || c.Valid != 0):
 		return errors.New("--revoke goes only with --nats, which says where the brokers are; run other changes as a command of their own")
+	case c.Revocations && (c.Add != "" || c.Revoke != "" || len(c.Address) > 0):
+		return errors.New("--revocations goes only with --nats, which says where the brokers are; run other changes as a command of their own")
 	case c.Add == "" && len(c.Address) == 0 && (c.Proxy || c.Valid != 0):
 		return errors.New("--proxy and --valid describe new files: add --address HOST:PORT or --add NAME")
 	case c.Add != "":
@@ -82,7 +86,15 @@ func (c *KeysCmd) manage(ctx context.Context) error {
 		if err := c.add(folder); err != nil || !c.Renew || c.Add == keys.Brokers {
 			return err
 		}
+		if c.Overlap != 0 { // Another renewal would also retire the new file.
+			return c.publish(ctx, folder, "the old file of "+c.Add+" works without a time limit", "--revocations")
+		}
 		return c.publish(ctx, folder, "the old file of "+c.Add+" still works", "--add "+c.Add+" --renew")
+	case c.Revocations:
+		if err := c.publish(ctx, folder, "revoked files may still work", "--revocations"); err != nil {
+			return err
+		}
+		fmt.Fprintln(cli.Out, "the brokers have all revocations")
 	case folder.Unsent():
 		return c.publish(ctx, folder, "running brokers lack the latest permissions or revocations", c.addressFlags())
 	}
@@ -147,7 +159,11 @@ func (c *KeysCmd) add(folder *keys.Folder) error {
 	if c.Renew {
 		issue = folder.Renew
 	}
-	file, err := issue(c.party())
+	p := c.party()
+	if c.Overlap != 0 {
+		p.OldUntil = time.Now().Add(time.Duration(c.Overlap)).Truncate(time.Second)
+	}
+	file, err := issue(p)
 	switch {
 	case err != nil:
 		return err
@@ -156,6 +172,9 @@ func (c *KeysCmd) add(folder *keys.Folder) error {
 	default:
 		fmt.Fprintf(cli.Out, "%s allows %s until %s; its holder needs no other file: --creds %s\n",
 			file.Path, file.Allows(), credentials.FormatTime(file.Expires), filepath.Base(file.Path))
+	}
+	if c.Overlap != 0 {
+		fmt.Fprintf(cli.Out, "the old file works until %s, unless it expires earlier\n", credentials.FormatTime(p.OldUntil))
 	}
 	return nil
 }
@@ -171,5 +190,6 @@ func (c *KeysCmd) publish(ctx context.Context, folder *keys.Folder, consequence,
 	for _, err := range missed {
 		fmt.Fprintf(os.Stderr, "warning: no answer from %v; it gets the change when it reaches the other brokers\n", err)
 	}
+	c.updateCluster(ctx, folder)
 	return nil
 }

@@ -79,9 +79,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var b *broker.Broker
 	if c.Embed {
-		b, err := broker.Start(embedded)
-		if err != nil {
+		if b, err = broker.Start(embedded); err != nil {
 			return err
 		}
 		defer b.Close()
@@ -97,6 +97,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 		g.Go(func() error { return m.Run(ctx) })
 	}
 	ready := func() error {
+		if b != nil && b.CheckCertificate() != nil {
+			return b.CheckCertificate()
+		}
 		if n := node.Load(); n != nil {
 			return n.Ready()
 		}
@@ -105,7 +108,9 @@ func (c *Cmd) Run(ctx context.Context) error {
 	g.Go(func() error { return cli.ServeHealth(ctx, c.Dir, log, ready) })
 	g.Go(func() error {
 		return c.metricsFlags.serve(ctx, c.Dir, []cli.Secret{c.Token, c.Password}, func() prom.Source {
-			if n := node.Load(); n != nil {
+			if n := node.Load(); n != nil && b != nil {
+				return embeddingSource{n, b}
+			} else if n != nil {
 				return n
 			}
 			return nil
