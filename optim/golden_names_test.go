@@ -25,6 +25,7 @@ var hyperNames = map[string]string{
 // hyperNamesOf maps names whose meaning differs in one rule. An empty name
 // stands for what follows from the others.
 var hyperNamesOf = map[string]map[string]string{
+	"radam":           {"decoupled_weight_decay": "decoupled_weight_decay"},
 	"adafactor":       {"beta1": "beta1"},
 	"torch_adafactor": {"beta2_decay": "beta2_decay", "d": "d"},
 	"rmsprop":         {"centered": "centered"},

@@ -118,6 +118,28 @@ var twinRules = map[string]twinRule{
 		x.u[i] = max(b2*x.u[i], math.Abs(g)+s.Float("eps"))
 		x.w[i] -= s.lr / c1 * x.m[i] / x.u[i]
 	}},
+	"adadelta": {element: func(x *twin, s *twinStep, i int, g float64) {
+		g += s.wd * x.w[i]
+		rho, eps := s.Float("rho"), s.Float("eps")
+		x.v[i] = rho*x.v[i] + (1-rho)*g*g
+		d := g * math.Sqrt((x.u[i]+eps)/(x.v[i]+eps))
+		x.u[i] = rho*x.u[i] + (1-rho)*d*d
+		x.w[i] -= s.lr * d
+	}},
+	"radam": {element: func(x *twin, s *twinStep, i int, g float64) {
+		if s.Bool("decoupled_weight_decay") {
+			x.w[i] *= 1 - s.lr*s.wd
+		} else {
+			g += s.wd * x.w[i]
+		}
+		c1, c2 := x.adam2(s, i, g)
+		_, b2 := s.Pair("betas")
+		step, limit := s.lr*x.m[i]/c1, 2/(1-b2)-1
+		if rho := limit - 2*x.t*(1-c2)/c2; rho > 5 {
+			step *= math.Sqrt((rho-4)/(limit-4)*(rho-2)/(limit-2)*limit/rho) * math.Sqrt(c2) / (math.Sqrt(x.v[i]) + s.Float("eps"))
+		}
+		x.w[i] -= step
+	}},
 	"adamw_paper": {element: func(x *twin, s *twinStep, i int, g float64) {
 		c1, c2 := x.adam2(s, i, g)
 		old := x.w[i]
