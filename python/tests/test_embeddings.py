@@ -178,6 +178,27 @@ class LikeTorch(Case):
         self.addCleanup(opt.close)
         self.compare(model, opt, lambda p: torch.optim.Adagrad(p, lr=0.05), lambda o: torch.optim.lr_scheduler.LambdaLR(o, lambda t: t / 40), offsets=True)
 
+    def test_sparse_adam(self):
+        def sparse(parameters):
+            return torch.optim.SparseAdam(parameters, lr=0.02, betas=(0.8, 0.9))
+
+        def wrapped(model, job, ranks=2):
+            optimizers = [torch.optim.SGD(model.top.parameters(), lr=0.1), sparse([*model.user.parameters(), *model.more.parameters()])]
+            opt = tributary.wrap(model, optimizers, job, steps=12, ranks=ranks, settings={"shards": 2})
+            self.addCleanup(opt.close)
+            return opt
+
+        model = Net()
+        with self.assertNoLogs("tributary"):
+            self.compare(model, wrapped(model, "sparse-adam", 1), sparse, lambda o: torch.optim.lr_scheduler.ExponentialLR(o, 0.9))
+        with self.refused("table 'user' has a rule of its own and is in a SparseAdam"):
+            wrapped(Net(lr=0.5), "x")
+        opt = wrapped(model := Net(), "sparse-adam-alone")
+        opt.param_groups[1]["lr"] /= 2
+        with self.assertLogs("tributary") as logs:
+            plain_step(model, opt, *opt.unit)
+        self.assertIn("not the rate of its SparseAdam", logs.output[0])
+
     def test_one_cycle_peaks_at_the_tables_rate(self):
         def one_cycle(o, peak):
             return torch.optim.lr_scheduler.OneCycleLR(o, peak, total_steps=11, cycle_momentum=False)

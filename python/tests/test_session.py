@@ -1,5 +1,6 @@
 """Sessions with numpy alone."""
 
+import collections
 import json
 import os
 import signal
@@ -27,6 +28,33 @@ class Sessions(unittest.TestCase):
         s = tributary.join(job, tensors, nats=self.cluster.nats, **options)
         self.addCleanup(s.close)
         return s
+
+    def test_trees(self):
+        pair = collections.namedtuple("Pair", "kernel bias")
+
+        def tree(scale):
+            return {"layers": [pair(np.full((2, 3), scale), None), (np.full(2, 2 * scale), [scale, scale])], "head": {"w": np.float32(scale)}}
+
+        s = self.join("trees", tree(8.0), rule="sgd", lr=0.5, steps=2)
+        params = s.pull().params
+        self.assertEqual([name for name, _ in s._tensors], ["layers.0.kernel", "layers.1.0", "layers.1.1", "head.w"])
+        with self.assertRaisesRegex(ValueError, "other tensors than the job's: head.w"):
+            s.push(0, {"layers": params["layers"]})
+        s.push(0, dict(reversed(params.items())))
+        s.pull()
+        s.step(0, lambda params: (1.0, params))
+        self.assertRaises(tributary.Done, s.pull)
+        np.testing.assert_equal(s.final(), tree(2.0))
+        self.assertIsInstance(s.final()["layers"][0], pair)
+
+        s = self.join("tuple", (np.ones(2), np.ones(3)), rule="sgd", lr=0.5, steps=2)
+        s.pull()
+        s.step(0, lambda params: params)
+        np.testing.assert_equal(s.pull().params, (np.full(2, 0.5), np.full(3, 0.5)))
+        self.assertEqual(self.join("stacked", {"w": [np.ones(2), np.ones(2)]})._tensors, [("w", (2, 2))])
+        for bad, text in (({"a.b": 1, "a": {"b": 2}}, "two arrays of the tree have the name a.b"), ([np.ones(2), "relu"], "1 is a str: want arrays")):
+            with self.assertRaisesRegex((TypeError, tributary.Invalid), text):
+                self.join("bad-tree", bad)
 
     def test_descends(self):
         """Gradient descent from the given values, as numpy makes it."""

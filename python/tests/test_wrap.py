@@ -111,6 +111,12 @@ class Wrap(unittest.TestCase):
     def test_adamw(self):
         self.check(of_class("AdamW", foreach=False))
 
+    def test_adadelta(self):
+        self.check(of_class("Adadelta", rho=0.8, eps=1e-2))
+
+    def test_radam(self):
+        self.check(of_class("RAdam", **{} if TORCH_1 else {"decoupled_weight_decay": True}))
+
     def test_adamax(self):
         self.check(of_class("Adamax"))
 
@@ -247,7 +253,7 @@ class Wrap(unittest.TestCase):
         self.assert_close(model, twin)
 
     def test_state_dict_continues_in_torch(self):
-        for name in "Adamax", "RMSprop", "Adagrad":
+        for name in "Adamax", "RMSprop", "Adagrad", "Adadelta":
             with self.subTest(name):
                 model, twin = Net(), Net()
                 train_plain(twin, of_class(name)(twin), range(10))
@@ -293,7 +299,8 @@ class Wrap(unittest.TestCase):
         model = Net()
         every = list(model.parameters())
         cases = [
-            (optim.Adadelta(every), "Adadelta"),
+            (optim.Rprop(every), "Rprop"),
+            (optim.SparseAdam(every), "tributary.Embedding"),
             (Custom(every, lr=0.1), "Custom"),
             (optim.Adam(every, maximize=True), "maximize=True"),
             ([optim.SGD(every, lr=0.1), optim.Adam(model.head.parameters())], "head.weight is in two"),

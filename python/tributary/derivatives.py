@@ -5,6 +5,7 @@ from typing import Any, Callable, Mapping, Optional
 import numpy as np
 
 from .errors import Invalid
+from .trees import flatten
 
 # What each function gets and returns, for the message that asks for it.
 SIGNATURES = {
@@ -15,8 +16,10 @@ SIGNATURES = {
 }
 
 
-def write(to: Mapping[str, np.ndarray], grads: Any) -> None:
-    """Copies arrays by name into the memory in which they travel."""
+def write(to: Any, grads: Any) -> None:
+    """Copies arrays, by name or in a tree, into the memory in which they travel."""
+    if not isinstance(to, dict) or not all(isinstance(x, np.ndarray) for x in to.values()):
+        to, grads = flatten(to), flatten(grads)
     if not hasattr(grads, "items"):
         raise TypeError(f"the gradient is a {type(grads).__name__}: want arrays by name, such as {{'w': g}}")
     if set(grads) != set(to):
@@ -41,10 +44,10 @@ def derive(session: Any, rank: int, functions: Mapping[str, Optional[Callable]])
             arguments.append(session._views(0, writable=False))
         elif what == "hess_grad":
             arguments.append(np.random.default_rng(query.get("seed", 0)))
-        result = function(*arguments)
-        if isinstance(result, tuple):
+        result, out = function(*arguments), session._views(query["out"])
+        if isinstance(result, tuple) and not (isinstance(out, tuple) and flatten(result).keys() == flatten(out).keys()):
             losses.append(float(result[0]))
             result = result[1]
-        write(session._views(query["out"]), result)
+        write(out, result)
         query = session._query()
     return losses[0] if losses else None

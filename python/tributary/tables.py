@@ -10,6 +10,7 @@ from typing import Any, Iterable, Iterator, Optional
 import numpy as np
 import torch
 
+from . import sparse_adam
 from .embedding import ROOT_NAME, Table
 from .errors import Invalid, JobDiffers, TributaryError
 from .exported import StoredRows
@@ -125,7 +126,10 @@ class Tables:
             if not m.anchor.requires_grad and m._description.get("expire"):
                 self._warn(name, "is frozen, and expire=%d still deletes each row that many steps after its last gradient: leave out expire=, "
                            "or export the table and give Embedding.load(file) to a second job", m._description["expire"])
-            if optimizer and base and optimizer._next_rates[0] > 1.001 * base:
+            if optimizer and sparse_adam.strays(optimizer, m):
+                self._warn(name, "follows the schedule of the other parameters in proportion, and not the rate of its SparseAdam: "
+                           "give both the same schedule, with one scheduler of the optimizer that wrap() returns")
+            elif optimizer and base and optimizer._next_rates[0] > 1.001 * base:
                 self._warn(name, "follows the schedule in proportion, and now trains above its own lr, since the rate has risen above %g: "
                            "give the optimizer the schedule's highest rate as lr, or lower the module's lr", base)
 

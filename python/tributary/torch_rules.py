@@ -32,6 +32,9 @@ TRANSLATIONS = {
     "torch.AdamW": Translation("adamw", (*ADAM, "amsgrad"), {**MOMENTS, "max_exp_avg_sq": "vm"}, {"decoupled_weight_decay": True}),
     "torch.Adamax": Translation("adamax", ADAM, {"exp_avg": "m", "exp_inf": "u"}),
     "torch.NAdam": Translation("nadam", (*ADAM, "momentum_decay"), {**MOMENTS, "mu_product": "pi"}),
+    "torch.RAdam": Translation("radam", (*ADAM, "decoupled_weight_decay"), MOMENTS),
+    "torch.SparseAdam": Translation("adam_lazy", ("lr", "betas", "eps"), MOMENTS),
+    "torch.Adadelta": Translation("adadelta", ("lr", "rho", "eps", "weight_decay"), {"square_avg": "v", "acc_delta": "u"}),
     "torch.Adagrad": Translation("adagrad", ("lr", "lr_decay", "weight_decay", "initial_accumulator_value", "eps"), {"sum": "s"}),
     "torch.RMSprop": Translation("rmsprop", ("lr", "alpha", "eps", "weight_decay", "momentum", "centered"),
                                  {"square_avg": "v", "grad_avg": "m", "momentum_buffer": "u"}),
@@ -72,6 +75,8 @@ def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False)
     if name == "torch.Adam" and options.get("decoupled_weight_decay"):
         name = "torch.AdamW"
     translation = TRANSLATIONS[name]
+    if name == "torch.SparseAdam" and any(p.numel() for p in group["params"] if p.requires_grad):
+        raise Invalid("SparseAdam trains only the servers' tables: replace its torch.nn.Embedding(n, dim, sparse=True) with tributary.Embedding(dim)")
     if name == "torch.Adam" and options.pop("amsgrad"):
         translation = dataclasses.replace(translation, rule="amsgrad")
     elif name == "torch.Adafactor" and options["eps"][0] is None:

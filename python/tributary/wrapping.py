@@ -7,7 +7,7 @@ from typing import Any, Iterator, Optional, Sequence, Union
 
 import torch
 
-from . import schedulers
+from . import schedulers, sparse_adam
 from .arguments import IGNORED, WITH_BASE, job_name, plain
 from .errors import Done, Invalid, Stopped, TributaryError
 from .follower import read_model
@@ -28,8 +28,8 @@ def wrap(model: torch.nn.Module, optimizer: Union[torch.optim.Optimizer, Sequenc
          **options: Any) -> Optimizer:
     """Returns an `Optimizer` that makes the updates of a torch optimizer on the job's servers.
 
-    `optimizer` is torch's SGD, Adam, AdamW, Adamax, NAdam, Adagrad, RMSprop, Adafactor or Muon, or a list of them over
-    disjoint parameters. Its groups and hyper-parameters become the job's, and a new job begins with its state. Options that the
+    `optimizer` is torch's SGD, Adam, AdamW, Adamax, NAdam, RAdam, Adadelta, Adagrad, RMSprop, Adafactor, Muon or, for tables,
+    SparseAdam, or a list of them over disjoint parameters. Its groups and hyper-parameters become the job's, and a new job begins with its state. Options that the
     servers would compute differently raise `Invalid`.
 
     The learning rates are those in `param_groups`, as in torch. A torch scheduler that the loop steps after every
@@ -118,7 +118,7 @@ class Wrapped(Optimizer):
         tables = Tables(model)
         torch_groups = [g for optimizer in self._optimizers for g in optimizer.param_groups]
         tables.check_optimized(torch_groups)
-        tables.warn_of_own_groups(torch_groups)
+        tables.warn_of_own_groups(sparse_adam.configure(self._optimizers, tables.modules))
         if not groups and tables.modules:  # The tables follow the learning rate of the last group in proportion.
             groups, targets[-1] = [new], new
         if not groups:
