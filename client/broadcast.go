@@ -12,10 +12,7 @@ import (
 // served no rank when a version was published, for example between federated rounds, may therefore have missed it. It
 // probes the shards at once instead of waiting for its timer. The probe transfers no tensor.
 
-const (
-	noRanks    = math.MaxUint64 // Session.servesFrom of a worker that serves no rank
-	ifMissedID = 1              // Seq of askIfMissed's probes and of their replies
-)
+const noRanks = math.MaxUint64 // Session.servesFrom of a worker that serves no rank
 
 // askIfMissed asks each shard, once, about its first missing chunk of a version that may have been broadcast before
 // this worker served a rank.
@@ -25,7 +22,8 @@ func (s *Session) askIfMissed(v *version) {
 	}
 	v.questioned = true
 	h := s.header(wire.Pull)
-	h.Step, h.Seq = v.v, ifMissedID
+	h.Step = v.v
+	wire.MissedProbe{}.Put(&h)
 	for k, r := range s.ranges {
 		if i := slices.Index(v.got[r.Lo:r.Hi], false); i >= 0 {
 			s.pull(h, k, r.Lo+i, protocol.AskedFor)
@@ -36,7 +34,7 @@ func (s *Session) askIfMissed(v *version) {
 // answersIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
 // waiting for a broadcast to pulling.
 func (s *Session) answersIfMissed(m *wire.Message, v *version) bool {
-	if s.async() || m.Seq != ifMissedID {
+	if _, ok := wire.MissedProbeOf(&m.Header); !ok || s.async() {
 		return false
 	}
 	v.broadcast = v.broadcast && v.got[m.Chunk]

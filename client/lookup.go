@@ -176,8 +176,9 @@ func (s *Session) sendRequest(r wire.Header, payload []byte) {
 
 // withRequest returns h with the fields of the request r.
 func withRequest(h wire.Header, r *wire.Header) wire.Header {
-	h.Shard, h.Step, h.Point, h.Chunk, h.Lo, h.Seq, h.At, h.CRC, h.Probe = r.Shard, r.Step, r.Point, r.Chunk, r.Lo, r.Seq, r.At, r.CRC, r.Probe
-	h.Count = r.Count
+	h.Shard, h.Step, h.Point, h.Seq, h.CRC, h.Probe = r.Shard, r.Step, r.Point, r.Seq, r.CRC, r.Probe
+	wire.PageOf(r).Put(&h)
+	wire.AttemptOf(r).Put(&h)
 	return h
 }
 

@@ -42,8 +42,9 @@ func (r Reader) FetchSlot(ctx context.Context, p *plan.Pipeline, i int) (*Snapsh
 func (r Reader) Record(ctx context.Context, name string) (*job.Record, error) {
 	var rec *job.Record
 	request := wire.Header{Kind: wire.Join, Job: name, Text: protocol.OwnVersions().String()}
+	wire.RecordOnly{}.Put(&request)
 	err := r.ask(ctx, &request, func(m *wire.Message) (done bool, err error) {
-		if m.Kind != wire.Welcome || m.Seq != 0 || m.Code == wire.ErrBusy {
+		if _, mine := wire.RecordOnlyOf(&m.Header); m.Kind != wire.Welcome || !mine || m.Code == wire.ErrBusy {
 			return false, nil
 		}
 		if err = m.Err(); err == nil {

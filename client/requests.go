@@ -55,7 +55,7 @@ func (r *requests) send(to sender) {
 		}
 		if open++; open <= requestWindow && !x.inFlight {
 			x.inFlight = true
-			x.h.At++
+			wire.Attempt{Number: wire.AttemptOf(&x.h).Number + 1}.Put(&x.h)
 			to(x.h, x.payload)
 		}
 	}
@@ -88,7 +88,7 @@ func (r *requests) handle(m *wire.Message, now time.Duration) {
 		r.err = m.Err()
 	case m.Code != wire.OK:
 	case m.Probe != 0:
-		x.inFlight = x.inFlight && m.At != x.h.At
+		x.inFlight = x.inFlight && wire.AttemptOf(&m.Header) != wire.AttemptOf(&x.h)
 	case m.Sound() && x.take(m):
 		x.answered, x.inFlight = true, false
 		r.left, r.since = r.left-1, now

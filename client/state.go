@@ -18,7 +18,8 @@ func (s *Session) pushState(r *rankState, c *contribution) {
 		return
 	}
 	h := s.header(wire.State)
-	h.Rank, h.Step, h.Count, h.CRC, h.Seq = uint32(c.Rank), c.Step+1, before.Count, before.CRC, before.Seq
+	h.Rank, h.Step = uint32(c.Rank), c.Step+1
+	wire.SameState{Len: before.Count, Castagnoli: before.CRC, IEEE: before.Seq}.Put(&h)
 	s.toShard(s.keeper(c.Rank), h, nil)
 }
 

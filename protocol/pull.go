@@ -12,5 +12,5 @@ const (
 )
 
 // TakesPrefixes, as the Count of a Here message, says that the shard accepts the first chunks of a contribution before
-// its loss and its unused tensors are known. Shards of earlier releases send 0.
+// its loss and its unused tensors are known. Shards of earlier releases send 0. [wire.Abilities] reads and writes it.
 const TakesPrefixes = 1

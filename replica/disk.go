@@ -21,15 +21,7 @@ type disk struct {
 	loads bool
 	id    ledger.CheckpointID
 
-	own, backup result
-}
-
-// result is how a read or write has ended on one server.
-type result struct {
-	n    uint64    // number of the read or write
-	code wire.Code // OK, ErrBusy for a failure, or ErrGone for a damaged checkpoint
-	text string
-	seal uint32 // checksum of a completed file
+	own, backup wire.DiskResult
 }
 
 // note starts to track the read or write in the shard's outputs, if there is one.
@@ -44,26 +36,26 @@ func (d *disk) note(outs []shard.Out) {
 // describe puts the backup's latest result into its acknowledgement h.
 func (d *disk) describe(h *wire.Header) {
 	if d.open {
-		h.Step, h.Code, h.Text, h.Source = d.own.n, d.own.code, d.own.text, d.own.seal
+		d.own.Put(h)
 	}
 }
 
 // noteBackup takes the backup's latest result from its acknowledgement h. The backup may be ahead of the primary.
 func (d *disk) noteBackup(h *wire.Header) {
-	if h.Step > d.backup.n {
-		d.backup = result{h.Step, h.Code, h.Text, h.Source}
+	if latest := wire.DiskResultOf(h); latest.Number > d.backup.Number {
+		d.backup = latest
 	}
 }
 
 // CheckpointSaved tells the replica that the driver has performed a [shard.SaveCheckpoint] output. seal is the checksum
 // of the file if that is now complete, and otherwise 0.
 func (r *Replica) CheckpointSaved(id ledger.CheckpointID, seal uint32, now time.Duration) []shard.Out {
-	return r.diskDone(id, false, result{seal: seal}, now)
+	return r.diskDone(id, false, wire.DiskResult{Seal: seal}, now)
 }
 
 // CheckpointNotSaved tells the replica that the driver could not perform a [shard.SaveCheckpoint] output.
 func (r *Replica) CheckpointNotSaved(id ledger.CheckpointID, err error, now time.Duration) []shard.Out {
-	return r.diskDone(id, false, result{code: wire.ErrBusy, text: err.Error()}, now)
+	return r.diskDone(id, false, wire.DiskResult{Code: wire.ErrBusy, Text: err.Error()}, now)
 }
 
 // CheckpointRead gives the shard some sections of checkpoint id; see [shard.Shard.CheckpointRead]. They bypass the
@@ -75,26 +67,26 @@ func (r *Replica) CheckpointRead(id ledger.CheckpointID, parts []snapshot.Sectio
 // CheckpointLoaded tells the replica that the driver has read checkpoint id, and gives it the last sections.
 func (r *Replica) CheckpointLoaded(id ledger.CheckpointID, parts []snapshot.Section, now time.Duration) []shard.Out {
 	r.sh.CheckpointRead(id, parts)
-	return r.diskDone(id, true, result{}, now)
+	return r.diskDone(id, true, wire.DiskResult{}, now)
 }
 
 // CheckpointNotLoaded tells the replica that the driver could not read checkpoint id; see
 // [shard.Shard.CheckpointNotLoaded].
 func (r *Replica) CheckpointNotLoaded(id ledger.CheckpointID, damaged bool, err error, now time.Duration) []shard.Out {
-	x := result{code: wire.ErrBusy, text: err.Error()}
+	x := wire.DiskResult{Code: wire.ErrBusy, Text: err.Error()}
 	if damaged {
-		x.code = wire.ErrGone
+		x.Code = wire.ErrGone
 	}
 	return r.diskDone(id, true, x, now)
 }
 
 // diskDone records how this server's read or write has ended.
-func (r *Replica) diskDone(id ledger.CheckpointID, loads bool, x result, now time.Duration) []shard.Out {
+func (r *Replica) diskDone(id ledger.CheckpointID, loads bool, x wire.DiskResult, now time.Duration) []shard.Out {
 	r.outs = r.outs[:0]
-	if x.code != wire.OK && r.peer != "" {
-		x.text = fmt.Sprintf("server %s: %s", r.cfg.Self.Node, x.text)
+	if x.Code != wire.OK && r.peer != "" {
+		x.Text = fmt.Sprintf("server %s: %s", r.cfg.Self.Node, x.Text)
 	}
-	x.n = r.disk.n
+	x.Number = r.disk.n
 	switch r.disk.own = x; r.Role() {
 	case Primary:
 		return r.joinDisks(now)
@@ -102,7 +94,7 @@ func (r *Replica) diskDone(id ledger.CheckpointID, loads bool, x result, now tim
 		r.acknowledge()
 	case Alone:
 		if r.role == Alone { // Otherwise the result follows the promotion.
-			return r.submit(x.input(id, loads), now)
+			return r.submit(inputOf(x, id, loads), now)
 		}
 	}
 	return r.outs
@@ -119,34 +111,34 @@ func (r *Replica) joinDisks(now time.Duration) []shard.Out {
 // diskInput returns the input that ends the shard's read or write, once, when every replica has finished it.
 func (r *Replica) diskInput() (input, bool) {
 	d := &r.disk
-	if !d.open || d.given || d.own.n != d.n || r.role == Primary && d.backup.n != d.n {
+	if !d.open || d.given || d.own.Number != d.n || r.role == Primary && d.backup.Number != d.n {
 		return input{}, false
 	}
 	d.given = true
 	switch own, backup := d.own, d.backup; {
-	case backup.n != d.n:
-	case own.code == wire.OK && backup.code == wire.OK && own.seal != backup.seal:
+	case backup.Number != d.n:
+	case own.Code == wire.OK && backup.Code == wire.OK && own.Seal != backup.Seal:
 		text := fmt.Sprintf("shard %d: %s and %s have written different checkpoints at step %d, so one of them has computed or stored a wrong value: "+
 			"compare their files gen-%d-%d.shard-%[1]d.db with tributary checkpoint, and check both machines",
 			r.cfg.Shard.ID, r.cfg.Self.Node, r.peer, r.sh.UserStep(d.id.Step), d.id.Timeline, d.id.Step)
 		return input{kind: diverged, x: d.id.Timeline, y: d.id.Step, text: text}, true
-	case backup.code == wire.ErrGone || own.code == wire.OK:
-		return backup.input(d.id, d.loads), true
+	case backup.Code == wire.ErrGone || own.Code == wire.OK:
+		return inputOf(backup, d.id, d.loads), true
 	}
-	return d.own.input(d.id, d.loads), true
+	return inputOf(d.own, d.id, d.loads), true
 }
 
-// input returns the input that gives the shard this result for checkpoint id.
-func (x result) input(id ledger.CheckpointID, loads bool) input {
-	in := input{x: id.Timeline, y: id.Step, text: x.text}
+// inputOf returns the input that gives the shard the result x for checkpoint id.
+func inputOf(x wire.DiskResult, id ledger.CheckpointID, loads bool) input {
+	in := input{x: id.Timeline, y: id.Step, text: x.Text}
 	switch {
-	case !loads && x.code == wire.OK:
+	case !loads && x.Code == wire.OK:
 		in.kind = saved
 	case !loads:
 		in.kind = notSaved
-	case x.code == wire.OK:
+	case x.Code == wire.OK:
 		in.kind = loaded
-	case x.code == wire.ErrGone:
+	case x.Code == wire.ErrGone:
 		in.kind = damaged
 	default:
 		in.kind = notLoaded

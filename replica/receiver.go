@@ -29,7 +29,7 @@ func (c *receiver) release() {
 // receive processes a frame or a probe from the primary, and takes ownership of it.
 func (r *Replica) receive(m *wire.Message, now time.Duration) {
 	c := &r.recv
-	c.seen = max(c.seen, m.At)
+	c.seen = max(c.seen, wire.AttemptOf(&m.Header).Number)
 	switch {
 	case m.Probe != 0 || m.Seq <= c.accepted || c.held[m.Seq] != nil || !r.mayHold(m):
 		m.Release()
@@ -126,7 +126,8 @@ func (r *Replica) addToBacklog(in input, now time.Duration) {
 func (r *Replica) acknowledge() {
 	c := &r.recv
 	h := r.header(wire.Received)
-	h.Seq, h.At, h.Hi = c.accepted, c.seen, uint64(r.ownBuffer())
+	wire.Receipt{Frames: c.accepted, Buffer: r.ownBuffer()}.Put(&h)
+	wire.Attempt{Number: c.seen}.Put(&h)
 	r.disk.describe(&h)
 	c.bitmap = c.bitmap[:0]
 	if c.accepted > 0 {

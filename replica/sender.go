@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -124,7 +123,8 @@ func (r *Replica) transmit(i int) {
 	f := &s.frames[i]
 	s.sent++
 	h := r.header(wire.Input)
-	h.Seq, h.At, h.CRC, h.Encoding = s.acked+uint64(i)+1, s.sent, f.crc, f.encoding
+	h.Seq, h.CRC, h.Encoding = s.acked+uint64(i)+1, f.crc, f.encoding
+	wire.Attempt{Number: s.sent}.Put(&h)
 	r.outs = append(r.outs, shard.Out{Kind: ToPeer, Worker: r.peer, H: h, Tail: f.bytes, Stays: f.sent == 0})
 	f.sent = s.sent
 }
@@ -133,30 +133,31 @@ func (r *Replica) transmit(i int) {
 func (r *Replica) probe() {
 	r.send.sent++
 	h := r.header(wire.Input)
-	h.At, h.Probe = r.send.sent, 1
+	h.Probe = 1
+	wire.Attempt{Number: r.send.sent}.Put(&h)
 	r.outs = append(r.outs, shard.Out{Kind: ToPeer, Worker: r.peer, H: h})
 }
 
 // acknowledged processes the backup's answer m, and sends the frames again that it shows to be lost.
 func (r *Replica) acknowledged(m *wire.Message, now time.Duration) {
-	s := &r.send
-	if m.Seq > s.acked+uint64(len(s.frames)) || m.At > s.sent || !m.Sound() {
+	s, got, seen := &r.send, wire.ReceiptOf(&m.Header), wire.AttemptOf(&m.Header).Number
+	if got.Frames > s.acked+uint64(len(s.frames)) || seen > s.sent || !m.Sound() {
 		r.stats.Damaged++
 		return
 	}
-	if m.Seq < s.acked { // A later answer has overtaken this one.
+	if got.Frames < s.acked { // A later answer has overtaken this one.
 		return
 	}
-	if n := m.Seq - s.acked; n > 0 {
-		s.acked, s.frames, s.stalled, s.reported = m.Seq, slices.Delete(s.frames, 0, int(n)), 0, 0
+	if n := got.Frames - s.acked; n > 0 {
+		s.acked, s.frames, s.stalled, s.reported = got.Frames, slices.Delete(s.frames, 0, int(n)), 0, 0
 	}
-	s.buffer = int64(min(m.Hi, math.MaxInt64))
+	s.buffer = got.Buffer
 	if r.unstarted != nil {
 		r.sendSecret(m.Tail, now)
 		return
 	}
 	for i := range s.frames {
-		if held := m.Seq > 0 && i/8 < len(m.Tail) && m.Tail[i/8]&(1<<(i%8)) != 0; !held && s.frames[i].sent < m.At {
+		if held := got.Frames > 0 && i/8 < len(m.Tail) && m.Tail[i/8]&(1<<(i%8)) != 0; !held && s.frames[i].sent < seen {
 			r.stats.Resent++
 			r.transmit(i)
 		}

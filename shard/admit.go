@@ -98,8 +98,7 @@ func (s *Shard) isApplied(ci, rank int, t uint64) bool { return t < s.closer.Due
 
 // reportBad notifies the coordinator of a non-finite contribution, which no retry can fix.
 func (s *Shard) reportBad(m *wire.Message, text string) {
-	h := s.header(wire.Report)
-	h.Lo, h.Hi = s.closer.Versions()
+	h := s.headerWithVersions(wire.Report)
 	h.Rank, h.Worker, h.Code, h.Text = m.Rank, m.Worker, wire.ErrNotFinite, "worker "+m.Worker+": "+text
 	s.toCoord(h, nil)
 }

@@ -121,12 +121,18 @@ func (c *core) toShard(k int, h wire.Header, payload []byte) {
 	c.stats.BytesOut += uint64(len(payload))
 }
 
+// headerWithVersions is like header, and adds the lowest and the highest version of the shard's chunks.
+func (c *core) headerWithVersions(kind wire.Kind) wire.Header {
+	h := c.header(kind)
+	h.Lo, h.Hi = c.closer.Versions()
+	return h
+}
+
 // refuse replies to m with an error code and text. It does not change the model.
 func (c *core) refuse(m *wire.Message, code wire.Code, text string) {
-	h := c.header(wire.Ack)
+	h := c.headerWithVersions(wire.Ack)
 	h.Rank, h.Step, h.Chunk, h.Role, h.Point, h.Code, h.Text = m.Rank, m.Step, m.Chunk, m.Role, m.Point, code, text
 	h.Incarnation = m.Incarnation
-	h.Lo, h.Hi = c.closer.Versions()
 	if code == wire.ErrBusy || code == wire.ErrAhead {
 		h.RetryMillis = 50
 	}
@@ -154,8 +160,7 @@ func (c *core) fetchDecisions() {
 // stop marks the shard as failed, so that no further step closes, and reports the reason to the coordinator.
 func (c *core) stop(why string) {
 	c.failure = why
-	h := c.header(wire.Report)
-	h.Lo, h.Hi = c.closer.Versions()
+	h := c.headerWithVersions(wire.Report)
 	h.Code, h.Text = wire.ErrHalted, c.failure
 	c.toCoord(h, nil)
 }

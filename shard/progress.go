@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"tributary/comm/wire"
-	"tributary/protocol"
 )
 
 // askedPush answers a worker's query about how much of a contribution has arrived. The reply has two bitmaps with a bit
@@ -60,13 +59,10 @@ func (s *Shard) where(m *wire.Message) {
 		s.refuse(m, wire.ErrAhead, "")
 		return
 	}
-	h := s.header(wire.Here)
+	h := s.headerWithVersions(wire.Here)
 	h.Rank, h.Seq = m.Rank, m.Seq
-	h.Lo, h.Hi = s.closer.Versions()
 	h.Step = s.needs(int(m.Rank))
-	if s.takesPrefixes() {
-		h.Count = protocol.TakesPrefixes
-	}
+	wire.Abilities{Prefixes: s.takesPrefixes()}.Put(&h)
 	s.toWorker(m.Worker, h, nil)
 }
 

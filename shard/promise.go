@@ -18,7 +18,8 @@ type promise struct {
 // bindsToOther reports whether a coordinator other than the sender of hold m may still decide a stop on the basis of the
 // promise. A coordinator forgets its promises when it learns another one's decision.
 func (p *promise) bindsToOther(m *wire.Message) bool {
-	return p.step != protocol.Latest && m.Run != p.to && m.At <= p.known
+	asker := wire.HolderOf(&m.Header)
+	return p.step != protocol.Latest && asker.Nonce != p.to && asker.OwnDecision <= p.known
 }
 
 // hold handles the coordinator's request not to close steps at or after m.Step. The shard promises this unless such a
@@ -46,7 +47,7 @@ func (s *Shard) hold(m *wire.Message) {
 		s.sendHeld(s.promise.step)
 		return
 	}
-	s.promise.to, s.promise.known = m.Run, max(s.promise.known, m.Known)
+	s.promise.to, s.promise.known = wire.HolderOf(&m.Header).Nonce, max(s.promise.known, m.Known)
 	if m.Seq > s.promise.n {
 		s.promise.n, s.promise.asked = m.Seq, m.Step
 		if s.closer.FirstOpen() <= m.Step {

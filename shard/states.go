@@ -35,6 +35,7 @@ func newStates(c *core) *states {
 // m.Step.
 func (s *states) keep(m *wire.Message) {
 	code := s.current(&m.Header)
+	_, unchanged := wire.SameStateOf(&m.Header)
 	switch {
 	case code != wire.OK:
 	case m.Rank >= uint32(s.cfg.Ranks):
@@ -47,7 +48,7 @@ func (s *states) keep(m *wire.Message) {
 		code = wire.ErrBadShape
 	case len(m.Tail) > protocol.MaxStateBytes:
 		code = wire.ErrTooLarge
-	case m.Count == 0 && !m.Sound():
+	case !unchanged && !m.Sound():
 		code = wire.ErrBadCRC
 	default:
 		code = s.holds(m)
@@ -81,11 +82,12 @@ func (s *states) keep(m *wire.Message) {
 // meant returns the state that m carries or, if m carries only a fingerprint, the rank's state from the previous step.
 // ok is false if the fingerprint does not match, as can happen after a step closed without the rank.
 func (s *states) meant(m *wire.Message) (state []byte, ok bool) {
-	if m.Count == 0 {
+	same, unchanged := wire.SameStateOf(&m.Header)
+	if !unchanged {
 		return slices.Clone(m.Tail), true
 	}
 	before := s.byRank[stateKey{int(m.Rank), m.Step - 1}]
-	return before, protocol.IdentifyState(before) == protocol.StateID{Count: m.Count, CRC: m.CRC, Seq: m.Seq}
+	return before, protocol.IdentifyState(before) == protocol.StateID{Count: same.Len, CRC: same.Castagnoli, Seq: same.IEEE}
 }
 
 // stateSteps returns the first and last step for which rank's state may still be needed, by a checkpoint or by a worker

@@ -16,7 +16,7 @@ func (h *Host) Idle() bool { return h.idle }
 // observeBeacon enters or leaves the idle state as the coordinator's message m indicates. The decisions in m must
 // already be applied.
 func (h *Host) observeBeacon(m *wire.Message) {
-	if m.Hi == 0 || m.Hi != h.led.N || !roster.MayIdle(&h.led.State) {
+	if going, ok := wire.GoingIdleOf(&m.Header); !ok || going.Decision != h.led.N || !roster.MayIdle(&h.led.State) {
 		h.endIdle()
 	} else if !h.idle {
 		h.idle, h.idleAt = true, h.now

@@ -65,7 +65,8 @@ func (t *transfers) give(q *wire.Header) {
 	buf := pieces.Get().(*[checkpoint.PieceLen]byte)
 	defer pieces.Put(buf)
 	piece, size, err := t.job.folder().ReadAt(ledger.Part{Cut: ledger.CheckpointID{Timeline: q.Timeline, Step: q.Step}, Shard: int(q.Shard)}, buf[:], int64(q.At))
-	h := wire.Header{Kind: wire.Piece, Seq: q.Seq, At: q.At, Hi: uint64(size)}
+	h := wire.Header{Kind: wire.Piece, Seq: q.Seq}
+	wire.FileRange{Offset: q.At, FileSize: uint64(size)}.Put(&h)
 	o := &t.job.node.opts
 	if err != nil {
 		h.Code, h.Text, piece = wire.ErrGone, err.Error(), nil
@@ -88,13 +89,14 @@ func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from
 	way := t.enter(from)
 	defer way.leave(ctx)
 	first, err := t.piece(ctx, way, w, p, from, 0)
-	if err != nil || first.Hi <= checkpoint.PieceLen {
+	size := wire.FileRangeOf(&first).FileSize
+	if err != nil || size <= checkpoint.PieceLen {
 		return err
 	}
 	t.connect(ctx, way, from, first.Text)
 	g, going := errgroup.WithContext(ctx)
 	g.SetLimit(piecesAtOnce)
-	for at := uint64(checkpoint.PieceLen); at < first.Hi && going.Err() == nil; at += checkpoint.PieceLen {
+	for at := uint64(checkpoint.PieceLen); at < size && going.Err() == nil; at += checkpoint.PieceLen {
 		g.Go(func() error {
 			_, err := t.piece(going, way, w, p, from, at)
 			return err
@@ -117,8 +119,8 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 			if m.Code != wire.OK {
 				return h, errors.New(m.Text)
 			}
-			if m.Hi < at || uint64(len(m.Tail)) != min(m.Hi-at, checkpoint.PieceLen) {
-				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, m.Hi)
+			if size := wire.FileRangeOf(&m.Header).FileSize; size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
+				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, size)
 			}
 			_, err := w.WriteAt(m.Tail, int64(at))
 			return m.Header, err

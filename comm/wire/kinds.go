@@ -15,8 +15,8 @@ type Use struct {
 var Uses = [NumKinds]Use{
 	Push: {"Push", "worker → shard", "rk st ph pv ro c cs e n x l ls cr sc rs ru lr un tx",
 		"Tail: one chunk of a contribution in one role. `tx`, with chunk 0 of a registered client: its metrics as a JSON object", "Ack"},
-	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn",
-		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it", ""},
+	Ack: {"Ack", "shard → worker", "rk st c ro pt lv cd in er tx lo hi rt kn sq at",
+		"A push was accepted, or, with `er`, a push, Pull, Where or State was refused. A refusal has `cd` where the push exceeds it. With `busy` and `sq` 1, the shard has loaded about `at` of `hi` bytes of its checkpoint", ""},
 	Pull: {"Pull", "worker → shard", "c pt st sq ro rk pb",
 		"Asks for version `st` of a chunk (2⁶⁴−1: whatever there is). `ro` 255: the error-feedback residual of `rk` at the checkpoint `st` from which the job resumed. With `pb` it is a question: 1 about what was asked for before, 2 about what is broadcast", "Params; to a question Sent or Waiting; or Ack with a code"},
 	Params: {"Params", "shard → worker, or to all workers", "c pt st sq e n cs cr ro rk",

@@ -36,10 +36,10 @@ func (c *Coordinator) stopWhenFull(now time.Duration) {
 	c.askHold(now)
 }
 
-// observeFull notes the step, plus 1, at which a shard's report asks the job to halt. 0 means that it does not.
+// observeFull notes the step at which a shard's report asks the job to halt.
 func (s *shardInfo) observeFull(step uint64) {
-	if step > 0 && (s.tablesFull == 0 || step < s.tablesFull) {
-		s.tablesFull = step
+	if s.tablesFull == 0 || step+1 < s.tablesFull {
+		s.tablesFull = step + 1
 	}
 }
 

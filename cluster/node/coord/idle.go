@@ -47,7 +47,7 @@ func (c *Coordinator) tickIdle(now time.Duration) bool {
 	case !c.idle.entered && now-c.idle.since >= c.cfg.RestAfter:
 		c.idle.entered, c.idle.since = true, now
 		h := c.header(wire.News)
-		h.Seq, h.Hi = c.led.N, c.led.N
+		wire.GoingIdle{Decision: c.led.N}.Put(&h)
 		c.outs = append(c.outs, Out{Kind: ToAll, H: h})
 	}
 	return c.idle.entered

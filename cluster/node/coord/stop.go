@@ -153,7 +153,7 @@ func (c *Coordinator) askHold(now time.Duration) {
 		if c.shards[i].promised != c.stop.hold.n {
 			h := c.header(wire.Hold)
 			h.Shard, h.Seq, h.Step, h.Known = uint32(i), c.stop.hold.n, c.stop.hold.step, c.led.N
-			h.Run, h.At = c.cfg.Nonce, c.stop.own
+			wire.Holder{Nonce: c.cfg.Nonce, OwnDecision: c.stop.own}.Put(&h)
 			c.outs = append(c.outs, Out{Kind: ToShard, Shard: i, H: h})
 		}
 	}

@@ -41,8 +41,8 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 		c.refuse(m, wire.ErrForbidden, 0, err.Error())
 		return
 	}
-	switch {
-	case m.Seq == 0:
+	switch _, recordOnly := wire.RecordOnlyOf(&m.Header); {
+	case recordOnly:
 		c.welcome(&worker{name: m.Worker})
 		return
 	case w != nil && w.nonce == m.Seq && w.inc != 0:

@@ -1,0 +1,129 @@
+package wire
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+type headerView interface{ Put(*Header) }
+
+func always[V headerView](of func(*Header) V) func(*Header) (headerView, bool) {
+	return func(h *Header) (headerView, bool) { return of(h), true }
+}
+
+func optional[V headerView](of func(*Header) (V, bool)) func(*Header) (headerView, bool) {
+	return func(h *Header) (headerView, bool) { return of(h) }
+}
+
+// viewCases has each view with the fields that released programs send for it. These fields must never change.
+var viewCases = []struct {
+	kinds  []Kind
+	value  headerView
+	of     func(*Header) (headerView, bool)
+	fields Header
+}{
+	{[]Kind{Ack}, Loading{3, 7}, optional(LoadingOf), Header{Code: ErrBusy, Seq: 1, At: 3, Hi: 7}},
+	{[]Kind{Found}, Loading{3, 7}, optional(LoadingOf), Header{Code: ErrBusy, Count: 1, Lo: 3, Hi: 7}},
+	{[]Kind{Scan}, Page{Table: 2, FirstRow: 9, IDsOnly: true}, always(PageOf), Header{Chunk: 2, Lo: 9, Count: 1}},
+	{[]Kind{Scan}, Page{}, always(PageOf), Header{}},
+	{[]Kind{Found}, TableSize{5}, always(TableSizeOf), Header{Hi: 5}},
+	{[]Kind{Lookup, Scan, Found, Input, Received}, Attempt{4}, always(AttemptOf), Header{At: 4}},
+	{[]Kind{Pull, Sent, Waiting}, MissedProbe{}, optional(MissedProbeOf), Header{Seq: 1}},
+	{[]Kind{Here}, Abilities{Prefixes: true}, always(AbilitiesOf), Header{Count: 1}},
+	{[]Kind{Here}, Abilities{}, always(AbilitiesOf), Header{}},
+	{[]Kind{State}, SameState{Len: 2, Castagnoli: 3, IEEE: 4}, optional(SameStateOf), Header{Count: 2, CRC: 3, Seq: 4}},
+	{[]Kind{Join, Welcome}, RecordOnly{}, optional(RecordOnlyOf), Header{}},
+	{[]Kind{Beat}, Registration{Ready: true, Number: 4}, always(RegistrationOf), Header{Count: 1, Rank: 5}},
+	{[]Kind{Beat}, Registration{Number: -1}, always(RegistrationOf), Header{}},
+	{[]Kind{Beat}, NodeWait{Round: 2, Node: 3, Neighbour: 4, Waited: 5, Dropped: 6}, always(NodeWaitOf), Header{Step: 2, Rank: 3, To: 4, Nanos: 5, Count: 6}},
+	{[]Kind{Report}, Progress{Lo: 2, Hi: 3, FirstLoss: 4, Losses: 5, TablesFull: true, HaltAt: 6, Disk: "full", RetryIn: time.Second, Trains: true}, always(ProgressOf),
+		Header{Lo: 2, Hi: 3, At: 4, Count: 5, Free: 7, Text: "full", RetryMillis: 1000, Resumes: 1}},
+	{[]Kind{Report}, Progress{TablesFull: true}, always(ProgressOf), Header{Free: 1}},
+	{[]Kind{Report}, Progress{}, always(ProgressOf), Header{}},
+	{[]Kind{Hold}, Holder{Nonce: 2, OwnDecision: 3}, always(HolderOf), Header{Run: 2, At: 3}},
+	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},
+	{[]Kind{Piece}, FileRange{Offset: 2, FileSize: 3}, always(FileRangeOf), Header{At: 2, Hi: 3}},
+	{[]Kind{Received}, Receipt{Frames: 2, Buffer: 3}, always(ReceiptOf), Header{Seq: 2, Hi: 3}},
+	{[]Kind{Received}, DiskResult{Number: 2, Code: ErrGone, Text: "torn", Seal: 3}, always(DiskResultOf), Header{Step: 2, Code: ErrGone, Text: "torn", Source: 3}},
+}
+
+// Each view writes the released fields, which [Uses] lists for its kind, and reads its value back from a frame.
+func TestHeaderViews(t *testing.T) {
+	for _, c := range viewCases {
+		for _, kind := range c.kinds {
+			h, want := Header{Kind: kind, Job: "j"}, c.fields
+			c.value.Put(&h)
+			if want.Kind, want.Job = kind, "j"; h != want {
+				t.Errorf("%#v writes %+v, want %+v", c.value, h, want)
+			}
+			for x, i := reflect.ValueOf(c.fields), 0; i < x.NumField(); i++ {
+				key, _, _ := strings.Cut(x.Type().Field(i).Tag.Get("msgpack"), ",")
+				if !x.Field(i).IsZero() && !slices.Contains(strings.Fields(Uses[kind].Fields), key) {
+					t.Errorf("%T writes %s, which Uses does not list for %s", c.value, key, Uses[kind].Name)
+				}
+			}
+			m, err := Decode(Append(nil, &h, nil), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, ok := c.of(&m.Header); !ok || got != c.value {
+				t.Errorf("%#v is read from a %s as %#v, %v", c.value, Uses[kind].Name, got, ok)
+			}
+		}
+	}
+}
+
+// A view that a message may lack is not found in the messages that resemble it.
+func TestAbsentViews(t *testing.T) {
+	for _, c := range []struct {
+		of func(*Header) (headerView, bool)
+		h  Header
+	}{
+		{optional(LoadingOf), Header{Kind: Ack, Code: ErrBusy, Lo: 1, Hi: 1}},
+		{optional(LoadingOf), Header{Kind: Found, Code: ErrBusy, Seq: 1}},
+		{optional(LoadingOf), Header{Kind: Sent, Seq: 1}},
+		{optional(MissedProbeOf), Header{Kind: Sent, Seq: 2}},
+		{optional(SameStateOf), Header{Kind: State, CRC: 3}},
+		{optional(RecordOnlyOf), Header{Kind: Join, Seq: 1}},
+		{optional(GoingIdleOf), Header{Kind: News, Seq: 8}},
+	} {
+		if got, ok := c.of(&c.h); ok {
+			t.Errorf("%#v is read from %+v", got, c.h)
+		}
+	}
+}
+
+// Values beyond a field's range saturate instead of wrapping around.
+func TestViewsSaturate(t *testing.T) {
+	var h Header
+	if (NodeWait{Waited: -1, Dropped: 1 << 40}).Put(&h); h.Nanos != 0 || h.Count != math.MaxUint32 {
+		t.Errorf("waited %d, dropped %d", h.Nanos, h.Count)
+	}
+	if got := ReceiptOf(&Header{Hi: math.MaxUint64}).Buffer; got != math.MaxInt64 {
+		t.Errorf("a buffer of %d bytes", got)
+	}
+}
+
+func TestEveryViewHasACase(t *testing.T) {
+	file, err := parser.ParseFile(token.NewFileSet(), "views.go", nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tested := map[string]bool{}
+	for _, c := range viewCases {
+		tested[reflect.TypeOf(c.value).Name()] = true
+	}
+	ast.Inspect(file, func(n ast.Node) bool {
+		if spec, ok := n.(*ast.TypeSpec); ok && spec.Name.IsExported() && !tested[spec.Name.Name] {
+			t.Errorf("viewCases lacks %s", spec.Name.Name)
+		}
+		return true
+	})
+}
