@@ -184,7 +184,7 @@ class LikeTorch(Case):
 
         def wrapped(model, job, ranks=2):
             optimizers = [torch.optim.SGD(model.top.parameters(), lr=0.1), sparse([*model.user.parameters(), *model.more.parameters()])]
-            opt = tributary.wrap(model, optimizers, job, steps=12, ranks=ranks, settings={"shards": 2})
+            opt = tributary.wrap(model, optimizers, job, steps=30, ranks=ranks, settings={"shards": 2})
             self.addCleanup(opt.close)
             return opt
 
