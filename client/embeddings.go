@@ -113,7 +113,7 @@ func encodeEmbeddings(t *protocol.Terms, grads []EmbeddingGrad) (payloads [][]by
 		}
 	}
 	for ci, p := range payloads {
-		if len(p) > wire.MaxRowsBytes {
+		if len(p) > t.RowLimit.Bytes() {
 			return nil, "", fmt.Errorf("%s: %w", t.TooManyRows(ci, len(p)), wire.ErrTooLarge)
 		}
 	}

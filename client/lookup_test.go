@@ -213,7 +213,7 @@ func TestShardsRefuseBadRows(t *testing.T) {
 		{part(own...)[:40], wire.ErrBadShape, "2 ids with 3 values each in 32 bytes"},
 		{append(part(own...), 0), wire.ErrBadShape, "1 bytes follow the last row"},
 		{(&wire.TableRows{Table: 1, IDs: own}).Append(nil), wire.ErrBadShape, "table number 1, but the job has 1 tables"},
-		{make([]byte, wire.MaxRowsBytes+8), wire.ErrTooLarge, "submit the job with `chunks: "},
+		{make([]byte, 7<<20+8), wire.ErrTooLarge, "use smaller batches"},
 		{(&wire.TableRows{IDs: own[:1], Values: []float32{0, float32(math.NaN()), 0}}).Append(nil), wire.ErrNotFinite, `the gradient of id 0 in table "user" is NaN`},
 	} {
 		r, s, work := oneRank(t, nil)

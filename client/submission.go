@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"tributary/comm/wire"
@@ -14,7 +15,7 @@ import (
 var (
 	// ErrResubmitted ends a worker or a reader whose job was deleted: its name now belongs to another submission.
 	ErrResubmitted = errors.New("was deleted and submitted again")
-	// ErrAmended ends a worker that was absent while its job was stopped and given another number of steps.
+	// ErrAmended ends a worker that was absent while its job was stopped and given other settings for workers.
 	ErrAmended = errors.New("was changed while this worker was disconnected")
 )
 
@@ -72,11 +73,22 @@ func (s *Session) askIfQuiet() {
 	}
 }
 
-// checkAmended ends the session if the record with which it is admitted again has another number of steps. Otherwise it
-// would hold ranks for steps that it does not compute.
+// checkAmended ends the session if the record with which it is admitted again has other settings for workers. Otherwise
+// it would, for example, hold ranks for steps that it does not compute.
 func (s *Session) checkAmended(record []byte) {
+	was, errWas := job.DecodeRecord(s.record)
+	now, errNow := job.DecodeRecord(record)
+	var what string
 	if p, err := plan.Open(record); err == nil && p.Steps != s.plan.Steps {
-		s.abandon(fmt.Errorf("job %q %w (%d steps, was %d): restart this process", s.cfg.Job, ErrAmended, s.updateCount(p.Steps), s.updateCount(s.plan.Steps)))
+		what = fmt.Sprintf("%d steps, was %d", s.updateCount(p.Steps), s.updateCount(s.plan.Steps))
+	} else if errWas == nil && errNow == nil {
+		changes := was.Spec.Changes(now.Spec)
+		if i := slices.IndexFunc(changes, job.Change.AffectsWorkers); i >= 0 {
+			what = changes[i].String()
+		}
+	}
+	if what != "" {
+		s.abandon(fmt.Errorf("job %q %w (%s): restart this process", s.cfg.Job, ErrAmended, what))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/job"
+	"tributary/job/plan"
 	"tributary/ledger"
 )
 
@@ -103,5 +104,28 @@ func TestWelcomeWithLowerIncarnationIsIgnored(t *testing.T) {
 	welcome(wire.OK, 6)
 	if h, member := x.s.Beat(); !member || h.Incarnation != 6 {
 		t.Errorf("member %v with incarnation %d, want a member with 6", member, h.Incarnation)
+	}
+}
+
+// A worker that missed a stop must not go on with settings that have changed since, unless only servers read them.
+func TestWorkerEndsWhenItsSettingsChanged(t *testing.T) {
+	spec := tableJob("sgd")
+	encode := func() []byte {
+		record, err := job.NewRecord(spec, nil).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return record
+	}
+	x := newScript(t, func(p *plan.Worker) { p.Steps = spec.Steps })
+	for i, c := range []struct {
+		change func()
+		want   error
+	}{{func() {}, nil}, {func() { spec.Timeouts.Replace *= 2 }, nil}, {func() { spec.OnBad = "null" }, ErrAmended}} {
+		c.change()
+		x.hear(wire.Header{Kind: wire.Welcome, Worker: "me", Seq: 77, Incarnation: uint64(5 + i)}, encode())
+		if err := x.s.Err(); !errors.Is(err, c.want) {
+			t.Fatalf("welcome %d: got %v, want %v", i, err, c.want)
+		}
 	}
 }

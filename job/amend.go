@@ -1,16 +1,12 @@
 package job
 
 import (
-	"bytes"
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"maps"
-	"slices"
+	"reflect"
+	"strings"
 )
-
-// free lists the fields that may change when a job is resumed, because no checkpoint and no computed result depends on
-// them.
-var free = map[string]bool{"steps": true, "workers": true, "checkpoint": true, "eval": true, "timeouts": true, "embedding_memory": true, "replicas": true}
 
 // kept gives the reason why a field cannot change, for fields that have a more specific reason than that the results
 // depend on them.
@@ -23,36 +19,45 @@ var kept = map[string]string{
 	"chunks":  "its checkpoints are split into chunks by it",
 }
 
-// CheckAmendment returns a [Problems] error unless a run of s can be resumed with the specification to. Only the number
-// of steps or rounds, a schedule's table, and the [free] fields may differ.
+// CheckAmendment returns a [Problems] error unless a run of s can be resumed with the specification to. Only the fields
+// of [CanChange] may differ.
 func (s *Spec) CheckAmendment(to *Spec) error {
-	now := *to
-	if o := &now.Optimizer.Schedule; o.Kind == "table" && s.Optimizer.Schedule.Kind == "table" {
-		*o = s.Optimizer.Schedule // of as many updates as the run has
-	}
-	now.Federated.Rounds, now.Decentralized.Rounds = s.Federated.Rounds, s.Decentralized.Rounds
-	a, b := s.fields(), now.fields()
-	for name := range a {
-		if _, ok := b[name]; !ok {
-			b[name] = nil
-		}
-	}
 	var ps Problems
-	for _, name := range slices.Sorted(maps.Keys(b)) {
-		if free[name] && (name != "steps" || !s.IsSearch()) || bytes.Equal(a[name], b[name]) {
+	refuse := func(path, why string) {
+		ps = append(ps, Problem{Path: path, Text: "cannot change in a run: " + why + "; begin a new one for that"})
+	}
+	to = to.KeepingRanks(s)
+	was, now := s.withDefaults(), to.withDefaults()
+	if s.RankCount() == to.RankCount() {
+		was.Ranks = now.Ranks
+	}
+	a, b := was.With(was.Changes(now)).tree(), now.tree()
+	for _, name := range keysOf(a, b) {
+		if reflect.DeepEqual(a[name], b[name]) {
 			continue
 		}
-		why := kept[name]
-		if why == "" {
-			why = "what it has computed so far depends on it"
+		why := cmp.Or(kept[name], "what it has computed so far depends on it")
+		if _, parts := CanChange(name); len(parts) > 0 && !s.IsSearch() {
+			why += " (except " + strings.Join(parts, ", ") + ")"
 		}
-		ps = append(ps, Problem{Path: name, Text: "cannot change in a run: " + why + "; begin a new one for that"})
+		refuse(name, why)
 	}
 	if s.Data.Reading != 0 && to.Data.Reading != 0 && s.Data.Reading != to.Data.Reading {
-		ps = append(ps, Problem{Path: "data.reading", Text: "cannot change in a run: its model fits the table as it was read; begin a new one for that"})
+		refuse("data.reading", "its model fits the table as it was read")
 	}
-	if s.IsPrivate() && s.Privacy.Noise == 0 && s.Federated.Rounds != to.Federated.Rounds {
-		ps = append(ps, Problem{Path: "federated.rounds", Text: "cannot change in a run: its noise spreads the privacy budget over these rounds; begin a new one for that"})
+	if x, y := s.Encoding, to.Encoding; x != y && (x.Feedback() || y.Feedback() || x.Push == Seeds || y.Push == Seeds || s.HasFragments()) {
+		refuse("encoding", "topk, sign, seeds and diloco keep state that depends on it")
+	}
+	switch x, y := &s.Federated, &to.Federated; {
+	case len(ps) > 0 || !s.IsFederated():
+	case s.IsPrivate() && s.Privacy.Noise == 0 && x.Rounds != y.Rounds:
+		refuse("federated.rounds", "its noise spreads the privacy budget over these rounds")
+	case s.IsPrivate() && (x.FractionTrain != y.FractionTrain || x.MinTrainNodes != y.MinTrainNodes || x.Invite != y.Invite):
+		refuse("federated", "the privacy budget that it has spent depends on fraction_train, min_train_nodes and invite")
+	case s.Draws() != to.Draws() && s.KeepsStates():
+		refuse("closing", "its clients keep state, which checkpoints store in one way if rounds wait for all clients, and in another if not")
+	case !s.IsPrivate() && s.Places() != to.Places():
+		refuse("federated", fmt.Sprintf("its rounds have room for %d clients, and with this fraction_train, min_train_nodes and invite they would have %d", s.Places(), to.Places()))
 	}
 	if len(ps) > 0 {
 		return ps
@@ -60,33 +65,66 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 	return nil
 }
 
-// fields returns the JSON of each top-level field of s by name, with the rules' defaults filled in.
-func (s *Spec) fields() map[string]json.RawMessage {
-	m := map[string]json.RawMessage{}
-	b, err := json.Marshal(s.withDefaults())
-	if err == nil {
-		err = json.Unmarshal(b, &m)
+// KeepingRanks returns s, or a copy that names the number of ranks of old if s would take another number from its workers.
+func (s *Spec) KeepingRanks(old *Spec) *Spec {
+	if s.Ranks != 0 || s.RankCount() == old.RankCount() || s.IsFederated() || s.IsSearch() {
+		return s
 	}
-	if err != nil {
-		panic(err) // a specification that was read can be written
-	}
-	return m
+	c := *s
+	c.Ranks = old.RankCount()
+	return &c
+}
+
+// Amendment holds what a job's record remembers of the changes to its specification.
+type Amendment struct {
+	// Count is the number of changes. A coordinator reports it, which shows whether it has restarted with the latest one.
+	Count int `json:"count"`
+	// ExpireFrom has, for each table that was given an expire later, the update from which the ages of its rows count.
+	ExpireFrom map[string]uint64 `json:"expire_from,omitempty"`
+	// Described has the settings, without the model, that the job's script gave when it last changed the job. A script
+	// that still gives these does not undo an operator's later changes.
+	Described *Spec `json:"described,omitempty"`
+	// Ending identifies the stop or halt at which the script did so. Its other processes continue the job from there.
+	Ending string `json:"ending,omitempty"`
 }
 
 // StepsField returns the path of the job field that determines [Spec.StepCount].
 func (s *Spec) StepsField() string { return kinds[s.Kind()].stepsField }
 
-// Amend returns a copy of the record with the specification s, or an error if the job cannot be resumed with s.
+// Amend returns a copy of the record with the specification s, or an error if the job cannot be resumed with s. The
+// caller must call [Record.StartAges] on the copy if the job has begun.
 func (r *Record) Amend(s *Spec) (*Record, error) {
 	if err := r.Spec.CheckAmendment(s); err != nil {
 		return nil, err
 	}
+	if r.Data == nil && r.Spec.Data.Path != s.Data.Path {
+		return nil, Problems{{Path: "data.path", Text: "cannot change in this run, which has no digest of its data: copy the data back to " + r.Spec.Data.Path}}
+	}
 	a := *r
-	a.Spec = s
+	a.Spec = s.KeepingRanks(r.Spec)
+	a.Amendment.Count++
 	if a.Began == nil {
 		a.Began = r.Spec
 	}
 	return &a, nil
+}
+
+// StartAges makes the rows of the tables that did not expire in old count as pushed at the given step. Such a table has
+// not stored when its rows were pushed, so all of them would expire at once.
+func (r *Record) StartAges(old *Spec, step uint64) {
+	if r.Spec.Staleness < 0 { // An asynchronous job makes one update per rank and step.
+		step *= uint64(r.Spec.RankCount())
+	}
+	from := map[string]uint64{}
+	maps.Copy(from, r.Amendment.ExpireFrom)
+	for name, e := range r.Spec.Embeddings {
+		if e.Expire > 0 && old.Embeddings[name].Expire == 0 {
+			from[name] = step
+		}
+	}
+	if len(from) > 0 {
+		r.Amendment.ExpireFrom = from
+	}
 }
 
 // Origin returns the encoded record as it was before any amendment. Checkpoints identify their job by it.
@@ -95,7 +133,7 @@ func (r *Record) Origin() ([]byte, error) {
 		return r.Encode()
 	}
 	o := *r
-	o.Spec, o.Began = r.Began, nil
+	o.Spec, o.Began, o.Amendment = r.Began, nil, Amendment{}
 	b, err := o.Encode()
 	if err != nil {
 		return nil, fmt.Errorf("as it began: %w", err)

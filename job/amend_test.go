@@ -3,6 +3,8 @@ package job
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -49,6 +51,43 @@ func TestOrigin(t *testing.T) {
 		}
 		if b, err := r.Origin(); err != nil || !bytes.Equal(b, began) || r.Spec.Steps != steps {
 			t.Errorf("%d steps: it began as %s, %v, want %s", steps, b, err, began)
+		}
+	}
+}
+
+func TestAmendmentOfSections(t *testing.T) {
+	base := func() *Spec {
+		s := Default()
+		s.Optimizer.Groups = []Group{{Match: []string{"w"}}}
+		s.Embeddings = map[string]Embedding{"a.b": {Dim: 4}}
+		s.Federated = Federated{Clients: 10, Rounds: 3, FractionTrain: 0.5, MinTrainNodes: 1, Invite: 1}
+		return s
+	}
+	rate := map[string]any{"lr": 0.5}
+	for want, change := range map[string]func(*Spec){
+		"optimizer.groups.0.hyper.lr from its default to 0.5":                   func(s *Spec) { s.Optimizer.Groups[0].Hyper = rate },
+		"embeddings.a.b.hyper.lr from its default to 0.5":                       func(s *Spec) { s.Embeddings["a.b"] = Embedding{Dim: 4, Hyper: rate} },
+		"federated.min_train_nodes from 1 to 5":                                 func(s *Spec) { s.Federated.MinTrainNodes = 5 },
+		"federated: cannot change in a run: its rounds have room for 5 clients": func(s *Spec) { s.Federated.MinTrainNodes = 6 },
+		"embeddings: cannot change":                                             func(s *Spec) { s.Embeddings["c"] = Embedding{Dim: 4, Expire: 3} },
+		"optimizer: cannot change":                                              func(s *Spec) { s.Optimizer.Hyper = map[string]any{"lr": 0.5, "beta1": 0.5} },
+		"closing: cannot change":                                                func(s *Spec) { s.Closing.Deadline = 1 },
+		"encoding: cannot change":                                               func(s *Spec) { s.Encoding.Push = TopK },
+	} {
+		from, to := base(), base()
+		if strings.HasPrefix(want, "closing") { // Rounds wait for all clients, which keep state.
+			from.RankState, from.Federated.FractionTrain, to.RankState, to.Federated.FractionTrain = true, 1, true, 1
+		}
+		change(to)
+		changes := from.Changes(to)
+		got := fmt.Sprint(changes)
+		if err := from.CheckAmendment(to); err != nil {
+			got = err.Error()
+		} else if !reflect.DeepEqual(from.With(changes), to) || !reflect.DeepEqual(from, base()) {
+			t.Errorf("%s: With gives %+v", want, from.With(changes))
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

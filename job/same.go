@@ -27,7 +27,7 @@ func (r *Record) Same(o *Record) bool {
 func (r *Record) canonical() ([]byte, error) {
 	s := *r
 	s.Format, s.FrozenTensors, s.SkipsUnused, s.Resolved = 0, 0, false, nil
-	s.Numerics, s.Submission, s.Spec = 0, 0, s.Spec.withDefaults()
+	s.Numerics, s.Submission, s.Spec, s.Amendment = 0, 0, s.Spec.withDefaults(), Amendment{}
 	if s.Began != nil {
 		s.Began = s.Began.withDefaults()
 	}

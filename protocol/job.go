@@ -27,6 +27,7 @@ type Job struct {
 	Owners      []string     // server that each shard was submitted to
 	Coordinator string       // server of the first coordinator
 	Amended     bool         // the settings were changed after the job was submitted
+	Amendments  int          // number of such changes, as far as the record has counted them
 	Record      []byte       // the encoded record, which workers receive when they join
 	Origin      []byte       // the encoded record before any amendment, by which checkpoints identify their job
 }

@@ -56,6 +56,7 @@ type Terms struct {
 
 	tables          *[]table.Table // A pointer keeps the terms comparable, as they are in earlier releases.
 	EmbeddingMemory int64          // limit on the bytes of the rows of all tables together; 0 in a job without tables
+	RowLimit        RowLimit
 }
 
 // Tables returns the job's embedding tables in the order of their names. Every chunk owns a bucket of each.

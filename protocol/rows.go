@@ -30,11 +30,31 @@ func NonFiniteRow(tables []table.Table, part *wire.TableRows) string {
 	return fmt.Sprintf("the gradient of id %d in table %q is %v", part.IDs[i/t.Dim], t.Name, part.Values[i])
 }
 
+// RowLimit says how many bytes of embedding rows one push may have for one chunk. The job's memory budget sets it.
+type RowLimit struct {
+	Budget int64 // the job's memory_budget
+	Spare  int64 // the part of it that is left for rows
+	Pushes int64 // the most pushes to single chunks that one server holds at a time
+}
+
+// mostRowsBytes leaves room for the header in a message of 8 MiB.
+const mostRowsBytes = 7 << 20
+
+// Bytes returns the limit, which is at least [wire.MaxRowsBytes].
+func (l RowLimit) Bytes() int {
+	return int(min(max(l.Spare/max(1, l.Pushes), wire.MaxRowsBytes), mostRowsBytes))
+}
+
 // TooManyRows explains why a push with the given bytes of rows for one chunk is refused.
 func (t *Terms) TooManyRows(chunk, bytes int) string {
-	chunks := t.Layout.Chunks()
-	return fmt.Sprintf("the push has %s of embedding rows for chunk %d, and the limit is %s: submit the job with `chunks: %d` instead of %d, or use smaller batches",
-		measure.FormatBytes(int64(bytes)), chunk, measure.FormatBytes(wire.MaxRowsBytes), chunks*(bytes/wire.MaxRowsBytes+1)*3/2, chunks)
+	l := t.RowLimit
+	text := fmt.Sprintf("the push has %s of embedding rows for chunk %d, and the limit is %s", measure.FormatBytes(int64(bytes)), chunk, measure.FormatBytes(int64(l.Bytes())))
+	if bytes > mostRowsBytes {
+		return fmt.Sprintf("%s, and no job takes more than %s: use smaller batches", text, measure.FormatBytes(mostRowsBytes))
+	}
+	// Twice the size leaves room for the other chunks, and for what else grows with the budget.
+	return fmt.Sprintf("%s: use smaller batches, or run `tributary stop %s` and `tributary resume %[2]s --set memory_budget=%dMiB`",
+		text, t.Job, (l.Budget-l.Spare+2*int64(bytes)*l.Pushes)>>20+1)
 }
 
 const tablesFull = "the embedding tables are full"

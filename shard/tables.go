@@ -52,7 +52,7 @@ func (g *staging) checkRows(m *wire.Message) (wire.Code, string) {
 	switch {
 	case m.Encoding != wire.Tables:
 		return wire.ErrBadEncoding, fmt.Sprintf("embedding rows cannot travel in %v", m.Encoding)
-	case len(m.Tail) > wire.MaxRowsBytes:
+	case len(m.Tail) > g.cfg.RowLimit.Bytes():
 		return wire.ErrTooLarge, g.cfg.TooManyRows(int(m.Chunk), len(m.Tail))
 	case !m.Sound():
 		return wire.ErrBadCRC, ""

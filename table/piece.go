@@ -115,7 +115,7 @@ func (p *Piece) ID(i int) int64 { return int64(le.Uint64(p.record(i))) }
 func (p *Piece) last(i int) uint64 { return le.Uint64(p.record(i)[8:]) }
 
 // Expired reports whether row i has expired at the piece's version, so that only older versions have it.
-func (p *Piece) Expired(i int) bool { return p.table.expired(p.last(i), p.Version) }
+func (p *Piece) Expired(i int) bool { return p.Lists > 1 && p.table.expired(p.last(i), p.Version) }
 
 // CopyRow copies the first len(dst) values of row i to dst. The weights come first.
 func (p *Piece) CopyRow(dst []float32, i int) {

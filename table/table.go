@@ -28,6 +28,8 @@ type Table struct {
 	Init layout.Init
 	// Expire is the number of consecutive updates without a push after which a row counts as absent. Zero means never.
 	Expire uint64
+	// ExpireFrom is the version at which Expire was turned on. Rows that are older count as pushed then.
+	ExpireFrom uint64
 	// Rule updates the rows. It must satisfy [Supports].
 	Rule optim.Rule[float32]
 	// LR is the table's learning rate while the job's schedule is at JobLR, the base rate of the dense parameters.
@@ -101,7 +103,9 @@ func (t *Table) RowBytes() int64 {
 }
 
 // expired reports whether a row whose last push produced version last counts as absent at version v.
-func (t *Table) expired(last, v uint64) bool { return t.Expire > 0 && last+t.Expire <= v }
+func (t *Table) expired(last, v uint64) bool {
+	return t.Expire > 0 && max(last, t.ExpireFrom)+t.Expire <= v
+}
 
 // InitRow fills w with the weights that the row of id starts from. They are the row that a dense tensor with the
 // table's name would start from in a job with this seed.

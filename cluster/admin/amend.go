@@ -18,8 +18,8 @@ import (
 	"tributary/watch"
 )
 
-// Amend replaces the specification of a submitted job with the one in rec, for example to add steps. [job.Spec.GoOnAs]
-// lists what may change. Amend returns the step of the latest checkpoint and the previous specification, which is nil
+// Amend replaces the specification of a submitted job with the one in rec, for example to add steps. [job.CanChange]
+// says what may change. Amend returns the step of the latest checkpoint and the previous specification, which is nil
 // if nothing changed. The job must have ended. A finished job that gets more steps counts as stopped, and the job's
 // servers restart their shares of it.
 func Amend(ctx context.Context, a authority.Authority, rec *job.Record) (made uint64, was *job.Spec, err error) {
@@ -41,12 +41,15 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 		return 0, nil, err
 	}
 	old, err := job.DecodeRecord(stands.Value)
-	if err != nil || sameSpec(old.Spec, rec.Spec) {
+	if err != nil || sameSpec(old.Spec, rec.Spec.KeepingRanks(old.Spec)) {
 		return 0, nil, err
 	}
 	amended, err := old.Amend(rec.Spec)
 	if err != nil {
 		return 0, nil, err
+	}
+	if rec.Amendment.Described != nil {
+		amended.Amendment.Described, amended.Amendment.Ending = rec.Amendment.Described, rec.Amendment.Ending
 	}
 	pipe, err := plan.Compile(amended)
 	if err != nil {
@@ -65,6 +68,7 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 	if made = pipe.Progress(led.Newest().Step); rec.Spec.StepCount() < made {
 		return 0, nil, fmt.Errorf("%s=%d: the run has made %d already: want more", rec.Spec.StepsField(), rec.Spec.StepCount(), made)
 	}
+	amended.StartAges(old.Spec, made)
 	b, err := amended.Encode()
 	if err != nil {
 		return 0, nil, err
@@ -104,14 +108,23 @@ func checkNewBackups(ctx context.Context, a authority.Authority, old, rec *job.R
 // MadeLonger is the stop reason of a finished job to which [Amend] has added steps, until the job is resumed.
 const MadeLonger = "it was made longer"
 
-// Continue resumes a job after [Amend] and waits until it runs. from selects the checkpoint as in [Resume]. It repeats
-// the request, because the job's servers restart at different times and a coordinator that restarts may lose it.
+// IsCurrent reports whether the status comes from a coordinator that has restarted with the record rec, or a later one.
+func IsCurrent(s *watch.Status, rec *job.Record) bool {
+	if s.Amendments == nil { // an earlier release
+		return s.Steps == rec.Spec.StepCount()
+	}
+	return *s.Amendments > rec.Amendment.Count || *s.Amendments == rec.Amendment.Count && s.Steps == rec.Spec.StepCount()
+}
+
+// Continue resumes a job after [Amend] and waits until it runs. rec should be the record as [Job] returns it then. from
+// selects the checkpoint as in [Resume]. Continue repeats the request, because the job's servers restart at different
+// times and a coordinator that restarts may lose it.
 func Continue(ctx context.Context, nc *nats.Conn, rec *job.Record, from string) error {
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	for asked, since := false, uint64(0); ; { // since is the decision count at the first request
 		s, err := StatusOf(ctx, nc, rec)
-		if err == nil && s.Steps == rec.Spec.StepCount() && s.Decisions > 0 { // otherwise the new coordinator has not read them yet
+		if err == nil && IsCurrent(&s, rec) && s.Decisions > 0 { // otherwise the new coordinator has not read them yet
 			if !s.Ended() || asked && s.State == watch.Finished && s.Decisions > since {
 				return nil
 			}

@@ -62,7 +62,7 @@ func (d *coordDriver) begin(ctx context.Context, from *store.Decided) (err error
 		cfg.Copies, cfg.Replace = false, 0
 	}
 	cfg.Reached = cfg.StepsFor(d.met.Reached)
-	cfg.Spec, cfg.Secret = d.job.rec.Record, privacy.NewKey()
+	cfg.Spec, cfg.Amendments, cfg.Secret = d.job.rec.Record, d.job.rec.Amendments, privacy.NewKey()
 	d.c = coord.New(cfg, from.Record, from.Revision, d.now())
 	d.met.Begins(d.c.Ledger().Timeline)
 	if e, err := d.job.node.opts.Auth.Get(ctx, store.HistoryKey(d.job.rec.Name)); err == nil {

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// MaxRowsBytes limits the payload of a message with embedding rows: a push to one chunk, a lookup or its answer.
+// MaxRowsBytes limits the payload of a lookup or its answer. Every job takes that many bytes of rows in a push to one
+// chunk, and more if its memory budget allows.
 const MaxRowsBytes = 1 << 20
 
 // TableRows is the part of a payload that belongs to one embedding table. A payload is a sequence of parts, and may be

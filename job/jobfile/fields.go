@@ -20,6 +20,18 @@ type Field struct {
 	Meaning string `json:"meaning"`
 }
 
+// OnResume says whether the field can change when a job is resumed: "yes", the entries of a map that can, or "".
+func (f Field) OnResume() string {
+	whole, entries := job.CanChange(f.Path)
+	if whole {
+		return "yes"
+	}
+	if strings.HasSuffix(f.Path, ".hyper") {
+		return strings.Join(entries, ", ")
+	}
+	return ""
+}
+
 // Fields returns the documentation of all fields of a job file, in the order of the manual.
 func Fields() []Field {
 	defaults := defaults()

@@ -211,7 +211,11 @@ func (p *Pipeline) InFlight(k int) int64 {
 
 // inflowBytes returns the most bytes that can be in flight to a shard for each chunk in a window.
 func (p *Pipeline) inflowBytes() int64 {
-	return product(int64(p.Ranks), p.depth(), p.stagedBytes()+p.besideBytes()+p.rowPushBytes())
+	rows := p.rowPushBytes()
+	if rows > 0 {
+		rows = int64(p.RowLimit.Bytes())
+	}
+	return product(int64(p.Ranks), p.depth(), p.stagedBytes()+p.besideBytes()+rows)
 }
 
 // stagedChunks is how many chunks of one rank and step a shard may hold: all

@@ -65,7 +65,7 @@ func (Compiler) Decode(record []byte) (*protocol.Job, error) {
 	bare.Submission = 0
 	j := &protocol.Job{
 		Name: r.Name, Submission: r.Submission, Derived: bare.SubmissionID(), Numerics: r.Numerics, Initial: r.Initial,
-		Owners: r.Owners, Coordinator: r.Coordinator, Amended: r.Began != nil,
+		Owners: r.Owners, Coordinator: r.Coordinator, Amended: r.Began != nil, Amendments: r.Amendment.Count,
 	}
 	if j.Record, err = r.Encode(); err != nil {
 		return nil, err

@@ -6,10 +6,21 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/job"
+	"tributary/protocol"
 	"tributary/table"
 )
 
-// rowPushBytes returns the most bytes of rows that one rank may push with one chunk.
+// rowLimit divides what the job leaves of its memory budget among the pushes of rows that a server may hold.
+func (p *Pipeline) rowLimit() protocol.RowLimit {
+	if len(p.Tables()) == 0 {
+		return protocol.RowLimit{}
+	}
+	budget := int64(p.Spec.MemoryBudget)
+	return protocol.RowLimit{Budget: budget, Spare: budget - p.Memory.Sum() + p.Memory.Rows,
+		Pushes: product(int64(p.Ranks), p.depth(), int64(p.perServer()), int64(p.chunksPerShard()))}
+}
+
+// rowPushBytes returns the bytes of rows that one rank may push with one chunk under any memory budget.
 func (p *Pipeline) rowPushBytes() int64 {
 	if len(p.Tables()) == 0 {
 		return 0

@@ -146,17 +146,15 @@ time.sleep(60)
 
     def test_interrupted(self):
         """Ctrl-C while waiting for others; then the session goes on where it was."""
-        a = self.join("interrupted", {"w": np.zeros(1)}, rule="sgd", lr=1, steps=9, ranks=2)
+        a = self.join("interrupted", {"w": np.zeros(1)}, rule="sgd", lr=1, steps=9, ranks=2, settings={"workers": 2})  # so that no rank moves
         b = self.join("interrupted", {"w": np.zeros(1)})
-        while len((mine := a.pull()).ranks) == 2:  # until b has its share
-            pass
-        theirs = b.pull()
+        mine, theirs = a.pull(), b.pull()
         a.push(mine.ranks[0], {"w": [1.0]})
-        signal.setitimer(signal.ITIMER_REAL, 0.3)
         before = signal.signal(signal.SIGALRM, signal.default_int_handler)
         self.addCleanup(signal.signal, signal.SIGALRM, before)
         self.addCleanup(signal.setitimer, signal.ITIMER_REAL, 0)
         with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.3)
             a.pull()
         b.push(theirs.ranks[0], {"w": [3.0]})
         work = a.pull()

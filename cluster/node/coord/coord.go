@@ -28,6 +28,7 @@ type Config struct {
 	WorkerTimeout time.Duration // silence after which a worker counts as lost
 	StartTimeout  time.Duration // longest wait for workers before the first step
 	Spec          []byte        // the job as JSON, sent to workers that join
+	Amendments    int           // number of changes to that job; only the status reports it
 	Nonce         uint64        // identifies this process after an ambiguous compare-and-set
 	Secret        privacy.Key   // from which a private job samples its clients; it must never leave the process
 	Reached       uint64        // steps completed before this coordinator started; used only in messages

@@ -22,7 +22,6 @@ import (
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/table"
-	"tributary/watch"
 )
 
 // opened describes a job to the parent.
@@ -96,15 +95,7 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 			return nil, err
 		}
 	}
-	if !made && s.WorkerFile == nil {
-		if rec, err = s.extendJob(ctx, rec, spec, q.Job); err != nil {
-			return nil, err
-		}
-		if rec, err = s.continueFull(ctx, rec, spec, q.Job); err != nil {
-			return nil, err
-		}
-	}
-	if err := sameJob(rec.Spec, spec, q.Job); err != nil {
+	if rec, err = s.adopt(ctx, rec, spec, q.Job); err != nil {
 		return nil, err
 	}
 	if s.pipe, err = plan.Compile(rec); err != nil {
@@ -184,48 +175,6 @@ func slotsOf(r *optim.Spec) []string {
 		names = append(names, r.Slots[i].Name)
 	}
 	return names
-}
-
-// extendJob continues a finished job if the parent describes the same job with more steps, as `tributary resume --set`
-// does. Several processes may call it at once. It returns the job's current record.
-func (s *server) extendJob(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
-	var given struct{ Steps uint64 }
-	if err := json.Unmarshal(named, &given); err != nil {
-		return nil, err
-	}
-	more := rec.Spec.Steps < given.Steps
-	if !more && (rec.Began == nil || given.Steps == 0) {
-		return rec, nil
-	}
-	now, amended := *rec, *rec.Spec
-	now.Spec, now.Submission = &amended, rec.SubmissionID() // In an older record, the id is computed from the settings, which change here.
-	if amended.Steps = max(amended.Steps, spec.Steps); amended.Optimizer.Schedule.Kind == "table" {
-		amended.Optimizer.Schedule = spec.Optimizer.Schedule
-	}
-	if sameJob(now.Spec, spec, named) != nil {
-		return rec, nil // The caller reports the differences.
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.Patience)
-	defer cancel()
-	auth, err := s.Authority(ctx)
-	if err != nil {
-		return nil, err
-	}
-	nc := comm.Raw(s.Control)
-	status, err := admin.StatusOf(ctx, nc, rec)
-	switch {
-	case more && (err != nil || status.State != watch.Finished):
-		return rec, nil
-	case !more && (err != nil || status.State != watch.Stopped || status.Reason != admin.MadeLonger):
-		return rec, nil
-	}
-	if _, _, err := admin.Amend(ctx, auth, &now); err != nil { // Another process may have amended it first.
-		if rec, err = admin.Job(ctx, auth, rec.Name); err != nil || rec.Spec.Steps != spec.Steps {
-			return rec, err
-		}
-	}
-	s.waiting(fmt.Sprintf("job %q has made %d steps, and continues to %d", rec.Name, status.Step, spec.Steps))
-	return &now, admin.Continue(ctx, nc, &now, "")
 }
 
 // find returns the job's record, and creates the job if it does not exist. A new job starts from the parent's parameters.

@@ -2,7 +2,7 @@ package attach
 
 import "context"
 
-// submitFederated creates a job with registered clients, unless the same job exists.
+// submitFederated creates a job with registered clients, or gives an existing one the settings that may change.
 func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error) {
 	described, initial, err := p.newFederatedJob(q)
 	if err == nil && described.Spec.Model.Init != "" {
@@ -14,7 +14,7 @@ func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error)
 	q.Values = true
 	rec, made, err := p.find(ctx, described.Spec, q)
 	if err == nil && !made {
-		err = sameJob(rec.Spec, described.Spec, q.Job)
+		_, err = p.adopt(ctx, rec, described.Spec, q.Job)
 	}
 	return reply{opened: &opened{Made: made}}, err
 }

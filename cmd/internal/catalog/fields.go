@@ -33,6 +33,9 @@ func (c *FieldsCmd) print(w io.Writer) error {
 		return json.NewEncoder(w).Encode(all)
 	}
 	for _, f := range all {
+		if can := f.OnResume(); can != "" {
+			f.Range += " (can change on resume: " + can + ")"
+		}
 		if _, err := fmt.Fprintf(w, "%s: %s\n    %s\n    %s\n", f.Path, f.Default, f.Range, shell.Named(f.Meaning)); err != nil {
 			return err
 		}

@@ -27,7 +27,7 @@ import (
 type ResumeCmd struct {
 	Job    string   `arg:"" help:"Name of the job."`
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
-	Set    []string `help:"Change a field first; steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
+	Set    []string `help:"Change a field first (the command fields says which can change); steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
 	Shards *int     `help:"Continue with this many shards; a running job is resharded and keeps its workers." placeholder:"N"`
 	follow.ClusterFlags
 }
@@ -162,6 +162,7 @@ func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	if err := cmp.Or(now.Spec.Validate(), rec.Spec.CheckAmendment(now.Spec)); err != nil {
 		return nil, jobflags.PrefixError("--set", err)
 	}
+	now.Spec = now.Spec.KeepingRanks(rec.Spec)
 	return now, nil
 }
 
@@ -190,6 +191,9 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	made, was, err := admin.Amend(ctx, a, now)
 	if err != nil {
 		return nil, jobflags.PrefixError("--set", err)
+	}
+	if now, err = admin.Job(ctx, a, rec.Name); err != nil {
+		return nil, err
 	}
 	if was != nil && was.StepCount() != now.Spec.StepCount() {
 		pipe, err := plan.Compile(now)

@@ -55,7 +55,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Print {
+	if spec = spec.KeepingRanks(was); c.Print {
 		return jobflags.Print(spec)
 	}
 	if err := was.CheckAmendment(spec); err != nil {

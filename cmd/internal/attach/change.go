@@ -1,0 +1,167 @@
+package attach
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/comm"
+	"tributary/job"
+	"tributary/watch"
+)
+
+// edit is what a restarted script asks of its existing job.
+type edit struct {
+	changes   []job.Change // to the job's current settings
+	described *job.Spec    // the new value of [job.Amendment.Described]
+}
+
+// editOf compares the parent's description of a job with the job's record. A field in which they differ is the script's
+// change if the script has given another value before. Otherwise an operator has changed it, and kept has those fields.
+// The error lists the differences if some of them cannot change.
+func editOf(rec *job.Record, spec *job.Spec, named json.RawMessage) (e edit, kept []job.Change, err error) {
+	before := cmp.Or(rec.Amendment.Described, rec.Began, rec.Spec)
+	changesFrom := func(old *job.Spec) []job.Change {
+		was, now := *old, *spec
+		equalDefaults(&was, &now)
+		return was.Changes(&now)
+	}
+	own := changesFrom(before)
+	var undone []job.Change
+	for _, c := range changesFrom(rec.Spec) {
+		switch path := c.Path(); {
+		case path == "embedding_memory" && spec.TableMemory() > rec.Spec.TableMemory():
+			e.changes = append(e.changes, c)
+		case slices.Contains(uncompared, path):
+		case !slices.ContainsFunc(own, func(o job.Change) bool { return o.Path() == path }):
+			if undone = append(undone, c.Reversed()); c.NamedIn(named) {
+				kept = append(kept, c.Reversed())
+			}
+		case c.NamedIn(named) || strings.HasPrefix(path, "embeddings."): // A script always describes its tables in full.
+			e.changes = append(e.changes, c)
+		}
+	}
+	e.described = before.With(e.changes)
+	e.described.Model = job.Model{}
+	if sameJob(rec.Spec.With(e.changes), spec.With(undone), named) != nil {
+		return e, nil, sameJob(rec.Spec, spec.With(undone), named)
+	}
+	return e, kept, nil
+}
+
+// adopt makes an existing job follow the parent's description, as `tributary resume --set` does, and returns its record.
+// It refuses what cannot change, and any change while the job has workers. Several processes may call it at once.
+func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, named json.RawMessage) (*job.Record, error) {
+	e, kept, err := editOf(rec, spec, named)
+	if err != nil {
+		return nil, err
+	}
+	if len(kept) > 0 {
+		s.warn(fmt.Sprintf("job %q keeps the changes that a command has made: %s", rec.Name, listChanges(kept)))
+	}
+	if s.WorkerFile != nil { // A worker's file allows no change.
+		return rec, sameJob(rec.Spec, rec.Spec.With(e.changes), named)
+	}
+	if len(e.changes) == 0 && rec.Began == nil {
+		return rec, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Patience)
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return nil, err
+	}
+	nc, name := comm.Raw(s.Control), rec.Name
+	for ; ctx.Err() == nil; admin.Sleep(ctx, 100*time.Millisecond) {
+		status, statusErr := admin.StatusOf(ctx, nc, rec)
+		if rec, err = admin.Job(ctx, auth, name); err != nil { // Another process may have been faster.
+			return nil, err
+		}
+		if e, _, err = editOf(rec, spec, named); err != nil {
+			return nil, err
+		}
+		switch ending := fmt.Sprint(status.Checkpoint, " ", status.Reason); {
+		case statusErr != nil || !admin.IsCurrent(&status, rec):
+		case len(e.changes) == 0 && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == admin.MadeLonger):
+			return rec, admin.Continue(ctx, nc, rec, "")
+		case len(e.changes) == 0:
+			return rec, nil
+		case !canChange(&status, rec, e, named):
+			return rec, s.refuseEdit(&status, rec, e, named)
+		case !status.Ended() && status.Timeline > 0:
+			_ = admin.Command(ctx, nc, rec, "stop", "", nil) // The next status tells.
+		default:
+			now := *rec
+			now.Spec, now.Amendment.Described, now.Amendment.Ending = rec.Spec.With(e.changes), e.described, ending
+			if err := now.Spec.Validate(); err != nil {
+				return nil, err
+			}
+			_, was, err := admin.Amend(ctx, auth, &now)
+			if errors.Is(err, authority.ErrConflict) || err == nil && was == nil {
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+			s.warn(fmt.Sprintf("job %q continues from step %d, and changes %s", name, status.Checkpoint, listChanges(e.changes)))
+			if rec, err = admin.Job(ctx, auth, name); err != nil || !status.Ended() {
+				return rec, err
+			}
+			if status.Timeline == 0 {
+				return rec, admin.Restart(ctx, auth, rec)
+			}
+			return rec, admin.Continue(ctx, nc, rec, "")
+		}
+	}
+	return nil, fmt.Errorf("job %q was not ready for this script's settings within %v: see tributary status %[1]s", name, s.Patience)
+}
+
+// canChange reports whether a script may make the edit to a job with the given status.
+func canChange(s *watch.Status, rec *job.Record, e edit, named json.RawMessage) bool {
+	if s.State == watch.Finished {
+		return rec.Spec.With(e.changes).StepCount() > s.Step
+	}
+	if onlyMemory(e) && !e.changes[0].NamedIn(named) { // The default is no reason to restart a job that has room.
+		return s.State == watch.Halted
+	}
+	patience := time.Duration(rec.Spec.Timeouts.Worker).Seconds() / 2 // A live worker sends a heartbeat every third.
+	return s.Ended() || !slices.ContainsFunc(s.Workers, func(w watch.Worker) bool { return w.Alive && w.Silent < patience })
+}
+
+func onlyMemory(e edit) bool { return len(e.changes) == 1 && e.changes[0].Path() == "embedding_memory" }
+
+// refuseEdit returns the error for an edit that the job cannot take now. A larger embedding_memory can wait.
+func (s *server) refuseEdit(status *watch.Status, rec *job.Record, e edit, named json.RawMessage) error {
+	if onlyMemory(e) {
+		s.warn(fmt.Sprintf("job %q keeps its embedding_memory of %v until its tables are full: start the script again then", rec.Name, rec.Spec.TableMemory()))
+		return nil
+	}
+	err := sameJob(rec.Spec, rec.Spec.With(e.changes), named)
+	if err != nil && status.State != watch.Finished {
+		return fmt.Errorf("%w\nthe job takes these settings if the script starts while it has no workers", err)
+	}
+	return err
+}
+
+func listChanges(changes []job.Change) string {
+	texts := make([]string, len(changes))
+	for i, c := range changes {
+		texts[i] = c.String()
+	}
+	return strings.Join(texts, ", ")
+}
+
+// warn adds a warning to the next reply, after any that is pending.
+func (s *server) warn(text string) {
+	if pending := s.warning.Load(); pending != nil {
+		text = *pending + "; " + text
+	}
+	s.warning.Store(&text)
+}
