@@ -86,10 +86,17 @@ func checkTablesFile(t *testing.T, file []byte, steps uint64) string {
 		}
 	}
 	var data []byte
-	want := map[string]any{"__metadata__": map[string]string{"format": "pt"}}
+	n, digest := 8+int(binary.LittleEndian.Uint64(file)), sha256.New()
+	var written struct {
+		Meta struct{ History string } `json:"__metadata__"`
+	}
+	closed(t, json.Unmarshal(file[8:n], &written))
+	want := map[string]any{"__metadata__": map[string]string{"format": "pt", "step": fmt.Sprint(steps), "recent.expire": "2", "history": written.Meta.History}}
 	add := func(name, dtype string, values any, shape ...int) {
 		start := len(data)
-		data, _ = binary.Append(data, binary.LittleEndian, values)
+		if data, _ = binary.Append(data, binary.LittleEndian, values); name != "recent.last_steps" {
+			digest.Write(data[start:])
+		}
 		want[name] = struct {
 			Type    string `json:"dtype"`
 			Shape   []int  `json:"shape"`
@@ -97,6 +104,7 @@ func checkTablesFile(t *testing.T, file []byte, steps uint64) string {
 		}{dtype, shape, []int{start, len(data)}}
 	}
 	add("recent.ids", "I64", []int64{int64(steps) - 2, int64(steps) - 1}, 2)
+	add("recent.last_steps", "I64", []int64{int64(steps) - 1, int64(steps)}, 2)
 	add("unused.ids", "I64", []int64{}, 0)
 	add("user.ids", "I64", ids, len(ids))
 	add("recent.rows", "F32", []float32{1, 1}, 2, 1)
@@ -104,11 +112,10 @@ func checkTablesFile(t *testing.T, file []byte, steps uint64) string {
 	add("user.rows", "F32", rows, len(ids), 3)
 	add("w", "F32", []float32{1, 2, 3}, 3)
 	head, _ := json.Marshal(want)
-	n := 8 + int(binary.LittleEndian.Uint64(file))
 	if got := bytes.TrimSpace(file[8:n]); n%8 != 0 || !bytes.Equal(got, head) || !bytes.Equal(file[n:], data) {
 		t.Fatalf("after %d steps the file has other data or another header:\n%s\nwant\n%s", steps, got, head)
 	}
-	return fmt.Sprintf("%x", sha256.Sum256(data))
+	return fmt.Sprintf("%x", digest.Sum(nil))
 }
 
 // newSmallTablesRig starts a cluster with the job smallTables, whose dense parameters come from a file.
@@ -163,7 +170,7 @@ func TestTableCommands(t *testing.T) {
 	ps(0, "^1\tno row\n2\t1\n$", "lookup ads recent 1 2")
 	ps(1, `^ps: job "ads" has no embedding table "users": its tables are recent, unused, user\n$`, "lookup ads users 1")
 	ps(2, `^ps: .*got "-1.5", want an integer.*tributary.ids.*\n$`, "lookup ads user -1.5")
-	ps(1, `^ps: .*wait until it ends, or stop it\n$`, "model ads -o -")
+	ps(1, `^ps: .*has no checkpoint yet: the first is due at step 8 .*\n$`, "model ads -o -")
 
 	if _, err = pushRows(t, w, work, 8); err == nil || !strings.Contains(err.Error(), "tables are full") {
 		t.Fatalf("the worker ended with %v", err)

@@ -26,6 +26,8 @@ type Embedding struct {
 	Init layout.Init `json:"init,omitzero" yaml:"init,omitempty"`
 	// Expire is the number of consecutive steps without a push after which a row counts as absent. Zero means never.
 	Expire uint64 `json:"expire,omitempty" yaml:"expire,omitempty"`
+	// Admit is the probability that a push creates the row of an id that has none. Nil means 1.
+	Admit *float64 `json:"admit,omitempty" yaml:"admit,omitempty"`
 }
 
 const (
@@ -74,7 +76,7 @@ func (s *Spec) NewTables() ([]table.Table, error) {
 	var tables []table.Table
 	for _, name := range slices.Sorted(maps.Keys(s.Embeddings)) {
 		e := s.Embeddings[name].WithDefaults()
-		t := table.Table{Name: name, Dim: e.Dim, Init: e.Init, Expire: e.Expire, JobLR: jobLR}
+		t := table.Table{Name: name, Dim: e.Dim, Init: e.Init, Expire: e.Expire, Admit: e.Admit, JobLR: jobLR}
 		if s.Staleness < 0 { // An asynchronous job makes one update per rank and step.
 			t.Expire *= uint64(s.RankCount())
 		}
@@ -154,6 +156,9 @@ func (s *Spec) checkEmbeddings(c *checker, rule optim.Rule[float32]) {
 func (e Embedding) check(c *checker, path string) {
 	c.between(path+".dim", e.Dim, 1, table.MaxDim)
 	c.steps(path+".expire", e.Expire, 0)
+	if e.Admit != nil && !(*e.Admit >= 0 && *e.Admit <= 1) {
+		c.bad(path+".admit", "got %v, want a probability from 0 to 1", *e.Admit)
+	}
 	c.word(path+".init.kind", string(e.Init.Kind), []string{string(layout.Zeros), string(layout.Constant), string(layout.Uniform), string(layout.Normal)})
 	if !(math.Abs(e.Init.Scale) <= 1e30) {
 		c.bad(path+".init.scale", "got %v, want -1e30 to 1e30", e.Init.Scale)

@@ -8,7 +8,8 @@ const (
 	privacyFormat = 3 // An earlier program would skip the section privacy and train without noise.
 	tablesFormat  = 4 // An earlier program would skip the section embeddings and train without tables.
 	backupsFormat = 5 // An earlier program would run the job without backups, and misread its failovers.
-	recordFormat  = backupsFormat
+	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, and lose the steps of rows.
+	recordFormat  = rowsFormat
 )
 
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
@@ -29,9 +30,19 @@ func (s *Spec) format() int {
 	return firstFormat
 }
 
+// format returns the oldest format that describes the record.
+func (r *Record) format() int {
+	if r.RowSteps {
+		return rowsFormat
+	}
+	return r.Spec.format()
+}
+
 // NewestFormat is the newest format of records that this program reads.
 const NewestFormat = recordFormat
 
-// ReadableBy reports whether a server that announces the given newest format can run the job. Programs that read up to
-// the format of private jobs announce none.
-func (s *Spec) ReadableBy(newest int) bool { return s.format() <= max(newest, privacyFormat) }
+// ReadableBy reports whether a server that announces the given newest format can run the job, if it is submitted now.
+// Programs that read up to the format of private jobs announce none.
+func (s *Spec) ReadableBy(newest int) bool {
+	return (&Record{Spec: s, RowSteps: s.HasTables()}).format() <= max(newest, privacyFormat)
+}

@@ -26,8 +26,8 @@ func (r *Record) Same(o *Record) bool {
 // canonical returns the record as canonical JSON, which is equal for records that describe the same job.
 func (r *Record) canonical() ([]byte, error) {
 	s := *r
-	s.Format, s.FrozenTensors, s.SkipsUnused, s.Resolved = 0, 0, false, nil
 	s.Numerics, s.Submission, s.Spec, s.Amendment = 0, 0, s.Spec.withDefaults(), Amendment{}
+	s.Format, s.FrozenTensors, s.SkipsUnused, s.RowSteps, s.Resolved = 0, 0, false, false, nil
 	if s.Began != nil {
 		s.Began = s.Began.withDefaults()
 	}

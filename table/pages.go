@@ -1,6 +1,9 @@
 package table
 
-import "math/bits"
+import (
+	"math"
+	"math/bits"
+)
 
 // position is the number of a row in its bucket's pages, counted from 1.
 type position uint32
@@ -25,7 +28,8 @@ const (
 type page struct {
 	ids    []int64
 	values []float32
-	ages   []age // nil unless the table's rows expire
+	ages   []age    // nil unless the table's rows expire
+	steps  []uint32 // nil unless the pages keep steps
 }
 
 // pages allocates the rows of a bucket. Growth never copies more than the first page, which starts small and doubles.
@@ -35,13 +39,14 @@ type pages struct {
 	width   int    // values in a row
 	shift   uint   // A full page has 1<<shift rows.
 	expires bool
+	steps   bool     // Rows never expire, but keep the version of their last push.
 	end     position // the highest position that was ever allocated
 	free    position // the first free position; its id is the next one
 }
 
 func newPages(t *Table) pages {
 	rows := max(1, pageBytes/int(t.StateBytes()))
-	return pages{width: t.width(), shift: uint(bits.Len(uint(rows)) - 1), expires: t.Expire > 0}
+	return pages{width: t.width(), shift: uint(bits.Len(uint(rows)) - 1), expires: t.Expire > 0, steps: t.Steps && t.Expire == 0}
 }
 
 func (p *pages) locate(at position) (*page, int) {
@@ -60,6 +65,26 @@ func (p *pages) last(at position) uint64 {
 		return 1
 	}
 	return p.age(at).last
+}
+
+// pushed is like [pages.last], but also knows the last push of rows that keep steps. A version beyond 32 bits reads as
+// newest, which is never too early.
+func (p *pages) pushed(at position, newest uint64) uint64 {
+	if !p.steps {
+		return p.last(at)
+	}
+	if pg, i := p.locate(at); pg.steps[i] < math.MaxUint32 {
+		return uint64(pg.steps[i])
+	}
+	return newest
+}
+
+// setPushed stores the version of a row's last push, if the pages keep steps.
+func (p *pages) setPushed(at position, v uint64) {
+	if p.steps {
+		pg, i := p.locate(at)
+		pg.steps[i] = uint32(min(v, math.MaxUint32))
+	}
 }
 
 func (p *pages) values(at position) []float32 {
@@ -99,6 +124,8 @@ func (p *pages) grow(pg *page) {
 	}
 	if pg.ids = resized(pg.ids, rows); p.expires {
 		pg.ages = resized(pg.ages, rows)
+	} else if p.steps {
+		pg.steps = resized(pg.steps, rows)
 	}
 }
 

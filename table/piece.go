@@ -15,7 +15,7 @@ import (
 // little-endian:
 //
 //	u64 version, u32 number of lists, u32 number of pieces in this list, u32 values in a row
-//	for each row: i64 id, u64 version of the last push (1 if rows never expire; 0 in an undo record: no row), f32 values
+//	for each row: i64 id, u64 version of the last push (1 for an initial row, and unless [Table.HasSteps]; 0 in an undo record: no row), f32 values
 const (
 	sectionPrefix   = "table/"
 	pieceHeaderSize = 20
@@ -97,7 +97,7 @@ func (t *Table) Decode(at Place, raw []byte) (Piece, error) {
 		if i > 0 && p.ID(i) <= p.ID(i-1) {
 			return bad("id %d follows id %d", p.ID(i), p.ID(i-1))
 		}
-		if last := p.last(i); last > p.Version-uint64(at.List) || last == 0 && at.List == 0 {
+		if last := p.last(i); last > max(p.Version-uint64(at.List), 1) || last == 0 && at.List == 0 {
 			return bad("id %d has its last push at version %d of %d", p.ID(i), last, p.Version)
 		}
 	}

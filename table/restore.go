@@ -67,6 +67,7 @@ func (r *Restorer) add(at Place, raw []byte) error {
 			return fmt.Errorf("%w %q: id %d has two rows", ErrSection, at, p.ID(i))
 		}
 		row := b.add(p.ID(i))
+		b.rows.setPushed(row, p.last(i))
 		if p.CopyRow(b.rows.values(row), i); b.rows.expires {
 			b.rows.age(row).last = p.last(i)
 		}

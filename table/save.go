@@ -35,7 +35,7 @@ func (b *Bucket) AppendSections(parts []snapshot.Section, chunk layout.Range, ol
 			}
 		}
 		at := position(rows[i].Index)
-		return head{rows[i].ID, b.rows.last(at)}, b.rows.values(at)
+		return head{rows[i].ID, b.rows.pushed(at, b.version)}, b.rows.values(at)
 	})
 	for back := 1; back <= len(undos); back++ {
 		u, dim := &undos[len(undos)-back], b.table.Dim

@@ -30,6 +30,10 @@ type Table struct {
 	Expire uint64
 	// ExpireFrom is the version at which Expire was turned on. Rows that are older count as pushed then.
 	ExpireFrom uint64
+	// Steps makes rows that never expire remember their last push too, so that changed rows can be exported.
+	Steps bool
+	// Admit is the probability that a push creates the row of an id that has none. Nil means 1.
+	Admit *float64
 	// Rule updates the rows. It must satisfy [Supports].
 	Rule optim.Rule[float32]
 	// LR is the table's learning rate while the job's schedule is at JobLR, the base rate of the dense parameters.
@@ -93,13 +97,24 @@ func (t *Table) width() int { return t.Dim * (1 + len(t.Rule.Spec().Slots)) }
 func (t *Table) StateBytes() int64 { return 4 * int64(t.width()) }
 
 // RowBytes returns the memory that one row counts against the job's limit: its weights and optimizer state, its id,
-// its share of the index when that is emptiest, and its age if it can expire.
+// its share of the index when that is emptiest, and its age if it can expire. The four bytes of [Table.Steps] do not count.
 func (t *Table) RowBytes() int64 {
 	n := t.StateBytes() + idBytes + indexBytes
 	if t.Expire > 0 {
 		n += ageBytes
 	}
 	return n
+}
+
+// HasSteps reports whether checkpoints have the version of each row's last push. Otherwise they have 1 for every row.
+func (t *Table) HasSteps() bool { return t.Steps || t.Expire > 0 }
+
+// Admits reports whether a push that updates version v creates the row of an id that has none. It needs no state, so
+// backups and recomputed steps agree.
+func (t *Table) Admits(seed uint64, id int64, v uint64) bool { return t.admits(t.key(seed), id, v) }
+
+func (t *Table) admits(key rng.Key, id int64, v uint64) bool {
+	return t.Admit == nil || key.WithString("admit").With(v).With(uint64(id)).Float64(0) < *t.Admit
 }
 
 // expired reports whether a row whose last push produced version last counts as absent at version v.

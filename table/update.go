@@ -131,16 +131,19 @@ func (b *Bucket) gather(ids []int64, s *Scratch) {
 	}
 }
 
-// scatter stores the updated span in the rows of ids, and creates the rows that are missing.
+// scatter stores the updated span in the rows of ids, and creates the missing rows that the table admits.
 func (b *Bucket) scatter(ids []int64, s *Scratch) {
 	dim, sp := b.table.Dim, &s.span
 	for i, at := range s.positions {
+		if t := b.table; t.Admit != nil && (at == none || t.expired(b.rows.last(at), b.version)) && !t.admits(b.key, ids[i], b.version) {
+			continue
+		}
 		if at == none {
 			at = b.add(ids[i])
 		} else if b.rows.expires {
 			b.delist(at)
 		}
-		if b.rows.expires {
+		if b.rows.setPushed(at, b.version+1); b.rows.expires {
 			b.enlist(at, b.version+1)
 		}
 		lo, hi, row := i*dim, (i+1)*dim, b.rows.values(at)

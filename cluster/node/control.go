@@ -33,6 +33,7 @@ type endpoint struct {
 
 func (n *Node) endpoints() []endpoint {
 	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
+		{"file-hold", n.fileHold}, {"file-index", n.fileIndex}, {"file-read", n.fileRead}, {"file-release", n.fileRelease},
 		{"part-draft", n.partDraft}, {"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
 		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
 }
@@ -85,8 +86,8 @@ func (n *Node) Serve(nc *nats.Conn) (micro.Service, error) {
 
 func answer(nc *nats.Conn, r micro.Request, f func([]byte) (any, error)) {
 	v, err := f(r.Data())
-	var b []byte
-	if err == nil {
+	b, binary := v.(ctl.Binary)
+	if err == nil && !binary {
 		b, err = json.Marshal(v)
 	}
 	if err == nil {

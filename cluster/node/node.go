@@ -101,6 +101,7 @@ type Node struct {
 
 	seals   map[string]*sealing // by file; guarded by mu
 	sealing sync.WaitGroup
+	readers readers
 }
 
 // Ready returns nil if the node is connected and holds its lease, and otherwise an error that explains why it is not
@@ -130,7 +131,7 @@ func NewNode(o Options) (*Node, error) {
 		o.LeaseTTL = 3 * time.Second
 	}
 	return &Node{opts: o, retell: make(chan struct{}, 1), outbox: outbox{filled: make(chan struct{}, 1)}, peerGone: make(chan struct{}, 1),
-		jobs: map[string]*jobRun{}, seals: map[string]*sealing{}}, nil
+		jobs: map[string]*jobRun{}, seals: map[string]*sealing{}, readers: readers{of: map[string]*hold{}}}, nil
 }
 
 // Run locks the node's folder, acquires its lease, and then runs this node's share of every job until ctx is done.
@@ -155,6 +156,7 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error { return n.keepFirsts(ctx) })
 	err = g.Wait()
 	n.sealing.Wait()
+	n.readers.release(func(string) bool { return true })
 	release, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if rerr := lease.Release(release); rerr != nil {

@@ -154,7 +154,7 @@ func TestEmbeddingRecord(t *testing.T) {
 	rec, _ := tablesRecord()
 	b, err := rec.Encode()
 	var stored struct{ Format int }
-	if err != nil || json.Unmarshal(b, &stored) != nil || stored.Format != 4 {
+	if err != nil || json.Unmarshal(b, &stored) != nil || stored.Format != 6 {
 		t.Fatalf("got format %d: %v", stored.Format, err)
 	}
 	file, _ := Marshal(rec.Spec)

@@ -74,7 +74,7 @@ func defaults() map[string]string {
 	walk(reflect.ValueOf(&defaultDiLoCo).Elem(), "diloco.")
 	walk(reflect.ValueOf(&defaultLearners).Elem(), "learners.")
 	walk(reflect.ValueOf(job.Embedding{}.WithDefaults()), "embeddings.NAME.")
-	out["embedding_memory"] = job.DefaultEmbeddingMemory.String()
+	out["embedding_memory"], out["embeddings.NAME.admit"] = job.DefaultEmbeddingMemory.String(), "1"
 	return out
 }
 

@@ -222,6 +222,7 @@ var about = []Field{
 	{Path: "embeddings.NAME.init.kind", Range: "zeros, constant, uniform, normal", Meaning: "Initial values of a row. They depend only on the seed, the table's name and the id."},
 	{Path: "embeddings.NAME.init.scale", Range: "-1e30 to 1e30", Meaning: "The constant (0 by default), half the width of the uniform interval, or the standard deviation."},
 	{Path: "embeddings.NAME.expire", Range: "0 to 2^50 steps; 0: never", Meaning: "A row that was not pushed in this many consecutive steps counts as absent, and its memory is reused."},
+	{Path: "embeddings.NAME.admit", Range: "0 to 1", Meaning: "Probability that a gradient creates the row of an id that has none, so that rare ids seldom get one. A hash of the seed, the table, the id and the step decides. With 0 only initial rows are trained."},
 	{Path: "embedding_memory", Range: "1KiB or more", Meaning: "Memory of all tables together, over all servers, with optimizer state and index. Each chunk has an equal share. A job whose rows exceed it halts, and tributary resume JOB --set embedding_memory=SIZE continues it."},
 
 	{Path: "diloco.every", Range: "1 or more", Meaning: "Inner steps between two commits of a parameter: docs/diloco.md. With this section steps counts passes over all fragments, and the defaults are ranks 64, checkpoint.every 10, timeouts.worker 1m, a quorum of half the live learners and Nesterov momentum."},

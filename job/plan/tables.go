@@ -56,6 +56,9 @@ func (p *Pipeline) embeddings() string {
 		if n := p.Spec.Embeddings[t.Name].Expire; n > 0 {
 			expiry = fmt.Sprintf("expire after %d steps without a push", n)
 		}
+		if t.Admit != nil {
+			expiry += fmt.Sprintf(", and are created with probability %v", *t.Admit)
+		}
 		lines = append(lines, fmt.Sprintf("%s: rows of %d weights, updated by %s at the base rate %v, %s; a row takes %d bytes, so about %d rows fit",
 			t.Name, t.Dim, t.Rule.Spec().Name, t.LR, expiry, t.RowBytes(), p.RowsThatFit(t)))
 	}

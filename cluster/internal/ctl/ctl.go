@@ -35,6 +35,10 @@ func Ask(ctx context.Context, nc *nats.Conn, node, what string, req []byte, out 
 	if out == nil {
 		return nil
 	}
+	if b, ok := out.(*Binary); ok {
+		*b = msg.Data
+		return nil
+	}
 	if err := json.Unmarshal(msg.Data, out); err != nil {
 		return fmt.Errorf("%s: answer of node %s: %w", what, node, err)
 	}

@@ -14,11 +14,13 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/ledger"
 	"tributary/measure"
 	"tributary/watch"
 	"tributary/worker"
@@ -26,10 +28,12 @@ import (
 
 // ModelCmd saves the model of a job in a cluster.
 type ModelCmd struct {
-	Job      string `arg:"" help:"Name of the job, which has finished or is stopped."`
-	Out      string `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors); - is standard output." type:"path"`
-	NoEval   bool   `help:"Skip the evaluation on the job's test data, which must be on this machine."`
-	Adapters bool   `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
+	Job      string  `arg:"" help:"Name of the job. The model is that of its latest checkpoint, unless it is a running DiLoCo job."`
+	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors); - is standard output." type:"path"`
+	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, which is that of an earlier file." placeholder:"STEP" env:"-"`
+	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
+	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
+	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
 	follow.ClusterFlags
 }
 
@@ -38,20 +42,148 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 	if c.Out == "" {
 		c.Out = c.Job + ".safetensors"
 	}
+	if err := rundir.CheckOutput(c.Out); err != nil {
+		return err
+	}
 	c.Timeout = max(c.Timeout, 30*time.Second)
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
 			return err
 		}
-		sayAbsent(limited, link, a, rec)
-		patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
-		defer patience.End()
-		if c.Adapters {
-			return c.adapters(patience, link, rec)
-		}
-		return takeModel(patience, link, rec, c.Out, !c.NoEval)
+		return c.take(ctx, link, a, rec)
 	})
+}
+
+// take reads the model of the job rec, evaluates it if it may, and saves it.
+func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) error {
+	files, err := newCheckpoint(link, rec, c.Timeout)
+	if err == nil {
+		err = c.check(rec)
+	}
+	if err != nil {
+		return err
+	}
+	task, err := c.task(rec)
+	if err != nil {
+		return err
+	}
+	opened, err := c.open(ctx, a, files)
+	if err != nil {
+		return err
+	}
+	var o *results.Model
+	if opened {
+		defer files.Close()
+		o, err = c.fromFiles(ctx, files, task)
+	} else {
+		o, err = c.fromShards(ctx, link, a, files, task)
+	}
+	if err != nil {
+		return err
+	}
+	return c.report(o, rec, task)
+}
+
+// newCheckpoint returns a reader of the job's latest checkpoint that prints its progress. It is not open yet.
+func newCheckpoint(link *cli.Link, rec *job.Record, wait time.Duration) (*admin.Checkpoint, error) {
+	p, err := plan.Compile(rec)
+	printed := time.Now()
+	return &admin.Checkpoint{Ask: admin.NATSRequester(link.NATS()), Record: rec, Plan: p, Wait: wait, Progress: func(text string) {
+		if time.Since(printed) >= 2*time.Second {
+			printed = time.Now()
+			cli.Waiting(text)
+		}
+	}}, err
+}
+
+// check returns an error if the flags do not fit the job.
+func (c *ModelCmd) check(rec *job.Record) error {
+	switch {
+	case c.Adapters && rec.Spec.Model.Adapters == (job.Adapters{}):
+		return fmt.Errorf("job %q has no adapters: leave out --adapters", rec.Name)
+	case c.Since != nil && !rec.Spec.HasTables():
+		return fmt.Errorf("--since selects rows of embedding tables, and job %q has none: leave it out", rec.Name)
+	case c.Since != nil && c.State:
+		return errors.New("a job cannot start from a file of changed rows: leave out --since or --state")
+	case c.State && !results.Plain(rec):
+		return fmt.Errorf("the model file of job %q has other tensors than the job trains, so --state does not fit it: tributary backup saves all state", rec.Name)
+	}
+	return nil
+}
+
+// task returns the task on which the model is evaluated, or nil if it is not evaluated.
+func (c *ModelCmd) task(rec *job.Record) (*worker.Task, error) {
+	if c.NoEval || c.Adapters || c.State || rec.Spec.HasRegisteredClients() { // Only the clients have data.
+		return nil, nil
+	}
+	task, err := worker.NewTask(rec.Spec)
+	if err != nil && !errors.Is(err, worker.ErrOwnModel) {
+		return nil, fmt.Errorf("%w; tributary model --no-eval saves the model without measuring it", err)
+	}
+	return task, nil
+}
+
+// open opens the job's latest checkpoint. It reports false if the shards are to send the model instead. They have the
+// newest model of a running DiLoCo job, and of a job that is writing its last checkpoint. For a job that has ended they
+// also know the model of step 0, read the files of the first release, and recover from a damaged file.
+func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin.Checkpoint) (bool, error) {
+	limited, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	decided, err := admin.ReadDecided(limited, a, c.Job, ledger.State{})
+	if err != nil {
+		return false, err
+	}
+	switch led := decided.Sum(); {
+	case c.Since != nil || c.State || led.Halted:
+	case led.Finished || led.AtStop() && !led.Moving:
+		files.Wait = 0
+		defer func() { files.Wait = c.Timeout }()
+		return files.Open(ctx, a) == nil, nil
+	case files.Record.Spec.HasFragments() || led.Stopped && !led.Moving:
+		return false, nil
+	}
+	return true, files.Open(ctx, a)
+}
+
+// fromFiles saves the model in an open checkpoint.
+func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task *worker.Task) (*results.Model, error) {
+	if c.Since != nil && *c.Since > files.Step() {
+		return nil, fmt.Errorf("--since %d: the latest checkpoint of job %q is at step %d: give the step of an earlier file", *c.Since, c.Job, files.Step())
+	}
+	if task == nil && results.Plain(files.Record) {
+		cli.SaveMemory()
+		return results.ExportCheckpoint(ctx, files, c.Out, export.Options{Since: c.Since, State: c.State})
+	}
+	o, err := results.FetchCheckpoint(ctx, files, task)
+	if err != nil {
+		return nil, err
+	}
+	return o, c.save(o, files.Record)
+}
+
+// fromShards saves the model that the shards send. Of files it uses only the job.
+func (c *ModelCmd) fromShards(ctx context.Context, link *cli.Link, a authority.Authority, files *admin.Checkpoint, task *worker.Task) (*results.Model, error) {
+	patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
+	defer patience.End()
+	sayAbsent(patience, link, a, files.Record)
+	if task == nil && results.Streams(files.Record) {
+		cli.SaveMemory()
+		return results.Export(patience, link, files.Plan, files.Record, c.Out, readProgress(patience))
+	}
+	o, err := results.FetchWithProgress(patience, link, files.Plan, task, readProgress(patience))
+	if err != nil {
+		return nil, err
+	}
+	return o, c.save(o, files.Record)
+}
+
+// save writes a model whose parameters are in memory.
+func (c *ModelCmd) save(o *results.Model, rec *job.Record) error {
+	if c.Adapters {
+		return rundir.SaveTensors(c.Out, o.Pipeline.Layout, o.Params, map[string]string{"format": "pt"})
+	}
+	return rundir.SaveModelWithPrivacy(c.Out, o.Pipeline.Layout, o.Params, rec, o.Privacy)
 }
 
 // sayAbsent names the owners of shards that have no lease: reading the model waits for them.
@@ -61,26 +193,6 @@ func sayAbsent(ctx context.Context, link *cli.Link, a authority.Authority, rec *
 	if err == nil && len(absent) > 0 {
 		cli.Waiting(fmt.Sprintf("waiting for %s. %s", watch.List(absent), watch.ReplaceHint(rec.Name, time.Duration(rec.Spec.Timeouts.Replace))))
 	}
-}
-
-// adapters saves what the job trained, without the model that it is for.
-func (c *ModelCmd) adapters(ctx *follow.Patience, link *cli.Link, rec *job.Record) error {
-	if rec.Spec.Model.Adapters == (job.Adapters{}) {
-		return fmt.Errorf("job %q has no adapters: leave out --adapters", rec.Name)
-	}
-	p, err := plan.Compile(rec)
-	if err != nil {
-		return err
-	}
-	o, err := results.FetchWithProgress(ctx, link, p, nil, readProgress(ctx))
-	if err != nil {
-		return err
-	}
-	if err := rundir.SaveTensors(c.Out, p.Layout, o.Params, map[string]string{"format": "pt"}); err != nil {
-		return err
-	}
-	fmt.Fprintf(besides(c.Out), "adapters of job %q at step %d saved in %s\n", rec.Name, o.Step, c.Out)
-	return nil
 }
 
 // readProgress returns a function that reports the progress of reading a model to p.
@@ -108,34 +220,23 @@ func besides(file string) io.Writer {
 	return cli.Out
 }
 
-// takeModel reads the model of an ended job, measures it if it may, and saves
-// it.
-func takeModel(ctx *follow.Patience, link *cli.Link, rec *job.Record, out string, eval bool) error {
-	p, err := plan.Compile(rec)
-	if err != nil {
-		return err
+// report describes the saved model o, and saves the tables and plots that belong to it.
+func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) (err error) {
+	out, w := c.Out, besides(c.Out)
+	if c.Adapters {
+		fmt.Fprintf(w, "adapters of job %q at step %d saved in %s\n", rec.Name, o.Step, out)
+		return nil
 	}
-	var task *worker.Task
-	if eval && !rec.Spec.HasRegisteredClients() { // Only the clients have data.
-		if task, err = worker.NewTask(rec.Spec); err != nil && !errors.Is(err, worker.ErrOwnModel) {
-			return fmt.Errorf("%w; tributary model --no-eval saves the model without measuring it", err)
-		}
-	}
-	var o *results.Model
-	if task == nil && results.Streams(rec) {
-		cli.SaveMemory()
-		o, err = results.Export(ctx, link, p, rec, out, readProgress(ctx))
-	} else if o, err = results.FetchWithProgress(ctx, link, p, task, readProgress(ctx)); err == nil {
-		err = rundir.SaveModelWithPrivacy(out, p.Layout, o.Params, rec, o.Privacy)
-	}
-	if err != nil {
-		return err
-	}
-	w := besides(out)
 	fmt.Fprintf(w, "model of job %q at step %d saved in %s\n", rec.Name, o.Step, out)
 	fmt.Fprintf(w, "digest %s\n", o.Digest())
 	for i, rows := range o.Rows {
-		fmt.Fprintf(w, "table %s has %d rows, in %[1]s.ids and %[1]s.rows\n", p.Tables()[i].Name, rows)
+		t, which := &o.Pipeline.Tables()[i], ""
+		if c.Since != nil && t.HasSteps() {
+			which = fmt.Sprintf(" that changed after step %d", *c.Since)
+		} else if c.Since != nil {
+			which = " (all of them, because version 0.2 submitted the job and its rows keep no steps)"
+		}
+		fmt.Fprintf(w, "table %s has %d rows%s, in %[1]s.ids and %[1]s.rows\n", t.Name, rows, which)
 	}
 	if o.Privacy != nil {
 		fmt.Fprintf(w, "privacy %v\n", o.Privacy)

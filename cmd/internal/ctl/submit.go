@@ -35,6 +35,9 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 	if c.Print {
 		return jobflags.Print(spec)
 	}
+	if err := rundir.CheckOutput(c.Out); err != nil {
+		return err
+	}
 	rec, err := worker.NewRecord(spec)
 	if err != nil {
 		return c.ExplainMissingFile(err)
@@ -75,8 +78,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		if err := follow.UntilEnded(ctx, link, placed, besides(c.Out)); err != nil {
 			return err
 		}
-		patience := follow.NewPatience(ctx, follow.Silence, cli.Waiting)
-		defer patience.End()
-		return takeModel(patience, link, placed, c.Out, true)
+		model := ModelCmd{Job: placed.Name, Out: c.Out, ClusterFlags: follow.ClusterFlags{Timeout: follow.Silence}}
+		return model.take(ctx, link, a, placed)
 	})
 }

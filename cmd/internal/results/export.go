@@ -16,21 +16,23 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/objective"
-	"tributary/worker"
 )
 
-// Streams reports whether the model file of the job rec holds exactly the parameters that its servers have, so that
-// [Export] can write it. The header of a private job's file has the privacy report, which is known only after the read.
-func Streams(rec *job.Record) bool {
+// Streams reports whether [Export] can write the model file of the job rec.
+// The header of a private job's file has the privacy report, which is known only after the read.
+func Streams(rec *job.Record) bool { return Plain(rec) && !rec.Spec.IsPrivate() }
+
+// Plain reports whether the model file of the job rec holds exactly the parameters that its servers have.
+func Plain(rec *job.Record) bool {
 	d, ok := objective.Lookup(rec.Spec.Loss.Rule)
-	return !rec.Spec.IsSearch() && !rec.Spec.IsPrivate() && rec.Spec.Model.Adapters == job.Adapters{} && (!ok || d.Past == nil)
+	return !rec.Spec.IsSearch() && rec.Spec.Model.Adapters == job.Adapters{} && (!ok || d.Past == nil)
 }
 
 // Export writes the same file as [rundir.SaveModel] while the model arrives from the servers, with only a few chunks in
 // memory. The result has no parameters.
 func Export(ctx context.Context, link *cli.Link, p *plan.Pipeline, rec *job.Record, path string, progress func(client.Progress)) (*Model, error) {
-	meta := map[string]string{"format": "pt"}
-	if err := worker.Describe(rec, meta); err != nil {
+	meta, err := rundir.ModelMetadata(rec, nil)
+	if err != nil {
 		return nil, err
 	}
 	defer limitGarbage()()
@@ -41,7 +43,7 @@ func Export(ctx context.Context, link *cli.Link, p *plan.Pipeline, rec *job.Reco
 	var snap *client.Snapshot
 	var unread error
 	digest := sha256.New()
-	err := rundir.WriteTensors(path, p.Layout, meta, func(w io.Writer) error {
+	err = rundir.WriteTensors(path, p.Layout, meta, func(w io.Writer) error {
 		snap, unread = reader.Export(ctx, p, io.MultiWriter(w, digest), progress)
 		return unread
 	})

@@ -2,9 +2,13 @@ package rundir
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"syscall"
+
+	"golang.org/x/term"
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
@@ -32,18 +36,24 @@ func SaveModelWithPrivacy(path string, l *layout.Layout, params []float32, rec *
 	if err != nil {
 		return fmt.Errorf("save the model: %w", err)
 	}
-	meta := map[string]string{"format": "pt"}
-	if err := worker.Describe(rec, meta); err != nil {
+	meta, err := ModelMetadata(rec, report)
+	if err != nil {
 		return err
 	}
+	return SaveTensors(path, l, params, meta)
+}
+
+// ModelMetadata returns the metadata of a job's model file. report is nil unless the job is private.
+func ModelMetadata(rec *job.Record, report *privacy.Report) (map[string]string, error) {
+	meta := map[string]string{"format": "pt"}
 	if report != nil {
 		b, err := json.Marshal(report)
 		if err != nil {
-			return fmt.Errorf("save the model: %w", err)
+			return nil, fmt.Errorf("save the model: %w", err)
 		}
 		meta["privacy"] = string(b)
 	}
-	return SaveTensors(path, l, params, meta)
+	return meta, worker.Describe(rec, meta)
 }
 
 // SaveTensors writes params, split into the tensors of l, to path as a safetensors file with the metadata meta. The
@@ -66,14 +76,29 @@ func WriteTensors(path string, l *layout.Layout, meta map[string]string, values 
 }
 
 // WriteModelFile atomically creates the file path with the bytes that write produces. The path "-" means standard output.
-func WriteModelFile(path string, write func(io.Writer) error) (err error) {
-	if path == "-" {
-		err = write(os.Stdout)
-	} else {
-		err = checkpoint.WriteFileFrom(path, write)
-	}
-	if err != nil {
+func WriteModelFile(path string, write func(io.Writer) error) error {
+	if err := WriteOutput(path, write); err != nil {
 		return fmt.Errorf("save the model: %w", err)
+	}
+	return nil
+}
+
+// WriteOutput is [WriteModelFile] for any binary file. A closed pipe is an error, because the output is incomplete.
+func WriteOutput(path string, write func(io.Writer) error) error {
+	if path != "-" {
+		return checkpoint.WriteFileFrom(path, write)
+	}
+	err := write(os.Stdout)
+	if errors.Is(err, syscall.EPIPE) {
+		return errors.New("the pipe was closed before the end, so its reader has an incomplete file")
+	}
+	return err
+}
+
+// CheckOutput returns an error if path means standard output and that is a terminal.
+func CheckOutput(path string) error {
+	if path == "-" && term.IsTerminal(int(os.Stdout.Fd())) {
+		return errors.New("-o - would write binary data to the terminal: pipe it into a program, or name a file")
 	}
 	return nil
 }

@@ -1,0 +1,264 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"tributary/checkpoint"
+	"tributary/cluster/authority"
+	"tributary/cluster/internal/ctl"
+	"tributary/job"
+	"tributary/job/plan"
+	"tributary/ledger"
+	"tributary/measure"
+	"tributary/snapshot"
+	"tributary/table"
+)
+
+// Checkpoint reads the files of a job's latest checkpoint from the servers, while the job may be running. The servers
+// keep the files open until [Checkpoint.Close], even if the job removes them. If a server fails, a read continues from
+// a copy. Only one goroutine may use a Checkpoint.
+type Checkpoint struct {
+	Ask      Requester
+	Record   *job.Record
+	Plan     *plan.Pipeline
+	Wait     time.Duration // how long a request is repeated while no server answers it
+	Progress func(string)  // receives descriptions of the progress, and of what a read waits for
+
+	// [Checkpoint.Open] sets these fields.
+	State *ledger.State // The checkpoint is State.Newest().
+	Files []CheckpointFile
+
+	request ctl.FileRequest
+	servers []string
+	release func()
+}
+
+// CheckpointFile describes one shard's file of a [Checkpoint].
+type CheckpointFile struct {
+	Size     int64
+	Sections []checkpoint.Entry
+
+	seal    uint32
+	servers []string // that have the file, in the order in which they are asked
+}
+
+// ErrNoCheckpoint is wrapped by the error of [Checkpoint.Open] for a job without a checkpoint after step 0.
+var ErrNoCheckpoint = errors.New("has no checkpoint")
+
+// Open finds the job's latest checkpoint, and has each of its files verified by a server. Unless it fails, the caller
+// must call [Checkpoint.Close].
+func (c *Checkpoint) Open(ctx context.Context, a authority.Authority) error {
+	for began := time.Now(); ; {
+		err := c.open(ctx, a)
+		if err == nil {
+			return nil
+		}
+		c.Close()
+		if errors.Is(err, ErrNoCheckpoint) || errors.Is(err, errOlderFiles) || time.Since(began) >= c.Wait {
+			return err
+		}
+		if c.Progress("waiting: " + err.Error()); !Sleep(ctx, 50*time.Millisecond) { // A later checkpoint may have replaced it.
+			return ctx.Err()
+		}
+	}
+}
+
+// Step returns the step of the checkpoint, as users count it.
+func (c *Checkpoint) Step() uint64 { return c.Plan.Progress(c.State.Newest().Step) }
+
+func (c *Checkpoint) open(ctx context.Context, a authority.Authority) (err error) {
+	limited, cancel := context.WithTimeout(ctx, max(c.Wait, 5*time.Second))
+	defer cancel()
+	if c.servers, err = Nodes(limited, a); err != nil {
+		return err
+	}
+	decided, err := ReadDecided(limited, a, c.Record.Name, ledger.State{Keep: c.Plan.Checkpoints})
+	if err != nil {
+		return err
+	}
+	if c.State = decided.Sum(); c.State.Newest().Step == 0 {
+		return c.noCheckpoint()
+	}
+	c.request = ctl.FileRequest{Reader: rand.Text(), Job: c.Record.Name, Submission: c.Record.SubmissionID(), Part: ledger.Part{Cut: c.State.Newest()}}
+	held, errs := c.hold(ctx)
+	c.keepHolding(ctx)
+	c.Files = make([]CheckpointFile, c.State.Parts(c.State.Newest(), c.Plan.Shards))
+	for k := range c.Files {
+		if err := c.choose(ctx, k, held); err != nil {
+			return cmp.Or(c.olderServer(ctx, errs), err)
+		}
+	}
+	return nil
+}
+
+func (c *Checkpoint) noCheckpoint() error {
+	due := min(cmp.Or(c.Plan.CutEvery, c.Plan.Steps), c.Plan.Steps)
+	if c.State.Halted {
+		return fmt.Errorf("job %q %w, because it halted before its first one: %s", c.Record.Name, ErrNoCheckpoint, c.State.Reason)
+	}
+	return fmt.Errorf("job %q %w yet: the first is due at step %d (checkpoint.every), and tributary stop %[1]s writes one now",
+		c.Record.Name, ErrNoCheckpoint, c.Plan.Progress(due))
+}
+
+var errOlderFiles = errors.New("is too old to serve checkpoint files: upgrade it")
+
+// olderServer returns an error for a server that runs but did not listen to its request, whose error is in errs.
+func (c *Checkpoint) olderServer(ctx context.Context, errs []error) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	for i, name := range c.servers {
+		if errors.Is(errs[i], nats.ErrNoResponders) && c.Ask(ctx, name, "health", nil, nil) == nil &&
+			errors.Is(c.Ask(ctx, name, "file-release", nil, nil), nats.ErrNoResponders) { // It may just have started.
+			return fmt.Errorf("server %s %w", name, errOlderFiles)
+		}
+	}
+	return nil
+}
+
+// hold asks all servers to keep their files of the checkpoint open, and returns their answers.
+func (c *Checkpoint) hold(ctx context.Context) (held [][]ctl.HeldFile, errs []error) {
+	req, _ := json.Marshal(c.request) // No field can fail to encode.
+	held = make([][]ctl.HeldFile, len(c.servers))
+	return held, c.askAll(ctx, "file-hold", req, func(i int) any { return &held[i] })
+}
+
+func (c *Checkpoint) askAll(ctx context.Context, what string, req []byte, out func(server int) any) []error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	errs := make([]error, len(c.servers))
+	var all sync.WaitGroup
+	for i, name := range c.servers {
+		all.Go(func() { errs[i] = c.Ask(ctx, name, what, req, out(i)) })
+	}
+	all.Wait()
+	return errs
+}
+
+// keepHolding repeats the request to hold the files until Close, because a slow reader may ask a server nothing for long.
+func (c *Checkpoint) keepHolding(ctx context.Context) {
+	holding, cancel := context.WithCancel(ctx)
+	var repeating sync.WaitGroup
+	repeating.Go(func() {
+		for Sleep(holding, ctl.HoldTime/4) {
+			c.hold(holding)
+		}
+	})
+	c.release = func() {
+		cancel()
+		repeating.Wait()
+		c.askAll(context.WithoutCancel(ctx), "file-release", []byte(c.request.Reader), func(int) any { return nil })
+	}
+}
+
+// Close lets the servers close the files.
+func (c *Checkpoint) Close() {
+	if c.release != nil {
+		c.release()
+		c.release = nil
+	}
+}
+
+// choose fills c.Files[k] from the first server whose copy is intact. held lists the files of each server.
+func (c *Checkpoint) choose(ctx context.Context, k int, held [][]ctl.HeldFile) error {
+	var copies []CheckpointFile
+	for i, files := range held {
+		if at := slices.IndexFunc(files, func(f ctl.HeldFile) bool { return f.Shard == k }); at >= 0 {
+			copies = append(copies, CheckpointFile{Size: files[at].Size, seal: files[at].Seal, servers: c.servers[i : i+1 : i+1]})
+		}
+	}
+	err := errors.New("no live server has it: start the servers that tributary status names")
+	for i, f := range copies {
+		var index ctl.FileIndex
+		for index.Busy, err = true, nil; index.Busy && err == nil; {
+			c.Progress(fmt.Sprintf("server %s is verifying part %d of the checkpoint: %s", f.servers[0], k, measure.FormatProgress(index.Done, f.Size)))
+			q := c.request
+			q.Shard, q.Seal, index = k, f.seal, ctl.FileIndex{}
+			err = c.askOne(ctx, f.servers[0], "file-index", &q, &index, 10*time.Second)
+		}
+		if err == nil {
+			for _, other := range copies[i+1:] {
+				f.servers = append(f.servers, other.servers...)
+			}
+			f.Sections = index.Sections
+			c.Files[k] = f
+			return nil
+		}
+	}
+	return c.unreadable(k, err)
+}
+
+func (c *Checkpoint) unreadable(k int, why error) error {
+	return fmt.Errorf("part %d of the checkpoint of job %q at step %d cannot be read: %w", k, c.Record.Name, c.Step(), why)
+}
+
+func (c *Checkpoint) askOne(ctx context.Context, server, what string, q *ctl.FileRequest, out any, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	req, _ := json.Marshal(q) // No field can fail to encode.
+	err := c.Ask(ctx, server, what, req, out)
+	if refused := Refusal(""); errors.As(err, &refused) {
+		return fmt.Errorf("server %s: %w", server, err)
+	}
+	return err
+}
+
+// read sends q to the servers that have file k in turn, until one answers or c.Wait has passed.
+func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) (snapshot.Section, error) {
+	f := &c.Files[k]
+	q.Shard, q.Seal = k, f.seal
+	for began, timeout := time.Now(), 2*time.Second; ; timeout = min(2*timeout, time.Minute) { // The link may be slow.
+		var failures []string
+		for range f.servers {
+			var reply ctl.Binary
+			err := c.askOne(ctx, f.servers[0], "file-read", &q, &reply, timeout)
+			if err == nil {
+				var s []snapshot.Section
+				if s, err = checkpoint.Decode(reply); len(s) == 1 {
+					return s[0], nil
+				}
+			}
+			failures, f.servers = append(failures, fmt.Sprint(err)), append(f.servers[1:], f.servers[0])
+		}
+		err := c.unreadable(k, errors.New(strings.Join(failures, "; ")))
+		if !Sleep(ctx, 100*time.Millisecond) {
+			return snapshot.Section{}, ctx.Err()
+		}
+		if time.Since(began) >= c.Wait {
+			return snapshot.Section{}, fmt.Errorf("%w; try again when the servers are back", err)
+		}
+		c.Progress("waiting: " + err.Error())
+	}
+}
+
+// Section returns the section with entry i of file k. For a section of a table, rows may select what it returns.
+func (c *Checkpoint) Section(ctx context.Context, k, i int, rows *table.Selection) (snapshot.Section, error) {
+	q := c.request
+	q.Section, q.Rows = &i, rows
+	return c.read(ctx, k, q)
+}
+
+// Copy writes the bytes of file k to w.
+func (c *Checkpoint) Copy(ctx context.Context, k int, w io.Writer) error {
+	for q := c.request; q.At < c.Files[k].Size; q.At += checkpoint.PieceLen {
+		s, err := c.read(ctx, k, q)
+		if err == nil {
+			_, err = w.Write(s.Raw)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

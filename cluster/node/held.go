@@ -1,0 +1,171 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/internal/ctl"
+	"tributary/ledger"
+	"tributary/snapshot"
+	"tributary/table"
+)
+
+// This file serves checkpoint files to exports and backups. It involves no state machine, so training never waits.
+
+// maxReaders limits the exports and backups for which a server keeps files open.
+const maxReaders = 64
+
+// readers holds the open files of each reader, by its name.
+type readers struct {
+	mu sync.Mutex
+	of map[string]*hold // guarded by mu
+}
+
+// hold is one reader's open files of a checkpoint, by shard.
+type hold struct {
+	files  map[int]*heldFile
+	tables []table.Table
+	expiry *time.Timer
+}
+
+type heldFile struct {
+	*checkpoint.Held
+	verify   sync.Once
+	progress atomic.Int64
+	verified chan struct{}
+	sections []checkpoint.Entry // valid once verified is closed, as is err
+	err      error
+}
+
+// holdOf parses a request and returns its reader's files. It opens them at the reader's first request.
+func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
+	if err := json.Unmarshal(req, &q); err != nil {
+		return nil, q, fmt.Errorf("request for a checkpoint file: %w", err)
+	}
+	run, all := n.run([]byte(q.Job)), &n.readers
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	switch h = all.of[q.Reader]; {
+	case h != nil:
+		h.expiry.Reset(holdTime)
+		return h, q, nil
+	case run == nil || run.rec.SubmissionID() != q.Submission:
+		return nil, q, fmt.Errorf("the server does not run job %.64q", q.Job)
+	case len(all.of) >= maxReaders:
+		return nil, q, fmt.Errorf("the server already serves %d exports and backups", maxReaders)
+	}
+	h = &hold{files: map[int]*heldFile{}, tables: run.pipe.Tables()}
+	dir := run.folder()
+	// A file that cannot be opened is no copy, and the reader reports a part without any.
+	_ = dir.List(func(id ledger.CheckpointID) bool { return id == q.Cut }, func(p ledger.Part, _ uint32) {
+		if h.files[p.Shard] == nil {
+			if f, err := dir.Hold(p); err == nil {
+				h.files[p.Shard] = &heldFile{Held: f, verified: make(chan struct{})}
+			}
+		}
+	})
+	h.expiry = time.AfterFunc(holdTime, func() { all.release(func(name string) bool { return name == q.Reader }) })
+	all.of[q.Reader] = h
+	return h, q, nil
+}
+
+// holdTime is [ctl.HoldTime]. Tests lower it.
+var holdTime = ctl.HoldTime
+
+// release closes the files of the readers whose names match.
+func (r *readers) release(match func(name string) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, h := range r.of {
+		if match(name) {
+			h.expiry.Stop()
+			for _, f := range h.files {
+				f.Close()
+			}
+			delete(r.of, name)
+		}
+	}
+}
+
+// fileHold handles a request to open the files of a checkpoint, or to keep them open.
+func (n *Node) fileHold(req []byte) (any, error) {
+	h, _, err := n.holdOf(req)
+	if err != nil {
+		return nil, err
+	}
+	var files []ctl.HeldFile
+	for k, f := range h.files {
+		files = append(files, ctl.HeldFile{Shard: k, Size: f.Size, Seal: f.Seal})
+	}
+	return files, nil
+}
+
+// fileRelease handles a request to close the files of the reader whose name is req.
+func (n *Node) fileRelease(req []byte) (any, error) {
+	n.readers.release(func(name string) bool { return name == string(req) })
+	return nil, nil
+}
+
+var errVerifying = errors.New("the server is still verifying the file")
+
+// verified returns the file that a request names. The first call starts to verify it in the background, and the error
+// is errVerifying if that does not end soon.
+func (h *hold) verified(q *ctl.FileRequest) (*heldFile, error) {
+	f := h.files[q.Shard]
+	if f == nil || f.Seal != q.Seal {
+		return nil, errors.New("the server no longer has the file")
+	}
+	f.verify.Do(func() {
+		go func() { // It ends when the file is closed, at the latest.
+			f.sections, f.err = f.Verify(func(done, _ int64) { f.progress.Store(done) })
+			close(f.verified)
+		}()
+	})
+	select {
+	case <-f.verified:
+		return f, f.err
+	case <-time.After(500 * time.Millisecond):
+		return f, errVerifying
+	}
+}
+
+// fileIndex handles a request to verify a file and list its sections.
+func (n *Node) fileIndex(req []byte) (any, error) {
+	h, q, err := n.holdOf(req)
+	if err != nil {
+		return nil, err
+	}
+	f, err := h.verified(&q)
+	if errors.Is(err, errVerifying) {
+		return ctl.FileIndex{Busy: true, Done: f.progress.Load()}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return ctl.FileIndex{Sections: f.sections}, nil
+}
+
+// fileRead handles a request for a section or a piece of a file. The reply is one section in the format of
+// [checkpoint.Encode], which has a checksum. NATS passes the requests of one subject to a server one at a time.
+func (n *Node) fileRead(req []byte) (any, error) {
+	h, q, err := n.holdOf(req)
+	if err != nil {
+		return nil, err
+	}
+	f, err := h.verified(&q)
+	if err != nil {
+		return nil, err
+	}
+	s := make([]snapshot.Section, 1)
+	defer snapshot.Recycle(s)
+	if q.Section == nil {
+		s[0].Raw, err = f.Piece(q.At)
+	} else if s[0], err = f.Section(*q.Section); err == nil && q.Rows != nil {
+		s[0].Raw, err = q.Rows.From(h.tables, &s[0])
+	}
+	return ctl.Binary(checkpoint.Encode(s)), err
+}

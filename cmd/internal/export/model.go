@@ -1,0 +1,124 @@
+// Package export turns the latest checkpoint of a job into a model file or a backup, while the job may be running. It
+// also reads those files for a job that starts from them.
+package export
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"io"
+	"maps"
+	"slices"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/comm/wire"
+	"tributary/layout"
+	"tributary/measure"
+	"tributary/table"
+)
+
+// Options select what a model file holds.
+type Options struct {
+	Since *uint64 // only the rows that have changed after this step
+	State bool    // also the optimizer's state
+	Meta  map[string]string
+}
+
+// Written describes a model file.
+type Written struct {
+	Digest string  // of the ids, the rows and the parameters
+	Rows   []int64 // by table
+}
+
+// tensor is a tensor of a model file, with the function that writes its data.
+type tensor struct {
+	checkpoint.Tensor
+	write    func(io.Writer) error
+	digested bool
+}
+
+// Model writes the model in checkpoint c to w as a safetensors file. It holds only a few sections in memory, and one for
+// each chunk of a table.
+func Model(ctx context.Context, c *admin.Checkpoint, w io.Writer, o Options) (*Written, error) {
+	s, meta := newSections(ctx, c), map[string]string{}
+	maps.Copy(meta, o.Meta)
+	tensors, rows, err := s.tables(o, meta)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range table.Unpadded(c.Plan.Layout.Tensors) {
+		tensors = append(tensors, s.dense(t.Name, s.served(&t), &t))
+		tensors[len(tensors)-1].digested = true
+	}
+	if o.State {
+		tensors = append(tensors, s.state(meta)...)
+	}
+	var described []checkpoint.Tensor
+	wide := func(t tensor) bool { return t.Type != "F32" } // They come first, so that all tensors are aligned.
+	tensors = append(slices.DeleteFunc(slices.Clone(tensors), func(t tensor) bool { return !wide(t) }), slices.DeleteFunc(tensors, wide)...)
+	for _, t := range tensors {
+		described = append(described, t.Tensor)
+	}
+	head, size, err := checkpoint.SafetensorsHeaderOf(described, meta)
+	if err != nil {
+		return nil, err
+	}
+	out, digest := &counter{w: w, total: int64(len(head)) + size, what: "reading the model", progress: c.Progress}, sha256.New()
+	if _, err := out.Write(head); err != nil {
+		return nil, err
+	}
+	buffered := bufio.NewWriterSize(nil, 64<<10)
+	for _, t := range tensors {
+		if buffered.Reset(out); t.digested {
+			buffered.Reset(io.MultiWriter(out, digest))
+		}
+		if err := t.write(buffered); err != nil {
+			return nil, err
+		}
+		if err := buffered.Flush(); err != nil {
+			return nil, err
+		}
+	}
+	return &Written{hex.EncodeToString(digest.Sum(nil)), rows}, nil
+}
+
+// Params returns the parameters in checkpoint c that are evaluated and served.
+func Params(ctx context.Context, c *admin.Checkpoint) ([]float32, error) {
+	l, s := c.Plan.Layout, newSections(ctx, c)
+	params := make([]float32, 0, l.P)
+	for i := range l.Tensors {
+		err := s.each(s.served(&l.Tensors[i]), &l.Tensors[i], func(x []float32) error {
+			params = append(params, x...)
+			c.Progress("reading the model: " + measure.FormatProgress(4*int64(len(params)), 4*int64(l.P)))
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return params, nil
+}
+
+// dense returns a tensor with the values that the named sections have for the parameters of t.
+func (s *sections) dense(name, section string, t *layout.Tensor) tensor {
+	return tensor{Tensor: checkpoint.Tensor{Name: name, Type: "F32", Shape: t.Shape}, write: func(w io.Writer) error {
+		return s.each(section, t, func(x []float32) error { _, err := w.Write(wire.Bytes32(x)); return err })
+	}}
+}
+
+// counter is a writer that reports its progress.
+type counter struct {
+	w           io.Writer
+	done, total int64
+	what        string
+	progress    func(string)
+}
+
+func (c *counter) Write(b []byte) (int, error) {
+	n, err := c.w.Write(b)
+	c.done += int64(n)
+	c.progress(c.what + ": " + measure.FormatProgress(c.done, c.total))
+	return n, err
+}

@@ -1,0 +1,91 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"tributary/cluster/admin"
+	"tributary/layout"
+	"tributary/optim"
+	"tributary/snapshot"
+)
+
+// paramsSection names the sections with the parameters at which workers compute gradients.
+const paramsSection = "params"
+
+// sections finds the sections of a checkpoint by name, in whichever file they are.
+type sections struct {
+	ctx    context.Context
+	c      *admin.Checkpoint
+	byName map[string][]place          // in ascending order of their ranges
+	latest map[string]snapshot.Section // by name, because many small tensors may share a section
+}
+
+// place says where a section is.
+type place struct {
+	file, entry int
+	layout.Range
+}
+
+func newSections(ctx context.Context, c *admin.Checkpoint) *sections {
+	s := &sections{ctx, c, map[string][]place{}, map[string]snapshot.Section{}}
+	for k, f := range c.Files {
+		for i, e := range f.Sections {
+			s.byName[e.Name] = append(s.byName[e.Name], place{k, i, layout.Range{Lo: e.Lo, Hi: e.Hi}})
+		}
+	}
+	for _, places := range s.byName {
+		slices.SortStableFunc(places, func(a, b place) int { return cmp.Compare(a.Lo, b.Lo) })
+	}
+	return s
+}
+
+// each passes the values that the named sections have for the parameters of t to f, in order.
+func (s *sections) each(name string, t *layout.Tensor, f func([]float32) error) (err error) {
+	for at, end := t.Offset, t.Offset+t.Len; at < end; {
+		x, places := s.latest[name], s.byName[name]
+		if at < x.Lo || at >= x.Hi {
+			i, _ := slices.BinarySearchFunc(places, at, func(p place, at int) int { return cmp.Compare(p.Hi-1, at) })
+			if i == len(places) || places[i].Lo > at {
+				return s.lacks(name, t.Name)
+			}
+			snapshot.Recycle([]snapshot.Section{x})
+			if x, err = s.c.Section(s.ctx, places[i].file, places[i].entry, nil); err != nil {
+				return err
+			}
+			if s.latest[name] = x; x.Range != places[i].Range || len(x.F32) != x.Len() {
+				return s.lacks(name, t.Name)
+			}
+		}
+		hi := min(end, x.Hi)
+		if err := f(x.F32[at-x.Lo : hi-x.Lo]); err != nil {
+			return err
+		}
+		at = hi
+	}
+	return nil
+}
+
+func (s *sections) lacks(section, of string) error {
+	return fmt.Errorf("the checkpoint at step %d lacks the section %q of %q", s.c.Step(), section, of)
+}
+
+// served returns the name of the sections with the values of t that are evaluated and served. Some rules keep those in
+// their state.
+func (s *sections) served(t *layout.Tensor) string {
+	rule := s.c.Plan.Rule.Spec()
+	for i := range rule.Slots {
+		if slot := &rule.Slots[i]; slot.Name == rule.Eval && rule.Beside == "" && !t.Buffer && perParameter(slot, t) {
+			return "slot/" + slot.Name
+		}
+	}
+	return paramsSection
+}
+
+// perParameter reports whether a slot of the optimizer's state has a value for each parameter of t.
+func perParameter(slot *optim.Slot, t *layout.Tensor) bool {
+	in := slot.In(t)
+	return in != nil && in.Class == optim.Element && (slot.By == nil || !t.Buffer)
+}

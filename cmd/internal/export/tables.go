@@ -1,0 +1,195 @@
+package export
+
+import (
+	"container/heap"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+
+	"tributary/checkpoint"
+	"tributary/table"
+)
+
+// The tensors of a table are named as the table, with these suffixes.
+const (
+	idsSuffix   = ".ids"
+	rowsSuffix  = ".rows"
+	stepsSuffix = ".last_steps"
+)
+
+// metaSince is the key of the metadata that mark a file of changed rows.
+const metaSince = "since"
+
+// updatesPerStep returns the number of versions that a step makes. Each rank of an asynchronous job makes its own.
+func (s *sections) updatesPerStep() uint64 {
+	if s.c.Plan.Staleness < 0 {
+		return uint64(s.c.Plan.Ranks)
+	}
+	return 1
+}
+
+// describeHistory adds to meta what a reader needs in order to check that a file of changes follows another file.
+func (s *sections) describeHistory(meta map[string]string) {
+	led := s.c.State
+	abandoned := [][2]uint64{}
+	for _, id := range led.Left {
+		abandoned = append(abandoned, [2]uint64{id.Timeline, id.Step})
+	}
+	history, _ := json.Marshal(map[string]any{"submission": s.c.Record.SubmissionID(), "generation": led.Newest().Timeline, // It cannot fail.
+		"resumed": [2]uint64{led.Timeline, led.Base.Step}, "abandoned": abandoned})
+	meta["step"], meta["history"] = strconv.FormatUint(s.c.Step(), 10), string(history)
+}
+
+// changedAfter returns the version of table t after which a row counts as changed since the given step.
+func (s *sections) changedAfter(t *table.Table, step uint64) uint64 {
+	switch p := s.c.Plan; {
+	case !t.HasSteps():
+		return 0
+	case p.Staleness < 0 && p.CutEvery == 0:
+		return 0
+	case p.Staleness < 0: // Only a regular checkpoint has all ranks at one step.
+		return step / p.CutEvery * p.CutEvery * s.updatesPerStep()
+	}
+	return step
+}
+
+// tables returns the tensors of the job's tables and their numbers of rows, and describes them in meta.
+func (s *sections) tables(o Options, meta map[string]string) (all []tensor, counts []int64, err error) {
+	for _, t := range s.c.Plan.Tables() {
+		s.describeHistory(meta)
+		var after uint64
+		if o.Since != nil {
+			after, meta[metaSince] = s.changedAfter(&t, *o.Since), strconv.FormatUint(*o.Since, 10)
+		}
+		n, err := s.count(&t, after)
+		if err != nil {
+			return nil, nil, err
+		}
+		counts = append(counts, int64(n))
+		numbers := func(suffix string, of func(table.Row) uint64) tensor {
+			return tensor{checkpoint.Tensor{Name: t.Name + suffix, Type: "I64", Shape: []int{n}}, func(w io.Writer) error {
+				b := make([]byte, 8)
+				return s.merge(&t, table.Selection{After: after}, w, func(r table.Row) []byte { return binary.LittleEndian.AppendUint64(b[:0], of(r)) })
+			}, suffix == idsSuffix}
+		}
+		values := func(name string, i int) tensor {
+			return tensor{checkpoint.Tensor{Name: name, Type: "F32", Shape: []int{n, t.Dim}}, func(w io.Writer) error {
+				return s.merge(&t, table.Selection{After: after, Lo: i * t.Dim, Hi: (i + 1) * t.Dim}, w, func(r table.Row) []byte { return r.Values })
+			}, i == 0}
+		}
+		all = append(all, numbers(idsSuffix, func(r table.Row) uint64 { return uint64(r.ID) }), values(t.Name+rowsSuffix, 0))
+		if each := s.updatesPerStep(); t.Expire > 0 || o.Since != nil && t.HasSteps() {
+			all = append(all, numbers(stepsSuffix, func(r table.Row) uint64 { return (max(r.Last, t.ExpireFrom) + each - 1) / each }))
+			meta[t.Name+".expire"] = strconv.FormatUint(t.Expire/each, 10)
+		}
+		if o.State {
+			meta[t.Name+"."+metaRule] = t.Rule.Spec().Name
+			for i, slot := range t.Rule.Spec().Slots {
+				all = append(all, values(stateName(t.Name, slot.Name), 1+i))
+			}
+		}
+	}
+	return all, counts, nil
+}
+
+// cursor reads the selected rows of one chunk in ascending order of their ids.
+type cursor struct {
+	pieces []place // that are not read yet
+	row    table.Row
+	rest   []byte
+}
+
+// cursors returns a cursor for each chunk of table t, before its first row.
+func (s *sections) cursors(t *table.Table) ([]*cursor, error) {
+	l := s.c.Plan.Layout
+	all := make([]*cursor, l.Chunks())
+	first := s.byName[table.Place{Table: t.Name}.String()]
+	if len(first) != len(all) {
+		return nil, s.lacks(table.Place{Table: t.Name}.String(), t.Name)
+	}
+	for i := range all {
+		all[i] = &cursor{}
+	}
+	for index, places := 1, first; len(places) > 0; index++ {
+		for _, p := range places {
+			c := all[p.Lo/l.ChunkLen]
+			c.pieces = append(c.pieces, p)
+		}
+		places = s.byName[table.Place{Table: t.Name, Index: index}.String()]
+	}
+	return all, nil
+}
+
+// advance moves c to its next row, and reports whether there is one.
+func (s *sections) advance(c *cursor, rows table.Selection) (ok bool, err error) {
+	for {
+		if c.row, c.rest, ok = rows.Cut(c.rest); ok || len(c.pieces) == 0 {
+			return ok, nil
+		}
+		asked := rows // so that rows stays on the stack
+		x, err := s.c.Section(s.ctx, c.pieces[0].file, c.pieces[0].entry, &asked)
+		if err != nil {
+			return false, err
+		}
+		c.rest, c.pieces = x.Raw, c.pieces[1:]
+	}
+}
+
+// count returns the number of rows of t that were pushed after the given version.
+func (s *sections) count(t *table.Table, after uint64) (n int, err error) {
+	all, err := s.cursors(t)
+	for i, c := range all {
+		s.c.Progress(fmt.Sprintf("counting the rows of table %s: chunk %d of %d", t.Name, i+1, len(all)))
+		for more := true; more && err == nil; {
+			if more, err = s.advance(c, table.Selection{After: after}); more {
+				n++
+			}
+		}
+	}
+	return n, err
+}
+
+// merge writes what encode returns for each selected row of t to w, in ascending order of the ids.
+func (s *sections) merge(t *table.Table, rows table.Selection, w io.Writer, encode func(table.Row) []byte) error {
+	all, err := s.cursors(t)
+	if err != nil {
+		return err
+	}
+	var next byID
+	for _, c := range all {
+		if more, err := s.advance(c, rows); err != nil {
+			return err
+		} else if more {
+			heap.Push(&next, c)
+		}
+	}
+	for len(next) > 0 {
+		if _, err := w.Write(encode(next[0].row)); err != nil {
+			return err
+		}
+		if more, err := s.advance(next[0], rows); err != nil {
+			return err
+		} else if more {
+			heap.Fix(&next, 0)
+		} else {
+			heap.Pop(&next)
+		}
+	}
+	return nil
+}
+
+// byID is a heap of cursors with the lowest id first.
+type byID []*cursor
+
+func (h byID) Len() int           { return len(h) }
+func (h byID) Less(i, j int) bool { return h[i].row.ID < h[j].row.ID }
+func (h byID) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *byID) Push(c any)        { *h = append(*h, c.(*cursor)) }
+
+func (h *byID) Pop() any {
+	c := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return c
+}
