@@ -33,7 +33,7 @@ func TestResumeWithOtherSettings(t *testing.T) {
 			if len(c.base) > 0 && c.base[0] == federated[0] {
 				longer, begin = "federated.rounds=4", func(dir string, sets ...string) *Cmd {
 					c := brief(dir)
-					c.Set = append([]string{"servers=1", "workers=1"}, sets...)
+					c.Set = append([]string{"servers=1", "workers=1", "optimizer.schedule={kind: constant, warmup: 0}"}, sets...)
 					return c
 				}
 			}
