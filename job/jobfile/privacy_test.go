@@ -47,7 +47,7 @@ func TestPrivacyRefusals(t *testing.T) {
 		"privacy.delta=0":                        "privacy.delta: got 0",
 		"privacy.epsilon=0":                      "privacy.epsilon: got 0",
 		"privacy.noise=0.01":                     "privacy.noise: got 0.01",
-		"privacy.epsilon=0.01":                   "the smallest possible epsilon for 50 rounds with a noise multiplier of 1000 is 0.06",
+		"privacy.epsilon=0.0001":                 "the smallest possible epsilon for 50 rounds with a noise multiplier of 1000 is 0.00",
 		"privacy.noise=0.5; privacy.epsilon=1":   "privacy.epsilon: got 1, and the smallest possible epsilon for one round with a noise multiplier of 0.5 is ",
 		"data.name=none; federated.clients=5000": "federated.clients: got 5000, and a cluster keeps the privacy budget of up to 4096",
 		"model.tensors=[{name: w, shape: [4]}, {name: m, shape: [1], buffer: true}]": `privacy: tensor "m" is a buffer`,
