@@ -18,8 +18,8 @@ import (
 	"tributary/job"
 )
 
-// benchAggregateCmd measures rules that combine contributions: their kernels, what
-// each costs, what shards tell each other, and whole steps.
+// benchAggregateCmd measures aggregation rules: their kernels, each rule's cost, the traffic between shards, and whole
+// steps.
 type benchAggregateCmd struct {
 	Parts   []string `help:"What to measure: kernels, each rule alone, bytes between shards, steps on servers and workers." enum:"kernels,rules,bytes,steps" default:"kernels,rules,bytes,steps"`
 	Rules   []string `help:"Measure only these rules, alone and in steps."`
@@ -48,7 +48,7 @@ func (c *benchAggregateCmd) Run(ctx context.Context) error {
 	return nil
 }
 
-// kernels measures the products of all pairs of contributions.
+// kernels measures the Gram matrix: the dot products of all pairs of gradients.
 func (c *benchAggregateCmd) kernels(_ context.Context, t *kernelTable) error {
 	t.head("all pairs of", "parameters", "ms", "against", "ms", "times as fast")
 	row := func(r kernelbench.GramResult, against string) {
@@ -87,18 +87,18 @@ func (c *benchAggregateCmd) alone(ctx context.Context, t *kernelTable) error {
 	return nil
 }
 
-// aggregationStep is a job with one rule.
+// aggregationStep holds the measurements of a job with one aggregation rule.
 type aggregationStep struct {
 	Rule    string  `json:"rule"`
 	Shards  int     `json:"shards"`
 	Params  int     `json:"parameters"`
 	Steps   float64 `json:"steps_per_second"`
-	Against float64 `json:"steps_against_mean"` // median of the turns' ratios
+	Against float64 `json:"steps_against_mean"` // the median of the ratios of interleaved runs
 	Bytes   float64 `json:"bytes_between_shards_per_step"`
 	Beyond  float64 `json:"bytes_beyond_mean"`
 }
 
-// bytes counts what shards tell each other.
+// bytes measures the traffic between shards.
 func (c *benchAggregateCmd) bytes(ctx context.Context, t *kernelTable) error {
 	t.head("rule", "shards", "parameters", "bytes between shards per step", "beyond mean")
 	for _, shards := range []int{2, 8} {
@@ -113,7 +113,7 @@ func (c *benchAggregateCmd) bytes(ctx context.Context, t *kernelTable) error {
 	return nil
 }
 
-// steps takes whole steps with servers and workers as processes.
+// steps measures whole steps, with servers and workers in separate processes.
 func (c *benchAggregateCmd) steps(ctx context.Context, t *kernelTable) error {
 	t.head("rule", "parameters", "ranks", "steps/s", "against mean")
 	names := c.Rules
@@ -130,9 +130,8 @@ func (c *benchAggregateCmd) steps(ctx context.Context, t *kernelTable) error {
 	return nil
 }
 
-// against runs a job with each rule in turn, the first of which the others are held
-// against. What shards of one server tell each other passes the broker only where the way
-// is off.
+// against runs one job per rule, interleaved, and compares each with the job of the first rule. way is the value of
+// --direct. Messages between the shards of one server pass through the broker only if it is "off".
 func (c *benchAggregateCmd) against(ctx context.Context, rules []string, params, shards, rounds int, way string) ([]aggregationStep, error) {
 	rates, bytes := make([][]float64, len(rules)), make([][]float64, len(rules))
 	for round := range rounds {
@@ -162,7 +161,7 @@ func (c *benchAggregateCmd) against(ctx context.Context, rules []string, params,
 	return all, nil
 }
 
-// countTold counts the bytes of all that shards tell each other, as they pass the broker.
+// countTold adds to told the bytes of all messages between shards that pass through the broker.
 func countTold(nc *nats.Conn, s *job.Spec, told *atomic.Int64) error {
 	for from := range s.ShardCount() {
 		_, err := nc.Subscribe("tb."+s.Name+".shard.*."+comm.ShardSender(from), func(m *nats.Msg) { told.Add(int64(len(m.Subject) + len(m.Data))) })

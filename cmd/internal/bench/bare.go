@@ -14,8 +14,8 @@ import (
 	"tributary/worker"
 )
 
-// benchBareCmd is one process of a step without a protocol: the server, or a
-// worker where there is an address to connect to.
+// benchBareCmd is one process of the baseline in package barestep. It is a worker if At is set, and otherwise the
+// server.
 type benchBareCmd struct {
 	At string `help:"Address of the server." placeholder:"HOST:PORT"`
 	barestep.Size
@@ -46,7 +46,7 @@ func (c *benchBareCmd) Run() error {
 	return json.NewEncoder(os.Stdout).Encode(m)
 }
 
-// bare measures steps without a protocol, as long as those of a job.
+// bare measures the baseline without a protocol, for as many steps as the benchmark's job has.
 func (c *benchStepCmd) bare(ctx context.Context, params, workers int) (r stepResult, err error) {
 	spec := job.NewRecord(c.spec(params, workers, ""), nil).Spec
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
@@ -82,5 +82,5 @@ func (c *benchStepCmd) bare(ctx context.Context, params, workers int) (r stepRes
 	return r, nil
 }
 
-// warmup is how many of a run's steps are not measured.
+// warmup returns the number of a run's first steps that are not measured.
 func warmup(steps uint64) uint64 { return max(2, steps/10) }

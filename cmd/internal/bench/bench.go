@@ -45,7 +45,7 @@ type Cmd struct {
 	Scale     benchScaleCmd     `cmd:"" help:"Measure throughput, tail latency and memory with many workers, large models and slow shards."`
 	Encodings benchEncodingsCmd `cmd:"" help:"Train a small network with each encoding: accuracy and bytes per step."`
 	Compare   compare.Cmd       `cmd:"" help:"Tune variants of a job on one seed and compare them on others."`
-	// Checkpoints uses the benchmark of steps.
+	// Checkpoints is built on the benchmark Step.
 	Checkpoints benchCheckpointsCmd `cmd:"" help:"Compare throughput with and without checkpoints."`
 	Size        benchSizeCmd        `cmd:"" help:"Measure the peak memory of a server, a worker and tributary model for a large model, against tributary explain."`
 	Tables      benchTablesCmd      `cmd:"" help:"Measure the speed and memory of an embedding table, against a Go map, a dense tensor and a small table."`
@@ -53,8 +53,8 @@ type Cmd struct {
 	Failover    benchFailoverCmd    `cmd:"" help:"Measure the pause when a server is killed or drained, and the cost of backups and of checkpoint copies."`
 }
 
-// benchStepCmd measures whole steps with synthetic gradients: every worker
-// pushes all parameters' gradients over a broker and gets all parameters back.
+// benchStepCmd measures whole steps with synthetic gradients. In each step, every worker pushes a gradient for all
+// parameters and receives all parameters.
 type benchStepCmd struct {
 	Workers  []int     `help:"Numbers of workers." default:"2,4"`
 	Params   []float64 `help:"Sizes of the model in millions of parameters." default:"0.1,1,10,25,50"`
@@ -68,17 +68,17 @@ type benchStepCmd struct {
 	Trace    string    `help:"Write a per-chunk trace of a few steps to this file, for ui.perfetto.dev or chrome://tracing: one run, of the first of --params, --workers and --direct." type:"path" placeholder:"FILE"`
 	JSON     bool      `name:"json" help:"Print a JSON line for each measure instead of a table: name, value, unit, baseline, ratio."`
 
-	every uint64              // steps between two checkpoints; 0: only one at the end
-	crowd int                 // workers in a process; 0: one
-	slow  int                 // how many times as slow shards are; 0: not at all
-	leave bool                // before the last step, with its checkpoint
-	few   bool                // one chunk and shard per server, as far as chunks are that long
-	least uint64              // steps; 0: 8
-	look  func(servers []int) // is told the processes of the servers before workers come
+	every uint64              // the steps between two checkpoints; 0 means only a final checkpoint
+	crowd int                 // the number of workers per process; 0 means one
+	slow  int                 // the factor by which shards are slowed down; 0 means not at all
+	leave bool                // Workers leave before the last step, which would write a checkpoint.
+	few   bool                // Each server has one shard with one chunk, if a chunk can be that long.
+	least uint64              // the minimum number of steps; 0 means 8
+	look  func(servers []int) // is called with the servers' process IDs before the workers start
 
 	change func(*job.Spec)                   // changes the job
-	serve  []string                          // further arguments of servers
-	listen func(*nats.Conn, *job.Spec) error // may listen in on the broker before workers come
+	serve  []string                          // additional arguments for the servers
+	listen func(*nats.Conn, *job.Spec) error // may subscribe on the broker before the workers start
 }
 
 // stepResult is one line of the benchmark. Times are milliseconds per step.
@@ -89,20 +89,20 @@ type stepResult struct {
 	Direct      string  `json:"direct"`
 	Steps       uint64  `json:"steps"`
 	StepsPerSec float64 `json:"steps_per_second"`
-	MBPerSec    float64 `json:"mb_per_second"` // tensors, both directions, all workers
+	MBPerSec    float64 `json:"mb_per_second"` // tensor traffic of all workers, in both directions
 	Step        float64 `json:"step_ms"`
-	Encode      float64 `json:"encode_ms"` // a worker making and handing over its frames
-	Wire        float64 `json:"wire_ms"`   // what is left: sockets, broker, queues
-	Wait        float64 `json:"wait_ms"`   // from the first rank's chunk to the last one's, mean over chunks
-	Update      float64 `json:"update_ms"` // combining and updating, all shards of a server added up
-	Decode      float64 `json:"decode_ms"` // a worker checking and copying what it received
+	Encode      float64 `json:"encode_ms"` // a worker's time to encode and send its frames
+	Wire        float64 `json:"wire_ms"`   // the remaining time: sockets, broker and queues
+	Wait        float64 `json:"wait_ms"`   // the time from the first rank's chunk to the last rank's, averaged over chunks
+	Update      float64 `json:"update_ms"` // aggregation and update, summed over the shards of a server
+	Decode      float64 `json:"decode_ms"` // a worker's time to check and copy the parameters that it receives
 	Fastest     float64 `json:"fastest_step_ms"`
 	Slowest     float64 `json:"slowest_step_ms"`
-	P99         float64 `json:"p99_ms"`           // of a step
-	CPU         float64 `json:"cpu_ms"`           // of all processes, in the steps that were measured; 0: not known
-	Extra       float64 `json:"sent_over_needed"` // bytes of tensors that were sent, over those that the steps need
+	P99         float64 `json:"p99_ms"`           // the 99th percentile of the step time
+	CPU         float64 `json:"cpu_ms"`           // the CPU time of all processes in the measured steps; 0 if unknown
+	Extra       float64 `json:"sent_over_needed"` // the tensor bytes that were sent, divided by the bytes that the steps need
 
-	ratios []pair // to other ways in the same turns
+	ratios []pair // comparisons with the other transports of the same interleaved runs
 }
 
 // Run prints one line for each size and number of workers.
@@ -158,7 +158,7 @@ func printSteps(all []stepResult) error {
 	return w.Flush()
 }
 
-// medians measures every way, one after the other in each run.
+// medians measures all transports, interleaved, and returns the median run of each.
 func (c *benchStepCmd) medians(ctx context.Context, params, workers int) ([]stepResult, error) {
 	ways, err := c.ways()
 	if err != nil {
@@ -182,7 +182,7 @@ func (c *benchStepCmd) medians(ctx context.Context, params, workers int) ([]step
 		}
 	}
 	ratios := make([][]pair, len(runs))
-	for i := range runs { // before they are sorted
+	for i := range runs { // Sorting the runs would lose their pairing.
 		ratios[i] = pairs(ways, runs, i)
 	}
 	var out []stepResult
@@ -195,11 +195,11 @@ func (c *benchStepCmd) medians(ctx context.Context, params, workers int) ([]step
 	return out, nil
 }
 
-// assumedBytesPerSec only serves to choose how many steps fill the time.
+// assumedBytesPerSec is used only to choose a number of steps that fills the requested time.
 const assumedBytesPerSec = 7e8
 
-// ways are those for tensors in each encoding, the latter after a space unless it is
-// float32: "tcp", "tcp bf16/bf16". What goes without a protocol has no encoding.
+// ways returns the combinations of transport and encoding to measure, such as "tcp" and "tcp bf16/bf16". The default
+// encoding, float32, is omitted. The transport "bare" has no other encoding.
 func (c *benchStepCmd) ways() (all []string, err error) {
 	for i, e := range c.Encoding {
 		s := job.Default()
@@ -221,7 +221,7 @@ func (c *benchStepCmd) ways() (all []string, err error) {
 	return all, nil
 }
 
-// encodingOf reads PUSH or PUSH/PULL; "" is float32.
+// encodingOf parses PUSH or PUSH/PULL. An empty part means float32.
 func encodingOf(text string) job.Encoding {
 	push, pull, _ := strings.Cut(text, "/")
 	return job.Encoding{Push: cmp.Or(job.EncodingName(push), job.F32), Pull: cmp.Or(job.EncodingName(pull), job.F32)}
@@ -248,8 +248,7 @@ func (c *benchStepCmd) spec(params, workers int, encoding string) *job.Spec {
 	return s
 }
 
-// once runs broker, servers and workers as processes and measures one job whose
-// tensors go one of the [benchStepCmd.ways].
+// once starts a broker, servers and workers as processes, and measures one job. way is one of [benchStepCmd.ways].
 func (c *benchStepCmd) once(ctx context.Context, params, workers int, way string) (r stepResult, err error) {
 	direct, encoding, _ := strings.Cut(way, " ")
 	dir, err := os.MkdirTemp("", "tributary-bench-")
@@ -348,13 +347,13 @@ func (c *benchStepCmd) once(ctx context.Context, params, workers int, way string
 	return r, nil
 }
 
-// watch looks at the processor time of all that have been started.
+// watch starts sampling the CPU time of all processes that p has started.
 func (p *procs) watch() *procWatch {
 	var pids []int
 	for _, cmd := range p.cmds {
 		pids = append(pids, cmd.Process.Pid)
 	}
-	seen := map[int]int{} // of those that have ended, too
+	seen := map[int]int{} // the CPU time by process ID, which is kept after the process exits
 	m := &procWatch{of: func(pid int) int {
 		seen[pid] = max(seen[pid], worked(pid))
 		return seen[pid]
@@ -363,7 +362,7 @@ func (p *procs) watch() *procWatch {
 	return m
 }
 
-// perStep is the processor time of a step in ms, while all workers were measuring.
+// perStep returns the CPU time of a step in milliseconds, over the period in which all workers were measuring.
 func perStep(busy *procWatch, ms []worker.Measured) float64 {
 	from, to := ms[0].Since, ms[0].Since.Add(ms[0].Wall)
 	for _, m := range ms {
@@ -381,11 +380,11 @@ func perStep(busy *procWatch, ms []worker.Measured) float64 {
 	return 0
 }
 
-// extra is how many bytes of tensors were sent, over those that the steps need.
+// extra returns the tensor bytes that were sent, divided by the bytes that the steps need.
 func extra(rec *job.Record, made uint64, workers []worker.Measured, totals []cluster.ShardStats) float64 {
 	pipe, err := plan.Compile(rec)
 	if err != nil {
-		return math.NaN() // it ran
+		return math.NaN() // This cannot happen, because the job has run.
 	}
 	push, pull := pipe.StepBytes()
 	up, model, n := float64(push), float64(pull), float64(len(workers))
@@ -400,11 +399,12 @@ func extra(rec *job.Record, made uint64, workers []worker.Measured, totals []clu
 	if !pipe.Broadcast {
 		return sent / (n * (up + model) * steps)
 	}
-	// What is sent to all is counted once; the first parameters are asked for.
+	// The shards count a broadcast once, although every worker receives it. Each worker also pulls the initial
+	// parameters.
 	return (sent + (n-1)*model*steps) / (n * (up*steps + model*(steps+1)))
 }
 
-// summarize makes means per step.
+// summarize converts the measurements of workers and shards into means per step.
 func summarize(params, workers, servers int, steps uint64, ms []worker.Measured, totals []cluster.ShardStats) stepResult {
 	r := stepResult{Params: params, Workers: workers, Servers: servers, Steps: ms[0].Steps}
 	n := float64(len(ms))
@@ -429,12 +429,12 @@ func summarize(params, workers, servers int, steps uint64, ms []worker.Measured,
 	return r
 }
 
-// procs are processes of this same program, ended together.
+// procs is a group of child processes that run this program and are killed together.
 type procs struct {
 	ctx     context.Context
 	cmds    []*exec.Cmd
-	program string // empty: this one
-	creds   string // the credentials file of all processes; empty: none
+	program string // the executable to run; empty means this program
+	creds   string // the credentials file of all processes, if any
 }
 
 // useKeys creates a cluster's keys in dir for the processes that start from now on, and returns the broker's flags.
@@ -447,7 +447,7 @@ func (p *procs) useKeys(dir string) ([]string, error) {
 	return []string{"--keys", folder.Path(keys.Brokers)}, folder.Close()
 }
 
-// broker starts one on a free port and returns its address.
+// broker starts a broker on a free port and returns its URL.
 func (p *procs) broker(dir string, flags ...string) (string, error) {
 	var errs io.ReadCloser
 	cmd, err := p.command(append([]string{"broker", "--port=-1", "--dir", dir, "--log-level", "warn"}, flags...)...)
@@ -487,7 +487,7 @@ func (p *procs) command(args ...string) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// start starts one; its standard output is handed out unless out is nil.
+// start starts a process. If out is not nil, *out becomes the process's standard output.
 func (p *procs) start(out *io.ReadCloser, args ...string) error {
 	cmd, err := p.command(args...)
 	if err != nil {
@@ -506,10 +506,10 @@ func (p *procs) start(out *io.ReadCloser, args ...string) error {
 	return nil
 }
 
-// end kills all, the last one first, and waits.
+// end kills the processes in reverse order, and waits for them.
 func (p *procs) end() {
 	for _, cmd := range slices.Backward(p.cmds) {
-		cmd.Process.Kill() // nothing of a benchmark is worth a good end
-		cmd.Wait()         // it was killed: the error says just that
+		cmd.Process.Kill() // A benchmark has no state that needs a clean shutdown.
+		cmd.Wait()         // The error only says that the process was killed.
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"tributary/cmd/internal/bench/stats"
 )
 
-// benchCheckpointsCmd holds steps with checkpoints against steps without. They
-// run in turns, because machines are noisy.
+// benchCheckpointsCmd compares the throughput with and without checkpoints. It interleaves the runs, because machines
+// are noisy.
 type benchCheckpointsCmd struct {
 	Every   []uint64 `help:"Steps between two checkpoints." default:"100,10,1"`
 	Params  float64  `help:"Size of the model in millions of parameters." default:"1"`
@@ -20,7 +20,7 @@ type benchCheckpointsCmd struct {
 	Seconds float64  `help:"Approximate duration of a run, in seconds." default:"4"`
 }
 
-// Run prints one line for each distance between checkpoints.
+// Run prints one line for each checkpoint interval.
 func (c *benchCheckpointsCmd) Run(ctx context.Context) error {
 	params := int(c.Params * 1e6)
 	if c.Runs < 1 || c.Seconds <= 0 || c.Workers < 1 || params < 1 {

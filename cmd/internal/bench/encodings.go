@@ -17,8 +17,7 @@ import (
 	"tributary/worker"
 )
 
-// benchEncodingsCmd trains a small network with each encoding and says what is left of
-// its accuracy.
+// benchEncodingsCmd trains a small network with each encoding, and reports its accuracy and traffic.
 type benchEncodingsCmd struct {
 	Data     []string `help:"What to train on." default:"mnist,fashion-mnist"`
 	Encoding []string `help:"Encodings to compare, each as GRADIENTS or GRADIENTS/PARAMETERS. The first is the baseline." default:"f32,bf16/bf16,f16/f16,int8/bf16,topk,sign"`
@@ -60,7 +59,7 @@ func (c *benchEncodingsCmd) Run(ctx context.Context) error {
 	return w.Flush()
 }
 
-// fields are those that differ from the built-in job.
+// fields returns the settings in which the job differs from the built-in job.
 func (c *benchEncodingsCmd) fields(e job.Encoding) []string {
 	return append([]string{"servers=1", "workers=2", fmt.Sprint("steps=", c.Steps), "eval.every=0", "checkpoint.every=0", "optimizer.hyper.lr=0.003", "optimizer.hyper.weight_decay=0.01",
 		fmt.Sprintf("encoding={push: %s, pull: %s}", e.Push, e.Pull)}, c.Set...)

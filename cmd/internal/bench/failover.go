@@ -17,7 +17,7 @@ import (
 	"tributary/job"
 )
 
-// benchFailoverCmd times how long jobs stand still when servers fail or leave, and what backups and the second copy of
+// benchFailoverCmd measures how long jobs pause when servers fail or leave, and what backups and the second copy of
 // checkpoints cost.
 type benchFailoverCmd struct {
 	Measures []string `help:"What to measure. Without backups: restart, replace, drain, copies. With backups, against replicas=1: kill, coordinator, repair, tcp, builtin. On request: release (steps/s against --against) and plot." enum:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin,release,plot" default:"restart,replace,drain,copies,kill,coordinator,repair,tcp,builtin"`
@@ -28,7 +28,7 @@ type benchFailoverCmd struct {
 }
 
 const (
-	// benchReplace is timeouts.replace of the measure replace.
+	// benchReplace is the job's timeouts.replace in the measurement "replace".
 	benchReplace = 3 * time.Second
 	// withBackups is the setting that gives a job backups.
 	withBackups = "replicas=2"
@@ -222,7 +222,8 @@ func builtIn(program string, sets ...string) throughput {
 	}
 }
 
-// copies runs steps with a checkpoint every 100 on two servers, with and without copies in turn.
+// copies measures the throughput of two servers with a checkpoint every 100 steps, interleaving runs with and without
+// copies.
 func (c *benchFailoverCmd) copies(ctx context.Context) (outcome, error) {
 	with := func(args ...string) throughput {
 		return func(ctx context.Context) (float64, error) {

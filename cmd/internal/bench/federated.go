@@ -26,8 +26,8 @@ import (
 	"tributary/worker"
 )
 
-// benchFederatedCmd measures simulated rounds: speed against a bare loop of the same
-// arithmetic, cores against one, and memory over clients and rounds.
+// benchFederatedCmd measures simulated federated rounds. It compares their speed with a bare loop of the same
+// arithmetic, compares all cores with one, and shows how memory grows with clients and rounds.
 type benchFederatedCmd struct {
 	Data string `help:"Images to train on; random ones have the size of MNIST." enum:"mnist,fashion-mnist,random" default:"mnist"`
 	Path string `help:"Folder with the images (default: the standard data folders)." placeholder:"FOLDER"`
@@ -48,8 +48,8 @@ model: {kind: mlp, hidden: [128]}
 eval: {every: 0}
 federated: {clients: 10000, rounds: 100, fraction_train: 0.01, local: {lr: 0.03}}
 `
-	// Ten clients in each round, however many there are, and each with a state. They train on
-	// a tenth of their examples: this is about memory.
+	// Each round of this job has ten clients, whatever the population, and each client keeps a state. The job measures
+	// memory, so clients train on only a tenth of their examples.
 	longFederated = `
 model: {kind: mlp, hidden: [128]}
 eval: {every: 0}
@@ -65,7 +65,7 @@ func (c *benchFederatedCmd) Run(ctx context.Context) error {
 	}
 	small, err := c.task(smallFederated)
 	if errors.Is(err, fs.ErrNotExist) {
-		fmt.Fprintf(os.Stderr, "%s is not here (make data fetches MNIST): random images of its size take its place, and accuracies mean nothing\n", c.Data)
+		fmt.Fprintf(os.Stderr, "%s was not found (make data fetches MNIST): using random images of the same size, so the accuracies mean nothing\n", c.Data)
 		c.Data, c.Path = "random", ""
 		small, err = c.task(smallFederated)
 	}
@@ -96,8 +96,8 @@ func (c *benchFederatedCmd) Run(ctx context.Context) error {
 	return w.Flush()
 }
 
-// speed runs the small job on all cores, on one and as a bare loop, and the large one on
-// all cores and on one, in turns.
+// speed runs the small job on all cores, on one core and as a bare loop, and the large job on all cores and on one
+// core. The runs are interleaved.
 func (c *benchFederatedCmd) speed(ctx context.Context, small *worker.Task) ([]benchmark, error) {
 	spec, err := c.spec(largeFederated)
 	if err != nil {
@@ -158,8 +158,8 @@ func (c *benchFederatedCmd) speed(ctx context.Context, small *worker.Task) ([]be
 	}, nil
 }
 
-// timed is how long f takes, and how much processor time: beside other programs only that
-// says what a single thread costs.
+// timed returns the wall-clock time and the CPU time of f, in seconds. On a busy machine only the CPU time shows what a
+// single thread costs.
 func timed(f func() error) (seconds, work float64, err error) {
 	begin, had := time.Now(), proc.CPUTime()
 	err = f()
@@ -170,8 +170,7 @@ func timed(f func() error) (seconds, work float64, err error) {
 	return seconds, work, err
 }
 
-// memory runs jobs in processes of their own, for a process knows only the most that it
-// ever had.
+// memory measures the peak memory of several jobs. Each runs in its own process, because a process has only one peak.
 func (c *benchFederatedCmd) memory(ctx context.Context) ([]benchmark, error) {
 	long := func(clients, rounds int) string {
 		return fmt.Sprintf(longFederated, clients, rounds, 10/float64(clients))
@@ -196,8 +195,7 @@ func (c *benchFederatedCmd) memory(ctx context.Context) ([]benchmark, error) {
 	}, nil
 }
 
-// apart runs a job in a process of its own and returns the most memory that it had, in MB;
-// 0 if that is not known.
+// apart runs a job in a separate process and returns its peak memory in MB, or 0 if that is unknown.
 func (c *benchFederatedCmd) apart(ctx context.Context, text string) (peak float64, err error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -210,7 +208,7 @@ func (c *benchFederatedCmd) apart(ctx context.Context, text string) (peak float6
 		err = json.Unmarshal(out, &peak)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("a job in a process of its own: %w", err)
+		return 0, fmt.Errorf("run a job in a separate process: %w", err)
 	}
 	return peak, nil
 }
@@ -221,7 +219,7 @@ func (c *benchFederatedCmd) once(ctx context.Context) error {
 		return err
 	}
 	runtime.GC()
-	_ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) // the most memory from now on; elsewhere than on Linux it is not known
+	_ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) // This resets the peak memory, which only Linux reports.
 	if _, _, err := federated.Run(ctx, task, federated.Options{Cores: runtime.GOMAXPROCS(0)}, func(*watch.Round) error { return nil }); err != nil {
 		return err
 	}
@@ -249,7 +247,7 @@ func (c *benchFederatedCmd) task(text string) (*worker.Task, error) {
 	return worker.TaskOn(s, randomImages())
 }
 
-// randomImages are as many and as large as MNIST's, and as easy to tell apart.
+// randomImages returns a data set with the size of MNIST, whose classes are about as easy to separate.
 func randomImages() *dataset.Set {
 	r := rand.New(rand.NewPCG(1, 2))
 	const side, classes = 28, 10
@@ -274,7 +272,7 @@ func randomImages() *dataset.Set {
 	return &dataset.Set{Train: of(60_000), Test: of(10_000), Digest: "random"}
 }
 
-// peakMemory is the most that this process held, in MB, as Linux counts it; 0 elsewhere.
+// peakMemory returns this process's peak resident memory in MB on Linux, and 0 on other systems.
 func peakMemory() float64 {
 	b, err := os.ReadFile("/proc/self/status")
 	if err != nil {

@@ -17,9 +17,8 @@ import (
 	"tributary/cmd/internal/bench/stats"
 )
 
-// benchGossipCmd measures how long it takes until a member of a cluster takes
-// another, which was killed, for dead. Members are processes of their own; the one
-// that watches is this.
+// benchGossipCmd measures how long a cluster takes to detect that a member was killed. This process is the observing
+// member, and the others are child processes.
 type benchGossipCmd struct {
 	Members int `help:"Number of members, including this process." default:"5"`
 	Kills   int `help:"Number of times that a member is killed." default:"20"`
@@ -34,7 +33,7 @@ func (c *benchGossipCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir) // it is temporary
+	defer os.RemoveAll(dir)
 	m, err := gossip.New(gossip.Options{Name: "bench", Role: gossip.Server, Bind: netip.MustParseAddrPort("127.0.0.1:0")})
 	if err != nil {
 		return err
@@ -53,7 +52,7 @@ func (c *benchGossipCmd) Run(ctx context.Context) error {
 
 type gossipBench struct {
 	dir    string
-	join   string // where this process gossips
+	join   string // the address on which this process gossips
 	member *gossip.Member
 	procs  map[string]*exec.Cmd
 }
@@ -94,14 +93,14 @@ func (b *gossipBench) run(ctx context.Context, others, kills int) error {
 	return nil
 }
 
-// start starts a parameter server. It has no broker to serve with, but gossips.
+// start starts a parameter server. It has no broker, so it only takes part in the gossip.
 func (b *gossipBench) start(name string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	cmd := exec.Command(self, "serve", "--name", name, "--dir", filepath.Join(b.dir, name), "--gossip", "127.0.0.1:0", "--join", b.join, "--wait", "1h", "--until-eof")
-	if _, err := cmd.StdinPipe(); err != nil { // so that it ends with this process
+	if _, err := cmd.StdinPipe(); err != nil { // The pipe makes the server exit with this process.
 		return err
 	}
 	b.procs[name] = cmd
@@ -110,23 +109,23 @@ func (b *gossipBench) start(name string) error {
 
 func (b *gossipBench) kill(name string) error {
 	err := b.procs[name].Process.Kill()
-	b.procs[name].Wait() // it was killed
+	b.procs[name].Wait() // The error only says that it was killed.
 	return err
 }
 
 func (b *gossipBench) end() {
 	for name := range b.procs {
-		b.kill(name) // it may have ended
+		b.kill(name) // It may have exited already.
 	}
 }
 
-// until waits until a node is in a state and returns it, and how long that took.
+// until waits until the named node has the given state. It returns the node and the duration of the wait.
 func (b *gossipBench) until(ctx context.Context, name, state string) (gossip.Node, time.Duration, error) {
 	begin := time.Now()
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		nodes, _ := b.member.Nodes(ctx) // the error says that it is alone, which passes
+		nodes, _ := b.member.Nodes(ctx) // The error says that this member is alone, which is temporary.
 		for _, n := range nodes {
 			if n.Name == name && n.State == state {
 				return n, time.Since(begin), nil

@@ -16,8 +16,7 @@ import (
 	"tributary/internal/vec"
 )
 
-// benchKernelsCmd measures update rules, and the combination of contributions,
-// against the bandwidth of memory.
+// benchKernelsCmd compares the speed of update rules and of gradient aggregation with the memory bandwidth.
 type benchKernelsCmd struct {
 	Params  float64  `help:"Parameters in units of 2^20; rounded up to matrices of 512 by 512." default:"16"`
 	Threads []int    `help:"Numbers of threads." default:"1,2"`
@@ -28,10 +27,10 @@ type benchKernelsCmd struct {
 	Alone   string   `hidden:"" help:"Print the bandwidth of this rule and nothing else."`
 }
 
-// fusedCounts are the numbers of contributions in the table of the fused pass.
+// fusedCounts holds the numbers of gradients with which the fused pass is measured.
 var fusedCounts = []int{2, 4, 8}
 
-// Run prints two tables: rules, and ways to combine contributions.
+// Run prints two tables: one for the update rules, and one that compares fused and separate aggregation.
 func (c *benchKernelsCmd) Run(ctx context.Context) error {
 	matrices := int((c.Params*(1<<20) + kernelbench.Side*kernelbench.Side - 1) / (kernelbench.Side * kernelbench.Side))
 	if c.Rounds < 1 || len(c.Threads) == 0 || slices.Min(c.Threads) < 1 || matrices < slices.Max(c.Threads) {
@@ -139,8 +138,7 @@ func (t *kernelTable) end() error {
 	return errors.Join(t.err, t.w.Flush())
 }
 
-// pairs runs the loop in C and a rule in turn, each in fresh processes, and
-// prints the ratio of their bandwidths.
+// pairs alternates between the C loop and a rule, each in fresh processes, and prints the ratio of their bandwidths.
 func (c *benchKernelsCmd) pairs(ctx context.Context, program string, matrices int) error {
 	if program == "" {
 		return errors.New("--pairs needs a C compiler")

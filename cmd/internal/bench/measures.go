@@ -11,9 +11,9 @@ import (
 	"tributary/cmd/internal/bench/stats"
 )
 
-// benchmark is one line of a benchmark for programs to read. Where there is a baseline it
-// ran in the same turns, and Ratio is the median of the turns' ratios: above 1 is better
-// than the baseline, whatever the unit.
+// benchmark is one line of a benchmark's JSON output. If there is a baseline, its runs were interleaved with the
+// measured runs, and Ratio is the median of the ratios of those pairs. A ratio above 1 is better than the baseline,
+// whatever the unit.
 type benchmark struct {
 	Name     string  `json:"name"`
 	Value    float64 `json:"value"` // median
@@ -34,14 +34,14 @@ func printMeasures(w io.Writer, all []benchmark) error {
 	return nil
 }
 
-// pair holds one way against another one, turn by turn.
+// pair compares one transport with another, run by run.
 type pair struct {
 	to         string
-	step, cpu  []float64 // how many times as fast, and how much less processor time
-	base, work float64   // medians of the other way: ms of a step, and of processors
+	step, cpu  []float64 // the other transport's step time and CPU time, divided by this transport's
+	base, work float64   // the other transport's median step time and CPU time, in milliseconds
 }
 
-// pairs holds way i against all others.
+// pairs compares transport i with each of the others.
 func pairs(ways []string, runs [][]stepResult, i int) []pair {
 	var all []pair
 	for j, to := range ways {
@@ -53,7 +53,7 @@ func pairs(ways []string, runs [][]stepResult, i int) []pair {
 		for turn, r := range runs[i] {
 			o := runs[j][turn]
 			p.step = append(p.step, o.Step/r.Step)
-			if o.CPU > 0 && r.CPU > 0 { // else a turn was too short to know it
+			if o.CPU > 0 && r.CPU > 0 { // Otherwise a run was too short to measure its CPU time.
 				p.cpu = append(p.cpu, o.CPU/r.CPU)
 			}
 			steps, work = append(steps, o.Step), append(work, o.CPU)
@@ -64,8 +64,7 @@ func pairs(ways []string, runs [][]stepResult, i int) []pair {
 	return all
 }
 
-// against is how many times as fast a step is as by another way, with the range; "–" if
-// that did not run.
+// against formats the speedup over another transport, with its range. It returns "–" if that transport did not run.
 func (r *stepResult) against(way string) string {
 	for _, p := range r.ratios {
 		if p.to == way {
@@ -75,7 +74,7 @@ func (r *stepResult) against(way string) string {
 	return "–"
 }
 
-// againstF32 is that against the same way in float32.
+// againstF32 formats the speedup over the same transport with float32.
 func (r *stepResult) againstF32() string {
 	direct, encoding, _ := strings.Cut(r.Direct, " ")
 	if encoding == "" {
@@ -84,7 +83,7 @@ func (r *stepResult) againstF32() string {
 	return r.against(direct)
 }
 
-// stepMeasures are the measures of one size and number of workers.
+// stepMeasures converts the results for one model size and number of workers into lines of JSON output.
 func stepMeasures(rs []stepResult) []benchmark {
 	var all []benchmark
 	add := func(r *stepResult, what, unit string, value, base float64, to string, ratios []float64) {

@@ -15,13 +15,13 @@ type sample struct {
 	n  int
 }
 
-// procWatch samples a number of processes, on Linux.
+// procWatch periodically samples a quantity, summed over a group of processes. It works only on Linux.
 type procWatch struct {
-	of    func(pid int) int // 0 if the process is gone, or the system another one
+	of    func(pid int) int // returns 0 if the process has exited, or on other systems
 	start time.Time
 	stop  chan struct{}
 	work  sync.WaitGroup
-	all   []sample // of the goroutine until end
+	all   []sample // only the sampling goroutine uses it until end is called
 }
 
 func (m *procWatch) begin(pids []int) {
@@ -32,7 +32,7 @@ func (m *procWatch) begin(pids []int) {
 		for more := true; more; {
 			select {
 			case <-m.stop:
-				more = false // but for a last look
+				more = false // One last sample follows.
 			case <-tick.C:
 			}
 			s := sample{at: time.Since(m.start)}
@@ -54,8 +54,8 @@ func (m *procWatch) end() []sample {
 	return m.all
 }
 
-// grown is by how much what only grows did from one moment to another, as a straight line
-// from sample to sample has it; ok is false if it was not watched all the time.
+// grown returns the increase of a monotonic quantity between two times, interpolating linearly between samples. ok is
+// false if the samples do not cover the whole period.
 func (m *procWatch) grown(from, to time.Time) (n float64, ok bool) {
 	at := func(t time.Time) (float64, bool) {
 		for i, b := range m.all {
@@ -72,7 +72,7 @@ func (m *procWatch) grown(from, to time.Time) (n float64, ok bool) {
 	return b - a, okA && okB
 }
 
-// resident is the memory of a process in MB.
+// resident returns the resident memory of a process in MB.
 func resident(pid int) int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -90,13 +90,13 @@ func resident(pid int) int {
 	return 0
 }
 
-// worked is the processor time of a process in ms.
+// worked returns the CPU time of a process in milliseconds.
 func worked(pid int) int {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
-	f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:])) // a name may hold anything
+	f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:])) // The process's name, in parentheses, may contain any character.
 	if len(f) < 13 {
 		return 0
 	}
@@ -108,5 +108,5 @@ func worked(pid int) int {
 	if err != nil {
 		return 0
 	}
-	return 10 * (user + system) // Linux counts hundredths of a second for everybody
+	return 10 * (user + system) // Linux always reports these times in hundredths of a second.
 }

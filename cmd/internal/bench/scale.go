@@ -13,8 +13,8 @@ import (
 	"tributary/curves"
 )
 
-// benchScaleCmd measures what grows with the number of workers and parameters, and what
-// happens when shards are slow. It makes the pictures of docs/benchmarks.md.
+// benchScaleCmd measures how throughput, latency and memory scale with the number of workers and parameters, and what
+// happens when shards are slow. It draws the plots of docs/benchmarks.md.
 type benchScaleCmd struct {
 	Workers []int     `help:"Worker counts to measure; each worker has its own connections." default:"1,10,50,200,1000"`
 	Small   float64   `help:"Model size for the --workers series, in millions of parameters." default:"0.01"`
@@ -28,14 +28,14 @@ type benchScaleCmd struct {
 	Out     string    `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
 }
 
-// crowd is how many workers share a process: a thousand processes would need more memory
-// than what they measure.
+// crowd is the number of workers that share a process. A thousand processes would need more memory than the servers
+// under test.
 const crowd = 250
 
-// scaled is one run.
+// scaled holds the results of one run.
 type scaled struct {
 	stepResult
-	memory []sample // of all servers
+	memory []sample // summed over all servers
 }
 
 // Run prints two tables and the memory of servers whose shards are slow.
@@ -108,7 +108,7 @@ func printScaled(rs []scaled) error {
 	return w.Flush()
 }
 
-// draw draws steps per second, the slowest steps and memory over what grows.
+// draw plots the throughput, the tail latency and the memory against the number of workers or parameters.
 func (c *benchScaleCmd) draw(what string, rs []scaled) error {
 	if c.Out == "" || len(rs) < 2 {
 		return nil
@@ -151,7 +151,7 @@ func peak(all []sample) int {
 	return most
 }
 
-// p99 is the time in ms that 99 of 100 steps took at most.
+// p99 returns the 99th percentile of the durations, in milliseconds.
 func p99(took []time.Duration) float64 {
 	if len(took) == 0 {
 		return 0

@@ -15,17 +15,17 @@ import (
 	"tributary/layout"
 )
 
-// tracedChunks bounds a trace, which has about ten lines for each of them.
+// tracedChunks limits the number of chunks in a trace. Each adds about ten lines.
 const tracedChunks = 20_000
 
-// notes are the flags that have a process note what happens to tensors, in a few steps
-// after the warm-up; none without --trace.
+// notes returns the flags that make a process trace its tensors for a few steps after the warm-up. It returns none
+// without --trace.
 func (c *benchStepCmd) notes(name string, s *job.Spec) []string {
 	if c.Trace == "" {
 		return nil
 	}
 	chunks := 1
-	if l, err := layout.New(s.Model.Tensors, job.NewRecord(s, nil).Spec.Chunk); err == nil { // else nothing runs
+	if l, err := layout.New(s.Model.Tensors, job.NewRecord(s, nil).Spec.Chunk); err == nil { // With an invalid layout the job does not run at all.
 		chunks = l.Chunks()
 	}
 	from := warmup(s.Steps)
@@ -33,8 +33,7 @@ func (c *benchStepCmd) notes(name string, s *job.Spec) []string {
 	return []string{"--trace-log", filepath.Join(c.Trace+".parts", name), fmt.Sprint("--trace-from=", from), fmt.Sprint("--trace-to=", to)}
 }
 
-// traceOne runs one job, writes its trace and prints how long each leg of the chunks'
-// way took.
+// traceOne runs one job, writes its trace, and prints how long the chunks spent in each stage.
 func (c *benchStepCmd) traceOne(ctx context.Context) (err error) {
 	if c.Direct[0] == "bare" {
 		return errors.New("--trace does not work with --direct bare: choose another transport")
@@ -92,7 +91,7 @@ func (benchSpinCmd) Run(ctx context.Context) error {
 		for range 1 << 20 {
 			x = x*1664525 + 1013904223
 		}
-		runtime.KeepAlive(x) // or the loop is left out
+		runtime.KeepAlive(x) // Otherwise the compiler removes the loop.
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 	"tributary/comm/wire"
 )
 
-// benchTransportCmd sends single messages between two processes, by every way there is.
+// benchTransportCmd measures the throughput of messages between two processes, over each transport.
 type benchTransportCmd struct {
 	Sizes   []int    `help:"Sizes of a message in KiB." default:"64,1024,4096"`
 	Ways    []string `help:"Transports to interleave: frames over TCP in plain Go, our client over TCP, a stock NATS client, our connections through a broker, stock NATS clients through a broker." enum:"plain,tcp,stock,broker,nats" default:"plain,tcp,stock,broker,nats"`
@@ -35,10 +35,10 @@ type benchTransportCmd struct {
 	Size int    `hidden:"" help:"Bytes of a message."`
 }
 
-// baselines are what each way is held against.
+// baselines maps each transport to the transport that it is compared with.
 var baselines = map[string]string{"tcp": "plain", "stock": "plain", "broker": "nats"}
 
-// Run prints a line for each size and way.
+// Run prints a line for each message size and transport.
 func (c *benchTransportCmd) Run(ctx context.Context) error {
 	switch {
 	case c.Take != "":
@@ -89,7 +89,7 @@ func (c *benchTransportCmd) Run(ctx context.Context) error {
 	return w.Flush()
 }
 
-// once has two processes send and receive, and returns bytes per second.
+// once starts a sender and a receiver as processes, and returns the bytes per second.
 func (c *benchTransportCmd) once(ctx context.Context, way string, size int) (float64, error) {
 	p := &procs{ctx: ctx}
 	defer p.end()
@@ -112,13 +112,13 @@ func (c *benchTransportCmd) once(ctx context.Context, way string, size int) (flo
 	return rate, nil
 }
 
-// Subjects of messages, and of what gives credit back for them.
+// These are the subjects of the messages and of their acknowledgements.
 const there, back = "bench.there", "bench.back"
 
 // underWay is the number of bytes that a sender keeps in flight, as workers do.
 const underWay = 8 << 20
 
-// take prints where it can be reached and receives until it is killed.
+// take runs the receiver. It prints its address and receives messages until it is killed.
 func (c *benchTransportCmd) take(ctx context.Context) error {
 	switch c.Take {
 	case "plain":
@@ -144,7 +144,7 @@ func (c *benchTransportCmd) take(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err := nc.Subscribe(there, func(*nats.Msg) { nc.Publish(back, nil) }); err != nil { // the sender notices what is missing
+		if _, err := nc.Subscribe(there, func(*nats.Msg) { nc.Publish(back, nil) }); err != nil { // The sender notices a missing acknowledgement.
 			return err
 		}
 		if err := nc.Flush(); err != nil {
@@ -164,12 +164,12 @@ func (c *benchTransportCmd) take(ctx context.Context) error {
 	return b.Close()
 }
 
-// answer gives credit back for every message.
+// answer acknowledges every message, which returns flow-control credit to the sender.
 func answer(conn comm.Conn) error {
 	_, err := conn.Subscribe(there, func(_ string, m *wire.Message) {
 		m.Release()
 		if err := conn.Publish(back, &wire.Header{Kind: wire.Ack, Job: "bench"}, nil); err != nil {
-			fmt.Fprintln(os.Stderr, "no credit given back:", err)
+			fmt.Fprintln(os.Stderr, "the acknowledgement was not sent:", err)
 		}
 	})
 	return err
@@ -198,8 +198,7 @@ func (c *benchTransportCmd) takePlain() error {
 	}
 }
 
-// send sends for a while and prints bytes per second, counted when the receiver has
-// them.
+// send runs the sender for the configured time, and prints the acknowledged bytes per second.
 func (c *benchTransportCmd) send(ctx context.Context) error {
 	room, tail := make(chan struct{}, max(1, underWay/c.Size)), make([]byte, c.Size)
 	one, err := c.sender(ctx, tail, func() { <-room })
@@ -223,7 +222,7 @@ func (c *benchTransportCmd) send(ctx context.Context) error {
 			return err
 		}
 	}
-	for range cap(room) { // until all has arrived
+	for range cap(room) { // This waits until all messages are acknowledged.
 		if err := enter(); err != nil {
 			return err
 		}
@@ -232,8 +231,8 @@ func (c *benchTransportCmd) send(ctx context.Context) error {
 	return nil
 }
 
-// sender connects and returns what sends one message; arrived is called for each that
-// has arrived.
+// sender connects to the receiver and returns a function that sends one message. arrived is called for each
+// acknowledgement.
 func (c *benchTransportCmd) sender(ctx context.Context, tail []byte, arrived func()) (func() error, error) {
 	var conn comm.Conn
 	var err error

@@ -59,13 +59,13 @@ func (c *RulesCmd) print(w io.Writer) error {
 	return c.list(w, optim.Names(), optim.ErrUnknownRule, describe, "Pushes, passes and state are those of the default hyper-parameters. More on one: tributary rules NAME")
 }
 
-// described is a rule as it is printed: in a list, on a page of its own, or as JSON.
+// described is a rule that can be printed as an entry of a list, as its own page, or as JSON.
 type described interface {
 	entry(io.Writer)
 	page(io.Writer) error
 }
 
-// list prints all rules of a kind and a last line, or the one that was asked for.
+// list prints the rule that the user has named, or else all rules in names followed by the line last.
 func (c *RulesCmd) list(w io.Writer, names []string, unknown error, describe func(string) (described, error), last string) error {
 	if c.Rule != "" {
 		if !slices.Contains(names, c.Rule) {
@@ -100,21 +100,21 @@ type ruleInfo struct {
 	Name string `json:"name"`
 	Doc  string `json:"doc"`
 	From string `json:"from"`
-	// Formula and Differs are texts of several lines, and of a line each.
+	// Formula may have several lines. Each entry of Differs is one line.
 	Formula string   `json:"formula"`
 	Differs []string `json:"differs,omitempty"`
-	// Pushes are those of one update, in their order: nearly always one.
+	// Pushes describes the pushes of one update, in order. Nearly all rules have one.
 	Pushes []pushInfo `json:"pushes"`
-	// SomeSteps are roles that contributions to some steps carry, too.
+	// SomeSteps lists the roles that are pushed only in some steps.
 	SomeSteps []string `json:"some_steps,omitempty"`
 	Loss      bool     `json:"loss"`
-	// Evaluated is the slot that is evaluated; empty for the parameters.
+	// Evaluated names the state tensor at which the model is evaluated. It is empty if that is the parameters.
 	Evaluated string `json:"evaluated,omitempty"`
-	// Perturbed is where workers take gradients, if beside the parameters.
+	// Perturbed describes the point at which workers compute gradients, if that differs from the parameters.
 	Perturbed string     `json:"perturbed,omitempty"`
 	RowSparse bool       `json:"row_sparse"`
 	Slots     []slotInfo `json:"slots"`
-	// Bytes of state per parameter in slots with values per element.
+	// MatrixBytes and VectorBytes are the bytes of element-wise optimizer state per parameter.
 	MatrixBytes int         `json:"matrix_bytes_per_parameter"`
 	VectorBytes int         `json:"vector_bytes_per_parameter"`
 	Hypers      []hyperInfo `json:"hypers"`
@@ -129,10 +129,10 @@ type reductionInfo struct {
 	Name   string `json:"name"`
 	Op     string `json:"op"`
 	Over   string `json:"over"`
-	Values int    `json:"values"` // for each of these
+	Values int    `json:"values"` // the number of values for each unit that Over names
 }
 
-// String is the reduction in words.
+// String describes the reduction in words.
 func (r reductionInfo) String() string {
 	s := fmt.Sprintf("%s %q over %s", r.Op, r.Name, each(r.Over))
 	if r.Values > 1 {
@@ -141,7 +141,7 @@ func (r reductionInfo) String() string {
 	return s
 }
 
-// each is all of a class, in words.
+// each returns a phrase for all members of a class, such as "each tensor".
 func each(class string) string {
 	if class == classes[optim.Model] {
 		return "the model"
@@ -149,8 +149,8 @@ func each(class string) string {
 	return "each " + class
 }
 
-// slotInfo says what a slot has a value for, in matrices and in vectors; empty
-// where there is none.
+// slotInfo describes an optimizer state tensor. Matrix and Vector name the unit, such as a row, for which it has one
+// value in parameters of that shape. They are empty if it has no values there.
 type slotInfo struct {
 	Name   string `json:"name"`
 	Matrix string `json:"matrix"`
@@ -216,8 +216,8 @@ func describeRule(name string) (ruleInfo, error) {
 	return x, nil
 }
 
-// slotIn says what a slot has values for in a tensor of the given shape, and
-// adds its bytes per parameter.
+// slotIn returns the unit for which the state tensor sl has one value in a parameter of the given shape. It also
+// returns bytes plus the state's bytes per parameter.
 func slotIn(sl *optim.Slot, bytes int, shape ...int) (class string, sum int) {
 	n := 1
 	for _, d := range shape {
@@ -233,7 +233,7 @@ func slotIn(sl *optim.Slot, bytes int, shape ...int) (class string, sum int) {
 	return classes[in.Class], bytes
 }
 
-// entry prints the rule in the list of all.
+// entry prints the rule's entry in the list of rules.
 func (x *ruleInfo) entry(w io.Writer) {
 	hypers := make([]string, len(x.Hypers))
 	for i, h := range x.Hypers {
@@ -248,7 +248,7 @@ func (x *ruleInfo) entry(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n    %s\n    state: %s\n    %s\n", x.Name, x.Doc, strings.Join(facts, "; "), x.state(), strings.Join(hypers, ", "))
 }
 
-// page prints all there is to say about the rule.
+// page prints the rule's full description.
 func (x *ruleInfo) page(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(tw, "%s\t%s\nfrom\t%s\n", x.Name, x.Doc, x.From)
@@ -297,7 +297,7 @@ func (x *ruleInfo) page(w io.Writer) error {
 	return notes(w, "differs from the paper and from public implementations", x.Differs)
 }
 
-// ordinal is name, with a number where there are several.
+// ordinal returns name, followed by the number i+1 if there are several.
 func ordinal(name string, i, of int) string {
 	if of == 1 {
 		return name
@@ -305,7 +305,7 @@ func ordinal(name string, i, of int) string {
 	return fmt.Sprintf("%s %d", name, i+1)
 }
 
-// pushes says what each push of an update carries.
+// pushes describes the contents of each push of an update.
 func (x *ruleInfo) pushes() []string {
 	out := make([]string, len(x.Pushes))
 	for i, p := range x.Pushes {
@@ -324,7 +324,7 @@ func (x *ruleInfo) pushes() []string {
 	return out
 }
 
-// passes says how many passes an update takes and what they sum over.
+// passes describes how many passes an update takes, and their reductions.
 func (x *ruleInfo) passes() string {
 	n := 0
 	var over []string
@@ -348,7 +348,7 @@ func (x *ruleInfo) passes() string {
 	return s + ": " + strings.Join(over, ", ")
 }
 
-// points says which points there are beside the parameters.
+// points describes where the rule evaluates the model and computes gradients, if not at the parameters.
 func (x *ruleInfo) points() string {
 	var out []string
 	if x.Evaluated != "" {
@@ -367,7 +367,7 @@ func (x *ruleInfo) rowSparse() string {
 	return ""
 }
 
-// state says what is stored beside the parameters.
+// state describes the optimizer state.
 func (x *ruleInfo) state() string {
 	if len(x.Slots) == 0 {
 		return "none"
@@ -383,7 +383,7 @@ func (x *ruleInfo) state() string {
 	return n + " in " + strings.Join(names, ", ")
 }
 
-// where says what a slot has values for, unless it is every parameter.
+// where describes the unit for which a state tensor has one value, unless that is every parameter.
 func where(s slotInfo) string {
 	per := func(class string) string {
 		if class == "" {
@@ -405,7 +405,7 @@ func where(s slotInfo) string {
 	return " (matrices: " + per(s.Matrix) + "; vectors: " + per(s.Vector) + ")"
 }
 
-// text is a default as a job file has it.
+// text formats a default value as it is written in a job file.
 func text(x any) string {
 	switch x := x.(type) {
 	case float64:

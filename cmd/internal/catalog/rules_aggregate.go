@@ -38,7 +38,7 @@ func describeAggregation(name string) (aggregationInfo, error) {
 	d, _ := aggregate.Lookup(name)
 	x := aggregationInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, By: d.By, Ranks: aggregationRanks}
 	rule, err := aggregate.New[float32](aggregate.Config{Rule: name}, x.Ranks)
-	if err != nil { // it may be one for two ranks
+	if err != nil { // The rule may need exactly two ranks.
 		x.Ranks = 2
 		rule, err = aggregate.New[float32](aggregate.Config{Rule: name}, x.Ranks)
 	}
@@ -52,7 +52,7 @@ func describeAggregation(name string) (aggregationInfo, error) {
 	return x, nil
 }
 
-// entry prints the rule in the list of all.
+// entry prints the rule's entry in the list of rules.
 func (x *aggregationInfo) entry(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
 	hypers := make([]string, len(x.Hypers))
@@ -64,7 +64,7 @@ func (x *aggregationInfo) entry(w io.Writer) {
 	}
 }
 
-// page prints all there is to say about the rule.
+// page prints the rule's full description.
 func (x *aggregationInfo) page(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(tw, "%s\t%s\nfrom\t%s\n", x.Name, x.Doc, x.From)

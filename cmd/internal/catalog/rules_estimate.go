@@ -15,7 +15,7 @@ func (c *RulesCmd) printEstimates(w io.Writer) error {
 	return c.list(w, estimate.Names(), estimate.ErrUnknown, describe, "A job file names one as estimate: NAME. Without one gradients are computed. More on one: tributary rules --estimate NAME")
 }
 
-// describeEstimate says of an estimate what is said of an objective.
+// describeEstimate describes a gradient estimator in the same form as an objective.
 func describeEstimate(name string) objectiveInfo {
 	d, _ := estimate.Lookup(name)
 	x := objectiveInfo{Name: name, Doc: d.Doc, From: d.Paper, Formula: d.Formula, Notes: d.Notes, Hypers: []hyperInfo{}, section: "estimate"}

@@ -25,7 +25,7 @@ func (c *RulesCmd) printStrategies(w io.Writer) error {
 		names = append(names, s.Name)
 	}
 	if s, err := fedopt.Find(c.Rule); err == nil {
-		c.Rule = s.Name // in any letter case
+		c.Rule = s.Name // Find ignores letter case.
 	} else if c.Rule != "" {
 		return err
 	}
@@ -62,7 +62,7 @@ func describeStrategy(s *fedopt.Strategy) strategyInfo {
 	return x
 }
 
-// settings are the fields in order.
+// settings returns the strategy's fields with their values, sorted by path.
 func (x *strategyInfo) settings() []string {
 	var out []string
 	for _, path := range slices.Sorted(maps.Keys(x.Fields)) {
@@ -71,12 +71,12 @@ func (x *strategyInfo) settings() []string {
 	return out
 }
 
-// entry prints the strategy in the list of all.
+// entry prints the strategy's entry in the list of strategies.
 func (x *strategyInfo) entry(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n    %s\n", x.Name, x.Doc, strings.Join(x.settings(), ", "))
 }
 
-// page prints all there is to say about the strategy.
+// page prints the strategy's full description.
 func (x *strategyInfo) page(w io.Writer) error {
 	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
 	if x.From != "" {

@@ -13,7 +13,7 @@ func (c *RulesCmd) printWorlds(w io.Writer) error {
 	return c.list(w, world.Names(), world.ErrUnknown, describe, "A job file names one as world: NAME; tributary up --set world=NAME trains in it. More on one: tributary rules --world NAME")
 }
 
-// describeWorld says of a world what is said of an objective.
+// describeWorld describes a world in the same form as an objective.
 func describeWorld(name string) *objectiveInfo {
 	d, _ := world.Find(name)
 	x := &objectiveInfo{Name: name, Doc: d.Doc, Formula: fmt.Sprintf("Defaults: games %d, steps %d, epochs %d.", d.Games, d.Steps, d.Epochs), section: "world"}

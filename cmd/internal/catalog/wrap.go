@@ -7,11 +7,10 @@ import (
 	"unicode/utf8"
 )
 
-// lineLen is how long lines of running text become in a terminal.
+// lineLen is the width at which text is wrapped for a terminal.
 const lineLen = 90
 
-// wrap breaks the long lines of a text. Lines that begin with a blank stay as they are:
-// they are formulas.
+// wrap breaks the long lines of a text. It leaves lines that begin with a space unchanged, because they are formulas.
 func wrap(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

@@ -12,7 +12,7 @@ func (r *simulated) announceNetwork() {
 	d := &r.spec.Decentralized
 	rule, top, err := r.spec.NewNetwork()
 	if err != nil {
-		return // cannot be: the job was checked
+		return // This cannot happen, because the job has been validated.
 	}
 	drawn := ""
 	if top.Draw > 0 {
@@ -23,11 +23,11 @@ func (r *simulated) announceNetwork() {
 	fmt.Printf("%s: %d nodes without a server, %d to %d of %d examples of %s each\n", d.Rule, d.Nodes, least, most, r.task.Train.N, r.spec.Data.Name)
 	fmt.Printf("topology %s%s: up to %d neighbours, spectral gap %.4f: averaging alone takes %.3g %% off the distance between nodes in a round\n", d.Topology, drawn, top.Degree(), gap, 100*gap)
 	if rule.Falls() && rule.Noise == 0 && most <= d.Local.Batch {
-		fmt.Println("note: every batch is all a node has, so gradients have no noise, and a saddle may hold them: decentralized.noise=0.01 adds some")
+		fmt.Println("note: every batch holds all of a node's examples, so gradients have no noise, and training may stall at a saddle point: decentralized.noise=0.01 adds some")
 	}
 }
 
-// noteApart keeps for the curves how far nodes are apart.
+// noteApart adds a round's consensus distance and its worst node's accuracy to the curves.
 func (r *simulated) noteApart(x *watch.Round) {
 	r.curves[0].Distance = append(r.curves[0].Distance, x.Distance)
 	if m := &r.curves[1]; x.Worst > 0 {

@@ -22,8 +22,8 @@ import (
 	"tributary/worker"
 )
 
-// runs reads the jobs and makes their folders. The first one has its data, so that what
-// cannot end does not begin.
+// runs reads the jobs and creates their folders. It also loads the first job's data, so that a run with unreadable data
+// fails before anything is written.
 func (c *Cmd) runs() ([]*simulated, error) {
 	if c.Resume != "" {
 		return c.resumed()
@@ -61,10 +61,10 @@ func (c *Cmd) runs() ([]*simulated, error) {
 				return nil, bad
 			}
 			if len(runs) > 0 && alike(*runs[0].spec, *s) {
-				continue // --set made them one
+				continue // --set has made the jobs identical.
 			}
 			err = errors.Join(err, add("", s))
-			if i := len(runs) - 1; i > 0 && runs[i].name == runs[0].name { // with other settings
+			if i := len(runs) - 1; i > 0 && runs[i].name == runs[0].name { // The jobs have the same name but different settings.
 				runs[i].rename(strategy)
 			}
 		}
@@ -77,7 +77,7 @@ func (c *Cmd) runs() ([]*simulated, error) {
 	if c.Replay != "" && (len(runs) > 1 || base.IsDecentralized()) {
 		return nil, errors.New("--replay is for one federated job: name its file, without --seeds")
 	}
-	if info, err := os.Stat(c.Replay); err == nil && info.IsDir() { // of a run
+	if info, err := os.Stat(c.Replay); err == nil && info.IsDir() { // It is a run's folder.
 		c.Replay = filepath.Join(c.Replay, federated.DecisionsFile)
 	}
 	if _, err := os.Stat(c.Replay); c.Replay != "" && err != nil {
@@ -103,7 +103,8 @@ func (c *Cmd) runs() ([]*simulated, error) {
 	return runs, nil
 }
 
-// alike reports whether two jobs train the same: the strategy is a word for other fields.
+// alike reports whether two jobs train identically. It ignores the strategy, which is only a shorthand for other
+// fields.
 func alike(a, b job.Spec) bool {
 	a.Strategy, b.Strategy = "", ""
 	return reflect.DeepEqual(a, b)
@@ -123,7 +124,7 @@ func newSimulated(s *job.Spec) (*simulated, error) {
 	case s.IsFederated():
 		r.name = s.Optimizer.Rule
 		if st, err := fedopt.Find(s.Strategy); err == nil && st.Rule == r.name {
-			r.name = s.Strategy // as long as no setting made something else of it
+			r.name = s.Strategy // The name applies only if no setting has overridden the strategy's fields.
 		}
 		r.curves = []curves.Measured{{Name: r.name}}
 	default:
@@ -132,7 +133,7 @@ func newSimulated(s *job.Spec) (*simulated, error) {
 	return r, nil
 }
 
-// rename gives one of several runs a name of its own.
+// rename gives one of several runs a distinct name.
 func (r *simulated) rename(name string) {
 	r.name, r.curves[0].Name = name, name
 	for i := range r.curves[1:] {
@@ -140,7 +141,7 @@ func (r *simulated) rename(name string) {
 	}
 }
 
-// resumed are the runs in the folder to resume with: one, or one in each of its folders.
+// resumed returns the runs to resume: the run in the folder of --resume, or one for each of its subfolders.
 func (c *Cmd) resumed() ([]*simulated, error) {
 	if c.File != "" || len(c.Set) > 0 || c.Dir != "" || c.Seeds > 1 || c.Replay != "" {
 		return nil, errors.New("--resume takes everything from its folder: leave out the job file, --set, --dir, --seeds and --replay")
@@ -190,8 +191,7 @@ func (c *Cmd) resumed() ([]*simulated, error) {
 	return runs, nil
 }
 
-// sumUp draws all runs and, if they differ in their seeds, says what those have in common
-// that have finished.
+// sumUp plots all runs. If they differ in their seeds, it also prints statistics over the finished runs.
 func (c *Cmd) sumUp(runs []*simulated) error {
 	var measured []curves.Measured
 	var all results.SeedStats

@@ -29,7 +29,7 @@ import (
 //go:embed federated.yaml
 var federatedJob []byte
 
-// compared are the strategies of the built-in example.
+// compared lists the strategies that the built-in example compares.
 var compared = []string{"FedAvg", "FedYogi"}
 
 // Cmd is the command `simulate`, which runs a federated or decentralized job in this process.
@@ -46,18 +46,18 @@ type Cmd struct {
 
 // simulated is one run of the command.
 type simulated struct {
-	name   string // of the strategy or rule, or of its folder if there are several runs
+	name   string // the name of the strategy or rule or, if there are several runs, of the run's folder
 	spec   *job.Spec
-	task   *worker.Task // while it runs
+	task   *worker.Task // set only while the run is in progress
 	dir    string
-	curves []curves.Measured // the model's, and the worst node's
-	became map[string]int    // how many that rounds asked came to each outcome
-	clock  float64           // seconds that clients took until the newest round closed
+	curves []curves.Measured // the curves of the model and of the worst node
+	became map[string]int    // the number of invited clients with each outcome
+	clock  float64           // the simulated time until the latest round committed, in seconds
 	rundir.Summary
 }
 
-// Run simulates the job, or both built-in ones. A signal ends it after a round,
-// with everything saved until then.
+// Run simulates the job, or both built-in jobs. A signal ends the simulation after the current round, and all completed
+// rounds are saved.
 func (c *Cmd) Run(ctx context.Context) error {
 	runs, err := c.runs()
 	if err != nil {
@@ -73,7 +73,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	if c.Cores <= 0 {
 		c.Cores = runtime.GOMAXPROCS(0)
 	}
-	cut := false // by a signal
+	cut := false // whether a signal has interrupted a run
 	for i, r := range runs {
 		if err := c.simulate(ctx, r); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
@@ -113,7 +113,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return nil
 }
 
-// sayReplayed says what the parameters of a replay that has ended were held against.
+// sayReplayed prints what the parameters of a finished replay were compared with.
 func sayReplayed(file string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -127,10 +127,10 @@ func sayReplayed(file string) error {
 	return nil
 }
 
-// simulate runs one job and saves what came out. It leaves the digest empty if ctx ended
-// before the first round did.
+// simulate runs one job and saves its results. It leaves the digest empty if ctx ends before the first round has
+// completed.
 func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
-	if r.State == watch.Finished { // before it was resumed
+	if r.State == watch.Finished { // The run had finished before --resume.
 		fmt.Printf("%s has finished after %d rounds%s\n", r.name, r.Step, results.MeasuresClause(r.AllMeasures()))
 		return federated.ReadRounds(r.dir, func(x *watch.Round) error { r.note(x); return nil })
 	}
@@ -144,7 +144,7 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 			return rundir.ExplainMissingFile(r.dir, err)
 		}
 	}
-	defer func() { r.task = nil }() // with its data
+	defer func() { r.task = nil }() // This frees the task's data.
 	if r.spec.HasFragments() {
 		return c.simulateLearners(ctx, r)
 	}
@@ -227,7 +227,7 @@ func (r *simulated) announce() error {
 	return nil
 }
 
-// sizes are the fewest and the most examples that a client or node has.
+// sizes returns the smallest and the largest number of examples that a client or node has.
 func (r *simulated) sizes() (least, most int) {
 	least = len(r.task.Parts[0])
 	for _, p := range r.task.Parts {
@@ -236,7 +236,7 @@ func (r *simulated) sizes() (least, most int) {
 	return least, most
 }
 
-// note keeps a round for the curves.
+// note adds a round to the curves.
 func (r *simulated) note(x *watch.Round) {
 	t, m := float64(x.Round), &r.curves[0]
 	if x.Privacy == nil { // A private job records no loss.
@@ -257,7 +257,7 @@ func (r *simulated) note(x *watch.Round) {
 	r.clock = x.Time
 }
 
-// sayClients says what became of the clients that rounds asked, if they took time.
+// sayClients prints the outcomes of the invited clients, if the job simulates the time that clients take.
 func (r *simulated) sayClients() {
 	if r.clock == 0 || len(r.became) == 0 {
 		return

@@ -92,10 +92,9 @@ func (u *Runner) startWorker(c *proc.Supervisor, h serve.Host, name string) {
 // trialsDir returns the folder for the output of a tuned command.
 func (u *Runner) trialsDir() string { return filepath.Join(u.dir, trials.Folder) }
 
-// child runs this program again with other arguments. Its output goes to a
-// file of its name. It ends when its standard input does, which is when ctx
-// ends, or when this process dies in whatever way. It finds the broker in its
-// environment: the address may hold a password, and everybody on the machine can
+// child runs this program as a child process with the given arguments, and writes its output to the file NAME.log in
+// dir. The child exits when its standard input is closed, which happens when ctx ends or this process dies. It gets the
+// broker's address from its environment, because the address may contain a password and every user of the machine can
 // read the arguments.
 func child(ctx context.Context, h serve.Host, dir, name string, args ...string) error {
 	self, err := os.Executable()
@@ -106,14 +105,14 @@ func child(ctx context.Context, h serve.Host, dir, name string, args ...string) 
 	if err != nil {
 		return err
 	}
-	defer out.Close() // written by the child
+	defer out.Close() // Only the child writes to the file.
 	cmd := exec.Command(self, args...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Env = append(os.Environ(), "TRIBUTARY_NATS="+h.URL, "TRIBUTARY_TOKEN="+string(h.Token))
 	if h.Creds != "" {
 		cmd.Env = append(cmd.Env, "TRIBUTARY_CREDS="+h.Creds)
 	}
-	cmd.SysProcAttr = proc.OwnGroup() // a terminal's Ctrl-C is for this process alone
+	cmd.SysProcAttr = proc.OwnGroup() // A terminal's Ctrl-C must reach only this process.
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -123,7 +122,7 @@ func child(ctx context.Context, h serve.Host, dir, name string, args ...string) 
 	}
 	stop := context.AfterFunc(ctx, func() {
 		stdin.Close()
-		time.AfterFunc(15*time.Second, func() { cmd.Process.Kill() }) // if it does not end by itself; fails harmlessly when it has
+		time.AfterFunc(15*time.Second, func() { cmd.Process.Kill() }) // Kill fails harmlessly if the child has already exited.
 	})
 	defer stop()
 	if err := cmd.Wait(); err != nil {

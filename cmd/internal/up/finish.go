@@ -14,7 +14,7 @@ import (
 	"tributary/worker"
 )
 
-// curvatures draws the largest eigenvalue of a run with eval.curvature beside 2/rate.
+// curvatures plots the Hessian's largest eigenvalue together with 2/lr, for a run with eval.curvature.
 func (u *Runner) curvatures(o *results.Model) error {
 	if !u.spec.Eval.Curvature {
 		return nil
@@ -39,7 +39,7 @@ func (u *Runner) curvatures(o *results.Model) error {
 	return curves.Chart(path, "updates", false, panels...)
 }
 
-// searched reports how a search ended, with its files saved.
+// searched saves the files of a hyperparameter search, and reports how the search ended.
 func (u *Runner) searched(s *watch.Status, o *results.Model, took time.Duration) error {
 	u.show.Printf("%s after %.1f s", s.State, took.Seconds())
 	best, err := results.SaveSearch(u.dir+string(filepath.Separator), u.task, o.Params, u.show.Printf)

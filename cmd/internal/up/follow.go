@@ -19,18 +19,18 @@ import (
 	"tributary/watch"
 )
 
-// follow shows how the job goes until it has ended, then saves its model. When
-// ctx ends it stops the job first.
+// follow shows the job's progress until the job has ended, and then saves its model. If ctx ends, it stops the job
+// first.
 func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 	begin := time.Now()
 	tick := time.NewTicker(follow.PollInterval)
 	defer tick.Stop()
-	lost := 0                 // workers that ended with an error
-	var idle <-chan time.Time // from when all have
+	lost := 0                 // the number of workers that have exited with an error
+	var idle <-chan time.Time // a timer that starts when all workers have exited with an error
 	look := follow.NewPoller(u.link, u.rec)
 	unread := u.spec.Search.RunsCommand() // The user has not yet seen how a trial's result is read.
 	for {
-		s := look.Status(context.WithoutCancel(ctx)) // a signal must not end the question
+		s := look.Status(context.WithoutCancel(ctx)) // A signal must not cancel the query.
 		if unread {
 			text, err := trials.FirstReading(u.trialsDir(), u.spec.Search.Parallel)
 			if err != nil {
@@ -52,7 +52,7 @@ func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 		case x := <-parts.Failed:
 			u.show.Printf("%v", x.Err)
 			if x.Worker {
-				lost++ // its ranks move to the others
+				lost++ // The other workers take over its ranks.
 			}
 			if lost == u.spec.Workers && idle == nil {
 				idle = time.After(follow.Grace)
@@ -60,7 +60,7 @@ func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 		case <-idle:
 			return fmt.Errorf("all workers ended with an error; the latest checkpoint is at step %d: after fixing the cause, resume with: %s", s.Checkpoint, u.again())
 		case <-ctx.Done():
-			if u.spec.IsSearch() { // whose step may take hours: without workers it stops where it stands
+			if u.spec.IsSearch() { // A step of a search may take hours. Without workers, the job stops without completing it.
 				defer time.AfterFunc(follow.LastTrials, parts.Dismiss).Stop()
 			}
 			return u.stop(&s, begin)
@@ -68,12 +68,12 @@ func (u *Runner) follow(ctx context.Context, parts *proc.Supervisor) error {
 	}
 }
 
-// again is the command that goes on with this run.
+// again returns the command that resumes this run.
 func (u *Runner) again() string {
 	return "tributary up --resume " + shell.Quote(u.dir) + follow.CommandSuffix(u.spec)
 }
 
-// status asks within this run's own life: a signal must not end the question.
+// status queries the job's status. It has its own context, because a signal must not cancel the query.
 func (u *Runner) status() (watch.Status, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -98,14 +98,14 @@ func (u *Runner) stop(s *watch.Status, begin time.Time) error {
 	return cli.ErrStopped
 }
 
-// model reads the model of the job, which has ended. Its last checkpoint may be on a
-// disk that is away: then it says so and waits.
+// model reads the model of the job, which has ended. If the last checkpoint is on an unavailable disk, model says so
+// and waits.
 func (u *Runner) model() (*results.Model, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), follow.Silence)
 	defer cancel()
 	var o *results.Model
 	done := make(chan error, 1)
-	go func() { // ends with ctx at the latest, and is waited for
+	go func() { // The goroutine ends with ctx at the latest, and model waits for it.
 		var err error
 		o, err = results.Fetch(ctx, u.link, u.pipe, u.task)
 		done <- err
@@ -124,7 +124,7 @@ func (u *Runner) model() (*results.Model, error) {
 	}
 }
 
-// ended reports how the job ended, with the model saved.
+// ended saves the model and reports how the job ended.
 func (u *Runner) ended(s *watch.Status, took time.Duration) error {
 	u.show.Done(s)
 	if s.State == "halted" {

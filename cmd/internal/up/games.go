@@ -42,14 +42,14 @@ func (u *Runner) solved(o *results.Model) error {
 	return u.residuals(o.Series(byStep))
 }
 
-// reported are the values of a measure in the run's metrics, by step.
+// reported returns the values of a metric in the run's metrics file, by step.
 func (u *Runner) reported(m measure.Measure) (map[uint64]float64, error) {
 	_, byStep, err := rundir.ReadMetrics(filepath.Join(u.dir, rundir.MetricsFile), m.Name)
 	return byStep, err
 }
 
-// ranAway draws the residuals of a game that has halted. If that was before its second evaluation,
-// the few updates until then are made again in this process, and measured after each.
+// ranAway plots the residuals of a game that has halted. If it halted before its second evaluation, ranAway repeats
+// those few updates in this process, and evaluates after each.
 func (u *Runner) ranAway() error {
 	if !u.spec.Problem().Game || u.spec.IsSearch() {
 		return nil
@@ -96,7 +96,7 @@ func (u *Runner) firstResiduals(updates uint64) map[uint64]float64 {
 // calmer is the advice printed for a game that diverges.
 const calmer = "lower optimizer.hyper.lr, or take the rule extragradient, optimistic or aog"
 
-// residuals draws those of a game by step, and says so if it has run away.
+// residuals plots a game's residuals by step, and warns if the game has diverged.
 func (u *Runner) residuals(x, y []float64) error {
 	if len(y) < 2 {
 		return nil

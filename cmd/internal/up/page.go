@@ -9,8 +9,8 @@ import (
 	"tributary/internal/shell"
 )
 
-// watched calls f with the run's page open, if one is wanted, and tells its viewers how
-// that ended.
+// watched calls f while serving the run's web page, if --web is set. It then sends the run's final state to the
+// viewers.
 func (u *Runner) watched(ctx context.Context, f func() error) error {
 	if !u.cmd.Web {
 		return f()

@@ -12,9 +12,8 @@ import (
 	"tributary/job"
 )
 
-// repeat runs the job for as many seeds, one after the other, each in a folder of
-// its own, and sums them up in one picture. A signal ends the run under way and sums
-// up those before it.
+// repeat runs the job once for each of --seeds, one after the other and each in its own folder, and plots all runs
+// together. A signal ends the current run and summarizes the earlier ones.
 func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
 	if c.external() {
 		return errors.New("--seeds runs jobs of one name, each with its own broker: leave out --nats and TRIBUTARY_NATS (or --creds)")
@@ -33,7 +32,7 @@ func (c *Cmd) repeat(ctx context.Context, spec *job.Spec) error {
 		if err != nil {
 			return err
 		}
-		if dir == "" { // now that the job is known to be right
+		if dir == "" { // The folder is created only after the job has been validated.
 			if dir, err = rundir.MakeDir(c.Dir, spec.Name); err != nil {
 				return err
 			}

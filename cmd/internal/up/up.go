@@ -117,7 +117,7 @@ func (c *Cmd) Prepare(spec *job.Spec) (*Runner, error) {
 	return u, c.ExplainMissingFile(err)
 }
 
-// compile reads the job's data and plans its run.
+// compile loads the job's data and compiles the job.
 func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
 	task, err := worker.NewTask(spec)
 	if err != nil {
@@ -148,7 +148,7 @@ func (c *Cmd) compile(spec *job.Spec) (*Runner, error) {
 	return u, nil
 }
 
-// fits refuses a job that takes more memory than there is, in bytes; 0: unknown.
+// fits returns an error if the job needs more than have bytes of memory. A have of 0 means that the memory is unknown.
 func fits(p *plan.Pipeline, processes bool, have int64) error {
 	need := p.Together(processes)
 	if have == 0 || need <= have {
@@ -159,7 +159,7 @@ func fits(p *plan.Pipeline, processes bool, have int64) error {
 	fewer := *p
 	if fewer.Spec, s.Workers = &s, 1; fewer.Together(processes) <= have {
 		text += "fewer workers, which serve the same ranks (--set workers=1"
-		if s.Ranks == 0 && !s.Kind().HasRounds() { // there would be fewer ranks, too
+		if s.Ranks == 0 && !s.Kind().HasRounds() { // Fewer workers would also lower the default number of ranks.
 			text += fmt.Sprintf(" --set ranks=%d", p.Ranks)
 		}
 		text += "), "
@@ -179,13 +179,13 @@ type Runner struct {
 	log    *slog.Logger
 	show   *follow.Progress
 	broker *broker.Broker // nil with --nats
-	link   *cli.Link      // of this command itself
-	result *results.Model // once the job has ended
+	link   *cli.Link      // this command's own connection
+	result *results.Model // set once the job has ended
 
-	started bool // its servers were started
+	started bool // The run's servers have been started.
 }
 
-// whole runs the job in its folder, which is this process's alone meanwhile.
+// whole locks the run's folder and runs the job in it.
 func (u *Runner) whole(ctx context.Context) error {
 	unlock, err := rundir.Lock(u.dir)
 	if err != nil {
@@ -200,8 +200,7 @@ func (u *Runner) whole(ctx context.Context) error {
 	return errors.Join(u.run(ctx), closeLog(), unlock())
 }
 
-// announce says what is about to happen, and logs which examples are for
-// testing.
+// announce prints what the run is about to do, and logs which examples are held out for testing.
 func (u *Runner) announce() {
 	s := u.spec
 	how := "in one process"
@@ -262,8 +261,8 @@ func (u *Runner) modelName() string {
 	return m.Name()
 }
 
-// run starts everything, follows the job and saves its model. What it started
-// outlives ctx: a signal first stops the job in good order.
+// run starts the cluster and the workers, follows the job and saves its model. The processes outlive ctx, so that a
+// signal can first stop the job with a checkpoint.
 func (u *Runner) run(ctx context.Context) error {
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
@@ -287,7 +286,7 @@ func (u *Runner) run(ctx context.Context) error {
 	return err
 }
 
-// start brings up broker, servers, the job and its workers.
+// start starts the broker and the servers, submits the job and starts its workers.
 func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 	url := u.cmd.NATS
 	if !u.cmd.external() {
@@ -313,7 +312,7 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		return err
 	}
 	if u.cmd.external() && u.cmd.Resume == "" {
-		// The job could land on servers that are not this run's.
+		// The job could be placed on servers that do not belong to this run.
 		if nodes, err := admin.Nodes(ctx, auth); err != nil || len(nodes) > 0 {
 			return errors.Join(err, fmt.Errorf("the broker at %s has servers already (%s), and tributary up brings its own: submit the job to them with tributary submit, or leave out --nats and TRIBUTARY_NATS (or --creds)",
 				comm.Redact(u.link.NATS().ConnectedUrl()), strings.Join(nodes, ", ")))

@@ -13,13 +13,13 @@ import (
 	"tributary/watch"
 )
 
-// Cluster is where jobs run that can be asked. Its methods may be called by several
-// goroutines at a time and return soon after ctx ends.
+// Cluster gives access to the status of running jobs. Its methods are safe for concurrent use, and return soon after
+// ctx ends.
 type Cluster interface {
 	// Records lists the jobs.
 	Records(ctx context.Context) ([]*job.Record, error)
-	// Look says how a job stands, also when it does not answer, and, if since is not
-	// nil, what became of it after that mark; nil: not known.
+	// Look returns a job's status, even if the job does not answer. If since is not nil, it also returns the job's
+	// history after that mark, or nil if the history is unknown.
 	Look(ctx context.Context, job string, since *watch.Mark) (watch.Status, *watch.News)
 	// Processes returns the known state of brokers and servers, apart from jobs, or nil if it is unknown.
 	Processes(ctx context.Context) []Process
@@ -31,14 +31,14 @@ type Process struct {
 	Role    string  `json:"role"`
 	Address string  `json:"address,omitempty"`
 	State   string  `json:"state"`             // alive, left, dead or silent
-	Seconds float64 `json:"seconds,omitempty"` // since when, if that is known
+	Seconds float64 `json:"seconds,omitempty"` // how long it has been in this state, if known
 	Holds   []held  `json:"holds"`
 }
 
-// held is the part of a job that a server has.
+// held describes the parts of a job that one server runs.
 type held struct {
 	Job         string `json:"job"`
-	Run         string `json:"run"` // its page
+	Run         string `json:"run"` // the ID of the job's page
 	Shards      []int  `json:"shards"`
 	Backups     []int  `json:"backups,omitempty"`
 	Coordinates bool   `json:"coordinates"`
@@ -57,10 +57,10 @@ type jobView struct {
 	Status watch.Status  `json:"status"`
 }
 
-// maxJobs is how many jobs of a cluster are asked.
+// maxJobs limits the number of a cluster's jobs whose status is queried.
 const maxJobs = 200
 
-// ask asks all jobs of a cluster at the same time.
+// ask queries the status of all jobs of a cluster concurrently.
 func ask(ctx context.Context, c Cluster) ([]watch.Status, error) {
 	recs, err := c.Records(ctx)
 	recs = recs[:min(len(recs), maxJobs)]
@@ -73,7 +73,7 @@ func ask(ctx context.Context, c Cluster) ([]watch.Status, error) {
 	return all, err
 }
 
-// look asks about the whole cluster.
+// lookAtCluster collects the state of the cluster's processes and jobs.
 func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -86,7 +86,7 @@ func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
 	for i := range all {
 		x := &all[i]
 		v := jobView{Run: s.idOf(x), Say: x.Verdict(), Status: *x}
-		v.Status.Shards = nil // the nodes have them
+		v.Status.Shards = nil // Status.Nodes lists the shards too.
 		m.Jobs = append(m.Jobs, v)
 	}
 	for i := range m.Nodes {
@@ -99,14 +99,14 @@ func (s *Server) lookAtCluster(ctx context.Context) *clusterMessage {
 	return m
 }
 
-// holding adds to processes what the jobs know of their servers.
+// holding returns processes with the state of each server and the parts that it runs, as the jobs report them.
 func holding(processes []Process, all []watch.Status) []Process {
 	processes = slices.Clone(processes)
 	for _, s := range all {
 		w := s.WaitingFor
 		for _, n := range s.Nodes {
 			if w != nil && (w.Kind == watch.ForServer || w.Kind == watch.ForCoordinator) && slices.Contains(w.Names, n.Name) {
-				n.Alive, n.Silent = false, w.Seconds // what the coordinator said of it is old, or its own silence
+				n.Alive, n.Silent = false, w.Seconds // The coordinator's report is outdated, or the coordinator itself is silent.
 			}
 			i := slices.IndexFunc(processes, func(p Process) bool { return p.Name == n.Name })
 			if i < 0 {
@@ -131,7 +131,7 @@ func holding(processes []Process, all []watch.Status) []Process {
 	return processes
 }
 
-// sum is how the cluster stands in one sentence.
+// sum returns the state of the cluster in one sentence.
 func sum(m *clusterMessage, err error) watch.Verdict {
 	if err != nil {
 		return watch.Verdict{Level: watch.Stuck, Text: "The broker does not answer", Hint: err.Error()}

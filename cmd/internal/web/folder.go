@@ -19,21 +19,21 @@ import (
 	"tributary/watch"
 )
 
-// Bounds of what is read of folders that may hold anything.
+// These limits apply when reading folders, whose contents are not trusted.
 const (
 	maxRuns  = 5000
-	maxSmall = 1 << 20 // bytes of a job file or summary
+	maxSmall = 1 << 20 // the maximum bytes of a job file or summary
 )
 
-// folder is where a run keeps its files. They are read through an [os.Root], so that no
-// name and no link leads out of the folder that was asked for.
+// folder holds the files of a run. They are read through an [os.Root], so that no name or link can lead out of the
+// folder that the user gave.
 type folder struct {
-	id   string // names the run in addresses
-	root string // the folder that was asked for
-	dir  string // of the run within it
+	id   string // identifies the run in URLs
+	root string // the folder that the user gave
+	dir  string // the run's path within root
 }
 
-// at is the run's folder as commands take it.
+// at returns the path of the run's folder, for use in commands.
 func (f *folder) at() string { return filepath.Join(f.root, filepath.FromSlash(f.dir)) }
 
 // open opens a regular file of the run.
@@ -42,8 +42,8 @@ func (f *folder) open(name string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer root.Close()                                                                    // the file stays open
-	file, err := root.OpenFile(path.Join(f.dir, name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe must not block
+	defer root.Close()                                                                    // The file stays open.
+	file, err := root.OpenFile(path.Join(f.dir, name), os.O_RDONLY|syscall.O_NONBLOCK, 0) // Opening a named pipe must not block.
 	if err != nil {
 		return nil, err
 	}
@@ -53,17 +53,17 @@ func (f *folder) open(name string) (*os.File, error) {
 	return file, nil
 }
 
-// small reads a small file whole.
+// small reads a file, up to maxSmall bytes.
 func (f *folder) small(name string) ([]byte, error) {
 	file, err := f.open(name)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close() // only read
+	defer file.Close()
 	return io.ReadAll(io.LimitReader(file, maxSmall))
 }
 
-// locked reports whether a `tributary up` is at work in the folder; known is false if none ever was.
+// locked reports whether a `tributary up` is running in the folder. known is false if the folder has no lock file.
 func (f *folder) locked() (locked, known bool) {
 	file, err := f.open(rundir.LockFile)
 	if err != nil {
@@ -73,13 +73,13 @@ func (f *folder) locked() (locked, known bool) {
 	l := flock.New(filepath.Join(f.at(), rundir.LockFile), flock.SetFlag(os.O_RDONLY))
 	mine, err := l.TryRLock()
 	if mine {
-		l.Unlock() // and closes it
+		l.Unlock() // This also closes the file.
 	}
 	return err == nil && !mine, true
 }
 
-// find lists the runs in folders, the newest first: each folder may be a run, hold runs,
-// or hold folders that do, as `tributary up --seeds` and `tributary simulate` make them.
+// find lists the runs in folders, newest first. Each folder may be a run, contain runs, or contain folders of runs, as
+// `tributary up --seeds` and `tributary simulate` create them.
 func find(folders []string) []*folder {
 	var all []*folder
 	taken := map[string]bool{}
@@ -97,7 +97,7 @@ func find(folders []string) []*folder {
 	for _, name := range folders {
 		root, err := os.OpenRoot(name)
 		if err != nil {
-			continue // it may come to be
+			continue // The folder may be created later.
 		}
 		if t, ok := isRun(root, "."); ok {
 			abs, err := filepath.Abs(name)
@@ -108,7 +108,7 @@ func find(folders []string) []*folder {
 		} else {
 			within(root, ".", 2, func(dir string, t time.Time) bool { note(dir, name, dir, t); return len(all) < maxRuns })
 		}
-		root.Close() // only read
+		root.Close()
 	}
 	slices.SortStableFunc(all, func(a, b *folder) int {
 		return cmp.Or(times[b].Compare(times[a]), cmp.Compare(b.id, a.id))
@@ -116,8 +116,7 @@ func find(folders []string) []*folder {
 	return all
 }
 
-// within calls f for the runs in a folder and, deep levels down, below, until it says
-// false.
+// within calls f for each run in dir and in its subfolders, down to deep levels, until f returns false.
 func within(root *os.Root, dir string, deep int, f func(dir string, t time.Time) bool) bool {
 	entries, err := fs.ReadDir(root.FS(), dir)
 	if err != nil {
@@ -139,7 +138,7 @@ func within(root *os.Root, dir string, deep int, f func(dir string, t time.Time)
 	return true
 }
 
-// isRun reports whether a folder holds a run, and when that last wrote something.
+// isRun reports whether a folder holds a run, and returns the time of the run's latest write.
 func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
 	for _, name := range []string{rundir.JobFile, rundir.MetricsFile, rundir.RoundsFile, rundir.SummaryFile} {
 		if st, err := root.Stat(path.Join(dir, name)); err == nil && st.Mode().IsRegular() {
@@ -152,21 +151,21 @@ func isRun(root *os.Root, dir string) (newest time.Time, ok bool) {
 	return newest, ok
 }
 
-// end is how a run stands by its files alone.
+// end is the state of a run according to its files alone.
 type end struct {
 	rundir.Summary
-	time   time.Time // when it last wrote something
-	live   bool      // a `tributary up` is at work in it
-	rounds bool      // it has no steps
+	time   time.Time // the time of the run's latest write
+	live   bool      // A `tributary up` is running in the folder.
+	rounds bool      // The run counts rounds instead of steps.
 }
 
-// freshFor is how long after its last line a run whose folder has no lock, as a server's,
-// counts as going on.
+// freshFor is how long after its latest write a run counts as live if its folder has no lock file, like a server's
+// folder.
 const freshFor = 15 * time.Second
 
-// end finds out how a run ended, from its summary and the last lines of its files: of one
-// that was killed, or resumed and then killed, the summary is missing or old. Over says
-// that the run has ended, though its process has not.
+// end determines how a run ended, from its summary and the last lines of its files. The summary is missing if the run
+// was killed, and outdated if it was resumed and then killed. over says that the run has ended although its process has
+// not exited.
 func (f *folder) end(over bool) end {
 	live, known := f.locked()
 	e := end{live: live && !over}
@@ -200,14 +199,14 @@ func (f *folder) end(over bool) end {
 	return e
 }
 
-// killed is the state of a run whose process ended without a word.
+// killed is the state of a run whose process exited without writing a summary.
 const killed = "killed"
 
-// resume is the command that goes on with a run.
+// resume returns the command that resumes the run.
 func (f *folder) resume() string {
 	command := "tributary up"
 	if state, err := f.open(rundir.StateFile); err == nil {
-		state.Close() // only looked for
+		state.Close() // Only its existence matters.
 		command = "tributary simulate"
 	}
 	return shell.Named(command + " --resume " + shell.Quote(f.at()))
@@ -219,6 +218,6 @@ func (f *folder) last(name string) rundir.LastLine {
 	if err != nil {
 		return rundir.LastLine{}
 	}
-	defer file.Close() // only read
+	defer file.Close()
 	return rundir.ReadLastLine(file)
 }

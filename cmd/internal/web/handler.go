@@ -16,11 +16,12 @@ import (
 //go:embed page
 var files embed.FS
 
-// Handler answers browsers. It lets everybody in: put a [guard.Guard] before it.
+// Handler returns the HTTP handler for the pages. It does not authenticate requests, so put a [guard.Guard] in front of
+// it.
 func (s *Server) Handler() *http.ServeMux {
 	s.init()
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /site", s.serveSite)
+	mux.HandleFunc("GET /site", s.serveOverview)
 	mux.HandleFunc("GET /runs", s.serveRuns)
 	mux.HandleFunc("GET /brief", s.serveBrief)
 	mux.HandleFunc("GET /stream", s.serveStream)
@@ -34,7 +35,7 @@ func (s *Server) Handler() *http.ServeMux {
 	return mux
 }
 
-// asset is a file of the page, also compressed.
+// asset is a static file of the page, in plain and in compressed form.
 type asset struct {
 	kind          string
 	plain, packed []byte
@@ -59,7 +60,7 @@ var assets = sync.OnceValue(func() map[string]asset {
 		if err != nil {
 			panic(err)
 		}
-		z.Write(b) // into memory
+		z.Write(b) // Writing to memory cannot fail.
 		z.Close()
 		all[path.Base(name)] = asset{kinds[path.Ext(name)], b, packed.Bytes()}
 	}
@@ -73,5 +74,5 @@ func (a asset) serve(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 		b = a.packed
 	}
-	w.Write(b) // a client that is gone needs no answer
+	w.Write(b) // An error means that the browser has disconnected.
 }

@@ -17,32 +17,32 @@ type message struct {
 	Run      string          `json:"run"`
 	Name     string          `json:"name"`
 	About    string          `json:"about"`
-	Unit     string          `json:"unit"` // what it counts
+	Unit     string          `json:"unit"` // "step" or "round"
 	Live     bool            `json:"live"`
-	Last     bool            `json:"last"`              // nothing more will come
-	Reading  float64         `json:"reading"`           // share of its files that was read
-	Seconds  float64         `json:"seconds,omitempty"` // that it took
+	Last     bool            `json:"last"`              // No further message follows.
+	Reading  float64         `json:"reading"`           // the fraction of the run's files that has been read
+	Seconds  float64         `json:"seconds,omitempty"` // the duration of the run
 	TestLoss float64         `json:"test_loss,omitempty"`
-	Judged   measure.Measure `json:"judged"` // by what the model is
+	Judged   measure.Measure `json:"judged"` // the model's main metric
 	Say      watch.Verdict   `json:"say"`
 	Status   status          `json:"status"`
 	News     watch.News      `json:"news"`
 	Rounds   *roundNews      `json:"rounds,omitempty"`
 }
 
-// status is a [watch.Status] with as many workers and nodes as a page shows: those that
-// cost most time.
+// status is a [watch.Status] with only as many workers and nodes as a page shows. It keeps those that delay the job
+// most.
 type status struct {
 	watch.Status
-	Alive      int       `json:"alive"`       // workers
-	AllWorkers int       `json:"all_workers"` // also those that are gone
+	Alive      int       `json:"alive"`       // the number of live workers
+	AllWorkers int       `json:"all_workers"` // includes the workers that have left
 	AllNodes   int       `json:"all_nodes"`
 	Places     []*place  `json:"places,omitempty"`
 	Cut        *struct{} `json:"cut,omitempty"`    // hidden from users
-	Shards     *struct{} `json:"shards,omitempty"` // the nodes have them
+	Shards     *struct{} `json:"shards,omitempty"` // hidden, because Nodes lists the shards too
 }
 
-// shown is how many workers and how many nodes a page draws.
+// shown is the maximum number of workers, and of nodes, that a page draws.
 const shown = 12
 
 func trimmed(s watch.Status) status {
@@ -78,11 +78,11 @@ type seen struct {
 	sent   time.Time
 }
 
-// calm is the time between two messages when the sentence stays as it is: a browser takes
-// more processor time to show one than the rest together.
+// calm is the minimum time between two messages while the status sentence is unchanged. Rendering a message takes the
+// browser more CPU time than everything else together.
 const calm = 900 * time.Millisecond
 
-// message says what is new to a viewer; ok is false if nothing is.
+// message returns the data that a viewer has not seen yet. ok is false if there is none.
 func (r *run) message(v *seen) (m message, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,7 +117,7 @@ func (r *run) message(v *seen) (m message, ok bool) {
 	return m, ok
 }
 
-// told leaves out of events all checkpoints but the newest: a long run has hundreds.
+// told returns events without the checkpoints before the latest one, because a long run has hundreds.
 func told(events []watch.Event) []watch.Event {
 	newest := len(events) - 1
 	for newest >= 0 && events[newest].Kind != watch.Checkpoint {
@@ -140,7 +140,7 @@ func (r *run) unit() string {
 	return "step"
 }
 
-// say puts into a sentence how a run stands.
+// say returns the state of the run in one sentence.
 func (r *run) say() watch.Verdict {
 	if r.live != nil {
 		return r.status.Verdict()
@@ -154,7 +154,7 @@ func (r *run) say() watch.Verdict {
 			v.Text += fmt.Sprintf(", with a %s of %v", all[0].Title, all[0])
 		}
 		if s.State == watch.Stopped {
-			v.Hint, v.Command = "Go on with:", r.folder.resume()
+			v.Hint, v.Command = "Resume with:", r.folder.resume()
 		}
 	case watch.Halted:
 		v = watch.Verdict{Level: watch.Stuck, Text: "Halted", Hint: "After fixing the cause, resume with:", Command: r.folder.resume()}

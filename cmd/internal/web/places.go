@@ -15,7 +15,8 @@ type place struct {
 	Holds   []int  `json:"holds,omitempty"`
 }
 
-// placesOf lists the first servers of a job by name; none if there is only one.
+// placesOf lists the first servers of a job in the order of their names. It returns none if the job has only one
+// server.
 func placesOf(s *watch.Status) (places []*place) {
 	by := map[string]*place{}
 	at := func(name string) *place {
@@ -32,7 +33,7 @@ func placesOf(s *watch.Status) (places []*place) {
 			at(name).Holds = append(at(name).Holds, x.ID)
 		}
 	}
-	if delete(by, ""); len(by) < 2 || s.State == watch.Finished { // whose servers rest, and tell nothing
+	if delete(by, ""); len(by) < 2 || s.State == watch.Finished { // The servers of a finished job are idle and send no reports.
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(by))[:min(len(by), shown)] {

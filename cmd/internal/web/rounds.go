@@ -10,23 +10,24 @@ import (
 )
 
 const (
-	// maxSquares is how many clients of rounds a page draws; older rounds go first.
+	// maxSquares limits the squares that a page draws, one for each client in each round. The oldest rounds are dropped
+	// first.
 	maxSquares = 12 << 10
-	// maxPopulation bounds the clients of which it is known whether they were ever drawn.
+	// maxPopulation limits the number of clients for which the page tracks whether a round has ever sampled them.
 	maxPopulation = 1 << 20
-	// someNever is how many of those that never were are named.
+	// someNever limits how many of the clients that were never sampled the page names.
 	someNever = 20
 )
 
-// column is a round with the clients that it drew. Outcomes has a letter for each:
-// counted, expected later, dropped or refused.
+// column is a round with the clients that it sampled. Outcomes has a letter for each client: counted, expected later,
+// dropped or refused.
 type column struct {
 	Round    uint64 `json:"round"`
 	Clients  []int  `json:"clients"`
 	Outcomes string `json:"outcomes"`
 }
 
-// rounds are the newest rounds of a federated job, as its rounds.jsonl has them.
+// rounds holds the latest rounds of a federated job, as read from its rounds.jsonl.
 type rounds struct {
 	tail
 	columns []column
@@ -38,17 +39,17 @@ type rounds struct {
 	reported []measure.Value // the latest metrics of registered clients
 }
 
-// roundNews replaces what a page has from round From on.
+// roundNews replaces the rounds that a page shows, starting with round From.
 type roundNews struct {
 	From    uint64   `json:"from"`
-	Most    int      `json:"most"` // columns to keep
+	Most    int      `json:"most"` // the number of columns that the page keeps
 	Columns []column `json:"columns"`
-	Clients int      `json:"clients"` // in all
-	Never   int      `json:"never"`   // how many of them no round has drawn
-	Some    []int    `json:"some"`    // of these
+	Clients int      `json:"clients"` // the total number of clients
+	Never   int      `json:"never"`   // the number of clients that no round has sampled
+	Some    []int    `json:"some"`    // a few of those clients
 }
 
-// read takes new lines: clients into columns, loss and accuracy into the curves.
+// read processes the file's new lines. It adds the clients to the columns, and the loss and accuracy to the curves.
 func (r *rounds) read(f *folder, spec *job.Spec, h *watch.History) {
 	r.clients, _, _ = spec.Population()
 	r.tail.read(f, func(line []byte) {
@@ -106,12 +107,12 @@ func (r *rounds) addClientValues(h *watch.History, x *watch.Round) {
 	}
 }
 
-// letter stands for what became of a client.
+// letter returns the letter for a client's outcome in a round.
 func letter(outcome string) byte {
 	switch outcome {
 	case watch.Counted:
 		return 'c'
-	case watch.Expected: // it may count in a later round
+	case watch.Expected: // The update may count in a later round.
 		return 'e'
 	case watch.Failed, watch.TooLate, watch.LeftOut:
 		return 'd'
@@ -120,7 +121,7 @@ func letter(outcome string) byte {
 }
 
 func (r *rounds) add(c column) {
-	if i := slices.IndexFunc(r.columns, func(old column) bool { return old.Round >= c.Round }); i >= 0 { // made again after a rollback
+	if i := slices.IndexFunc(r.columns, func(old column) bool { return old.Round >= c.Round }); i >= 0 { // The round was repeated after a rollback.
 		for _, old := range r.columns[i:] {
 			r.squares -= len(old.Clients)
 		}

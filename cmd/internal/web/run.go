@@ -24,26 +24,26 @@ import (
 // refreshed only while it has viewers.
 type run struct {
 	id     string
-	folder *folder // nil: a job of the cluster without one here
+	folder *folder // nil for a job of the cluster that has no local folder
 	job    string
 	server *Server
 	users  int // guarded by the server's mu
 
-	mu         sync.Mutex // guards everything below, and is held while reading and asking
-	read       time.Time  // when that was last done
+	mu         sync.Mutex // guards the fields below, and is held while reading files and querying the job
+	read       time.Time  // the time of the latest refresh
 	spec       *job.Spec
-	parameters int       // 0: not known
-	live       Cluster   // that the job runs in; nil: not known to run
-	hangUp     func()    // ends live; may be nil
-	sought     time.Time // when live was last looked for
-	source     uint64    // names the history
+	parameters int       // 0 if unknown
+	live       Cluster   // the cluster that runs the job; nil unless the job is known to run
+	hangUp     func()    // disconnects from live; may be nil
+	sought     time.Time // the time of the latest attempt to connect to live
+	source     uint64    // identifies the history, and changes when the history is discarded
 	history    watch.History
-	mark       watch.Mark // what was heard of the cluster's history
+	mark       watch.Mark // the position up to which the job's history has been received
 	metrics    tail
 	events     tail
 	rounds     rounds
 	end        end
-	over       bool // the server ends with this run
+	over       bool // The web server is stopping because this run has ended.
 	status     watch.Status
 }
 
@@ -56,7 +56,7 @@ func newRun(s *Server, f *folder, name string) *run {
 	return r
 }
 
-// fresh is how old what was read may be: one look serves all viewers.
+// fresh is the maximum age of a run's data, so that all viewers share one refresh.
 const fresh = 300 * time.Millisecond
 
 // look refreshes the run from its files and its job, unless it has just been refreshed. brief skips the curves. last
@@ -109,7 +109,7 @@ func (r *run) readFolder(brief bool) {
 	r.rounds.read(r.folder, r.spec, &r.history)
 }
 
-// close ends what looking at the run has begun.
+// close disconnects from the run's cluster.
 func (r *run) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -146,10 +146,10 @@ func (r *run) forget() {
 	r.metrics, r.events, r.rounds = tail{name: rundir.MetricsFile}, tail{name: watch.EventsFile}, rounds{tail: tail{name: rundir.RoundsFile}}
 }
 
-// ask hears from the job itself. Its curves come from there, too, unless they are here.
+// ask queries the running job for its status. It also fetches the job's curves, unless the run has them in local files.
 func (r *run) ask(ctx context.Context, brief bool) {
 	if r.spec == nil || r.parameters == 0 {
-		recs, _ := r.live.Records(ctx) // without an answer there is no such job yet
+		recs, _ := r.live.Records(ctx) // An error is treated as if the job did not exist yet.
 		i := slices.IndexFunc(recs, func(rec *job.Record) bool { return rec.Name == r.job })
 		if i < 0 {
 			r.status = watch.Status{Job: r.job, State: watch.Unknown}
@@ -174,7 +174,7 @@ func (r *run) ask(ctx context.Context, brief bool) {
 	}
 }
 
-// left is how a run stands by its files alone.
+// left returns the run's status according to its files alone.
 func (r *run) left() watch.Status {
 	s := watch.Status{Job: cmp.Or(r.end.Job, r.job), State: r.end.State, Step: r.end.Step, Steps: max(r.spec.StepCount(), r.end.Steps),
 		Accuracy: r.end.Classifier().Accuracy, Measures: r.end.AllMeasures(), Privacy: r.end.Privacy}
@@ -199,8 +199,7 @@ func (r *run) left() watch.Status {
 	return s
 }
 
-// readSpec reads the job of a run as far as it can be read: it may be of another version,
-// or damaged.
+// readSpec reads as much of a run's job file as it can. The file may be damaged or come from another version.
 func readSpec(f *folder) *job.Spec {
 	s := &job.Spec{}
 	if b, err := f.small(rundir.JobFile); err == nil {
@@ -211,7 +210,7 @@ func readSpec(f *folder) *job.Spec {
 	return s
 }
 
-// count is how many parameters a job has.
+// count returns the number of a job's parameters.
 func count(r *job.Record) int {
 	n := 0
 	for _, t := range table.Unpadded(r.Tensors) {
@@ -224,7 +223,7 @@ func count(r *job.Record) int {
 	return n
 }
 
-// about says what a job trains.
+// about returns a short description of what a job trains.
 func about(s *job.Spec, parameters int) string {
 	var parts []string
 	model := s.Model.Kind

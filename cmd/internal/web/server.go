@@ -1,12 +1,11 @@
 // Package web shows the progress of runs, and what blocks them, in a browser. It reads live jobs or run folders, and
 // only while a page is open.
 //
-// A page hears of a run by server-sent events of one form, [watch.News]: "replace the
-// curve from step S on". What a run says about itself is data all the way and becomes text
-// in the page, never markup. The page is in the folder page, written by hand: it has no
-// library and needs no network but this server.
+// A page receives updates as server-sent events of one form, [watch.News], which replaces a curve from some step on.
+// The page inserts a run's data as text, never as markup. Its source is in the folder page. It uses no library, and
+// connects only to this server.
 //
-// Its API may change.
+// The package's API may change.
 package web
 
 import (
@@ -29,18 +28,18 @@ import (
 // Server shows the runs in some folders and the jobs of a cluster. Close it with
 // [Server.End]. The fields must not change once it serves.
 type Server struct {
-	Folders []string // each is a run or holds some; they may come to be later
+	Folders []string // Each is a run or contains runs. They need not exist yet.
 	Cluster Cluster  // may be nil
-	Home    string   // folder of the run that the first page shows; empty: all runs
-	// Dial finds the cluster of the `tributary up` that is at work in a folder, and how to hang
-	// up; nil, also as a result, if it cannot be asked.
+	Home    string   // the folder of the run that the home page shows; if empty, it lists all runs
+	// Dial connects to the cluster of the `tributary up` that is running in a folder, and returns a function that
+	// disconnects. It returns nil if the cluster cannot be reached. Dial itself may be nil.
 	Dial func(folder string) (c Cluster, hangUp func())
 
-	listing sync.Mutex // guards the rows, and is held while they are gathered
+	listing sync.Mutex // guards rows and rowsAt, and is held while the rows are collected
 	rows    []row
 	rowsAt  time.Time
 
-	mu      sync.Mutex // guards the next ones
+	mu      sync.Mutex // guards the fields below
 	found   []*folder
 	foundAt time.Time
 	runs    map[string]*run // the runs that have viewers
@@ -54,8 +53,7 @@ func (s *Server) init() {
 	s.once.Do(func() { s.ending, s.runs = make(chan struct{}), map[string]*run{} })
 }
 
-// End tells all viewers how the run ended and that nothing more will come. It returns when
-// they have heard it, or when ctx ends.
+// End sends all viewers the run's final state and closes their streams. It returns when that is done or ctx ends.
 func (s *Server) End(ctx context.Context) {
 	s.init()
 	close(s.ending)
@@ -70,7 +68,7 @@ func (s *Server) End(ctx context.Context) {
 	}
 }
 
-// row is a run in the list.
+// row is one entry in the list of runs.
 type row struct {
 	ID       string          `json:"id"`
 	State    string          `json:"state"`
@@ -81,15 +79,15 @@ type row struct {
 	Step     uint64          `json:"step,omitempty"`
 	Seconds  float64         `json:"seconds,omitempty"`
 	Time     time.Time       `json:"time,omitzero"`
-	Curves   bool            `json:"curves"` // there is something to compare
-	Rounds   bool            `json:"rounds"` // it counts them, not steps
+	Curves   bool            `json:"curves"` // The run has curves that can be compared.
+	Rounds   bool            `json:"rounds"` // The run counts rounds instead of steps.
 }
 
-// listFor is how old the list of runs may be: many viewers and folders with thousands of
-// runs must not keep the disk busy.
+// listFor is how long the list of runs is cached. Otherwise many viewers, or folders with thousands of runs, would keep
+// the disk busy.
 const listFor = 2 * time.Second
 
-// list is all runs, the newest first.
+// list returns all runs, newest first.
 func (s *Server) list(ctx context.Context) []row {
 	s.listing.Lock()
 	defer s.listing.Unlock()
@@ -108,10 +106,10 @@ func (s *Server) list(ctx context.Context) []row {
 	if s.Cluster != nil {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		all, _ := ask(ctx, s.Cluster) // without an answer there are none to list
+		all, _ := ask(ctx, s.Cluster) // After an error the list has no jobs of the cluster.
 		for i := range all {
 			x := &all[i]
-			if id := s.idOf(x); id == jobID(x.Job) { // else its folder is in the list
+			if id := s.idOf(x); id == jobID(x.Job) { // Otherwise the job's folder is already in the list.
 				s.rows = append(s.rows, row{ID: id, State: x.State, Level: x.Verdict().Level, Accuracy: x.Accuracy, Measures: x.Measured(), Step: x.Step,
 					Time: time.Now(), Curves: x.Step > 0})
 			}
@@ -124,7 +122,7 @@ func (s *Server) list(ctx context.Context) []row {
 var levels = map[string]watch.Level{watch.Finished: watch.Fine, watch.Stopped: watch.Fine, watch.Running: watch.Fine, "empty": watch.Fine,
 	killed: watch.Late, watch.Halted: watch.Stuck}
 
-// folders are those that hold a run, the newest first.
+// folders returns the folders that hold a run, newest first.
 func (s *Server) folders() []*folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,11 +132,11 @@ func (s *Server) folders() []*folder {
 	return s.found
 }
 
-// jobID names a job of the cluster in addresses.
+// jobID returns the ID by which URLs refer to a job of the cluster.
 func jobID(name string) string { return "@" + name }
 
-// idOf names the page of a cluster's job: that of its folder, if a `tributary up` here is at work
-// in it.
+// idOf returns the ID of the page for a cluster's job. That is the ID of its folder if a local `tributary up` is
+// running there.
 func (s *Server) idOf(x *watch.Status) string {
 	if f := s.folderAt(x.Dir); f != nil && x.Dir != "" {
 		if live, _ := f.locked(); live {
@@ -148,7 +146,7 @@ func (s *Server) idOf(x *watch.Status) string {
 	return jobID(x.Job)
 }
 
-// folderAt is the run in a folder; nil if it is none of those here.
+// folderAt returns the run in dir, or nil if this server does not show that folder.
 func (s *Server) folderAt(dir string) *folder {
 	want, err := filepath.Abs(dir)
 	for _, f := range s.folders() {
@@ -159,7 +157,7 @@ func (s *Server) folderAt(dir string) *folder {
 	return nil
 }
 
-// jobOf is the job of the cluster that a page is about; empty if there is none.
+// jobOf returns the name of the cluster's job that has the page ID id, or "" if there is none.
 func (s *Server) jobOf(ctx context.Context, id string) string {
 	name, ok := strings.CutPrefix(id, jobID(""))
 	if !ok || s.Cluster == nil {
@@ -171,7 +169,7 @@ func (s *Server) jobOf(ctx context.Context, id string) string {
 	if err == nil && !slices.ContainsFunc(recs, func(r *job.Record) bool { return r.Name == name }) {
 		return ""
 	}
-	return name // without an answer it may be one
+	return name // The cluster did not answer, so the job may exist.
 }
 
 func (s *Server) isHome(f *folder) bool {
@@ -179,9 +177,8 @@ func (s *Server) isHome(f *folder) bool {
 	return s.Home != "" && home != nil && home.id == f.id
 }
 
-// use returns a run by its name, which must be in the list: no name reaches a file by
-// itself. Each user says when that is over; the last one closes it. It returns nil if
-// there is no such run.
+// use returns the run with the given ID, or nil if there is none. The ID is only looked up in the list of runs, and
+// never used as a path. The caller must call done; the last such call closes the run.
 func (s *Server) use(ctx context.Context, id string) (r *run, done func()) {
 	found, name := s.folders(), s.jobOf(ctx, id)
 	s.mu.Lock()
@@ -212,38 +209,38 @@ func (s *Server) use(ctx context.Context, id string) (r *run, done func()) {
 	}
 }
 
-// serveSite says what every page needs first: which run the first page shows, and what
-// other pages there are.
-func (s *Server) serveSite(w http.ResponseWriter, r *http.Request) {
-	site := struct {
+// serveOverview serves the overview that every page loads first: which run the home page shows, and which other pages
+// exist.
+func (s *Server) serveOverview(w http.ResponseWriter, r *http.Request) {
+	overview := struct {
 		Home    string `json:"home"`
 		Runs    int    `json:"runs"`
 		Cluster bool   `json:"cluster"`
 	}{Cluster: s.Cluster != nil}
 	found := s.folders()
-	site.Runs = len(found)
+	overview.Runs = len(found)
 	if s.Home != "" {
 		if f := s.folderAt(s.Home); f != nil {
-			site.Home = f.id
+			overview.Home = f.id
 		}
 	} else {
 		if s.Cluster != nil {
 			ctx, cancel := context.WithTimeout(r.Context(), time.Second)
 			defer cancel()
-			recs, _ := s.Cluster.Records(ctx) // without an answer there are none to show
-			site.Runs += len(recs)
+			recs, _ := s.Cluster.Records(ctx) // After an error the page shows no jobs of the cluster.
+			overview.Runs += len(recs)
 			if len(recs) == 1 {
-				site.Home = jobID(recs[0].Name)
+				overview.Home = jobID(recs[0].Name)
 			}
 		}
 		if len(found) == 1 {
-			site.Home = found[0].id
+			overview.Home = found[0].id
 		}
-		if site.Runs > 1 {
-			site.Home = ""
+		if overview.Runs > 1 {
+			overview.Home = ""
 		}
 	}
-	answer(w, site)
+	answer(w, overview)
 }
 
 func (s *Server) serveRuns(w http.ResponseWriter, r *http.Request) { answer(w, s.list(r.Context())) }
@@ -255,10 +252,10 @@ func answer(w http.ResponseWriter, v any) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.Write(b) // a client that is gone needs no answer
+	w.Write(b) // An error means that the browser has disconnected.
 }
 
-// serveBrief answers a hidden tab, which needs a title and an icon alone.
+// serveBrief serves a hidden browser tab, which needs only a title and an icon.
 func (s *Server) serveBrief(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	b := struct {

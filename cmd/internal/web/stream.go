@@ -9,20 +9,20 @@ import (
 )
 
 const (
-	// every is how often a viewer hears of a run that lives.
+	// every is the interval between updates about a live run.
 	every = 500 * time.Millisecond
-	// stillEvery is how often it hears that the server does when nothing is new.
+	// stillEvery is the interval between keep-alive messages while there is no new data.
 	stillEvery = 2 * time.Second
-	// sendFor is how long a viewer may take to receive a message before it is cut off.
-	// Nothing is queued for one: the next message says all that it has not heard.
+	// sendFor is how long a viewer may take to receive a message before it is disconnected. Messages are not queued:
+	// each one contains everything that the viewer has not received yet.
 	sendFor = 10 * time.Second
-	// maxViewers bounds the streams, and so the memory of messages on their way.
+	// maxViewers limits the number of streams, and thereby the memory of messages in flight.
 	maxViewers = 256
-	// maxCompared is how many runs a page compares.
+	// maxCompared is the maximum number of runs that a page compares.
 	maxCompared = 8
 )
 
-// serveStream tells a viewer of runs, or of the cluster, until one of them is gone.
+// serveStream streams updates about runs or the cluster to a viewer, until the viewer disconnects or no updates remain.
 func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 	if s.streams.Add(1) > maxViewers {
 		s.streams.Add(-1)

@@ -10,20 +10,19 @@ import (
 
 const (
 	pieceBytes = 256 << 10
-	// maxLine bounds a line of a file that may hold anything; longer ones are left out.
+	// maxLine limits the length of a line, because the files are not trusted. Longer lines are skipped.
 	maxLine = 1 << 20
-	// readFor is how long a page waits for a file: what is longer than that shows as
-	// far as it was read.
+	// readFor limits the time for one read of a file. The page shows a longer file as far as it has been read.
 	readFor = 150 * time.Millisecond
 )
 
-// tail reads what has been added to a file of lines since the last time.
+// tail reads the lines that have been appended to a file since the previous read.
 type tail struct {
 	name string
-	at   int64  // bytes read
-	rest []byte // of a line that has no end yet
-	skip bool   // that line is too long
-	size int64  // of the file, as last seen
+	at   int64  // the number of bytes read
+	rest []byte // the start of a line whose end has not been read yet
+	skip bool   // The current line is too long.
+	size int64  // the file's size at the latest read
 }
 
 // read calls line for each new complete line, which is valid only during the call. It stops after readFor and resumes
@@ -35,7 +34,7 @@ func (t *tail) read(f *folder, line func([]byte)) (anew bool) {
 		*t = tail{name: t.name}
 		return anew
 	}
-	defer file.Close() // only read
+	defer file.Close()
 	st, err := file.Stat()
 	if err != nil {
 		return false
@@ -59,7 +58,7 @@ func (t *tail) read(f *folder, line func([]byte)) (anew bool) {
 	return anew
 }
 
-// lines cuts what was read into lines.
+// lines splits b into lines and calls line for each complete one.
 func (t *tail) lines(b []byte, line func([]byte)) {
 	for {
 		i := bytes.IndexByte(b, '\n')
@@ -82,7 +81,7 @@ func (t *tail) lines(b []byte, line func([]byte)) {
 	t.rest = append(t.rest, b...)
 }
 
-// done is the share of the file that was read.
+// done returns the fraction of the file that has been read.
 func (t *tail) done() float64 {
 	if t.size == 0 {
 		return 1

@@ -17,24 +17,24 @@ import (
 	"tributary/watch"
 )
 
-// asked is a [web.Cluster]: it asks jobs over a link.
+// asked implements [web.Cluster] by querying jobs over a connection to the broker.
 type asked struct {
 	link *cli.Link
 	auth authority.Authority
 
-	mu   sync.Mutex
-	recs []*job.Record // as last read; guarded by mu
-	at   time.Time
-	eyes map[string]*oneEye // by job; guarded by mu
+	mu      sync.Mutex
+	recs    []*job.Record // the cached records; guarded by mu
+	at      time.Time
+	pollers map[string]*jobPoller // by job; guarded by mu
 }
 
-// oneEye watches one job. Its mutex admits one caller at a time.
-type oneEye struct {
+// jobPoller polls the status of one job. Its mutex admits one caller at a time.
+type jobPoller struct {
 	sync.Mutex
 	*admin.StatusPoller
 }
 
-// recordsFor is how old the list of jobs may be.
+// recordsFor is how long the list of jobs is cached.
 const recordsFor = 2 * time.Second
 
 // Records returns the records of the cluster's jobs, which it caches for recordsFor. On an error it also returns the
@@ -47,22 +47,22 @@ func (a *asked) Records(ctx context.Context) ([]*job.Record, error) {
 	}
 	recs, err := admin.Jobs(ctx, a.auth)
 	if err != nil {
-		return a.recs, err // as they were
+		return a.recs, err // These are the previous records.
 	}
 	a.recs, a.at = recs, time.Now()
 	return recs, nil
 }
 
-// eyeOn returns what looks at a job; nil if there is none of that name.
-func (a *asked) eyeOn(ctx context.Context, name string) *oneEye {
-	recs, _ := a.Records(ctx) // those known before do, too
+// pollerOf returns the poller for the named job, or nil if there is no such job.
+func (a *asked) pollerOf(ctx context.Context, name string) *jobPoller {
+	recs, _ := a.Records(ctx) // After an error the cached records suffice.
 	i := slices.IndexFunc(recs, func(r *job.Record) bool { return r.Name == name })
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	e := a.eyes[name]
+	e := a.pollers[name]
 	if e == nil && i >= 0 {
-		e = &oneEye{StatusPoller: follow.NewPoller(a.link, recs[i])}
-		a.eyes[name] = e
+		e = &jobPoller{StatusPoller: follow.NewPoller(a.link, recs[i])}
+		a.pollers[name] = e
 	}
 	return e
 }
@@ -70,7 +70,7 @@ func (a *asked) eyeOn(ctx context.Context, name string) *oneEye {
 // Look returns the status of the named job and, if since is not nil, the job's history after that mark. The history is
 // nil if the status is stale or the request fails.
 func (a *asked) Look(ctx context.Context, name string, since *watch.Mark) (watch.Status, *watch.News) {
-	e := a.eyeOn(ctx, name)
+	e := a.pollerOf(ctx, name)
 	if e == nil {
 		return watch.Status{Job: name, State: watch.Unknown}, nil
 	}
@@ -84,12 +84,12 @@ func (a *asked) Look(ctx context.Context, name string, since *watch.Mark) (watch
 	defer cancel()
 	news, err := admin.HistoryOf(ctx, a.link.NATS(), e.Job, *since)
 	if err != nil {
-		return s, nil // next time
+		return s, nil // The next call fetches the history.
 	}
 	return s, &news
 }
 
-// Processes implements [web.Cluster]: by the gossip or, without it, the broker alone.
+// Processes implements [web.Cluster]. It lists the members that gossip knows or, without gossip, only the broker.
 func (a *asked) Processes(ctx context.Context) []web.Process {
 	if a.link.Seen == nil {
 		nc := a.link.NATS()

@@ -35,7 +35,7 @@ const ExtraPorts = 50
 type Page struct {
 	*web.Server
 	address   string
-	elsewhere string // how to reach it from another machine; empty: by its address
+	elsewhere string // the command that reaches the page from another machine; empty if its address suffices
 	stop      context.CancelFunc
 	ended     chan error
 }
@@ -48,7 +48,7 @@ func (f *PageFlags) Serve(ctx context.Context, s *web.Server, broker cli.Secret,
 		return nil, err
 	}
 	address := guard.Address(l, g.Token)
-	if f.HTTPToken != "" { // it may be printed into a log
+	if f.HTTPToken != "" { // The address may end up in a log, so it must not contain the user's token.
 		address = guard.Address(l, "TOKEN") + " with that of --http-token"
 	}
 	p := &Page{Server: s, address: address, ended: make(chan error, 1)}
@@ -56,11 +56,11 @@ func (f *PageFlags) Serve(ctx context.Context, s *web.Server, broker cli.Secret,
 		p.elsewhere = tunnel(a.Port)
 	}
 	ctx, p.stop = context.WithCancel(ctx)
-	go func() { p.ended <- g.Serve(ctx, l, s.Handler(), log) }() // until close
+	go func() { p.ended <- g.Serve(ctx, l, s.Handler(), log) }() // runs until the page is closed
 	return p, nil
 }
 
-// tunnel is the command that brings the page to another machine.
+// tunnel returns the ssh command that forwards the page's port to another machine.
 func tunnel(port int) string {
 	host, err := os.Hostname()
 	if err != nil {
@@ -116,7 +116,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer link.Close() // only asked
+		defer link.Close() // The connection is used only for queries.
 		if s.Cluster, err = ClusterSource(ctx, link); err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		return err
 	}
 	p.Announce(func(format string, args ...any) { fmt.Printf(format+"\n", args...) })
-	return <-p.ended // with ctx, or with an error
+	return <-p.ended // The server ends with ctx or with an error.
 }
 
 // DialRun returns a function that connects to the broker of the live run in a folder, and returns its cluster and a
@@ -137,7 +137,7 @@ func DialRun(ctx context.Context, log *slog.Logger) func(string) (web.Cluster, f
 		if err != nil {
 			return nil, nil
 		}
-		defer f.Close() // only read
+		defer f.Close()
 		b, err := io.ReadAll(io.LimitReader(f, 16))
 		port, perr := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 16)
 		if cmp.Or(err, perr) != nil {
@@ -162,5 +162,5 @@ func ClusterSource(ctx context.Context, link *cli.Link) (web.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &asked{link: link, auth: a, eyes: map[string]*oneEye{}}, nil
+	return &asked{link: link, auth: a, pollers: map[string]*jobPoller{}}, nil
 }

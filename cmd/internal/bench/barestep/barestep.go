@@ -27,7 +27,7 @@ type Size struct {
 
 func (s Size) chunks() int { return (s.Params + s.Chunk - 1) / s.Chunk }
 
-// part is chunk i of x.
+// part returns chunk i of x.
 func (s Size) part(x []float32, i int) []float32 {
 	return x[i*s.Chunk : min((i+1)*s.Chunk, s.Params)]
 }
@@ -41,7 +41,7 @@ func send(c net.Conn, i int, x []float32) error {
 	return err
 }
 
-// number reads which chunk follows.
+// number reads the index that precedes a chunk.
 func number(c net.Conn, buf *[4]byte) (int, error) {
 	_, err := io.ReadFull(c, buf[:])
 	return int(binary.LittleEndian.Uint32(buf[:])), err
@@ -54,13 +54,13 @@ type server struct {
 	m, v    []float32
 	pushes  [][][]float32 // by chunk and worker
 	arrived []atomic.Int32
-	outs    []chan int // chunks to hand out, by worker
+	outs    []chan int // for each worker, the indexes of the chunks to send
 
 	mu   sync.Mutex
 	free [][]float32 // guarded by mu
 }
 
-// Serve does all steps for the workers that connect.
+// Serve accepts the workers' connections and runs all steps.
 func Serve(l net.Listener, size Size) error {
 	s := &server{Size: size, m: make([]float32, size.Params), v: make([]float32, size.Params), pushes: make([][][]float32, size.chunks()),
 		arrived: make([]atomic.Int32, size.chunks()), outs: make([]chan int, size.Workers)}
@@ -83,8 +83,7 @@ func Serve(l net.Listener, size Size) error {
 	return g.Wait()
 }
 
-// read takes a worker's gradients and updates each chunk when the last one has
-// it.
+// read receives the gradients of worker r. It updates a chunk when all workers' gradients for it have arrived.
 func (s *server) read(c net.Conn, r int) error {
 	var buf [4]byte
 	sum := make([]float32, 4096)
@@ -121,8 +120,7 @@ func (s *server) take() []float32 {
 
 var adamW = &vec.AdamCoef[float32]{B1: .9, A1: .1, B2: .999, A2: .001, Step: 1e-3, Root: 1, Eps: 1e-8, Decay: 1}
 
-// update makes the next version of chunk i, in spans that stay in the cache, and
-// hands it out.
+// update computes the next version of chunk i, in spans that stay in the CPU cache, and queues it for every worker.
 func (s *server) update(i, step int, sum []float32) {
 	from, to, m, v := s.part(s.w[step%2], i), s.part(s.w[(step+1)%2], i), s.part(s.m, i), s.part(s.v, i)
 	weights, parts := slices.Repeat([]float64{1 / float64(s.Workers)}, s.Workers), make([][]float32, s.Workers)
@@ -144,7 +142,7 @@ func (s *server) update(i, step int, sum []float32) {
 	}
 }
 
-// write hands out each chunk as often as it was updated.
+// write sends each new version of a chunk to worker r.
 func (s *server) write(c net.Conn, r int) error {
 	version := make([]int, s.chunks())
 	for range s.Steps * s.chunks() {

@@ -31,16 +31,16 @@ type Cmd struct {
 	Out  string   `help:"Folder for plots (default: no plots)." type:"path" placeholder:"DIR"`
 }
 
-// comparison is one table. Every variant runs at each point of its grid with the seed tune,
-// and at the best of them with the others.
+// comparison describes one table of results. Every variant first runs at each point of its grid with the seed Tune. It
+// then runs at the best point with each of Seeds.
 type comparison struct {
 	Name     string
 	Title    string
-	Job      string   // file, beside the one that says so; empty: the built-in job
+	Job      string   // a job file, relative to the file of comparisons; empty means the built-in job
 	Set      []string // assignments for all variants
 	Tune     uint64
-	Seeds    []uint64 // without a gap, as tributary simulate --seeds has them
-	Target   float64  // accuracy at which a run ends; 0: none
+	Seeds    []uint64 // consecutive numbers, as `tributary simulate --seeds` uses them
+	Target   float64  // the accuracy at which a run ends; 0 means no target
 	Variants []variant
 
 	rounds bool // the jobs are federated
@@ -49,11 +49,11 @@ type comparison struct {
 type variant struct {
 	Name string
 	Set  []string
-	Grid map[string][]string // values of fields
+	Grid map[string][]string // the values to try, by field
 
 	best  []string // assignments of the best point
-	tuned []*curve // all points
-	runs  []*curve // of Seeds
+	tuned []*curve // the runs at all points of the grid
+	runs  []*curve // the runs with Seeds
 }
 
 // Run prints a table for each comparison, in Markdown.
@@ -121,7 +121,7 @@ func (x *comparison) problem() string {
 	}
 	switch {
 	case bad:
-		return "seeds that follow each other, two or more, and another one to tune with"
+		return "two or more consecutive seeds, and a different seed for tuning"
 	case len(x.Variants) == 0:
 		return "variants"
 	}
@@ -140,7 +140,7 @@ func (x *comparison) problem() string {
 	return ""
 }
 
-// fields are those that are tuned.
+// fields returns the names of the tuned fields.
 func (x *comparison) fields() []string { return slices.Sorted(maps.Keys(x.Variants[0].Grid)) }
 
 // run tunes all variants and then measures them.
@@ -152,7 +152,7 @@ func (x *comparison) run(ctx context.Context, runs *kept) error {
 		grid := points(v.Grid)
 		grids = append(grids, grid)
 		if v.best = grid[0]; len(grid) == 1 {
-			continue // nothing to choose
+			continue // There is nothing to tune.
 		}
 		for _, p := range grid {
 			s, err := x.spec(v, p, x.Tune)
@@ -201,7 +201,7 @@ func (x *comparison) run(ctx context.Context, runs *kept) error {
 	return nil
 }
 
-// points are the assignments of every point of a grid; one without any if it is empty.
+// points returns the assignments for each point of a grid. An empty grid has one point without assignments.
 func points(grid map[string][]string) [][]string {
 	all := [][]string{nil}
 	for _, field := range slices.Sorted(maps.Keys(grid)) {

@@ -29,16 +29,16 @@ import (
 
 // curve holds the measurements of one run.
 type curve struct {
-	Key      string          `json:"key"` // digest of the job's record, and of where the run ends
+	Key      string          `json:"key"` // a digest of the job's record and of the target at which the run ends
 	AccSteps []float64       `json:"acc_steps"`
 	Acc      []float64       `json:"acc"`
-	Diverged bool            `json:"diverged,omitempty"` // the parameters left the finite numbers
-	Of       measure.Measure `json:"of,omitzero"`        // what Acc is; zero: the accuracy
+	Diverged bool            `json:"diverged,omitempty"` // The parameters became infinite or NaN.
+	Of       measure.Measure `json:"of,omitzero"`        // the metric in Acc; the zero value means accuracy
 }
 
 func (r *curve) measure() measure.Measure { return cmp.Or(r.Of, measure.Accuracy) }
 
-// failed is the figure of a run that diverged. Only an accuracy has a worst value.
+// failed returns the score of a run that diverged: 0 for an accuracy, and NaN for metrics that have no worst value.
 func (r *curve) failed() float64 {
 	if r.measure() == measure.Accuracy {
 		return 0
@@ -46,8 +46,8 @@ func (r *curve) failed() float64 {
 	return math.NaN()
 }
 
-// settled is the mean over the last quarter of the evaluations: with few and
-// unlike clients a round, that of a single round is a matter of luck.
+// settled returns the mean over the last quarter of the evaluations. A single evaluation is too noisy if each round has
+// only a few, heterogeneous clients.
 func (r *curve) settled() float64 {
 	if r.Diverged || len(r.Acc) == 0 {
 		return r.failed()
@@ -62,7 +62,7 @@ func (r *curve) last() float64 {
 	return r.Acc[len(r.Acc)-1]
 }
 
-// rounds is the first one with that accuracy; infinite if there is none.
+// rounds returns the first round that reaches the target accuracy, or infinity if none does.
 func (r *curve) rounds(target float64) float64 {
 	for i, a := range r.Acc {
 		if a >= target {
@@ -80,11 +80,10 @@ func (r *curve) before(o *curve, target float64) bool {
 	return r.measure().Beats(r.settled(), o.settled())
 }
 
-// kept are the runs of a comparison, each a JSON line of a file, so that what was broken
-// off goes on.
+// kept caches the runs of a comparison as JSON lines in a file, so that an interrupted comparison can resume.
 type kept struct {
 	mu          sync.Mutex // guards the fields below
-	file        *os.File   // nil: nothing is kept
+	file        *os.File   // nil if runs are not cached
 	runs        map[string]*curve
 	made, found int
 }
@@ -108,7 +107,7 @@ func openKept(path string) (*kept, error) {
 		return nil, err
 	}
 	for line := range bytes.Lines(text) {
-		// A line that a kill cut short is no run.
+		// A line is invalid if the process was killed while writing it. Skip it.
 		if r := new(curve); json.Unmarshal(line, r) == nil {
 			k.runs[r.Key] = r
 		}
@@ -131,14 +130,14 @@ func (k *kept) close() error {
 	return k.file.Close()
 }
 
-// all runs jobs of the same data and seed, one on each core.
+// all runs jobs that have the same data and seed, in parallel on all cores.
 func (k *kept) all(ctx context.Context, specs []*job.Spec, target float64) ([]*curve, error) {
 	if len(specs) == 0 {
 		return nil, nil
 	}
 	for _, s := range specs {
 		if !reflect.DeepEqual(s.Data, specs[0].Data) {
-			return nil, fmt.Errorf("variants train on %s and on %s: want comparisons of their own", specs[0].Data.Name, s.Data.Name)
+			return nil, fmt.Errorf("variants train on %s and on %s: put them in separate comparisons", specs[0].Data.Name, s.Data.Name)
 		}
 	}
 	set, err := worker.Load(specs[0])
@@ -160,7 +159,7 @@ func (k *kept) all(ctx context.Context, specs []*job.Spec, target float64) ([]*c
 	return out, g.Wait()
 }
 
-// errReached ends a run that has come to its target.
+// errReached ends a run that has reached its target.
 var errReached = errors.New("reached the target")
 
 func (k *kept) one(ctx context.Context, task *worker.Task, target float64) (*curve, error) {

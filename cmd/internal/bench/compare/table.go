@@ -14,7 +14,7 @@ import (
 	"tributary/measure"
 )
 
-// print prints the table, and how to repeat the run that is best in it.
+// print prints the table of results, and the command that repeats the best run.
 func (x *comparison) print() {
 	fmt.Printf("\n**%s**\n\n", x.Title)
 	fields := x.fields()
@@ -70,7 +70,7 @@ func (x *comparison) print() {
 // measure returns the metric by which the variants are judged.
 func (x *comparison) measure() measure.Measure { return x.Variants[0].runs[0].measure() }
 
-// format says how its values are printed.
+// format returns the scale, the format and the unit with which the metric is printed.
 func (x *comparison) format() (scale float64, number, unit string) {
 	switch {
 	case x.measure().Unit == measure.Percent:
@@ -97,7 +97,7 @@ func valuesOf(runs []*curve, f func(*curve) float64) (out []float64) {
 	return out
 }
 
-// spreadOf is the mean of f over the runs and its standard deviation, times scale.
+// spreadOf formats the mean and the standard deviation of f over the runs, both multiplied by scale.
 func spreadOf(runs []*curve, scale float64, format string, f func(*curve) float64) string {
 	mean, deviation := stat.MeanStdDev(valuesOf(runs, f), nil)
 	if math.IsInf(mean, 0) {
@@ -106,7 +106,7 @@ func spreadOf(runs []*curve, scale float64, format string, f func(*curve) float6
 	return fmt.Sprintf(format, scale*mean, scale*deviation)
 }
 
-// draw draws the mean curves of all variants, as far as all of their runs went.
+// draw plots the mean curve of each variant, up to the end of its shortest run.
 func (x *comparison) draw(path string) error {
 	var all []curves.Measured
 	for _, v := range x.Variants {

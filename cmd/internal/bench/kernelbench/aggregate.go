@@ -9,7 +9,7 @@ import (
 	"tributary/optim"
 )
 
-// rowsOf are m contributions with n parameters each.
+// rowsOf returns m random gradients with n values each.
 func rowsOf(m, n int) [][]float32 {
 	r, rows := rand.New(rand.NewPCG(7, 8)), make([][]float32, m)
 	for i := range rows {
@@ -19,7 +19,7 @@ func rowsOf(m, n int) [][]float32 {
 	return rows
 }
 
-// spans calls f for every span of the rows, as a shard cuts them.
+// spans splits the rows into spans as a shard does, and calls f for each.
 func spans(rows [][]float32, f func(at int, span [][]float32)) {
 	span := make([][]float32, len(rows))
 	for lo := 0; lo < len(rows[0]); lo += optim.SpanLen {
@@ -31,15 +31,15 @@ func spans(rows [][]float32, f func(at int, span [][]float32)) {
 	}
 }
 
-// took is how many seconds f takes.
+// took returns the duration of f in seconds.
 func took(f func()) float64 {
 	start := time.Now()
 	f()
 	return time.Since(start).Seconds()
 }
 
-// GramResult holds the products of all pairs of m contributions against a baseline of
-// the same turns. Ratio is the baseline's time over that of the products.
+// GramResult compares the time for the Gram matrix of several gradients with an interleaved baseline. Ratio is the
+// baseline's time divided by the time for the Gram matrix.
 type GramResult struct {
 	Ranks   int   `json:"ranks"`
 	Params  int   `json:"parameters"`
@@ -54,15 +54,14 @@ func gram(m, n, rounds int, baseline func(rows [][]float32)) GramResult {
 	for round := range rounds + 1 {
 		a := took(func() { spans(rows, func(_ int, span [][]float32) { vec.Gram(sums, span) }) })
 		b := took(func() { baseline(rows) })
-		if round > 0 { // the first is for warming up
+		if round > 0 { // The first round is the warm-up.
 			own, base, ratio = append(own, a), append(base, b), append(ratio, b/a)
 		}
 	}
 	return GramResult{m, n, RangeOf(own), RangeOf(base), RangeOf(ratio)}
 }
 
-// GramKernel holds the products of all pairs of contributions against a plain loop
-// of the same sums, on one thread.
+// GramKernel compares the kernel for the Gram matrix of m gradients with a plain loop, on one thread.
 func GramKernel(m, n, rounds int) GramResult {
 	sums := make([]float64, vec.Pairs(m))
 	return gram(m, n, rounds, func(rows [][]float32) {
@@ -82,7 +81,7 @@ func GramKernel(m, n, rounds int) GramResult {
 	})
 }
 
-// GramPass holds the same products against reading all contributions once.
+// GramPass compares the kernel for the Gram matrix with a pass that only reads all gradients.
 func GramPass(m, n, rounds int) GramResult {
 	seen := 0.0
 	return gram(m, n, rounds, func(rows [][]float32) {
@@ -170,8 +169,8 @@ func aggregation(name string, rule aggregate.Rule[float32], m, n, rounds int) (r
 	return res, nil
 }
 
-// Fold holds the mean of m contributions with n parameters, as rounds of clients take it,
-// against reading each of them and a sum of 64 bits: how much less time that takes.
+// Fold measures the fixed-point mean of m client updates with n parameters, as federated rounds compute it. It returns
+// the speedup over a baseline that reads each update and a 64-bit sum.
 func Fold(m, n, rounds int) (Range, error) {
 	rule, err := aggregate.New[float32](aggregate.Config{}, m)
 	if err != nil {

@@ -18,20 +18,19 @@ import (
 //go:embed c/update.c
 var updateC []byte
 
-// Bandwidth makes passes of the loop a[i] += s·b[i].
+// Bandwidth measures the memory bandwidth with the loop a[i] += s·b[i].
 type Bandwidth struct {
-	// Loop says whose loop it is.
+	// Loop names the loop's implementation: C, or Go with its instruction set.
 	Loop    string
 	n       int
 	threads int
-	a, b    []float32 // of the loop in Go
+	a, b    []float32 // used only by the loop in Go
 	in      io.WriteCloser
 	out     *bufio.Scanner
 	cmd     *exec.Cmd
 }
 
-// NewBandwidth returns the loop over n elements, in C if program, from
-// [CompileC], is not empty.
+// NewBandwidth returns a loop over n elements. It uses program, the result of [CompileC], unless that is empty.
 func NewBandwidth(ctx context.Context, program string, n, threads int) (*Bandwidth, error) {
 	w := &Bandwidth{Loop: "Go, " + vec.Active().String(), n: n, threads: threads}
 	if program == "" {
@@ -56,7 +55,7 @@ func NewBandwidth(ctx context.Context, program string, n, threads int) (*Bandwid
 	return w, nil
 }
 
-// Pass is the bandwidth of one pass in bytes per second.
+// Pass runs the loop once and returns its bandwidth in bytes per second.
 func (w *Bandwidth) Pass() (float64, error) {
 	if w.cmd == nil {
 		return float64(updateBytes*w.n) / parallel(w.threads, func(i int) {
@@ -72,12 +71,12 @@ func (w *Bandwidth) Pass() (float64, error) {
 	}
 	s, err := strconv.ParseFloat(strings.TrimSpace(w.out.Text()), 64)
 	if err != nil {
-		return 0, fmt.Errorf("the loop in C says %q", w.out.Text())
+		return 0, fmt.Errorf("the loop in C printed %q instead of a number", w.out.Text())
 	}
 	return float64(updateBytes*w.n) / s, nil
 }
 
-// passes makes n passes.
+// passes runs the loop n times and returns each bandwidth.
 func (w *Bandwidth) passes(n int) (all []float64, err error) {
 	for range n {
 		b, err := w.Pass()
@@ -98,8 +97,8 @@ func (w *Bandwidth) Close() error {
 	return w.cmd.Wait()
 }
 
-// CompileC compiles the loop into dir and returns the program and the command
-// that made it; without a compiler, nothing.
+// CompileC compiles the loop into dir, and returns the program's path and the compiler's command line. Both are empty
+// if there is no C compiler.
 func CompileC(ctx context.Context, dir string) (program, how string, err error) {
 	cc := "gcc"
 	if _, err := exec.LookPath(cc); err != nil {
@@ -120,8 +119,7 @@ func CompileC(ctx context.Context, dir string) (program, how string, err error) 
 	return program, strings.Join(append([]string{cc}, args[:3]...), " "), nil
 }
 
-// share is the part of n elements that thread i of several takes; it begins at
-// a page of memory if the whole does.
+// share returns the range of n elements that thread i processes. The range is page-aligned if the whole array is.
 func share(n, threads, i int) (lo, hi int) {
 	const page = 1024
 	cut := func(i int) int {

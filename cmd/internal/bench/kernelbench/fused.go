@@ -8,21 +8,21 @@ import (
 	"tributary/optim"
 )
 
-// FusedResult compares two ways to combine k contributions and update.
+// FusedResult compares fused and separate passes for aggregating gradients and updating the parameters.
 type FusedResult struct {
 	Rule          string `json:"rule"`
 	Contributions int    `json:"contributions"`
 	Half          bool   `json:"bf16"`
 	Threads       int    `json:"threads"`
-	// Fused combines a span and updates it while it is in the cache; Separate
-	// combines all in one pass, then updates. Both in seconds.
+	// Fused is the time to aggregate each span and update it while it is in the CPU cache. Separate is the time to
+	// aggregate everything first and then update. Both are in seconds.
 	Fused    Range `json:"fused_seconds"`
 	Separate Range `json:"separate_seconds"`
-	Ratio    Range `json:"fused_over_separate"` // pair by pair
+	Ratio    Range `json:"fused_over_separate"` // computed for each pair of interleaved runs
 }
 
-// Fused measures k contributions, in bfloat16 if half is set, combined and
-// applied by a rule of one phase and one pass that needs gradients alone.
+// Fused measures the aggregation of k gradients, in bfloat16 if half is set, and the update. The rule must be
+// element-wise, have one phase, and need only gradients.
 func Fused(name string, matrices, k int, half bool, threads, rounds int) (FusedResult, error) {
 	res := FusedResult{Rule: name, Contributions: k, Half: half, Threads: threads}
 	sums := make([]*sum, threads)
@@ -40,7 +40,7 @@ func Fused(name string, matrices, k int, half bool, threads, rounds int) (FusedR
 	for round := range rounds + 1 {
 		f := parallel(threads, func(i int) { sums[i].fused() }).Seconds()
 		s := parallel(threads, func(i int) { sums[i].separate() }).Seconds()
-		if round > 0 { // the first is for warming up
+		if round > 0 { // The first round is the warm-up.
 			fused, separate, ratio = append(fused, f), append(separate, s), append(ratio, f/s)
 		}
 	}
@@ -48,13 +48,13 @@ func Fused(name string, matrices, k int, half bool, threads, rounds int) (FusedR
 	return res, nil
 }
 
-// sum is a model with contributions to its gradient.
+// sum is a model with several gradients to aggregate.
 type sum struct {
 	*model
 	full    [][]float32
 	half    [][]uint16
 	weights []float64
-	// Views of one part of the contributions.
+	// These slices refer to the current span of each gradient.
 	fullPart [][]float32
 	halfPart [][]uint16
 }
@@ -63,8 +63,8 @@ func newSum(m *model, k int, half bool) *sum {
 	s := &sum{model: m}
 	r := rand.New(rand.NewPCG(5, 6))
 	for i := range k {
-		// Not all at the same place of a page, as frames in buffers are not:
-		// else they would compete for the same few lines of the cache.
+		// The gradients start at different offsets within a page, as frames in real buffers do. Otherwise they would
+		// compete for the same few cache sets.
 		pad := i * (4096 + 192) / 4
 		x := random(r, m.l.P+pad, 0.01)[pad:]
 		if half {
@@ -94,7 +94,7 @@ func (s *sum) combine(g []float32, lo, hi int) {
 	vec.Combine(g, s.fullPart, s.weights)
 }
 
-// fused combines span by span, as a shard does.
+// fused aggregates and updates span by span, as a shard does.
 func (s *sum) fused() {
 	s.k.T++
 	s.k.LR = 1e-4
@@ -113,7 +113,7 @@ func (s *sum) fused() {
 	}
 }
 
-// separate combines everything, then updates.
+// separate aggregates all gradients first, and then updates.
 func (s *sum) separate() {
 	s.model.copied = false
 	s.combine(s.g[optim.Grad], 0, s.l.P)

@@ -1,11 +1,10 @@
-// Package kernelbench measures update rules and the combination of
-// contributions against the bandwidth of the machine's memory.
+// Package kernelbench compares the speed of update rules and of gradient aggregation with the machine's memory
+// bandwidth.
 //
-// The measure is a loop a[i] += s·b[i], compiled from C where there is a
-// compiler, in a process of its own, or else the one of package vec. It moves
-// 12 bytes per element. Every figure is paired with passes of that loop made
-// just before and after, since the bandwidth of a shared machine changes from
-// one second to the next.
+// The baseline is the loop a[i] += s·b[i], which moves 12 bytes per element. If there is a C compiler, the loop is
+// compiled from C and runs in a separate process. Otherwise package vec provides it. Every measurement is paired with
+// runs of that loop just before and after it, because the bandwidth of a shared machine changes from one second to the
+// next.
 package kernelbench
 
 import (
@@ -17,14 +16,14 @@ import (
 // updateBytes is the number of bytes that a[i] += s·b[i] moves per element.
 const updateBytes = 12
 
-// Range is the median of several figures, the least and the greatest.
+// Range holds the median, the minimum and the maximum of several measurements.
 type Range struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
 }
 
-// RangeOf is the median, the least and the greatest of xs; 0 of none.
+// RangeOf returns the range of xs, which is zero if xs is empty.
 func RangeOf(xs []float64) Range {
 	if len(xs) == 0 {
 		return Range{}

@@ -27,8 +27,8 @@ type model struct {
 	blocks  []layout.Block
 	w, out  []float32 // the same memory if the rule has one phase
 	g       [optim.NumRoles][]float32
-	copied  bool      // the rule overwrites what it is given: it gets a copy
-	buf     []float32 // such copies, SpanLen for each role
+	copied  bool      // The rule overwrites its gradients, so it gets copies.
+	buf     []float32 // holds those copies: SpanLen values for each role
 	slots   [][]float32
 	model   []float64
 	scratch [][]float32
@@ -36,15 +36,15 @@ type model struct {
 	k       optim.Step
 }
 
-// Names are all rules with their default hyper-parameters, and in addition what
-// is much used and no default.
+// Names returns the rules to measure: all rules with their default hyper-parameters, and common settings that are not
+// defaults.
 func Names() []string {
 	names := append(optim.Names(), "sgd momentum=0.9")
 	slices.Sort(names)
 	return names
 }
 
-// newRule makes a rule from its name and perhaps numbers for hyper-parameters.
+// newRule creates a rule from its name, which assignments of numeric hyper-parameters may follow.
 func newRule(name string) (optim.Rule[float32], error) {
 	words := strings.Fields(name)
 	if len(words) == 0 {
@@ -113,7 +113,7 @@ func freshModel(name string, matrices int) (*model, error) {
 	return m, nil
 }
 
-// start fills the slots with their first values.
+// start initializes the optimizer state.
 func (m *model) start(r *rand.Rand) {
 	m.tensors = make([]optim.TensorState, len(m.l.Tensors))
 	for ti := range m.tensors {
@@ -183,10 +183,9 @@ func (m *model) warm() error {
 	return nil
 }
 
-// step takes one step and returns the bytes it has to move per element: of
-// every phase what is pushed, the parameters read and the vector handed out,
-// and every slot with a value per element once read and once written. What a
-// rule reads again in a later pass, and scratch, is not counted.
+// step takes one step and returns the bytes that it must move per element. For each phase it counts the gradients, the
+// parameters that are read, and the parameters that are published. It also counts one read and one write of each
+// element-wise state tensor. It does not count scratch memory, or values that a rule reads again in a later pass.
 func (m *model) step() (bytes float64) {
 	m.k.T++
 	m.k.LR, m.k.Loss, m.k.Examples = 1e-4, 1, 32
@@ -303,7 +302,8 @@ func random(r *rand.Rand, n int, deviation float64) []float32 {
 	return x
 }
 
-// refill repeats a few thousand draws, since drawing takes longer than a step.
+// refill fills x with random values. It repeats a few thousand of them, because drawing all would take longer than a
+// step.
 func refill(r *rand.Rand, x []float32, deviation float64) {
 	const draws = 4093
 	for i := range x {
@@ -315,14 +315,14 @@ func refill(r *rand.Rand, x []float32, deviation float64) {
 	}
 }
 
-// RuleResult is how fast a rule updates.
+// RuleResult holds the speed of an update rule.
 type RuleResult struct {
 	Rule    string  `json:"rule"`
 	Threads int     `json:"threads"`
 	Bytes   float64 `json:"bytes_per_element"`
 	Rate    Range   `json:"elements_per_second"`
-	// Traffic is Rate·Bytes, and Fraction that over the bandwidth measured
-	// just before and after.
+	// Traffic is Rate·Bytes. Fraction is Traffic divided by the memory bandwidth that was measured just before and
+	// after.
 	Traffic  Range `json:"bytes_per_second"`
 	Fraction Range `json:"fraction_of_bandwidth"`
 }
@@ -359,7 +359,7 @@ func Rule(name string, matrices, threads, rounds int, mem *Bandwidth) (RuleResul
 		var moved float64
 		var steps int
 		var took time.Duration
-		// As long as a few passes of the loop it is compared with.
+		// Measure for about as long as a few runs of the baseline loop take.
 		for took < 20*time.Millisecond {
 			took += parallel(threads, func(i int) {
 				if b := models[i].step(); i == 0 {
@@ -385,8 +385,8 @@ func Rule(name string, matrices, threads, rounds int, mem *Bandwidth) (RuleResul
 	return res, nil
 }
 
-// Alone is the median bandwidth in bytes per second that a rule reaches in so
-// many steps, with nothing else measured in between.
+// Alone returns the median bandwidth of a rule over the given number of steps, in bytes per second, without
+// interleaving a baseline.
 func Alone(name string, matrices, threads, steps int) (float64, error) {
 	models := make([]*model, threads)
 	for i := range models {
