@@ -22,32 +22,29 @@ type Merger interface {
 	Merge(params []float32) []float32
 }
 
-// adapted is a model that has, for each weight W of out×in, two matrices that are
-// trained, A of rank×in and B of out×rank, and computes with
+// adapted is a model with a low-rank adapter for each weight W of out×in. It trains two matrices, A of rank×in and B of
+// out×rank, and computes with the weight W + B·A.
 //
-//	W + B·A
+// A is initialized as the weight would be, and B with 0, so that training begins with the frozen model. The factor
+// alpha/rank of other implementations is 1. Biases stay frozen, and the loss's own tensors are trained in full.
 //
-// A starts as the weight would, B at 0, so that training begins with the frozen
-// model. The factor alpha/rank of other implementations is 1. Biases stay as they
-// are; tensors of a loss's own are trained whole.
+// The gradient G with respect to W + B·A gives the adapters' gradients: ∂B = G·Aᵀ and ∂A = Bᵀ·G. So adapters work with
+// every kind of layer and loss. The cost is a pass over the whole model, which adapters inside the layers would not
+// need.
 //
-// The gradient G by W + B·A gives those by the adapters: ∂B = G·Aᵀ, ∂A = Bᵀ·G. So
-// every kind of layer and loss has adapters, for a pass over the whole model that
-// adapters inside the layers would not need.
-//
-// Hu et al., "LoRA: Low-Rank Adaptation of Large Language Models", ICLR 2022,
-// section 4.1, arXiv:2106.09685.
+// Hu et al., "LoRA: Low-Rank Adaptation of Large Language Models", ICLR 2022, section 4.1, arXiv:2106.09685.
 type adapted struct {
 	model   evaluator
 	frozen  []float32
 	tensors []layout.Tensor
 	pairs   []pair
-	own     layout.Range // of what is trained: tensors of the loss's own
+	own     layout.Range // the position of the loss's own tensors among the trained parameters
 
-	w, g, dw, dg []float32 // of the length of the whole model; the latter two for products with the Hessian
+	w, g, dw, dg []float32 // merged weights, their gradient, and the derivatives of both for Hessian-vector products
 }
 
-// pair is where a weight lies in the whole model, and its adapters in what is trained.
+// pair holds the position of a weight in the whole model, and the positions of its adapters among the trained
+// parameters.
 type pair struct {
 	weight, a, b  layout.Range
 	out, in, rank int
@@ -130,7 +127,7 @@ func (p *pair) add(w, b, a []float32) {
 	addMul(matrix(w[p.weight.Lo:p.weight.Hi], p.out, p.in), matrix(b[p.b.Lo:p.b.Hi], p.out, p.rank), matrix(a[p.a.Lo:p.a.Hi], p.rank, p.in))
 }
 
-// back adds to grad what g, by the whole weight, gives by the adapters at params.
+// back adds the adapters' gradients at params to grad, given the gradient g with respect to the merged weights.
 func (p *pair) back(grad, g, params []float32) {
 	by := matrix(g[p.weight.Lo:p.weight.Hi], p.out, p.in)
 	a, b := matrix(params[p.a.Lo:p.a.Hi], p.rank, p.in), matrix(params[p.b.Lo:p.b.Hi], p.out, p.rank)
@@ -138,7 +135,8 @@ func (p *pair) back(grad, g, params []float32) {
 	addMul(matrix(grad[p.a.Lo:p.a.Hi], p.rank, p.in), b.Transposed(), by)
 }
 
-// gradient overwrites grad with what g, by the whole model, gives by params.
+// gradient overwrites grad with the gradient with respect to params, given the gradient g with respect to the merged
+// model.
 func (m *adapted) gradient(grad, g, params []float32) {
 	want("elements of the gradient", len(grad), m.own.Hi)
 	clear(grad[:m.own.Lo])
@@ -172,7 +170,7 @@ func (m *adapted) GradSoft(params, x, targets []float32, temperature float64, n 
 	return loss
 }
 
-// HVP implements [Model]: the derivatives of both products along v.
+// HVP implements [Model]. It differentiates the products G·Aᵀ and Bᵀ·G along v.
 func (m *adapted) HVP(params, v, x []float32, y []int32, n int, out []float32) {
 	want("elements of the vector", len(v), m.own.Hi)
 	if m.dw == nil {

@@ -26,9 +26,9 @@ func Batch(dst []int, n, ranks, rank int, seed, step uint64, size int) (indices 
 type Sampler struct {
 	n, ranks int
 	key      rng.Key
-	perms    [2]struct { // epoch e is kept at e mod 2, so that a batch across a border finds both
+	perms    [2]struct { // Epoch e is cached at index e mod 2, so that a batch that spans two epochs finds both.
 		epoch uint64
-		p     []int // nil: empty
+		p     []int // nil if the entry is empty
 	}
 }
 

@@ -1,11 +1,10 @@
 package train
 
-// conv is a 3×3 convolution with padding 1. An image is cin×h×w before and
-// cout×h×w after. W is cout×cin×3×3. As in every deep learning library it is a
-// correlation: the kernel is not flipped.
+// conv is a 3×3 convolution with padding 1. Its input is cin×h×w, its output cout×h×w, and W is cout×cin×3×3. As in
+// every deep learning library it is a correlation: the kernel is not flipped.
 //
-// It computes one image at a time: unfolded into a matrix of 9·cin rows of h·w
-// elements, the convolution is a product with W.
+// It processes one image at a time. It unfolds the image into a matrix of 9·cin rows of h·w elements (im2col), and
+// multiplies that by W.
 type conv struct {
 	cin, cout, h, w int
 
@@ -27,8 +26,7 @@ func (v *conv) product(w, x, y []float32, n int) {
 	}
 }
 
-// byWeight unfolds each image again: that costs less than keeping nine times
-// the input.
+// byWeight unfolds each image again, which costs less than keeping nine times the input in memory.
 func (v *conv) byWeight(dw, x, dy []float32, n int) {
 	area := v.h * v.w
 	for i := range n {
@@ -75,8 +73,8 @@ func unfold(cols, img []float32, c, h, w int) {
 	}
 }
 
-// fold is the adjoint of [unfold]: it adds to each element of img all those of
-// cols that unfold would have copied from there.
+// fold is the adjoint of [unfold]. It adds each element of cols to the element of img from which unfold would have
+// copied it.
 func fold(img, cols []float32, c, h, w int) {
 	for r := range 9 * c {
 		ch, ky, kx := r/9, r/3%3, r%3
@@ -96,8 +94,7 @@ func fold(img, cols []float32, c, h, w int) {
 	}
 }
 
-// pool takes the maximum of each 2×2 square of c channels of h×w. An odd last
-// row or column is left out. A pool is never the first layer.
+// pool is 2×2 max pooling over c channels of h×w. It ignores an odd last row or column. It is never the first layer.
 type pool struct {
 	c, h, w int
 	from    []int32 // for each output, the index of its input in the example
@@ -144,7 +141,7 @@ func (p *pool) backward(_, _, _, dy, dx dual, _ []float32, n int) {
 	}
 }
 
-// route overwrites dx with each element of dy at the maximum it came from.
+// route overwrites dx. It copies each element of dy to the position of its maximum, and clears the other elements.
 func (p *pool) route(dy, dx []float32, n int) {
 	clear(dx)
 	size, out := p.c*p.h*p.w, p.outLen()

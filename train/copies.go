@@ -18,7 +18,7 @@ type transformedCopies struct {
 	shape  Shape
 	x      []float32 // one copy of a chunk of examples
 	scores []float32 // logits of all copies of all examples, copy after copy
-	shown  []float32 // the part of scores that the loss has
+	shown  []float32 // the part of scores that the loss has been given
 }
 
 // scoreCopies computes the logits of the copies of n examples, if the loss needs them. It overwrites the layers' outputs.

@@ -20,10 +20,9 @@ func (m *network) GradSoft(params, x, targets []float32, temperature float64, n 
 	return loss / math.Max(1, float64(n))
 }
 
-// softCrossEntropy returns the sum of T²·KL(p ‖ q) over the rows of scores and
-// targets, where p = softmax(targets/T) and q = softmax(scores/T), and
-// overwrites by with scale times its gradient by the scores, scale·T·(q − p).
-// Sums are float64. A class of p = 0 counts 0, however unlikely it is in q.
+// softCrossEntropy returns the sum of T²·KL(p ‖ q) over the rows of scores and targets, where p = softmax(targets/T)
+// and q = softmax(scores/T). It overwrites by with scale times the gradient with respect to the scores, scale·T·(q −
+// p). It sums in float64. A class with p = 0 contributes 0, however unlikely it is in q.
 func softCrossEntropy(scores, targets []float32, classes int, t float64, by []float32, scale float64) (loss float64) {
 	for at := 0; at < len(scores); at += classes {
 		z, to, d := scores[at:at+classes], targets[at:at+classes], by[at:at+classes]

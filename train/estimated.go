@@ -13,13 +13,13 @@ type estimated struct {
 	by Estimate
 }
 
-// evaluator is a model that gives the loss which its gradients are of, without them.
+// evaluator is a model that can compute its training loss without the gradient.
 type evaluator interface {
 	Model
 	value(params, x []float32, y []int32, n int) float64
 }
 
-// Grad implements [Model]. It says nothing of right answers.
+// Grad implements [Model]. It does not count correct predictions, and returns 0 for them.
 func (m *estimated) Grad(params, x []float32, y []int32, n int, grad []float32) (loss float64, correct int) {
 	return m.by.Grad(params, grad, func(at []float32) float64 { return m.value(at, x, y, n) }), 0
 }

@@ -16,7 +16,7 @@ type Featured interface {
 // [Scored].
 type Features struct{ At, By, Along, ByAlong []float32 }
 
-// width is the number of the last layer's inputs.
+// width returns the number of the last layer's inputs.
 func (m *network) width() int {
 	if len(m.layers) < 2 {
 		return m.dim
@@ -24,7 +24,7 @@ func (m *network) width() int {
 	return m.layers[len(m.layers)-2].outLen()
 }
 
-// withFeatures is run for a loss that sees features: all examples at once.
+// withFeatures is like [network.run], for a loss that needs the hidden features. It processes all examples at once.
 func (m *network) withFeatures(p dual, x []float32, n int, grad []float32, top func(scores, by dual, f Features)) {
 	want("parameters", len(p.v), m.total())
 	want("inputs", len(x), n*m.dim)
@@ -37,7 +37,7 @@ func (m *network) withFeatures(p dual, x []float32, n int, grad []float32, top f
 	}
 	f := Features{At: in.v, By: m.gathered(&m.byAll.v, size), Along: in.r}
 	if p.r != nil {
-		if f.ByAlong = m.gathered(&m.byAll.r, size); last == 0 { // the data do not move
+		if f.ByAlong = m.gathered(&m.byAll.r, size); last == 0 { // The last layer's input is the data, whose derivative is zero.
 			f.Along = m.gathered(&m.all.r, size)
 		}
 	}

@@ -26,7 +26,7 @@ func Hard(outputs []float32, classes int, y []int32, losses []float64) []bool {
 	return hard
 }
 
-// halve is Hard for the examples of one class.
+// halve implements [Hard] for the examples of one class.
 func halve(class []int, outputs []float32, width int, losses []float64, hard []bool) {
 	low, high := class[0], class[0]
 	for _, i := range class {
@@ -82,10 +82,10 @@ func halve(class []int, outputs []float32, width int, losses []float64, hard []b
 	}
 }
 
-// maxKMeans bounds the rounds of k-means, which ends by itself when no example moves.
+// maxKMeans limits the iterations of k-means, which normally ends when no example changes its cluster.
 const maxKMeans = 1000
 
-// distance is the square of the Euclidean one.
+// distance returns the squared Euclidean distance.
 func distance(x []float32, centre []float64) (sum float64) {
 	for j, v := range x {
 		d := float64(v) - centre[j]

@@ -28,14 +28,12 @@ func Rademacher(seed, step uint64, lo int, dst []float32) {
 	}
 }
 
-// AbsHessian overwrites dst with the estimate |z ∘ (H·z)| = |H·z| of the
-// Hessian's diagonal that AdaHessian takes, given hz = H·z for some z of
-// [Rademacher]. In tensors of four dimensions, the kernels of convolutions,
-// every element becomes the mean over the last two of them, over which the
-// diagonal varies little and the estimate much.
+// AbsHessian overwrites dst with AdaHessian's estimate of the Hessian's diagonal, |z ∘ (H·z)| = |H·z|. hz is H·z for a
+// vector z from [Rademacher]. In four-dimensional tensors, which are convolution kernels, it averages over the last two
+// dimensions: the diagonal varies little over them, but the estimate varies much.
 //
-// tensors describes the whole vector, with Offset and Len set. hz has one
-// element for each parameter and so has dst, which may be hz.
+// tensors describes the whole vector, with Offset and Len set. hz and dst have one element for each parameter, and may
+// be the same slice.
 //
 // Yao et al., "AdaHessian", AAAI 2021, arXiv:2006.00719.
 func AbsHessian(tensors []layout.Tensor, hz, dst []float32) {

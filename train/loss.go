@@ -34,7 +34,7 @@ type Scored struct {
 	Features Features // set for a [Featured] loss
 }
 
-// descend is Grad with a loss, or with p.r HVP.
+// descend implements Grad for a custom loss or, if p.r is set, HVP.
 func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) (value float64) {
 	own := layout.Range{Lo: m.params, Hi: len(p.v)}
 	m.scoreCopies(p.v, x, n)
@@ -56,8 +56,8 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 		m.run(p, x, n, out, func(_, _ int, scores, by dual) { take(scores, by, Features{}) })
 		return value
 	}
-	// The loss needs all scores at once, where layers take a chunk at a time: those after
-	// the first chunk go forwards twice.
+	// The loss needs all scores at once, but the layers process one chunk at a time. The chunks after the first
+	// therefore need two forward passes.
 	room := func(d *dual) dual {
 		all := dual{v: m.gathered(&d.v, n*m.classes)}
 		if p.r != nil {
@@ -79,7 +79,7 @@ func (m *network) descend(p dual, x []float32, y []int32, n int, out []float32) 
 	return value
 }
 
-// answer has the loss say what the outputs of the layers mean, and returns the scores.
+// answer lets the loss convert the layers' outputs to class logits in place, and returns them.
 func (m *network) answer(params, scores []float32) []float32 {
 	if m.loss != nil {
 		m.loss.Answer(scores, params[m.params:])
@@ -87,7 +87,7 @@ func (m *network) answer(params, scores []float32) []float32 {
 	return scores[:len(scores)/m.classes*m.answers]
 }
 
-// gathered is memory of n numbers that lasts from call to call.
+// gathered returns a buffer of n values, which it keeps in *x for later calls.
 func (m *network) gathered(x *[]float32, n int) []float32 {
 	if cap(*x) < n {
 		*x = make([]float32, n)
@@ -101,7 +101,7 @@ func (d dual) copy(from dual) {
 	copy(d.r, from.r)
 }
 
-// total is the number of parameters, with those of the loss's own.
+// total returns the number of parameters, including the loss's own.
 func (m *network) total() int {
 	if len(m.tensors) == 0 {
 		return m.params

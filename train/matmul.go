@@ -6,7 +6,7 @@ import (
 	"tributary/internal/vec"
 )
 
-// matrix is data as a rows×cols matrix, row by row without gaps.
+// matrix returns data as a dense, row-major matrix of rows×cols.
 func matrix(data []float32, rows, cols int) vec.Matrix[float32] {
 	return vec.Matrix[float32]{Rows: rows, Cols: cols, Stride: cols, Data: data}
 }
@@ -14,8 +14,8 @@ func matrix(data []float32, rows, cols int) vec.Matrix[float32] {
 // multipliers hold workspace between products.
 var multipliers = sync.Pool{New: func() any { return new(vec.Multiplier[float32]) }}
 
-// addMul does C ← C + A·B on this goroutine. The bits of an element depend on
-// its row of A and its column of B alone.
+// addMul computes C ← C + A·B on the calling goroutine. Each element depends, bit for bit, only on its row of A and its
+// column of B.
 func addMul(c, a, b vec.Matrix[float32]) {
 	m := multipliers.Get().(*vec.Multiplier[float32])
 	defer multipliers.Put(m)

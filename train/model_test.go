@@ -348,7 +348,7 @@ func TestNewModelErrors(t *testing.T) {
 		{ModelSpec{Kind: "sparse"}, Shape{Dim: 1 << 20, Classes: 1 << 12}, "bad model: table: more than 268435456 parameters"},
 		{ModelSpec{Kind: "mlp"}, flat, "bad model: mlp wants hidden layers and no channels"},
 		{ModelSpec{Kind: "cnn"}, image, "bad model: cnn wants channels"},
-		{ModelSpec{Kind: "cnn", Channels: []int{4}}, flat, "bad model: cnn wants images, and these data are not"},
+		{ModelSpec{Kind: "cnn", Channels: []int{4}}, flat, "bad model: cnn wants images, and these data are not images: choose another model.kind"},
 		{ModelSpec{Kind: "cnn", Channels: []int{2, 2, 2, 2}}, image, "bad model: convolution 4: an image of 1×1 cannot be halved"},
 		{ModelSpec{Kind: "mlp", Hidden: []int{0}}, flat, "bad model: layer of width 0: want 1 to 1048576"},
 		{ModelSpec{Kind: "mlp", Hidden: []int{1 << 20, 1 << 20}}, flat, "bad model: fc2: more than 268435456 parameters"},

@@ -34,9 +34,8 @@ func (m *network) SampleLabels(params, x []float32, n int, u func(i int) float64
 	})
 }
 
-// sample is the inverse of the distribution function of softmax(z) at u in
-// [0, 1): the first class up to which the probabilities sum to more than u. If
-// there is none, as with a NaN score, it is the likeliest class.
+// sample inverts the distribution function of softmax(z) at u in [0, 1). It returns the first class whose cumulative
+// probability exceeds u. If there is none, as with a NaN score, it returns the likeliest class.
 func sample(z []float32, u float64) int32 {
 	best, sum := partition(z, 1)
 	upTo, bound := 0.0, float64(u*sum)

@@ -16,11 +16,9 @@ func partition(z []float32, temperature float64) (best int, sum float64) {
 	return best, sum
 }
 
-// crossEntropy returns the sum of −ln softmax(scores)[label] over the rows of
-// scores, and how many rows have their greatest score, the first one if there
-// are several, at the label. Unless by is nil it overwrites by with scale
-// times the gradient of the sum, scale·(softmax(scores) − onehot(label)).
-// Sums are float64. A NaN score makes the loss NaN.
+// crossEntropy returns the sum of −ln softmax(scores)[label] over the rows of scores, and the number of rows whose
+// first greatest score is at the label. Unless by is nil, it overwrites by with scale times the gradient of the sum,
+// scale·(softmax(scores) − onehot(label)). It sums in float64. A NaN score makes the loss NaN.
 func crossEntropy(scores []float32, labels []int32, classes int, by []float32, scale float64) (loss float64, correct int) {
 	for i, label := range labels {
 		z := scores[i*classes : (i+1)*classes]

@@ -5,7 +5,7 @@ import (
 )
 
 // RowSparse is implemented by models that know, before computing a batch's gradient, where it can be non-zero, so that
-// a worker sends only those rows of a large table. Only the model kind "sparse" implements it.
+// a worker sends only those rows of a large matrix. Only the model kind "sparse" implements it.
 type RowSparse interface {
 	// Touched appends to dst the ranges of the parameter vector outside which the gradient of any loss on the n
 	// examples is 0. The ranges ascend, do not overlap, and are merged where they touch. There are none if n is 0.
@@ -13,10 +13,9 @@ type RowSparse interface {
 	Touched(x []float32, n int, dst []layout.Range) []layout.Range
 }
 
-// sparse is softmax regression with one row of its table for each feature. The
-// row of a feature that is 0 in all examples of a batch is neither read nor
-// does it have a gradient. Data are sparse after scaling if they were before
-// and had no negative values: [Source.Load] maps a feature's minimum to 0.
+// sparse is softmax regression whose weight matrix has one row for each feature. If a feature is 0 in all examples of a
+// batch, its row is not read and has no gradient. Sparse data stay sparse after scaling if they have no negative
+// values, because [Source.Load] maps a feature's minimum to 0.
 type sparse struct {
 	network
 	seen []bool // workspace of Touched, one for each feature
@@ -54,21 +53,21 @@ func (m *sparse) Touched(x []float32, n int, dst []layout.Range) []layout.Range 
 	return dst
 }
 
-// table is the product x·W, with W in×out: what [dense] does, but the weights
-// of one input lie together. Products skip the inputs that are 0.
-type table struct{ in, out int }
+// featureRows is the product x·W, with W of in×out. It is like [dense], but the weights of one input are contiguous.
+// Products skip the inputs that are 0.
+type featureRows struct{ in, out int }
 
-func (t *table) reserve() {}
+func (t *featureRows) reserve() {}
 
-func (t *table) product(w, x, y []float32, n int) {
+func (t *featureRows) product(w, x, y []float32, n int) {
 	addMul(matrix(y, n, t.out), matrix(x, n, t.in), matrix(w, t.in, t.out))
 }
 
-func (t *table) byWeight(dw, x, dy []float32, n int) {
+func (t *featureRows) byWeight(dw, x, dy []float32, n int) {
 	addMul(matrix(dw, t.in, t.out), matrix(x, n, t.in).Transposed(), matrix(dy, n, t.out))
 }
 
-func (t *table) byInput(w, dy, dx []float32, n int) {
+func (t *featureRows) byInput(w, dy, dx []float32, n int) {
 	for i := range n {
 		for f := range t.in {
 			for c, v := range w[f*t.out : (f+1)*t.out] {

@@ -146,7 +146,7 @@ func TestAdjoints(t *testing.T) {
 		weight, in, out int
 	}{
 		"dense": {&dense{in: 7, out: 3}, 21, 7, 3},
-		"table": {&table{in: 7, out: 3}, 21, 7, 3},
+		"table": {&featureRows{in: 7, out: 3}, 21, 7, 3},
 		"conv":  {&conv{cin: 2, cout: 3, h: 4, w: 5}, 54, 40, 60},
 	} {
 		const n = 3

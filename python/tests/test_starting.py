@@ -111,8 +111,8 @@ class Starting(WithCluster):
         self.assertNotIn("misnamed", self.cluster.ps("jobs"))
 
     def test_terms(self):
-        self.assertEqual(in_python_terms("no broker: start one with ps broker, or say with --nats or --join where it is"),
-                         "no broker: start one with tributary broker, or say with nats= or join= where it is")
+        self.assertEqual(in_python_terms("no broker: start one with ps broker, or give its address with --nats or --join"),
+                         "no broker: start one with tributary broker, or give its address with nats= or join=")
         self.assertEqual(in_python_terms("run ps resume a --nats x; it maps model in /a/ps model"),
                          "run tributary resume a --nats x; it maps model in /a/ps model")
 

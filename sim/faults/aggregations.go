@@ -10,8 +10,7 @@ import (
 	"tributary/round"
 )
 
-// allPasses is an aggregation with all that one may have. It combines nothing
-// sensibly.
+// allPasses names an aggregation rule that uses every feature a rule may have. Its result has no mathematical meaning.
 const allPasses = "all-passes"
 
 func init() {
@@ -20,9 +19,8 @@ func init() {
 		New64: func(aggregate.Values) (aggregate.Rule[float64], error) { return nil, errors.ErrUnsupported }})
 }
 
-// drawAggregation chooses how contributions become one, for half of the plans
-// something else than their mean. It draws from a stream of its own, so that the rest
-// of a plan does not depend on it.
+// drawAggregation chooses the aggregation rule, which is not the mean in half of the plans. It has its own random
+// stream, so that the rest of a plan does not depend on it.
 func (p *Plan) drawAggregation() {
 	d := &dice{key: rng.New(p.Seed, "aggregation")}
 	if p.Closing.Who == round.Each || p.Sparse || d.chance(0.5) {
@@ -38,7 +36,7 @@ func (p *Plan) drawAggregation() {
 	}
 	agg, err := aggregate.New[float32](c, p.Ranks)
 	if err != nil {
-		return // wants more ranks
+		return // The rule needs more ranks.
 	}
 	rule, err := optim.New[float32](p.Rule, p.hyper())
 	spec := agg.Spec()
@@ -51,9 +49,9 @@ func (p *Plan) drawAggregation() {
 	}
 }
 
-// allPassesRule sums twice, the second time what depends on the solution of the first,
-// and keeps a vector for each rank, another one, and two numbers. All of it reaches
-// every parameter, so that one wrong value anywhere changes the result.
+// allPassesRule has two reductions, and the second depends on the solution of the first. Its state is a vector for each
+// rank, one more vector, and two numbers. All of these affect every parameter, so that one wrong value anywhere changes
+// the result.
 type allPassesRule struct{}
 
 var allPassesSpec = aggregate.Spec{Name: allPasses, By: aggregate.ByExamples,

@@ -7,28 +7,28 @@ import (
 	"tributary/ledger"
 )
 
-// authority is the compare-and-set store: the job's record, and a revision that every change
-// advances, from which processes and incarnations come.
+// authority simulates the coordination store. It holds the job's record, and a revision that every change increments.
+// Process numbers and incarnations are revisions.
 type authority struct {
 	revision uint64
-	record   []byte        // nil: none yet
-	written  uint64        // its revision
-	led      ledger.State  // what the decisions amount to, for the audit
-	full     time.Duration // until then it refuses writes
-	lost     bool          // it is a new one, and the job was not restored yet
-	old      bool          // it is a backup, and no server has noticed that yet; led stays what was really decided
+	record   []byte        // nil until the first decision
+	written  uint64        // the record's revision
+	led      ledger.State  // the state that the decisions produce, for the audit
+	full     time.Duration // The store refuses writes until this time.
+	lost     bool          // The store is a new, empty one, and the job has not been restored yet.
+	old      bool          // The store was restored from a backup, and no server has noticed yet. led keeps the real decisions.
 }
 
 func (w *world) bump() uint64 {
 	w.auth.revision++
 	if w.bad(w.plan.Faults.AuthFail) {
-		w.auth.revision++ // done but not heard of, and done again
+		w.auth.revision++ // A write succeeded, its reply was lost, and it was repeated.
 	}
 	return w.auth.revision
 }
 
-// replace puts a proposed record in place of the one that it was made from, and returns its
-// revision; 0 if another stands there.
+// replace stores a proposed record with a compare-and-set, and returns its revision. It returns 0 if the stored record
+// is not the one that the proposal was made from.
 func (w *world) replace(o *coord.Out) uint64 {
 	a, d := &w.auth, o.Decision
 	if o.Expect != a.written {
@@ -57,7 +57,7 @@ func (w *world) replace(o *coord.Out) uint64 {
 	return a.written
 }
 
-// decided is what happens in the world when a decision stands.
+// decided applies the effects of a stored decision to the simulated world.
 func (w *world) decided(d *ledger.Decision) {
 	w.log("authority", string(d.Kind), d.N, d.Timeline, d.Step, d.View)
 	w.printf("decision %d: %s", d.N, coord.Describe(d, 1))
@@ -75,8 +75,8 @@ func (w *world) decided(d *ledger.Decision) {
 	case ledger.Checkpoint:
 		w.counts.Cuts++
 		if w.bad(w.plan.Faults.CutCrash) {
-			// The worst moment: what is under way now is of steps that the next
-			// timeline begins with.
+			// Crash a server at the worst moment: the messages in flight now belong to the steps with which the next
+			// timeline begins.
 			n := w.servers[w.intn(len(w.servers))]
 			w.after(w.between(0, 300*time.Millisecond), n.fail)
 		}
@@ -93,7 +93,7 @@ func (w *world) decided(d *ledger.Decision) {
 	}
 }
 
-// stands is the record as it is stored, nil if there is none.
+// stands returns the stored record, or nil if there is none.
 func (w *world) stands() *ledger.Record {
 	if w.auth.record == nil {
 		return nil
@@ -105,9 +105,9 @@ func (w *world) stands() *ledger.Record {
 	return rec
 }
 
-// propose tries to replace the record for the coordinator c of process s, and tells it whether
-// that worked, or what stands. A time-out leaves it open: the attempt may not have arrived, have
-// worked unheard, or arrive later, when the coordinator has long gone on or died.
+// propose tries to store a record for the coordinator c of process s, and gives the coordinator the result. After a
+// timeout the outcome is unknown: the write may be lost, may have succeeded, or may arrive later, when the coordinator
+// has long moved on or died.
 func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 	w := s.w
 	answer := func(revision uint64, read bool) {
@@ -134,12 +134,12 @@ func (s *server) propose(c *coord.Coordinator, o *coord.Out) {
 	}
 	w.counts.AmbiguousCAS++
 	switch w.intn(3) {
-	case 0: // never arrives
+	case 0: // The write never arrives.
 		answer(0, false)
-	case 1: // worked; reading again finds it later
+	case 1: // The write succeeds, which the coordinator learns from a later read.
 		w.replace(o)
 		w.after(time.Second, func() { answer(0, true) })
-	case 2: // arrives late
+	case 2: // The write arrives late.
 		w.after(w.between(0, 3*time.Second), func() { w.replace(o) })
 		answer(0, false)
 	}
@@ -163,7 +163,7 @@ func (s *server) recall(c *coord.Coordinator) {
 	})
 }
 
-// enlist allots an incarnation.
+// enlist allocates an incarnation for a worker's process.
 func (s *server) enlist(c *coord.Coordinator, worker string, nonce uint64) {
 	w := s.w
 	inc := w.bump()

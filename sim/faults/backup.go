@@ -8,7 +8,7 @@ import (
 	"tributary/ledger"
 )
 
-// backUp copies the job's record, and puts the copy back a few seconds later.
+// backUp copies the job's record, and restores that copy a few seconds later.
 func (w *world) backUp() {
 	record := w.auth.record
 	w.after(w.between(500*time.Millisecond, 6*time.Second), func() { w.putBack(record) })
@@ -30,7 +30,7 @@ func (w *world) putBack(record []byte) {
 	}
 	w.counts.WentBack++
 	w.log("authority", "goes back", w.sum(record).N)
-	a.revision += 1e12 // the servers raise the fencing tokens to the time
+	a.revision += 1e12 // The servers raise the fencing tokens to the current time.
 	a.old, a.record, a.written = true, record, a.revision
 	for i, n := range w.servers {
 		if i != ahead {
@@ -56,7 +56,7 @@ func (w *world) putBack(record []byte) {
 	})
 }
 
-// sum is what an encoded record amounts to; the zero state for nil.
+// sum returns the state that an encoded record describes, or the zero state if record is nil.
 func (w *world) sum(record []byte) *ledger.State {
 	if record == nil {
 		return &ledger.State{}

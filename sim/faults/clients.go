@@ -6,9 +6,8 @@ import (
 	"tributary/ledger"
 )
 
-// clientStates is what the audit knows of the states of clients, where steps may close
-// without some: a client has the one that it pushed for the last step which counted it.
-// In jobs without rounds each rank is one.
+// clientStates tracks the states of clients in jobs whose steps may commit without some of them. A client's state is
+// the one that it pushed for the last step which counted it. In a job without rounds, each rank is a client.
 type clientStates struct {
 	pushed map[clientOf]string
 	kept   map[int][]keptState // by client, oldest first
@@ -19,13 +18,13 @@ type clientOf struct {
 	by     ledger.Member
 }
 
-// keptState is a client's state before a step and, until it counts again, later ones.
+// keptState is a client's state before a step. It remains valid for later steps until the client counts again.
 type keptState struct {
 	step  uint64
 	state string
 }
 
-// decided follows the rounds that close, and the job when it goes back.
+// decided updates the states when a round commits or the job is rolled back.
 func (c *clientStates) decided(led *ledger.State, d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.Close:
@@ -45,7 +44,7 @@ func (c *clientStates) decided(led *ledger.State, d *ledger.Decision) {
 	}
 }
 
-// before is what a client has before a step: nothing if no round has counted it.
+// before returns a client's state before a step, or "" if no round has counted the client.
 func (c *clientStates) before(client int, step uint64) string {
 	for _, k := range slices.Backward(c.kept[client]) {
 		if k.step <= step {

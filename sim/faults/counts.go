@@ -1,6 +1,6 @@
 package faults
 
-// Counts say what happened in a schedule.
+// Counts holds statistics of the events in a schedule.
 type Counts struct {
 	Events         uint64 `json:"events"`
 	Messages       uint64 `json:"messages"`
@@ -8,72 +8,72 @@ type Counts struct {
 	SlowSends      uint64 `json:"slow_sends"`
 	Lost           uint64 `json:"lost"`
 	Repeated       uint64 `json:"repeated"`
-	Stale          uint64 `json:"stale"`     // arrived once more seconds later
-	InPlace        uint64 `json:"in_place"`  // parameters received where the worker reads them,
-	CutShort       uint64 `json:"cut_short"` // of these, lost on the way,
-	Damaged        uint64 `json:"damaged"`   // and damaged
-	LeftLate       uint64 `json:"left_late"` // contributions read when they left, not when they were pushed
+	Stale          uint64 `json:"stale"`     // messages that arrived again, seconds later
+	InPlace        uint64 `json:"in_place"`  // chunks of parameters that were received directly into the worker's memory
+	CutShort       uint64 `json:"cut_short"` // of those, the ones whose connection was lost midway
+	Damaged        uint64 `json:"damaged"`   // of those, the ones that were damaged
+	LeftLate       uint64 `json:"left_late"` // contributions whose memory was read when they were sent, not when they were pushed
 	Partitions     uint64 `json:"partitions"`
 	Pauses         uint64 `json:"pauses"`
 	WorkerCrashes  uint64 `json:"worker_crashes"`
 	Leaves         uint64 `json:"leaves"`
 	Replaced       uint64 `json:"replaced"` // a second process took a live worker's name
-	Silences       uint64 `json:"silences"` // of brokers whose connections stayed open
+	Silences       uint64 `json:"silences"` // periods in which a broker delivered nothing but kept its connections open
 	ServerCrashes  uint64 `json:"server_crashes"`
-	Deposed        uint64 `json:"deposed"` // a server went on beside its successor
+	Deposed        uint64 `json:"deposed"` // servers that kept running beside their successor
 	CoordRestarts  uint64 `json:"coord_restarts"`
 	Leads          uint64 `json:"leads"`      // coordinators that took over on another server
-	Copies         uint64 `json:"copies"`     // files that a server fetched,
-	BadCopies      uint64 `json:"bad_copies"` // and refused
-	Left           uint64 `json:"left"`       // servers that left in good order
+	Copies         uint64 `json:"copies"`     // checkpoint files that a server fetched
+	BadCopies      uint64 `json:"bad_copies"` // fetched files that it refused
+	Left           uint64 `json:"left"`       // servers that left gracefully
 	Wiped          uint64 `json:"wiped"`      // folders that were lost
-	Moved          uint64 `json:"moved"`      // timelines with other owners after a stop,
-	TakenOver      uint64 `json:"taken_over"` // after a rollback,
-	Resharded      uint64 `json:"resharded"`  // and with another number of shards
+	Moved          uint64 `json:"moved"`      // timelines that began with other owners after a stop
+	TakenOver      uint64 `json:"taken_over"` // timelines that began with other owners after a rollback
+	Resharded      uint64 `json:"resharded"`  // timelines that began with another number of shards
 	Failovers      uint64 `json:"failovers"`  // decisions that took a failed server out of a timeline
 	Stalled        uint64 `json:"stalled"`    // decisions that removed backups which acknowledged nothing
-	Repairs        uint64 `json:"repairs"`    // moves that gave shards new backups after one of these
+	Repairs        uint64 `json:"repairs"`    // moves that gave shards new backups after a failover or a stall
 	BothLost       uint64 `json:"both_lost"`  // rollbacks that were proposed because a shard had no replica left
 	Compared       uint64 `json:"compared"`   // inputs for which a primary and its backup had the same outputs
 	HeldBack       uint64 `json:"held_back"`  // messages that waited for room in a primary's queue
 	BadFrames      uint64 `json:"bad_frames"` // frames of a stream that were damaged
 	TornCuts       uint64 `json:"torn_cuts"`
 	RottenCuts     uint64 `json:"rotten_cuts"`
-	Awaited        uint64 `json:"awaited"`      // cuts that could not be read because the disk was away
-	Unsaved        uint64 `json:"unsaved"`      // cuts that could not be written for that reason
-	Batches        uint64 `json:"batches"`      // batches of checkpoints that were followed by further ones,
-	LostBatches    uint64 `json:"lost_batches"` // and files that were discarded after some batches
-	GivenUp        uint64 `json:"given_up"`     // jobs that halted because all kept cuts were damaged, and were resumed
+	Awaited        uint64 `json:"awaited"`      // checkpoints that could not be read because the disk was unavailable
+	Unsaved        uint64 `json:"unsaved"`      // checkpoints that could not be written for that reason
+	Batches        uint64 `json:"batches"`      // batches of checkpoints that further batches followed
+	LostBatches    uint64 `json:"lost_batches"` // checkpoint files that were discarded after some batches
+	GivenUp        uint64 `json:"given_up"`     // jobs that halted because all kept checkpoints were damaged, and were resumed
 	AmbiguousCAS   uint64 `json:"ambiguous_cas"`
 	Unstored       uint64 `json:"unstored"`      // writes that the store refused
-	Restored       uint64 `json:"restored"`      // jobs, after the store was lost
+	Restored       uint64 `json:"restored"`      // jobs that were restored after the store was lost
 	WentBack       uint64 `json:"went_back"`     // stores that a backup replaced
 	Unheard        uint64 `json:"unheard"`       // messages with decisions that were lost
 	Detours        uint64 `json:"detours"`       // tensors that went through the broker although others did not
-	OldJobs        uint64 `json:"old_jobs"`      // that had made 100,000 decisions before
-	StaleWorkers   uint64 `json:"stale_workers"` // of a deleted job of the same name
+	OldJobs        uint64 `json:"old_jobs"`      // jobs that started with a history of 100,000 decisions
+	StaleWorkers   uint64 `json:"stale_workers"` // workers of a deleted job with the same name
 	Views          uint64 `json:"views"`
 	Timelines      uint64 `json:"timelines"`
-	Rounds         uint64 `json:"rounds"` // that were opened,
-	Voids          uint64 `json:"voids"`  // and ended without a step
-	Late           uint64 `json:"late"`   // clients that a round took over from the one before
-	Twins          uint64 `json:"twins"`  // cuts that equal what follows from decisions alone
+	Rounds         uint64 `json:"rounds"` // rounds that were opened
+	Voids          uint64 `json:"voids"`  // rounds that ended without a step
+	Late           uint64 `json:"late"`   // late clients that a round took over from the previous one
+	Twins          uint64 `json:"twins"`  // checkpoints that equal the result computed from the decisions alone
 	Cuts           uint64 `json:"cuts"`
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`
-	StatesHanded   uint64 `json:"states_handed"` // ranks that went on elsewhere with their state
+	StatesHanded   uint64 `json:"states_handed"` // ranks that moved to another worker with their state
 	Evaluated      uint64 `json:"evaluated"`     // points of evaluation read and checked
-	RowsRead       uint64 `json:"rows_read"`     // embedding rows that workers read and that were checked,
-	OldRowsRead    uint64 `json:"old_rows_read"` // of these, from buckets that had a newer version
+	RowsRead       uint64 `json:"rows_read"`     // embedding rows that workers read and that were checked
+	OldRowsRead    uint64 `json:"old_rows_read"` // of those, the rows from buckets that had a newer version
 	RowsSaved      uint64 `json:"rows_saved"`    // rows in checkpoints that were checked
 	Abandoned      uint64 `json:"abandoned"`     // lookups whose work was abandoned
 	TablesFull     uint64 `json:"tables_full"`   // stops because the tables were full
 	Audited        uint64 `json:"audited"`       // closes, acknowledgements and parameters checked
 	Weighed        uint64 `json:"weighed"`       // steps whose contributions were weighed in one place
 	AckedApplied   uint64 `json:"acked_applied"`
-	Flushed        uint64 `json:"flushed"` // contributions that workers were told to be in the model
+	Flushed        uint64 `json:"flushed"` // contributions that a flush confirmed to be in the model
 	NotFlushed     uint64 `json:"not_flushed"`
-	ClosesReplayed uint64 `json:"closes_replayed"` // closes of steps an earlier timeline had closed
+	ClosesReplayed uint64 `json:"closes_replayed"` // commits of steps that an earlier timeline had already committed
 }
 
 // add adds the counts of another schedule.

@@ -7,12 +7,12 @@ import (
 	"tributary/replica"
 )
 
-// Backups says whether the shards of a schedule have backups, and what goes wrong with them in particular. They also
-// suffer all [Faults]. A mean time is as there.
+// Backups says whether the shards of a schedule have backups, and which faults affect backups in particular. All
+// [Faults] apply to them too. Mean times are defined as in [Faults].
 type Backups struct {
 	Failover time.Duration  // timeouts.failover; 0: the job has no backups
-	Limits   replica.Limits // of the stream
-	Lag      time.Duration  // longest time for which a backup leaves its backlog alone
+	Limits   replica.Limits // the limits of the stream to a backup
+	Lag      time.Duration  // the longest time for which a backup does not process its backlog
 	Damage   float64        // chance that a frame of the stream is damaged
 	Sever    time.Duration  // mean time: the streams between two servers break, in one direction or both
 	// Ambush is the chance that a server crashes, pauses or is cut off right after a decision that starts a timeline, an
@@ -43,8 +43,8 @@ func (p *Plan) drawBackups(d *dice) {
 	}
 }
 
-// severStreams breaks the streams from one server to another, and at times those back, while both stay alive. That may
-// last long enough for the backups to be removed.
+// severStreams breaks the streams from one server to another, and sometimes those in the other direction, while both
+// stay alive. This may last long enough for the backups to be removed.
 func (w *world) severStreams() {
 	from, to := w.servers[w.intn(len(w.servers))].name, w.servers[w.intn(len(w.servers))].name
 	until := w.now + w.between(100*time.Millisecond, 3*time.Second)
@@ -57,7 +57,8 @@ func (w *world) severStreams() {
 	}
 }
 
-// ambush harms a server at the moments when the job is changing, which random times seldom hit.
+// ambush injects a server fault right after a decision that changes the job, because random times seldom hit those
+// moments.
 func (w *world) ambush(d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.Begin, ledger.Lead, ledger.Stop, ledger.Failover, ledger.Checkpoint:
@@ -77,7 +78,7 @@ func (w *world) ambush(d *ledger.Decision) {
 	})
 }
 
-// countFailovers counts what a decision that is about to stand does to backups.
+// countFailovers counts the effects that a decision has on backups, before it is stored.
 func (w *world) countFailovers(d *ledger.Decision) {
 	led := &w.auth.led
 	switch {

@@ -11,11 +11,11 @@ import (
 	"tributary/watch"
 )
 
-// pair is what the audit saw of a primary and its backup in one timeline.
+// pair holds the audit's observations of a primary and its backup in one timeline.
 type pair struct {
 	shard           int
 	primary, backup ledger.Server
-	digests         map[uint64]uint64 // of the outputs for each input that only one of the two has handled
+	digests         map[uint64]uint64 // the digest of the outputs for each input that only one of the two has handled
 	byPrimary       uint64            // number of the last input that the primary has handled
 	byBackup        uint64
 	released        bool // A decision has removed the backup.
@@ -70,7 +70,7 @@ func (p *pair) handled(w *world, by ledger.Server, n uint64, outs []shard.Out) {
 	}
 }
 
-// followPairs tracks the backups through a decision that is about to stand, and checks that it promotes only those
+// followPairs updates the pairs for a decision that is about to be stored, and checks that it promotes only backups
 // that are still current.
 func (a *audit) followPairs(d *ledger.Decision) {
 	led := &a.w.auth.led

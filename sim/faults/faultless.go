@@ -40,7 +40,7 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 	}
 	w.plan.Workers = len(w.workers) // all start with the job
 	w.detours = detours{}
-	for _, n := range w.servers { // a mixed network is no fault: the first worker reaches only the broker
+	for _, n := range w.servers { // A mixed network is not a fault: the first worker reaches only the broker.
 		w.detours[[2]string{n.name, w.workers[0].name}] = true
 	}
 	w.printf("the same job without faults")
@@ -49,13 +49,13 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 	watch = func() {
 		made := w.stepsMade()
 		if made == w.plan.Steps {
-			w.queue = nil // which ends the run: recording the last checkpoint is no step
+			w.queue = nil // This ends the run. Recording the last checkpoint does not count as a step.
 			return
 		}
 		if n := w.counts.Views + w.counts.Timelines; n != changes {
 			changes, changed = n, w.now
 		}
-		if made < 2 && w.plan.Closing.Who == round.Each { // Some ranks make a step while others still look for a shard.
+		if made < 2 && w.plan.Closing.Who == round.Each { // Some ranks take a step while others are still looking for a shard.
 			changed = w.now
 		}
 		if made > 0 && w.now > changed+500*time.Millisecond && !stopped {

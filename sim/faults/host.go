@@ -50,7 +50,7 @@ func (s *server) doHost(outs []host.Out) {
 	}
 }
 
-// toServers sends news or a heartbeat to the hosts, and the latter to coordinators.
+// toServers sends decisions and heartbeats to the hosts, and heartbeats also to the coordinators.
 func (s *server) toServers(h *wire.Header, tail []byte) {
 	for _, n := range s.w.servers {
 		if len(n.procs) == 0 {
@@ -111,7 +111,8 @@ func (s *server) fetch(p ledger.Part, from string) {
 	})
 }
 
-// load reads what shard k starts from, after fetching what is missing or damaged here.
+// load reads the checkpoint from which shard k starts. It first fetches the files that are missing or damaged on this
+// server.
 func (s *server) load(k int, sh *driven, id ledger.CheckpointID) {
 	w, led := s.w, sh.Shard().Ledger()
 	if s.shards[k] != sh || led.Base != id || k >= len(led.Epochs) {
@@ -143,7 +144,7 @@ func (s *server) load(k int, sh *driven, id ledger.CheckpointID) {
 		}
 		all = append(all, cfg.Needed(sections)...)
 	}
-	if w.plan.Memory.Batch > 0 { // in batches, and some sections twice, as after a read that failed halfway
+	if w.plan.Memory.Batch > 0 { // Load in batches, and some sections twice, as after a read that failed halfway.
 		sh.CheckpointRead(id, all[:len(all)*2/3])
 		all = all[len(all)/3:]
 	}
@@ -154,10 +155,10 @@ func (w *world) node(name string) *serverNode {
 	return w.servers[slices.IndexFunc(w.servers, func(n *serverNode) bool { return n.name == name })]
 }
 
-// leader is the node that coordinates.
+// leader returns the node that runs the coordinator.
 func (w *world) leader() *serverNode { return w.node(cmp.Or(w.auth.led.Leader, w.coordinator)) }
 
-// whole reads a part from any disk but one that has it whole.
+// whole reads an intact copy of a part from the disk of any node except but.
 func (w *world) whole(p ledger.Part, but *serverNode) (sections []snapshot.Section, err error) {
 	err = errors.New("no other disk")
 	for _, n := range w.servers {

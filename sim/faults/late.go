@@ -5,11 +5,11 @@ import (
 	"tributary/ledger"
 )
 
-// lateClients checks that a client whose update may still count keeps its place in the next round,
-// whichever coordinator opens that. led is what stood before d.
+// lateClients checks that a client whose update may still count keeps its place in the next round, whichever
+// coordinator opens that round. led is the state before d.
 func (a *audit) lateClients(led *ledger.State, d *ledger.Decision) {
 	p := &a.w.plan
-	if led.Round == nil || p.Waits.Late != job.LateCounts || p.OnLoss == job.Shrink || p.MinAvailable > 0 { // there it leaves with its worker
+	if led.Round == nil || p.Waits.Late != job.LateCounts || p.OnLoss == job.Shrink || p.MinAvailable > 0 { // In those jobs a client leaves with its worker.
 		return
 	}
 	switch d.Kind {

@@ -16,10 +16,10 @@ import (
 	"tributary/sim/learners"
 )
 
-// Learners is a bit of seeds whose jobs have fragments. So has that of every eighth plain seed above 1500.
+// Learners is the bit of seeds whose jobs have fragments. Every eighth plain seed above 1500 has such a job too.
 const Learners = 1 << 60
 
-// drawFragments keeps the machines and faults of such a plan, and replaces its job.
+// drawFragments gives the plan a job with fragments, if its seed calls for one. It keeps the machines and the faults.
 func (p *Plan) drawFragments(d *dice) {
 	if p.Seed&Learners == 0 && (p.Seed <= 1500 || p.Seed >= Learners || p.Seed%8 != 0) {
 		return
@@ -40,20 +40,20 @@ func (p *Plan) drawFragments(d *dice) {
 	p.Closing.Sums = p.Rule == "lamb" || p.Aggregate.Rule == "rda"
 }
 
-// application is that of a learner's process.
+// application is the training state of a learner's process.
 type application struct {
 	params  []float32
 	step    time.Duration
 	leaving bool
 }
 
-// saved is a learner's file.
+// saved is the content of a learner's saved file.
 type saved struct {
 	params []float32
 	state  client.LearnerState
 }
 
-// innerStep moves parameters to a point that depends on all streams and positions.
+// innerStep changes the parameters in a way that depends on all data streams and their positions.
 func innerStep(x []float32, streams ledger.Streams) {
 	k := rng.New(0, "inner")
 	for _, s := range streams {
@@ -64,7 +64,7 @@ func innerStep(x []float32, streams ledger.Streams) {
 	}
 }
 
-// learn lets a learner exchange what is due, and begin its next inner step.
+// learn lets a learner exchange the fragments that are due, and begin its next inner step.
 func (x *worker) learn(l *client.Learner) {
 	w := x.w
 	if x.app == nil {
@@ -76,8 +76,8 @@ func (x *worker) learn(l *client.Learner) {
 	switch due := l.Due(x.clock()); {
 	case len(due.Fragments) > 0:
 		x.busy = true
-		x.after(w.between(0, 5*time.Millisecond), func() { // it copies them from a GPU
-			_, outs, _ := l.Exchange(x.app.params, due.Fragments, x.clock()) // the session has the error
+		x.after(w.between(0, 5*time.Millisecond), func() { // This is the time to copy the parameters from a GPU.
+			_, outs, _ := l.Exchange(x.app.params, due.Fragments, x.clock()) // The session keeps the error.
 			x.busy = false
 			x.do(outs)
 		})
@@ -143,7 +143,7 @@ func (w *world) newReplay() *replay {
 	return r
 }
 
-// decision follows what is about to be decided.
+// decision replays a decision that is about to be stored.
 func (r *replay) decision(d *ledger.Decision) {
 	err := r.Follow(d)
 	switch d.Kind {

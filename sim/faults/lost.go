@@ -9,8 +9,8 @@ import (
 	"tributary/ledger"
 )
 
-// loseStore replaces the store by an empty one. Servers go on until they notice, some for longer
-// than it takes to restore the job, and then start anew. Workers stay.
+// loseStore replaces the store with an empty one. Servers keep running until they notice, some for longer than it takes
+// to restore the job, and then restart. Workers keep running.
 func (w *world) loseStore() {
 	a := &w.auth
 	if w.quiet() || a.led.Timeline == 0 || a.led.Halted || a.led.Finished {
@@ -23,7 +23,7 @@ func (w *world) loseStore() {
 	w.dropRecord()
 }
 
-// mayLoseJournal empties decisions.jsonl at times, because it is never synced.
+// mayLoseJournal sometimes empties decisions.jsonl, because that file is never synced.
 func (n *serverNode) mayLoseJournal() {
 	if w := n.w; w.plan.Exact() && !w.auth.led.Stopped && len(w.auth.led.Cuts) > 0 && w.chance(0.3) {
 		n.journal = ledger.State{}
@@ -33,7 +33,7 @@ func (n *serverNode) mayLoseJournal() {
 // dropRecord takes the job out of the store. Its servers end their parts within seconds, and it is restored.
 func (w *world) dropRecord() {
 	a := &w.auth
-	a.revision += 1e12 // the time
+	a.revision += 1e12 // A new store's revisions start at the current time.
 	a.lost, a.old, a.record, a.written = true, false, nil, a.revision
 	for _, n := range w.servers {
 		for _, s := range n.procs {
@@ -48,7 +48,7 @@ func (w *world) dropRecord() {
 	w.after(w.between(0, 5*time.Second), w.restore)
 }
 
-// restore is `tributary restore` with the servers that are there, again and again until it succeeds.
+// restore runs `tributary restore` with the live servers, and retries until it succeeds.
 func (w *world) restore() {
 	a := &w.auth
 	var all []restore.Holding
@@ -74,12 +74,12 @@ func (w *world) restore() {
 	a.lost, a.record, a.written, a.led = false, rec.Encode(), w.bump(), *rec.Sum()
 }
 
-// holding is what the node's disk says of the job.
+// holding returns the job's checkpoints and decisions on the node's disk.
 func (n *serverNode) holding() restore.Holding {
 	h, led := restore.Holding{Node: n.name, Decided: n.journal}, &n.w.auth.led
 	for _, folder := range []map[ledger.Part][]byte{n.disk, n.left} {
 		for p, b := range folder {
-			_, torn := checkpoint.Decode(b) // on a real disk such a file has no name yet
+			_, torn := checkpoint.Decode(b) // On a real disk, a torn file does not have its final name yet.
 			if torn != nil && !n.w.audit.rotten[p.Cut] || n.disk[p] == nil && !slices.Contains(n.journal.Cuts, p.Cut) {
 				continue
 			}
@@ -92,15 +92,15 @@ func (n *serverNode) holding() restore.Holding {
 	return h
 }
 
-// restored checks that no number is used twice and, if all servers were asked, that no recorded
-// step is lost.
+// restored checks that a restore reuses no decision, view or timeline number. If all servers were asked, it also checks
+// that no recorded step is lost.
 func (a *audit) restored(to *ledger.State, all bool) {
 	was := &a.w.auth.led
 	if to.N <= was.N || to.View <= was.View || to.Timeline <= was.Timeline {
 		a.w.fail("restored at decision %d, view %d, timeline %d, after %d, %d, %d", to.N, to.View, to.Timeline, was.N, was.View, was.Timeline)
 	}
 	if all && len(a.rotten) == 0 && to.Base.Step < was.Newest().Step {
-		a.w.fail("restored at step %d although the cut at step %d was recorded", to.Base.Step, was.Newest().Step)
+		a.w.fail("restored at step %d although the checkpoint at step %d was recorded", to.Base.Step, was.Newest().Step)
 	}
 	a.auditRestoredBudget(to, all)
 	a.partial = to.Left
@@ -115,8 +115,8 @@ func (a *audit) returnTo(timeline uint64) {
 	}
 }
 
-// ending is what was in the model when a timeline ended. Servers that have not heard of the next one
-// may restore a whole checkpoint of it that was never recorded.
+// ending holds the steps that were in the model when a timeline ended. Servers that do not know the next timeline may
+// restore a complete checkpoint of the old one that was never recorded.
 type ending struct {
 	path []step
 	kept map[int][]keptState

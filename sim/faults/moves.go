@@ -10,15 +10,15 @@ import (
 	"tributary/watch"
 )
 
-// Moves says how servers come and go. A mean time is as in [Faults].
+// Moves describes how servers join and leave. Mean times are defined as in [Faults].
 type Moves struct {
-	Joining   int           // servers that come while the job runs
-	All       bool          // the job takes all servers that there are
+	Joining   int           // the number of servers that join while the job runs
+	All       bool          // The job uses all available servers.
 	Replace   time.Duration // timeouts.replace
 	Gone      float64       // chance that a server which crashed stays away for long
-	Wipe      float64       // and that it loses its folder
+	Wipe      float64       // chance that such a server loses its folder
 	Leave     time.Duration // mean time: a server is drained, or gets SIGTERM
-	Rebalance time.Duration // mean time: somebody asks for that, or for another number of shards
+	Rebalance time.Duration // mean time: an operator asks for a rebalance, or for another number of shards
 }
 
 func (p *Plan) drawMoves(d *dice) {
@@ -36,8 +36,8 @@ func (p *Plan) drawMoves(d *dice) {
 	}
 }
 
-// leave drains the node's process, or tells it to end. It is ended when no job needs it or its time is
-// up, and another one starts later.
+// leave drains the node's process or, if exits is set, tells it to exit. The process ends when no job needs it or its
+// timeout has passed, and another one starts later.
 func (n *serverNode) leave(exits bool) {
 	w, s := n.w, n.live()
 	if s == nil || s.leaving {
@@ -90,7 +90,7 @@ func (n *serverNode) wipe() {
 	}
 }
 
-// rebalance asks a running job to spread, at times onto another number of shards.
+// rebalance asks a running job to spread over the servers, sometimes with another number of shards.
 func (w *world) rebalance() {
 	shards, same := 1+w.intn(min(maxShards, w.pipe.MostShards())), w.chance(0.4)
 	w.ask(func(c *coord.Coordinator, now time.Duration) (outs []coord.Out) {
@@ -103,7 +103,7 @@ func (w *world) rebalance() {
 	})
 }
 
-// countMoves counts what a decision that is about to stand moves.
+// countMoves counts the moves in a decision that is about to be stored.
 func (w *world) countMoves(d *ledger.Decision) {
 	switch led := &w.auth.led; {
 	case d.Kind == ledger.Lead:
@@ -119,8 +119,8 @@ func (w *world) countMoves(d *ledger.Decision) {
 	}
 }
 
-// copies checks that a cut which is about to be recorded, so that an older one may be removed, is
-// on two disks. That is owed at least while the job has two owners and no server was disturbed.
+// copies checks that a checkpoint is on two disks before it is recorded, because an older one may then be removed. This
+// is required at least while the job has two owners and no server has been disturbed.
 func (a *audit) copies(d *ledger.Decision) {
 	w := a.w
 	disturbed := func(n *serverNode) bool {
@@ -132,18 +132,18 @@ func (a *audit) copies(d *ledger.Decision) {
 	}
 	for k := range w.auth.led.Owners {
 		if !a.copied[ledger.Part{Cut: ledger.CheckpointID{Timeline: d.Timeline, Step: d.Step}, Shard: k}] {
-			w.fail("the cut at step %d replaces an older one although only one node has its part %d", d.Step, k)
+			w.fail("the checkpoint at step %d replaces an older one although only one node has its part %d", d.Step, k)
 		}
 	}
 }
 
-// promise is the word of a shard's owner in a timeline not to close a step.
+// promise is a shard owner's promise, in one timeline, not to commit a step.
 type promise struct {
 	shard int
 	stepOf
 }
 
-// inherited checks a decision against what earlier coordinators and owners have said.
+// inherited checks that a decision respects the counts of earlier coordinators and the promises of the shards' owners.
 func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 	for r := range led.Counted {
 		c, counted := led.Counts(r)
@@ -155,7 +155,7 @@ func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 		return
 	}
 	for k := range led.Owners {
-		earlier := a.binding[k].timeline == led.Timeline && a.binding[k].step <= d.Step // that holds back later steps, too
+		earlier := a.binding[k].timeline == led.Timeline && a.binding[k].step <= d.Step // A promise for an earlier step also blocks the later ones.
 		if !earlier && !a.promises[promise{k, stepOf{led.Timeline, d.Step}}] {
 			a.w.fail("the job stops at step %d without a promise of the owner of shard %d", d.Step, k)
 		}

@@ -10,7 +10,7 @@ import (
 	"tributary/ledger"
 )
 
-// begin starts all nodes and everything that will go wrong with them.
+// begin starts all nodes, and schedules their faults.
 func (w *world) begin() {
 	f := &w.plan.Faults
 	for i, n := range w.servers {
@@ -45,7 +45,7 @@ func (w *world) begin() {
 	w.startStaleWorkers()
 }
 
-// arrival is when a process starts: with the job, or while it runs.
+// arrival returns a process's start time: at the job's start or, if late is set, while the job runs.
 func (w *world) arrival(late bool) time.Duration {
 	if late {
 		return w.between(time.Second, 12*time.Second)
@@ -53,8 +53,7 @@ func (w *world) arrival(late bool) time.Duration {
 	return w.between(0, 500*time.Millisecond)
 }
 
-// every does something at random times with the given mean gap until the
-// faults end.
+// every calls do at random times with the given mean interval, until the faults end.
 func (w *world) every(mean time.Duration, do func()) {
 	if mean == 0 {
 		return
@@ -67,8 +66,8 @@ func (w *world) every(mean time.Duration, do func()) {
 	})
 }
 
-// disturb cuts a process off, or lets it stand still: mostly shortly, at times
-// for so long that others give it up.
+// disturb partitions or pauses a process. That is mostly brief, but sometimes long enough for others to consider it
+// dead.
 func (w *world) disturb(p *proc, partition bool) {
 	if p == nil {
 		return
@@ -84,8 +83,7 @@ func (w *world) disturb(p *proc, partition bool) {
 	}
 }
 
-// live is the node's process, or nil while it is down. One that was deposed is
-// not the node's any more.
+// live returns the node's current process, or nil while the node is down. A deposed process does not count.
 func (n *serverNode) live() *server {
 	for _, s := range n.procs {
 		if !s.deposed {
@@ -102,9 +100,8 @@ func (n *serverNode) newest() *proc {
 	return nil
 }
 
-// fail crashes the node's process; another starts after a while. Or the other
-// starts at once and the old process, which did not hear of it, goes on for a
-// few seconds, perhaps after having stood still.
+// fail crashes the node's process, and starts another after a while. Alternatively it starts the successor at once, and
+// the old process, which does not know that, keeps running for a few seconds, perhaps after a pause.
 func (n *serverNode) fail() {
 	w := n.w
 	old := n.live()
@@ -130,12 +127,12 @@ func (n *serverNode) fail() {
 	old.crash()
 	down := w.between(100*time.Millisecond, 5*time.Second)
 	if w.chance(0.4) {
-		down = w.between(0, 100*time.Millisecond) // its supervisor is quick
+		down = w.between(0, 100*time.Millisecond) // Its supervisor restarts it quickly.
 	}
 	n.comeBack(down)
 }
 
-// comeBack starts the node's next process after a while, or long after others have taken its place.
+// comeBack starts the node's next process after a while, or long after other servers have replaced it.
 func (n *serverNode) comeBack(down time.Duration) {
 	w := n.w
 	if w.bad(w.plan.Moves.Gone) {
@@ -148,14 +145,14 @@ func (n *serverNode) comeBack(down time.Duration) {
 		if w.bad(w.plan.Faults.Rot) {
 			n.rot()
 		}
-		if w.plan.Faults.Away > 0 && w.chance(0.3) { // mounted late
+		if w.plan.Faults.Away > 0 && w.chance(0.3) { // The disk is mounted late.
 			n.unmount()
 		}
 		n.start()
 	})
 }
 
-// rot damages the node's part of the newest recorded cut.
+// rot damages the node's part of the latest recorded checkpoint.
 func (n *serverNode) rot() {
 	w := n.w
 	id := w.auth.led.Newest()
@@ -176,15 +173,14 @@ func (n *serverNode) rot() {
 	}
 }
 
-// unmount takes the node's disk away for a while.
+// unmount makes the node's disk unavailable for a while.
 func (n *serverNode) unmount() {
 	n.away = n.w.now + n.w.between(100*time.Millisecond, 8*time.Second)
 	n.w.log(n.name, "has no disk", uint64(n.away))
 }
 
-// rescue lets a job go on that halted because all the cuts it keeps are damaged:
-// from one that is whole after all, because another was meant, or from the start.
-// It asks again if nobody was there.
+// rescue resumes a job that has halted because all of its kept checkpoints are damaged. The job resumes from a
+// checkpoint that turns out to be intact, or from the start. rescue retries if no coordinator answers.
 func (w *world) rescue() {
 	if !w.auth.led.Halted {
 		return
@@ -195,7 +191,7 @@ func (w *world) rescue() {
 			from = fmt.Sprint(id.Step / w.plan.Phases)
 		}
 	}
-	if w.audit.told = true; w.audit.rotten[ledger.CheckpointID{}] { // somebody has a copy
+	if w.audit.told = true; w.audit.rotten[ledger.CheckpointID{}] { // The operator has a copy of the initial parameters.
 		w.putFirst()
 	}
 	w.counts.GivenUp++
@@ -209,18 +205,17 @@ func (w *world) rescue() {
 	w.after(3*time.Second, w.rescue)
 }
 
-// tooFew reports whether the job halted because round after round too few clients were done
-// in time.
+// tooFew reports whether the job has halted because too few clients finished in time in repeated attempts at a round.
 func (w *world) tooFew() bool {
 	led := &w.auth.led
 	return led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
 }
 
-// mayHalt reports whether this schedule gave the job a reason to halt: somebody will look
-// after it.
+// mayHalt reports whether this schedule has given the job a reason to halt, in which case the simulated operator
+// resumes it.
 func (w *world) mayHalt() bool { return w.failed || len(w.audit.rotten) > 0 }
 
-// tryAgain lets a job go on that halted for want of clients.
+// tryAgain resumes a job that has halted because it had too few clients.
 func (w *world) tryAgain() {
 	if !w.tooFew() {
 		return
@@ -232,7 +227,7 @@ func (w *world) tryAgain() {
 	w.after(3*time.Second, w.tryAgain)
 }
 
-// restartCoord replaces the coordinator alone; the shards beside it live on.
+// restartCoord restarts only the coordinator. The shards in the same process keep running.
 func (n *serverNode) restartCoord() {
 	s := n.live()
 	if s == nil || s.coord == nil {
@@ -270,8 +265,8 @@ func (n *workerNode) leave() {
 	}
 }
 
-// replace starts a second process under a live name. It takes the name over, or
-// waits until the first one is silent; that one does not know and goes on.
+// replace starts a second process under the name of a live worker. The new process takes the name over, or waits until
+// the first one is silent. The first process does not know that, and keeps running.
 func (n *workerNode) replace() {
 	if len(n.procs) == 1 {
 		n.w.counts.Replaced++
@@ -279,9 +274,8 @@ func (n *workerNode) replace() {
 	}
 }
 
-// stop asks the coordinator to stop the job and, if the plan says so, to resume
-// it once it has stopped. It asks again, as people do, when nobody was there or
-// the job went back to an earlier cut.
+// stop asks the coordinator to stop the job and, if the plan says so, to resume it once it has stopped. Like an
+// operator, it retries if no coordinator answered or the job was rolled back to an earlier checkpoint.
 func (w *world) stop() {
 	led := &w.auth.led
 	switch {

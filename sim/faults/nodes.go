@@ -13,10 +13,10 @@ import (
 	"tributary/round"
 )
 
-// Nodes is the bit of seeds whose jobs are decentralized. So is the job of every sixteenth plain seed above 1500.
+// Nodes is the bit of seeds whose jobs are decentralized. Every sixteenth plain seed above 1500 has such a job too.
 const Nodes = 1 << 57
 
-// drawNodes keeps the machines and faults of such a plan, and replaces its job.
+// drawNodes gives the plan a decentralized job, if its seed calls for one. It keeps the machines and the faults.
 func (p *Plan) drawNodes(d *dice) {
 	if p.Seed&Nodes == 0 && (p.Seed <= 1500 || p.Seed >= Nodes || p.Seed%16 != 3) {
 		return

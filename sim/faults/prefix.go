@@ -7,10 +7,11 @@ import (
 	"tributary/client"
 )
 
-// firstSeedWithPrefixes keeps the runs of lower seeds, which tests of planted faults name, as they were.
+// firstSeedWithPrefixes is the first seed whose workers push prefixes. The runs of lower seeds stay unchanged, because
+// the tests of planted faults name them.
 const firstSeedWithPrefixes = 1000
 
-// prepare computes a rank's contribution to the work at hand, and moves it to the memory that it is sent from.
+// prepare computes a rank's contribution to the current work, and moves it to the memory from which it is sent.
 func (x *worker) prepare(rank int, state []byte) client.Contribution {
 	c := x.contribution(rank, state)
 	addBeside(&c, x.beside)

@@ -12,11 +12,12 @@ import (
 	"tributary/round"
 )
 
-// Private is the bit of seeds whose jobs have differential privacy. So has the job of every sixteenth plain seed above 1500.
+// Private is the bit of seeds whose jobs have differential privacy. Every sixteenth plain seed above 1500 has such a
+// job too.
 const Private = 1 << 52
 
-// drawPrivacy keeps the machines and faults of such a plan, and replaces its job. The samples are small, so that many
-// rounds are empty.
+// drawPrivacy gives the plan a private job, if its seed calls for one. It keeps the machines and the faults. The
+// samples are small, so that many rounds are empty.
 func (p *Plan) drawPrivacy(d *dice) {
 	if p.Seed&Private == 0 && (p.Seed <= 1500 || p.Seed >= Private || p.Seed%16 != 9) {
 		return
@@ -46,7 +47,7 @@ func (p *Plan) drawPrivacy(d *dice) {
 
 func (p *Plan) isPrivate() bool { return p.Privacy != job.Privacy{} }
 
-// secret is the key of all processes, so that the twin can compute the same noise.
+// secret returns the key that all processes use, so that the reference computation can draw the same noise.
 func (p *Plan) secret() privacy.Key { return privacy.SimulationKey(p.Seed) }
 
 // auditBudget counts the rounds that commit in any timeline. It checks that the ledger has charged each of them before

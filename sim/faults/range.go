@@ -9,22 +9,20 @@ import (
 // Summary is the outcome of a range of seeds.
 type Summary struct {
 	From   uint64   `json:"from"`
-	Seeds  uint64   `json:"seeds"` // run; fewer than asked for if it was interrupted
+	Seeds  uint64   `json:"seeds"` // the number of seeds that ran, which is fewer than requested after an interruption
 	Failed []uint64 `json:"failed"`
-	Counts Counts   `json:"counts"` // in sum
+	Counts Counts   `json:"counts"` // summed over all seeds
 }
 
-// Range runs n seeds from one on, each on one thread, workers of them at a time
-// (0: as many as there are cores). Results are handed to each one at a time in
-// the order of their seeds, whichever is done first. When ctx ends, Range returns
-// once the seeds under way have ended.
+// Range runs n seeds, starting with from. Each runs on one thread, and workers of them run at a time; 0 means one per
+// core. Range calls each with one result at a time, in the order of the seeds. When ctx ends, Range returns once the
+// running seeds have ended.
 func Range(ctx context.Context, from, n uint64, workers int, each func(Result)) Summary {
 	if workers <= 0 {
 		workers = runtime.GOMAXPROCS(0)
 	}
 	type slot chan Result
-	// order holds a place for every seed under way; its capacity bounds how far
-	// ahead of the slowest the others may run.
+	// order holds a slot for every running seed. Its capacity limits how far the others may run ahead of the slowest.
 	order := make(chan slot, 4*workers)
 	work := make(chan func())
 	var wg sync.WaitGroup

@@ -6,14 +6,14 @@ import (
 	"tributary/comm/wire"
 )
 
-// receive reads parameters that came over the network right into the session's memory where it
-// has a place for them, as connections do, and hands them over then. That takes a while, in which
-// others come, the job goes back or the rank moves. The place holds rubbish meanwhile, and for
-// good if the connection is lost: code that looks there too early, or lets others write too late,
-// ends up with numbers that differ from the undisturbed run's.
+// receive reads parameters from the network directly into the session's memory if that has a place for them, as real
+// connections do, and then passes the message to handle. This takes a while, during which other messages may arrive,
+// the job may be rolled back or the rank may move. The memory holds garbage meanwhile, and permanently if the
+// connection is lost. Code that reads it too early, or lets it be written too late, therefore gets results that differ
+// from the undisturbed run.
 func (x *worker) receive(m *wire.Message, handle func(*wire.Message)) {
 	w := x.w
-	if m.Kind != wire.Params || m.Tag != nil || len(m.Tail) == 0 || w.detours.has(shardNames[m.Shard%maxShards], x.name) || w.chance(0.1) { // some come through the broker
+	if m.Kind != wire.Params || m.Tag != nil || len(m.Tail) == 0 || w.detours.has(shardNames[m.Shard%maxShards], x.name) || w.chance(0.1) { // Some arrive through the broker.
 		handle(m)
 		return
 	}

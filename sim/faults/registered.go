@@ -11,10 +11,12 @@ import (
 	"tributary/round"
 )
 
-// Registered is the bit of seeds whose jobs have registered clients. So has the job of every sixteenth plain seed above 1500.
+// Registered is the bit of seeds whose jobs have registered clients. Every sixteenth plain seed above 1500 has such a
+// job too.
 const Registered = 1 << 63
 
-// drawRegistered keeps the machines and faults of such a plan, and makes each of its workers a registered client.
+// drawRegistered makes each of the plan's workers a registered client, if its seed calls for that. It keeps the
+// machines and the faults.
 func (p *Plan) drawRegistered(d *dice) {
 	if p.Seed&Registered == 0 && (p.Seed <= 1500 || p.Seed >= Nodes || p.Seed%16 != 13) {
 		return

@@ -16,7 +16,7 @@ const heldBack = 256
 // driven is a replica of a shard, with what its driver keeps for it. A shard without a backup is a replica, too.
 type driven struct {
 	*replica.Replica
-	log      shardLog        // what the audit saw of it
+	log      shardLog        // the audit's observations of it
 	inbox    []*wire.Message // messages for the shard that the replica has no room for
 	streamed bool            // It has handled an input of the stream.
 	stepping bool            // A call of step is scheduled.
@@ -51,7 +51,7 @@ func (s *server) startShard(k int, self ledger.Server, led *ledger.State) {
 	})
 }
 
-// differ gives a backup another key and another checkpoint buffer than its primary has, as on a cluster.
+// differ gives a backup a different key and a different checkpoint buffer from its primary, as on a cluster.
 func differ(cfg *shard.Config) {
 	cfg.Secret[0]++
 	if buffer := cfg.Buffer; buffer != nil {
@@ -59,7 +59,7 @@ func differ(cfg *shard.Config) {
 	}
 }
 
-// reassign tells the replica of shard k, if it has started, that a decision has left it alone.
+// reassign tells the replica of shard k, if it has started, that a decision has removed the other replica.
 func (s *server) reassign(k int, led *ledger.State) {
 	if r := s.shards[k]; r != nil {
 		s.do(k, r.Decided(led, s.clock()))

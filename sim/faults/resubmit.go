@@ -12,7 +12,7 @@ import (
 	"tributary/shard"
 )
 
-// submission is the ID of the plan's job.
+// submission returns the ID of the plan's job.
 func (p *Plan) submission() job.SubmissionID { return job.SubmissionID(p.Seed<<1 | 1) }
 
 // drawResubmission decides whether the job takes the name of a deleted one.

@@ -11,8 +11,8 @@ import (
 	"tributary/round"
 )
 
-// drawRounds lets some jobs draw who takes the ranks in each round, and lets half of
-// those, and some others, go on without the slowest.
+// drawRounds gives some jobs rounds that sample their clients. It lets half of those jobs, and some others, commit
+// steps without the stragglers.
 func (p *Plan) drawRounds(d *dice) {
 	if p.Invite = 1; p.Closing.Who == round.Each || p.Phases > 1 {
 		return
@@ -20,12 +20,12 @@ func (p *Plan) drawRounds(d *dice) {
 	spec := aggregate.Spec{}
 	if p.Aggregate.Rule != "" {
 		agg, err := aggregate.New[float32](p.Aggregate, 100)
-		if err != nil || len(agg.Spec().Named) > 0 { // for two ranks, or for certain ones
+		if err != nil || len(agg.Spec().Named) > 0 { // The rule is for two ranks, or for named ones.
 			return
 		}
 		spec = *agg.Spec()
 	}
-	if d.chance(0.25) { // else few would qualify
+	if d.chance(0.25) { // Otherwise few plans would qualify.
 		p.Rule, p.LR, p.Hyper, p.Sparse, p.EvalEvery, p.Staleness, p.Pinned = "adamw", 0.01, nil, false, 0, 0, false
 		p.Closing.Sums = p.Aggregate.Rule != "" && !spec.Streams()
 	}
@@ -36,7 +36,7 @@ func (p *Plan) drawRounds(d *dice) {
 	switch {
 	case !byRank && (p.Rule == "sgd" || p.Rule == "adamw" || p.Rule == "lamb" || p.Rule == "scaffold" || p.Rule == allSums) && d.chance(0.6):
 		p.Clients = p.Ranks + d.pick(0, 6)
-		if p.Push == job.TopK || p.Push == job.Sign { // what they hold back belongs to a client
+		if p.Push == job.TopK || p.Push == job.Sign { // Their error-feedback residual would belong to a client, not to a rank.
 			p.Push = job.F32
 		}
 		if d.chance(0.3) {
@@ -53,12 +53,12 @@ func (p *Plan) drawRounds(d *dice) {
 	} else {
 		p.Clients, p.Invite = 0, 1
 	}
-	if p.Clients > 0 && p.Waits.MaxLag > 0 && p.Seed%2 == 0 { // late clients must outlive coordinators
+	if p.Clients > 0 && p.Waits.MaxLag > 0 && p.Seed%2 == 0 { // Late clients must survive restarts of the coordinator.
 		p.Faults.CoordRestart = 2 * time.Second
 	}
 	if p.Clients > 0 && d.chance(0.5) && p.mayTicket() {
 		p.Tickets = d.pick(1, 3)
-		for i := range p.Tensors { // values that are merged are not added
+		for i := range p.Tensors { // Buffers are merged, so they cannot be accumulated.
 			if p.Tensors[i].Buffer {
 				p.Tensors[i].Merge = layout.Keep
 			}
@@ -69,13 +69,13 @@ func (p *Plan) drawRounds(d *dice) {
 func (p *Plan) drawPatience(d *dice) {
 	w := &p.Waits
 	if d.chance(0.5) {
-		p.Push = job.F32 // so that the job has a twin
+		p.Push = job.F32 // With float32 the job has a reference computation; see [Plan.Twin].
 	}
 	w.Quorum = d.pick(1, p.Ranks)
 	if d.chance(0.7) {
 		w.Grace = job.Duration(time.Duration(d.pick(1, 800)) * time.Millisecond)
 	}
-	if d.chance(0.5) && p.Faults.Link == 0 { // else no push may ever be done in time
+	if d.chance(0.5) && p.Faults.Link == 0 { // On a slow link, no push might ever meet the deadline.
 		w.Deadline = job.Duration(d.seconds(2, 6))
 		if d.chance(0.5) {
 			w.Spread = 3
@@ -88,7 +88,7 @@ func (p *Plan) drawPatience(d *dice) {
 	}
 }
 
-// rounds makes the record that of a federated job.
+// rounds turns s into a federated job.
 func (p *Plan) rounds(s *job.Spec) {
 	if s.Closing = p.Waits; s.Closing.Late == "" {
 		s.Closing = job.Default().Closing

@@ -16,9 +16,8 @@ func init() {
 	}
 }
 
-// The rules of this package use what a rule may use and the real ones of today
-// do not: contributions with two roles, state of every class, reductions of
-// every kind. They optimize nothing.
+// The update rules of this package use features that no real rule uses together: contributions with two roles, state of
+// every class, and reductions of every kind. They do not optimize anything.
 const (
 	twoRoles = "two-roles"
 	allSums  = "all-sums"
@@ -48,9 +47,8 @@ func (twoRolesRule) Apply(_ int, k *optim.Step, s *optim.Span[float32]) {
 	}
 }
 
-// allSumsRule keeps state per element, row, column, tensor and model, and lets
-// all of it, and a reduction of every kind over two passes, reach every
-// parameter, so that one wrong value anywhere changes the result.
+// allSumsRule keeps state per element, row, column, tensor and model, and has a reduction of every kind in two passes.
+// All of these affect every parameter, so that one wrong value anywhere changes the result.
 type allSumsRule struct{}
 
 var allSumsSpec = optim.Spec{Name: allSums,
@@ -121,8 +119,8 @@ func (r allSumsRule) Apply(pass int, k *optim.Step, s *optim.Span[float32]) {
 	}
 }
 
-// finish takes the step. Slots that are not per element are replicated on every
-// shard with a part of the tensor, so every span writes them whole.
+// finish applies the update. State that is not element-wise is replicated on every shard that has a part of the tensor,
+// so every span writes all of it.
 func (allSumsRule) finish(k *optim.Step, s *optim.Span[float32], cols int) {
 	t := s.Tensor
 	sums, old, next := t.Reduced[0], t.Slots, t.Next

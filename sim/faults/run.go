@@ -10,12 +10,12 @@ import (
 type Result struct {
 	Seed   uint64        `json:"seed"`
 	OK     bool          `json:"ok"`
-	Fault  string        `json:"fault,omitempty"` // the broken promise
+	Fault  string        `json:"fault,omitempty"` // the guarantee that was violated
 	Plan   string        `json:"plan"`
 	Hash   string        `json:"trace_hash"`
 	Took   time.Duration `json:"virtual_ns"`
 	Counts Counts        `json:"counts"`
-	Replay string        `json:"replay,omitempty"` // command that shows how a failing seed came about
+	Replay string        `json:"replay,omitempty"` // the command that traces a failing seed
 }
 
 // Run runs one seed. trace, if not nil, gets one readable line per event; the
@@ -44,8 +44,8 @@ func run(p Plan, trace io.Writer) Result {
 	return res
 }
 
-// runPlan runs a plan and, if its numbers depend on the job alone, first its
-// undisturbed twin.
+// runPlan runs a plan. If its results depend on the job alone, it first runs the same job without faults, as the
+// reference.
 func runPlan(p Plan, trace io.Writer) (*world, error) {
 	var g *golden
 	if p.Exact() {

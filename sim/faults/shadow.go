@@ -8,8 +8,7 @@ import (
 	"tributary/optim"
 )
 
-// reference gives some of the jobs that can have one a shadow, which their workers need in
-// every step.
+// reference gives a shadow model to some of the jobs that can have one. Their workers need it in every step.
 func (p *Plan) reference(s *job.Spec) {
 	if p.Seed%3 != 0 || p.hasTables() || p.DiLoCo.Fragments > 0 || p.Staleness != 0 || s.Closing.Late == job.LateCounts || !slices.Contains([]string{"sgd", "adamw", "lamb", "sam"}, p.Rule) {
 		return
@@ -18,7 +17,7 @@ func (p *Plan) reference(s *job.Spec) {
 	s.Optimizer.Shadow.Reference = true
 }
 
-// addBeside makes a contribution depend on the slot that goes with the parameters.
+// addBeside makes a contribution depend on the state tensor that workers read with the parameters.
 func addBeside(c *client.Contribution, beside []float32) {
 	for _, x := range [][]float32{c.Extra[optim.Control], c.Extra[optim.Delta], c.Grad} {
 		if x != nil {

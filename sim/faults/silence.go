@@ -9,10 +9,11 @@ import (
 
 // A silent broker keeps its connections open and delivers nothing, so no process is told that it is cut off.
 
-// leftWithin is how long a process takes at most to leave a silent broker for another.
+// leftWithin is the longest time that a process takes to switch from a silent broker to another.
 const leftWithin = 4 * time.Second
 
-// drawSilence lets brokers fall silent, mostly in plans whose servers are otherwise well, where no rollback is allowed.
+// drawSilence lets brokers fall silent, mostly in plans whose servers have no other faults, so that no rollback is
+// allowed.
 func (p *Plan) drawSilence(d *dice) {
 	f, chance := &p.Faults, 0.1
 	if f.ServerCrash == 0 && f.Partition == 0 && f.Pause == 0 {
@@ -53,7 +54,7 @@ func (w *world) silenceBrokers() {
 
 func (p *proc) silence(until time.Duration) { p.deaf, p.mute = max(p.deaf, until), max(p.mute, until) }
 
-// clients are the processes of all servers and workers.
+// clients returns the broker's clients: the processes of all servers and workers.
 func (w *world) clients() (all []*proc) {
 	for _, s := range w.processes() {
 		all = append(all, &s.proc)
@@ -66,7 +67,7 @@ func (w *world) clients() (all []*proc) {
 	return all
 }
 
-// auditRollback checks that a decision which is about to stand replaces no server while all servers live.
+// auditRollback checks that a decision which is about to be stored replaces no server while all servers are alive.
 func (w *world) auditRollback(d *ledger.Decision) {
 	led := &w.auth.led
 	if d.Kind != ledger.Begin || led.Timeline == 0 || led.Rests() || led.Stopped || d.Paused || w.counts.Partitions > 0 {

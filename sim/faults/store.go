@@ -6,14 +6,13 @@ import (
 	"tributary/ledger"
 )
 
-// fill lets the store refuse writes for a while.
+// fill makes the store refuse writes for a while.
 func (w *world) fill() {
 	w.auth.full = w.now + w.between(100*time.Millisecond, 8*time.Second)
 	w.log("authority", "is full", uint64(w.auth.full))
 }
 
-// putHistory is the record of a job that has made 100,000 decisions while it waited for its
-// servers.
+// putHistory stores the record of a job that has made 100,000 decisions while it waited for its servers.
 func (w *world) putHistory() {
 	const n = 100_000
 	ranks := make([]ledger.Member, w.pipe.Ranks)
@@ -26,8 +25,8 @@ func (w *world) putHistory() {
 	w.counts.OldJobs++
 }
 
-// detours are the pairs of processes between which tensors go through the broker, because they
-// cannot reach each other: nothing is read where it lies, or received where it belongs.
+// detours holds the pairs of processes that cannot reach each other, so that their tensors go through the broker. Such
+// tensors are neither read in shared memory nor received in place.
 type detours map[[2]string]bool
 
 func (d detours) has(from, to string) bool { return len(d) > 0 && d[[2]string{from, to}] }

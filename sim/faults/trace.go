@@ -20,8 +20,8 @@ func (w *world) mixString(s string) {
 	}
 }
 
-// log adds a fact to the trace and to its hash. The line is formatted only when
-// somebody reads it; the hash takes the facts themselves.
+// log adds an event to the trace and to the trace's hash. It formats the line only if a trace is written; the hash uses
+// the raw values.
 func (w *world) log(who, what string, facts ...uint64) {
 	w.mix(uint64(w.now))
 	w.mixString(who)
@@ -34,7 +34,7 @@ func (w *world) log(who, what string, facts ...uint64) {
 	}
 }
 
-// logMessage does the same for a message that arrives.
+// logMessage is like log, for the arrival of a message.
 func (w *world) logMessage(from, to string, m *wire.Message) {
 	w.mix(uint64(w.now))
 	w.mixString(from)
@@ -53,7 +53,7 @@ func (w *world) printf(format string, args ...any) {
 	}
 }
 
-// fail records the first broken promise; the schedule ends there.
+// fail records the first violated guarantee, which ends the schedule.
 func (w *world) fail(format string, args ...any) {
 	if w.fault == "" {
 		w.fault = fmt.Sprintf(format, args...)
@@ -63,7 +63,7 @@ func (w *world) fail(format string, args ...any) {
 
 var levelNames = [...]string{wire.LevelStaged: "staged", wire.LevelApplied: "applied", wire.LevelReplicated: "replicated", wire.LevelDurable: "durable"}
 
-// describe puts the fields that tell messages of a kind apart on one line.
+// describe formats the fields that distinguish messages of the same kind, on one line.
 func describe(h *wire.Header) string {
 	var b strings.Builder
 	b.WriteString(wire.Uses[h.Kind].Name)

@@ -11,17 +11,17 @@ import (
 	"tributary/round"
 )
 
-// Who counts in a step may depend on when messages arrive, what comes of it may not: the
-// decisions say who was in, and on which version each computed. The twin of a job is a
-// loop that knows nothing else, and must come to the same parameters.
+// The members of a step may depend on when messages arrive, but the step's result for given members may not. The
+// decisions name the members, and the version on which each one computed. A job's twin is a reference computation: a
+// plain loop that knows only the decisions, and must reach the same parameters.
 
-// step is what decisions say of one.
+// step holds the decisions about one step.
 type step struct {
-	round *ledger.Round // nil: each rank is a client
+	round *ledger.Round // nil if each rank is a client
 	close *ledger.Decision
 }
 
-// follow keeps the steps that are in the model, in order.
+// follow records the steps that are in the model, in order.
 func (a *audit) follow(led *ledger.State, d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.Close:
@@ -31,13 +31,13 @@ func (a *audit) follow(led *ledger.State, d *ledger.Decision) {
 	}
 }
 
-// Twin reports whether decisions alone must lead to the parameters: computing again makes
-// the same bits, and what a rank pushes depends on nothing that only its worker knows.
+// Twin reports whether the decisions alone determine the parameters. That is so if recomputing a gradient gives a
+// bitwise identical result, and no push depends on state that only its worker has.
 func (p *Plan) Twin() bool {
 	return p.Closing.Who == round.Decided && p.Staleness == 0 && p.Phases == 1 && p.Recompute && p.Push == job.F32 && !p.Sparse && (p.Clients > 0 || !p.RankState)
 }
 
-// twin computes the versions of the parameters from the path that the job took.
+// twin computes all versions of the parameters from the steps that the job has committed.
 func (a *audit) twin() [][]float32 {
 	w, p := a.w, &a.w.plan
 	ranks := max(w.pipe.Ranks, p.Clients)
@@ -100,7 +100,7 @@ func (a *audit) twin() [][]float32 {
 	return versions
 }
 
-// twins compares the cuts that are left with the twin's versions.
+// twins compares the remaining checkpoints with the versions that twin computes.
 func (a *audit) twins() {
 	w := a.w
 	if len(a.rotten) > 0 || !w.plan.Twin() {
@@ -110,12 +110,12 @@ func (a *audit) twins() {
 	for _, id := range w.auth.led.Cuts {
 		st, err := w.readCut(id)
 		if err != nil || w.fault != "" {
-			return // said elsewhere
+			return // Another check reports this.
 		}
 		w.counts.Twins++
 		for i, x := range versions[id.Step] {
 			if got := st.f32["params"][i]; math.Float32bits(got) != math.Float32bits(x) {
-				w.fail("the cut at step %d: params[%d] is %v, and %v follows from the decisions", id.Step, i, got, x)
+				w.fail("the checkpoint at step %d: params[%d] is %v, and %v follows from the decisions", id.Step, i, got, x)
 				return
 			}
 		}

@@ -14,20 +14,20 @@ import (
 
 const (
 	workerTick = 30 * time.Millisecond
-	stateRetry = 200 * time.Millisecond // before a state is asked for again
-	evalRetry  = 20 * time.Millisecond  // before the point of evaluation is looked for again
+	stateRetry = 200 * time.Millisecond // the delay before a rank's state is requested again
+	evalRetry  = 20 * time.Millisecond  // the delay before the point of evaluation is requested again
 )
 
-// workerNode is a worker's name and the processes that live under it. There is
-// more than one while an earlier one has not noticed that it was replaced.
+// workerNode is a worker's name and the processes that run under it. There are several while an earlier one has not
+// noticed that it was replaced.
 type workerNode struct {
 	w      *world
 	id     int
 	name   string
 	starts int
 	procs  []*worker
-	saved  *saved       // by a learner
-	stale  *staleWorker // of a deleted job
+	saved  *saved       // the file that a learner has saved
+	stale  *staleWorker // the worker of a deleted job with the same name
 }
 
 func (n *workerNode) hear(m *wire.Message) {
@@ -45,27 +45,27 @@ type worker struct {
 	node      *workerNode
 	session   *client.Session
 	view      view
-	app       *application // of a learner
-	step      *peers.Step  // of its nodes, in a decentralized job
+	app       *application // set only for a learner
+	step      *peers.Step  // the current step of its nodes, in a decentralized job
 	receiving bool         // the nodes wait for their neighbours
 
 	busy   bool           // the application computes or waits for states
-	todo   client.Work    // what it works on
-	begun  begun          // when it was taken
+	todo   client.Work    // the current work
+	begun  begun          // when that work was taken
 	lacks  []int          // ranks whose state has not come yet
-	beside []float32      // the slot that goes with the parameters
-	states map[int][]byte // what the application knows of each rank, before its next step
-	owed   []rankStep     // pushed, and not yet known to be in the model or lost
+	beside []float32      // the state tensor that workers read with the parameters
+	states map[int][]byte // the application's state of each rank before its next step
+	owed   []rankStep     // the pushes that are not yet known to be applied or lost
 
-	reading   reading                     // of rows, in a job with tables
+	reading   reading                     // its lookups, in a job with tables
 	begunWith map[int]client.Contribution // by rank: the contributions whose prefixes were pushed
 }
 
 // begun is the timeline and the view in which work was taken.
 type begun struct{ timeline, view uint64 }
 
-// start brings a process up. A job needs a name back that its process held
-// when it stood still, so a process replaces half the time.
+// start starts a new process of the worker. Half of the processes take the name over with Replace, because a paused
+// process may still hold it.
 func (n *workerNode) start() {
 	w := n.w
 	n.starts++
@@ -91,7 +91,7 @@ func (x *worker) crash() {
 	x.end()
 }
 
-// leave says goodbye and ends.
+// leave makes the worker leave the job gracefully and exit.
 func (x *worker) leave() {
 	x.w.counts.Leaves++
 	x.w.log(x.name, "leaves")
@@ -104,7 +104,7 @@ func (x *worker) tick() {
 	x.after(workerTick, x.tick)
 }
 
-// beat is the goroutine that says that the worker lives, whatever its others do.
+// beat simulates the goroutine that sends the worker's heartbeats, whatever its other goroutines are doing.
 func (x *worker) beat() {
 	if !x.up {
 		return
@@ -115,7 +115,7 @@ func (x *worker) beat() {
 	x.w.after(x.session.BeatEvery(), x.beat)
 }
 
-// flush asks what became of what was pushed, and checks the answer.
+// flush asks whether the worker's pushes were applied, and checks the answer.
 func (x *worker) flush() {
 	ok, err := x.session.Flushed()
 	if !ok {
@@ -129,8 +129,8 @@ func (x *worker) flush() {
 	x.owed = x.owed[:0]
 }
 
-// do sends the session's messages and lets the application go on. Between two
-// chunks of a push the process may crash, as the seed says.
+// do sends the session's messages and lets the application continue. The process may crash between two chunks of a
+// push, as the seed determines.
 func (x *worker) do(outs []client.Out) {
 	w := x.w
 	if len(outs) > 1 && w.plan.Faults.WorkerCrash > 0 && w.bad(0.002) {
@@ -155,7 +155,7 @@ func (x *worker) do(outs []client.Out) {
 	x.work()
 }
 
-// restart starts a process unless one lives.
+// restart starts a process unless one is alive.
 func (n *workerNode) restart() {
 	if len(n.procs) == 0 {
 		n.start()
@@ -180,8 +180,8 @@ func (x *worker) sendAll(outs []client.Out) {
 	}
 }
 
-// work takes the next work that is ready. For ranks that this worker did not
-// compute the step before it first fetches their state.
+// work takes the next work that is ready. It first fetches the state of each rank whose previous step another worker
+// has computed.
 func (x *worker) work() {
 	if x.receiving {
 		x.receiveRound()
@@ -196,7 +196,7 @@ func (x *worker) work() {
 		x.learn(l)
 		return
 	}
-	x.session.Rewound() // it has no state but that of its ranks, which it loads
+	x.session.Rewound() // The application's only state is that of its ranks, which it loads anyway.
 	todo, ok := x.session.Take(x.clock())
 	if !ok {
 		return
@@ -217,7 +217,7 @@ func (x *worker) work() {
 	x.fetch()
 }
 
-// fetch asks for the states that are missing and, once all are there, computes.
+// fetch requests the missing states of ranks, and computes once all have arrived.
 func (x *worker) fetch() {
 	step := x.todo.Step
 	for _, r := range slices.Clone(x.lacks) {
@@ -226,11 +226,11 @@ func (x *worker) fetch() {
 			continue
 		}
 		if err != nil && (!x.w.plan.Skips() || x.w.plan.Clients > 0) {
-			// The rank was moved on while we asked; the next Take says to whom.
+			// The rank has moved to another worker meanwhile. The next Take has the new assignment.
 			x.busy = false
 			return
 		}
-		x.w.audit.stateLoaded(x, r, state) // nothing if no step has closed with the rank
+		x.w.audit.stateLoaded(x, r, state) // The state is empty if no step has counted the rank.
 		x.states[r] = state
 		x.lacks = slices.DeleteFunc(x.lacks, func(y int) bool { return y == r })
 	}
@@ -248,7 +248,7 @@ func (x *worker) fetch() {
 func (x *worker) evaluate() {
 	every, v := x.w.plan.EvalEvery, x.todo.Version
 	if every > 0 && x.todo.First && v > 0 && v%every == 0 {
-		if x.session.Err() != nil { // ended meanwhile, or replaced
+		if x.session.Err() != nil { // The job has ended meanwhile, or the worker was replaced.
 			x.busy = false
 			return
 		}
@@ -263,11 +263,11 @@ func (x *worker) evaluate() {
 	x.besides()
 }
 
-// besides reads the slot that goes with the parameters, where the rule has one, and
-// computes. If it is gone the job went back, or the ranks were moved: the next work says so.
+// besides reads the state tensor that workers need with the parameters, if the rule has one, and then computes. If the
+// tensor is gone, the job was rolled back or the ranks have moved, which the next work shows.
 func (x *worker) besides() {
 	if x.w.pipe.Rule.Spec().Beside != "" {
-		if x.session.Err() != nil { // ended meanwhile, or replaced
+		if x.session.Err() != nil { // The job has ended meanwhile, or the worker was replaced.
 			x.busy = false
 			return
 		}
@@ -298,7 +298,7 @@ func (x *worker) computeLater() {
 	x.after(x.w.between(time.Millisecond, 60*time.Millisecond), x.pushPrefixes)
 }
 
-// compute makes and pushes the contributions.
+// compute computes and pushes the contributions.
 func (x *worker) compute() {
 	p, todo := &x.w.plan, &x.todo
 	x.look(todo.Params)

@@ -1,36 +1,32 @@
-// Package faults runs a whole job (the real shards, coordinator, placement and
-// worker protocol) in one process, in virtual time, on one single-threaded
-// event loop seeded from one number (docs/guarantees.md, C20).
+// Package faults runs a whole job (the real shards, coordinator, placement and worker protocol) in one process, in
+// virtual time, on one single-threaded event loop seeded from one number (docs/guarantees.md, C20).
 //
-// A seed draws a [Plan]: a small job and what goes wrong. Messages are lost,
-// repeated, delayed and reordered; nodes are cut off, in one direction or both,
-// and stand still; brokers fall silent; workers crash, leave, come late and are replaced by a second
-// process of their name; servers crash, restart from their last cut, and go on
-// beside their successor for a while; they join, leave, stay away and lose their folders, and shards and
-// coordinators move; unfinished cuts are torn and recorded
-// ones rot; disks are away for a while; compare-and-sets fail, succeed unheard or land late;
-// the store is lost, or put back from a backup; clocks differ. In half of the schedules the shards have
-// backups, which take over, are removed and are repaired (failover.go). Half of the jobs that can have embedding tables
-// have some (tables.go).
+// A seed determines a [Plan]: a small job and its faults. Messages are lost, duplicated, delayed and reordered. Nodes
+// are partitioned, in one direction or both, and paused. Brokers fall silent, and clocks differ. Workers crash, leave,
+// join late and are replaced by a second process with their name. Servers crash, restart from their last checkpoint,
+// and keep running beside their successor for a while. They also join, leave, stay away and lose their folders, so that
+// shards and coordinators move.
 //
-// Shards, coordinator and workers are made from a job's record by the code that makes
-// them on a cluster (record.go).
+// Unfinished checkpoints are torn, recorded ones are damaged, and disks are unavailable for a while. A compare-and-set
+// fails, succeeds without a reply, or arrives late. The store is lost, or restored from a backup. In half of the
+// schedules the shards have backups, which take over, are removed and are repaired (failover.go). Half of the jobs that
+// can have embedding tables have some (tables.go).
 //
-// What must hold is audited while it happens (audit.go): every step closes with
-// exactly the contributions it should, nothing is acknowledged that is not in
-// the model, no recorded cut is lost, and every number published, saved or
-// handed to a worker equals that of the undisturbed run bit for bit. When the
+// Shards, coordinator and workers are built from a job's record by the same code as on a cluster (record.go).
+//
+// The guarantees are audited while the job runs (audit.go). Every step must commit with exactly the right
+// contributions, every acknowledged push must be in the model, and no recorded checkpoint may be lost. Every number
+// that is published, saved or given to a worker must be bitwise identical to that of the undisturbed run. When the
 // faults have ended, every wait must end.
 //
-// [Run] runs one seed, [Range] many on all cores. A plan's run reads no clock,
-// starts no goroutine and iterates over no map where order matters, so a seed
-// replays exactly: its trace has the same hash every time.
+// [Run] runs one seed, and [Range] runs many on all cores. A run reads no clock, starts no goroutine and iterates over
+// no map where the order matters. A seed therefore replays exactly: its trace has the same hash every time.
 //
-// Not simulated: the adapters around the state machines (goroutines,
-// connections, files), and damage to messages, which checksums turn into loss, but in
-// parameters that are received where the worker reads them.
+// The drivers around the state machines (goroutines, connections, files) are not simulated. Neither are damaged
+// messages, which checksums turn into lost ones, except for parameters that are received directly into the worker's
+// memory.
 //
-// Its API may change.
+// The package's API may change.
 package faults
 
 import (
@@ -46,8 +42,8 @@ import (
 	"tributary/ledger"
 )
 
-// event is something that happens at a virtual time. Ties are broken by a
-// seeded number and then by order of creation, so a seed replays exactly.
+// event is an action at a virtual time. Ties are broken by a seeded number and then by the order of creation, so a seed
+// replays exactly.
 type event struct {
 	at  time.Duration
 	tie uint32
@@ -104,37 +100,37 @@ func (q *queue) pop() event {
 
 // world is the state of one schedule.
 type world struct {
-	prefixes int // that workers have sent
+	prefixes int // the number of prefixes that workers have sent
 
 	plan  Plan
 	key   rng.Key
 	draws uint64
 	now   time.Duration
-	moved time.Duration // when a shard last logged something
+	moved time.Duration // the time of the latest log entry of any shard
 	n     uint64
 	queue queue
 	hash  uint64
 	trace io.Writer                         // nil: no readable trace
-	watch func(from string, h *wire.Header) // nil: nobody looks at what is sent
+	watch func(from string, h *wire.Header) // if not nil, it is called for every message that is sent
 
 	spec        []byte         // the job's record
-	pipe        *plan.Pipeline // how it runs
+	pipe        *plan.Pipeline // the compiled job
 	layout      *layout.Layout
 	ranges      []layout.Range // chunks of each shard
 	servers     []*serverNode
 	workers     []*workerNode
-	owners      []string // node of each shard, as the job was submitted
+	owners      []string // the node of each shard at the job's submission
 	coordinator string
 	auth        authority
 	audit       audit
 	replay      *replay       // audits a job with fragments
 	silentUntil time.Duration // the only broker is silent until then
-	memory      memory        // that processes share
+	memory      memory        // the memory that processes share
 	detours     detours
 	severed     map[[2]string]time.Duration // until when the streams from one server to another are broken
-	stopped     bool                        // somebody asked for it, and the job did
-	resumed     bool                        // and went on
-	failed      bool                        // it halted because round after round failed
+	stopped     bool                        // The job has stopped at an operator's request.
+	resumed     bool                        // The job was resumed after that.
+	failed      bool                        // The job has halted because a round failed repeatedly.
 	fault       string
 	counts      Counts
 }
@@ -171,7 +167,7 @@ func newWorld(p Plan, g *golden, trace io.Writer) (*world, error) {
 	return w, nil
 }
 
-// draw is the next seeded number in [0, 1).
+// draw returns the next seeded number in [0, 1).
 func (w *world) draw() float64 {
 	w.draws++
 	return w.key.Float64(w.draws)
@@ -181,8 +177,7 @@ func (w *world) intn(n int) int { return int(w.draw() * float64(n)) }
 
 func (w *world) chance(p float64) bool { return w.draw() < p }
 
-// bad reports whether something that goes wrong with probability p does so now:
-// never once the faults have ended.
+// bad reports whether a fault with probability p happens now. It is always false once the faults have ended.
 func (w *world) bad(p float64) bool { return p > 0 && !w.quiet() && w.draw() < p }
 
 func (w *world) between(lo, hi time.Duration) time.Duration {
@@ -196,11 +191,10 @@ func (w *world) after(d time.Duration, do func()) {
 	w.queue.push(event{at: w.now + d, tie: uint32(w.key.Uint64(w.draws) >> 32), n: w.n, do: do})
 }
 
-// quiet says that the time of faults is over; from then on all waits must end.
+// quiet reports whether the faults have ended. From then on, every wait must end.
 func (w *world) quiet() bool { return w.now > w.plan.Faults.Until }
 
-// run processes events until the job has ended, a promise is broken, or the
-// deadline passes.
+// run processes events until the job has ended, a guarantee is violated, or the deadline passes.
 func (w *world) run() {
 	for w.fault == "" && !w.finished() {
 		if len(w.queue) == 0 {
@@ -210,7 +204,7 @@ func (w *world) run() {
 		e := w.queue.pop()
 		w.now = e.at
 		if w.counts.Events++; w.counts.Events > storm {
-			w.fail("%d events, and no end: messages that beget messages", storm)
+			w.fail("%d events, and no end: messages trigger each other in a loop", storm)
 			return
 		}
 		if w.now > max(w.plan.Faults.Until, w.moved)+patience {
@@ -221,21 +215,20 @@ func (w *world) run() {
 	}
 }
 
-// patience is how long after the last fault the job must have ended, or made
-// another step: some links carry a thousand bytes a second.
+// patience is the time after the last fault within which the job must end or take another step. It is long because some
+// links carry only a thousand bytes per second.
 const patience = 5 * time.Minute
 
-// storm is how many events no schedule has unless somebody answers answers.
+// storm is a number of events that a schedule reaches only if messages trigger each other without end.
 const storm = 10_000_000
 
-// finished reports whether the job has ended and all workers that live know it:
-// every wait has ended.
+// finished reports whether the job has ended and all live workers know that, so that every wait has ended.
 func (w *world) finished() bool {
 	led := &w.auth.led
 	switch {
 	case !w.auth.lost && w.tablesFull():
 	case w.auth.lost, led.Halted && w.mayHalt():
-		return false // somebody will look after it
+		return false // The simulated operator will resume it.
 	case led.Halted:
 		w.fail("the job halted: %s", led.Reason)
 		return true
@@ -257,7 +250,7 @@ func (w *world) finished() bool {
 	return true
 }
 
-// blame says what everybody waits for.
+// blame describes what each process is waiting for.
 func (w *world) blame() string {
 	s := fmt.Sprintf("%d decisions, timeline %d; ", w.auth.led.N, w.auth.led.Timeline)
 	for _, n := range w.workers {

@@ -17,13 +17,13 @@ import (
 // cohort holds the inputs and results of a round's clients. Its memory is reused from round to round.
 type cohort struct {
 	o fedopt.LocalWork
-	n int // parameters
-	// given are the parameters that clients got that may still count, by the step for
-	// which they were asked.
+	n int // the number of parameters
+	// given holds the parameters that were sent to clients whose updates may still count, by the step for which the
+	// clients were invited.
 	given  map[uint64][]float32
-	places []int                   // of the clients that count in this round
-	made   []fedopt.Round[float32] // by them; there may be room for more
-	states *states                 // nil if clients have none
+	places []int                   // the places of the clients that count in this round
+	made   []fedopt.Round[float32] // the results of those clients, followed by spare entries
+	states *states                 // nil if clients keep no state
 }
 
 func newCohort(spec *job.Spec, n int, dir string) (*cohort, error) {
@@ -41,7 +41,7 @@ func newCohort(spec *job.Spec, n int, dir string) (*cohort, error) {
 	return c, err
 }
 
-// room returns what one more client makes a round of.
+// room allocates the buffers for one more client's round.
 func (c *cohort) room() fedopt.Round[float32] {
 	r := fedopt.Round[float32]{Delta: make([]float32, c.n)}
 	if _, ok := c.o.Extra(); ok {
@@ -53,7 +53,7 @@ func (c *cohort) room() fedopt.Round[float32] {
 	return r
 }
 
-// hand records x as the parameters for the clients asked in round r. It keeps older parameters as long as a client
+// hand records x as the parameters for the clients that round r invites. It keeps older parameters as long as a client
 // works on them or on still older ones.
 func (c *cohort) hand(r *ledger.Round, x []float32) {
 	oldest := r.Step
@@ -64,7 +64,7 @@ func (c *cohort) hand(r *ledger.Round, x []float32) {
 	c.given[r.Step] = x
 }
 
-// keep replaces the states of the clients that counted.
+// keep stores the new states of the clients whose updates counted.
 func (c *cohort) keep(r *watch.Round) error {
 	for i, place := range c.places {
 		if x := &r.Clients[place]; c.states != nil && x.Outcome == watch.Counted {
@@ -76,7 +76,7 @@ func (c *cohort) keep(r *watch.Round) error {
 	return nil
 }
 
-// train trains the clients that count, each on the parameters that it was asked with.
+// train trains the clients that count, each on the parameters that it received with its invitation.
 func (f *federation) train(ctx context.Context, d *decided) error {
 	var beside []float32
 	if f.pipe.Rule.Spec().Beside != "" {
@@ -112,7 +112,7 @@ func (f *federation) train(ctx context.Context, d *decided) error {
 	})
 }
 
-// combine does what shards do with the contributions of a step.
+// combine aggregates the clients' updates of a round, as shards do.
 func (f *federation) combine(d *decided) (optim.Input[float32], error) {
 	sent := make([]aggregate.Contribution[float32], len(f.places))
 	extra, more := f.o.Extra()

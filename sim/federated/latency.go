@@ -8,20 +8,19 @@ import (
 	"tributary/job"
 )
 
-// latency says when clients are done. It is a function of seed, client and round, so that
-// nothing depends on the order in which it is asked.
+// latency determines when clients finish. It is a function of the seed, the client and the round, so the order of the
+// calls does not matter.
 type latency struct {
 	job.Latency
 	seed uint64
 }
 
-// longest keeps sums of times within 64 bits.
+// longest limits a latency, so that sums of times fit in 64 bits.
 const longest = 1e16
 
-// of is how long a client takes that is asked in a try of a step, and whether anything
-// comes of it: that nothing does is known when it would have been done. lot breaks ties
-// between clients that are done at once. Times are rounded, for the last bits of eˣ differ
-// from platform to platform.
+// of returns how long a client takes in the given attempt at a step, and whether it succeeds. A failure becomes known
+// at the time when the client would have finished. lot breaks ties between clients that finish together. Times are
+// rounded, because the last bits of eˣ differ between platforms.
 func (l *latency) of(client int, step, try uint64) (took time.Duration, ok bool, lot uint64) {
 	key := rng.New(l.seed, "latency").With(uint64(client))
 	now := key.With(step).With(try)

@@ -12,19 +12,18 @@ import (
 func (s *simulation) judge(w []float32, t uint64) *watch.Judged {
 	clients := s.task.Evaluators(t)
 	of := make([]worker.ClientEval, len(clients))
-	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.EvalClient(w, clients[i]) }) // cannot fail: it does not end early
+	s.spread(context.Background(), len(clients), func(c *worker.Clients, i int) { of[i] = c.EvalClient(w, clients[i]) }) // This cannot fail, because its context never ends.
 	return worker.SumClientEvals(of)
 }
 
-// evalPart is how many test examples a core takes at a time.
+// evalPart is the number of test examples that a core evaluates at a time.
 const evalPart = 1000
 
-// measure evaluates w on all cores. The sum of the losses is in the order of the
-// examples.
+// measure evaluates w on all cores. It sums the losses in the order of the examples.
 func (s *simulation) measure(w []float32) (accuracy, loss float64) {
 	n := s.task.Test.N
 	losses, correct := make([]float64, (n+evalPart-1)/evalPart), make([]int, (n+evalPart-1)/evalPart)
-	s.spread(context.Background(), len(losses), func(c *worker.Clients, i int) { // cannot fail: it does not end early
+	s.spread(context.Background(), len(losses), func(c *worker.Clients, i int) { // This cannot fail, because its context never ends.
 		losses[i], correct[i] = c.Eval(w, i*evalPart, min(n, (i+1)*evalPart))
 	})
 	right := 0
@@ -32,7 +31,7 @@ func (s *simulation) measure(w []float32) (accuracy, loss float64) {
 		loss += losses[i]
 		right += correct[i]
 	}
-	if math.IsNaN(loss) || math.IsInf(loss, 0) { // JSON has no such numbers
+	if math.IsNaN(loss) || math.IsInf(loss, 0) { // JSON cannot hold these values.
 		loss = 0
 	}
 	return float64(right) / float64(n), loss / float64(n)

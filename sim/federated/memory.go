@@ -15,8 +15,8 @@ import (
 type Memory struct {
 	Data   int64 // examples
 	Round  int64 // the updates of the clients that are used in a round
-	Server int64 // parameters, what the rule keeps, and what late clients still work on
-	Disk   int64 // not memory: the states of clients, if each has one
+	Server int64 // the parameters, the optimizer state, and the older parameters on which late clients still train
+	Disk   int64 // the disk space for the clients' states, if they keep any
 }
 
 // MemoryOf estimates the memory that a simulation of the task needs.
@@ -33,7 +33,7 @@ func MemoryOf(task *worker.Task) (m Memory, err error) {
 	if err != nil {
 		return m, err
 	}
-	vector, copies := int64(4*p.Layout.P), int64(4) // those of the rule, handed out, served and combined
+	vector, copies := int64(4*p.Layout.P), int64(4) // the rule's parameters, the sent ones, the served ones, and the aggregated update
 	for i := range p.Rule.Spec().Slots {
 		if p.Rule.Spec().Slots[i].Elements() {
 			copies++
@@ -49,14 +49,14 @@ func MemoryOf(task *worker.Task) (m Memory, err error) {
 	return m, nil
 }
 
-// vectors is how many vectors as long as the model a client takes.
+// vectors returns how many model-sized vectors one client needs.
 func vectors(o *fedopt.LocalWork) int {
 	n := 1
 	if _, ok := o.Extra(); ok {
 		n++
 	}
 	if o.Keeps() {
-		n += 2 // before and after the round
+		n += 2 // the client's state before and after the round
 	}
 	return n
 }

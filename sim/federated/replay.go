@@ -16,7 +16,7 @@ import (
 	"tributary/watch"
 )
 
-// newDecider returns what says how rounds end: the clock or, if it is not nil, a file.
+// newDecider returns the decider of a run: a replay of file if that is not nil, and otherwise the virtual clock.
 func newDecider(s *job.Spec, file *os.File) (decider, error) {
 	if file == nil {
 		return newClock(s, latency{s.Federated.Latency, s.Seed}), nil
@@ -25,7 +25,7 @@ func newDecider(s *job.Spec, file *os.File) (decider, error) {
 		return nil, errors.New("a private job cannot be replayed, because no file records its noise: simulate it without a replay")
 	}
 	if n := s.Places(); n > ledger.MaxRanks {
-		return nil, fmt.Errorf("a replay takes rounds that ask up to %d clients, and this job's ask %d", ledger.MaxRanks, n)
+		return nil, fmt.Errorf("a replay supports rounds that invite up to %d clients, and this job's rounds invite %d", ledger.MaxRanks, n)
 	}
 	r := &replay{file: file}
 	if err := r.read(s); err != nil {
@@ -34,23 +34,23 @@ func newDecider(s *job.Spec, file *os.File) (decider, error) {
 	return r, nil
 }
 
-// replay is the decisions of an earlier run.
+// replay is a decider that reads the decisions of an earlier run.
 type replay struct {
 	file *os.File
-	ends []int64 // by step: where in the file the decision ends that closed it
+	ends []int64 // by step, the file offset after the decision that committed it
 	step uint64
 }
 
-// maxLine bounds a line: a decision, and what came of it.
+// maxLine limits the length of a line, which holds a decision and its result.
 const maxLine = 2 << 20
 
-// read goes through the whole file, so that nothing begins that cannot end. Rounds that a
-// cluster went back over do not count.
+// read validates the whole file first, so that a replay does not fail halfway. It skips the rounds that a cluster has
+// rolled back.
 func (r *replay) read(s *job.Spec) error {
 	in := bufio.NewScanner(r.file)
 	in.Buffer(nil, maxLine)
 	c := checker{cohorts: s.Cohorts(), enough: s.Federated.Trained()}
-	at, before := int64(0), map[uint64][]int64{} // ends, by timeline
+	at, before := int64(0), map[uint64][]int64{} // before holds the ends of each earlier timeline.
 	for n := 1; in.Scan(); n++ {
 		at += int64(len(in.Bytes())) + 1
 		l, err := readLine(in.Bytes())
@@ -65,7 +65,7 @@ func (r *replay) read(s *job.Spec) error {
 			return fmt.Errorf("line %d: this server missed decision %d: merge the files of all servers with tributary decisions FILE… > all.jsonl", n, c.led.N+1)
 		}
 		if err != nil && n == 1 {
-			return errors.New("it does not begin like a decisions.jsonl: want that file of a run")
+			return errors.New("it does not begin like a decisions.jsonl: name the decisions.jsonl of a run")
 		}
 		if err != nil {
 			return fmt.Errorf("line %d: %w: the file was cut or edited, or is another job's", n, err)
@@ -86,7 +86,7 @@ func (r *replay) read(s *job.Spec) error {
 	return nil
 }
 
-// isRecord reports whether a line stands for decisions that its server missed.
+// isRecord reports whether a line is a summary record, which replaces decisions that its server has missed.
 func isRecord(b []byte) bool {
 	_, noDecision := ledger.Decode(b)
 	_, err := ledger.DecodeRecord(b)
@@ -102,29 +102,29 @@ func readLine(b []byte) (l line, err error) {
 	return l, err
 }
 
-// checker finds out whether decisions can be those of a job.
+// checker checks that a sequence of decisions can belong to a job.
 type checker struct {
 	cohorts round.Cohorts
-	enough  int // clients that a round counts at most
+	enough  int // the maximum number of clients that a round counts
 	led     ledger.State
-	last    *ledger.Round    // opened before, in this timeline
-	end     *ledger.Decision // that closed the step before; nil: none did
+	last    *ledger.Round    // the previous round that was opened in this timeline
+	end     *ledger.Decision // the decision that committed the previous step, or nil
 }
 
 // take validates and applies the next decision d. closed is the number of steps closed so far.
 func (c *checker) take(d *ledger.Decision, closed uint64) error {
 	open := c.led.Open
 	if next := c.led.N + 1; !c.led.Apply(d) {
-		return fmt.Errorf("decision %d stands where %d should", d.N, next)
+		return fmt.Errorf("got decision %d, want decision %d", d.N, next)
 	}
 	switch d.Kind {
 	case ledger.Begin:
 		if c.last, c.end = nil, nil; d.Step > closed {
-			return fmt.Errorf("it goes on after %d rounds, of which %d are there", d.Step, closed)
+			return fmt.Errorf("it resumes after %d rounds, but the file has only %d", d.Step, closed)
 		}
 	case ledger.Open:
 		if d.Round.Step != closed || !c.drawn(d.Round) {
-			return fmt.Errorf("round %d does not ask whom this job asks", d.Round.Step+1)
+			return fmt.Errorf("round %d invites other clients than this job does", d.Round.Step+1)
 		}
 		c.last = d.Round
 	case ledger.Close:
@@ -132,7 +132,7 @@ func (c *checker) take(d *ledger.Decision, closed uint64) error {
 			return fmt.Errorf("round %d closes and was not open", d.Step+1)
 		}
 		if n := len(members(d)); n == 0 || n > c.enough || len(d.Ranks) != len(c.last.Clients) {
-			return fmt.Errorf("round %d counts %d clients, and 1 to %d can", d.Step+1, n, c.enough)
+			return fmt.Errorf("round %d counts %d clients, want 1 to %d", d.Step+1, n, c.enough)
 		}
 		for _, place := range members(d) {
 			if d.Pulled != nil && (place >= len(d.Pulled) || d.Pulled[place] < c.last.AskedFor(place) || d.Pulled[place] > d.Step) {
@@ -144,8 +144,8 @@ func (c *checker) take(d *ledger.Decision, closed uint64) error {
 	return nil
 }
 
-// drawn reports whether r asks those that follow from the seed, beside those that were asked
-// before and are still in their places.
+// drawn reports whether r invites exactly the clients that the seed determines, besides those that still hold their
+// places from an earlier round.
 func (c *checker) drawn(r *ledger.Round) bool {
 	busy := map[int]bool{}
 	var anew []int
@@ -162,7 +162,7 @@ func (c *checker) drawn(r *ledger.Round) bool {
 	return len(r.Clients) == c.cohorts.Places && slices.Equal(anew, round.Cohort(c.cohorts.Seed, r.Step+1, r.Try, c.cohorts.Clients, len(anew), busy))
 }
 
-// members are the places that a close counts.
+// members returns the places that the Close decision d counts.
 func members(d *ledger.Decision) (places []int) {
 	for place, m := range d.Ranks {
 		if m.Worker != "" {
@@ -180,7 +180,7 @@ func (r *replay) next() (*decided, error) {
 	}
 	b := make([]byte, to-from)
 	n, err := r.file.ReadAt(b, from)
-	if err != nil && !errors.Is(err, io.EOF) { // the last line may have no end
+	if err != nil && !errors.Is(err, io.EOF) { // The last line may lack its newline.
 		return &decided{}, err
 	}
 	r.step++

@@ -9,8 +9,8 @@ import (
 	"tributary/watch"
 )
 
-// carried shows all vectors and small numbers that the server carries from round to
-// round, to be saved or overwritten.
+// carried visits all vectors and scalars that the server keeps from round to round, so that the caller can save or
+// overwrite them.
 func (f *federation) carried(vector func(name string, x []float32), numbers func(name string, x []float64)) {
 	for _, part := range []struct {
 		name string
@@ -22,10 +22,10 @@ func (f *federation) carried(vector func(name string, x []float32), numbers func
 	}
 }
 
-// givenSection are the parameters given to the clients that were asked for a step.
+// givenSection returns the name of the section with the parameters that were sent to the clients invited for a step.
 func givenSection(step uint64) string { return fmt.Sprintf("given/%d", step) }
 
-// save saves the run as it is between two rounds.
+// save saves the run's state between two rounds.
 func (f *federation) save() error {
 	if f.journal.dir == "" {
 		return nil
@@ -51,7 +51,7 @@ func (f *federation) save() error {
 	return nil
 }
 
-// resume brings the run to where it was saved. Decisions are made again up to there.
+// resume restores the run's saved state. It repeats the decisions up to that round.
 func (f *federation) resume(before func(*watch.Round) error) error {
 	j := f.journal
 	if j.state == nil {

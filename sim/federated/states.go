@@ -10,18 +10,18 @@ import (
 	"tributary/comm/wire"
 )
 
-// states keeps what clients carry from round to round, a vector as long as the model
-// each, in a sparse file: memory holds those of a cohort only. A client has room for two:
-// its newest one, and the one of when the run last saved itself, from which it may have
-// to go on. A client's vector is replaced once its round counts, and not before.
+// states stores the vector that each client keeps from round to round, which is as long as the model. The vectors are
+// in a sparse file, and only those of one cohort are in memory. Each client has room for two vectors: its newest one,
+// and the one from the run's latest save, from which the run may have to resume. A client's vector is replaced only
+// when its update has counted.
 type states struct {
 	f     *os.File
-	n     int    // numbers in a vector
-	at    []byte // by client: which of its two is the newest, 1 or 2; 0: zeros
-	saved []byte // the same, when the run last saved itself
+	n     int    // the number of values in a vector
+	at    []byte // by client, which of its two vectors is the newest: 1 or 2, or 0 if its state is all zeros
+	saved []byte // the value of at when the run was last saved
 }
 
-// statesFile is in the folder of a run until it has finished.
+// statesFile holds the clients' states. It is in a run's folder until the run has finished.
 const statesFile = "clients.state"
 
 // newStates opens the file of client states in dir or, if dir is empty, a private temporary file.
@@ -31,10 +31,10 @@ func newStates(dir string, clients, n int) (*states, error) {
 	if dir != "" {
 		s.f, err = os.OpenFile(filepath.Join(dir, statesFile), os.O_RDWR|os.O_CREATE, 0o644)
 	} else if s.f, err = os.CreateTemp("", "tributary-clients-*"); err == nil {
-		err = os.Remove(s.f.Name()) // it lives as long as it is open
+		err = os.Remove(s.f.Name()) // The file exists as long as it is open.
 	}
 	if err != nil {
-		return nil, fmt.Errorf("a file for the state of clients: %w", err)
+		return nil, fmt.Errorf("create the file for the clients' states: %w", err)
 	}
 	return s, nil
 }
@@ -46,8 +46,7 @@ func (s *states) close() error {
 	return s.f.Close()
 }
 
-// load fills x with a client's vector. It is safe for concurrent use, but not beside
-// store.
+// load fills x with a client's vector. It may be called concurrently with itself, but not with store.
 func (s *states) load(client int, x []float32) error {
 	if s.at[client] == 0 {
 		clear(x)

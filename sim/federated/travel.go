@@ -7,7 +7,8 @@ import (
 	"tributary/protocol"
 )
 
-// travel makes x, which a client sends that was asked for a step, what a server reads of it.
+// travel encodes and decodes the update x of a client for a step in place, so that x holds the values that a server
+// would receive.
 func travel(p *plan.Worker, x []float32, client int, step uint64, role optim.Role) {
 	if p.Push == wire.F32 {
 		return
@@ -20,7 +21,7 @@ func travel(p *plan.Worker, x []float32, client int, step uint64, role optim.Rol
 	}
 }
 
-// handedOut are the parameters that clients get.
+// handedOut returns the parameters x as clients receive them, after encoding and decoding.
 func handedOut(p *plan.Worker, x []float32) []float32 {
 	if p.Pull == wire.F32 {
 		return x

@@ -26,25 +26,26 @@ type Result struct {
 	// DataParallel is the goodput of a synchronous job on the same machines: it runs at the slowest
 	// one's speed while all are up, and loses nothing to communication or checkpoints.
 	DataParallel         float64
-	Counted, Early, Late int // updates; early ones are among the others
+	Counted, Early, Late int // numbers of updates; Early is included in the other two
 	Failures             int
 }
 
-// clock is a simulation. Calls and commits reach learners at once; only uploads take time.
+// clock is a simulation in virtual time. Requests for updates and commits reach the learners at once; only uploads take
+// time.
 type clock struct {
 	Result
 	pipe     *plan.Pipeline
 	spec     job.Learners
-	train    *Training // nil: only time is simulated
+	train    *Training // nil if only the timing is simulated
 	events   events
 	machines []*machine
 	live     []round.Attendee
 	calls    round.Calls
 	next     uint64        // the open round
 	arrived  [][]arrival   // by fragment
-	alarm    time.Duration // for which the end of a grace is scheduled
-	down     int           // machines
-	steps    uint64        // that counted, of single fragments
+	alarm    time.Duration // the time for which the end of the grace period is scheduled
+	down     int           // the number of machines that are down
+	steps    uint64        // the inner steps that have counted, summed over the fragments
 	err      error
 }
 
@@ -57,22 +58,22 @@ type machine struct {
 	id           int
 	step, upload time.Duration
 	key          rng.Key
-	changes      uint64   // between up and down
+	changes      uint64   // the number of times that it has gone up or down
 	process      *process // nil while it is down
 	lostAt       time.Duration
 }
 
-// process is a learner from its start to its failure.
+// process is one run of a learner, from its start to its failure.
 type process struct {
 	*machine
 	pacer     round.Pacer
 	steps     uint64
 	fragments []fragment
-	uploads   []*upload // the first is under way
+	uploads   []*upload // the first one is in progress
 }
 
 type fragment struct {
-	version, from uint64 // from: the inner step at which the next update begins
+	version, from uint64 // from is the inner step at which the next update begins
 	sent, arrived bool
 }
 
@@ -82,7 +83,7 @@ type upload struct {
 	began         time.Duration
 }
 
-// longest bounds virtual time, which must not overflow.
+// longest limits the virtual time, so that it cannot overflow.
 const longest = 50 * 365 * 24 * time.Hour
 
 // Run simulates the job's rounds with the given learners. train may be nil.
@@ -130,7 +131,7 @@ func LongRun(ctx context.Context, p *plan.Pipeline, spec job.Learners) (Result, 
 	return Run(ctx, &longer, spec, nil)
 }
 
-// Availability is the share of the time for which a machine is up.
+// Availability returns the fraction of the time for which a machine is up.
 func Availability(l job.Learners) float64 {
 	if l.MTBF == 0 {
 		return 1
@@ -149,7 +150,7 @@ func duration(seconds float64) time.Duration {
 	return time.Duration(min(seconds*float64(time.Second), float64(longest)))
 }
 
-// draw is an exponentially distributed time.
+// draw returns an exponentially distributed duration with the given mean.
 func (m *machine) draw(mean job.Duration) time.Duration {
 	m.changes++
 	return duration(-time.Duration(mean).Seconds() * math.Log(1-m.key.Float64(m.changes)))
@@ -176,7 +177,8 @@ func (c *clock) fail(m *machine) {
 	c.after(m.draw(c.spec.Repair), func() { c.start(m) })
 }
 
-// stepped ends an inner step: the learner calls, applies commits and sends.
+// stepped completes an inner step. The learner then requests rounds that are due, applies commits and sends its
+// updates.
 func (c *clock) stepped(p *process) {
 	if p.process != p {
 		return
@@ -220,7 +222,7 @@ func (c *clock) send(p *process) {
 	c.upload(p)
 }
 
-// upload begins the first upload of a learner, if it has one.
+// upload starts the first of a learner's queued uploads, if it has any.
 func (c *clock) upload(p *process) {
 	if len(p.uploads) == 0 {
 		return
@@ -243,7 +245,7 @@ func (c *clock) uploaded(p *process, share float64) {
 	c.upload(p)
 }
 
-// decide closes the open round if it is time.
+// decide commits the open round if it is due.
 func (c *clock) decide() {
 	q := c.pipe.FragmentOf(c.next)
 	c.live = c.live[:0]
@@ -292,7 +294,7 @@ type event struct {
 	do func()
 }
 
-// events is a heap: by time, then in the order of their making.
+// events is a heap of events, ordered by time and then by creation.
 type events struct {
 	list []event
 	made uint64

@@ -15,7 +15,7 @@ import (
 // shards, and its results are bitwise identical to theirs. It treats each fragment as a separate model.
 type Outer struct {
 	Params []float32
-	Shared []float32 // the copy that learners have
+	Shared []float32 // the copy of the parameters that the learners have
 
 	pipe      *plan.Pipeline
 	fragments []outerFragment
@@ -88,7 +88,7 @@ type Replica struct {
 	X []float32
 
 	terms *protocol.Terms
-	sent  map[int][]float32 // by chunk, since its last commit
+	sent  map[int][]float32 // by chunk, the update that was sent since the chunk's last commit
 }
 
 // NewReplica returns a replica of the job's model with all parameters set to 0.

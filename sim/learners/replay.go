@@ -35,7 +35,7 @@ type version struct {
 type replayed struct {
 	*Replica
 	inner   Inner
-	done    int // actions
+	done    int // the number of the journal's actions that have been replayed
 	steps   uint64
 	streams ledger.Streams
 	sent    map[version][]float32
@@ -120,7 +120,8 @@ func (r *Replay) close(d *ledger.Decision) error {
 	return err
 }
 
-// update lets a process act until it has made its update relative to a version; nil if it never does.
+// update replays a process's actions until it has made its update relative to the version want, and returns that
+// update. It returns nil if the process never makes it.
 func (r *Replay) update(run uint64, want version) []float32 {
 	x := r.runs[run]
 	if x == nil {

@@ -23,7 +23,7 @@ type Training struct {
 	learners []*trained
 	g        []float32
 
-	loss, steps float64 // sums over the present pass
+	loss, steps float64 // sums over the current pass
 }
 
 type trained struct {

@@ -1,6 +1,5 @@
-// Package local runs a whole cluster inside one process, over the in-process
-// transport: for examples, tests and experiments. The servers are the real
-// ones; only the network, the authority's store and the processes are not.
+// Package local runs a whole cluster inside one process, over the in-process transport, for examples, tests and
+// experiments. It runs the real servers. Only the network, the coordination store and the processes are replaced.
 package local
 
 import (
@@ -30,13 +29,13 @@ type Options struct {
 	Logger  *slog.Logger // nil discards
 }
 
-// Cluster is running servers. Its methods may be called concurrently.
+// Cluster is a set of running servers. Its methods may be called concurrently.
 type Cluster struct {
 	net    *comm.Memory
 	auth   authority.Authority
 	cancel context.CancelFunc
 	group  *errgroup.Group
-	link   comm.Conn // of Fetch
+	link   comm.Conn // the connection that Fetch uses
 	nodes  map[string]*cluster.Node
 	remove string
 }
@@ -67,15 +66,15 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Connect returns a connection for a worker, which closes it.
+// Connect returns a connection for a worker. The caller must close it.
 func (c *Cluster) Connect(name string) comm.Conn { return c.net.Connect(name) }
 
-// Submit hands a job to the servers, waiting until as many as it wants are up.
+// Submit submits a job. It first waits until as many servers are up as the job needs.
 func (c *Cluster) Submit(ctx context.Context, r *job.Record) (*job.Record, error) {
 	return c.submit(ctx, r, nil)
 }
 
-// SubmitFrom is Submit for a job that begins with the given parameters.
+// SubmitFrom is like Submit, for a job that begins with the given parameters.
 func (c *Cluster) SubmitFrom(ctx context.Context, r *job.Record, params []float32) (*job.Record, error) {
 	return c.submit(ctx, r, &admin.First{Params: admin.Values(params), Ask: func(_ context.Context, node, what string, req []byte, out any) error {
 		return c.nodes[node].Answer(what, req, out)
@@ -83,7 +82,7 @@ func (c *Cluster) SubmitFrom(ctx context.Context, r *job.Record, params []float3
 }
 
 func (c *Cluster) submit(ctx context.Context, r *job.Record, first *admin.First) (*job.Record, error) {
-	for r.Spec.Servers == 0 { // it wants all
+	for r.Spec.Servers == 0 { // The job uses all servers, so wait for all of them.
 		if up, _ := admin.Nodes(ctx, c.auth); len(up) == len(c.nodes) || !admin.Sleep(ctx, time.Millisecond) {
 			break
 		}

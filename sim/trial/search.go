@@ -7,8 +7,8 @@ import (
 	"tributary/worker"
 )
 
-// Search runs the trials of a search one after the other, and returns the table that a cluster
-// computes, as [search.Config.Table] reads it.
+// Search runs the trials of a search one after the other. It returns the same results as a cluster, in the form that
+// [search.Config.Table] reads.
 func Search(ctx context.Context, task *worker.Task) ([]float32, error) {
 	s, c, on := task.Spec, &task.Spec.Search, task.ForTrials()
 	table := make([]float32, len(c.Columns())*c.Trials)

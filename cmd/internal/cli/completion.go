@@ -10,17 +10,17 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// completeArg is the first argument by which a shell asks for completions. The
-// words of the line follow it, the program's name left out and the one that is
-// being typed last.
+// completeArg is the first argument when a shell asks for completions. The words of the command line follow it, without
+// the program's name. The last word is the one being typed.
 const completeArg = "--complete"
 
-// completionCmd is `completion`.
+// completionCmd is the command `completion`.
 type completionCmd struct {
 	Shell string `arg:"" help:"bash, zsh or fish." enum:"bash,zsh,fish"`
 }
 
-// Where a program proposes nothing, shells propose files. %[1]s is its name.
+// completions holds the script for each shell, in which %[1]s is the program's name. If the program proposes nothing,
+// the shell proposes files.
 var completions = map[string]string{
 	"bash": `_tributary_%[1]s() {
   local IFS=$'\n'
@@ -55,15 +55,15 @@ func (c *completionCmd) Run(k *kong.Kong) error {
 	return err
 }
 
-// complete prints, one a line, what the last of the words may become: commands,
-// flags, or the values of a flag or argument that has a fixed set of them.
+// complete prints the possible completions of the last word, one per line. They are commands, flags, or the values of
+// an enumerated flag or argument.
 func complete(w io.Writer, n *kong.Node, words []string) {
 	if len(words) == 0 {
 		return
 	}
 	last := len(words) - 1
-	var open *kong.Value // flag that waits for its value
-	args := 0            // arguments so far
+	var open *kong.Value // the flag whose value comes next
+	args := 0            // the number of positional arguments so far
 	for _, word := range words[:last] {
 		switch {
 		case open != nil:
@@ -124,7 +124,7 @@ func child(n *kong.Node, name string) *kong.Node {
 	return nil
 }
 
-// flagOf is the flag that a word names, if its value is the next word.
+// flagOf returns the flag that word names, if that flag takes the next word as its value.
 func flagOf(n *kong.Node, word string) *kong.Value {
 	for _, group := range n.AllFlags(false) {
 		for _, f := range group {

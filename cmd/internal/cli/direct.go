@@ -13,7 +13,7 @@ import (
 	"tributary/comm/direct"
 )
 
-// credentials are what the broker wants; direct endpoints want the same.
+// credentials returns the credentials for the broker. Direct endpoints require the same ones.
 func (b Broker) credentials() (direct.Credentials, error) {
 	c := direct.Credentials{Token: string(b.Token)}
 	first, _, _ := strings.Cut(b.NATS, ",")
@@ -27,7 +27,7 @@ func (b Broker) credentials() (direct.Credentials, error) {
 	if name := cmp.Or(b.Creds, b.NKey); name != "" {
 		file, err := ReadSettings(name)
 		if creds := b.CredsFile(); creds != nil {
-			file = creds.Format() // without the line breaks that a mail program may have added
+			file = creds.Format() // This removes line breaks that a mail program may have added.
 		}
 		if err == nil {
 			c.Key, err = direct.ReadKey(file)
@@ -39,8 +39,8 @@ func (b Broker) credentials() (direct.Credentials, error) {
 	return c, nil
 }
 
-// Direct is the choice of the way between workers and parameter servers. Both have
-// the flag, so that one variable may be set for all.
+// Direct holds the flag that selects the connection between workers and parameter servers. Both have the flag, so that
+// one environment variable can configure all processes.
 type Direct struct {
 	Direct string `help:"Connection between workers and parameter servers: shared memory on one host and TCP otherwise, TCP always, or (off) through the broker." enum:"shared,tcp,off" default:"shared" placeholder:"shared|tcp|off"`
 }
@@ -67,7 +67,7 @@ func (d Direct) client(l *Link, b Broker, name string) (direct.Client, error) {
 // Dialer returns the function with which a server connects to the endpoint of another. Without an access token, the
 // server presents its own credentials.
 func (d Direct) Dialer(l *Link, b Broker, name string) func(ctx context.Context, address, job, token string) (comm.Conn, error) {
-	who, err := d.client(l, b, name) // now: without the broker it is not known whether that has TLS
+	who, err := d.client(l, b, name) // This must happen now, because only the connection to the broker shows whether the cluster uses TLS.
 	return func(ctx context.Context, address, job, token string) (comm.Conn, error) {
 		if err != nil {
 			return nil, err
@@ -89,17 +89,17 @@ func allowed(publish bool, subject string) error {
 	return comm.WorkerMay(publish, subject)
 }
 
-// secure reports whether the broker is reached by TLS: then endpoints are, too.
+// secure reports whether the connection to the broker uses TLS, in which case direct endpoints use it too.
 func (l *Link) secure() bool {
 	_, err := l.NATS().TLSConnectionState()
 	return err == nil
 }
 
-// Listen opens an endpoint for workers at an address and has the link's tensors
-// pass through it; the result's address is for them.
+// Listen opens a direct endpoint for workers at addr, and routes the link's tensors through it. It returns the address
+// to which workers connect.
 func (l *Link) Listen(addr string, b Broker, log *slog.Logger) (e *direct.Endpoint, address string, err error) {
 	host := ""
-	if ip, err := l.NATS().GetClientIP(); err == nil { // as the broker sees us, others may, too
+	if ip, err := l.NATS().GetClientIP(); err == nil { // Other machines can probably reach the address that the broker sees.
 		host = ip.String()
 	}
 	o := direct.EndpointOptions{Allow: allowed, Connected: l.Data.Connected, Logger: log}

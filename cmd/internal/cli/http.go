@@ -9,7 +9,7 @@ import (
 	"tributary/internal/guard"
 )
 
-// HTTP says who may look at what a command serves over HTTP. It is a group of flags.
+// HTTP holds the flags that control access to a command's HTTP server.
 type HTTP struct {
 	HTTPToken Secret   `name:"http-token" help:"Bearer token for read-only HTTP access, or @FILE (default: a new one; required where other machines can reach the address)." placeholder:"TOKEN"`
 	HTTPHost  []string `name:"http-host" help:"Names by which browsers may open it, besides its addresses and localhost." placeholder:"NAME,…"`
@@ -17,9 +17,9 @@ type HTTP struct {
 	HTTPKey   string   `name:"http-key" help:"Private key (PEM) of --http-cert." type:"existingfile" placeholder:"FILE"`
 }
 
-// Listen opens an address, or if its port is taken one of the next ones, up to more
-// further. The guard has the token, made up if none was set. Others are the tokens that
-// open more than a view: none of them may be the one for HTTP.
+// Listen listens on address. If the port is in use, it tries up to more following ports. The returned guard requires
+// --http-token, or a random token if that flag is not set. others are the tokens that allow changes, which the
+// read-only HTTP token must differ from.
 func (h HTTP) Listen(address string, more int, others ...Secret) (net.Listener, *guard.Guard, error) {
 	if h.HTTPToken != "" && slices.Contains(others, h.HTTPToken) {
 		return nil, nil, errors.New("--http-token is the broker's token, so viewers could change jobs: choose another one")

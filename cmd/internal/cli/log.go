@@ -16,7 +16,7 @@ type Log struct {
 func (l Log) New() *slog.Logger {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(l.Level)); err != nil {
-		level = slog.LevelInfo // kong lets nothing else through
+		level = slog.LevelInfo // This cannot happen, because kong has validated the level.
 	}
 	o := &slog.HandlerOptions{Level: level}
 	if l.Format == "json" {
@@ -25,7 +25,7 @@ func (l Log) New() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, o))
 }
 
-// LogFile returns a logger that writes JSON lines to a file, and its close.
+// LogFile returns a logger that appends JSON lines to a file, and a function that closes the file.
 func LogFile(name string) (*slog.Logger, func() error, error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

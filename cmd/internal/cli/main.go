@@ -23,8 +23,8 @@ const (
 	exitOK      = 0
 	exitFailure = 1
 	exitUsage   = 2
-	exitSignal  = 128 // and the signal's number, as shells count it
-	exitAborted = 130 // by a second Ctrl-C
+	exitSignal  = 128 // plus the signal's number, as in shells
+	exitAborted = 130 // after a second Ctrl-C
 )
 
 // noValue matches the parser's error for a flag at the end of the line that lacks its value.
@@ -33,8 +33,8 @@ var noValue = regexp.MustCompile(`: expected .* but got "EOL" \(<EOL>\)$`)
 // unknownFlag matches the parser's error for a flag that the command does not have.
 var unknownFlag = regexp.MustCompile(`^unknown flag --([a-z_-]+)`)
 
-// misread says why a command line cannot be read. Fields of a job are no flags, but
-// values of --set.
+// misread returns the message for a command line that cannot be parsed. If an unknown flag is a field of the job, the
+// message suggests --set.
 func misread(err error) string {
 	text := noValue.ReplaceAllString(err.Error(), ": wants a value")
 	flag, bad := unknownFlag.FindStringSubmatch(text), new(kong.ParseError)
@@ -48,7 +48,7 @@ func misread(err error) string {
 	return text
 }
 
-// commandOf is the program with as much of a command as was understood before err.
+// commandOf returns the program's name, followed by the part of the command that was parsed before err.
 func commandOf(name string, err error) string {
 	if bad := new(kong.ParseError); errors.As(err, &bad) {
 		if command := bad.Context.Selected(); command != nil {
@@ -74,7 +74,7 @@ func Main(name, about string, grammar any, args []string) int {
 	forgetLinks()
 	source, arg0, args := name, args[0], args[1:]
 	name = shell.Base(arg0)
-	name = name[strings.LastIndexByte(name, ' ')+1:] // of "python -m tributary"
+	name = name[strings.LastIndexByte(name, ' ')+1:] // arg0 may be "python -m tributary".
 	p, err := kong.New(grammar, kong.Name(name), kong.Description(about), kong.Writers(Out, named{os.Stderr}), kong.DefaultEnvars("TRIBUTARY"),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.BindTo(ctx, (*context.Context)(nil)),
 		kong.Embed(&versionFlag{}), kong.Vars{"version": name + " " + version()},
@@ -108,15 +108,14 @@ func Main(name, about string, grammar any, args []string) int {
 	return code
 }
 
-// forgetLinks removes the variables that Kubernetes sets in every container for
-// a Service whose name begins like ours: TRIBUTARY_PORT=tcp://10.0.0.1:4222 is
-// no value of --port.
+// forgetLinks removes the environment variables that Kubernetes sets in every container if a Service is named like this
+// program. Otherwise TRIBUTARY_PORT=tcp://10.0.0.1:4222 would be read as the value of --port.
 func forgetLinks() {
 	for _, e := range os.Environ() {
 		name, value, _ := strings.Cut(e, "=")
 		scheme, _, link := strings.Cut(value, "://")
 		if link && strings.HasPrefix(name, "TRIBUTARY_") && strings.HasSuffix(name, "_PORT") && slices.Contains([]string{"tcp", "udp", "sctp"}, scheme) {
-			os.Unsetenv(name) // fails only for names that are none
+			os.Unsetenv(name) // This fails only for an invalid name.
 		}
 	}
 }
@@ -142,12 +141,12 @@ func (w named) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// UntilEOF returns a context that ends, too, when standard input does: the end
-// of a child whose parent died. With follow false it is ctx.
+// UntilEOF returns a context that also ends when standard input is closed, which is how a child notices that its parent
+// has died. If follow is false, the context does not depend on standard input.
 func UntilEOF(ctx context.Context, follow bool) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	if follow {
-		go func() { // ends with the process at the latest: a read of stdin cannot be interrupted
+		go func() { // A read of stdin cannot be interrupted, so this goroutine may run until the process exits.
 			if _, err := io.Copy(io.Discard, os.Stdin); err == nil || ctx.Err() == nil {
 				cancel()
 			}

@@ -15,18 +15,17 @@ import (
 	"sync/atomic"
 )
 
-// Garbage may grow to garbageBytes or, if that is more, to a share of what lives
-// before it is collected. What lives in a server are parameters and the state of its
-// optimizer: at Go's default it would take twice their memory. With small models,
-// whose messages are garbage at once, that default would collect hundreds of times a
-// second and cost a third of the throughput.
+// The garbage collector runs when garbage reaches garbageBytes or a percentage of the live heap, whichever is more.
+// Go's default suits neither large nor small models. A server's live heap holds parameters and optimizer state, and the
+// default would double their memory. With a small model, whose messages become garbage at once, the default would
+// collect hundreds of times a second and cost a third of the throughput.
 const (
 	garbageBytes   = 64 << 20
 	garbagePercent = 20
-	smallHeap      = 4 << 20 // below it Go does not collect at 100 percent
+	smallHeap      = 4 << 20 // Go's minimum heap size at GOGC=100
 
-	leastGarbage  = 32 << 20 // under a tight limit
-	usablePercent = 90       // of a limit; the rest allows for growth between two collections
+	leastGarbage  = 32 << 20 // the garbage that is allowed even under a tight memory limit
+	usablePercent = 90       // the usable part of a limit; the rest allows for growth between two collections
 )
 
 // capacity is the number of bytes that this process may use, or 0 if that is unknown.
@@ -40,13 +39,13 @@ func LimitMemory(bytes int64) {
 	}
 }
 
-// SaveMemory makes the garbage collector allow as little garbage as it ever does, from now on.
+// SaveMemory makes the garbage collector keep garbage to its minimum from now on.
 func SaveMemory() {
 	LimitMemory(1)
-	runtime.GC() // the limit is set after a collection
+	runtime.GC() // The limit takes effect after a collection.
 }
 
-// tuneMemory sets the collector's pace and its soft limit. GOGC and GOMEMLIMIT in the environment come first.
+// tuneMemory sets the collector's pace and its soft limit. GOGC and GOMEMLIMIT in the environment take precedence.
 func tuneMemory() {
 	LimitMemory(Memory())
 	(&pace{ownPercent: os.Getenv("GOGC") == "", ownLimit: os.Getenv("GOMEMLIMIT") == ""}).set()
@@ -55,14 +54,14 @@ func tuneMemory() {
 // pace resets the percentage by which the heap may grow, and the soft limit, after each garbage collection. It detects
 // a collection by its marker object becoming garbage.
 type pace struct {
-	ownPercent, ownLimit bool // the environment does not set them
+	ownPercent, ownLimit bool // The environment does not set GOGC or GOMEMLIMIT, respectively.
 	percent              int
 	limit                int64
 }
 
 func (p *pace) set() {
 	u := readUsage()
-	// Each change stops the world for a moment: small ones are not worth it.
+	// Each change briefly stops all goroutines, so small changes are skipped.
 	if n := percentFor(uint64(u.live)); p.ownPercent && (4*n < 3*p.percent || 3*n > 4*p.percent) {
 		p.percent = n
 		debug.SetGCPercent(n)
@@ -123,8 +122,8 @@ func percentFor(live uint64) int {
 // Memory returns the number of bytes that this process may use, or 0 if unknown.
 func Memory() int64 { return memory(os.DirFS("/")) }
 
-// memory is the machine's, or less if a container or the service manager sets a limit.
-// root is the file system.
+// memory returns the machine's memory, or the limit of the container or service manager if that is lower. root is the
+// root of the file system.
 func memory(root fs.FS) int64 {
 	limit := int64(0)
 	if b, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
@@ -141,7 +140,7 @@ func memory(root fs.FS) int64 {
 		if err != nil {
 			continue
 		}
-		// "max", or a number near 2⁶³ in version 1, is no limit.
+		// "max", or a number near 2⁶³ in cgroup v1, means that there is no limit.
 		if n, err := strconv.ParseInt(string(bytes.TrimSpace(b)), 10, 64); err == nil && n > 0 && (limit == 0 || n < limit) {
 			limit = n
 		}
@@ -149,9 +148,8 @@ func memory(root fs.FS) int64 {
 	return limit
 }
 
-// limitFiles are the files with the limits of this process's control group and of
-// all above it, in versions 1 and 2. A container sees its own group as the root,
-// whatever name it is given.
+// limitFiles returns the files with the memory limits of this process's control group and of its ancestors, for cgroup
+// v1 and v2. A container sees its own group as the root, whatever the group's name is.
 func limitFiles(root fs.FS) []string {
 	b, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {

@@ -12,16 +12,16 @@ import (
 	"tributary/checkpoint"
 )
 
-// nameFile has the name of the node that keeps its data in the folder.
+// nameFile is the file in a node's folder that records the node's name.
 const nameFile = "name"
 
-// KeptName is the name of the node that keeps its data in dir: the one given, or else
-// that of the process before, for which jobs wait, or else a new one.
+// KeptName returns the name of the node that keeps its data in dir, and records it there. Without a given name it
+// reuses the recorded one, because jobs wait for that name. If neither exists, it generates a name.
 func KeptName(dir, given, kind string, log *slog.Logger) (string, error) {
 	file := filepath.Join(dir, nameFile)
 	b, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("name of the node in %s: %w", dir, err)
+		return "", fmt.Errorf("read the node's name in %s: %w", dir, err)
 	}
 	was := strings.TrimSpace(string(b))
 	switch {
@@ -32,13 +32,13 @@ func KeptName(dir, given, kind string, log *slog.Logger) (string, error) {
 	case given == was:
 		return given, nil
 	case was != "":
-		log.Warn("another node's data: jobs with shards in this folder wait for that node", "dir", dir, "node", was, "now", given)
+		log.Warn("the folder holds another node's data: jobs with shards in this folder wait for that node", "dir", dir, "node", was, "now", given)
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("folder of the node: %w", err)
+		return "", fmt.Errorf("create the node's folder: %w", err)
 	}
 	if err := checkpoint.WriteFile(file, []byte(given+"\n")); err != nil {
-		return "", fmt.Errorf("name of the node in %s: %w", dir, err)
+		return "", fmt.Errorf("record the node's name in %s: %w", dir, err)
 	}
 	return given, nil
 }

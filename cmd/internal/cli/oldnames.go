@@ -7,14 +7,13 @@ import (
 	"strings"
 )
 
-// oldNames are the variables of commit 84be7ef, without the PS_ before them. Since then a
-// variable begins with TRIBUTARY_.
+// oldNames lists the environment variables of commit 84be7ef, without their prefix PS_. The prefix is now TRIBUTARY_.
 const oldNames = "CA CREDS DATA DIR EMBED FOR_SERVERS FROM HOST JOB JSON LEASE_TTL LOG_FORMAT LOG_LEVEL NAME NATS NO_EVAL OUT PAIRS PARAMS " +
 	"PASSWORD PATIENCE PLAIN PORT PRINT PROCESSES QUIET REPLACE REPORT RESUME ROUNDS RULES RUNS SECONDS SEEDS SERVERS SET SHARDS TENSORS " +
 	"THREADS TIMEOUT TOKEN TRACE USER WAIT WARMUP WORKERS"
 
-// takeOldNames gives variables with an old name their new one, unless that is set, too, and
-// says so. Children get both and say nothing.
+// takeOldNames copies each variable with an old name to its new name, unless that is set too, and prints a notice.
+// Child processes inherit both names, so they print nothing.
 func takeOldNames(w io.Writer) {
 	var was, now []string
 	for name := range strings.FieldsSeq(oldNames) {
@@ -27,7 +26,7 @@ func takeOldNames(w io.Writer) {
 			continue
 		}
 		if err := os.Setenv(present, value); err != nil {
-			continue // of a name and a value that the environment had
+			continue // This cannot happen, because the name and the value come from the environment.
 		}
 		was, now = append(was, old), append(now, present)
 	}

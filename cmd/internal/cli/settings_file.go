@@ -14,7 +14,7 @@ func ReadSettings(name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read
+	defer f.Close()
 	const most = jobfile.MaxSpecBytes
 	if info, err := f.Stat(); err == nil && info.Size() > most {
 		return nil, fmt.Errorf("%s has %d bytes, and a file of settings has %d MiB at most: check that it is the right file", name, info.Size(), most>>20)

@@ -10,9 +10,8 @@ import (
 	"time"
 )
 
-// ErrStopped is returned by a command whose work was cut short by a signal and
-// that has saved and said what there is to it. The process then ends with the
-// signal's exit code. Commands that only a signal ends, such as servers, return
+// ErrStopped is returned by a command that a signal has interrupted, after it has saved and reported its results. The
+// process then exits with the signal's exit code. Commands that normally end with a signal, such as servers, return
 // nil.
 var ErrStopped = errors.New("stopped by a signal")
 
@@ -20,15 +19,14 @@ var ErrStopped = errors.New("stopped by a signal")
 // signal, and the user may press twice.
 const sameCtrlC = time.Second
 
-// signalled returns a context that the first SIGINT, SIGTERM or SIGHUP ends, with
-// an [ended] as its cause.
+// signalled returns a context that the first SIGINT, SIGTERM or SIGHUP cancels, with an [ended] as its cause.
 func signalled() (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 8)
-	// A closed pipe makes writes fail; without SIGPIPE here it would end the process,
-	// and `tributary up | tee log` would lose its run with tee.
+	// With SIGPIPE in this list, a closed pipe only makes writes fail. Otherwise it would kill the process, and
+	// `tributary up | tee log` would lose its run when tee exits.
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
-	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP.
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	done := make(chan struct{})
@@ -42,17 +40,17 @@ func signalled() (context.Context, func()) {
 
 type failKey struct{}
 
-// failed is why a context of signalled ended if not by a signal.
+// failed is the cause of a context from signalled that [Fail] has canceled.
 type failed struct{ error }
 
-// Fail ends the command that ctx is of, which then fails with err, whatever it returns.
+// Fail cancels the command to which ctx belongs. The command then fails with err, whatever it returns.
 func Fail(ctx context.Context, err error) {
 	if fail, ok := ctx.Value(failKey{}).(func(error)); ok {
 		fail(err)
 	}
 }
 
-// outcome is the error of a command that returned err.
+// outcome returns the error of a command that has returned err. An error given to [Fail] takes precedence.
 func outcome(ctx context.Context, err error) error {
 	if why := (failed{}); errors.As(context.Cause(ctx), &why) {
 		return why.error
@@ -60,9 +58,8 @@ func outcome(ctx context.Context, err error) error {
 	return err
 }
 
-// obey calls end for the first signal, and abort for a Ctrl-C that comes well after
-// it, until done is closed. `timeout` sends two SIGTERMs at once, and service
-// managers more of them: these ask for the same again.
+// obey handles signals until done is closed. It calls end for the first signal, and abort for a later Ctrl-C. Repeated
+// SIGTERMs do not abort, because `timeout` sends two at once and service managers send more.
 func obey(signals <-chan os.Signal, done <-chan struct{}, end func(os.Signal), abort func()) {
 	var first time.Time
 	for {
@@ -82,12 +79,12 @@ func obey(signals <-chan os.Signal, done <-chan struct{}, end func(os.Signal), a
 	}
 }
 
-// ended is why a context of signalled ended.
+// ended is the cause of a context from signalled that a signal has canceled.
 type ended struct{ by os.Signal }
 
 func (e ended) Error() string { return e.by.String() }
 
-// code is the exit code of a process that a signal ended, as shells count it.
+// code returns the exit code that shells use for a process that the signal has ended.
 func (e ended) code() int {
 	if n, ok := e.by.(syscall.Signal); ok {
 		return exitSignal + int(n)
@@ -103,14 +100,14 @@ func exitCode(ctx context.Context, err error) (code int, tell bool) {
 	switch {
 	case err == nil:
 		return exitOK, false
-	case errors.Is(err, ErrStopped) && !cut: // the starter of this process wanted it so
+	case errors.Is(err, ErrStopped) && !cut: // The parent process asked for the stop, without a signal.
 		return exitOK, false
 	case errors.Is(err, ErrStopped):
 		return by.code(), false
 	case cut && errors.Is(err, context.Canceled):
-		return by.code(), err.Error() != context.Canceled.Error() // which is no news
+		return by.code(), err.Error() != context.Canceled.Error() // A bare cancellation is not worth a message.
 	case errors.As(err, &path) && path.Path == os.Stdout.Name() && errors.Is(err, syscall.EPIPE):
-		return exitSignal + int(syscall.SIGPIPE), false // `tributary predict … | head` has seen enough
+		return exitSignal + int(syscall.SIGPIPE), false // The reader has closed the pipe, as in `tributary predict … | head`.
 	}
 	return exitFailure, true
 }

@@ -2,14 +2,14 @@ package cli
 
 import "tributary/comm/trace"
 
-// Trace has a process note what happens to tensors, for `tributary bench step --trace`.
+// Trace holds the flags with which a process traces its tensors, for `tributary bench step --trace`.
 type Trace struct {
 	TraceLog  string `help:"File for a trace of tensor events." hidden:"" placeholder:"FILE"`
 	TraceFrom uint64 `help:"First step to trace." hidden:""`
 	TraceTo   uint64 `help:"Step at which tracing stops." hidden:""`
 }
 
-// Open begins the log. It is nil, and notes nothing, where there is no file.
+// Open starts the trace. Without --trace-log it returns a nil log, which records nothing.
 func (t Trace) Open() (*trace.Log, error) {
 	if t.TraceLog == "" {
 		return nil, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// versionFlag is part of every program.
+// versionFlag adds --version to every program.
 type versionFlag struct {
 	Version kong.VersionFlag `help:"Print version, commit and Go version, and exit." env:"-"`
 }
@@ -24,7 +24,8 @@ func (versionCmd) Run(k *kong.Kong) error {
 	return err
 }
 
-// The Makefile and python/backend.py set these with -ldflags -X. Go itself notes no commit in a linked work tree, or with -buildvcs=false.
+// The Makefile and python/backend.py set these variables with -ldflags -X, because Go records no commit in a linked
+// work tree or with -buildvcs=false.
 var release, builtFrom string
 
 // Release returns the release and the commit of this program in one word, as in 0.2.0+f6fb9ed, for lists of processes.
@@ -40,7 +41,7 @@ func Release() string {
 	return strings.TrimSuffix(fmt.Sprintf("%s+%.7s", cmp.Or(release, "devel"), commit), "+")
 }
 
-// version says what this program was built from, as the build itself noted it.
+// version describes the source and the Go version of this program, from its build information.
 func version() string {
 	b, ok := debug.ReadBuildInfo()
 	if !ok {

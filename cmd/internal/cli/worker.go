@@ -14,7 +14,7 @@ import (
 	"tributary/worker"
 )
 
-// WorkerRun is `worker run`.
+// WorkerRun is the command `worker run`.
 type WorkerRun struct {
 	Job      string        `help:"Name of the job to work for." required:"" placeholder:"NAME"`
 	Name     string        `help:"Name of this worker, unique in the job (default: the name in --creds, or the host's name and a number)." placeholder:"NAME"`
@@ -30,7 +30,7 @@ type WorkerRun struct {
 	Log
 }
 
-// Run works for the job until it ends or ctx does.
+// Run runs a worker until the job ends or ctx is canceled.
 func (c *WorkerRun) Run(ctx context.Context) error {
 	if err := c.checkClient(); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	if _, err := fmt.Printf("%s: %s; %d contributions pushed\n", name, end, res.Pushed); err != nil {
 		log.Debug("not printed", "err", err)
 	}
-	if res.Ended == worker.Cancelled { // others take over; a supervisor must not take it for done
+	if res.Ended == worker.Cancelled { // Other workers take over. A supervisor must not conclude that the job is done.
 		return ErrStopped
 	}
 	return nil
@@ -101,7 +101,7 @@ func (c *WorkerRun) work(ctx context.Context, o worker.Options) (worker.Result, 
 	return res.Result, err
 }
 
-// DefaultName makes a name from the host's that is hardly taken.
+// DefaultName returns a name that is derived from the host name and is unlikely to be in use.
 func DefaultName(kind string) string {
 	host, err := os.Hostname()
 	if err != nil {

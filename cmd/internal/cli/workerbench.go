@@ -13,7 +13,7 @@ import (
 	"tributary/worker"
 )
 
-// WorkerBench is `worker bench`: a part of `tributary bench step`.
+// WorkerBench is the command `worker bench`, which `tributary bench step` starts.
 type WorkerBench struct {
 	Job    string `help:"Name of the job." required:"" placeholder:"NAME"`
 	Name   string `help:"Name of this worker." required:"" placeholder:"NAME"`
@@ -61,7 +61,7 @@ func (c *WorkerBench) work(ctx context.Context, name string, notes *trace.Log, m
 		return err
 	}
 	wait := Waiting
-	if c.Count > 1 { // all of them would say the same
+	if c.Count > 1 { // All workers would print the same messages.
 		wait = func(text string) { log.Info("waiting", "worker", name, "for", text) }
 	}
 	*m, err = worker.Synthetic(ctx, worker.Options{Until: c.Until, Trace: notes, Data: link.Data, Control: link.Control, Job: c.Job, Name: name,

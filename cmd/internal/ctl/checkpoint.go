@@ -70,8 +70,7 @@ func (c *CheckpointListCmd) Run() error {
 // integrity.
 type CheckpointVerifyCmd struct{ checkpointFlags }
 
-// Run prints a line per checkpoint and per damaged file, and fails if there is
-// one.
+// Run prints a line for each checkpoint and for each damaged file. It fails if any file is damaged.
 func (c *CheckpointVerifyCmd) Run() error {
 	files, err := c.find()
 	if err != nil {
@@ -84,7 +83,7 @@ func (c *CheckpointVerifyCmd) Run() error {
 			switch err := f.Verify(); {
 			case err == nil:
 				whole++
-			case !errors.Is(err, os.ErrNotExist): // else a running server has just replaced it
+			case !errors.Is(err, os.ErrNotExist): // A missing file has just been replaced by a running server.
 				bad++
 				fmt.Println(err)
 			}

@@ -15,7 +15,7 @@ import (
 	"tributary/cmd/internal/follow"
 )
 
-// confirmFlags are those of a command that asks before it changes a cluster.
+// confirmFlags holds the flags of a command that asks for confirmation before it changes a cluster.
 type confirmFlags struct {
 	Yes bool `short:"y" help:"Do not ask for confirmation."`
 	follow.ClusterFlags
@@ -28,7 +28,7 @@ func (c *confirmFlags) confirm(ctx context.Context, question string) error {
 	}
 	fmt.Fprintf(os.Stderr, "%s [y/N] ", question)
 	answer := make(chan string, 1)
-	go func() { // until a line is read, or the process ends
+	go func() { // This goroutine runs until it has read a line or the process exits.
 		line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 		if err != nil {
 			fmt.Fprintln(os.Stderr)

@@ -54,9 +54,9 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 	})
 }
 
-// explain prints how the job rec runs, and what it takes of the memory of those servers that own its shards.
+// explain prints how the job rec runs, and how much memory it needs on the servers that own its shards.
 func (c *ExplainCmd) explain(rec *job.Record, servers []admin.Server) error {
-	if err := rec.Spec.OnCluster(); err != nil { // and so in tributary simulate alone
+	if err := rec.Spec.OnCluster(); err != nil { // The job can run only in `tributary simulate`.
 		p, err := plan.CompileAlone(rec)
 		if err != nil {
 			return err

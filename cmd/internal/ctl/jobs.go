@@ -33,12 +33,12 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 			return err
 		}
 		all := make([]watch.Status, len(recs))
-		var g errgroup.Group // side by side: one that is silent takes seconds
+		var g errgroup.Group // Query the jobs concurrently, because a job that does not answer takes seconds.
 		g.SetLimit(64)
 		for i, r := range recs {
 			g.Go(func() error { all[i] = follow.NewPoller(link, r).Status(ctx); return nil })
 		}
-		g.Wait() // none fails
+		g.Wait() // The goroutines return no errors.
 		each := make([]*watch.Status, len(all))
 		for i := range all {
 			each[i] = &all[i]

@@ -28,12 +28,12 @@ type NodesCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
-// listed is a process and what the job records say that it hosts.
+// listed is a process with the shards and coordinators that it hosts according to the jobs' records.
 type listed struct {
 	gossip.Node
 	Shards      map[string][]int `json:"shards"`            // by job
 	Backups     map[string][]int `json:"backups,omitempty"` // the shards whose backups it runs, by job
-	Coordinates []string         `json:"coordinates"`       // jobs
+	Coordinates []string         `json:"coordinates"`       // the names of the jobs that it coordinates
 	Leaving     bool             `json:"leaving,omitempty"`
 	// Versions holds the protocol and numerics versions of a live server.
 	Versions *protocol.ProgramVersions `json:"versions,omitempty"`
@@ -95,9 +95,9 @@ type placedJob struct {
 	now ledger.Placement
 }
 
-// records are the jobs and the live servers, as the broker knows them.
+// records returns the jobs and the live servers from the coordination store.
 func (c *NodesCmd) records(ctx context.Context) (recs []placedJob, servers []admin.Server, err error) {
-	if c.Seen != nil { // the list is known, so do not wait for an absent broker
+	if c.Seen != nil { // Gossip has already listed the processes, so do not wait for an absent broker.
 		limited, cancel := context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 		ctx = limited
@@ -105,7 +105,7 @@ func (c *NodesCmd) records(ctx context.Context) (recs []placedJob, servers []adm
 	err = c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
 		var serr error
 		all, rerr := admin.Jobs(ctx, a)
-		for _, r := range all { // where they are now
+		for _, r := range all { // Look up each job's current placement.
 			placed := placedJob{Record: r}
 			if s, err := admin.ReadDecided(ctx, a, r.Name, ledger.State{}); err == nil {
 				r.Owners, r.Coordinator = s.Sum().Or(r.Owners).Nodes(), cmp.Or(s.Sum().Leader, r.Coordinator)
@@ -122,7 +122,7 @@ func (c *NodesCmd) records(ctx context.Context) (recs []placedJob, servers []adm
 	return recs, servers, err
 }
 
-// leased are the servers that have a lease, and those that jobs wait for.
+// leased returns the servers that have a lease, and the servers that jobs are waiting for.
 func leased(servers []admin.Server, recs []placedJob) []gossip.Node {
 	var all []gossip.Node
 	for _, s := range servers {

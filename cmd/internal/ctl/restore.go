@@ -26,7 +26,7 @@ type RestoreCmd struct {
 // Run lists the jobs that the servers have checkpoints of, asks for confirmation, and restores those that can be
 // restored.
 func (c *RestoreCmd) Run(ctx context.Context) error {
-	c.Timeout = max(c.Timeout, time.Minute) // servers read their disks
+	c.Timeout = max(c.Timeout, time.Minute) // The servers must read their disks.
 	var all []admin.Restoration
 	err := c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
 		all, err = c.find(ctx, link, a)
@@ -62,7 +62,7 @@ func (c *RestoreCmd) Run(ctx context.Context) error {
 	})
 }
 
-// find returns the jobs that were asked for.
+// find returns the jobs that the user has asked to restore.
 func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Authority) ([]admin.Restoration, error) {
 	servers, err := admin.Nodes(ctx, a)
 	if err != nil {

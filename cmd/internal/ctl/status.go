@@ -47,7 +47,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 // StatusJSON is the output of `tributary status --json`: the status, plus the fields that earlier releases printed.
 type StatusJSON struct {
 	watch.Status
-	Since float64 `json:"waiting_seconds,omitempty"` // now in waiting_for
+	Since float64 `json:"waiting_seconds,omitempty"` // superseded by waiting_for
 }
 
 func statusJSON(s watch.Status) StatusJSON {

@@ -8,7 +8,7 @@ import (
 	"tributary/watch"
 )
 
-// sayLearners writes the rows of tributary status for a job with fragments.
+// sayLearners writes the rows of the status that describe the learners of a job with fragments.
 func sayLearners(w io.Writer, learners []watch.Learner, goodput float64) {
 	if goodput > 0 {
 		fmt.Fprintf(w, "goodput\t%.0f %% of the learners' possible inner steps contributed to the model\n", 100*goodput)
@@ -22,7 +22,7 @@ func sayLearners(w io.Writer, learners []watch.Learner, goodput float64) {
 	}
 }
 
-// rankRuns lists ranks, and long runs of them by their ends: a learner may have dozens.
+// rankRuns formats ranks, and abbreviates long consecutive runs as ranges, because a learner may have dozens of ranks.
 func rankRuns(ranks []int) string {
 	var words []string
 	for len(ranks) > 0 {

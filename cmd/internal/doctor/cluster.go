@@ -118,7 +118,7 @@ func (c *checker) readStore(ctx context.Context, r *report, nc *nats.Conn) ([]ad
 	if err != nil {
 		return nil, err
 	}
-	defer store.Close()                                          // only read
+	defer store.Close()
 	if doubt, _ := admin.RevocationsInDoubt(ctx, store); doubt { // The next read reports an error.
 		r.add(warning, "revocations", "", "the store was restored: %s", admin.ResendRevocations)
 	}

@@ -23,16 +23,16 @@ import (
 type Progress struct {
 	out      io.Writer
 	fancy    bool
-	drawn    bool // a line stands there that the next one replaces
+	drawn    bool // A progress line is on the screen, and the next one replaces it.
 	lastLine time.Time
 	lastStep uint64
 	waits    string
 	waited   time.Time
-	trouble  string // what is said of a job that goes on all the same
+	trouble  string // the latest warning about a job that is still training
 	troubled time.Time
-	Unit     string    // what the job counts
-	search   *job.Spec // nil unless that are trials
-	game     bool      // whose loss says nothing
+	Unit     string    // the word for the job's steps, such as "step" or "round"
+	search   *job.Spec // nil unless the job is a hyperparameter search
+	game     bool      // The job is a game, whose loss is not informative.
 	backups  backupLog
 }
 
@@ -86,8 +86,8 @@ func (p *Progress) Status(s *watch.Status) {
 	}
 }
 
-// lateAgain is how long it takes until the same trouble of a job that goes on is worth
-// another line: a worker may be late now and then.
+// lateAgain is the minimum time before the same warning about a running job is printed again, because a worker may be
+// late repeatedly.
 const lateAgain = time.Minute
 
 // verdict prints, without repeating itself, what the job is waiting for or what else is wrong.
@@ -95,7 +95,7 @@ func (p *Progress) verdict(s *watch.Status) {
 	switch v := s.Verdict(); {
 	case p.search != nil && trying(s):
 	case v.Level == watch.Stuck && s.WaitingFor != nil:
-		if !s.WaitingFor.Progressing() || time.Since(p.waited) >= lineEvery { // the bytes change with every status
+		if !s.WaitingFor.Progressing() || time.Since(p.waited) >= lineEvery { // The byte count changes with every status.
 			p.waited = time.Now()
 			p.Wait("waiting for " + s.WaitingFor.String())
 		}
@@ -107,7 +107,7 @@ func (p *Progress) verdict(s *watch.Status) {
 	}
 }
 
-// trying reports whether a search waits for a live worker, whose trial takes its time.
+// trying reports whether a search is waiting for a live worker to finish its trial.
 func trying(s *watch.Status) bool {
 	w := s.WaitingFor
 	return s.Timeline > 0 && w != nil && w.Kind == watch.ForWorker && slices.ContainsFunc(s.Workers, func(x watch.Worker) bool {
@@ -115,7 +115,7 @@ func trying(s *watch.Status) bool {
 	})
 }
 
-// counted returns the status as it is shown: that of a search counts trials, not steps.
+// counted returns the status to display. For a search, it counts trials instead of steps.
 func (p *Progress) counted(s *watch.Status) *watch.Status {
 	if p.search == nil {
 		return s
@@ -131,7 +131,7 @@ func (p *Progress) line(s *watch.Status) {
 	fmt.Fprintf(p.out, "%s %d/%d  %s\n", p.Unit, s.Step, s.Steps, strings.Join(p.figures(s), "  "))
 }
 
-// figures are what is measured, the most wanted first.
+// figures returns the job's formatted metrics, the most important first.
 func (p *Progress) figures(s *watch.Status) []string {
 	if p.search != nil {
 		best := "no result yet"
@@ -145,7 +145,7 @@ func (p *Progress) figures(s *watch.Status) []string {
 	if p.game {
 		all = all[1:]
 	}
-	if s.MBPerSec > 0 { // a simulation sends nothing
+	if s.MBPerSec > 0 { // A simulation has no network traffic.
 		all = append(all, fmt.Sprintf("%.1f MB/s", s.MBPerSec))
 	}
 	return all
@@ -166,10 +166,10 @@ func FormatMeasures(s *watch.Status) (loss, judged string) {
 	return loss, judged
 }
 
-// Codes of terminals: back to the start of the line, and nothing from there on.
+// wipe is the terminal sequence that returns to the start of the line and clears it.
 const wipe = "\r\x1b[K"
 
-// draw replaces the line by one that fits the terminal as wide as it is now.
+// draw replaces the progress line with one that fits the terminal's current width.
 func (p *Progress) draw(s *watch.Status) {
 	width, _, err := term.GetSize(int(os.Stdout.Fd()))
 	if err != nil || width <= 0 {
@@ -179,22 +179,21 @@ func (p *Progress) draw(s *watch.Status) {
 	if s.StepsPerSec > 0 && s.Steps > s.Step {
 		figures = append(figures, watch.Span(float64(s.Steps-s.Step)/s.StepsPerSec)+" left")
 	}
-	// The last column stays free: some terminals go on to the next line after it.
+	// The last column stays empty, because some terminals wrap after it.
 	_, err = fmt.Fprint(p.out, wipe+fit(width-1, float64(s.Step)/float64(max(s.Steps, 1)), fmt.Sprintf("%s %d/%d", p.Unit, s.Step, s.Steps), figures))
 	p.drawn = err == nil
 	if err != nil {
-		p.fancy = false // the terminal is gone
+		p.fancy = false // The terminal was closed.
 	}
 }
 
-// Columns of the bar that shows the share done.
+// These are the minimum and maximum widths of the progress bar.
 const (
 	leastBar = 8
 	mostBar  = 24
 )
 
-// fit puts a line together that has no more than width columns: first, a bar, and as
-// many of the figures as there is room for.
+// fit returns a line of at most width columns: the text first, a progress bar, and as many of the figures as fit.
 func fit(width int, done float64, first string, figures []string) string {
 	for n := len(figures); n >= 0; n-- {
 		rest := ""

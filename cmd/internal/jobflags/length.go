@@ -21,7 +21,7 @@ func DescribeLonger(was *job.Spec, now *plan.Pipeline, made uint64) string {
 		now.Spec.StepCount(), StepUnit(now.Spec), was.StepCount(), made, now.LR(made+1), before(max(made, 1)))
 }
 
-// MoreTrials is the hint for a user who tries to extend a search, whose table of trials has a fixed size.
+// MoreTrials is the hint for a user who tries to extend a search, whose number of trials is fixed.
 const MoreTrials = "More trials take a new search"
 
 // StepUnit returns the word for one step of the job: "step", "round" or "trial".

@@ -26,7 +26,7 @@ import (
 	"tributary/worker"
 )
 
-// finishedFlags name finished models and what they were trained on.
+// finishedFlags holds the flags that name trained models and their training data.
 type finishedFlags struct {
 	Models   []string `arg:"" help:"Model files (model.safetensors), or the folders of their runs." type:"path" name:"model"`
 	Job      string   `help:"Job file with the models' data (default: the one beside each model)." type:"existingfile" placeholder:"JOB.yaml"`
@@ -39,7 +39,7 @@ func (f *finishedFlags) cores(pieces int) int {
 	return min(cmp.Or(max(0, f.Cores), runtime.GOMAXPROCS(0)), pieces)
 }
 
-// viewed is a model that is looked at.
+// viewed is a model whose loss surface or curvature is measured.
 type viewed struct {
 	name   string
 	task   *worker.Task
@@ -47,11 +47,11 @@ type viewed struct {
 	params []float32
 }
 
-// errTable: a file is the model of a search.
-var errTable = errors.New("the table of a search")
+// errSearchResults reports that a model file holds the results of a search instead of trained parameters.
+var errSearchResults = errors.New("the result of a search")
 
-// open reads the models. All must have been trained on the same data. Tables of searches, which
-// runs/*/model.safetensors matches too, are skipped unless there is nothing else.
+// open reads the models, which must all have been trained on the same data. It skips the results of searches, which
+// runs/*/model.safetensors also matches, unless there are no other models.
 func (f *finishedFlags) open() ([]*viewed, error) {
 	if f.Examples < 1 {
 		return nil, fmt.Errorf("--examples %d: want 1 or more", f.Examples)
@@ -62,15 +62,15 @@ func (f *finishedFlags) open() ([]*viewed, error) {
 			path = inside
 		}
 		m, err := f.read(path)
-		if errors.Is(err, errTable) && (len(all) > 0 || i < len(f.Models)-1) {
-			fmt.Fprintf(os.Stderr, "skipping %s, %v\n", path, errTable)
+		if errors.Is(err, errSearchResults) && (len(all) > 0 || i < len(f.Models)-1) {
+			fmt.Fprintf(os.Stderr, "skipping %s, %v\n", path, errSearchResults)
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
 		if len(all) > 0 && all[0].task.Digest != m.task.Digest {
-			return nil, fmt.Errorf("%s was trained on %s and %s on %s: one scale wants the same data for all", all[0].name, all[0].task.Train.Name, path, m.task.Train.Name)
+			return nil, fmt.Errorf("%s was trained on %s and %s on %s: name models that were trained on the same data, because they share one scale", all[0].name, all[0].task.Train.Name, path, m.task.Train.Name)
 		}
 		all = append(all, m)
 	}
@@ -95,9 +95,9 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 		rundir.AnchorPaths(filepath.Dir(file), spec)
 	}
 	if spec.IsSearch() {
-		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errTable)
+		return nil, fmt.Errorf("%s is %w: train its best job, and name that model", path, errSearchResults)
 	}
-	spec.Model.Adapters = job.Adapters{} // a saved model has them merged
+	spec.Model.Adapters = job.Adapters{} // The adapters of a saved model are already merged.
 	task, err := worker.NewTask(spec)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
@@ -107,7 +107,7 @@ func (f *finishedFlags) read(path string) (*viewed, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if m.params, err = m.around.Read(path); err != nil {
-		return nil, fmt.Errorf("%w; %s says what model it should be", err, file)
+		return nil, fmt.Errorf("%w; the expected model is described in %s", err, file)
 	}
 	return m, nil
 }
@@ -160,8 +160,8 @@ func (c *LandscapeCmd) Run(ctx context.Context) error {
 	return nil
 }
 
-// shortName is the least of the end of a model's path that tells it from the others. That of a
-// run goes by its folder.
+// shortName returns the shortest suffix of a model's path that distinguishes it from the other models. The model of a
+// run is named after its folder.
 func shortName(m *viewed, all []*viewed) string {
 	end := func(m *viewed, n int) string {
 		parts := strings.Split(strings.TrimSuffix(filepath.ToSlash(m.name), "/"+rundir.ModelFile), "/")
@@ -193,7 +193,7 @@ func (c *LandscapeCmd) surface(ctx context.Context, m *viewed) (curves.Surface, 
 	return s, c.onCores(ctx, m, plane, z)
 }
 
-// trajectory places the checkpoints of a run in a plane, which --path turns to them first.
+// trajectory projects the checkpoints of a run onto the plane p. With --path, it first aligns the plane with them.
 func (c *LandscapeCmd) trajectory(model string, p *worker.Plane) (places [][2]float64, err error) {
 	path, err := passed(model, len(p.Centre))
 	if err != nil {
@@ -205,7 +205,7 @@ func (c *LandscapeCmd) trajectory(model string, p *worker.Plane) (places [][2]fl
 			return nil, fmt.Errorf("%d earlier checkpoints beside the model: --path wants two or more (checkpoint.keep)", len(path))
 		}
 		p.First, p.Second, _ = landscape.Principal(append(slices.Clip(path), p.Centre))
-		for i, l := 0, math.Sqrt(landscape.Squares(p.Centre)); i < len(p.First); i++ { // 1 is the length of the model
+		for i, l := 0, math.Sqrt(landscape.Squares(p.Centre)); i < len(p.First); i++ { // Scale the directions to the norm of the model.
 			p.First[i], p.Second[i] = p.First[i]*l, p.Second[i]*l
 		}
 	}
@@ -219,7 +219,7 @@ func (c *LandscapeCmd) trajectory(model string, p *worker.Plane) (places [][2]fl
 	return append(places, [2]float64{}), nil
 }
 
-// onCores measures the losses z in this process, with the precision of a search's table.
+// onCores computes the losses z in this process, with the same precision as the results of a search.
 func (c *LandscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Plane, z []float64) error {
 	cores := c.cores(len(z))
 	var g errgroup.Group
@@ -237,8 +237,8 @@ func (c *LandscapeCmd) onCores(ctx context.Context, m *viewed, plane *worker.Pla
 	return g.Wait()
 }
 
-// passed are the parameters in the checkpoints of a model's run, the oldest first. A file that
-// lies elsewhere has none: those in the folders beside it are of other models.
+// passed returns the parameters in the checkpoints of a model's run, oldest first. It returns none for a model file
+// outside a run's folder, because the neighbouring checkpoints belong to other models.
 func passed(model string, n int) (path [][]float64, err error) {
 	dir := filepath.Dir(model)
 	if filepath.Base(model) != rundir.ModelFile || !rundir.Exists(filepath.Join(dir, rundir.LogFile)) {
@@ -255,12 +255,12 @@ func passed(model string, n int) (path [][]float64, err error) {
 				continue
 			}
 			sections, lerr := checkpoint.Dir{Path: filepath.Dir(f.Path)}.Load(f.Shard, f.Cut)
-			if errors.Is(lerr, os.ErrNotExist) { // a running server has just replaced it
+			if errors.Is(lerr, os.ErrNotExist) { // A running server has just replaced the file.
 				continue
 			}
 			err = lerr
 			for _, x := range sections {
-				if x.Name == "params" && x.Lo < n { // what comes behind is the objective's own
+				if x.Name == "params" && x.Lo < n { // The parameters after the first n belong to the objective.
 					x.F32 = x.F32[:min(x.Hi, n)-x.Lo]
 					for i, v := range x.F32 {
 						at[x.Lo+i] = float64(v)
@@ -276,7 +276,7 @@ func passed(model string, n int) (path [][]float64, err error) {
 	return path, err
 }
 
-// ring is the mean loss at a distance from the centre, and half a step around.
+// ring returns the mean loss of the grid points whose distance from the centre is within half a grid step of r.
 func ring(s *curves.Surface, r float64) float64 {
 	sum, n, half := 0.0, 0, (s.Axis[1]-s.Axis[0])/2
 	for j, b := range s.Axis {

@@ -19,8 +19,8 @@ import (
 	"tributary/worker"
 )
 
-// landscapeJob is the search for the points of a landscape. Its name follows from what it asks, so
-// that the same command again continues it.
+// landscapeJob returns the search job that evaluates the points of a landscape. Its name is derived from its settings,
+// so that repeating the command continues the same job.
 func landscapeJob(m *viewed, grid search.Plane) (*job.Record, error) {
 	var err error
 	if grid.Model, err = filepath.Abs(m.name); err != nil {
@@ -37,7 +37,7 @@ func landscapeJob(m *viewed, grid search.Plane) (*job.Record, error) {
 	return worker.NewRecord(s)
 }
 
-// onCluster has the workers of a cluster measure the losses z.
+// onCluster lets the workers of a cluster compute the losses z.
 func (c *LandscapeCmd) onCluster(ctx context.Context, m *viewed, grid search.Plane, z []float64) error {
 	rec, err := landscapeJob(m, grid)
 	if err != nil {

@@ -68,7 +68,7 @@ func (c *PlayCmd) play(out io.Writer) error {
 		return err
 	}
 	if err := p.Err(); err != nil {
-		return fmt.Errorf("%w: %s compares a policy with the one that its job began with; say where that is now with --set model.init=FILE", err, p.Name)
+		return fmt.Errorf("%w: %s compares a policy with the one that its job began with; give that model's current path with --set model.init=FILE", err, p.Name)
 	}
 	_, err = fmt.Fprintln(out, strings.Join(lines, "\n"))
 	return err
@@ -83,7 +83,7 @@ func (c *PlayCmd) change(s *job.Spec) error {
 	return jobfile.Apply(s, c.Set...)
 }
 
-// newestModel lets runs/*/model.safetensors stand for the latest run.
+// newestModel returns the most recently written of the paths, so that runs/*/model.safetensors selects the latest run.
 func newestModel(paths []string) (newest string, _ error) {
 	when, folder := time.Time{}, false
 	for _, path := range paths {

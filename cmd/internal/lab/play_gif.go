@@ -9,13 +9,13 @@ import (
 	"tributary/world"
 )
 
-// pixelsPerUnit makes pictures of 360 × 240.
+// pixelsPerUnit gives frames of 360 × 240 pixels.
 const pixelsPerUnit = 120
 
-// filmColours are background, scene and accent.
+// filmColours holds the colours of the background, the scene and the accent.
 var filmColours = color.Palette{color.White, color.Gray{Y: 0x44}, color.RGBA{R: 0xd9, G: 0x5f, B: 0x02, A: 0xff}}
 
-// animate draws a film of about eight seconds that rests on its last frame.
+// animate returns an animation of about eight seconds, which pauses on its last frame.
 func animate(frames [][]world.Stroke) *gif.GIF {
 	film := &gif.GIF{}
 	for _, strokes := range frames {

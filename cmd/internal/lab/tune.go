@@ -75,7 +75,7 @@ func (c *TuneCmd) load() (*job.Spec, error) {
 	})
 }
 
-// search makes the search of the job.
+// search returns the search job that the flags describe.
 func (c *TuneCmd) search() (*job.Spec, error) {
 	s, err := c.load()
 	if err != nil {
@@ -85,7 +85,7 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 	if !s.IsSearch() {
 		*x = jobfile.DefaultSearch
 	}
-	if len(x.Over) == 0 { // else the file is a search already
+	if len(x.Over) == 0 { // Otherwise the job file already describes a search.
 		s.Name = results.SearchPrefix + s.Name[:min(len(s.Name), 63-len(results.SearchPrefix))]
 		if x.Minimise == jobfile.DefaultSearch.Minimise && !x.RunsCommand() {
 			x.Minimise = s.Searched()[0]
@@ -112,7 +112,7 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 		x.Keep = append(x.Keep[:len(x.Keep):len(x.Keep)], l)
 	}
 	if len(x.Over) == 0 {
-		errs = append(errs, errors.New("--over says what to search: try --over "+example))
+		errs = append(errs, errors.New("--over is missing, which names the settings to search: try --over "+example))
 	}
 	if c.Trials != nil {
 		x.Trials = *c.Trials
@@ -124,7 +124,7 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 		x.By = c.By
 	}
 	if x.Minimise = cmp.Or(c.Minimise, x.Minimise); c.Minimise != "" {
-		for _, m := range s.Trial().Measures() { // accuracy, too, though it is to be high
+		for _, m := range s.Trial().Measures() { // This includes the accuracy, although it is maximized.
 			if m.Name == c.Minimise {
 				x.Minimise = job.Minimised(m)
 			}
@@ -154,7 +154,8 @@ func (c *TuneCmd) search() (*job.Spec, error) {
 	if err := jobfile.Misspelled(s); err != nil {
 		return nil, fmt.Errorf("--over %w", err)
 	}
-	// Further trials would repeat others bit for bit. With a quorum they make up for rows that stay empty.
+	// Further trials would be exact repeats. With a quorum they are useful, because they replace trials that were
+	// dropped.
 	if size := x.Size(); size < float64(x.Trials) && x.Version > 0 && !x.Repeats() && !s.Closing.Impatient() {
 		if c.Trials != nil || c.Combined.Given("search.trials") {
 			fmt.Fprintf(os.Stderr, "the search space has only %.0f points: %.0f trials in place of %d\n", size, size, x.Trials)

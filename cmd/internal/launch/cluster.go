@@ -96,7 +96,7 @@ func (l *launcher) takeFolder() (release func(), err error) {
 		return nil, errors.Join(err, unlock())
 	}
 	l.log = log
-	return func() { _, _ = closeLog(), unlock() }, nil // the process ends next
+	return func() { _, _ = closeLog(), unlock() }, nil // The process exits next, so errors do not matter.
 }
 
 // removeAtOnce removes a folder so that a crash leaves all of it under its name, or nothing.

@@ -65,12 +65,12 @@ func (c *console) copyLines(w io.Writer, prefix string, r io.Reader) (exception 
 	return exception
 }
 
-// capture is one output stream of a process on its way to the console.
+// capture forwards one output stream of a process to the console.
 type capture struct {
 	pipe      *os.File // the process writes here
 	from      *os.File
 	exited    atomic.Bool
-	lateReads int // since the process exited
+	lateReads int // the number of reads since the process exited
 	exception chan string
 }
 
@@ -80,7 +80,7 @@ func (c *console) capture(w io.Writer, prefix string) (*capture, error) {
 		return nil, err
 	}
 	s := &capture{pipe: pipe, from: from, exception: make(chan string, 1)}
-	go func() { s.exception <- c.copyLines(w, prefix, s) }() // until finish
+	go func() { s.exception <- c.copyLines(w, prefix, s) }() // runs until finish is called
 	return s, nil
 }
 
@@ -108,7 +108,7 @@ func (s *capture) finish() (exception string) {
 	}
 	s.pipe.Close()
 	s.exited.Store(true)
-	_ = s.from.SetReadDeadline(time.Now().Add(quietAfter)) // for a read that is under way
+	_ = s.from.SetReadDeadline(time.Now().Add(quietAfter)) // This applies to a read that is in progress.
 	defer s.from.Close()
 	return <-s.exception
 }

@@ -11,17 +11,17 @@ import (
 	"tributary/dataset"
 )
 
-// score counts how often a model is right about rows that say their class.
+// score counts a model's correct predictions on rows that have a label.
 type score struct {
 	all     tally
 	classes map[int]*tally
-	unknown map[string]int // rows of classes that training did not have, all wrong
+	unknown map[string]int // the number of rows for each class that the training data lacked; all count as wrong
 }
 
-// tally is rows, and for how many of them the model was right.
+// tally counts rows, and the rows whose prediction was correct.
 type tally struct{ rows, right int }
 
-// maxUnknown bounds the names that are kept.
+// maxUnknown limits the number of unknown class names that are recorded.
 const maxUnknown = 1000
 
 func (s *score) add(row dataset.Row, class int) {
@@ -78,7 +78,7 @@ func (s *score) print(w io.Writer, names []string) {
 			x := s.classes[c]
 			fmt.Fprintf(t, "  %s\t%.2f %%\t(%d of %d)\n", dataset.Printable(names[c]), x.percent(), x.right, x.rows)
 		}
-		_ = t.Flush() // to standard error, as the line above
+		_ = t.Flush() // It writes to standard error, where a failure cannot be reported.
 	}
 	if len(s.unknown) > 0 {
 		rows, list := 0, []string(nil)

@@ -1,4 +1,4 @@
-// Package results fetches the model of a job that has ended, and saves it with its curves, tables and plots.
+// Package results fetches the model of a job that has ended, and saves it with its curves, CSV files and plots.
 package results
 
 import (
@@ -25,7 +25,7 @@ type Model struct {
 	Params   []float32
 	Step     uint64
 	Timeline uint64
-	Measures []measure.Value // what it is judged by first; none unless it was measured
+	Measures []measure.Value // the main metric first; empty unless the model was evaluated
 	Privacy  *privacy.Report // nil unless the job is private
 	Rows     []int64         // the number of rows of each embedding table; only [Export] sets it
 
@@ -56,7 +56,7 @@ func FetchWithProgress(ctx context.Context, link *cli.Link, p *plan.Pipeline, ta
 // evaluated returns the model in snap, with its measures if task is not nil.
 func evaluated(snap *client.Snapshot, p *plan.Pipeline, task *worker.Task) (_ *Model, err error) {
 	o := &Model{Pipeline: p, Params: snap.Params, Step: snap.Step, Timeline: snap.Timeline, Privacy: snap.Privacy}
-	if task != nil && !task.Spec.IsSearch() { // whose model is a table
+	if task != nil && !task.Spec.IsSearch() { // The parameters of a search hold its results, not a model.
 		o.Measures, err = task.Outcome(snap.Params)
 	}
 	return o, err

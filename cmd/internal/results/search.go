@@ -18,7 +18,7 @@ import (
 // SearchPrefix is the prefix of the names of the jobs that `tributary tune` creates.
 const SearchPrefix = "tune-"
 
-// SaveSearch writes the trial table, the plot and the best job of a hyperparameter search to files whose names begin
+// SaveSearch writes the list of trials, the plot and the best job of a hyperparameter search to files whose names begin
 // with prefix, and reports the result through say. It returns the best trial, even if that trial violates a constraint.
 func SaveSearch(prefix string, task *worker.Task, params []float32, say func(string, ...any)) (*search.Row, error) {
 	x, table := &task.Spec.Search, task.Spec.Rows().Table(params)
@@ -64,7 +64,7 @@ func SaveSearch(prefix string, task *worker.Task, params []float32, say func(str
 	return best, checkpoint.WriteFile(prefix+rundir.BestFile, text)
 }
 
-// bestJob is the job with the settings of a trial, as long as the job itself.
+// bestJob returns the job with a trial's settings and the full number of steps.
 func bestJob(s *job.Spec, settings []float32) (*job.Spec, error) {
 	whole := *s
 	whole.Search.Steps = 0
@@ -101,7 +101,7 @@ func measuredText(x *search.Config, r *search.Row) string {
 	return strings.Join(all, ", ")
 }
 
-// saveTrials writes what was tried and what came out, a line for each trial.
+// saveTrials writes one line for each trial, with its settings and its results.
 func saveTrials(path string, x *search.Config, rows []search.Row, reasons []string) error {
 	head := []string{"trial"}
 	for i := range x.Over {
@@ -130,7 +130,7 @@ func saveTrials(path string, x *search.Config, rows []search.Row, reasons []stri
 	return rundir.SaveTable(path, lines)
 }
 
-// drawTrials draws the result over each setting.
+// drawTrials plots the trials' results against each setting.
 func drawTrials(path string, x *search.Config, rows []search.Row, number int) error {
 	var results []float64
 	best := -1

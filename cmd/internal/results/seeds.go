@@ -17,16 +17,16 @@ import (
 // SeedStats collects the measures of runs that differ only in their seed, with mean and standard deviation.
 type SeedStats struct {
 	Seeds    []uint64 `json:"seeds"`
-	Measures []varied `json:"measures"` // what the models are judged by first
+	Measures []varied `json:"measures"` // the main metric first
 	*ClassifiedSeeds
 }
 
-// varied are the values of a measure, one for each seed.
+// varied holds the values of a metric, one for each seed.
 type varied struct {
 	measure.Measure
 	Values    []float64 `json:"values"`
 	Mean      float64   `json:"mean"`
-	Deviation float64   `json:"deviation"` // of the sample
+	Deviation float64   `json:"deviation"` // the sample standard deviation
 }
 
 // ClassifiedSeeds holds the measures of classifiers across seeds, under the JSON names that the first release used.
@@ -51,7 +51,7 @@ func (s *SeedStats) Add(seed uint64, all []measure.Value) {
 	}
 }
 
-// sum fills in what follows from the values.
+// sum computes the means and the deviations from the values.
 func (s *SeedStats) sum() {
 	of := map[string]varied{}
 	for i := range s.Measures {

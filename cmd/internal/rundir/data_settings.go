@@ -6,8 +6,8 @@ import (
 	"tributary/worker"
 )
 
-// A stored job reads its table by the rules that it began with. A record has their version in its data, and the folder of a run has it in
-// data.reading of its job file.
+// A stored job keeps the version of the data file parser that it began with. A job's record has that version in its
+// data, and a run's folder has it in data.reading of its job file.
 
 // withReading returns the job as the folder of a new run stores it.
 func withReading(s *job.Spec) *job.Spec {
@@ -19,7 +19,7 @@ func withReading(s *job.Spec) *job.Spec {
 }
 
 // ParseJob parses the job file of a run folder. A file without data.reading, from an earlier release, gets version 1 of
-// the table parser.
+// the data file parser.
 func ParseJob(file []byte) (*job.Spec, error) {
 	s, err := jobfile.ParseSaved(file)
 	if err == nil && s.Data.Name == "csv" && s.Data.Reading == 0 {
@@ -28,7 +28,7 @@ func ParseJob(file []byte) (*job.Spec, error) {
 	return s, err
 }
 
-// KeepDataSettings returns rec with the table-parsing settings of the stored job old, so that submitting the same job
+// KeepDataSettings returns rec with the data parsing settings of the stored job old, so that submitting the same job
 // file again still describes the same job. The argument old may be nil.
 func KeepDataSettings(rec, old *job.Record) (*job.Record, error) {
 	if old == nil || rec.Data == nil || rec.Spec.Data.Reading != 0 || old.Spec.Data.Reading == 0 || old.Spec.Data.Reading == rec.Data.Reading {

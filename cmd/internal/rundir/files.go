@@ -1,4 +1,4 @@
-// Package rundir writes and reads the folder of a run: its job file, lock, summary, metrics and tables.
+// Package rundir writes and reads the folder of a run: its job file, lock, summary, metrics and CSV files.
 package rundir
 
 import (

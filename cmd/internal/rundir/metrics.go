@@ -28,7 +28,7 @@ func ReadMetrics(path, name string) (loss, named map[uint64]float64, err error) 
 	if err != nil {
 		return nil, nil, fmt.Errorf("metrics: %w", err)
 	}
-	defer f.Close() // only read
+	defer f.Close()
 	loss, named = map[uint64]float64{}, map[uint64]float64{}
 	for sc := bufio.NewScanner(f); sc.Scan(); {
 		if !bytes.HasSuffix(sc.Bytes(), []byte("}")) {

@@ -19,7 +19,7 @@ type Summary struct {
 	Timeline uint64 `json:"timeline"`
 	Numerics int    `json:"numerics"`
 	Digest   string `json:"digest"`
-	// Measures say how good the model is; what it is judged by comes first.
+	// Measures holds the model's evaluation, with the main metric first.
 	Measures []measure.Value `json:"measures,omitempty"`
 	*Classified
 	Seconds    float64 `json:"seconds"`

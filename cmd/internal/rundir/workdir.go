@@ -24,7 +24,7 @@ func PathsOf(s *job.Spec) []*string {
 	return slices.DeleteFunc(all, func(path *string) bool { return *path == "" })
 }
 
-// relativePaths returns those of pathsOf that depend on the working directory.
+// relativePaths returns the paths of [PathsOf] that depend on the working directory.
 func relativePaths(s *job.Spec) []*string {
 	return slices.DeleteFunc(PathsOf(s), func(path *string) bool { return filepath.IsAbs(*path) })
 }
@@ -60,14 +60,15 @@ func readWorkdir(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer f.Close() // only read
+	defer f.Close()
 	const longestPath = 4096
 	b, err := io.ReadAll(io.LimitReader(f, longestPath))
 	return strings.TrimSuffix(string(b), "\n"), err
 }
 
-// workdirs are the directories that the relative paths of the run in dir may count from, best first: the one in which it began, the present one, and
-// the run's folder with those above it. The last ones serve runs that were moved with their data, or that have no workdirFile.
+// workdirs returns the directories against which the relative paths of the run in dir may be resolved, best first: the
+// directory in which the run began, the current one, and the run's folder with its ancestors. The last ones are for
+// runs that were moved with their data, or that have no [WorkdirFile].
 func workdirs(dir string) (all []string) {
 	if began, err := readWorkdir(dir); err == nil {
 		all = append(all, began)

@@ -16,7 +16,7 @@ import (
 	"tributary/comm/broker"
 )
 
-// routeFlags make a broker one of a cluster.
+// routeFlags holds the flags that make a broker a member of a cluster of brokers.
 type routeFlags struct {
 	ClusterName string   `name:"cluster" help:"Replicate the store with the other brokers of this cluster; one of three may fail." placeholder:"NAME"`
 	Routes      []string `help:"Addresses and route ports of the cluster's brokers (default: found with --join)." placeholder:"HOST:PORT,…"`
@@ -26,13 +26,13 @@ type routeFlags struct {
 
 var notInName = regexp.MustCompile(`[^A-Za-z0-9_-]`)
 
-// defaultName differs between the brokers of a cluster, and stays when a folder is lost: the
-// others refill the store of a broker that they know.
+// defaultName returns a name that differs between the brokers of a cluster, and does not depend on the broker's folder.
+// If the folder is lost, the other brokers then recognize the name and refill its store.
 func (f routeFlags) defaultName() string {
 	if f.ClusterName == "" {
 		return "broker"
 	}
-	host, _ := os.Hostname() // on one machine the port will do
+	host, _ := os.Hostname() // Without a host name, the port still distinguishes the brokers of one machine.
 	return fmt.Sprintf("broker-%.50s-%d", notInName.ReplaceAllString(host, "-"), f.RoutePort)
 }
 
@@ -49,8 +49,8 @@ func (c *BrokerCmd) checkRoutes() error {
 	return nil
 }
 
-// start starts the broker, and calls gossips when m, which may be nil, knows what to announce.
-// In a cluster that comes first: it finds the other brokers.
+// start starts the broker, and calls gossips when the member m, which may be nil, knows what to announce. In a cluster
+// of brokers the gossip starts first, because it finds the other brokers.
 func (c *BrokerCmd) start(ctx context.Context, o broker.Options, m *gossip.Member, gossips func()) (*broker.Broker, error) {
 	if c.ClusterName == "" {
 		b, err := broker.Start(o)
@@ -71,7 +71,7 @@ func (c *BrokerCmd) start(ctx context.Context, o broker.Options, m *gossip.Membe
 		}
 		gossips()
 	}
-	for told := time.Now(); len(o.Cluster.Routes) == 0; { // one will do: it tells of the rest
+	for told := time.Now(); len(o.Cluster.Routes) == 0; { // One route is enough, because that broker reports the others.
 		if !admin.Sleep(ctx, 100*time.Millisecond) {
 			return nil, ctx.Err()
 		}

@@ -17,7 +17,7 @@ type Host struct {
 	Token   cli.Secret
 	Creds   string
 	Broker  *broker.Broker
-	Tensors *comm.Memory // carries them where all share this process; else nil
+	Tensors *comm.Memory // carries the tensors if all servers and workers are in this process; otherwise nil
 	Log     *slog.Logger
 }
 

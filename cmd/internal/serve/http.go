@@ -20,13 +20,13 @@ import (
 	"tributary/internal/guard"
 )
 
-// metricsFlags let Prometheus, and supervisors, ask it over HTTP.
+// metricsFlags holds the flags of the HTTP endpoint for Prometheus and for process supervisors.
 type metricsFlags struct {
 	Metrics string `name:"http" help:"Serve /metrics for Prometheus, /livez and /readyz here." placeholder:"HOST:PORT"`
 	cli.HTTP
 }
 
-// tokenFile has the token for read-only access, where none was set.
+// tokenFile stores the generated token for read-only access, if the user has set none.
 const tokenFile = "http-token"
 
 // serve serves metrics over HTTP until ctx ends, if an address is set. dir is the process's folder, others are the

@@ -58,14 +58,13 @@ func (c *KeysCmd) shareSecrets() error {
 	return nil
 }
 
-// keep writes a secret that the group may read, whole or not at all, unless the
-// file is there already.
+// keep atomically writes a secret to a file that the user's group may read, unless the file exists.
 func keep(name, secret string) error {
 	f, err := os.CreateTemp(filepath.Dir(name), ".new-*")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // the link stays
+	defer os.Remove(f.Name()) // This removes only the temporary name.
 	_, err = fmt.Fprintln(f, secret)
 	if err = errors.Join(err, f.Chmod(0o640), f.Sync(), f.Close()); err != nil {
 		return err

@@ -146,7 +146,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// leave moves the jobs of a node, which may be nil, to other servers.
+// leave moves the jobs of node n to other servers. n may be nil.
 func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) {
 	if n == nil || c.LeaveTimeout <= 0 || c.OneMachine {
 		return
@@ -177,7 +177,7 @@ func RunNode(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cl
 	}
 }
 
-// serveStore is serveNode for as long as the link's store lasts.
+// serveStore runs a node as [RunNode] does, until the link's store is lost.
 func serveStore(ctx context.Context, link *cli.Link, o cluster.Options, up func(*cluster.Node)) error {
 	auth, err := link.Authority(ctx)
 	if err != nil {
@@ -197,11 +197,11 @@ func serveStore(ctx context.Context, link *cli.Link, o cluster.Options, up func(
 	return n.Run(ctx)
 }
 
-// listenFlags say where a broker listens.
+// listenFlags holds the flags that set where a broker listens.
 type listenFlags struct {
 	Host      string     `help:"Address the broker listens on." default:"127.0.0.1"`
 	Port      int        `help:"Port the broker listens on; 0 takes a free one." default:"4222"`
-	User      string     `help:"User that clients of the broker must name." env:"TRIBUTARY_BROKER_USER"` // deploy/ has a TRIBUTARY_USER
+	User      string     `help:"User that clients of the broker must name." env:"TRIBUTARY_BROKER_USER"` // deploy/ uses TRIBUTARY_USER for another purpose.
 	Password  cli.Secret `help:"The user's password, or @FILE."`
 	Keys      string     `help:"Use TLS and admit the holders of credentials files, with the folder DIR/broker from the command keys." type:"path" placeholder:"DIR"`
 	WebSocket int        `name:"websocket" help:"Also accept WebSocket clients on this port, such as 443." placeholder:"PORT"`
@@ -224,7 +224,7 @@ func (l listenFlags) printAddresses(b *broker.Broker) {
 	}
 }
 
-// announce has a member tell the others where the broker is; m may be nil.
+// announce publishes the broker's address through the gossip member m, which may be nil.
 func announce(m *gossip.Member, at string) error {
 	u, err := url.Parse(at)
 	if err != nil || m == nil {

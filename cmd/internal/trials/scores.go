@@ -47,7 +47,7 @@ type scores struct {
 
 // column collects the values of one measure.
 type column struct {
-	name    string // as in the table: negated measures begin with a minus sign
+	name    string // as in the search's results: negated measures begin with a minus sign
 	word    string // a word of the name in lower case; lines without it are skipped
 	pattern *regexp.Regexp
 	reading

@@ -22,7 +22,7 @@ import (
 	"tributary/worker"
 )
 
-// Folder is the folder, in that of a run, which holds the output of its trials.
+// Folder is the subfolder of a run that holds the output of its trials.
 const Folder = "trials"
 
 // silenceLimit is how long a trial may print nothing in a search without a timeout.

@@ -100,8 +100,8 @@ func TestBadComparisons(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "what.yaml")
 	for text, want := range map[string]string{
 		"- {name: x, seed: 3}":                         "field seed not found",
-		"- {name: x, tune: 1, seeds: [1, 2]}":          "x: want seeds that follow each other, two or more, and another one to tune with",
-		"- {name: x, tune: 9, seeds: [1, 3]}":          "x: want seeds that follow each other",
+		"- {name: x, tune: 1, seeds: [1, 2]}":          "x: want two or more consecutive seeds, and a different seed for tuning",
+		"- {name: x, tune: 9, seeds: [1, 3]}":          "x: want two or more consecutive seeds",
 		"- {name: x, tune: 9, seeds: [1, 2], set: []}": "x: want variants",
 		"- {name: x, tune: 9, seeds: [1, 2], variants: [{name: a, grid: {seed: [1]}}, {name: b}]}": "x: want a grid of seed for b",
 		"- {name: x, tune: 9, seeds: [1, 2], variants: [{name: a, grid: {seed: []}}]}":             "x: want values of seed for a",

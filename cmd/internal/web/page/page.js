@@ -32,13 +32,13 @@ async function route() {
   if (old()) return;
   if (!answer) { trouble('No connection', 'The ps that serves this page has ended or cannot be reached.'); again(2000); return; }
   if (!answer.ok) { trouble(text(await answer.text())); return; }
-  const site = await answer.json();
+  const overview = await answer.json();
   if (old()) return;
-  const links = [['runs', 'Runs', site.runs > 1 || !site.home], ['cluster', 'Cluster', site.cluster]];
+  const links = [['runs', 'Runs', overview.runs > 1 || !overview.home], ['cluster', 'Cluster', overview.cluster]];
   nav.replaceChildren(...links.filter((l) => l[2]).map(([to, name]) => el('a', { href: '#/' + to, 'aria-current': (page || 'runs') === to && 'page' }, name)));
   if (page === 'run') { leave = jobPage(main, decoded(rest)); return; }
   if (page === 'cluster') { leave = clusterPage(main); return; }
-  if (!page && site.home) { location.replace('#/run/' + encodeURIComponent(site.home)); return; }
+  if (!page && overview.home) { location.replace('#/run/' + encodeURIComponent(overview.home)); return; }
   const list = await ask('runs'), runs = list?.ok ? await list.json() : [];
   if (old()) return;
   if (runs.length) { leave = runsPage(main, runs, rest ? rest.split(',').map(decoded) : null, new URLSearchParams(query).get('over')); return; }
