@@ -315,7 +315,7 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 		act(&Decision{Kind: Checkpoint, Timeline: n.Timeline, Step: n.Step})
 	}
 	if to.Stopped && (began && to.StopAt > to.Base.Step || !began && (!was.Stopped || was.StopAt != to.StopAt)) {
-		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason, Move: to.Moving})
+		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason, Move: to.Moving, Final: to.Final})
 	}
 }
 

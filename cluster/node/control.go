@@ -32,7 +32,7 @@ type endpoint struct {
 }
 
 func (n *Node) endpoints() []endpoint {
-	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
+	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"finish", n.finish}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
 		{"file-hold", n.fileHold}, {"file-index", n.fileIndex}, {"file-read", n.fileRead}, {"file-release", n.fileRelease},
 		{"part-draft", n.partDraft}, {"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
 		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
@@ -155,6 +155,16 @@ func (n *Node) stop(req []byte) (any, error) {
 		}
 		return outs, nil
 	})
+}
+
+// finish handles a request to finish a job early. req is the job's name, a space and the number of its last update.
+func (n *Node) finish(req []byte) (any, error) {
+	name, number, _ := bytes.Cut(req, []byte(" "))
+	updates, err := strconv.ParseUint(string(number), 10, 64)
+	if err != nil {
+		return nil, fmt.Errorf("%.20q is not a step", number)
+	}
+	return n.request(name, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestFinish(updates, cd.now()), nil })
 }
 
 // resume handles a request to resume a job. req is the job's name, optionally followed by a space and the checkpoint to

@@ -61,7 +61,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		return nil, fmt.Errorf("%w: the one at step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, t.Progress(id.Step), f.lacks(id))
 	}
 	s.Base, s.Next = s.Newest(), s.Newest().Step
-	s.Finished, s.Spent = s.Base.Step == t.Steps, f.spent(all)
+	s.Finished, s.Spent = s.Base.Step == t.Steps || f.led.Final && s.Base.Step == f.led.StopAt, f.spent(all)
 	if !s.Finished && (f.led.Halted || f.led.Stopped && !f.led.Moving) {
 		s.Stopped, s.StopAt, s.Reason = true, s.Base.Step, f.led.Reason
 	}

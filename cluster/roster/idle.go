@@ -15,7 +15,7 @@ const IdleGrace = 500 * time.Millisecond
 // MayIdle reports whether a job may go idle because it is halted, or stopped until a user resumes it. Finished jobs go
 // idle by another mechanism.
 func MayIdle(led *ledger.State) bool {
-	return led.Halted || led.AtStop() && !led.Moving && !led.Finished
+	return led.Halted || led.AtStop() && !led.Moving && !led.Finished && !led.Final
 }
 
 // Outdated reports whether any server that counts as alive has sent no heartbeat since the job woke from idle at time

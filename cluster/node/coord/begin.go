@@ -65,6 +65,9 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		return nil
 	}
 	d.Paused = (c.led.Stopped || c.stop.back) && !c.resume
+	if c.led.Final && from.Step != c.led.StopAt && !c.stop.back { // The workers repeat the lost steps, and ask again.
+		d.Paused = false
+	}
 	if d.Paused && c.moving() {
 		d.Paused = c.stranded(now)
 		d.Move = d.Paused
@@ -96,7 +99,7 @@ func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
 func (c *Coordinator) applyBegin(d *ledger.Decision) {
 	// A stop that was requested but not yet decided carries over to the new timeline.
 	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.stop.move && !c.resume && !d.Paused, d.Step, 0, 0
-	c.stop.alone, c.stop.back = 0, false
+	c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.stop.finishes()
 	// So does a request to resume, if this timeline was already proposed as paused.
 	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
 		c.from = nil

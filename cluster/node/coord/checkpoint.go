@@ -15,10 +15,10 @@ import (
 // copy, or nil. If no server makes copies for copyPatience, one copy is enough. After the final checkpoint it returns
 // the decision that finishes the job.
 func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
-	newest := c.led.Newest()
-	if newest == (ledger.CheckpointID{Timeline: newest.Timeline, Step: c.cfg.Steps}) && newest.Step > 0 {
-		return &ledger.Decision{Kind: ledger.Finish, Step: c.cfg.Steps}
+	if d := c.dueFinish(); d != nil {
+		return d
 	}
+	newest := c.led.Newest()
 	var saved []ledger.CheckpointID
 	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
 	// recorded checkpoint, because its data may already be gone.

@@ -23,7 +23,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.led.Keep, c.led.Recent = c.cfg.Checkpoints, c.cfg.Recent()
 	c.fitState()
 	c.forgetShards()
-	c.stop = stopping{wanted: c.stop.wanted, why: c.stop.why, move: c.stop.move, at: c.led.Base.Step, hold: c.stop.hold}
+	c.stop = stopping{wanted: c.stop.wanted && !c.stop.finishes(), why: c.stop.why, move: c.stop.move, at: c.led.Base.Step, hold: c.stop.hold}
 	c.halt, c.resume, c.from = "", false, nil
 	c.members = round.NewMembers(c.cfg.Patience, c.cfg.Cohorts, c.cfg.Ranks, &c.led.State, rec.Expected, c.awake)
 	c.moves++

@@ -97,7 +97,7 @@ func (c *Coordinator) dueStop() *ledger.Decision {
 	if !c.stop.wanted || c.led.Timeline > 0 && !c.allHeld() {
 		return nil
 	}
-	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why, Move: c.stop.move}
+	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why, Move: c.stop.move, Final: c.stop.finishes()}
 }
 
 // stays reports whether a job that has stopped for a move has since been asked to remain stopped.

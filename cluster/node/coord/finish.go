@@ -1,0 +1,38 @@
+package coord
+
+import (
+	"time"
+
+	"tributary/ledger"
+)
+
+// finishReason is the reason of a stop that [Coordinator.RequestFinish] has requested.
+const finishReason = "a worker ends the training"
+
+// RequestFinish requests that the job finishes after the given number of updates, or soon after if a shard has passed
+// them. The job stops there with a checkpoint, and then counts as finished. The request has no effect during another
+// stop, and a rollback or a new coordinator cancels it. The caller therefore repeats it until the stop is decided.
+func (c *Coordinator) RequestFinish(updates uint64, now time.Duration) []Out {
+	c.outs = c.outs[:0]
+	if c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.led.Stopped || c.stop.wanted {
+		return nil
+	}
+	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, finishReason, false, 0
+	c.stop.at = max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.reached())
+	for i := range c.shards {
+		c.shards[i].held = false
+	}
+	c.askHold(now)
+	return c.outs
+}
+
+// finishes reports whether the requested stop is one that finishes the job.
+func (s *stopping) finishes() bool { return s.why == finishReason }
+
+// dueFinish returns the decision that finishes a job whose last checkpoint is recorded, or nil.
+func (c *Coordinator) dueFinish() *ledger.Decision {
+	if at := c.led.Newest().Step; at == c.cfg.Steps && at > 0 || c.led.Final && c.led.AtStop() {
+		return &ledger.Decision{Kind: ledger.Finish, Step: at}
+	}
+	return nil
+}
