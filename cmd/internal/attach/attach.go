@@ -103,8 +103,9 @@ type server struct {
 
 	warning atomic.Pointer[string] // is added to the next reply
 
-	regions map[*float32]region // the memory that the parent has mapped, by the address of its first value
-	grads   map[int][]float32   // the gradient buffers of the current work, by rank
+	regions    map[*float32]region // the memory that the parent has mapped, by the address of its first value
+	lastRegion int                 // the highest number of a region so far
+	grads      map[int][]float32   // the gradient buffers of the current work, by rank
 }
 
 // write writes one line to the parent.

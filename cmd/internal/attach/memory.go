@@ -1,12 +1,14 @@
 package attach
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"unsafe"
 
+	"tributary/client"
 	"tributary/internal/shm"
 	"tributary/optim"
 )
@@ -22,7 +24,7 @@ type mapping struct {
 
 // region is memory that the parent has mapped.
 type region struct {
-	id     int    // this process's descriptor of the region's own file
+	id     int    // the number by which the parent knows it; it is never used again
 	change uint64 // the latest change of the mappings that the parent has seen; see [client.Worker.Parts]
 }
 
@@ -36,7 +38,8 @@ func (s *server) mapParams(params []float32) (int, error) {
 		return 0, errMemory
 	}
 	if len(parts) > 0 {
-		known = region{parts[0].FD, change}
+		known = region{cmp.Or(known.id, s.lastRegion+1), change}
+		s.lastRegion = max(s.lastRegion, known.id)
 	}
 	for _, p := range parts {
 		if err := s.sendMapping(mapping{known.id, p.At, p.From, p.Len}, p.FD); err != nil {
@@ -54,12 +57,25 @@ func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
 		return b.Data, 0, errMemory
 	}
 	if _, ok := s.regions[&b.Data[0]]; !ok {
-		if err := s.sendMapping(mapping{Region: b.FD, Len: 4 * len(b.Data)}, b.FD); err != nil {
+		s.lastRegion++
+		if err := s.sendMapping(mapping{Region: s.lastRegion, Len: 4 * len(b.Data)}, b.FD); err != nil {
 			return b.Data, 0, err
 		}
-		s.regions[&b.Data[0]] = region{id: b.FD}
+		s.regions[&b.Data[0]] = region{id: s.lastRegion}
 	}
-	return b.Data, b.FD, nil
+	return b.Data, s.regions[&b.Data[0]].id, nil
+}
+
+// freeBuffers frees the gradient buffers that the worker no longer uses, and returns the regions that the parent has of
+// them.
+func (s *server) freeBuffers() (regions []int) {
+	s.worker.FreeBuffers(func(b client.Buffer) {
+		if r, mapped := s.regions[&b.Data[0]]; mapped {
+			regions = append(regions, r.id)
+			delete(s.regions, &b.Data[0])
+		}
+	})
+	return regions
 }
 
 // sendMapping sends a mapping with the descriptor of its file.

@@ -94,6 +94,7 @@ type work struct {
 	Gained  []int  `json:"gained,omitempty"`
 	Params  int    `json:"params"`            // the region that holds the parameters; 0 is the parent's own memory
 	Buffers []int  `json:"buffers,omitempty"` // for each of Ranks, the region into which the parent writes the gradient
+	Unmap   []int  `json:"unmap,omitempty"`   // regions that no answer will name again
 	// LR holds the learning rates of this update: first the default group's, then one for each of the job's groups.
 	LR []float64 `json:"lr,omitempty"`
 	// Needs names the queries that a derivation of this work may have.

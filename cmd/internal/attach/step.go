@@ -30,6 +30,7 @@ func (s *server) pull(ctx context.Context, _ *request) (r reply, err error) {
 		}
 		s.grads[rank], w.Buffers = grad, append(w.Buffers, region)
 	}
+	w.Unmap = s.freeBuffers()
 	w.LR, err = s.pipe.Spec.Optimizer.Rates(s.pipe.LR(s.now.Update))
 	return reply{work: w}, err
 }
