@@ -24,6 +24,7 @@ import (
 // can write to the folder can forge a seal.
 const (
 	format       = 1
+	withAhead    = 3 // the manifest's format if a chunk is ahead of the checkpoint, which older programs would misread
 	mark         = "TRIBSECT"
 	sealMagic    = "TRIBCUT"
 	sealLen      = len(sealMagic) + 1 + 4 // the same in later formats
@@ -121,7 +122,7 @@ func checkSeal(f *os.File, tell Progress) (format int, err error) {
 		return 0, err
 	}
 	if format > 0 {
-		return format, checkFormat(format)
+		return format, checkFormat(format, streamed)
 	}
 	lost, err := damage(io.NewSectionReader(f, 0, n))
 	if err != nil {
@@ -151,10 +152,10 @@ func sealed(f *os.File, tell Progress) (format int, n int64, err error) {
 	return int(v[0]), n, nil
 }
 
-// checkFormat returns an error that wraps ErrNewer if format v is newer than this program supports.
-func checkFormat(v int) error {
-	if v > streamed {
-		return fmt.Errorf("%w: its format is %d, this program reads up to %d", ErrNewer, v, streamed)
+// checkFormat returns an error that wraps ErrNewer if format v is beyond the newest one that this program reads.
+func checkFormat(v, newest int) error {
+	if v > newest {
+		return fmt.Errorf("%w: its format is %d, this program reads up to %d", ErrNewer, v, newest)
 	}
 	return nil
 }
@@ -167,7 +168,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if m.Format < 1 {
 		return nil, fmt.Errorf("%w: the manifest names no format", ErrCorrupt)
 	}
-	return &m, checkFormat(m.Format)
+	return &m, checkFormat(m.Format, withAhead)
 }
 
 // guard calls f and converts panics to errors: those of bbolt, and faults on mapped pages that the disk cannot read.

@@ -158,7 +158,9 @@ func (w *pageWriter) transact(sections []snapshot.Section, last bool) error {
 			if err := b.Put(key(len(w.m.Sections)), v); err != nil {
 				return err
 			}
-			w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):]))
+			if w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):])); s.Name == snapshot.Ahead {
+				w.m.Format = withAhead
+			}
 		}
 		if !last {
 			return nil

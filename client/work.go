@@ -102,7 +102,7 @@ func (s *Session) sortedRanks() []*rankState {
 
 // ready returns the parameters on which rank r can compute its next step.
 func (s *Session) ready(r *rankState) (*version, bool) {
-	if !s.asked(r) || !r.known || r.next >= s.plan.Steps || s.led.Stopped && r.next >= s.led.StopAt || s.led.Finished || s.led.Halted {
+	if !s.asked(r) || !r.known || r.next >= s.plan.Steps || s.stopsBefore(r.next) || s.led.Finished || s.led.Halted {
 		return nil, false
 	}
 	if s.async() {
@@ -122,6 +122,12 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 		return nil, false
 	}
 	return best, best != nil
+}
+
+// stopsBefore reports whether a decided stop keeps the job from taking a step that it has not taken yet. After a stop in
+// place, the ranks of an asynchronous job skip their remaining steps.
+func (s *Session) stopsBefore(step uint64) bool {
+	return s.led.Stopped && step >= s.led.StopAt || s.led.StoppedInPlace() && s.async()
 }
 
 // held returns the buffer of version v if the version is complete, and nil otherwise.

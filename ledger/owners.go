@@ -126,6 +126,9 @@ func (s *State) checkOwners() error {
 // AtStop reports whether the job is stopped and has a checkpoint at its stop step.
 func (s *State) AtStop() bool { return s.Stopped && s.Newest().Step == s.StopAt }
 
+// StoppedInPlace reports whether the current timeline has had a stop in place, after which no shard takes a step.
+func (s *State) StoppedInPlace() bool { return s.Stopped && s.InPlace == s.Timeline && s.Timeline > 0 }
+
 // Rests reports whether the job is halted, finished or stopped, so that a new timeline counts as a resume and not as a
 // rollback. A job that is stopping for a move must have reached its checkpoint.
 func (s *State) Rests() bool { return s.Halted || s.Finished || s.Stopped && (!s.Moving || s.AtStop()) }

@@ -314,7 +314,7 @@ func (s *State) catchUp(to *State, act func(*Decision)) {
 	if n := to.Newest(); !began && n != was.Newest() {
 		act(&Decision{Kind: Checkpoint, Timeline: n.Timeline, Step: n.Step})
 	}
-	if to.Stopped && (began && to.StopAt > to.Base.Step || !began && (!was.Stopped || was.StopAt != to.StopAt)) {
+	if to.StoppedInPlace() && was.InPlace != to.InPlace || to.Stopped && (began && to.StopAt > to.Base.Step || !began && (!was.Stopped || was.StopAt != to.StopAt)) {
 		act(&Decision{Kind: Stop, Timeline: to.Timeline, Step: to.StopAt, Reason: to.Reason, Move: to.Moving, Final: to.Final})
 	}
 }

@@ -35,9 +35,13 @@ func (l *lockstep) Version(chunk int) uint64           { return l.version[chunk]
 func (l *lockstep) Versions() (lo, hi uint64)          { return slices.Min(l.version), slices.Max(l.version) }
 func (l *lockstep) Counters() []float64                { return nil }
 
-func (l *lockstep) Restore(t uint64, _ []float64) bool {
+// Restore takes the version of each chunk as its counters. Without them, all chunks are at version t.
+func (l *lockstep) Restore(t uint64, versions []float64) bool {
 	for chunk := range l.version {
-		l.version[chunk], l.open[chunk] = t, t
+		if l.version[chunk] = t; len(versions) == len(l.version) {
+			l.version[chunk] = uint64(versions[chunk])
+		}
 	}
-	return true
+	copy(l.open, l.version)
+	return slices.Min(l.version) >= t
 }

@@ -45,9 +45,9 @@ func (s *checkpoints) underWay() *Out {
 }
 
 // dueAt reports whether a checkpoint is taken when the job reaches version v. None is taken of the initial parameters
-// or between the phases of an update.
+// or between the phases of an update. A stop in place takes its own.
 func (s *checkpoints) dueAt(v uint64) bool {
-	if v == 0 || v%s.phases != 0 {
+	if v == 0 || v%s.phases != 0 || s.led.StoppedInPlace() {
 		return false
 	}
 	return v == s.cfg.Steps || s.led.Stopped && v == s.led.StopAt || s.cfg.CutEvery > 0 && v%s.cfg.CutEvery == 0 && !s.skips(v)
@@ -84,11 +84,14 @@ func (s *checkpoints) capture(ci int) {
 	if !s.saved(v) { // with staleness, chunks may be at different steps, so several checkpoints may be pending
 		s.begun, s.pending = v, append(s.pending, s.newPending(v))
 	}
-	i := s.find(v)
-	if i < 0 || s.pending[i].chunks[ci].reached {
-		return
+	if i := s.find(v); i >= 0 && !s.pending[i].chunks[ci].reached {
+		s.include(s.pending[i], ci)
 	}
-	c := s.pending[i]
+}
+
+// include adds chunk ci, as it is now, to checkpoint c.
+func (s *checkpoints) include(c *pendingCheckpoint, ci int) {
+	v := c.id.Step
 	c.resize(ci, s.sizeOf(ci))
 	c.chunks[ci].reached, c.reached, c.ready = true, append(c.reached, ci), c.ready+c.chunks[ci].size
 	s.checkFinite(v, s.model.ViewChunk(nil, ci, v))
@@ -97,7 +100,7 @@ func (s *checkpoints) capture(ci int) {
 		s.finish(c)
 	}
 	if s.failure != "" {
-		s.pending = slices.Delete(s.pending, i, i+1)
+		s.pending = slices.DeleteFunc(s.pending, func(x *pendingCheckpoint) bool { return x == c })
 	}
 	s.writeNext()
 }
@@ -123,7 +126,9 @@ func (s *checkpoints) finish(c *pendingCheckpoint) {
 	if x := s.closer.Counters(); x != nil {
 		c.rest = append(c.rest, snapshot.Section{Name: "applied", Range: s.model.Range(), F64: x})
 	}
-	s.checkFinite(v, c.rest[n:])
+	if s.checkFinite(v, c.rest[n:]); c.inPlace {
+		s.finishInPlace(c)
+	}
 }
 
 // recorded handles the decision that records the checkpoint at step. It stops tracking written checkpoints up to that

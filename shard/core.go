@@ -49,7 +49,7 @@ func (c *core) limit() uint64 {
 	if c.led.Stopped {
 		lim = min(lim, c.led.StopAt)
 	}
-	if c.led.Halted || c.led.Finished {
+	if c.led.Halted || c.led.Finished || c.led.StoppedInPlace() {
 		lim = 0
 	}
 	return lim

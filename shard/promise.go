@@ -22,9 +22,9 @@ func (p *promise) bindsToOther(m *wire.Message) bool {
 	return p.step != protocol.Latest && asker.Nonce != p.to && asker.OwnDecision <= p.known
 }
 
-// hold handles the coordinator's request not to close steps at or after m.Step. The shard promises this unless such a
-// step has already closed, and replies with its first open step. A new promise replaces the old one, which may unblock
-// steps.
+// hold handles the coordinator's request not to close steps at or after m.Step. The shard promises this unless all its
+// chunks have closed that step, and replies with their first open steps. A new promise replaces the old one, which may
+// unblock steps.
 //
 // hold ignores a coordinator that knows fewer decisions than the shard. That coordinator was replaced, or asked before
 // the stop was decided, so the promise would never be released.
@@ -50,7 +50,7 @@ func (s *Shard) hold(m *wire.Message) {
 	s.promise.to, s.promise.known = wire.HolderOf(&m.Header).Nonce, max(s.promise.known, m.Known)
 	if m.Seq > s.promise.n {
 		s.promise.n, s.promise.asked = m.Seq, m.Step
-		if s.closer.FirstOpen() <= m.Step {
+		if s.lowestOpen() <= m.Step {
 			s.promise.step = m.Step
 		}
 	}
@@ -62,6 +62,15 @@ func (s *Shard) hold(m *wire.Message) {
 // first open step.
 func (s *Shard) sendHeld(step uint64) {
 	h := s.header(wire.Held)
-	h.Seq, h.Step, h.Free = s.promise.n, step, s.closer.FirstOpen()
+	h.Seq, h.Step, h.Free, h.Lo = s.promise.n, step, s.closer.FirstOpen(), s.lowestOpen()
 	s.toCoord(h, nil)
+}
+
+// lowestOpen returns the first step that has not closed in all chunks.
+func (s *Shard) lowestOpen() uint64 {
+	if s.traits.Atomic {
+		return s.closer.FirstOpen()
+	}
+	lo, _ := s.closer.Steps()
+	return lo
 }

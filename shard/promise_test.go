@@ -34,4 +34,9 @@ func TestPromiseToAnotherCoordinator(t *testing.T) {
 	if got := ask(8, s.n, 4, 3); got != 3 {
 		t.Errorf("promised step %d after the second coordinator's decision, want 3", got)
 	}
+	// The promise for a stop in place can overtake the decision of the stop that it follows.
+	s.decide(ledger.Decision{Kind: ledger.Stop, Timeline: 1, Step: 4})
+	if got := ask(8, s.n, 1, 9); got != 3 {
+		t.Errorf("after a stop at step 4 the promise is for step %d, want 3", got)
+	}
 }

@@ -57,5 +57,8 @@ func (s *readers) params(ci int, v uint64, works, stays bool) (wire.Header, []by
 		}
 		return s.carrying(ci, v, s.cfg.Pull, payload, sum)
 	}
+	if !works && s.led.Stopped && v == s.led.StopAt { // The job may have stopped at perturbed parameters.
+		return s.numbers(ci, v, s.model.Params(ci, s.wholeUpdates(v)), sum)
+	}
 	return s.numbers(ci, v, s.model.Params(ci, v), sum)
 }

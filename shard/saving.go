@@ -20,6 +20,7 @@ import (
 // pendingCheckpoint is a checkpoint that some chunk has reached and that is not on disk yet.
 type pendingCheckpoint struct {
 	id      ledger.CheckpointID
+	inPlace bool // see inplace.go
 	chunks  []savedChunk
 	reached []int // the chunks that have reached the step, in that order
 	taken   int   // the driver has taken the chunks reached[:taken]
@@ -75,9 +76,11 @@ func (s *checkpoints) sizeOf(chunk int) int64 {
 	return s.sizes[chunk] + s.tables.saveBytes(chunk)
 }
 
-// appendChunk appends copies of chunk ci's sections to parts. The chunk must be at the version of checkpoint c.
+// appendChunk appends copies of chunk ci's sections to parts. The chunk must not have changed since it reached c.
 func (s *checkpoints) appendChunk(parts []snapshot.Section, c *pendingCheckpoint, ci int) []snapshot.Section {
-	return s.tables.appendTo(s.model.AppendChunk(parts, ci, c.id.Step), ci)
+	v, newest := s.versionsIn(c, ci)
+	parts = s.model.AppendChunk(s.model.AppendAhead(parts, ci, v, newest), ci, v)
+	return s.tables.appendTo(parts, ci, int(newest-v))
 }
 
 // preserve copies the given chunks for the checkpoints that still need them. The caller then updates the chunks.

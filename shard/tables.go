@@ -158,12 +158,13 @@ func (t *tables) withholds(v uint64) bool {
 	return full && v >= t.fullAt && !t.led.Stopped
 }
 
-// appendTo appends copies of the buckets of chunk ci to parts, as checkpoint sections.
-func (t *tables) appendTo(parts []snapshot.Section, ci int) []snapshot.Section {
+// appendTo appends copies of the buckets of chunk ci to parts, as the sections of a checkpoint that the chunk is
+// ahead of by the given number of versions.
+func (t *tables) appendTo(parts []snapshot.Section, ci, ahead int) []snapshot.Section {
 	if t == nil {
 		return parts
 	}
-	return t.AppendChunk(parts, ci)
+	return t.AppendAhead(parts, ci, ahead)
 }
 
 // saveBytes returns about the size of what appendTo would append.

@@ -3,6 +3,10 @@ package snapshot
 
 import "tributary/layout"
 
+// Ahead is the name of the section that marks a chunk which is ahead of its checkpoint. It holds the number of versions
+// by which the chunk is ahead, followed by the model-wide optimizer state at the chunk's version.
+const Ahead = "ahead"
+
 // Section is a named piece of a checkpoint. Parameters and element-wise optimizer state are keyed by their global
 // parameter range, never by shard, so that a checkpoint can be restored onto any number of shards. Exactly one of F32,
 // F64 and Raw is set.

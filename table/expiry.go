@@ -56,3 +56,12 @@ func (b *Bucket) expire() {
 		b.rows.release(at)
 	}
 }
+
+// SkipTo advances the bucket to version v without updates. Rows keep their ages, so none expires. Earlier versions can no
+// longer be read.
+func (b *Bucket) SkipTo(v uint64) {
+	for at := b.ages.oldest; at != none && b.table.Expire > 0; at = b.rows.age(at).newer {
+		b.rows.age(at).last = max(b.rows.last(at), b.table.ExpireFrom) + v - b.version
+	}
+	b.version, b.undos = v, nil
+}

@@ -36,7 +36,7 @@ func ResumeOn(ctx context.Context, nc *nats.Conn, rec *job.Record, shards int, f
 		}
 		cut := shards == 0 || len(s.Shards) == shards
 		switch {
-		case asked != nil && s.State == watch.Halted && s.Decisions > asked.Decisions && asked.Decisions > 0 && s.Coordinator == asked.Coordinator:
+		case asked != nil && s.State == watch.Halted && !s.Resuming && s.Decisions > asked.Decisions && asked.Decisions > 0 && s.Coordinator == asked.Coordinator:
 			return s, fmt.Errorf("the job halted: %s", s.Reason)
 		case asked != nil && cut && (s.Timeline > asked.Timeline || from == "" && s.State == watch.Running) && s.State != watch.Stopped && s.State != watch.Halted:
 			return s, nil

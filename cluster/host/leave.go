@@ -30,9 +30,10 @@ func (h *Host) others() []string {
 	return slices.DeleteFunc(h.servers.Staying(h.now), func(node string) bool { return node == h.cfg.Self.Node })
 }
 
-// owns reports whether this server runs a primary or a backup of the job, and the job has started and is not halted.
+// owns reports whether this server runs a primary or a backup of the job, and the job has started. A finished
+// job that has halted has no checkpoint to move to.
 func (h *Host) owns() bool {
-	return h.led.Timeline > 0 && !h.led.Halted && h.Placement().Has(h.cfg.Self.Node)
+	return h.led.Timeline > 0 && !(h.led.Halted && h.led.Finished) && h.Placement().Has(h.cfg.Self.Node)
 }
 
 // Holds describes what the job still needs from a leaving server, such as "its shards". It returns "" when the server

@@ -35,7 +35,8 @@ func (n *Node) endpoints() []endpoint {
 	return []endpoint{{"status", n.status}, {"stop", n.stop}, {"finish", n.finish}, {"resume", n.resume}, {"stats", n.stats}, {"health", n.health}, {"history", n.history},
 		{"file-hold", n.fileHold}, {"file-index", n.fileIndex}, {"file-read", n.fileRead}, {"file-release", n.fileRelease},
 		{"part-draft", n.partDraft}, {"part-sums", n.partSums}, {"part-put", n.partPut}, {"part-seal", n.partSeal}, {"part-whole", n.partWhole},
-		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard}}
+		{"purge", n.purge}, {"orphans", n.orphans}, {"drain", n.drain}, {"held-parts", n.heldParts}, {"rebalance", n.rebalance}, {"reshard", n.reshard},
+		{"discard", n.discard}}
 }
 
 // Answer handles the control request named what in this process, without a connection, and decodes the reply into out.
@@ -165,6 +166,11 @@ func (n *Node) finish(req []byte) (any, error) {
 		return nil, fmt.Errorf("%.20q is not a step", number)
 	}
 	return n.request(name, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestFinish(updates, cd.now()), nil })
+}
+
+// discard handles a request to give up the checkpoint that a stopping or moving job waits for.
+func (n *Node) discard(req []byte) (any, error) {
+	return n.request(req, func(cd *coordDriver) ([]coord.Out, error) { return cd.c.RequestDiscard(cd.now()), nil })
 }
 
 // resume handles a request to resume a job. req is the job's name, optionally followed by a space and the checkpoint to

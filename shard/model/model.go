@@ -61,7 +61,8 @@ type Model struct {
 	Roles
 	state
 	timeline   uint64
-	steps      []Step // ring by step
+	steps      []Step               // ring by step
+	ahead      map[uint64][]float64 // by version: the model-wide state of chunks that were restored ahead; see ahead.go
 	agg        combiner
 	work       scratch
 	list       sums
@@ -115,6 +116,7 @@ func (m *Model) Enter(timeline, newest uint64) {
 // Reset discards the scalars of all steps and invalidates all parameter versions.
 func (m *Model) Reset() {
 	clear(m.steps)
+	m.ahead = nil
 	m.vers.clear()
 	m.rounded.forget()
 }

@@ -16,6 +16,7 @@ type Restorer struct {
 	first       bool
 	need, whole map[string]int // by section name: the number of values that are missing, and that are needed in all
 	older       map[string]int // by section name: how many versions before v it holds
+	newest      []uint64       // by chunk
 	olderLeft   []int          // by that number: the values that are missing
 }
 
@@ -28,6 +29,7 @@ func (m *Model) NewRestorer(v uint64, first bool) *Restorer {
 		populate()
 	}
 	r := &Restorer{m: m, v: v, first: first, need: m.needs(), older: map[string]int{}, olderLeft: []int{0}}
+	r.newest, m.ahead = slices.Repeat([]uint64{v}, m.cfg.Chunks.Len()), map[uint64][]float64{}
 	if m.startShared(); m.cfg.Shared {
 		r.need[sharedSection] = m.n
 	}
@@ -45,6 +47,8 @@ func (r *Restorer) Add(p snapshot.Section) {
 	switch m, back := r.m, r.older[p.Name]; {
 	case p.Name == "params":
 		r.need[p.Name] -= m.fill(m.vers.of(r.v), p)
+	case p.Name == snapshot.Ahead || strings.HasPrefix(p.Name, "params+"):
+		r.addAhead(p)
 	case back > 0:
 		r.olderLeft[back] -= m.fill(m.vers.of(r.v-uint64(back)), p)
 	case p.Name == sharedSection && m.cfg.Shared:
@@ -80,7 +84,7 @@ func (r *Restorer) omits(name string) bool {
 func (r *Restorer) Finish() error {
 	m := r.m
 	for _, name := range slices.Sorted(maps.Keys(r.need)) {
-		if left := r.need[name]; left != 0 && !r.omits(name) {
+		if left := r.need[name]; left != 0 && !r.omits(name) && !r.outrun(name) {
 			return fmt.Errorf("section %q lacks %d values", name, left)
 		}
 	}

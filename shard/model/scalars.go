@@ -35,7 +35,7 @@ func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error
 // BeginWith is like [Model.Begin], but also applies the learning rates and unused tensors in d, which it copies.
 func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directives) (*Step, error) {
 	sc, before := &m.steps[t%uint64(len(m.steps))], &m.steps[(t+uint64(len(m.steps))-1)%uint64(len(m.steps))]
-	model := m.model
+	model := m.restoredState(t)
 	if before != sc && before.ready && before.T+1 == t {
 		model = before.K.Next
 	}

@@ -45,13 +45,7 @@ func (m *Model) ViewChunk(parts []snapshot.Section, ci int, v uint64) []snapshot
 // AppendWhole appends the per-model and per-tensor state of the optimizer and the aggregation rule to parts, as
 // sections of a checkpoint at version v.
 func (m *Model) AppendWhole(parts []snapshot.Section, v uint64) []snapshot.Section {
-	model := m.model
-	if v > 0 {
-		if sc := m.Scalars(v - 1); sc != nil {
-			model = sc.K.Next
-		}
-	}
-	mi := 0
+	model, mi := m.stateAt(v), 0
 	for _, sl := range m.spec.Slots {
 		if sl.Class == optim.Model {
 			parts = append(parts, snapshot.Section{Name: "model/" + sl.Name, F64: []float64{model[mi]}})

@@ -156,8 +156,13 @@ func (s *rowSum) scale(dst []float32, i int) {
 // AppendChunk appends copies of the newest version of chunk ci's buckets to parts, as checkpoint sections. They include
 // the undo records of the earlier versions that the job needs in order to resume.
 func (t *Tables) AppendChunk(parts []snapshot.Section, ci int) []snapshot.Section {
+	return t.AppendAhead(parts, ci, 0)
+}
+
+// AppendAhead is like [Tables.AppendChunk] for a chunk that is the given number of versions ahead of its checkpoint.
+func (t *Tables) AppendAhead(parts []snapshot.Section, ci, ahead int) []snapshot.Section {
 	for _, b := range t.buckets[ci] {
-		parts = b.AppendSections(parts, t.m.chunk(ci), t.m.cfg.Older)
+		parts = b.AppendSections(parts, t.m.chunk(ci), t.m.cfg.Older+ahead)
 	}
 	return parts
 }
@@ -190,12 +195,18 @@ func (t *Tables) NewRestorer(v uint64) *TablesRestorer {
 // Add loads section p if it belongs to one of the shard's buckets. It reports whether p is a section of any table.
 func (r *TablesRestorer) Add(p snapshot.Section) bool {
 	at, ok := table.PlaceOf(p.Name)
-	m := r.t.m
-	ci, i := p.Lo/m.lay.ChunkLen-m.first, table.Find(r.t.tables, at.Table)
-	if ok && i >= 0 && ci >= 0 && ci < len(r.buckets) && p.Range == m.chunk(ci) {
+	ci, own := r.t.m.ChunkOf(p)
+	if i := table.Find(r.t.tables, at.Table); ok && own && i >= 0 {
 		r.buckets[ci][i].Add(p)
 	}
 	return ok
+}
+
+// Expect makes the buckets of chunk ci load version v instead of the checkpoint's. It discards their sections so far.
+func (r *TablesRestorer) Expect(ci int, v uint64) {
+	for i, b := range r.t.buckets[ci] {
+		r.buckets[ci][i] = b.NewRestorer(v)
+	}
 }
 
 // Finish completes the tables, or returns an error if a bucket is incomplete.

@@ -47,6 +47,7 @@ func (w *world) replace(o *coord.Out) uint64 {
 		w.replay.decision(d)
 	}
 	w.auditRollback(d)
+	w.auditCommands(d)
 	w.audit.followPairs(d)
 	w.countMoves(d)
 	w.countFailovers(d)

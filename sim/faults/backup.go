@@ -79,6 +79,12 @@ func (w *world) diverge(o *coord.Out) uint64 {
 	if w.replay != nil && unknown && d.Kind != ledger.Checkpoint {
 		w.replay.decision(d) // Learners may train on the parameters of this timeline, and keep their inner state.
 	}
+	for k := range d.Owners { // The replicas of a real timeline obey such a failover.
+		_, has := d.Backup(k)
+		if p := w.audit.pairs[pairKey{d.Timeline, k}]; p != nil && d.Kind == ledger.Failover && !has {
+			p.promoted, p.released = p.promoted || d.Owner(k) == p.backup, p.released || d.Owner(k) == p.primary
+		}
+	}
 	a.revision++
 	a.record, a.written = o.Tail, a.revision
 	return a.written

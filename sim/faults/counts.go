@@ -61,6 +61,8 @@ type Counts struct {
 	Cuts           uint64 `json:"cuts"`
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`
+	Ahead          uint64 `json:"ahead"`         // chunks that a stop in place saved ahead of their checkpoint
+	Skips          uint64 `json:"skips"`         // checkpoint files to which asynchronous ranks skipped
 	StatesHanded   uint64 `json:"states_handed"` // ranks that moved to another worker with their state
 	Evaluated      uint64 `json:"evaluated"`     // points of evaluation read and checked
 	RowsRead       uint64 `json:"rows_read"`     // embedding rows that workers read and that were checked
@@ -137,6 +139,8 @@ func (c *Counts) add(o *Counts) {
 	c.Cuts += o.Cuts
 	c.Stops += o.Stops
 	c.Resumed += o.Resumed
+	c.Ahead += o.Ahead
+	c.Skips += o.Skips
 	c.StatesHanded += o.StatesHanded
 	c.Evaluated += o.Evaluated
 	c.RowsRead += o.RowsRead

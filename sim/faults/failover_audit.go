@@ -8,7 +8,6 @@ import (
 	"tributary/ledger"
 	"tributary/replica"
 	"tributary/shard"
-	"tributary/watch"
 )
 
 // pair holds the audit's observations of a primary and its backup in one timeline.
@@ -93,18 +92,13 @@ func (a *audit) followPairs(d *ledger.Decision) {
 }
 
 // auditSurvivors checks that coordinator c proposes no rollback while every shard has a replica that is alive and
-// reachable. A stop or a drain without workers may roll back, but a repair may not.
+// reachable. Without backups it checks only jobs that are stopping or moving.
 func (s *server) auditSurvivors(c *coord.Coordinator, d *ledger.Decision) {
 	w, led := s.w, c.Ledger()
-	if !w.plan.hasBackups() || d.Kind != ledger.Begin || led.Timeline == 0 || led.Rests() || led.N != w.auth.led.N || w.auth.old || w.auth.lost || len(w.audit.rotten) > 0 {
+	if !w.plan.hasBackups() && !led.Stopped || d.Kind != ledger.Begin || led.Timeline == 0 || led.Halted || led.Finished || led.AtStop() || led.N != w.auth.led.N || w.auth.old || w.auth.lost || len(w.audit.rotten) > 0 {
 		return
 	}
 	if w.now < s.deaf+time.Second { // To a coordinator that receives nothing but the store's answers, every server has failed.
-		return
-	}
-	status := c.Status(s.clock())
-	drains := slices.ContainsFunc(status.Nodes, func(n watch.Node) bool { return n.Leaving })
-	if repairs := status.Moving != "" && status.Moving == status.NoBackup; status.State == watch.Stopping || status.Moving != "" && (!repairs || drains) {
 		return
 	}
 	for k := range led.Owners {

@@ -7,6 +7,7 @@ import (
 	"tributary/cluster/node/coord"
 	"tributary/cluster/roster"
 	"tributary/ledger"
+	"tributary/round"
 	"tributary/watch"
 )
 
@@ -45,6 +46,9 @@ func (n *serverNode) leave(exits bool) {
 	}
 	s.leaving = true
 	deadline := w.now + 15*time.Second
+	if !exits && w.operating {
+		deadline = w.now + commandTime
+	}
 	w.log(n.name, "is leaving")
 	var look func()
 	look = func() {
@@ -143,6 +147,9 @@ type promise struct {
 	stepOf
 }
 
+// anyShard stands for some shard in a promise for the slowest of its chunks.
+const anyShard = -1
+
 // inherited checks that a decision respects the counts of earlier coordinators and the promises of the shards' owners.
 func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 	for r := range led.Counted {
@@ -152,6 +159,12 @@ func (a *audit) inherited(led *ledger.State, d *ledger.Decision) {
 		}
 	}
 	if d.Kind != ledger.Stop || led.Stopped && led.StopAt == d.Step {
+		return
+	}
+	if d.InPlace && a.w.plan.Closing.Who != round.Each {
+		if !a.promises[promise{anyShard, stepOf{led.Timeline, d.Step}}] {
+			a.w.fail("the job stops in place at step %d without a promise of any shard", d.Step)
+		}
 		return
 	}
 	for k := range led.Owners {

@@ -42,6 +42,7 @@ func (w *world) begin() {
 	if w.plan.Stop > 0 {
 		w.after(w.plan.Stop, w.stop)
 	}
+	w.operate(w.plan.Operator.Commands)
 	w.startStaleWorkers()
 }
 

@@ -70,14 +70,36 @@ func (a *audit) versionAt(step uint64) uint64 {
 
 // history returns the versions that a chunk's rows have had so far in the timeline of led.
 func (a *audit) history(led *ledger.State, chunk int) []plainBucket {
-	key := bucketOf{led.Timeline, chunk}
+	a.stops.bases[led.Timeline] = led.Base
+	return a.historyOf(led.Timeline, chunk)
+}
+
+func (a *audit) historyOf(timeline uint64, chunk int) []plainBucket {
+	key := bucketOf{timeline, chunk}
 	if a.tables.versions[key] == nil {
 		a.tables.versions[key] = []plainBucket{{}}
-		if base := led.Base; base.Step > 0 {
-			a.tables.versions[key] = slices.Clone(a.tables.versions[bucketOf{base.Timeline, chunk}][:a.versionAt(base.Step)+1])
+		if base := a.stops.bases[timeline]; base.Step > 0 {
+			a.tables.versions[key] = a.historyUpTo(base, chunk)
 		}
 	}
 	return a.tables.versions[key]
+}
+
+// historyUpTo returns a copy of the versions of a chunk's rows up to the one in checkpoint id, or nil if the chunk has not
+// reached that. Skipped steps do not change or age a row.
+func (a *audit) historyUpTo(id ledger.CheckpointID, chunk int) []plainBucket {
+	history, n := a.historyOf(id.Timeline, chunk), int(a.versionAt(a.stepIn(id, chunk)))+1
+	if len(history) >= n {
+		return slices.Clone(history[:n])
+	}
+	if !a.stops.skips[id] {
+		return nil
+	}
+	rows := plainBucket{}
+	for key, r := range history[len(history)-1] {
+		rows[key] = plainRow{r.values, r.last + uint64(n-len(history))}
+	}
+	return slices.Concat(history, slices.Repeat([]plainBucket{rows}, n-len(history)))
 }
 
 // updateRows applies a log entry to the plain model of a chunk, unless another replica has logged it before.
@@ -196,18 +218,18 @@ func (a *audit) lookedUp(x *worker) {
 // checkRows compares the tables in a checkpoint with the plain model: the newest rows with their optimizer state, and
 // the older versions that a job with staleness needs in order to resume.
 func (a *audit) checkRows(id ledger.CheckpointID, sections []snapshot.Section) error {
-	w, v := a.w, a.versionAt(id.Step)
+	w := a.w
 	if !w.plan.hasTables() {
 		return nil
 	}
 	for chunk := range w.layout.Chunks() {
-		history := a.tables.versions[bucketOf{id.Timeline, chunk}]
-		if uint64(len(history)) <= v {
-			return fmt.Errorf("chunk %d has not reached version %d", chunk, v)
+		history := a.historyUpTo(id, chunk)
+		if history == nil {
+			return fmt.Errorf("chunk %d has not reached step %d", chunk, id.Step)
 		}
 		own := slices.DeleteFunc(slices.Clone(sections), func(s snapshot.Section) bool { return s.Range != w.layout.Chunk(chunk) })
 		for index := range w.pipe.Tables() {
-			if err := a.checkBucket(history[:v+1], index, own); err != nil {
+			if err := a.checkBucket(history, a.stepIn(id, chunk)-id.Step, index, own); err != nil {
 				return fmt.Errorf("table %s, chunk %d: %w", w.pipe.Tables()[index].Name, chunk, err)
 			}
 		}
@@ -215,10 +237,11 @@ func (a *audit) checkRows(id ledger.CheckpointID, sections []snapshot.Section) e
 	return nil
 }
 
-// checkBucket compares one table in a chunk's sections with the last versions of history.
-func (a *audit) checkBucket(history []plainBucket, index int, sections []snapshot.Section) error {
+// checkBucket compares one table in a chunk's sections with the last versions of history, of which so many are ahead of
+// the checkpoint.
+func (a *audit) checkBucket(history []plainBucket, ahead uint64, index int, sections []snapshot.Section) error {
 	w, v := a.w, uint64(len(history)-1)
-	t, older := &w.pipe.Tables()[index], min(v, uint64(max(w.plan.Staleness, 0)))
+	t, older := &w.pipe.Tables()[index], min(v, ahead+uint64(max(w.plan.Staleness, 0)))
 	b := table.NewBucket(t, w.plan.Seed, int(older)+1)
 	r := b.NewRestorer(v)
 	for _, s := range sections {
@@ -263,7 +286,7 @@ func (a *audit) stopsWhenFull(led *ledger.State, d *ledger.Decision) {
 	for v := a.versionAt(led.Base.Step); v <= a.versionAt(d.Step); v++ {
 		for chunk := range w.layout.Chunks() {
 			bytes := int64(0)
-			if history := a.history(led, chunk); v < uint64(len(history)) {
+			if history := a.history(led, chunk); v < uint64(len(history)) && v >= a.versionAt(a.stepIn(led.Base, chunk)) {
 				for key := range history[v] {
 					bytes += w.pipe.Tables()[key.table].RowBytes()
 				}

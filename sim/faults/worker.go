@@ -25,6 +25,7 @@ type workerNode struct {
 	id     int
 	name   string
 	starts int
+	away   bool // Its workers compute nothing and are not restarted.
 	procs  []*worker
 	saved  *saved       // the file that a learner has saved
 	stale  *staleWorker // the worker of a deleted job with the same name
@@ -47,6 +48,7 @@ type worker struct {
 	view      view
 	app       *application // set only for a learner
 	step      *peers.Step  // the current step of its nodes, in a decentralized job
+	doomed    bool         // The process crashes during its next push.
 	receiving bool         // the nodes wait for their neighbours
 
 	busy   bool           // the application computes or waits for states
@@ -133,7 +135,8 @@ func (x *worker) flush() {
 // push, as the seed determines.
 func (x *worker) do(outs []client.Out) {
 	w := x.w
-	if len(outs) > 1 && w.plan.Faults.WorkerCrash > 0 && w.bad(0.002) {
+	doomed := x.doomed && slices.ContainsFunc(outs, func(o client.Out) bool { return o.H.Kind == wire.Push }) && w.chance(0.4)
+	if doomed || len(outs) > 1 && w.plan.Faults.WorkerCrash > 0 && w.bad(0.002) {
 		x.sendAll(outs[:w.intn(len(outs))])
 		x.crash()
 		w.after(w.between(50*time.Millisecond, 4*time.Second), x.node.restart)
@@ -157,7 +160,7 @@ func (x *worker) do(outs []client.Out) {
 
 // restart starts a process unless one is alive.
 func (n *workerNode) restart() {
-	if len(n.procs) == 0 {
+	if len(n.procs) == 0 && !n.away {
 		n.start()
 	}
 }
@@ -189,7 +192,7 @@ func (x *worker) work() {
 	if x.reading.pending {
 		x.receiveRows()
 	}
-	if x.busy {
+	if x.busy || x.node.away && !x.doomed {
 		return
 	}
 	if l := x.session.Learner(); l != nil {

@@ -5,7 +5,7 @@
 // are partitioned, in one direction or both, and paused. Brokers fall silent, and clocks differ. Workers crash, leave,
 // join late and are replaced by a second process with their name. Servers crash, restart from their last checkpoint,
 // and keep running beside their successor for a while. They also join, leave, stay away and lose their folders, so that
-// shards and coordinators move.
+// shards and coordinators move. An operator stops and moves jobs whose workers are absent or hang (operator.go).
 //
 // Unfinished checkpoints are torn, recorded ones are damaged, and disks are unavailable for a while. A compare-and-set
 // fails, succeeds without a reply, or arrives late. The store is lost, or restored from a backup. In half of the
@@ -131,6 +131,7 @@ type world struct {
 	stopped     bool                        // The job has stopped at an operator's request.
 	resumed     bool                        // The job was resumed after that.
 	failed      bool                        // The job has halted because a round failed repeatedly.
+	operating   bool                        // An operator's command is under way.
 	fault       string
 	counts      Counts
 }
@@ -227,7 +228,7 @@ func (w *world) finished() bool {
 	led := &w.auth.led
 	switch {
 	case !w.auth.lost && w.tablesFull():
-	case w.auth.lost, led.Halted && w.mayHalt():
+	case w.auth.lost, led.Halted && w.mayHalt(), w.operating && !led.Halted:
 		return false // The simulated operator will resume it.
 	case led.Halted:
 		w.fail("the job halted: %s", led.Reason)

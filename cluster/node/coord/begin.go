@@ -39,10 +39,12 @@ func (c *Coordinator) beginFirst(now time.Duration) *ledger.Decision {
 
 // dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when all of a
 // shard's servers restarted or were lost (with their in-memory state), when the base checkpoint is damaged, when a stopped job
-// resumes or moves, or when a stopping job cannot complete its current step. It returns a halt if no checkpoint is
+// resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
 // usable.
 func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
-	if c.damaged[c.led.Base] == "" && !c.resume && !c.stop.back && !c.broken(now) && !c.moveDue(now) {
+	c.stop.back = c.stop.back && c.saving()
+	resumes := c.resume && (c.from != nil || !c.saving()) // A stop must first save its steps.
+	if c.damaged[c.led.Base] == "" && !resumes && !c.stop.back && !c.broken(now) && !c.moveDue(now) {
 		return nil
 	}
 	from, ok := c.newestWhole()
@@ -73,7 +75,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		d.Move = d.Paused
 	}
 	if c.stop.back && d.Paused {
-		d.Reason = fmt.Sprintf("%s; no worker was left to complete step %d", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.reached()))
+		d.Reason = fmt.Sprintf("%s; the steps up to %d could not be saved", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.reached()))
 	}
 	return c.withNumerics(c.addBackups(d, now))
 }
@@ -99,7 +101,8 @@ func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
 func (c *Coordinator) applyBegin(d *ledger.Decision) {
 	// A stop that was requested but not yet decided carries over to the new timeline.
 	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.stop.move && !c.resume && !d.Paused, d.Step, 0, 0
-	c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.stop.finishes()
+	c.stop.wanted = c.stop.wanted && !c.stop.finishes()
+	c.stop.since, c.stop.givenUp, c.stop.asked, c.stop.back = 0, false, false, false
 	// So does a request to resume, if this timeline was already proposed as paused.
 	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
 		c.from = nil

@@ -23,7 +23,7 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
 	// recorded checkpoint, because its data may already be gone.
 	for id := range c.shards[0].saved {
-		if id.Timeline == c.led.Timeline && id.Step > newest.Step && c.allSaved(id) && !c.clients.delaysCheckpoint(id.Step) {
+		if id.Timeline == c.led.Timeline && id.Step > newest.Step && (!c.led.Stopped || id.Step <= c.led.StopAt) && c.allSaved(id) && !c.clients.delaysCheckpoint(id.Step) {
 			saved = append(saved, id)
 		}
 	}

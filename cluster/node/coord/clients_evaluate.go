@@ -104,7 +104,7 @@ func (x *clients) tickEvaluation(now time.Duration) {
 	if limit == 0 && !x.patient() && c.ends(e.version) { // No later round will end the evaluation.
 		limit = c.cfg.WorkerTimeout
 	}
-	if len(e.answers) == len(e.clients) || limit > 0 && now-e.began >= limit || c.led.Halted {
+	if len(e.answers) == len(e.clients) || limit > 0 && now-e.began >= limit || c.led.Halted || c.stop.givenUp && now-e.began > stopPatience {
 		x.endEvaluation()
 	}
 }

@@ -176,7 +176,7 @@ func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
 // apply applies a committed decision to the coordinator's state. It returns false if d is not the next decision in
 // order.
 func (c *Coordinator) apply(d *ledger.Decision) bool {
-	was, reached := c.led.State, c.reached()
+	was, reached := c.led.State, c.unsavedTo()
 	if d = c.fit(d); !c.led.Apply(d) {
 		return false
 	}

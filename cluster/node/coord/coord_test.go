@@ -236,7 +236,7 @@ func (o *office) held(first uint64) {
 		step = h.Step
 	}
 	for k := range o.epochs {
-		o.fromShard(k, wire.Header{Kind: wire.Held, Step: step, Free: first}, nil)
+		o.fromShard(k, wire.Header{Kind: wire.Held, Step: step, Free: first, Lo: first}, nil)
 	}
 }
 
@@ -836,9 +836,9 @@ func TestDamagedCuts(t *testing.T) {
 		t.Fatalf("decided %+v, want to halt: %s", d, want)
 	}
 	o.is("halted")
-	o.epochs[0]++ // a server that restarts changes nothing
+	o.epochs[0]++ // a server that restarts does not end the halt
 	o.ready()
-	if o.last() != d {
+	if l := o.c.Ledger(); !l.Halted || l.Reason != want || l.Newest().Step != 30 {
 		t.Errorf("decided %+v", o.last())
 	}
 	resume := func(from string) (*ledger.Decision, error) {

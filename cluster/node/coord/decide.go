@@ -40,7 +40,7 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 		return c.dueLead()
 	}
 	if c.led.Halted && !c.resume {
-		return nil
+		return c.dueWhileHalted(now)
 	}
 	if d := c.dueHalt(); d != nil {
 		return d

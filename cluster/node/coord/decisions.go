@@ -35,7 +35,7 @@ func (c *Coordinator) announcement(d *ledger.Decision) Out {
 // decision.
 func (c *Coordinator) learn(d *ledger.Decision) bool {
 	lost := ""
-	if reached := max(c.reached(), c.before, c.led.Newest().Step); d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
+	if reached := max(c.unsavedTo(), c.before, c.led.Newest().Step); d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
 		lost = fmt.Sprintf("; the steps up to %d are rolled back", c.cfg.Progress(reached))
 	}
 	if !c.apply(d) {

@@ -32,7 +32,11 @@ func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached 
 	case ledger.Checkpoint:
 		c.emit(watch.Checkpoint, d.Step, "checkpoint at step %d", c.cfg.Progress(d.Step))
 	case ledger.Stop:
-		c.emit(watch.Stop, d.Step, "stops at step %d: %s", c.cfg.Progress(d.Step), d.Reason)
+		text := d.Reason
+		if d.Skips > 0 {
+			text += fmt.Sprintf("; ranks that are behind skip up to %d steps", d.Skips)
+		}
+		c.emit(watch.Stop, d.Step, "stops at step %d: %s", c.cfg.Progress(d.Step), text)
 	case ledger.Finish:
 		c.emit(watch.End, d.Step, "finished after %d steps", c.cfg.Progress(d.Step))
 	case ledger.Halt:

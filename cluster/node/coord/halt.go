@@ -30,3 +30,18 @@ func (c *Coordinator) dueHalt() *ledger.Decision {
 
 // applyHalt clears the halt reason and any earlier request to resume, so that the job waits for a new request.
 func (c *Coordinator) applyHalt() { c.halt, c.resume, c.from = "", false, nil }
+
+// dueWhileHalted returns the decision that takes a halted job off servers that have failed or are leaving, or nil. The
+// job stays halted. A new timeline loses nothing, because a resume starts from the same checkpoint.
+func (c *Coordinator) dueWhileHalted(now time.Duration) *ledger.Decision {
+	if c.led.Timeline == 0 || c.led.Finished {
+		return nil
+	}
+	if c.broken(now) || c.moveDue(now) {
+		if d := c.begin(c.led.Newest(), now); d != nil {
+			d.Paused, d.Halted = true, true
+			return c.addBackups(d, now)
+		}
+	}
+	return c.dueFailover(now)
+}

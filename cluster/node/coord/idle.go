@@ -31,7 +31,7 @@ func (c *Coordinator) settled(now time.Duration) bool {
 	if slices.ContainsFunc(c.servers.All(), func(s *roster.Server) bool { return s.Alive(now) && (s.Is(roster.Copying) || !s.Is(roster.Bundles)) }) {
 		return false
 	}
-	if c.led.Halted || c.led.Timeline == 0 {
+	if c.led.Finished || c.led.Timeline == 0 {
 		return true
 	}
 	loading := slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })

@@ -132,12 +132,13 @@ func (l *learners) attendees() (live []round.Attendee, names []string) {
 // dueClose returns the decision that closes the open round, or nil if it is not time yet.
 func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	led, ranks := &l.c.led, l.c.cfg.Ranks
-	if len(l.offers) == 0 || l.c.ends(led.Next) {
+	short := l.c.cutsRoundsShort()
+	if len(l.offers) == 0 && !short || l.c.ends(led.Next) {
 		return nil
 	}
 	arrived := l.arrived()
 	live, _ := l.attendees()
-	if at, ok := l.calls.ClosesAt(len(arrived), live, now); !ok || at > now {
+	if at, ok := l.calls.ClosesAt(len(arrived), live, now); !short && (!ok || at > now) {
 		return nil
 	}
 	d, room := &ledger.Decision{Kind: ledger.Close, Step: led.Next, Positions: resize(led.Positions, ranks)}, ledger.MaxOffersBytes

@@ -22,7 +22,7 @@ func (c *Coordinator) canMove(now time.Duration) bool {
 // cannotMove explains why the job's shards cannot leave a server that is being drained. It returns "" if they can, or
 // need not.
 func (c *Coordinator) cannotMove(now time.Duration) string {
-	if len(c.ownersThat(roster.Leaving)) == 0 || c.led.Halted || !c.servers.Gathered(now) {
+	if len(c.ownersThat(roster.Leaving)) == 0 || !c.servers.Gathered(now) {
 		return ""
 	}
 	if _, err := c.fitShards(len(c.shards), c.led.Newest(), now); err != nil {
@@ -46,10 +46,10 @@ func (c *Coordinator) moveAway(now time.Duration) {
 	}
 }
 
-// moveDue reports whether a stopped or finished job needs a new timeline to move its shards to other servers.
+// moveDue reports whether a stopped, halted or finished job needs a new timeline to move its shards to other servers.
 func (c *Coordinator) moveDue(now time.Duration) bool {
 	switch {
-	case !c.led.AtStop() && !c.led.Finished:
+	case !c.led.AtStop() && !c.led.Finished && !c.led.Halted:
 		return false
 	case c.led.Moving:
 		return !c.stranded(now)

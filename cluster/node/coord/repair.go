@@ -75,7 +75,7 @@ func (c *Coordinator) needsRepair() bool {
 	return c.cfg.Backups && c.state() == watch.Running && !c.stop.wanted && !c.led.Stopped && len(c.unprotected()) > 0
 }
 
-// repairing reports whether the job is stopping only to get new backups. Such a stop must never cause a rollback.
+// repairing reports whether the job is stopping only to get new backups.
 func (c *Coordinator) repairing() bool {
 	why := c.led.Reason
 	if c.stop.wanted {
@@ -86,10 +86,10 @@ func (c *Coordinator) repairing() bool {
 
 // repair starts a move if that would give more shards a backup. closed is the decision that has just committed a step,
 // or nil at a tick. If workers keep a compression residual, the move starts only when a regular checkpoint follows that
-// step, because no other checkpoint holds the residuals.
+// step, because no other checkpoint holds the residuals. It does not wait for workers that are absent or hang.
 func (c *Coordinator) repair(closed *ledger.Decision, now time.Duration) {
 	due := closed == nil
-	if c.cfg.Push.Feedback() {
+	if c.cfg.Push.Feedback() && !c.deserted(now) && now-c.lastAdvance() <= max(longStopPatience, longStepTimes*min(c.shards[0].took, time.Minute)) {
 		due = closed != nil && protocol.SendsResidual(closed.Step, 0, c.cfg.CutEvery)
 	}
 	if due && c.needsRepair() && c.repairObstacle(now) == "" {
@@ -117,9 +117,6 @@ func (c *Coordinator) repairObstacle(now time.Duration) string {
 		return "no second server is available"
 	default:
 		return "the servers have no memory left for more"
-	}
-	if c.unserved() {
-		return "the job has no workers to reach a checkpoint"
 	}
 	return ""
 }

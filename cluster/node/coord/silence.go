@@ -23,7 +23,7 @@ func (c *Coordinator) wake(now time.Duration) {
 	if c.clients != nil && c.clients.evaluation != nil {
 		delay(&c.clients.evaluation.began)
 	}
-	for _, t := range []*time.Duration{&c.uncopied, &c.stop.alone} {
+	for _, t := range []*time.Duration{&c.uncopied, &c.stop.since} {
 		if *t != 0 {
 			delay(t)
 		}

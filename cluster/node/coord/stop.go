@@ -11,16 +11,18 @@ import (
 
 // stopping tracks the progress of a requested stop.
 type stopping struct {
-	wanted bool
-	why    string
-	move   bool          // the job will resume automatically
-	at     uint64        // the step before which the job is to stop
-	lead   uint64        // extra steps added to the target, doubled whenever a shard has already passed it
-	raised uint64        // number of the hold at which lead was last doubled
-	hold   hold          // what shards are asked to promise
-	sent   time.Duration // when they were last asked; 0: not yet
-	alone  time.Duration // since when the ranks needed to reach the target have no worker; 0: they have one
-	back   bool          // the job must roll back to its latest checkpoint to stop
+	wanted  bool
+	why     string
+	move    bool          // the job will resume automatically
+	at      uint64        // the step before which the job is to stop
+	lead    uint64        // extra steps added to the target, doubled whenever a shard has already passed it
+	raised  uint64        // number of the hold at which lead was last doubled
+	hold    hold          // what shards are asked to promise
+	sent    time.Duration // when they were last asked; 0: not yet
+	since   time.Duration // when the job began to wait for the step of a decided stop; 0: it does not
+	givenUp bool          // it no longer waits for its workers, and stops in place
+	asked   bool          // an operator has asked for a stop in this timeline
+	back    bool          // the operator has given up the steps since the latest checkpoint
 	// fence is the highest decision number at which a stop may still be committed that this or an earlier coordinator
 	// proposed on the basis of the shards' promises. No new promises are requested until that number has been decided.
 	fence uint64
@@ -50,7 +52,7 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 	if c.led.Finished || c.led.Halted {
 		return nil, false
 	}
-	switch {
+	switch c.stop.asked = true; {
 	case c.moving(): // cancel the automatic resume
 		if !c.stop.wanted {
 			c.stop.at = c.led.StopAt
@@ -61,6 +63,21 @@ func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
 		c.wantStop(why, false, now)
 	}
 	return c.outs, true
+}
+
+// RequestDiscard makes a job that is stopping or moving give up its checkpoint, and with it the steps since the latest
+// one. It does nothing to any other job.
+func (c *Coordinator) RequestDiscard(now time.Duration) []Out {
+	c.outs = c.outs[:0]
+	c.stop.back = c.saving()
+	c.decide(now)
+	return c.outs
+}
+
+// saving reports whether the job is stopping or moving, and has not recorded the checkpoint for that yet.
+func (c *Coordinator) saving() bool {
+	led := &c.led
+	return (c.stop.wanted || led.Stopped) && !led.AtStop() && led.Timeline > 0 && !led.Halted && !led.Finished
 }
 
 // moving reports whether the job is stopping or stopped only in order to resume on other servers.
@@ -94,7 +111,10 @@ func (c *Coordinator) dueStop() *ledger.Decision {
 	if c.stays() {
 		return &ledger.Decision{Kind: ledger.Stop, Step: c.led.StopAt, Reason: c.stop.why}
 	}
-	if !c.stop.wanted || c.led.Timeline > 0 && !c.allHeld() {
+	if c.stop.wanted && c.stop.givenUp && c.led.Stopped {
+		return c.dueStopInPlace()
+	}
+	if !c.stop.wanted || c.led.Stopped || c.led.Timeline > 0 && !c.allHeld() {
 		return nil
 	}
 	return &ledger.Decision{Kind: ledger.Stop, Step: c.stop.at, Reason: c.stop.why, Move: c.stop.move, Final: c.stop.finishes()}
@@ -128,18 +148,17 @@ const holdAgain = 200 * time.Millisecond
 // maxStopLead is the maximum number of steps by which a stop's target is set ahead of a shard.
 const maxStopLead = 1 << 16
 
-// askHold sends the current hold to the shards that have not answered it yet. It rounds the target step up to a whole
-// update, because the stop takes a checkpoint.
+// askHold sends the current hold to the shards that have not answered it yet. It rounds the target of a new stop up to a
+// whole update.
 func (c *Coordinator) askHold(now time.Duration) {
 	if c.led.N < c.stop.fence || !c.Needed() { // the shards of a finished job may be idle
 		return
 	}
 	want := uint64(protocol.Latest)
 	if c.stop.wanted {
-		if over := c.stop.at % c.cfg.Phases; over > 0 {
-			c.stop.at += c.cfg.Phases - over
+		if !c.led.Stopped {
+			c.stop.at = min(c.roundUp(c.stop.at), c.lastStep())
 		}
-		c.stop.at = min(c.stop.at, c.lastStep())
 		want = c.stop.at
 	}
 	if c.stop.hold.n == 0 || c.stop.hold.step != want {
@@ -172,7 +191,9 @@ func (c *Coordinator) promised(m *wire.Message, s *shardInfo) {
 		return
 	}
 	s.promised, s.heldAt = m.Seq, m.Step
-	if s.held = m.Free <= m.Step; !s.held {
+	if c.led.Stopped { // The job stops in place.
+		s.held = m.Lo <= m.Step
+	} else if s.held = m.Free <= m.Step; !s.held {
 		// The shard keeps training until the next hold arrives, so double the lead each time, or a fast job is never
 		// caught. Double it only once per hold: otherwise a job with many shards would run on for thousands of steps.
 		if c.stop.raised != c.stop.hold.n {

@@ -4,61 +4,118 @@ import (
 	"slices"
 	"time"
 
+	"tributary/cluster/roster"
+	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/round"
 )
 
-// aloneFor is how long a stopping job waits for a worker to return before it discards the steps since its latest
-// checkpoint.
-const aloneFor = 5 * time.Second
+// A stop is first decided for a step that is still ahead. If the workers do not reach that step, a second decision stops
+// the job in place: the shards save what they have, so that no committed step is lost (shard/inplace.go).
 
-// longestSettling bounds how long a new coordinator waits for heartbeats before it stops a job at its current step,
-// which loses nothing. With the timeout of DiLoCo learners, that wait would take minutes.
-const longestSettling = 4 * time.Second
+const (
+	// stopPatience is how long a stopping job waits for a step of workers that are alive.
+	stopPatience = 5 * time.Second
+	// longStopPatience replaces it if an asynchronous job would skip steps, and for a repair, which nobody waits for.
+	longStopPatience = 20 * time.Second
+	// longestSettling bounds how long a new coordinator waits for heartbeats before it takes workers for absent. With the
+	// timeout of DiLoCo learners, that wait would take minutes.
+	longestSettling = 4 * time.Second
+)
 
-// stopInPlace handles a stopping job that has no workers left to reach the planned stop step. If all shards are at the
-// same step, the job stops there. Otherwise a contribution reached only some shards, and the job must roll back to its
-// latest checkpoint.
+// stopInPlace asks the shards to stop where they are, once a stopping job has given up on its workers.
 func (c *Coordinator) stopInPlace(now time.Duration) {
-	wanted := c.stop.wanted || c.led.Stopped && !c.led.AtStop()
-	age, settling := now-c.started, 2*c.cfg.WorkerTimeout
-	if !wanted || c.led.Timeline == 0 || c.led.Halted || c.led.Finished || !c.unserved() || age < min(settling, longestSettling) {
-		// While it has workers, the job continues to the planned stop step.
-		c.stop.alone, c.stop.back, c.stop.wanted = 0, false, c.stop.wanted && !c.led.Stopped || c.stays()
-		return
+	led, s := &c.led, &c.stop
+	if !led.Stopped || led.AtStop() || led.Timeline == 0 || led.Halted || led.Finished {
+		s.since = 0
+	} else if s.since == 0 || c.storeIsLate() { // Without the store, no worker can return and no step can be decided.
+		s.since = max(now, 1)
 	}
-	if c.stop.alone == 0 || c.storeIsLate() { // Without the store, no worker can return and no stop can be recorded.
-		c.stop.alone = max(now, 1)
-	}
-	at, even := c.reached(), true
-	for i := range c.shards {
-		even = even && c.shards[i].lo == at
-	}
-	even = even && at%c.cfg.Phases == 0 && (c.cfg.Closing.Who != round.Decided || at == c.led.Next)
+	s.givenUp = s.since != 0 && c.givesUp(now)
+	at := c.placeOfStop()
 	switch {
-	case even && c.led.Stopped && c.led.StopAt == at:
-		c.stop.alone, c.stop.back = 0, false // its checkpoint is being written
-	case now-c.stop.alone > aloneFor && age > settling+aloneFor:
-		c.stop.back = !c.repairing() // A repair waits for the workers instead.
-	case even && (!c.stop.wanted || c.stop.at != at):
-		if c.led.Stopped {
-			c.stop.why, c.stop.move = c.led.Reason, c.moving()
-		}
-		c.stop.wanted, c.stop.at, c.stop.lead = true, at, 0
-		c.stop.hold.step = protocol.Latest // cancel any earlier promise for this step
+	case c.stays():
+	case !s.givenUp || led.StoppedInPlace() || c.lowest() >= min(led.StopAt, c.cfg.Steps):
+		s.wanted = s.wanted && !led.Stopped
+	case !s.wanted || s.at != at:
+		s.wanted, s.why, s.move, s.at = true, led.Reason, led.Moving, at
+		s.hold.step = protocol.Latest // cancel any earlier promise for this step
 		for i := range c.shards {
 			c.shards[i].held = false
 		}
 	}
 }
 
-// unserved reports whether the next step needs a rank that has no live worker and cannot be reassigned.
-func (c *Coordinator) unserved() bool {
-	if c.clients != nil {
-		return !c.led.Open && c.clients.tooFew()
+// givesUp reports whether a stopping job no longer waits for its workers. They are absent or make no progress, or a
+// server is about to exit.
+func (c *Coordinator) givesUp(now time.Duration) bool {
+	switch {
+	case c.deserted(now):
+		return true
+	case len(c.ownersThat(roster.Exits)) > 0:
+		return now-c.stop.since > stopPatience
+	case c.led.Final && !c.stop.asked: // The job's result depends on the step at which it finishes.
+		return false
 	}
-	if c.cfg.OnLoss != protocol.Wait {
-		return !slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive })
+	patience := stopPatience
+	if c.cfg.Closing.Who == round.Each || c.repairing() {
+		patience = longStopPatience
+	}
+	return now-max(c.stop.since, c.lastAdvance()) > patience
+}
+
+// lastAdvance returns when a shard last completed a step, or when this coordinator started.
+func (c *Coordinator) lastAdvance() time.Duration {
+	at := c.started
+	for i := range c.shards {
+		at = max(at, c.shards[i].advanced)
+	}
+	return at
+}
+
+// placeOfStop returns the step at which the job can stop without its workers.
+func (c *Coordinator) placeOfStop() uint64 {
+	switch {
+	case c.learners != nil: // Rounds without updates complete the cycle of the fragments.
+		return c.roundUp(c.led.Next)
+	case c.cfg.Closing.Who == round.Decided:
+		return c.led.Next
+	case c.cfg.Closing.Who == round.Each:
+		return c.reached()
+	}
+	return c.lowest()
+}
+
+// dueStopInPlace returns the decision that stops the job in place, or nil if the shards have not promised that. In a
+// synchronous job the promise of one shard is enough, because no step completes without it.
+func (c *Coordinator) dueStopInPlace() *ledger.Decision {
+	at, lowest := c.stop.at, c.lowest()
+	held := lowest == at && slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.held && s.heldAt == at })
+	if c.cfg.Closing.Who == round.Each {
+		held = c.allHeld() && at == c.reached()
+	}
+	if !held || c.stop.hold.step != at {
+		return nil
+	}
+	return &ledger.Decision{Kind: ledger.Stop, Step: at, Reason: c.led.Reason, Move: c.led.Moving, Final: c.led.Final, InPlace: true, Skips: at - lowest}
+}
+
+// cutsRoundsShort reports whether the open round of a job with fragments commits with the updates that it has, because
+// the job stops in place. Shards offer updates only when they are ready to commit, so here their reports must show that.
+func (c *Coordinator) cutsRoundsShort() bool {
+	return c.stop.givenUp && c.led.Next%c.cfg.Phases != 0 && c.lowest() == c.led.Next &&
+		!slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
+}
+
+// deserted reports whether the next step needs a rank that has no live worker and cannot be reassigned.
+func (c *Coordinator) deserted(now time.Duration) bool {
+	switch {
+	case now-c.started < min(2*c.cfg.WorkerTimeout, longestSettling):
+		return false
+	case c.clients != nil:
+		return !c.led.Open && c.clients.tooFew()
+	case c.cfg.OnLoss != protocol.Wait:
+		return !c.HasWorkers()
 	}
 	for r, m := range c.led.Ranks {
 		if w := c.workers[m.Worker]; c.led.In(r) && (w == nil || !w.alive) {
@@ -74,4 +131,18 @@ func (c *Coordinator) reached() (step uint64) {
 		step = max(step, c.shards[i].hi)
 	}
 	return step
+}
+
+// lowest returns the highest step that all chunks and ranks are known to have reached.
+func (c *Coordinator) lowest() uint64 {
+	step := c.cfg.Steps
+	for i := range c.shards {
+		step = min(step, c.shards[i].lo)
+	}
+	return max(step, c.led.Newest().Step)
+}
+
+// roundUp returns the first step from the given one on at which an update begins.
+func (c *Coordinator) roundUp(step uint64) uint64 {
+	return step + (c.cfg.Phases-step%c.cfg.Phases)%c.cfg.Phases
 }

@@ -28,7 +28,7 @@ func (o *office) wait(d time.Duration, versions ...uint64) {
 			o.fromShard(k, wire.Header{Kind: wire.Report, Lo: v, Hi: v}, nil)
 		}
 		for _, h := range o.said(ToShard, wire.Hold) {
-			o.fromShard(int(h.Shard), wire.Header{Kind: wire.Held, Seq: h.Seq, Step: h.Step, Free: versions[h.Shard]}, nil)
+			o.fromShard(int(h.Shard), wire.Header{Kind: wire.Held, Seq: h.Seq, Step: h.Step, Free: versions[h.Shard], Lo: versions[h.Shard]}, nil)
 		}
 		o.tick(longestGap)
 	}
@@ -77,47 +77,98 @@ func TestStopWithoutWorkers(t *testing.T) {
 	}
 }
 
-// Where the shards are at different steps nobody can complete the later one: after a
-// while the job is back at its newest cut, and says so. With a worker it goes on.
+// Shards at different steps stop at the slowest one in a synchronous job, and at the fastest one in an asynchronous job.
 func TestStopInMidStep(t *testing.T) {
-	for _, back := range []bool{false, true} {
-		o := running(t, nil)
+	for who, want := range map[round.Who]ledger.Decision{round.Everybody: {Step: 12}, round.Each: {Step: 13, Skips: 1}} {
+		o := running(t, func(c *Config) { c.Closing.Who = who })
 		o.saved(10)
-		o.report(12, 12)
 		o.leave("a", "b")
+		o.wait(longestGap, 12, 13)
 		o.requestStop(true)
-		o.wait(aloneFor-time.Second, 12, 13)
-		if d := o.last(); d.Kind == ledger.Begin {
-			t.Fatalf("decided %+v although somebody may come", d)
+		o.wait(time.Minute, 12, 13) // The disk is slow.
+		if d := o.last(); d.Kind != ledger.Stop || !d.InPlace || d.Step != want.Step || d.Skips != want.Skips {
+			t.Fatalf("mode %d: decided %+v, want a stop in place at step %d", who, d, want.Step)
 		}
-		if back {
-			o.join("c", 3)
-			for range 10 {
-				o.beat("c")
-				o.wait(time.Second, 13, 13)
-			}
-			if l := o.c.Ledger(); !l.Stopped || l.StopAt < 13 || l.Timeline != 1 {
-				t.Errorf("with a worker again: %+v, want a stop ahead", l)
-			}
-			continue
+		if s := o.c.Status(o.now); s.Unsaved != 3 {
+			t.Errorf("mode %d: %d steps are unsaved, want 3", who, s.Unsaved)
 		}
-		o.wait(2*time.Second, 12, 13)
-		if d := o.last(); d.Kind != ledger.Begin || !d.Paused || d.Step != 10 || d.CutTimeline != 1 {
-			t.Fatalf("decided %+v", d)
-		}
+		o.saved(want.Step)
 		o.is("stopped")
-		if s := o.c.Status(o.now); s.Step != 10 || !strings.Contains(s.Reason, "asked to; no worker was left to complete step 13") {
-			t.Errorf("status %+v", s)
-		}
-		n := len(o.decided)
-		o.wait(time.Minute, 10, 10)
-		if len(o.decided) != n {
-			t.Errorf("a stopped job decides %+v", o.last())
+		if s := o.c.Status(o.now); s.Step != want.Step || s.Unsaved != 0 || s.Rollbacks != 0 || s.Skipped != want.Skips {
+			t.Errorf("mode %d: status %+v", who, s)
 		}
 	}
 }
 
-// So does a job that waits for the worker of a rank, although others live.
+// A stop waits for live workers as long as they make steps, and no longer.
+func TestStopWhileWorkersHang(t *testing.T) {
+	o := running(t, func(c *Config) { c.Closing.Who = round.Each })
+	o.wait(longestGap, 12, 50)
+	o.requestStop(true)
+	wait := func(d time.Duration, slowest uint64) {
+		for ; d > 0; d -= time.Second {
+			o.beat("a", "b")
+			o.wait(time.Second, slowest, 50)
+		}
+	}
+	for step := range uint64(3) {
+		if wait(longStopPatience-2*time.Second, 13+step); o.last().InPlace {
+			t.Fatalf("ranks skip steps although they advance: %+v", o.last())
+		}
+	}
+	if wait(5*time.Second, 15); !o.last().InPlace || o.last().Step != 50 || o.last().Skips != 35 {
+		t.Errorf("decided %+v, want a stop in place at step 50", o.last())
+	}
+}
+
+// A stopping job gives up its steps only on request. A resume waits for them.
+func TestStopKeepsStepsUntilDiscarded(t *testing.T) {
+	for _, discard := range []bool{false, true} {
+		o := running(t, nil)
+		o.saved(10)
+		if o.do(o.c.RequestDiscard(o.now)); o.c.Ledger().Timeline != 1 {
+			t.Fatal("a running job has discarded its steps")
+		}
+		o.leave("a", "b")
+		o.requestStop(true)
+		o.wait(time.Minute, 12, 12)
+		want := ledger.Decision{Step: 12}
+		if discard {
+			want = ledger.Decision{Step: 10, Paused: true}
+			o.do(o.c.RequestDiscard(o.now))
+		} else {
+			outs, err := o.c.RequestResume("", o.now)
+			if o.do(outs); err != nil {
+				t.Fatal(err)
+			}
+			o.wait(time.Second, 12, 12)
+			o.saved(12)
+		}
+		if d := o.last(); d.Kind != ledger.Begin || d.Timeline != 2 || d.Step != want.Step || d.Paused != want.Paused || discard != strings.Contains(d.Reason, "steps up to 12") {
+			t.Errorf("discard %v: decided %+v", discard, d)
+		}
+	}
+}
+
+// A halted job gets a new timeline when a server restarts, and stays halted.
+func TestHaltedJobFollowsServers(t *testing.T) {
+	o := running(t, nil)
+	o.saved(10)
+	o.fromShard(0, wire.Header{Kind: wire.Report, Code: wire.ErrHalted, Text: "not finite"}, nil)
+	o.epochs[1]++
+	o.ready()
+	l := o.c.Ledger()
+	if l.Timeline != 2 || l.Base.Step != 10 || l.Owner(1).Process != o.epochs[1] || !l.Halted || l.Reason != "not finite" || l.Rollbacks != 0 {
+		t.Fatalf("after the restart: %+v", l)
+	}
+	outs, err := o.c.RequestResume("", o.now)
+	if o.do(outs); err != nil {
+		t.Fatal(err)
+	}
+	o.is("running")
+}
+
+// A job that waits for the worker of a rank stops in place too, although others live.
 func TestStopWhileRankIsAbsent(t *testing.T) {
 	o := running(t, func(c *Config) { c.OnLoss = job.Wait })
 	o.report(7, 7)

@@ -1,0 +1,127 @@
+package shard
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"tributary/ledger"
+	"tributary/round"
+	"tributary/snapshot"
+)
+
+// A job whose workers do not reach the step of its stop is stopped in place: the checkpoint takes each chunk as it is.
+//
+//   - In a synchronous job the checkpoint has the step of the slowest chunk. It also holds the versions of the chunks that
+//     are ahead, so that workers can complete their steps after a resume, with a bitwise identical result.
+//   - In an asynchronous job it has the step of the fastest rank. The steps that other ranks lack count as null
+//     contributions.
+
+// captureInPlace begins the checkpoint of a stop in place, unless the shard has one of that step. No chunk changes
+// after such a stop.
+func (s *Shard) captureInPlace() {
+	if !s.active() || !s.led.StoppedInPlace() {
+		return
+	}
+	q, v := s.checkpoints, s.led.StopAt
+	q.pending = slices.DeleteFunc(q.pending, func(c *pendingCheckpoint) bool { return c.id.Step > v })
+	if q.find(v) >= 0 || q.saving[ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}] || v <= s.led.Newest().Step {
+		return
+	}
+	if s.cfg.Closing.Who == round.Each {
+		s.states.skipTo(v)
+		s.tables.skipTo(v * uint64(s.cfg.Ranks))
+	}
+	c := q.newPending(v)
+	c.inPlace, q.pending = true, append(q.pending, c)
+	for ci := range c.chunks {
+		c.rest = s.readers.appendPoints(c.rest, ci, v)
+		q.include(c, ci)
+	}
+}
+
+// versionsIn returns the version of chunk ci that checkpoint c has as its model, and the chunk's newest version in c.
+func (s *checkpoints) versionsIn(c *pendingCheckpoint, ci int) (v, newest uint64) {
+	if !c.inPlace || !s.traits.Lockstep {
+		return c.id.Step, c.id.Step
+	}
+	return s.wholeUpdates(c.id.Step), s.closer.Version(ci)
+}
+
+// wholeUpdates returns the latest version up to v that is not between the phases of an update.
+func (c *core) wholeUpdates(v uint64) uint64 { return v - v%c.phases }
+
+// finishInPlace adjusts the state that belongs to no chunk, in a checkpoint of a stop in place.
+func (s *checkpoints) finishInPlace(c *pendingCheckpoint) {
+	v := c.id.Step
+	lo, hi := s.closer.Steps()
+	if s.cfg.Closing.Who == round.Each { // The last section has the number of updates, and each rank's number of steps.
+		c.rest[len(c.rest)-1].F64 = append([]float64{float64(v) * float64(s.cfg.Ranks)}, slices.Repeat([]float64{float64(v)}, s.cfg.Ranks)...)
+		return
+	}
+	if lo > v { // The shard may no longer know these values for that version, and no chunk needs them.
+		c.rest = slices.DeleteFunc(c.rest, func(p snapshot.Section) bool { return strings.HasPrefix(p.Name, "model/") })
+	}
+	for step := v + 1; step <= hi; step++ {
+		for rank := range s.cfg.Ranks {
+			if b, ok := s.states.byRank[stateKey{rank, step}]; ok {
+				c.rest = append(c.rest, snapshot.Section{Name: fmt.Sprintf("%s%d/%d", laterState, step-v, rank), Raw: b})
+			}
+		}
+	}
+}
+
+// laterState starts the name of a section with a rank's state some steps after the checkpoint, as in "rank+1/3".
+const laterState = "rank+"
+
+// skipTo gives every rank of an asynchronous job its present state at step v. A rank without a step has an empty one.
+func (s *states) skipTo(v uint64) {
+	for rank := 0; s.cfg.RankState && rank < s.cfg.Ranks; rank++ {
+		if s.keeper(rank) == s.cfg.ID {
+			s.byRank[stateKey{rank, v}] = append([]byte{}, s.byRank[stateKey{rank, s.closer.Due(0, rank)}]...)
+		}
+	}
+}
+
+// skipTo advances the buckets of all chunks to version v without changing a row.
+func (t *tables) skipTo(v uint64) {
+	for ci := 0; t != nil && ci < t.cfg.Chunks.Len(); ci++ {
+		for _, b := range t.Buckets(ci) {
+			b.SkipTo(v)
+		}
+	}
+}
+
+// appendPoints appends the saved evaluation or reference parameters of chunk ci to parts, if the chunk is ahead of step
+// v. Workers need them to compute the steps from v on again.
+func (s *readers) appendPoints(parts []snapshot.Section, ci int, v uint64) []snapshot.Section {
+	if !s.traits.Lockstep || s.closer.Version(ci) == v {
+		return parts
+	}
+	first := len(parts)
+	for _, e := range s.chunks[ci].points() {
+		name := fmt.Sprintf("point/%d", e.version)
+		if len(e.data) > 0 && !slices.ContainsFunc(parts[first:], func(p snapshot.Section) bool { return p.Name == name }) {
+			parts = append(parts, snapshot.Section{Name: name, Range: s.cfg.Layout.Chunk(s.cfg.Chunks.Lo + ci), F32: e.data})
+		}
+	}
+	return parts
+}
+
+// restorePoint keeps section p, which [readers.appendPoints] wrote for the given version.
+func (s *readers) restorePoint(version uint64, p snapshot.Section) {
+	if ci, ok := s.model.ChunkOf(p); ok && len(p.F32) == p.Len() {
+		s.chunks[ci].restored = append(s.chunks[ci].restored, evalCopy{version, p.F32})
+	}
+}
+
+// continueAhead handles the chunks that were restored ahead of their checkpoint. It skips the checkpoints that they have
+// passed, and adds them to the one that is due at their version.
+func (s *checkpoints) continueAhead() {
+	if _, hi := s.closer.Steps(); hi > s.led.Base.Step && !s.led.Stopped {
+		s.begun = hi - 1
+		for ci := range s.cfg.Chunks.Len() {
+			s.capture(ci)
+		}
+	}
+}

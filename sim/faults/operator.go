@@ -1,0 +1,170 @@
+package faults
+
+import (
+	"slices"
+	"time"
+
+	"tributary/cluster/node/coord"
+	"tributary/ledger"
+)
+
+// Operator describes the commands that an operator gives while workers are absent, paused or hanging. The workers return
+// only when a command has completed.
+type Operator struct {
+	Commands int
+	// Alone means that nothing else goes wrong. No step may then be lost, and every command must complete.
+	Alone bool
+}
+
+// drawOperator gives a third of the plans an operator, and takes all other faults from half of these.
+func (p *Plan) drawOperator(d *dice) {
+	if !d.chance(0.33) {
+		return
+	}
+	p.Stop, p.Resume, p.Operator = 0, false, Operator{Commands: d.pick(1, 4), Alone: d.chance(0.5)}
+	if f := p.Faults; p.Operator.Alone {
+		p.Faults = Faults{MinDelay: f.MinDelay, MaxDelay: f.MaxDelay, Disk: f.Disk, Skew: f.Skew, Link: f.Link}
+		p.Moves, p.Backups = Moves{Joining: p.Moves.Joining, All: p.Moves.All, Replace: p.Moves.Replace}, Backups{Failover: p.Backups.Failover, Lag: p.Backups.Lag}
+	}
+}
+
+// commandTime is how long the operator waits for a command to complete.
+const commandTime = 4 * time.Minute
+
+// operate waits until the job trains, disturbs its workers, and gives the first of so many commands.
+func (w *world) operate(commands int) {
+	led := &w.auth.led
+	if commands == 0 {
+		return
+	}
+	if led.Timeline == 0 || led.Rests() || led.Stopped || w.chance(0.8) {
+		w.after(w.between(0, 200*time.Millisecond), func() { w.operate(commands) })
+		return
+	}
+	w.operating = true
+	all, how := w.chance(0.6), w.intn(5)
+	for _, n := range w.workers {
+		if all || w.chance(0.5) {
+			w.after(w.between(0, 100*time.Millisecond), func() { n.goAway(how) })
+		}
+	}
+	w.after(w.between(100*time.Millisecond, 3*time.Second), func() {
+		done := func() {
+			w.operating = false
+			w.operate(commands - 1)
+		}
+		if w.chance(0.4) {
+			w.stopAndResume(done)
+			return
+		}
+		w.command()
+		w.await(w.settled, nil, func() { w.recallWorkers(); done() })
+	})
+}
+
+// goAway makes the node's workers crash in mid-push, leave, stand still, or send only heartbeats, until
+// [world.recallWorkers].
+func (n *workerNode) goAway(how int) {
+	n.away = true
+	for _, x := range slices.Clone(n.procs) {
+		switch how {
+		case 0, 4:
+			x.doomed = true
+			x.after(300*time.Millisecond, x.crash)
+		case 1:
+			x.leave()
+		case 2:
+			x.pause(n.w.between(time.Second, 30*time.Second))
+		}
+	}
+}
+
+func (w *world) recallWorkers() {
+	for _, n := range w.workers {
+		if n.away {
+			n.away = false
+			n.restart()
+		}
+	}
+}
+
+// command drains, restarts or kills a server, or gives the job another placement.
+func (w *world) command() {
+	live := slices.DeleteFunc(slices.Clone(w.servers), func(n *serverNode) bool { return n.live() == nil })
+	switch what := w.intn(4); {
+	case len(live) == 0 || what == 0:
+		w.rebalance()
+	case what == 1 && w.plan.hasBackups() && w.settled():
+		live[w.intn(len(live))].fail()
+	case what == 2 && w.chance(0.3):
+		for _, n := range live {
+			n.leave(true)
+		}
+	default:
+		live[w.intn(len(live))].leave(len(live) == 1 || w.chance(0.5))
+	}
+}
+
+// settled reports whether the job has ended, or runs on servers that stay, with all the backups that it wants.
+func (w *world) settled() bool {
+	led := &w.auth.led
+	if slices.ContainsFunc(w.servers, func(n *serverNode) bool { return n.starts > 0 && (n.live() == nil || n.live().leaving) }) {
+		return false
+	}
+	if w.hasEnded() {
+		return true
+	}
+	for k := range led.Owners {
+		if _, has := led.Backup(k); !has && w.plan.hasBackups() {
+			return false
+		}
+	}
+	return !led.Stopped && !slices.ContainsFunc(led.Servers, func(o ledger.Server) bool { return !w.survives(o) })
+}
+
+func (w *world) hasEnded() bool {
+	led := &w.auth.led
+	return led.Finished || led.Halted || led.AtStop() && !led.Moving
+}
+
+// stopAndResume stops the job without the workers that are away, and resumes it with them.
+func (w *world) stopAndResume(done func()) {
+	led := &w.auth.led
+	stop := func(c *coord.Coordinator, now time.Duration) []coord.Out {
+		outs, _ := c.RequestStop("asked to", now)
+		return outs
+	}
+	resume := func(c *coord.Coordinator, now time.Duration) []coord.Out {
+		outs, _ := c.RequestResume("", now)
+		return outs
+	}
+	w.await(w.hasEnded, stop, func() {
+		w.recallWorkers()
+		stopped := led.Timeline
+		w.await(func() bool { return led.Finished || led.Halted || led.Timeline > stopped && !led.Stopped }, resume, done)
+	})
+}
+
+// await sends a request, unless it is nil, every second until a condition holds or commandTime has passed.
+func (w *world) await(holds func() bool, request func(*coord.Coordinator, time.Duration) []coord.Out, then func()) {
+	deadline := w.now + commandTime
+	var look func()
+	look = func() {
+		if request != nil && !holds() {
+			w.ask(request)
+		}
+		w.after(time.Second, func() {
+			switch {
+			case holds():
+				then()
+			case w.now < deadline:
+				look()
+			case w.plan.Operator.Alone && !w.plan.isPrivate(): // A private job may have spent its budget.
+				w.fail("an operator's command has not completed after %v: %s", commandTime, w.blame())
+			default:
+				then()
+			}
+		})
+	}
+	look()
+}

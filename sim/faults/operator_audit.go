@@ -1,0 +1,100 @@
+package faults
+
+import (
+	"fmt"
+
+	"tributary/ledger"
+	"tributary/round"
+	"tributary/shard"
+	"tributary/snapshot"
+)
+
+// stopsAudit holds what the audit needs to follow committed steps through the checkpoints of stops in place.
+type stopsAudit struct {
+	bases   map[uint64]ledger.CheckpointID // by timeline
+	ahead   map[chunkIn]uint64             // the versions of chunks that were saved ahead of their checkpoint
+	applied map[bucketOf]uint64            // the highest step that a chunk has applied in a timeline, plus 1
+	grads   map[counted][]float32          // in an asynchronous job; the chunk is 0
+	skips   map[ledger.CheckpointID]bool   // the checkpoints to which the ranks of such a job have skipped
+}
+
+type chunkIn struct {
+	id    ledger.CheckpointID
+	chunk int
+}
+
+func newStopsAudit() stopsAudit {
+	return stopsAudit{map[uint64]ledger.CheckpointID{}, map[chunkIn]uint64{}, map[bucketOf]uint64{}, map[counted][]float32{}, map[ledger.CheckpointID]bool{}}
+}
+
+// saves notes which chunks a shard saves ahead of their checkpoint, or that it lets ranks skip to the checkpoint.
+func (a *audit) saves(led *ledger.State, o *shard.Out) {
+	for _, p := range o.Sections {
+		if p.Name == snapshot.Ahead {
+			a.w.counts.Ahead++
+			a.stops.ahead[chunkIn{o.Cut, p.Lo / a.w.layout.ChunkLen}] = o.Cut.Step - o.Cut.Step%a.w.plan.Phases + uint64(p.F64[0])
+		}
+	}
+	if a.w.plan.Closing.Who == round.Each && led.StoppedInPlace() && o.Cut.Step == led.StopAt {
+		a.w.counts.Skips++
+		a.stops.skips[o.Cut] = true
+	}
+}
+
+// stepIn returns the first step that a chunk has not taken in checkpoint id.
+func (a *audit) stepIn(id ledger.CheckpointID, chunk int) uint64 {
+	return max(id.Step, a.stops.ahead[chunkIn{id, chunk}])
+}
+
+// committed returns the number of steps that the current timeline has committed. In an asynchronous job that is the
+// number of its fastest rank.
+func (a *audit) committed(led *ledger.State) uint64 {
+	lo, hi := a.w.plan.Steps, uint64(0)
+	for chunk := range a.w.layout.Chunks() {
+		step := max(a.stepIn(led.Base, chunk), a.stops.applied[bucketOf{led.Timeline, chunk}])
+		lo, hi = min(lo, step), max(hi, step)
+	}
+	return [...]uint64{round.Everybody: lo, round.Decided: led.Next, round.Each: hi}[a.w.plan.Closing.Who]
+}
+
+// auditCommands checks that a decision which is about to stand loses no committed step, if the job has completed a stop
+// or nothing but an operator's commands has disturbed it.
+func (w *world) auditCommands(d *ledger.Decision) {
+	led := &w.auth.led
+	if d.Kind != ledger.Begin || led.Timeline == 0 || led.Halted && !led.AtStop() || !w.plan.Operator.Alone && !(led.AtStop() && d.Step == led.StopAt) {
+		return
+	}
+	if committed := w.audit.committed(led); committed > d.Step && len(w.audit.rotten) == 0 {
+		w.fail("an operator's command loses the committed steps from %d to %d", d.Step, committed)
+	}
+}
+
+// computedIn returns the timeline whose contribution a timeline's model has for an input, and reports whether it has one.
+func (a *audit) computedIn(timeline uint64, in input) (uint64, bool) {
+	for timeline != 0 && in.step < a.stepIn(a.stops.bases[timeline], in.chunk) {
+		timeline = a.stops.bases[timeline].Timeline
+	}
+	return timeline, a.counted[counted{timeline, in}]
+}
+
+// checkCheckpoint compares a checkpoint with the undisturbed run, and returns the first difference or "". After ranks have
+// skipped steps, its parameters must instead be the sum of exactly the gradients that were applied.
+func (a *audit) checkCheckpoint(id ledger.CheckpointID, got *state) string {
+	w, p := a.w, &a.w.plan
+	if len(a.stops.skips) == 0 {
+		return a.golden.cuts[id.Step-id.Step%p.Phases].diff(got)
+	}
+	for i, want := range initialState(w).f32["params"] {
+		for n := range id.Step * uint64(p.Ranks) {
+			in := input{i / w.layout.ChunkLen, n / uint64(p.Ranks), int(n % uint64(p.Ranks))}
+			timeline, applied := a.computedIn(id.Timeline, in)
+			if g := a.stops.grads[counted{timeline, input{0, in.step, in.rank}}]; applied && g != nil {
+				want -= float32(p.LR) * g[i]
+			}
+		}
+		if x := got.f32["params"][i]; x != want && !w.layout.Find(i).Buffer {
+			return fmt.Sprintf("params[%d] is %v, and the applied gradients make %v", i, x, want)
+		}
+	}
+	return ""
+}
