@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -106,5 +107,24 @@ func TestDrainWithFullDisk(t *testing.T) {
 	r.ps(0, "can be stopped", "drain", "ps-1")
 	if s := r.until("it runs on ps-2", func(s *watch.Status) bool { return s.State == watch.Running && s.Coordinator == "ps-2" }); s.Rollbacks > 0 {
 		t.Errorf("%d rollbacks", s.Rollbacks)
+	}
+}
+
+// TestStopWithFullDisk: a job that cannot save its steps stops only with --force. Both commands give the number of steps.
+func TestStopWithFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, moving(t, "servers=1", "shards=1", "workers=1", "checkpoint.every=20"))
+	r.workers()
+	r.until("it has a checkpoint", func(s *watch.Status) bool { return s.Checkpoint > 0 })
+	closed(t, unix.Prlimit(r.procs["ps-1"].pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 16 << 10, Max: unix.RLIM_INFINITY}, nil))
+	r.until("it waits for the disk", func(s *watch.Status) bool { return s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForCheckpoint })
+	r.ps(1, "steps that are not saved: repair the cause, or discard them with --force", "stop", r.spec.Name)
+	before := r.status()
+	if before.Unsaved == 0 || before.Rollbacks > 0 {
+		t.Fatalf("after the refusal: %+v", before)
+	}
+	r.ps(0, fmt.Sprintf("has lost %d steps", before.Unsaved), "stop", r.spec.Name, "--force")
+	if s := r.status(); s.State != watch.Stopped || s.Step != before.Checkpoint {
+		t.Errorf("after --force: %+v", s)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -20,6 +21,7 @@ const moveTime = 5 * time.Minute
 // DrainCmd is the command `drain`, which moves all shards, coordinators and checkpoints off a server.
 type DrainCmd struct {
 	Node string `arg:"" help:"Name of the server."`
+	follow.ForceFlag
 	follow.ClusterFlags
 }
 
@@ -27,17 +29,34 @@ type DrainCmd struct {
 func (c *DrainCmd) Run(ctx context.Context) error {
 	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
-		if err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting); err != nil {
+		recs, err := admin.Jobs(ctx, a)
+		if err == nil {
+			err = c.KeepSteps(ctx, link, a, recs, func(ctx context.Context) error { return c.drain(ctx, link, a) })
+		}
+		if err != nil {
 			return fmt.Errorf("drain: %w", err)
 		}
-		fmt.Fprintf(cli.Out, "%s is drained and can be stopped; it takes shards again after a restart\n", c.Node)
 		return nil
 	})
+}
+
+// drain drains the server. With --force it tries twice, because a job discards its steps only after the first attempt has
+// failed for its disk.
+func (c *DrainCmd) drain(ctx context.Context, link *cli.Link, a authority.Authority) error {
+	err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
+	if err != nil && c.Force && ctx.Err() == nil {
+		err = admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
+	}
+	if err == nil {
+		fmt.Fprintf(cli.Out, "%s is drained and can be stopped; it takes shards again after a restart\n", c.Node)
+	}
+	return err
 }
 
 // RebalanceCmd is the command `rebalance`, which spreads a job's shards over the current servers.
 type RebalanceCmd struct {
 	Job string `arg:"" help:"Name of the job."`
+	follow.ForceFlag
 	follow.ClusterFlags
 }
 
@@ -51,7 +70,8 @@ func (c *RebalanceCmd) Run(ctx context.Context) error {
 		}
 		var s watch.Status
 		before := admin.WhereIs(ctx, link.NATS(), rec).Owners
-		if err = admin.Rebalance(ctx, link.NATS(), rec); err == nil {
+		err = c.KeepSteps(ctx, link, a, []*job.Record{rec}, func(ctx context.Context) error { return admin.Rebalance(ctx, link.NATS(), rec) })
+		if err == nil {
 			err = admin.Command(ctx, link.NATS(), rec, "status", "", &s)
 		}
 		if err != nil {

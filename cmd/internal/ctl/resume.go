@@ -29,6 +29,7 @@ type ResumeCmd struct {
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
 	Set    []string `help:"Change a field first (the command fields says which can change); steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
 	Shards *int     `help:"Continue with this many shards; a running job is resharded and keeps its workers." placeholder:"N"`
+	follow.ForceFlag
 	follow.ClusterFlags
 }
 
@@ -63,7 +64,7 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 			}
 		} else if unbegun {
 			err = admin.Restart(ctx, a, rec)
-		} else if s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, c.From); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
+		} else if s, err = c.resume(ctx, link, a, rec, shards); err != nil && s.State == watch.Finished && !errors.Is(err, admin.ErrPending) {
 			err = errors.New(finished(&s, rec))
 		}
 		switch {
@@ -113,6 +114,19 @@ func (c *ResumeCmd) checkRoom(ctx context.Context, a authority.Authority, rec *j
 	}
 	return fmt.Errorf("job %q would halt again, because its embedding tables are full at an embedding_memory of %v: continue with tributary resume %s --set embedding_memory=%dMiB",
 		rec.Name, wanted, shell.Quote(rec.Name), measure.LargerMiB(int64(limit), needed))
+}
+
+// resume resumes the job, or gives it another number of shards. Only --from is meant to discard steps.
+func (c *ResumeCmd) resume(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, shards int) (s watch.Status, err error) {
+	var kept []*job.Record
+	if c.From == "" {
+		kept = append(kept, rec)
+	}
+	err = c.KeepSteps(ctx, link, a, kept, func(ctx context.Context) (err error) {
+		s, err = admin.ResumeOn(ctx, link.NATS(), rec, shards, c.From)
+		return err
+	})
+	return s, err
 }
 
 // shards is the number that --shards asks for, 0 without it.

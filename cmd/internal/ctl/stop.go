@@ -8,11 +8,13 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/job"
 )
 
 // StopCmd stops a job.
 type StopCmd struct {
 	Job string `arg:"" help:"Name of the job."`
+	follow.ForceFlag
 	follow.ClusterFlags
 }
 
@@ -24,13 +26,15 @@ func (c *StopCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
-		defer patience.End()
-		s, err := follow.StopJob(patience, link, rec)
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: tributary resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
-		return nil
+		return c.KeepSteps(ctx, link, a, []*job.Record{rec}, func(ctx context.Context) error {
+			patience := follow.NewPatience(ctx, c.Timeout, cli.Waiting)
+			defer patience.End()
+			s, err := follow.StopJob(patience, link, rec)
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: tributary resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
+			return nil
+		})
 	})
 }

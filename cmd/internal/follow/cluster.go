@@ -131,7 +131,9 @@ func UntilEnded(ctx context.Context, link *cli.Link, rec *job.Record, out io.Wri
 		case s.State == "halted":
 			return fmt.Errorf("job %q halted: %s", rec.Name, s.Reason)
 		case s.Ended():
-			show.Done(&s)
+			if show.Done(&s); s.State == watch.Stopped {
+				fmt.Fprintf(out, "warning: job %q was stopped at step %d of %d, before its end: %s\n", rec.Name, s.Step, s.Steps, s.Reason)
+			}
 			return nil
 		}
 		show.Status(&s)
@@ -214,7 +216,7 @@ func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job
 }
 
 // StopJob asks the coordinator to stop the job rec, waits until the job has stopped, finished or halted, and returns
-// its status. If ctx is a [Patience], the writing of the checkpoint counts as progress.
+// its status. If ctx is a [Patience], steps and the writing of the checkpoint count as progress.
 func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status, error) {
 	if err := admin.Command(ctx, link.NATS(), rec, "stop", "", nil); err != nil {
 		return watch.Status{}, err
@@ -224,8 +226,10 @@ func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status
 		if err := admin.Command(ctx, link.NATS(), rec, "status", "", &s); err != nil || s.Ended() {
 			return s, err
 		}
-		if p, ok := ctx.(*Patience); ok {
+		if p, ok := ctx.(*Patience); ok && s.WaitingFor.Progressing() {
 			p.Status(&s)
+		} else if ok {
+			p.Advance(fmt.Sprintf("waiting for the job to stop: it is at step %d", s.Step))
 		}
 		if s.State != watch.Stopping { // another coordinator has taken over
 			_ = admin.Command(ctx, link.NATS(), rec, "stop", "", nil) // the next status tells

@@ -1,0 +1,139 @@
+package follow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/job"
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// ForceFlag is the flag of the commands that stop or move a running job.
+type ForceFlag struct {
+	Force bool `help:"If a job cannot write its checkpoint, discard the steps since its latest one."`
+}
+
+const (
+	// diskPatience is how long a stopping job may wait for a disk that has failed. It exceeds the patience of a drain,
+	// whose message says more.
+	diskPatience = 12 * time.Second
+	// stallPatience is how long it may stand still for another reason. It exceeds the time that it waits for workers.
+	stallPatience = 25 * time.Second
+)
+
+// KeepSteps runs a command that stops or moves the given jobs, and sees that it loses no step unnoticed. If a job cannot
+// save its steps, KeepSteps fails with their number, or discards them with --force. Without --force it also fails if a
+// job was rolled back while the command ran.
+func (f ForceFlag) KeepSteps(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record, command func(context.Context) error) error {
+	var jobs []*keptJob
+	for _, rec := range recs {
+		led, err := decisions(ctx, a, rec)
+		if err == nil && !led.Finished && !led.Halted && (!led.AtStop() || led.Moving) {
+			jobs = append(jobs, &keptJob{rec: rec, before: led})
+		}
+	}
+	running, cancel := context.WithCancelCause(ctx)
+	watched := make(chan struct{})
+	go func() { // ends with running, and is waited for
+		defer close(watched)
+		for ok := true; ok; ok = admin.Sleep(running, 2*PollInterval) {
+			for _, j := range jobs {
+				if s, err := admin.StatusOf(running, link.NATS(), j.rec); err != nil || !j.observe(&s, time.Now()) {
+					continue
+				}
+				if !f.Force {
+					cancel(fmt.Errorf("job %q %w: it waits for %s", j.rec.Name, errUnsaved, OrNothing(j.last.WaitingFor.String())))
+				} else if admin.AskCoordinator(running, link.NATS(), j.rec, "discard", "", nil) == nil {
+					j.since = time.Now()
+				}
+			}
+		}
+	}()
+	err := command(running)
+	cancel(nil)
+	<-watched
+	if cause := context.Cause(running); errors.Is(cause, errUnsaved) {
+		err = cause
+	}
+	for _, j := range jobs {
+		if err != nil && !f.Force && j.stuck() {
+			err = fmt.Errorf("%w; job %q has %d steps that are not saved: repair the cause, or discard them with --force", err, j.rec.Name, j.last.Unsaved)
+		} else if after, unread := decisions(ctx, a, j.rec); unread == nil {
+			err = errors.Join(err, j.report(after, f.Force))
+		} else if err == nil {
+			err = fmt.Errorf("job %q may have been rolled back, because its decisions cannot be read: %w", j.rec.Name, unread)
+		}
+	}
+	return err
+}
+
+var errUnsaved = errors.New("cannot write its checkpoint")
+
+func decisions(ctx context.Context, a authority.Authority, rec *job.Record) (*ledger.State, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second) // also after the command's timeout
+	defer cancel()
+	decided, err := admin.ReadDecided(ctx, a, rec.Name, ledger.State{})
+	if err != nil {
+		return nil, err
+	}
+	return decided.Sum(), nil
+}
+
+// keptJob is what [ForceFlag.KeepSteps] has seen of a job.
+type keptJob struct {
+	rec     *job.Record
+	before  *ledger.State
+	last    watch.Status
+	since   time.Time // of the job's last progress
+	unsaved uint64    // its unsaved steps before the first rollback
+}
+
+// observe takes the job's status, and reports whether it has been unable to save its steps for too long.
+func (j *keptJob) observe(s *watch.Status, now time.Time) bool {
+	moved := s.Step != j.last.Step || s.Decisions != j.last.Decisions || !j.stuck()
+	if j.last = *s; s.Rollbacks == j.before.Rollbacks {
+		j.unsaved = s.Unsaved
+	}
+	if moved || !j.stuck() {
+		j.since = now
+	}
+	if w := s.WaitingFor; w != nil && w.Kind == watch.ForCheckpoint {
+		return now.Sub(j.since) > diskPatience
+	}
+	return now.Sub(j.since) > stallPatience
+}
+
+// stuck reports whether the job was stopping or moving with unsaved steps, and waited for nothing that ends by itself.
+func (j *keptJob) stuck() bool {
+	s, w := &j.last, j.last.WaitingFor
+	if s.Unsaved == 0 || s.State != watch.Stopping && s.Moving == "" || w.Progressing() {
+		return false
+	}
+	return w == nil || w.Kind != watch.ForBroker && w.Kind != watch.ForServer && (w.Kind != watch.ForCheckpoint || len(w.Names) > 0)
+}
+
+// report says which steps the job has skipped or lost on its way to the state after. A loss is an error unless forced.
+func (j *keptJob) report(after *ledger.State, forced bool) error {
+	if n := after.Skipped - j.before.Skipped; n > 0 {
+		fmt.Fprintf(cli.Out, "job %q has all applied gradients; ranks that were behind skip up to %d steps to reach the fastest one\n", j.rec.Name, n)
+	}
+	if after.Rollbacks == j.before.Rollbacks {
+		return nil
+	}
+	lost := "the steps"
+	if j.unsaved > 0 {
+		lost = fmt.Sprintf("%d steps", j.unsaved)
+	}
+	err := fmt.Errorf("job %q was rolled back, and has lost %s since its latest checkpoint", j.rec.Name, lost)
+	if !forced {
+		return fmt.Errorf("%w, because a server failed meanwhile", err)
+	}
+	fmt.Fprintln(cli.Out, err)
+	return nil
+}

@@ -1,0 +1,131 @@
+"""Jobs that are stopped while no worker is left, and the memory of a worker that lives through many recoveries."""
+
+import contextlib
+import json
+import os
+import struct
+import unittest
+
+import numpy as np
+import torch
+
+import tributary
+from cluster import Cluster, until
+
+SIZE = 4096
+
+
+def read(path, name):
+    """Returns one tensor of a safetensors file."""
+    with open(path, "rb") as f:
+        entry = json.loads(f.read(struct.unpack("<Q", f.read(8))[0]))[name]
+        begin, end = entry["data_offsets"]
+        return np.frombuffer(f.read()[begin:end], {"F32": np.float32, "I64": np.int64}[entry["dtype"]])
+
+
+def gradient(work):
+    return {"w": np.sin(work.params["w"] * (1 + work.step)) + 1}
+
+
+class Stop(unittest.TestCase):
+    def setUp(self):
+        self.cluster = Cluster(2)
+        self.addCleanup(self.cluster.close)
+
+    def status(self, job):
+        return json.loads(self.cluster.ps("status", job, "--json") or "{}")
+
+    def join(self, job, rule, size=SIZE, **options):
+        options = {"steps": 8, "settings": {"shards": 2, "chunk": 512}, **options}
+        return tributary.join(job, {"w": np.linspace(-1, 1, size, dtype=np.float32)}, rule=rule, lr=0.1, nats=self.cluster.nats, **options)
+
+    def finish(self, session):
+        with session, self.assertRaises(tributary.Done):
+            while True:
+                session.push(0, gradient(session.pull()))
+        return self.export(session.job, "w")
+
+    def export(self, job, name):
+        self.cluster.ps("model", job, "-o", self.cluster.path(job + ".safetensors"))
+        return read(self.cluster.path(job + ".safetensors"), name)
+
+    def test_half_a_step(self):
+        """The worker leaves when some chunks have taken step 5. The job keeps its steps, and ends bitwise as an undisturbed one."""
+        with self.join("half", "nadam") as s:
+            for _ in range(5):
+                s.push(0, gradient(s.pull()))
+            work = s.pull()
+            before = work.params["w"].copy()
+            s.gradient(0)["w"][:] = gradient(work)["w"]
+            s._push_prefix(0, SIZE - 1024, 1, None, None)
+            until(lambda: self.status("half").get("unsaved") == 6)
+        self.assertIn("stopped at step 5 of 8", self.cluster.ps("stop", "half"))
+        np.testing.assert_array_equal(self.export("half", "w"), before)
+        self.assertIn("3 shards", self.cluster.ps("resume", "half", "--shards", "3"))
+        resumed = self.finish(self.join("half", "nadam"))
+        self.assertEqual(self.status("half")["rollbacks"], 0)
+        np.testing.assert_array_equal(resumed, self.finish(self.join("whole", "nadam")))
+
+    def test_between_phases(self):
+        """A script with SAM fails between the two gradients of step 3. The export is the model of that step, not the perturbed one."""
+        data = torch.utils.data.TensorDataset(*torch.randn(2, 32, 4, generator=torch.Generator().manual_seed(1)))
+
+        def train(job, fails_at=None):
+            torch.manual_seed(0)
+            model = torch.nn.Linear(4, 4)
+            opt = tributary.Optimizer(model, job=job, rule="sam", rho=0.2, lr=0.1, steps=6, nats=self.cluster.nats)
+            with contextlib.closing(opt), contextlib.suppress(ZeroDivisionError):
+                for x, y in opt.loader(data, batch_size=4):
+                    def closure():
+                        if (opt._due.step, opt._due.phase) == (fails_at, 0):
+                            self.weights = model.weight.detach().numpy().ravel().copy()
+                        if (opt._due.step, opt._due.phase) == (fails_at, 1):
+                            raise ZeroDivisionError
+                        return torch.nn.functional.mse_loss(model(x), y)
+
+                    opt.step(closure)
+
+        train("sam", fails_at=3)
+        self.assertIn("stopped at step 3 of 6", self.cluster.ps("stop", "sam"))
+        self.assertEqual(self.status("sam")["cut"]["step"], 7)
+        np.testing.assert_array_equal(self.export("sam", "weight"), self.weights)
+        self.cluster.ps("resume", "sam")
+        train("sam")
+        train("whole")
+        np.testing.assert_array_equal(self.export("sam", "weight"), self.export("whole", "weight"))
+
+    def test_asynchronous_ranks_skip(self):
+        """One rank makes five steps and the other none. No row is lost or expires, and both ranks go on with their states."""
+        settings = {"staleness": -1, "shards": 2, "rank_state": True, "embeddings": {"user": {"dim": 4, "expire": 7}}}
+        with self.join("async", "sgd", ranks=2, recompute=False, settings=settings) as s:
+            for step in range(5):
+                until(lambda: 0 in s.pull().ranks)
+                s.push(0, {"w": np.ones(SIZE, np.float32)}, state=b"%d" % step, embeddings={"user": ([step], np.ones((1, 4), np.float32))})
+            s.flush()
+        said = self.cluster.ps("stop", "async")
+        self.assertIn("stopped at step 5 of 8", said)
+        self.assertIn("skip up to 5 steps", said)
+        self.assertEqual(self.export("async", "user.ids").tolist(), list(range(5)))
+        self.cluster.ps("resume", "async")
+        with self.join("async", "sgd", ranks=2, recompute=False, settings=settings) as s:
+            work = s.pull()
+            self.assertEqual((work.step, s.state(0, 5), s.state(1, 5) or None), (5, b"4", None))
+            self.assertTrue(s.lookup("user", list(range(5)), evaluate=True).all())
+
+    @unittest.skipUnless(os.path.isdir("/proc/self/fd"), "NOT RUN: it counts descriptors in /proc")
+    def test_buffers_are_freed(self):
+        """The script and its worker process have as many descriptors and mappings after 50 rollbacks as after five."""
+        with self.join("long", "sgd", size=1 << 18, steps=10**6, settings={"shards": 2}) as s:
+            def held():
+                pids = os.getpid(), s._worker.process.pid
+                with open(f"/proc/{pids[0]}/maps") as ours, open(f"/proc/{pids[1]}/maps") as theirs:
+                    return [len(os.listdir(f"/proc/{pid}/fd")) for pid in pids] + [f.read().count("memfd:") for f in (ours, theirs)]
+
+            for rollback in range(50):
+                for _ in range(3):
+                    s.push(0, gradient(s.pull()))
+                if rollback == 5:
+                    early = held()
+                self.cluster.ps("resume", "long", "--from", "start")
+            for before, after in zip(early, held()):
+                self.assertLessEqual(after, before + 6)
