@@ -19,7 +19,7 @@ accelerator = accelerate.Accelerator(gradient_accumulation_steps=4)
 model = accelerator.prepare(model)
 opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=1e-2), "accelerated", steps=100, ranks=2, clip=1.0)
 optimizer = accelerator.prepare(opt)
-for a, b in opt.loader(data, batch_size=8):  # in place of a prepared DataLoader: it ends with the job
+for a, b in opt.loader(data, batch_size=8, seed=0, accumulate=4):  # in place of a prepared DataLoader: it ends with the job
     with accelerator.accumulate(model):
         loss = torch.nn.functional.mse_loss(model(a.to(accelerator.device)), b.to(accelerator.device))
         accelerator.backward(loss)

@@ -99,7 +99,7 @@ def main() -> None:
     model = DeepFM(tributary.Embedding(DIM + 1, lr=TABLE_LR), ids.shape[1])
     steps = tributary.steps(n, batch, args.ranks, args.epochs)
     opt = tributary.wrap(model, torch.optim.Adam(model.parameters(), lr=DENSE_LR), steps=steps, ranks=args.ranks)
-    for examples in opt.loader(range(n), batch):
+    for examples in opt.loader(range(n), batch, seed=0):
         loss = F.binary_cross_entropy_with_logits(model(ids[examples]), labels[examples])
         if opt.unit[0] == 0 and opt.version % 50 == 0:
             print(f"step {opt.version} of {steps}: loss {loss.item():.4f}", flush=True)

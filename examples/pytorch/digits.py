@@ -26,7 +26,7 @@ model = torch.nn.Sequential(torch.nn.Conv2d(1, 16, 3, padding=1), torch.nn.ReLU(
 steps = tributary.steps(train, batch_size=32, ranks=4, epochs=20)
 opt = tributary.Optimizer(model, "pytorch-digits", rule="adamw", lr=1e-2, steps=steps, ranks=4,
                           schedule=lambda optimizer: torch.optim.lr_scheduler.OneCycleLR(optimizer, 1e-2, steps, cycle_momentum=False))
-for x, y in opt.loader(train, batch_size=32):  # ends with the job
+for x, y in opt.loader(train, batch_size=32, seed=0):  # ends with the job
     loss = F.cross_entropy(model(x), y)
     opt.zero_grad()
     loss.backward()

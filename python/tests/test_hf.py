@@ -220,9 +220,9 @@ class HuggingFace(unittest.TestCase):
         torch.randn(512, 8)
         twin = torch.nn.Sequential(torch.nn.Linear(8, 16), torch.nn.Tanh(), torch.nn.Linear(16, 1))
         optimizer, (x, y) = torch.optim.AdamW(twin.parameters(), lr=1e-2), names["data"].tensors
-        orders = [Batches(512, 8, k * 1_000_003) for k in range(4)]  # those of opt.loader for the four batches of a step
+        order = Batches(512, 8, 0)
         for step in range(100):
-            batch = [i for order in orders for rank in range(2) for i in order[2 * step + rank]]
+            batch = [i for k in range(8) for i in order[8 * step + k]]  # four batches for each of two ranks
             optimizer.zero_grad()
             torch.nn.functional.mse_loss(twin(x[batch]), y[batch]).backward()
             torch.nn.utils.clip_grad_norm_(twin.parameters(), 1.0)

@@ -107,7 +107,7 @@ class Models(unittest.TestCase):
                 opt.step()
                 opt.zero_grad()
         self.assertEqual((len(seen), len(set(seen))), (12, 12))
-        loader = opt.loader(data, batch_size=16)
+        loader = opt.loader(data, batch_size=16, accumulate=3)
         self.assertEqual(seen, [float(data[loader.indices(0, s, k)][0].sum()) for s in range(4) for k in range(3)])
 
     def test_unusual_parameters(self):

@@ -45,6 +45,13 @@ def launcher_workers(group_size: int = 1) -> int:
     return max(1, (torchrun or _count("TRIBUTARY_LOCAL_WORLD_SIZE") or 1) // group_size)
 
 
+def whole_number(name: str, value: Any) -> int:
+    """Returns an argument that counts something, or raises `Invalid`."""
+    if isinstance(value, bool) or not isinstance(value, (int, np.integer)) or value < 1:
+        raise Invalid(f"{name}={value!r}: want a whole number of 1 or more")
+    return int(value)
+
+
 def plain(value: Any) -> Any:
     """Returns the value with Python's numbers in place of numpy's and torch's, at any depth."""
     if isinstance(value, dict):

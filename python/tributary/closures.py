@@ -156,18 +156,23 @@ class Closure:
     def _moved(self, values: Callable[[], dict]) -> Iterator[None]:
         """Gives the model other values within the block. What the block does to buffers, such as running means, is undone."""
         o = self._o
+        o._changes.find_buffers()
         saved, evaluated = [t.detach().clone() for t in o._tensors], o._evaluated
         try:
             o._install(values)
             yield
         finally:
+            o._changes.find_buffers()
             for t, x in zip(o._tensors, saved):
                 t.copy_(x)
-            o._ours, o._evaluated = o._changes(), evaluated
+            torch.clear_autocast_cache()
+            o._changes.installed()
+            o._evaluated = evaluated
 
     def _write(self, region: int, gradients: Gradients) -> None:
         """Copies a derivative, and the values of the buffers, into the worker's memory."""
         o, remaining = self._o, iter(gradients)
+        o._changes.find_buffers()
         if o.session is None:
             return
         for to, t, trained in zip(o._at(o.session._views(region), read_only=False), o._tensors, o._trained):

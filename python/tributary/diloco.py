@@ -4,7 +4,7 @@ import types
 
 import torch
 
-from .arguments import plain
+from .arguments import plain, whole_number
 from .batches import loader
 from .inner import InnerOptimizers
 from .jobs import register
@@ -103,6 +103,7 @@ class DiLoCo:
                 s.copy_(p)
             else:
                 p.copy_(s)  # the next rank begins where this one did
+        torch.clear_autocast_cache()
 
     @torch.no_grad()
     def _arrive(self):
@@ -116,12 +117,12 @@ class DiLoCo:
             if not self.outer.ended:
                 p.lerp_(x, self.mix)
 
-    def loader(self, dataset, batch_size=32, *, seed=0, **options):
+    def loader(self, dataset, batch_size=32, *, seed=None, accumulate=1, **options):
         """Batches for this worker, until the job has ended; see `Optimizer.loader`."""
         if "global_batch" in options:
             raise TypeError("global_batch= needs DiLoCo(…, fragments=): without them say batch_size=, the examples of one rank")
         self.outer._loads = True
-        return loader(self.outer, dataset, batch_size, seed, options, every=self.every)
+        return loader(self.outer, dataset, batch_size, seed, options, every=self.every * whole_number("accumulate", accumulate))
 
     def record(self, loss=None, tokens=None):
         """Reports the loss of an inner step; call it before inner.step(). The job's curve has the

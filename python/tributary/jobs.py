@@ -20,6 +20,11 @@ def register(member: Any, job: str) -> None:
     _members[member] = job, threading.get_ident()
 
 
+def members() -> list[Any]:
+    """Returns the objects that `register` has noted."""
+    return list(_members)
+
+
 def say_resumed(job: str, step: int, steps: int) -> None:
     """Logs that the parameters are those of an existing job. It is a warning, since Python shows nothing lower by default."""
     advice = "use tributary run --fresh" if os.environ.get("TRIBUTARY_RUN") == "own" else f"call tributary.delete({job!r}) first"

@@ -67,6 +67,7 @@ def first_value(t: torch.Tensor) -> np.ndarray:
 def set_value(t: torch.Tensor, x: torch.Tensor) -> None:
     """Copies float32 values into a tensor of any type. What is equal already keeps
     the digits that float32 does not have."""
+    torch.clear_autocast_cache()  # autocast would go on with its copies of the old values
     t = real(t)
     if t.is_floating_point():
         if t.dtype != torch.float64 or not torch.equal(t.to("cpu", torch.float32), x):

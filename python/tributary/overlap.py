@@ -120,9 +120,9 @@ class Overlap:
         if not self._strict and (getattr(o, "_optimizer_step_pre_hooks", None) or _global_pre_hooks()):
             return False
         try:
-            state = o._state(o._left[0])
             if self._tested:
                 o._fix_rates()
+            state = o._state(o._left[0])
         except TributaryError:  # step() raises it again
             return False
         self._fields, self._rates = {"examples": o._examples, "state": state, "rates": o._next_rates}, o._loop_rates()

@@ -53,11 +53,12 @@ class Common:
     def __init__(self, mine: dict[str, Any]) -> None:
         self.mine = mine  # by what a message calls it
 
-    def pack(self, rank: int, step: int, place: Any) -> Optional[bytes]:
-        """What the push of a rank at a step carries, or None; place is its place in the data."""
-        if rank != 0 or step % EVERY or not self.mine:
+    def pack(self, rank: int, step: int, place: Any, notes: Optional[dict] = None) -> Optional[bytes]:
+        """What the push of a rank at a step carries, or None; place is its place in the data, and notes are those of `Notes`."""
+        common = {} if rank != 0 or step % EVERY else self.mine
+        if not common and not notes:
             return None if place is None else dump(place)
-        return dump({"tributary.common": self.mine, "place": place})
+        return dump({"tributary.common": common, "place": place, **({"notes": notes} if notes else {})})
 
     @staticmethod
     def place(data: bytes) -> Any:

@@ -1,10 +1,11 @@
 """The optimizer state that the servers hold, in the form that torch's optimizers save."""
 
-from typing import Sequence
+from typing import Any, Sequence
 
 import numpy as np
 import torch
 
+from .errors import TributaryError
 from .model import real
 
 # What torch calls the slots of a rule that it has, too.
@@ -21,6 +22,28 @@ def entries(slots: dict[str, Sequence[torch.Tensor]], tensors: Sequence[torch.Te
             real(x).copy_(values[i])
             own[TORCH.get(name, name)] = x
         out[id(t)] = own
+    return out
+
+
+def with_server_state(o: Any, out: dict) -> dict:
+    """Returns the state_dict of an optimizer with the state from the servers, or with the reason why that is missing."""
+    if o.session is None:  # another process of the group has it
+        return out
+    updates = o.version if o.ended else o._due.step
+    if not updates and not o.session.before:
+        return out
+    try:
+        if o.session.slots is None:
+            raise TributaryError("that of the job's rule has other shapes than torch's")
+        values: dict[str, Sequence[torch.Tensor]] = {}
+        for name in o.session.slots:
+            arrays, updates = o.session.slot(name)
+            values[name] = [torch.from_numpy(x.copy()) for x, trained in zip(arrays.values(), o._trained) if trained]
+    except TributaryError as e:  # trainers save now and then, and must not end by it
+        o._once("job %r: state_dict() is without optimizer state, which stays on the servers: %s", o.job, e)
+        return {**out, "missing": str(e)}
+    of = entries(values, o._parameters, o.session.before + updates)
+    out["state"] = {i: of[id(p)] for i, p in enumerate(p for g in o.param_groups for p in g["params"]) if id(p) in of}
     return out
 
 

@@ -9,9 +9,12 @@ import torch
 
 from . import schedulers, sparse_adam
 from .arguments import IGNORED, WITH_BASE, job_name, plain
+from .batches import UntilEnd
+from .changes import stored_tensors
 from .errors import Done, Invalid, Stopped, TributaryError
 from .follower import read_model
 from .job_queries import CONNECTION, describe
+from .leading import leads_late
 from .model import own_name, tensors_of, unwrap
 from .state import TORCH
 from .tables import Tables
@@ -21,7 +24,7 @@ from .torch_rules import TensorState, Translation, translate
 log = logging.getLogger("tributary")
 
 MOST_GROUPS = 64  # of a job
-OWN_OPTIONS = ("steps", "ranks", "clip", "schedule", "overlap", "group", "recompute", "settings", "worker", *CONNECTION)
+OWN_OPTIONS = ("steps", "ranks", "clip", "schedule", "overlap", "group", "recompute", "settings", "store", "worker", *CONNECTION)
 
 
 def wrap(model: torch.nn.Module, optimizer: Union[torch.optim.Optimizer, Sequence[torch.optim.Optimizer]], job: Optional[str] = None,
@@ -29,11 +32,12 @@ def wrap(model: torch.nn.Module, optimizer: Union[torch.optim.Optimizer, Sequenc
     """Returns an `Optimizer` that makes the updates of a torch optimizer on the job's servers.
 
     `optimizer` is torch's SGD, Adam, AdamW, Adamax, NAdam, RAdam, Adadelta, Adagrad, RMSprop, Adafactor, Muon or, for tables,
-    SparseAdam, or a list of them over disjoint parameters. Its groups and hyper-parameters become the job's, and a new job begins with its state. Options that the
-    servers would compute differently raise `Invalid`.
+    SparseAdam, or a list of them over disjoint parameters. Its groups and hyper-parameters become the job's, and a new job begins with its state.
+    Options that the servers would compute differently raise `Invalid`.
 
     The learning rates are those in `param_groups`, as in torch. A torch scheduler that the loop steps after every
-    `step()` is kept at the job's step, also after a restart and in a process with several ranks.
+    `step()` is kept at the job's step, also after a restart and in a process with several ranks. In a loop over `epochs`, so is one
+    that steps after every epoch.
 
     If the job has finished, the model gets its final parameters, `loader` is empty and `step()` changes nothing.
 
@@ -43,7 +47,7 @@ def wrap(model: torch.nn.Module, optimizer: Union[torch.optim.Optimizer, Sequenc
     Gradients leave during a `backward()` whose next statement is `step()` or `step(loss=…)`. `overlap=True` sends them in any loop, as for
     `Optimizer`, and `overlap=False` never does.
 
-    Other options are `steps`, `ranks`, `clip`, `schedule`, `group`, `recompute`, `settings` and the cluster's, as for `Optimizer`.
+    Other options are `steps`, `ranks`, `clip`, `schedule`, `group`, `recompute`, `settings`, `store` and the cluster's, as for `Optimizer`.
     """
     for name in options:
         if name not in OWN_OPTIONS and "rule" not in options:
@@ -58,8 +62,8 @@ def wrap(model: torch.nn.Module, optimizer: Union[torch.optim.Optimizer, Sequenc
     except Done:
         connection = {k: options[k] for k in CONNECTION if k in options}
         if getattr(wrapped, "_end", None) is None or wrapped._tables.modules:  # else the job ended while the process waited, and the model has all of it
-            read_model(job, model, connection, as_worker=True)
-        return Finished(optimizers, job, connection)
+            return Finished(optimizers, job, connection, read_model(job, model, connection, as_worker=True))
+        return Finished(optimizers, job, connection, wrapped.version)
     return wrapped
 
 
@@ -74,6 +78,10 @@ class Wrapped(Optimizer):
             outer = {k: options.pop(k) for k in list(options) if k not in OWN_OPTIONS}
             groups = [_with_rule(g, **outer) for g in groups]
         self._optimized = {id(p) for g in groups for p in g["params"]}
+        for name, t in stored_tensors(unwrap(model), options.get("store")).items():
+            if id(t) in self._optimized:
+                raise Invalid(f"{name} is in the optimizer and in store=, which is for tensors that the loop changes itself: leave it out of one")
+        self._plateaus: Optional[schedulers.Plateaus] = None
         self._has_schedule = options.get("schedule") is not None or "schedule" in (options.get("settings") or {}).get("optimizer", {})
         self._schedulers: Optional[schedulers.Schedulers] = None
         self._searched, self._loaded_step, self._instance = False, 0, uuid.uuid4().hex
@@ -150,14 +158,15 @@ class Wrapped(Optimizer):
     def _take_rates(self) -> None:
         """Moves the schedulers to the job's step, and makes the rates in param_groups those of the next push."""
         if not self._searched:
-            self._searched, found = True, schedulers.find(self.param_groups)
-            if found:
-                restored = min(self._loaded_step, *(max(0, getattr(s, "last_epoch", self._loaded_step)) for s in found))
-                self._schedulers = schedulers.Schedulers(found, self.param_groups, restored)
+            self._find_schedulers()
         if self._schedulers is not None and not self._schedulers.follow(self._due.step, again=len(self._left) > 1 or self._needs_closure):
             self._schedulers = None
             self._once("job %r: the loop does not step its scheduler once after every optimizer step, so the scheduler cannot follow the job's step, "
-                       "and starts over in a restarted process: count the schedule in steps to avoid that", self.job)
+                       "and starts over in a restarted process: step it in every process after each step, or after each epoch of opt.epochs", self.job)
+        if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.per_epoch:
+            self._notes.due(self)["per_epoch"] = self._schedulers.per_epoch
+        if self._plateaus is not None:
+            self._notes.due(self)["plateaus"] = self._plateaus.save()
         self._show_rates()
         rates: dict[int, float] = {}
         for g, i, has_tensors in zip(self.param_groups, self._rate_of, self._has_tensors):
@@ -166,6 +175,27 @@ class Wrapped(Optimizer):
                 raise Invalid(f"the optimizer has more than {MOST_GROUPS} groups, so equal ones share a learning rate, and these differ now: use fewer groups")
         wanted = [rates[i] for i in range(len(rates))]
         self._next_rates = None if wanted == self._due.lr else wanted
+
+    def _find_schedulers(self) -> None:
+        self._searched, found = True, schedulers.find(self.param_groups)
+        epochs = self._epochs and self._epochs()
+        restored = min([self._loaded_step, *(max(0, getattr(s, "last_epoch", self._loaded_step)) for s in found)])
+        if epochs is None:
+            self._schedulers = schedulers.Schedulers(found, self.param_groups, restored) if found else None
+            return
+        notes, step = self._notes.due(self), self._due.step
+        if found:
+            restored = self._loaded_step if restored else 0  # a scheduler per epoch does not count steps
+            self._schedulers = schedulers.EpochSchedulers(found, self.param_groups, restored, epochs, notes.get("per_epoch"))
+            self._rehearses = self._rehearses or self._schedulers.must_watch(step)
+        plateaus = schedulers.find(self.param_groups, metric=True)
+        if plateaus and not found:
+            self._plateaus = schedulers.Plateaus(plateaus, self.param_groups)
+            if "plateaus" in notes:
+                self._plateaus.load(notes["plateaus"])
+        if plateaus and step and (found or epochs.epoch_of(step) != epochs.epoch_of(step - 1)):
+            self._once("job %r: ReduceLROnPlateau lacks %s in this restarted process, so its rates may differ: "
+                       "a scheduler that follows the epoch or the step is exact", self.job, "its state" if found else "the last epoch's metric")
 
     def _refuse_changes(self) -> None:
         for i, (group, fixed) in enumerate(zip(self.param_groups, self._fixed)):
@@ -180,7 +210,7 @@ class Wrapped(Optimizer):
             vars(optimizer).update(_opt_called=True, _step_count=1)
         if self.ended and not isinstance(self._end, Stopped):
             self._once("job %r has finished its %d steps, and step() changes nothing: to train longer, pass a larger steps= to wrap(); "
-                       "to end the loop with the job: if optimizer.ended: break", self.job, self.steps)
+                       "to end the loop with the job: if optimizer.ended: break", self.job, self.version)
             return _evaluated(closure, loss)
         self._check()
         if self._overlap is not None and not self._overlap.note_rates():
@@ -218,17 +248,18 @@ class Wrapped(Optimizer):
 class Finished(Optimizer):
     """What `wrap` returns for a job that has finished: an optimizer with nothing left to do."""
 
-    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], job: str, connection: dict) -> None:
+    def __init__(self, optimizers: Sequence[torch.optim.Optimizer], job: str, connection: dict, version: int) -> None:
         found = describe(job, connection)
         if found is None:
             raise TributaryError(f"job {job!r} was deleted while this process read it: start the script again")
         self.job, self.ranks, self.steps, self.session = job, found.ranks, found.steps, None
-        self._version, self._end, self._told = found.steps, Done(f"job {job!r} has finished"), set()
-        self._rates = None
+        self._version, self._end, self._told = version, Done(f"job {job!r} has finished"), set()
+        self._rates, self._leads = None, leads_late(job, connection)
         torch.optim.Optimizer.__init__(self, [{"params": g["params"]} for o in optimizers for g in o.param_groups], optimizers[0].defaults)
         self.param_groups, self._rates = [g for o in optimizers for g in o.param_groups], []
-        log.warning("job %r has already finished its %d steps: the model has its final parameters, and there is nothing to train; "
-                    "give more steps to continue, or start over with tributary run --fresh or tributary.delete(%r)", job, found.steps, job)
+        how = f"its {version} steps" if version == found.steps else f"at step {version} of {found.steps}, where the script stopped it"
+        log.warning("job %r has already finished %s: the model has its final parameters, and there is nothing to train; "
+                    "give more steps to continue, or start over with tributary run --fresh or tributary.delete(%r)", job, how, job)
 
     def step(self, closure: Any = None, *, loss: Any = None, **options: Any) -> Any:
         """Changes nothing."""
@@ -236,7 +267,16 @@ class Finished(Optimizer):
 
     def loader(self, *args: Any, **options: Any) -> Iterator:
         """Yields no batches."""
+        return _NoBatches()
+
+    def epochs(self, *args: Any, **options: Any) -> Iterator:
+        """Yields no epochs."""
         return iter(())
+
+    @property
+    def leads(self) -> bool:
+        """Whether this is the launcher's first process, and no other process leads still."""
+        return self._leads
 
     @contextlib.contextmanager
     def shadow(self) -> Iterator[None]:
@@ -253,6 +293,16 @@ class Finished(Optimizer):
 
     def close(self) -> None:
         """Changes nothing: the process has not joined the job."""
+
+
+class _NoBatches(UntilEnd):
+    """The loader of a finished job."""
+
+    def __iter__(self) -> Iterator:
+        return self
+
+    def __next__(self) -> Any:
+        raise StopIteration
 
 
 def _with_rule(group: dict, rule: str, **hyper: Any) -> dict:

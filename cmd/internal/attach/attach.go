@@ -41,7 +41,7 @@ type Options struct {
 
 // protocol is the version of the requests. Raise it, and PROTOCOL in the Python package, with every request or field
 // that an older program does not know.
-const protocol = 6
+const protocol = 7
 
 // maxLine limits the bytes of a request. The largest hold a job file, or a rank's state of 1 MiB in base64.
 const maxLine = 4 << 20

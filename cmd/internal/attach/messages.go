@@ -43,7 +43,7 @@ type request struct {
 	// slot: the index of one of the rule's state tensors.
 	Slot int `json:"slot"`
 
-	// report: the metric Name has Value at Step. state reads Step. For operations without a session, Name is the job.
+	// report: the metric Name has Value at Step. state and finish read Step. For operations without a session, Name is the job.
 	Step  uint64 `json:"step"`
 	Name  string `json:"name"`
 	Value number `json:"value"`
@@ -82,6 +82,7 @@ type reply struct {
 	*work
 	learnerReply
 	federatedReply
+	awaitedReply
 	State []byte `json:"state,omitempty"`
 	Query *query `json:"query,omitempty"`
 }
@@ -92,6 +93,7 @@ type work struct {
 	Version uint64 `json:"version"`
 	Ranks   []int  `json:"ranks"`
 	Gained  []int  `json:"gained,omitempty"`
+	Leads   bool   `json:"leads,omitempty"`   // This worker serves the job's first rank.
 	Params  int    `json:"params"`            // the region that holds the parameters; 0 is the parent's own memory
 	Buffers []int  `json:"buffers,omitempty"` // for each of Ranks, the region into which the parent writes the gradient
 	Unmap   []int  `json:"unmap,omitempty"`   // regions that no answer will name again

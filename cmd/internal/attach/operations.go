@@ -36,6 +36,7 @@ var operations = map[string]operation{
 	// Operations on a job by its name.
 	"open":     {handle: (*server).open, needs: cluster},
 	"describe": {handle: (*server).describe, needs: cluster},
+	"awaited":  {handle: (*server).awaited, needs: cluster},
 	"lookup":   {handle: (*server).lookup, needs: cluster},
 	"load":     {handle: (*server).load, needs: cluster, admin: "tributary.load", orWorker: true},
 	"follow":   {handle: (*server).follow, needs: cluster, admin: "tributary.follow"},
@@ -52,6 +53,7 @@ var operations = map[string]operation{
 	"derive":   {handle: (*server).beginDerivation, needs: session},
 	"derived":  {handle: (*server).nextQuery, needs: session},
 	"report":   {handle: (*server).report, needs: session},
+	"finish":   {handle: (*server).finish, needs: session, admin: "stopping a job"},
 	"flush":    {handle: (*server).flush, needs: session},
 
 	// Reads of the joined job's state.

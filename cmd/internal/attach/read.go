@@ -27,6 +27,7 @@ func (s *server) evalParams(ctx context.Context, _ *request) (reply, error) {
 
 // finalModel returns the last parameters of the joined job, which has ended.
 func (s *server) finalModel(ctx context.Context, q *request) (reply, error) {
+	leads := s.worker.First(ctx)
 	if q.Leave {
 		s.close()
 	}
@@ -36,7 +37,11 @@ func (s *server) finalModel(ctx context.Context, q *request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	return s.valuesReply(end.Step, end.Step, end.Params)
+	r, err := s.valuesReply(end.Step, end.Step, end.Params)
+	if err == nil {
+		r.Leads = leads
+	}
+	return r, err
 }
 
 // slot returns one of the rule's state tensors, as it is before the current step or at the job's end. It can be read

@@ -22,6 +22,7 @@ import (
 type storedJob struct {
 	rec   *job.Record
 	state ledger.State
+	step  uint64 // the updates in its latest checkpoint; it is set in the run's own cluster
 }
 
 // jobs returns the jobs of the scripts: all jobs of the run's own cluster, or the default job in a cluster that it has joined.
@@ -46,7 +47,7 @@ func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
 		if err != nil {
 			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
 		}
-		jobs = append(jobs, storedJob{rec, *decided.Sum()})
+		jobs = append(jobs, storedJob{rec, *decided.Sum(), pipe.Progress(decided.Sum().Newest().Step)})
 	}
 	return jobs, nil
 }
@@ -62,7 +63,7 @@ func (l *launcher) askDefaultJob(ctx context.Context) ([]storedJob, error) {
 		return nil, err
 	}
 	state, err := reader.State(ctx, rec.Name)
-	return []storedJob{{rec, state}}, err
+	return []storedJob{{rec: rec, state: state}}, err
 }
 
 // trainingIsOver reports whether the scripts' jobs have finished or halted, so that a restarted process would find no work.
@@ -143,7 +144,7 @@ func (l *launcher) stopJobs() error {
 	jobs, err := l.jobs(ctx)
 	for _, j := range jobs {
 		name, steps := j.rec.Name, j.rec.Spec.StepCount()
-		s := watch.Status{State: watch.Finished}
+		s := watch.Status{State: watch.Finished, Step: j.step}
 		if !j.state.Finished {
 			var stopErr error
 			if s, stopErr = l.endJob(ctx, j.rec); stopErr != nil {
@@ -158,7 +159,7 @@ func (l *launcher) stopJobs() error {
 		case s.State == watch.Stopped:
 			l.out.say("job %q stopped at step %d of %d, with a checkpoint; the same command resumes it", name, s.Step, s.Steps)
 		case l.cluster.finished[name] != steps: // else the script has said that it came too late
-			l.out.say("job %q finished after %d steps", name, steps)
+			l.out.say("job %q finished after %d steps", name, s.Step)
 		}
 	}
 	return err

@@ -1,0 +1,65 @@
+package attach
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/comm"
+	"tributary/watch"
+)
+
+// finish asks the joined job to finish after q.Step updates. It replies with the step at which the job will end, or
+// with 0 if the parent has to pull first, as after a rollback.
+func (s *server) finish(ctx context.Context, q *request) (reply, error) {
+	for {
+		limited, cancel := context.WithTimeout(ctx, s.Patience)
+		err := admin.Command(limited, comm.Raw(s.Control), s.record, "finish", strconv.FormatUint(q.Step, 10), nil)
+		cancel()
+		limited, cancel = context.WithTimeout(ctx, time.Second) // A new coordinator has to be asked again.
+		at, waitErr := s.worker.AwaitEnd(limited)
+		cancel()
+		if waitErr == nil {
+			return reply{work: &work{Step: at}}, nil
+		}
+		if err != nil || ctx.Err() != nil || !errors.Is(waitErr, context.DeadlineExceeded) {
+			return reply{}, cmp.Or(err, waitErr)
+		}
+	}
+}
+
+// awaitedReply names a job's live workers, and those among them whose gradients its oldest open step lacks.
+type awaitedReply struct {
+	Workers []string `json:"workers,omitempty"`
+	Awaited []string `json:"awaited,omitempty"`
+}
+
+// awaited tells the parent which workers the job q.Name waits for, so that it can detect a deadlock between two jobs.
+func (s *server) awaited(ctx context.Context, q *request) (reply, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	rec, err := s.readRecord(ctx, q.Name)
+	if err != nil {
+		return reply{}, err
+	}
+	status, err := admin.StatusOf(ctx, comm.Raw(s.Control), rec)
+	if err != nil || status.State != watch.Running || len(status.Shards) == 0 {
+		return reply{}, err
+	}
+	oldest := slices.MinFunc(status.Shards, func(a, b watch.Shard) int { return cmp.Compare(a.Lo, b.Lo) })
+	r := reply{work: &work{Step: oldest.Lo}}
+	for _, w := range status.Workers {
+		if !w.Alive {
+			continue
+		}
+		r.Workers = append(r.Workers, w.Name)
+		if slices.ContainsFunc(w.Ranks, func(rank int) bool { return slices.Contains(oldest.Missing, rank) }) {
+			r.Awaited = append(r.Awaited, w.Name)
+		}
+	}
+	return r, nil
+}
