@@ -91,6 +91,8 @@ def _box(parameters: Iterable[torch.Tensor], ours: Iterable[torch.Tensor]) -> Op
         x, least, most = x.to(p.device, p.dtype), p.min(), p.max()
         if not torch.equal(p, x.clamp(least, most)):
             return None
+        if p.numel() == 1:  # any change of it looks like a clamp
+            continue
         low, high = f"{float(least):g}" if least > x.min() else low, f"{float(most):g}" if most < x.max() else high
     return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
 
@@ -205,7 +207,7 @@ class Changes:
             changed = versions != self._buffer_versions  # then any may have changed: torch does not count all writes of batch norm
             self._begun_with = {i: o._tensors[i].clone() for i in (self._index.values() if changed else self._stored)}
             return
-        if o._site.size == 1 and o._installed is not None and o._due.step == 0:  # the code after step() has run before any update
+        if o._site.size == 1 and o._installed is not None and (o._due.step, o._due.phase) == (0, 0):  # the code after step() has run before any update
             o._install(o._work._arrays)
         elif o._site.size == 1 and versions != self._buffer_versions:
             self.reset_buffers()

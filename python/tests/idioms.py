@@ -1,0 +1,163 @@
+"""Writes small training scripts from a table of idioms, each once for plain torch and once for a job."""
+
+import random
+from typing import NamedTuple
+
+EPOCHS, SIZE, RANKS = 3, 4, 2
+
+
+class Idiom(NamedTuple):
+    """Lines for the places of `SCRIPT`. A line that begins with `job:` or `torch:` is only in that script."""
+
+    model: str = ""  # changes the model before the optimizer is made
+    optimizer: str = ""  # makes `inner`, or adds to the `options` of wrap
+    setup: str = ""
+    epoch_start: str = ""
+    after_backward: str = ""  # runs for each rank
+    before_step: str = ""
+    after_step: str = ""
+    epoch_end: str = ""
+    says: str = ""  # a message that every run must print, in place of torch's result
+    may_say: str = ""  # a message that excuses another result after a kill
+
+
+EMA = "model.ema = copy.deepcopy(model.head).requires_grad_(False)"
+EMA_UPDATE = "for e, p in zip(model.ema.parameters(), model.head.parameters()): e.data.mul_(0.8).add_(p.data, alpha=0.2)"
+CLAMP = "for p in trained: p.data.clamp_(-0.25, 0.25)"
+
+TABLE = {
+    "loop": {name: Idiom() for name in ("epochs", "epochs, drop_last", "epochs, in order", "loader", "loader, accumulation undeclared", "own")},
+    "examples": {n: Idiom() for n in (48, 49, 59)},
+    "accumulate": {n: Idiom() for n in (1, 2, 3)},
+    "optimizer": {
+        "sgd": Idiom(optimizer="inner = [optim.SGD(trained, lr=0.05, momentum=0.8, nesterov=True, weight_decay=0.01)]"),
+        "adamw with groups": Idiom(optimizer="inner = [optim.AdamW([{'params': trained[:1], 'lr': 0.003}, {'params': trained[1:]}], lr=0.01, eps=1e-4)]"),
+        "rmsprop": Idiom(optimizer="inner = [optim.RMSprop(trained, lr=0.003, eps=1e-4)]"),
+        "two optimizers": Idiom(optimizer="inner = [optim.Adam(trained[:1], lr=0.01, eps=1e-4), optim.SGD(trained[1:], lr=0.05)]"),
+        "two jobs": Idiom(model="model.critic = nn.Linear(6, 1); model.extra = lambda h: model.critic(h).pow(2).mean()",
+                          optimizer="critic = optim.SGD(model.critic.parameters(), lr=0.1); trained = trained[:-2]; inner = [optim.SGD(trained, lr=0.05)]",
+                          setup="job: critic = tributary.wrap(model.critic, critic, job + '-critic', recompute=False, **common)",
+                          after_backward="job: critic.record(examples=sum(sizes[-ACCUMULATE:]))",
+                          after_step="critic.step(); critic.zero_grad()", may_say="share a loop"),
+    },
+    "scheduler": {
+        "none": Idiom(),
+        "per step": Idiom(setup="by_step = lr.CosineAnnealingLR(inner[0], steps)", after_step="by_step.step()"),
+        "warm-up": Idiom(setup="by_step = lr.LambdaLR(inner[0], lambda i: min(1, (i + 1) / 4))", after_step="by_step.step()"),
+        "per epoch": Idiom(setup="by_epoch = lr.StepLR(inner[0], 1, 0.5)", epoch_end="by_epoch.step()"),
+        "before each epoch": Idiom(setup="by_epoch = lr.ExponentialLR(inner[0], 0.7)", epoch_start="by_epoch.step()"),
+        "per step and per epoch": Idiom(setup="by_step, by_epoch = lr.ExponentialLR(inner[0], 0.95), lr.MultiStepLR(inner[0], [1, 2], 0.5)",
+                                        after_step="by_step.step()", epoch_end="by_epoch.step()"),
+        "plateau": Idiom(setup="plateau = lr.ReduceLROnPlateau(inner[0], factor=0.5, patience=0, threshold=0.9)", epoch_end="plateau.step(validate(model))",
+                         may_say="ReduceLROnPlateau lacks"),
+        "by hand": Idiom(epoch_start="inner[0].param_groups[0]['lr'] = 0.01 / (1 + epoch)"),
+    },
+    "clipping": {
+        "none": Idiom(),
+        "of the mean": Idiom(optimizer="options['clip'] = 0.3", before_step="torch: nn.utils.clip_grad_norm_(trained, 0.3)"),
+        "of each rank": Idiom(after_backward="nn.utils.clip_grad_norm_(trained, 0.3)"),
+        "of values": Idiom(after_backward="nn.utils.clip_grad_value_(trained, 0.1)"),
+        "of weights": Idiom(optimizer="options['settings'] = {'optimizer': {'project': 'box -0.25 0.25'}}", after_step=CLAMP),
+        "of weights, undeclared": Idiom(after_step=CLAMP, says='"project": "box'),
+    },
+    "autocast": {"none": Idiom(), "off": Idiom(), "forward": Idiom(), "whole loop": Idiom()},
+    "buffers": {
+        "none": Idiom(),
+        "batch norm": Idiom(model="model.norm = nn.BatchNorm1d(6)"),
+        "assigned anew": Idiom(model="model.norm = Centre(torch.zeros(6))"),
+        "dropout": Idiom(model="model.norm = nn.Dropout(0.3)"),
+        "set for each epoch": Idiom(epoch_start="model.temperature.fill_(1 + epoch / 4)"),
+        "shaped by the first pass": Idiom(model="model.norm = Centre(None)", says="buffer norm.mean"),
+    },
+    "freezing": {
+        "none": Idiom(),
+        "a layer": Idiom(model="model.body.requires_grad_(False)"),
+        "average, stored": Idiom(model=EMA, optimizer="options['store'] = model.ema", after_step=EMA_UPDATE, may_say="store= may lack"),
+        "teacher, stored": Idiom(model=EMA + "; model.teaches = True", optimizer="options['store'] = model.ema", after_step=EMA_UPDATE,
+                                 may_say="store= may lack"),
+        "average": Idiom(model=EMA, after_step=EMA_UPDATE, says="store="),
+    },
+    "saving": {
+        "none": Idiom(),
+        "whole model": Idiom(after_step="torch.save(model.head, io.BytesIO())"),
+        "checkpoint": Idiom(epoch_end="if leads(): torch.save([model.state_dict(), opt.state_dict()], io.BytesIO())"),
+        "reloaded": Idiom(epoch_end="model.load_state_dict(copy.deepcopy(model.state_dict()))"),
+    },
+    "stopping": {
+        "none": Idiom(),
+        "never": Idiom(epoch_end="if leads() and validate(model) < 0: stop()"),
+        "by the leader": Idiom(epoch_end="if leads() and epoch >= 1: stop()"),
+        "at a step": Idiom(after_step="if version() >= 4: stop()"),
+    },
+    "zero_grad": {"none": Idiom(after_step="opt.zero_grad(set_to_none=True)"), "zeros": Idiom(after_step="opt.zero_grad(set_to_none=False)")},
+}
+
+SCRIPT = """
+torch.manual_seed(0)
+model, options = Net(), {{}}
+{model}
+trained = [p for p in model.parameters() if p.requires_grad]
+{optimizer}
+job: opt = tributary.wrap(model, inner, job, **{{**common, **options, 'settings': {{**common['settings'], **options.get('settings', {{}})}}}})
+job: leads, version, stop = lambda: opt.leads, lambda: opt.version, opt.stop
+torch: opt = Together(inner)
+torch: leads, version, stop = lambda: True, lambda: opt.version, opt.stop
+{setup}
+job: with torch.autocast('cpu', enabled={whole}):
+torch: with torch.autocast('cpu', enabled={whole}, cache_enabled=False):
+    job: for epoch, batches in {epochs}:
+    torch: for epoch, batches in replay(opt):
+        {epoch_start}
+        job: for i, (x, y) in enumerate(watched(opt, batches), 1):
+        torch: for ranks in batches:
+            torch: for i, (x, y) in data_parallel(model, ranks):
+                with torch.autocast('cpu', enabled={forward}, cache_enabled=torch.is_autocast_cache_enabled()):
+                    loss = model(x, y) / {accumulate}
+                loss.backward()
+                if i % {accumulate}: continue
+                {after_backward}
+            {before_step}
+            job: may_die(opt, 'before')
+            opt.step()
+            job: may_die(opt, 'after')
+            {after_step}
+        {epoch_end}
+"""
+
+LOOPS = {
+    "epochs": "opt.epochs(data, {size}, seed=5, accumulate={accumulate})",
+    "epochs, drop_last": "opt.epochs(data, {size}, seed=5, accumulate={accumulate}, drop_last=True)",
+    "epochs, in order": "opt.epochs(data, {size}, seed=5, accumulate={accumulate}, shuffle=False)",
+    "loader": "[(0, opt.loader(data, {size}, seed=5, accumulate={accumulate}))]",
+    "loader, accumulation undeclared": "[(0, opt.loader(data, {size}, seed=5))]",
+    "own": "[(0, own_batches(opt, data, {accumulate}))]",
+}
+
+
+def draw(seed):
+    """Returns the name of one idiom of each kind. Idioms that end in a message are drawn less often."""
+    rng = random.Random(seed)
+    loop = rng.choice(list(LOOPS))
+    while True:
+        names = {kind: rng.choices(list(of), [0.2 if idiom.says else 1 for idiom in of.values()])[0] for kind, of in TABLE.items()}
+        names["loop"] = loop
+        idioms = [TABLE[kind][name] for kind, name in names.items()]
+        if names["loop"].startswith("epochs") or not any(idiom.epoch_start or idiom.epoch_end for idiom in idioms):
+            return names
+
+
+def script(names, side):
+    """Returns the source of a script. `side` is `job` or `torch`."""
+    idioms, accumulate = [TABLE[kind][name] for kind, name in names.items()], names["accumulate"]
+    fields = {"accumulate": accumulate, "epochs": LOOPS[names["loop"]].format(size=SIZE, accumulate=accumulate),
+              "whole": names["autocast"] == "whole loop", "forward": names["autocast"] in ("forward", "whole loop")}
+    lines = []
+    for template in SCRIPT.splitlines():
+        indent, place = template[:-len(template.lstrip())], template.strip().strip("{}")
+        if side == "job" and len(indent) > 12:  # a job's loop has no loop over ranks
+            indent = indent[4:]
+        for text in [getattr(idiom, place) for idiom in idioms] if place in Idiom._fields else [template.strip().format(**fields)]:
+            only, _, rest = text.partition(": ")
+            if only not in ("job", "torch") or only == side:
+                lines.append(indent + (rest if only == side else text))
+    return "\n".join(line for line in lines if line.strip())

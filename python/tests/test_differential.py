@@ -1,0 +1,278 @@
+"""Drawn training scripts give the result of plain torch, with two processes and after a kill, or print the expected message.
+
+Each draw runs three times: as a job, as a job with a kill, and in plain torch on the batches that the job has logged. Processes are
+forked from this one, which has imported torch. TRIBUTARY_DRAWS=FIRST:END chooses the seeds; TRIBUTARY_LONG=1 runs 300.
+"""
+
+import contextlib
+import copy
+import gc
+import io
+import itertools
+import json
+import logging
+import os
+import pathlib
+import random
+import signal
+import tempfile
+import traceback
+import unittest
+import warnings
+
+import torch
+from torch import nn, optim
+
+import idioms
+import tributary
+from cluster import Cluster, until
+from tributary import wrapping  # noqa: F401 (the forked processes must not import it each)
+
+torch.set_num_threads(1)
+optim.SGD([torch.zeros(1)], lr=1)  # in torch 2 the first optimizer imports for seconds
+TOLERANCE = 1e-5
+BFLOAT16_TOLERANCE = 2e-3  # weights that differ in their last bit may round to different bfloat16 numbers
+
+
+class Centre(nn.Module):
+    """Subtracts a running mean, which it assigns anew."""
+
+    def __init__(self, mean):
+        super().__init__()
+        self.register_buffer("mean", mean)
+
+    def forward(self, x):
+        before = 0 if self.mean is None else self.mean
+        if self.training:
+            self.mean = 0.5 * before + 0.5 * x.detach().float().mean(0)
+        return x - before
+
+
+class Net(nn.Module):
+    teaches = False
+
+    def __init__(self):
+        super().__init__()
+        self.body, self.norm, self.head = nn.Linear(4, 6, bias=False), nn.Identity(), nn.Linear(6, 2)
+        self.register_buffer("temperature", torch.ones(()))
+
+    def extra(self, hidden):
+        return 0
+
+    def forward(self, x, numbers):
+        hidden = self.norm(self.body(x).float()).tanh()
+        target = x[:, :2] + (self.ema(hidden).detach() if self.teaches else 0)
+        return (self.head(hidden) / self.temperature - target).pow(2).mean() + self.extra(hidden)
+
+
+def validate(model):
+    with torch.no_grad():
+        loss = float(model.eval()(torch.eye(4), None))
+    model.train()
+    return loss
+
+
+def own_batches(opt, data, accumulate):
+    while not opt.ended:
+        for _ in range(accumulate):
+            opt.seed_unit()
+            yield data[torch.randint(len(data), (idioms.SIZE,), generator=torch.Generator().manual_seed(torch.initial_seed()))]
+
+
+class Together:
+    """Torch's optimizers as one, with a count of their steps."""
+
+    def __init__(self, optimizers):
+        self.optimizers, self.version, self.stopped = optimizers, 0, False
+
+    def step(self):
+        self.version += 1
+        for o in self.optimizers:
+            o.step()
+
+    def zero_grad(self, **options):
+        for o in self.optimizers:
+            o.zero_grad(**options)
+
+    def state_dict(self):
+        return [o.state_dict() for o in self.optimizers]
+
+    def stop(self):
+        self.stopped = True
+
+
+def data_parallel(model, ranks):
+    """Yields each rank's batches. Afterwards gradients and buffers are the means over the ranks, by their examples."""
+    start, total = copy.deepcopy(dict(model.named_buffers())), sum(len(x) for batches in ranks for _, x in batches)
+    gradients, buffers = {}, {}
+    for batches in ranks:
+        model.zero_grad(set_to_none=True)
+        for name, b in model.named_buffers():
+            b.copy_(start[name])
+        for i, (seed, x) in enumerate(batches, 1):
+            torch.manual_seed(seed)
+            yield i, (x, None)
+        share = sum(len(x) for _, x in batches) / total
+        gradients = {p: gradients.get(p, 0) + share * p.grad for p in model.parameters() if p.grad is not None}
+        buffers = {name: buffers.get(name, 0) + share * b.double() for name, b in model.named_buffers()}
+    for p, gradient in gradients.items():
+        p.grad = gradient
+    for name, b in model.named_buffers():
+        b.copy_(buffers[name] if b.is_floating_point() else buffers[name].round())
+
+
+class Run:
+    """One drawn script as a job of two processes. `kill` has the victims, the step, and the side of step() on which they die."""
+
+    def __init__(self, case, job, kill=None):
+        self.case, self.job, self.kill = case, job, kill
+        self.folder = pathlib.Path(case.folder, job)
+        self.folder.mkdir()
+        self.running = {self.start(i, first=True): i for i in range(idioms.RANKS)}
+        self.kills = 0
+        try:
+            until(self.reap, 120)
+        finally:
+            for pid in self.running:
+                os.kill(pid, signal.SIGKILL)
+                os.waitpid(pid, 0)
+        self.said = "\n".join(self.read("said"))
+
+    def read(self, kind):
+        return [json.loads(line) for file in sorted(self.folder.glob(f"*.{kind}")) for line in file.read_text().splitlines()]
+
+    def write(self, kind, value):
+        with open(self.folder / f"{os.getpid()}.{kind}", "a") as file:
+            print(json.dumps(value), file=file)
+
+    def reap(self):
+        """Restarts the processes that were killed, and reports whether all have ended."""
+        for pid, index in list(self.running.items()):
+            ended, status = os.waitpid(pid, os.WNOHANG)
+            if ended:
+                del self.running[pid]
+                if os.WIFSIGNALED(status):
+                    self.kills += 1
+                    self.running[self.start(index, first=False)] = index
+                elif status:
+                    raise AssertionError("".join(self.read("error")))
+        return not self.running
+
+    def start(self, index, first):
+        pid = os.fork()
+        if pid:
+            return pid
+        try:
+            os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
+            self.train(index, first)
+            os._exit(0)
+        except BaseException:
+            self.write("error", traceback.format_exc())
+            os._exit(1)
+
+    def train(self, index, first):
+        handler = logging.Handler()
+        handler.emit = lambda record: self.write("said", record.getMessage())
+        logging.getLogger("tributary").addHandler(handler)
+
+        def watched(opt, batches):
+            for x, numbers in batches:
+                if self.kill is None:
+                    self.write("batch", [*reversed(opt.unit), names.get("epoch"), torch.initial_seed(), numbers.tolist()])
+                elif first and index not in self.kill[0] and opt.version == self.kill[1] + 1:  # leaves steps for the restarted process
+                    with contextlib.suppress(TimeoutError):
+                        until(lambda: self.read("back"), 0.5)
+                elif not first:
+                    self.write("back", True)
+                names["sizes"].append(len(x))
+                yield x, numbers
+
+        def may_die(opt, side):
+            if first and self.kill and index in self.kill[0] and opt.version >= self.kill[1] and side == self.kill[2] and not opt.ended:
+                os.kill(os.getpid(), signal.SIGKILL)
+
+        common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": idioms.RANKS}}
+        names = {"job": self.job, "common": common, "watched": watched, "may_die": may_die, "sizes": [], "ACCUMULATE": self.case.names["accumulate"]}
+        self.case.execute("job", names)
+        if names["opt"].leads and names["opt"].session is not None:
+            self.write("result", weights(names["model"]))
+
+
+def weights(model):
+    return torch.cat([t.reshape(-1).double() for t in model.state_dict().values()]).tolist()
+
+
+class Case:
+    """One draw."""
+
+    def __init__(self, seed, nats, folder):
+        self.seed, self.nats, self.folder, self.names = seed, nats, folder, idioms.draw(seed)
+        n = self.names["examples"]
+        self.data = torch.utils.data.TensorDataset(torch.randn(n, 4, generator=torch.Generator().manual_seed(seed)), torch.arange(n))
+        self.epoch = tributary.epoch_steps(n, idioms.SIZE, idioms.RANKS, accumulate=self.names["accumulate"], drop_last="drop_last" in self.names["loop"])
+        self.steps = idioms.EPOCHS * self.epoch
+
+    def execute(self, side, names):
+        names.update(torch=torch, nn=nn, optim=optim, lr=optim.lr_scheduler, copy=copy, io=io, tributary=tributary, data=self.data, steps=self.steps, Net=Net,
+                     Centre=Centre, validate=validate, own_batches=own_batches, Together=Together, data_parallel=data_parallel)
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")  # of torch, about a scheduler that steps first
+            exec(idioms.script(self.names, side), names)
+
+    def plain(self, log):
+        """Returns the weights of plain torch on the logged batches."""
+        units = {}
+        for step, rank, epoch, seed, numbers in log:
+            units.setdefault((epoch, step), {}).setdefault(rank, {})[seed] = self.data.tensors[0][numbers]
+
+        def replay(opt):
+            for epoch, steps in itertools.groupby(sorted(units), key=lambda unit: unit[0]):
+                if not opt.stopped:
+                    yield epoch, ([list(batches.items()) for batches in units[unit].values()] for unit in steps if not opt.stopped)
+
+        names = {"replay": replay}
+        self.execute("torch", names)
+        return weights(names["model"])
+
+    def draw_kill(self):
+        rng, stopping = random.Random(f"kill {self.seed}"), self.names["stopping"]
+        last = {"by the leader": 2 * self.epoch, "at a step": 4}.get(stopping, self.steps)
+        step, side = rng.randrange(last), rng.choice(["before", "after"])
+        return rng.choice([(0,), (1,), (0, 1)]), step, side
+
+    def check(self):
+        """Returns what the draw has shown, or raises AssertionError."""
+        chosen = [idioms.TABLE[kind][name] for kind, name in self.names.items()]
+        calm, killed = Run(self, f"calm-{self.seed}"), Run(self, f"killed-{self.seed}", self.draw_kill())
+        assert killed.kills, "no process was killed"
+        results = calm.read("result"), killed.read("result")
+        assert [len(of) for of in results] == [1, 1], "one process must lead at the end"
+        expected = [idiom.says for idiom in chosen if idiom.says]
+        if expected:
+            assert all(text in calm.said for text in expected), f"want {expected} in: {calm.said}"
+            return "message"
+        advice = [line for line in calm.said.splitlines() if line.startswith("job '")]
+        assert not advice, advice
+        gap = max(abs(a - b) for a, b in zip(results[0][0], self.plain(calm.read("batch"))))
+        assert gap <= (BFLOAT16_TOLERANCE if self.names["autocast"] in ("forward", "whole loop") else TOLERANCE), f"{gap:.1e} from torch"
+        if results[0] == results[1]:
+            return "equal" if gap <= TOLERANCE else "equal within bfloat16"
+        assert any(idiom.may_say and idiom.may_say in killed.said for idiom in chosen), f"the kill {killed.kill} changed the result: {killed.said}"
+        return "message after the kill"
+
+
+class Differential(unittest.TestCase):
+    def test_draws(self):
+        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:4")
+        cluster, outcomes = Cluster(), []
+        self.addCleanup(cluster.close)
+        gc.freeze()  # or each process copies the whole heap when it searches for schedulers
+        self.addCleanup(gc.unfreeze)
+        for seed in range(*map(int, seeds.split(":"))):
+            with self.subTest(seed=seed, **idioms.draw(seed)), tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+                outcomes.append(Case(seed, cluster.nats, folder).check())
+        print({outcome: outcomes.count(outcome) for outcome in sorted(set(outcomes))})
+
+
+if __name__ == "__main__":
+    unittest.main()
