@@ -74,7 +74,7 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 		return 0, nil, err
 	}
 	ops := []authority.Op{{Key: JobKey(rec.Name), Value: b, Expect: stands.Revision}}
-	if led.Finished && rec.Spec.StepCount() > made {
+	if led.Finished && rec.Spec.StepCount() > max(made, old.Spec.StepCount()) { // A worker may have finished it early.
 		d := &ledger.Decision{N: led.N + 1, Kind: ledger.Stop, Timeline: led.Timeline, Step: led.Newest().Step, Reason: MadeLonger}
 		ops = append(ops, decided.Reopening(rec.Name, d))
 	}

@@ -239,6 +239,8 @@ class Ending(Jobs):
             run(30)
         self.assertEqual(results[-1], (True, 6, weights))
         self.assert_warned(lines, "finished at step 6 of 30")
+        with self.assertRaises(tributary.JobDiffers):  # a running job would take this setting
+            self.wrap(network(), steps=30, ranks=2, settings={"on_bad": "null"})
         run(33)
         self.assertEqual(results[-1][:2], (True, 33))
 

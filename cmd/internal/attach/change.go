@@ -126,7 +126,7 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 // canChange reports whether a script may make the edit to a job with the given status.
 func canChange(s *watch.Status, rec *job.Record, e edit, named json.RawMessage) bool {
 	if s.State == watch.Finished {
-		return rec.Spec.With(e.changes).StepCount() > s.Step
+		return rec.Spec.With(e.changes).StepCount() > s.Steps
 	}
 	if onlyMemory(e) && !e.changes[0].NamedIn(named) { // The default is no reason to restart a job that has room.
 		return s.State == watch.Halted

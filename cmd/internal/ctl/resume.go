@@ -193,11 +193,11 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	if err != nil {
 		return nil, err
 	}
-	if s.State == watch.Finished && c.From == "" && now.Spec.StepCount() <= s.Step {
+	if s.State == watch.Finished && c.From == "" && now.Spec.StepCount() <= s.Steps {
 		if rec.Spec.IsSearch() {
 			return nil, errors.New(finished(&s, rec))
 		}
-		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, jobflags.StepUnit(rec.Spec), rec.Spec.StepsField(), 2*s.Step)
+		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, jobflags.StepUnit(rec.Spec), rec.Spec.StepsField(), 2*s.Steps)
 	}
 	if s.Timeline == 0 { // it never began
 		return now, admin.Restart(ctx, a, now)
@@ -244,5 +244,5 @@ func finished(s *watch.Status, rec *job.Record) string {
 		return fmt.Sprintf("job %q has finished. Save its trials and the best job: tributary model %s. %s", rec.Name, name, jobflags.MoreTrials)
 	}
 	return fmt.Sprintf("job %q has finished after %d %ss. Save its model: tributary model %s; make it longer: tributary resume %s --set %s=%d; run it again: tributary resume %s --from start",
-		rec.Name, s.Step, jobflags.StepUnit(rec.Spec), name, name, rec.Spec.StepsField(), 2*s.Step, name)
+		rec.Name, s.Step, jobflags.StepUnit(rec.Spec), name, name, rec.Spec.StepsField(), 2*s.Steps, name)
 }
