@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +21,7 @@ import (
 
 	"tributary/job"
 	"tributary/job/jobfile"
+	"tributary/watch"
 	"tributary/worker"
 )
 
@@ -133,7 +135,7 @@ func (s *stored) cluster() {
 	url := s.serve(s.path("broker"))
 	s.reached("finished", s.model(url, "finished"), exactly)
 
-	for _, name := range []string{"stopped", "given", "tensors", "rounds"} {
+	for _, name := range []string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables"} {
 		if !exists(s.final(name)) {
 			continue // that version had no such jobs
 		}
@@ -145,8 +147,11 @@ func (s *stored) cluster() {
 		s.start("resume", "ps", args...).succeeds()
 		var workers []*proc
 		for _, w := range []string{"worker-1", "worker-2"} {
-			if name == "tensors" {
-				workers = append(workers, start(s.t, w, tensorsWorker(s.t), url, name, w))
+			if build := buildOwnWorker[name]; build != nil {
+				if err := build(); err != nil {
+					s.t.Fatal(err)
+				}
+				workers = append(workers, start(s.t, w, name, url, name, w))
 			} else {
 				workers = append(workers, s.start(w, "worker", "run", "--nats", url, "--job", name, "--name", w))
 			}
@@ -154,8 +159,39 @@ func (s *stored) cluster() {
 		for _, w := range workers {
 			w.succeeds()
 		}
-		s.reached(name, s.model(url, name), numerics)
+		switch file := s.model(url, name); name {
+		case "private":
+			s.spentBudget(url, name)
+		case "tables":
+			if got, want := tensorData(s.t, file), tensorData(s.t, s.final(name)); !bytes.Equal(got, want) {
+				s.t.Errorf("%s: other rows than the old program's: %d bytes, want %d", name, len(got), len(want))
+			}
+		default:
+			s.reached(name, file, numerics)
+		}
 	}
+}
+
+// spentBudget checks that the rounds of the old program stay charged. The noise of a private job cannot be repeated, so
+// its parameters are not compared.
+func (s *stored) spentBudget(url, name string) {
+	var status watch.Status
+	out := s.start("status", "ps", "status", name, "--json", "--nats", url).succeeds()
+	if err := json.Unmarshal([]byte(out), &status); err != nil {
+		s.t.Fatalf("%v: %s", err, out)
+	}
+	if p := status.Privacy; p == nil || p.Rounds != 40 || p.Epsilon < 3.9 || p.Epsilon > 4 {
+		s.t.Errorf("%s: want 40 rounds and an epsilon of 4, got %+v", name, p)
+	}
+}
+
+// tensorData returns the bytes of all tensors in a safetensors file, whatever their types.
+func tensorData(t *testing.T, file string) []byte {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b[8+binary.LittleEndian.Uint64(b):]
 }
 
 func (s *stored) final(name string) string {
@@ -245,23 +281,19 @@ func numericsIn(t *testing.T, dir, job string) (version int) {
 	return version
 }
 
-// tensorsWorker is the worker of the job "tensors", below binDir.
-func tensorsWorker(t *testing.T) string {
-	t.Helper()
-	if err := buildTensors(); err != nil {
-		t.Fatal(err)
-	}
-	return "tensors"
-}
+// buildOwnWorker has a function for each job with a worker of its own. It builds the worker in binDir, under the job's name.
+var buildOwnWorker = map[string]func() error{"tensors": buildOnce("tensors"), "tables": buildOnce("tables")}
 
-var buildTensors = sync.OnceValue(func() error {
-	cmd := exec.Command("go", "build", "-o", filepath.Join(binDir, "tensors"), "./testdata/released/tensors")
-	cmd.Dir = ".."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
-	}
-	return nil
-})
+func buildOnce(name string) func() error {
+	return sync.OnceValue(func() error {
+		cmd := exec.Command("go", "build", "-o", filepath.Join(binDir, name), "./testdata/released/"+name)
+		cmd.Dir = ".."
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
+		}
+		return nil
+	})
+}
 
 // unpack writes the files of a tar.gz below dir.
 func unpack(t *testing.T, file, dir string) {

@@ -40,6 +40,10 @@ if has simulate; then run simulate simulated rounds.jsonl 10; fi
 # The folders of a broker and of two servers, which had these jobs.
 jobs="finished stopped tensors"
 if has simulate; then jobs="$jobs rounds given"; fi
+if ps fields replicas >/dev/null 2>&1; then
+	jobs="$jobs backups private tables"
+	(cd "$checkout" && go build -o "$work/bin/tables" "$here/tables/main.go")
+fi
 cp final/up.safetensors given.safetensors # what that job begins with
 cluster() { # FOLDER: in final, all jobs go to their end
 	ps broker --dir "$1/broker" --port "$port" &
@@ -52,15 +56,15 @@ cluster() { # FOLDER: in final, all jobs go to their end
 		ps submit "$job.yaml" --nats "$nats"
 		workers=
 		for i in 1 2; do
-			if [ "$job" = tensors ]; then
-				tensors "$nats" "$job" "worker-$i" &
+			if [ "$job" = tensors ] || [ "$job" = tables ]; then
+				"$job" "$nats" "$job" "worker-$i" &
 			else
 				worker run --job "$job" --name "worker-$i" --nats "$nats" &
 			fi
 			workers="$workers $!"
 		done
 		if [ "$1" = store ] && [ "$job" != finished ]; then
-			until_made "$(if [ "$job" = rounds ]; then echo 3; else echo 150; fi)" "$1/ps-*/$job/metrics.jsonl"
+			until_made "$(case $job in rounds | private) echo 3 ;; tables) echo 20 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
 				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi
