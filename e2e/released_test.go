@@ -262,7 +262,7 @@ func floats(b []byte) []float32 {
 // numericsIn is the version that a job's record in a store names. Records are stored as text.
 func numericsIn(t *testing.T, dir, job string) (version int) {
 	t.Helper()
-	recorded := regexp.MustCompile(`"name":"` + job + `","numerics":([0-9]+)`)
+	recorded := regexp.MustCompile(`"name":"` + job + `",(?:"\w+":[^,{]*,)*?"numerics":([0-9]+)`)
 	err := filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
 			return err
