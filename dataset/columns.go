@@ -25,6 +25,9 @@ const (
 func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	out := &Schema{Format: "csv", Header: v.header, Cells: len(v.columns), Filled: s.Missing == MissingMean,
 		Label: Column{Name: v.columns[v.label].name, At: v.label}}
+	if v.reading >= typedReading {
+		out.Reading = v.reading
+	}
 	var errs []error
 	verdicts := make([]verdict, len(v.columns))
 	for i := range verdicts {
@@ -36,7 +39,7 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 	if v.rows == 0 {
 		return nil, errors.New("no rows below the header")
 	}
-	ignored, err := s.ignored(v)
+	ignored, err := v.matching("data.ignore", s.Ignore)
 	if err != nil {
 		errs = append(errs, err)
 	}
@@ -72,7 +75,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			skip = "counts the rows; a name would keep it"
 			sum.converted = append(sum.converted, v.title(i)+" is left out: it is an index that counts the rows")
 		case v.isFrameIndex(c):
-			skip = "the index of a data frame; a name would keep it"
+			if skip = "the index of a data frame; a name would keep it"; c.storedIndex {
+				skip = "the index of a data frame; reset_index() would keep it"
+			}
 			sum.converted = append(sum.converted, v.title(i)+" is left out: it is the index of a data frame")
 		case c.nested > 0:
 			kind = "nested"
@@ -98,6 +103,10 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			kind = "text"
 			errs = append(errs, fmt.Errorf("%s has text of more than %d bytes in a cell, and the built-in models read numbers and words: leave it out with data.ignore",
 				v.title(i), maxWord))
+		case c.levels == nil && c.hasNumbersAsText():
+			kind = "words"
+			errs = append(errs, fmt.Errorf("%s is stored as text and has more than %d different words: store it as numbers if these are amounts, or leave it out with data.ignore",
+				v.title(i), maxLevels))
 		case c.levels == nil:
 			kind = "words"
 			wordy = append(wordy, v.title(i))
@@ -198,11 +207,11 @@ func yamlList(names []string) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_. -]*$`)
 
-// ignored says which columns the source's patterns name.
-func (s *Source) ignored(v *survey) ([]bool, error) {
+// matching says which columns the patterns of a field name.
+func (v *survey) matching(field string, patterns []string) ([]bool, error) {
 	out := make([]bool, len(v.columns))
 	names := v.titles()
-	for _, p := range s.Ignore {
+	for _, p := range patterns {
 		some := false
 		for i, name := range names {
 			if optim.Match(p, name) {
@@ -210,7 +219,7 @@ func (s *Source) ignored(v *survey) ([]bool, error) {
 			}
 		}
 		if !some {
-			return out, fmt.Errorf("data.ignore: %q matches no column (* stands for any characters, ? for one); there are %s", p, list(names, 100))
+			return out, fmt.Errorf("%s: %q matches no column (* stands for any characters, ? for one); there are %s", field, p, list(names, 100))
 		}
 	}
 	return out, nil
@@ -327,7 +336,10 @@ func (v *survey) classes(read *verdict) ([]string, error) {
 			}
 			fractions = fractions || x != math.Trunc(x)
 		}
-		seen[read.numerals.label(name)] = true
+		if c.text == notText {
+			name = read.numerals.label(name)
+		}
+		seen[name] = true
 	}
 	n := len(seen)
 	if read.kind == number && (c.levels == nil || known >= 10 && (3*n > known || n > 20 && fractions)) {

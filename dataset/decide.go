@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// NewestReading is the current version of the rules for parsing tables. It applies unless [Source.Reading] selects an
-// earlier one. Version 2 added dates, indexes in any order, repeated headers, numeric headers, and one value for all
-// spellings of true and false. Version 1 added formatted numbers, such as $1,250. A job record without a version has
-// version 0, and its tables are parsed with version 1.
+// NewestReading is version 2 of the rules for parsing tables. [Source.NewestReading] returns the version that a new job
+// gets. Version 2 added dates, indexes in any order, repeated headers, numeric headers, and one value for all spellings
+// of true and false. Version 1 added formatted numbers, such as $1,250. A job record without a version has version 0,
+// and its tables are parsed with version 1.
 const NewestReading = 2
 
 // Reading is version 1 of the rules by which tables are read.
 //
-// Deprecated: Use [NewestReading], or [Summary.Reading] for the version that a table was read by.
+// Deprecated: Use [Source.NewestReading], or [Summary.Reading] for the version that a table was read by.
 const Reading = 1
 
 // These are the values of [Source.Decimal], which sets the decimal mark of an ambiguous table.
@@ -152,7 +152,7 @@ type verdict struct {
 
 // decide decides what column i holds. Dates in the label are names of classes.
 func (v *survey) decide(i int) verdict {
-	if v.reading >= 2 && i != v.label {
+	if v.reading >= 2 && i != v.label && v.columns[i].text != declaredText {
 		if out, ok := v.columns[i].decideDates(); ok {
 			return out
 		}
@@ -168,6 +168,9 @@ func (v *survey) numbersOrWords(i int) verdict {
 	switch {
 	case c.numbers+c.words == 0:
 		out.kind = missing
+		return out
+	case c.text != notText:
+		out.kind, out.made = word, c.textDecision()
 		return out
 	case c.numbers+c.odd == 0 || c.words != c.odd+c.nothing, c.nothing > 0 && c.lo == c.hi,
 		odd && (c.units || c.unit != "" && (c.numbers+c.odd != c.united || i == v.label)):

@@ -22,7 +22,7 @@ func reopen(path string) (opener, error) {
 	case err != nil:
 		return nil, err
 	case info.IsDir():
-		return nil, errors.New("is a folder: want one file; join the parts of a data set first, as pandas.read_parquet(folder)" + toParquet + " does")
+		return nil, errors.New("is a folder: want one file; only tables in Parquet or CSV can have parts")
 	case info.Mode().IsRegular():
 		return func() (io.ReadCloser, error) {
 			f, err := os.Open(path)
@@ -37,7 +37,17 @@ func reopen(path string) (opener, error) {
 		}, nil
 	}
 	b, err := readFile(path)
-	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil }, err
+	return fromMemory(b), err
+}
+
+func fromMemory(b []byte) opener {
+	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil }
+}
+
+// isFolder reports whether path names a folder.
+func isFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }
 
 type readCloser struct {

@@ -22,7 +22,31 @@ const (
 type tableFile struct {
 	open   opener
 	format string
-	keys   []string // The columns of JSON objects.
+	keys   []string    // The columns of JSON objects.
+	parts  *partsTable // It is nil unless the table is a folder, which has no opener.
+}
+
+// openPath opens the table in the source's file or folder.
+func (s *Source) openPath() (table *tableFile, err error) {
+	if isFolder(s.Path) {
+		table, err = s.openFolder(s.Path)
+	} else if open, errOpen := reopen(s.Path); errOpen != nil {
+		return nil, errOpen
+	} else {
+		table, err = s.openTable(open)
+	}
+	if err == nil && table.format != formatWorkbook {
+		err = s.sheet().unused()
+	}
+	return table, err
+}
+
+// sheet returns the source's choice of a sheet. A source without a name does not come from a job's section data.
+func (s *Source) sheet() sheetChoice {
+	if s.Name == "" {
+		return sheetChoice{}
+	}
+	return sheetChoice{name: s.Sheet, setting: "data.sheet (--sheet)"}
 }
 
 // openTable tells the format of a table from its content.
@@ -38,6 +62,9 @@ func (s *Source) openTable(open opener) (*tableFile, error) {
 	}
 	if startsParquet(raw) {
 		return &tableFile{open: open, format: formatParquet}, nil
+	}
+	if startsWorkbook(raw) {
+		return s.sheet().convert(raw)
 	}
 	br, g, _, err := openText(raw)
 	if err != nil {
@@ -56,6 +83,11 @@ func (s *Source) openTable(open opener) (*tableFile, error) {
 
 // rows starts a pass over a table. The caller closes the reader.
 func (s *Source) rows(table *tableFile) (t *rowReader, err error) {
+	if table.parts != nil {
+		t = table.parts.rows()
+		t.unlabelled = s.Unlabelled
+		return t, nil
+	}
 	f, err := table.open()
 	if err != nil {
 		return nil, err
@@ -63,9 +95,9 @@ func (s *Source) rows(table *tableFile) (t *rowReader, err error) {
 	if table.format != formatParquet {
 		t, err = s.textRows(f, table)
 	} else if file, ok := f.(readCloser); ok {
-		t, err = parquetRows(file.Closer, f)
+		t, err = parquetRows(file.Closer, f, s.reading())
 	} else {
-		t, err = parquetRows(nil, f)
+		t, err = parquetRows(nil, f, s.reading())
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -79,9 +111,13 @@ func (s *Source) textRows(f io.Reader, table *tableFile) (t *rowReader, err erro
 	if err != nil {
 		return nil, err
 	}
+	separator := s.Separator
+	if table.format == formatWorkbook {
+		separator = ","
+	}
 	if table.format == formatJSON {
 		t = objectRows(s.objects(br, g), table.keys)
-	} else if t, err = newRows(br, s.Separator, s.Label == "" || s.Label == "last"); err != nil {
+	} else if t, err = newRows(br, separator, s.Label == "" || s.Label == "last"); err != nil {
 		return nil, err
 	}
 	t.guard, t.text = g, text
@@ -91,11 +127,19 @@ func (s *Source) textRows(f io.Reader, table *tableFile) (t *rowReader, err erro
 // ReadAsCSV returns a table in any format that [Source] reads as the text of a CSV file, for callers that interpret the cells themselves.
 // A CSV file keeps its bytes, unless it is compressed or in UTF-16. Tables of more than 1 GiB are refused.
 func ReadAsCSV(path string) ([]byte, error) {
-	b, err := readFile(path)
-	if err != nil {
+	var b []byte
+	var err error
+	if s := (&Source{}); isFolder(path) {
+		var table *tableFile
+		if table, err = s.openFolder(path); err == nil {
+			b, err = s.writeCSV(table)
+		}
+	} else if b, err = readFile(path); err != nil {
 		return nil, err
+	} else {
+		b, err = asCSV(b)
 	}
-	if b, err = asCSV(b); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, printableError{err})
 	}
 	return b, nil
@@ -103,7 +147,7 @@ func ReadAsCSV(path string) ([]byte, error) {
 
 func asCSV(b []byte) ([]byte, error) {
 	s := &Source{}
-	table, err := s.openTable(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b)), nil })
+	table, err := s.openTable(fromMemory(b))
 	if err != nil {
 		return nil, err
 	}
@@ -117,6 +161,11 @@ func asCSV(b []byte) ([]byte, error) {
 		}
 		return readAll(text)
 	}
+	return s.writeCSV(table)
+}
+
+// writeCSV returns the rows of a table as text.
+func (s *Source) writeCSV(table *tableFile) ([]byte, error) {
 	r, err := s.rows(table)
 	if err != nil {
 		return nil, err
@@ -176,7 +225,7 @@ var binaryFormats = []struct{ magic, is, try string }{
 func binaryFormat(head []byte) error {
 	has := func(s string) bool { return bytes.Contains(head, []byte(s)) }
 	switch zip := bytes.HasPrefix(head, []byte("PK\x03\x04")); {
-	case zip && (has("xl/") || has("[Content_Types].xml")):
+	case isWorkbook(head):
 		return errors.New("is an Excel workbook (.xlsx): " + saveAsCSV)
 	case zip && has("opendocument.spreadsheet"):
 		return errors.New("is an OpenDocument spreadsheet (.ods): " + saveAsCSV)

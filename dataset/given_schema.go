@@ -3,7 +3,6 @@ package dataset
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 )
@@ -11,7 +10,7 @@ import (
 // useGivenSchema replaces the schema that was derived from the rows of set by the one in s.SchemaFile, and reads the
 // examples again with it. Each row keeps its client and its side columns.
 func (s *Source) useGivenSchema(set *Set) error {
-	text, err := os.ReadFile(s.SchemaFile)
+	text, err := ReadSchemaFile(s.SchemaFile)
 	if err != nil {
 		return err
 	}
@@ -30,7 +29,7 @@ func (s *Source) useGivenSchema(set *Set) error {
 			return fmt.Errorf("%s has the column %.40q, which is no feature of this job: write the schema with --ignore %.40[2]q", s.SchemaFile, c.Name)
 		}
 	}
-	examples, notes, err := schema.readExamples(s.Path, s.Separator, s.Missing)
+	examples, notes, err := schema.readExamples(s)
 	if err != nil {
 		return err
 	}

@@ -69,12 +69,12 @@ func (v *survey) isFrameIndex(c *column) bool {
 	switch {
 	case v.reading < 2:
 		return false
-	case isStoredIndex(c.name):
+	case isStoredIndex(c.name) || c.storedIndex:
 		return true
 	case s == nil || !isUnnamed(c.name):
 		return false
 	case v.header:
 		return s.rows >= 2 && (5*s.steps >= 4*s.rows || s.distinct())
 	}
-	return v.repeats == 0 && s.rows >= 10 && c.hi-c.lo == float64(s.rows-1) && s.distinct()
+	return v.repeats == 0 && v.part == 0 && s.rows >= 10 && c.hi-c.lo == float64(s.rows-1) && s.distinct()
 }

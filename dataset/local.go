@@ -34,16 +34,18 @@ func (s *Schema) NoExamples() (*Set, error) {
 // missing cell. missing is as in [Source], except that it defaults to [MissingMean]; means are those of s. A row whose
 // label is not a class of s is left out. The notes report everything that was replaced or left out.
 func (s *Schema) ReadExamples(path, missing string) (d *Examples, notes []string, err error) {
-	return s.readExamples(path, "", missing)
+	return s.readExamples(&Source{Path: path, Missing: missing})
 }
 
-func (s *Schema) readExamples(path, separator, missing string) (d *Examples, notes []string, err error) {
-	strict := *s
+func (s *Schema) readExamples(from *Source) (d *Examples, notes []string, err error) {
+	path, missing := from.Path, from.Missing
+	own, notes := s.withNotationOf(from)
+	strict := *own
 	strict.Filled = s.Filled && (missing == "" || missing == MissingMean)
 	d = &Examples{Name: filepath.Base(path), Dim: s.Dim(), Classes: len(s.Classes), Height: s.Height, Width: s.Width}
 	var unlabelled, unknown, incomplete int
 	var unknownLabel string
-	r, err := strict.eachRow(path, separator, func(r *Reader, row Row, x []float32) error {
+	r, err := strict.eachRow(from, func(r *Reader, row Row, x []float32) error {
 		switch {
 		case row.Class < 0 && row.Label == "":
 			unlabelled++
@@ -63,7 +65,9 @@ func (s *Schema) readExamples(path, separator, missing string) (d *Examples, not
 	if err != nil {
 		return nil, nil, err
 	}
-	notes = slices.Concat(r.Notes, r.replaced())
+	if notes = slices.Concat(notes, r.Notes, r.replaced()); d.N > 0 && s.Format == "csv" {
+		notes = append(notes, s.outsideRanges(d)...)
+	}
 	for _, left := range []struct {
 		rows int
 		why  string
@@ -92,13 +96,13 @@ func (s *Schema) readExamples(path, separator, missing string) (d *Examples, not
 }
 
 // eachRow calls f for every row of a file, with the row's features. Unknown words count as missing cells.
-func (s *Schema) eachRow(path, separator string, f func(r *Reader, row Row, x []float32) error) (*Reader, error) {
-	file, err := os.Open(path)
+func (s *Schema) eachRow(from *Source, f func(r *Reader, row Row, x []float32) error) (*Reader, error) {
+	file, err := os.Open(from.Path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close() // The file is only read.
-	r, err := s.NewReader(file, separator)
+	r, err := s.newReader(file, from.Separator, from.sheet())
 	if err == nil && r.enc != nil {
 		r.enc.unknownIsMissing = true
 	}
@@ -109,7 +113,7 @@ func (s *Schema) eachRow(path, separator string, f func(r *Reader, row Row, x []
 		}
 	}
 	if err != io.EOF {
-		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, path, printableError{err})
+		return nil, fmt.Errorf("%w: %s: %w", ErrFormat, from.Path, printableError{err})
 	}
 	return r, nil
 }

@@ -52,7 +52,7 @@ func startsParquet(br *bufio.Reader) bool {
 
 // parquetRows reads the rows of a Parquet file, whose directory is at its end. If source is a plain file, it is read in place. Otherwise
 // content, which comes from a pipe or through gzip, is read into memory.
-func parquetRows(source any, content io.Reader) (*rowReader, error) {
+func parquetRows(source any, content io.Reader, reading int) (*rowReader, error) {
 	if openParquet == nil {
 		return nil, errors.New(`is a Parquet file, and this program does not link the reader: import _ "tributary/dataset/parquet"`)
 	}
@@ -64,7 +64,7 @@ func parquetRows(source any, content io.Reader) (*rowReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return columnRows(columns), nil
+	return columnRows(columns, reading), nil
 }
 
 func randomAccess(source any, content io.Reader) (io.ReaderAt, int64, error) {
@@ -78,11 +78,14 @@ func randomAccess(source any, content io.Reader) (io.ReaderAt, int64, error) {
 }
 
 // columnRows turns batches of columns into rows. Numbers stay numbers: formatting and parsing them would take longer than all the rest.
-func columnRows(r ColumnReader) *rowReader {
+func columnRows(r ColumnReader, reading int) *rowReader {
 	names := r.Names()
 	cells := make([]string, len(names), len(names)+1) // Data without labels get one more cell.
 	t := &rowReader{separator: ',', width: len(names), named: true, guard: &guard{}, closer: r, numbers: make([]float64, len(names)+1)}
-	t.top.notes = r.Notes()
+	t.top.notes, t.types = r.Notes(), make([]ColumnType, len(names))
+	if typed, ok := r.(interface{ Types() []ColumnType }); ok && reading >= typedReading {
+		t.types = typed.Types()
+	}
 	for i := range t.numbers {
 		t.numbers[i] = math.NaN()
 	}
@@ -105,6 +108,8 @@ func columnRows(r ColumnReader) *rowReader {
 				cell = c.Text[row]
 			case c.Numbers == nil:
 				cell = nestedCell
+			case t.types[i].Classes != nil:
+				cell = t.types[i].className(c.Numbers[row])
 			case math.Abs(c.Numbers[row]) > math.MaxFloat32:
 				cell = strconv.FormatFloat(c.Numbers[row], 'g', -1, 64)
 			default:

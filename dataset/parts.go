@@ -87,7 +87,7 @@ func cellsAt(row []string, columns []int) []string {
 // finds the rows by their features, because loading may have left out some.
 func (s *Set) trainingRows(from Source) (rows [][]string, separator rune, err error) {
 	dim := s.Train.Dim
-	r, err := s.Schema.eachRow(from.Path, from.Separator, func(r *Reader, row Row, x []float32) error {
+	r, err := s.Schema.eachRow(&from, func(r *Reader, row Row, x []float32) error {
 		if k := len(rows); k < s.Train.N && row.Missing == "" && row.Class == int(s.Train.Y[k]) && slices.Equal(x, s.Train.X[k*dim:(k+1)*dim]) {
 			rows = append(rows, slices.Clone(r.last))
 		}

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,23 +66,52 @@ type Reader struct {
 }
 
 // NewReader returns a reader of CSV, JSON or Parquet, or of libsvm or IDX images if the model was trained on that
-// format. The input may be compressed. separator is as in [Source].
+// format. The input may be compressed, a workbook with one sheet, or an [os.File] of a folder of parts. separator is as
+// in [Source].
 func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
-	out, err := s.newReader(r, separator)
+	return printable(s.newReader(r, separator, sheetChoice{}))
+}
+
+// NewSheetReader is like [Schema.NewReader], but reads the named sheet of a workbook. Errors call the name by the flag
+// that sets it.
+func (s *Schema) NewSheetReader(r io.Reader, separator, sheet, flag string) (*Reader, error) {
+	return printable(s.newReader(r, separator, sheetChoice{name: sheet, setting: flag}))
+}
+
+func printable(out *Reader, err error) (*Reader, error) {
 	if err != nil {
 		return out, printableError{err}
 	}
 	return out, nil
 }
 
-func (s *Schema) newReader(r io.Reader, separator string) (*Reader, error) {
+func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice) (*Reader, error) {
+	out := &Reader{features: s.features()}
+	source := &Source{Separator: separator, Reading: max(s.Reading, 2), Label: "first"}
+	if f, ok := r.(*os.File); ok && s.Format == "csv" && sheet.name == "" && isFolder(f.Name()) {
+		table, err := source.openFolder(f.Name())
+		if err != nil {
+			return nil, err
+		}
+		return out, out.whole(s, source, table)
+	}
 	text, err := unpack(r)
 	if err != nil {
 		return nil, err
 	}
-	out := &Reader{features: s.features()}
 	g := &guard{r: text, left: maxRecord}
 	out.buffer = bufio.NewReaderSize(g, headBytes)
+	if s.Format == "csv" && startsWorkbook(out.buffer) {
+		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
+		table, err := sheet.convert(out.buffer)
+		if err != nil {
+			return nil, err
+		}
+		return out, out.whole(s, source, table)
+	}
+	if err := sheet.unused(); err != nil {
+		return nil, err
+	}
 	switch s.Format {
 	case "text":
 		return nil, errors.New("the model continues text, and there are no rows to read for that")
@@ -90,7 +121,7 @@ func (s *Schema) newReader(r io.Reader, separator string) (*Reader, error) {
 	}
 	if s.Format == "csv" && startsParquet(out.buffer) {
 		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
-		t, err := parquetRows(r, out.buffer)
+		t, err := parquetRows(r, out.buffer, s.Reading)
 		if err != nil {
 			return nil, err
 		}
@@ -179,6 +210,16 @@ func (r *Row) is(label string, enc *encoder) {
 	}
 }
 
+// whole reads a folder or a workbook, whose rows are all at hand. A folder's files close as their rows end.
+func (r *Reader) whole(s *Schema, source *Source, table *tableFile) error {
+	t, err := source.rows(table)
+	if err != nil {
+		return err
+	}
+	r.buffer = nil
+	return r.below(s, t)
+}
+
 // table reads csv.
 func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) error {
 	t, err := newRows(r.buffer, separator, false)
@@ -186,6 +227,11 @@ func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) 
 		return err
 	}
 	t.guard, t.text = g, text
+	return r.below(s, t)
+}
+
+// below reads the rows below the titles and units of a table.
+func (r *Reader) below(s *Schema, t *rowReader) error {
 	if t.top.empty {
 		t.top.units = 0 // each row has an answer
 	} else {
@@ -274,8 +320,13 @@ func (s *Schema) places(first []string) (from []int, header bool, err error) {
 		for i := range names {
 			names[i] = fold(names[i])
 		}
-		for _, c := range append([]Column{s.Label}, s.Columns...) {
-			if from[c.At] = slices.Index(names, fold(c.Name)); from[c.At] >= 0 {
+		columns := append([]Column{s.Label}, s.Columns...)
+		for _, c := range columns {
+			k := findName(names, c.Name)
+			if k >= 0 && names[k] != fold(c.Name) && slices.ContainsFunc(columns, func(other Column) bool { return fold(other.Name) == names[k] }) {
+				k = -1 // The model has both x and X, and the file only one of them.
+			}
+			if from[c.At] = k; k >= 0 {
 				header, words = true, words || !isDigits(c.Name)
 			} else if c.At != s.Label.At {
 				lacks = append(lacks, c.Name)
@@ -320,6 +371,20 @@ func (s *Schema) places(first []string) (from []int, header bool, err error) {
 	return from, false, nil
 }
 
+// findName returns the place of a column's name among folded names, or -1. Capitals do not count if that leaves one match.
+func findName(names []string, name string) int {
+	name = fold(name)
+	if i := slices.Index(names, name); i >= 0 {
+		return i
+	}
+	alike := func(other string) bool { return strings.EqualFold(other, name) }
+	i := slices.IndexFunc(names, alike)
+	if slices.ContainsFunc(names[i+1:], alike) {
+		return -1
+	}
+	return i
+}
+
 // objects reads JSON objects with the columns' names, one for each row.
 func (r *Reader) objects(s *Schema, g *guard) {
 	r.enc, r.keys = s.encoder(numerals{}), map[string]bool{}
@@ -333,6 +398,12 @@ func (r *Reader) objects(s *Schema, g *guard) {
 		for i := range columns {
 			c := &columns[i]
 			value, present := object[c.key()]
+			if !present {
+				keys := slices.Collect(maps.Keys(object))
+				if k := findName(keys, c.key()); k >= 0 && !slices.ContainsFunc(columns, func(other Column) bool { return other.key() == keys[k] }) {
+					value, present = object[keys[k]], true
+				}
+			}
 			if present {
 				r.keys[c.key()] = true
 			}

@@ -21,8 +21,11 @@ type Schema struct {
 	Weighted  bool `json:"weighted,omitempty"`   // its lines begin with label:weight
 	// RelevantAbove is set for ranking data in libsvm format. Labels above it have the second class, and the others the first.
 	RelevantAbove *float64 `json:"relevant_above,omitempty"`
-	Height        int      `json:"height,omitempty"` // of images
-	Width         int      `json:"width,omitempty"`
+	// Reading is the version of the rules that the table was read by, or 0 for versions up to 3. It is no part of the
+	// data's digest.
+	Reading int `json:"reading,omitempty"`
+	Height  int `json:"height,omitempty"` // of images
+	Width   int `json:"width,omitempty"`
 }
 
 // Column describes how one input column becomes features. A numeric column is one feature, scaled so that Min to Max
@@ -215,6 +218,11 @@ func index(words []string) spellings {
 	return s
 }
 
+func (s spellings) has(word string) bool {
+	_, ok := s[word]
+	return ok
+}
+
 func (s spellings) find(word string) (i int, ok bool) {
 	if i, ok = s[word]; !ok {
 		if truth, is := boolean(word); is {
@@ -250,7 +258,7 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 			}
 			continue
 		}
-		if col.levels != nil && !isMissing(cell) {
+		if col.levels != nil && (!isMissing(cell) || col.levels.has(cell)) { // In a column of text, NA may be a word.
 			clear(to)
 			col.words++
 			if k, ok := col.levels.find(cell); ok {
@@ -303,7 +311,10 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 
 // class returns the class of a label; ok is false for one that is not known.
 func (e *encoder) class(cell string) (c int32, ok bool) {
-	i, ok := e.classes.find(e.label.label(cell))
+	i, ok := e.classes[cell] // In a column of text, 01 and 1 are two classes.
+	if !ok {
+		i, ok = e.classes.find(e.label.label(cell))
+	}
 	return int32(i), ok
 }
 

@@ -37,6 +37,7 @@ type survey struct {
 
 	reading    int  // The version of the rules.
 	unlabelled bool // The label is not from the file.
+	part       int  // The index of the folder's part that is being read.
 	repeats    int  // How often the first line occurs again. These rows are set aside until it is known whether it is a header.
 }
 
@@ -63,6 +64,8 @@ type column struct {
 	dates                   dateSurvey
 	index                   *indexSurvey       // It is nil unless the column may be an index.
 	stored                  map[float64]*level // The levels of cells that the file stores as numbers.
+	text                    textSource
+	storedIndex             bool // The file declares the column as the index of a data frame.
 	valueRange
 	spelling
 }
@@ -75,8 +78,9 @@ type valueRange struct {
 
 func emptyRange() valueRange { return valueRange{lo: math.Inf(1), hi: math.Inf(-1)} }
 
-// look makes the first pass.
-func (s *Source) look(table *tableFile) (*survey, error) {
+// lookWith makes the first pass. If words is not nil, it marks the columns that are declared as words, and header says
+// whether the first line has the names.
+func (s *Source) lookWith(table *tableFile, words []bool, header bool) (*survey, error) {
 	r, err := s.rows(table)
 	if err != nil {
 		return nil, err
@@ -110,11 +114,17 @@ func (s *Source) look(table *tableFile) (*survey, error) {
 	if v.label, err = labelAt(v.first, s.Label); err != nil {
 		return nil, err
 	}
-	for (s.Label == "" || s.Label == "last") && v.reading >= 2 && v.label > 0 && isStoredIndex(v.first[v.label]) {
-		v.label--
-	}
 	for i := range v.columns {
 		v.columns[i] = column{levels: map[string]*level{}, max: maxLevels, counts: true, valueRange: emptyRange()}
+	}
+	v.applyTypes(s, r.types)
+	for i, declared := range words {
+		if declared {
+			v.columns[i].text = declaredText
+		}
+	}
+	for (s.Label == "" || s.Label == "last") && v.reading >= 2 && v.label > 0 && (isStoredIndex(v.first[v.label]) || v.columns[v.label].storedIndex) {
+		v.label--
 	}
 	v.columns[v.label].max = maxClasses
 	if r.header = v.headerFilter(r); v.reading >= 2 {
@@ -130,13 +140,19 @@ func (s *Source) look(table *tableFile) (*survey, error) {
 		if r.header != nil {
 			v.repeats = r.header.repeats
 		}
+		for i, declared := range words {
+			if declared {
+				r.spell(row, i)
+			}
+		}
+		v.part = r.part
 		v.add(row, r.numbers, r.line)
 	}
 	if r.header != nil {
 		v.repeats = r.header.repeats
 	}
 	v.blank, v.notes = r.blank, r.notes()
-	if v.header = r.named || v.isHeader(s.Label); !v.header {
+	if v.header = r.named || header || words == nil && v.isHeader(s.Label); !v.header {
 		if class := v.first[v.label]; v.reading >= 2 && v.repeats == 0 && v.startsWithNewClass() {
 			v.notes = append(v.notes, fmt.Sprintf("line %d is read as the only example of the class %q: if it is a header, name the label with data.label", v.firstLine, class))
 		}
@@ -220,7 +236,7 @@ func (v *survey) add(row []string, numbers []float64, line int) {
 			}
 			x, kind = v.note(c, cell, line)
 		}
-		if c.index != nil && !c.index.note(x, kind, v.repeats) {
+		if c.index != nil && !c.index.note(x, kind, v.repeats+v.part) {
 			c.index = nil
 		}
 		if v.rows == 1 {
@@ -298,7 +314,10 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 		}
 	}
 	x, ok := v.plain.parse(cell, 64)
-	if ok = ok && math.Abs(x) <= math.MaxFloat32; ok {
+	if c.text != notText && cell != "" {
+		x, kind = 0, word
+		c.noteText(cell, line)
+	} else if ok = ok && math.Abs(x) <= math.MaxFloat32; ok {
 		c.numbers++
 		c.spread(x)
 		if v.separator != ',' || v.decimal == DecimalComma { // else a point is the decimal mark

@@ -31,6 +31,8 @@ type rowReader struct {
 	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. The text of such a cell is empty until
 	// spell writes it. It is nil for formats of text.
 	numbers      []float64
+	types        []ColumnType // The types that the file declares. It is nil for formats of text.
+	part         int          // The index of the folder's part that the last row came from.
 	file, closer io.Closer
 }
 
@@ -231,7 +233,7 @@ func (t *rowReader) next() ([]string, error) {
 		if err == io.EOF {
 			return nil, err
 		}
-		if err != nil && t.named { // These formats have no lines, and their errors say where they are.
+		if err != nil && (t.named || t.closer != nil) { // These formats have no lines, and their errors say where they are.
 			return nil, err
 		}
 		if err != nil {

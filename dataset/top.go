@@ -19,6 +19,8 @@ type top struct {
 	empty bool // the units are nothing but dashes, as a row without values may be
 	width int  // cells of a row, without empty ones at the end of all; 0: as the first has
 
+	cells int // cells of the first row, with empty ones
+
 	row   int      // that was read last
 	notes []string // what was skipped
 }
@@ -56,7 +58,7 @@ func findTop(head []byte, separator rune) (t top) {
 		t.empty = !slices.ContainsFunc(rows[1].cells, func(cell string) bool { return cell != "" && !isNothing(cell) })
 		t.notes = append(t.notes, fmt.Sprintf("units below the names left out: %.60s", strings.Join(rows[1].cells, " ")))
 	}
-	t.width = len(rows[0].cells)
+	t.width, t.cells = len(rows[0].cells), len(rows[0].cells)
 	for t.width > 1 && !slices.ContainsFunc(rows, func(r headRow) bool { return len(r.cells) >= t.width && r.cells[t.width-1] != "" }) {
 		t.width--
 	}

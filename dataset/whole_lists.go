@@ -17,13 +17,13 @@ const (
 )
 
 // wholeListsReading is the version of the reading rules from which the lists and auctions of a table are not divided
-// between the training and test parts. Only tables with such a column get it, so earlier releases can still read the others.
+// between the training and test parts.
 const wholeListsReading = 3
 
 // NewestReading returns the version of the reading rules that a new job with this source gets.
 func (s Source) NewestReading() int {
-	if s.listsIn() != "" {
-		return wholeListsReading
+	if s.Name == "csv" {
+		return typedReading
 	}
 	return NewestReading
 }

@@ -25,7 +25,7 @@ var dataSets = []dataTraits{
 	{Name: "digits"},
 	{Name: "mnist", Fields: []string{"path"}},
 	{Name: "fashion-mnist", Fields: []string{"path"}},
-	{Name: "csv", NeedsPath: true, Table: true, Fields: []string{"label", "separator", "decimal", "missing", "ignore", "client", "columns", "target", "schema"}},
+	{Name: "csv", NeedsPath: true, Table: true, Fields: []string{"label", "separator", "decimal", "missing", "ignore", "words", "sheet", "client", "columns", "target", "schema"}},
 	{Name: "libsvm", NeedsPath: true, Fields: []string{"zero_based", "target", "schema"}},
 	{Name: "shakespeare", NeedsPath: true, Overlapping: true},
 	{Name: "synthetic", Fields: []string{"alpha", "beta"}},

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 
 	"tributary/dataset"
 	"tributary/fedopt"
@@ -38,7 +37,7 @@ func submittedTask(s *job.Spec) (*Task, error) {
 	if !s.HasRegisteredClients() || s.OwnWorkers() {
 		return NewTask(s)
 	}
-	schema, err := os.ReadFile(s.Data.Schema)
+	schema, err := dataset.ReadSchemaFile(s.Data.Schema)
 	if err != nil {
 		return nil, fmt.Errorf("data.schema: %w", err)
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"tributary/cmd/internal/cli"
+	_ "tributary/cmd/internal/workbook" // Tables may be Excel workbooks.
 )
 
 type grammar struct {

@@ -24,7 +24,8 @@ type column struct {
 	// number converts a value, and reports whether a float64 holds it exactly. It is nil for a column of text.
 	number func(parquet.Value) (float64, bool)
 	// text appends a value as a CSV file has it. It is nil if number is always exact.
-	text func([]byte, parquet.Value) []byte
+	text    func([]byte, parquet.Value) []byte
+	strings bool // The file stores the values as text.
 
 	pages  parquet.Pages
 	page   parquet.Page
@@ -113,6 +114,7 @@ func (c *column) plain(kind parquet.Kind, pandas bool) {
 			return time.Unix(86400*(int64(x[2])-julianDayOf1970), int64(x[1])<<32|int64(x[0])).UTC().AppendFormat(b, time.RFC3339Nano)
 		}
 	case parquet.ByteArray:
+		c.strings = true
 		c.text = func(b []byte, v parquet.Value) []byte { return append(b, v.ByteArray()...) }
 	}
 }

@@ -6,11 +6,9 @@
 package parquet
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/parquet-go/parquet-go"
@@ -32,6 +30,7 @@ type reader struct {
 	left    int64              // The rows of the current group that have not been read.
 	names   []string
 	notes   []string
+	types   []dataset.ColumnType
 	columns []*column // A column of lists or records is nil.
 	batch   []dataset.Cells
 	values  []parquet.Value
@@ -48,6 +47,7 @@ func open(file io.ReaderAt, size int64) (_ dataset.ColumnReader, err error) {
 	}
 	r, frame := &reader{groups: f.RowGroups()}, frameOf(f)
 	var used []int
+	classes := classLabels(f)
 	for _, c := range r.arrange(f.Root().Columns(), frame) {
 		var decoder *column
 		if c.Leaf() && !c.Repeated() {
@@ -57,6 +57,10 @@ func open(file io.ReaderAt, size int64) (_ dataset.ColumnReader, err error) {
 			used = append(used, c.Index())
 		}
 		r.names, r.columns = append(r.names, c.Name()), append(r.columns, decoder)
+		r.types = append(r.types, typeOf(c.Name(), decoder, frame, classes[c.Name()]))
+	}
+	if err := checkCodecs(f, used); err != nil {
+		return nil, err
 	}
 	if err := checkSizes(f, file, len(r.names), used); err != nil {
 		return nil, err
@@ -64,21 +68,6 @@ func open(file io.ReaderAt, size int64) (_ dataset.ColumnReader, err error) {
 	r.batch = make([]dataset.Cells, len(r.names))
 	r.values = make([]parquet.Value, min(batchRows, max(16, batchCells/max(1, len(r.names)))))
 	return r, nil
-}
-
-// frame holds the metadata that pandas records about a data frame.
-type frame struct {
-	Index []any `json:"index_columns"` // Each is the name of a column, or the description of a range that is not stored.
-}
-
-// frameOf returns nil for a file that pandas did not write.
-func frameOf(f *parquet.File) *frame {
-	text, _ := f.Lookup("pandas")
-	out := &frame{}
-	if json.Unmarshal([]byte(text), out) != nil {
-		return nil
-	}
-	return out
 }
 
 // arrange puts the columns in the order of the frame's CSV file. Parquet has the index last, where the label is expected. An index with
@@ -89,7 +78,7 @@ func (r *reader) arrange(all []*parquet.Column, frame *frame) []*parquet.Column 
 		switch {
 		case strings.HasPrefix(c.Name(), "__index_level_"):
 			r.notes = append(r.notes, c.Name()+" is left out: it is the index of a data frame")
-		case frame != nil && slices.Contains(frame.Index, any(c.Name())):
+		case frame.hasIndex(c.Name()):
 			index = append(index, c)
 		default:
 			others = append(others, c)
@@ -100,6 +89,9 @@ func (r *reader) arrange(all []*parquet.Column, frame *frame) []*parquet.Column 
 
 func (r *reader) Names() []string { return r.names }
 func (r *reader) Notes() []string { return r.notes }
+
+// Types returns what the file declares about each column.
+func (r *reader) Types() []dataset.ColumnType { return r.types }
 
 func (r *reader) Next() (rows int, _ []dataset.Cells, err error) {
 	defer refuseDamaged(&err)

@@ -192,7 +192,7 @@ func TestParseErrors(t *testing.T) {
 		{"name: &x a\non_bad: *x", "line 2: on_bad: aliases are not supported"},
 		{"<<: {name: a}", "no such field"},
 		{"? [a]\n: 1", "want a word as key"},
-		{"name: 12", `line 1: name: want a word, got "12"`},
+		{"name: [12]", `line 1: name: want a word, got a list`},
 		{"name:", "line 1: name: want a word, got nothing"},
 		{"model: softmax", `line 1: model: want a list of key: value, got "softmax"`},
 		{"optimizer: {shadow: 0.02}", "write {rate: 0.02}"},

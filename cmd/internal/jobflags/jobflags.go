@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 
@@ -32,7 +33,7 @@ var DigitsJob []byte
 type Flags struct {
 	File  string   `arg:"" optional:"" help:"Job file (YAML), - for standard input; without one, the built-in digits job." placeholder:"JOB.yaml"`
 	Set   []string `help:"Change a field, as in --set optimizer.hyper.lr=0.01; may be repeated. KEY=@FILE takes the value from a file." sep:"none" placeholder:"KEY=VALUE"`
-	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, or a CSV, Parquet, JSON or libsvm file. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
+	Data  string   `help:"Train on this: digits, mnist, fashion-mnist, a CSV, Parquet, Excel, JSON or libsvm file, or a folder of parts. Short for --set data.name=… and data.path=…" placeholder:"NAME"`
 	Print bool     `help:"Print the job with all its fields and exit."`
 
 	BuiltIn []byte `kong:"-"` // BuiltIn is the job to use without a file; nil selects the digits job.
@@ -145,7 +146,7 @@ func (f *Flags) readAssignments(s *job.Spec) error {
 			return err
 		}
 		if f.File == "" { // the built-in job has another's name
-			data = append(data, "name="+nameFrom(f.Data))
+			data = append(data, "name="+strconv.Quote(nameFrom(f.Data)))
 		}
 		if s.Data.Path != "" && data[0] != "data.name="+s.Data.Name {
 			f.assignments = []string{"data.path="} // --data replaces the file, too
@@ -186,10 +187,7 @@ func readJob(file string) (text []byte, name string, err error) {
 // dataSets are the assignments that --data stands for.
 func dataSets(data string) ([]string, error) {
 	info, err := os.Stat(data)
-	if err == nil && info.IsDir() && !slices.Contains(dataset.Names, data) {
-		return nil, fmt.Errorf("--data %s is a folder: name one file in it, or join its parts first", data)
-	}
-	if err != nil || info.IsDir() {
+	if err != nil || info.IsDir() && slices.Contains(dataset.Names, data) {
 		if strings.ContainsAny(data, "./") {
 			return nil, fmt.Errorf("--data %s: no such file", data)
 		}

@@ -66,7 +66,7 @@ func (c *DataCmd) split() error {
 		d := &s.Data
 		d.Name, d.Path, d.Schema = c.Format, c.File, ""
 		d.Label, d.Separator, d.Decimal, d.Missing = cmp.Or(c.Label, d.Label), cmp.Or(c.Separator, d.Separator), cmp.Or(c.Decimal, d.Decimal), cmp.Or(c.Missing, d.Missing)
-		d.Ignore = append(d.Ignore, c.Ignore...)
+		d.Ignore, d.Words, d.Sheet = append(d.Ignore, c.Ignore...), append(d.Words, c.Words...), cmp.Or(c.Sheet, d.Sheet)
 		return s.Validate()
 	})
 	if err != nil {

@@ -20,8 +20,9 @@ import (
 // Cmd is the command `predict`, which applies a trained model to the rows of a file.
 type Cmd struct {
 	Model     string `arg:"" help:"Model file, as tributary up, tributary model and tributary simulate write it, or the folder of a run." placeholder:"MODEL.safetensors"`
-	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, libsvm or IDX images; - is standard input." placeholder:"FILE"`
+	File      string `arg:"" help:"Rows as in training, with or without the label: CSV, JSON, Parquet, Excel, a folder of parts, libsvm or IDX images; - is standard input." placeholder:"FILE"`
 	Separator string `help:"Separator of a CSV file (default: detected)." placeholder:"CHAR"`
+	Sheet     string `help:"Sheet of a workbook that has several." placeholder:"NAME"`
 	JSON      bool   `name:"json" help:"Print JSON lines instead of CSV."`
 }
 
@@ -46,7 +47,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		}
 		defer in.Close() // only read
 	}
-	rows, err := m.Schema.NewReader(in, c.Separator)
+	rows, err := m.Schema.NewSheetReader(in, c.Separator, c.Sheet, "--sheet")
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.File, err)
 	}

@@ -170,8 +170,7 @@ func TestRefusalsOfFilesWithTheColumns(t *testing.T) {
 	wantLine(t, err, "the built-in policies do not read text", "PyTorch")
 	_, err = policyTask("objective=cloning data.name=csv data.path=" + pairs)
 	wantLine(t, err, "takes its examples from a world", "world.stored")
-	_, err = (&jobflags.Flags{Data: filepath.Dir(pairs)}).Load()
-	wantLine(t, err, "is a folder")
+	wantLine(t, (&DataCmd{File: t.TempDir()}).Run(), "is a folder without Parquet or CSV files")
 
 	trades := writeTable(t, []string{"x", "returns", "up"}, func(i int) []string { return []string{fmt.Sprint(i % 7), fmt.Sprint(i%5 - 2), fmt.Sprint(i % 2)} })
 	_, err = policyTask("objective=gmadl data.name=csv data.path=" + trades)

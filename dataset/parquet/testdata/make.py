@@ -39,8 +39,9 @@ pq.write_table(pa.table(table), "same-arrow-int96.parquet", use_deprecated_int96
 
 # Pairs of files with one digest each.
 named = frame[["age", "bought"]].assign(member=[i % 5 < 2 for i in ROWS])[["age", "member", "bought"]].set_axis(pd.Index(shuffled.index, name="id"))
-named.to_csv("pair-pandas.csv")
+named.rename_axis(None).to_csv("pair-pandas.csv")
 named.to_parquet("pair-pandas.parquet")
+named.to_csv("pair-pandas-index.csv")
 types = pa.table({
     "small": pa.array([i - 12 for i in ROWS], pa.int8()),
     "unsigned": pa.array([4_000_000_000 + 9_999_991 * (i % 7) for i in ROWS], pa.uint32()),
@@ -67,3 +68,12 @@ for orient in "split", "table", "index", "values":
     small.to_json(f"refused-{orient}.json", orient=orient)
 small.to_excel("refused.xlsx", index=False)
 small.to_feather("refused.feather")
+
+# Types and metadata that count. The labels are stored as Hugging Face stores a ClassLabel.
+typed = pa.table({
+    "zip": pa.array([["01067", "10115", "80331"][i % 3] for i in ROWS]).dictionary_encode(),
+    "region": [["EU", "NA", None, "AS"][i % 4] for i in ROWS],
+    "label": [-1 if i % 12 == 0 else i % 2 for i in ROWS],
+})
+features = {"zip": {"dtype": "string", "_type": "Value"}, "label": {"names": ["no", "yes"], "_type": "ClassLabel"}}
+pq.write_table(typed.replace_schema_metadata({"huggingface": json.dumps({"info": {"features": features}})}), "typed.parquet")

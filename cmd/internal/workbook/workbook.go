@@ -1,0 +1,167 @@
+// Package workbook lets package dataset read Excel workbooks. The commands import it for that effect, so that Go programs
+// which use the libraries do not link github.com/xuri/excelize.
+package workbook
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/xuri/excelize/v2"
+
+	"tributary/dataset"
+)
+
+func init() { dataset.RegisterWorkbooks(open) }
+
+// These limits refuse a small file that would fill the memory.
+const (
+	maxUnpacked = 256 << 20 // The bytes of all entries of the archive.
+	maxCells    = 32 << 20  // The cells of a sheet, with the empty ones between those that have values.
+	maxText     = 512 << 20 // The bytes of a sheet's cells. Many cells can share one long text.
+)
+
+// book implements [dataset.Workbook].
+type book struct {
+	file     *excelize.File
+	from1904 bool // Dates count from 1904, as in workbooks of early Excel for Mac.
+}
+
+func open(file []byte) (_ dataset.Workbook, err error) {
+	defer refuseDamaged(&err)
+	archive, err := zip.NewReader(bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		return nil, damaged(err)
+	}
+	var size uint64
+	for _, entry := range archive.File { // Package zip refuses an entry that is larger than it declares.
+		if size += min(entry.UncompressedSize64, maxUnpacked+1); size > maxUnpacked {
+			return nil, fmt.Errorf("is a workbook that unpacks to more than %d MiB: save the sheet as CSV", maxUnpacked>>20)
+		}
+	}
+	if !slices.ContainsFunc(archive.File, func(entry *zip.File) bool { return entry.Name == "xl/workbook.xml" }) {
+		return nil, errors.New("is an Office document, but not an .xlsx workbook: save its table as .xlsx or CSV")
+	}
+	// With equal limits the library creates no temporary files, so the workbook needs no Close.
+	f, err := excelize.OpenReader(bytes.NewReader(file), excelize.Options{UnzipSizeLimit: maxUnpacked, UnzipXMLSizeLimit: maxUnpacked})
+	if err != nil {
+		return nil, damaged(err)
+	}
+	props, err := f.GetWorkbookProps()
+	if err != nil {
+		return nil, damaged(err)
+	}
+	keepOnlyDateFormats(f)
+	markDecimals(f)
+	return &book{file: f, from1904: props.Date1904 != nil && *props.Date1904}, nil
+}
+
+// Sheets implements [dataset.Workbook].
+func (b *book) Sheets(all bool) (names []string, err error) {
+	defer refuseDamaged(&err)
+	for _, name := range b.file.GetSheetList() {
+		visible, err := b.file.GetSheetVisible(name)
+		if err != nil {
+			return nil, damaged(err)
+		}
+		rows, err := b.file.Rows(name)
+		if err != nil {
+			return nil, damaged(err)
+		}
+		for (visible || all) && rows.Next() {
+			cells, err := rows.Columns(excelize.Options{RawCellValue: true})
+			if err != nil {
+				return nil, damaged(err)
+			}
+			if len(cells) > 0 {
+				names = append(names, name)
+				break
+			}
+		}
+	}
+	return names, nil
+}
+
+// WriteCSV implements [dataset.Workbook]. Line n of the text is row n of the sheet.
+func (b *book) WriteCSV(w io.Writer, sheet string) (err error) {
+	defer refuseDamaged(&err)
+	if err := b.checkSheets(sheet); err != nil {
+		return err
+	}
+	rows, width, err := b.rows(sheet)
+	if err != nil {
+		return err
+	}
+	out, line := csv.NewWriter(w), make([]string, width)
+	above := true
+	for _, row := range rows {
+		clear(line[copy(line, row):])
+		cells := line
+		if above = above && isTitle(row, width); above && len(row) > 0 {
+			cells = row // A line that is shorter than the table marks a title in CSV.
+		}
+		if err := out.Write(cells); err != nil {
+			return err
+		}
+	}
+	out.Flush()
+	return out.Error()
+}
+
+// isTitle reports whether a row at the top of a sheet is too sparse to be its header or its first example.
+func isTitle(row []string, width int) bool {
+	filled := len(slices.DeleteFunc(slices.Clone(row), func(cell string) bool { return cell == "" }))
+	return filled <= 1 || filled == 2 && width > 4
+}
+
+// rows returns the cells of a sheet, and the length of its longest row. The library's stream of rows has no types, so
+// the sheet is read twice side by side: a cell that is shown differently from its stored value is a date or a boolean.
+func (b *book) rows(sheet string) (rows [][]string, width int, err error) {
+	stored, err := b.file.Rows(sheet)
+	if err != nil {
+		return nil, 0, damaged(err)
+	}
+	shown, err := b.file.Rows(sheet)
+	if err != nil {
+		return nil, 0, damaged(err)
+	}
+	used, text := 0, 0
+	for stored.Next() && shown.Next() {
+		row, err := stored.Columns(excelize.Options{RawCellValue: true})
+		formatted, errShown := shown.Columns()
+		if err = errors.Join(err, errShown); err != nil {
+			return nil, 0, damaged(err)
+		}
+		for i := range min(len(row), len(formatted)) {
+			row[i] = b.cell(row[i], formatted[i])
+			text += len(row[i])
+		}
+		if rows = append(rows, row); len(row) > 0 {
+			used, width = len(rows), max(width, len(row))
+		}
+		if used*width > maxCells || text > maxText {
+			return nil, 0, fmt.Errorf("has more than %d million cells or %d MiB of text: delete stray cells far from the table, or save the sheet as CSV",
+				maxCells>>20, maxText>>20)
+		}
+	}
+	if err := stored.Error(); err != nil {
+		return nil, 0, damaged(err)
+	}
+	return rows[:used], width, nil
+}
+
+// damaged does not wrap its cause, which may be io.EOF and would then pass for the end of the table.
+func damaged(cause any) error {
+	return fmt.Errorf("is a workbook that is damaged or truncated (%v): download or save it again", cause)
+}
+
+// refuseDamaged turns a panic of the library into an error.
+func refuseDamaged(err *error) {
+	if cause := recover(); cause != nil {
+		*err = damaged(cause)
+	}
+}

@@ -1,0 +1,93 @@
+package dataset
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// Workbook is an open Excel workbook.
+type Workbook interface {
+	// Sheets returns the names of the sheets that have data. Hidden ones are listed only with all.
+	Sheets(all bool) ([]string, error)
+	// WriteCSV writes a sheet with commas between its cells, plain numbers, and dates as YYYY-MM-DD.
+	WriteCSV(w io.Writer, sheet string) error
+}
+
+// openWorkbook is nil in a program that does not link a library for workbooks.
+var openWorkbook func(file []byte) (Workbook, error)
+
+// RegisterWorkbooks sets the function that opens .xlsx files. The programs tributary and worker call it. Other programs
+// refuse workbooks unless they do the same, and are spared a large library.
+func RegisterWorkbooks(open func(file []byte) (Workbook, error)) { openWorkbook = open }
+
+const formatWorkbook = "Excel workbook"
+
+// isWorkbook reports whether a file starts like an Office document.
+func isWorkbook(head []byte) bool {
+	return bytes.HasPrefix(head, []byte("PK\x03\x04")) &&
+		slices.ContainsFunc([]string{"xl/", "[Content_Types].xml", "docProps/"}, func(s string) bool { return bytes.Contains(head, []byte(s)) })
+}
+
+// startsWorkbook reports whether a stream is a workbook that this program can read. It waits for more than one byte
+// only if that byte fits.
+func startsWorkbook(br *bufio.Reader) bool {
+	if head, err := br.Peek(1); openWorkbook == nil || err != nil || head[0] != 'P' {
+		return false
+	}
+	if head, _ := br.Peek(4); string(head) != "PK\x03\x04" {
+		return false
+	}
+	head, _ := br.Peek(br.Size()) // An error comes again with the next Read.
+	return isWorkbook(head)
+}
+
+// sheetChoice selects a sheet of a workbook.
+type sheetChoice struct {
+	name    string
+	setting string // The field or flag that sets the name. It is empty where there is none.
+}
+
+// convert reads a workbook and returns the chosen sheet as a table of text.
+func (c sheetChoice) convert(r io.Reader) (*tableFile, error) {
+	file, err := readAll(r)
+	if err != nil {
+		return nil, err
+	}
+	book, err := openWorkbook(file)
+	if err != nil {
+		return nil, err
+	}
+	sheets, err := book.Sheets(c.name != "")
+	switch {
+	case err != nil:
+		return nil, err
+	case len(sheets) == 0:
+		return nil, errors.New("is a workbook without data in any visible sheet")
+	case c.name != "" && !slices.Contains(sheets, c.name):
+		return nil, fmt.Errorf("has no sheet %q with data: set %s to one of %s", c.name, c.setting, list(sheets, 20))
+	case c.name != "":
+	case len(sheets) == 1:
+		c.name = sheets[0]
+	case c.setting == "":
+		return nil, fmt.Errorf("has several sheets with data (%s): save the right one as a file of its own", list(sheets, 20))
+	default:
+		return nil, fmt.Errorf("has several sheets with data (%s): name one with %s", list(sheets, 20), c.setting)
+	}
+	var text bytes.Buffer
+	if err := book.WriteCSV(&text, c.name); err != nil {
+		return nil, fmt.Errorf("sheet %q: %w", c.name, err)
+	}
+	return &tableFile{open: fromMemory(text.Bytes()), format: formatWorkbook}, nil
+}
+
+// unused returns an error if a sheet is named for a file that is not a workbook.
+func (c sheetChoice) unused() error {
+	if c.name == "" {
+		return nil
+	}
+	return fmt.Errorf("is not a workbook, so it has no sheet %q: leave out %s", c.name, c.setting)
+}
