@@ -43,7 +43,7 @@ func (c *FieldsCmd) print(w io.Writer) error {
 	return nil
 }
 
-// matching are the fields that begin with a prefix, or else those that mention it.
+// matching returns the fields that begin with prefix or, if there are none, the fields that mention it.
 func matching(all []jobfile.Field, prefix string) []jobfile.Field {
 	begins := slices.DeleteFunc(slices.Clone(all), func(f jobfile.Field) bool { return !strings.HasPrefix(f.Path, prefix) })
 	if len(begins) > 0 {

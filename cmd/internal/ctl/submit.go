@@ -46,7 +46,7 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		fmt.Fprintln(besides(c.Out), "warning:", text)
 	}
 	c.Timeout += c.ForServers
-	if c.Out != "" || worker.HasInitialParams(spec) { // it is silence that is bounded there
+	if c.Out != "" || worker.HasInitialParams(spec) { // Submitting initial parameters and waiting for the model have their own timeouts, which restart with any progress.
 		c.Timeout = follow.NoTimeout
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {

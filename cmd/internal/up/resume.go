@@ -37,8 +37,7 @@ func (u *Runner) restoreOutdated(ctx context.Context, a authority.Authority) err
 	return err
 }
 
-// resume goes on with the run in a folder. One that has finished stays as it is,
-// unless it is made longer.
+// resume resumes the run in a folder. A finished run stays unchanged, unless --set makes it longer.
 func (c *Cmd) resume(ctx context.Context) error {
 	if c.File != "" || c.Data != "" || c.Dir != "" || c.Seeds > 1 {
 		return errors.New("--resume takes the job from its folder: leave out the job file, --data, --dir and --seeds")
@@ -90,7 +89,7 @@ func (c *Cmd) resume(ctx context.Context) error {
 // server of the run is up.
 func (u *Runner) amend(ctx context.Context, auth authority.Authority) error {
 	made, was, err := admin.AmendOffline(ctx, auth, u.rec)
-	if errors.Is(err, admin.ErrNoJob) { // it ended before it was submitted
+	if errors.Is(err, admin.ErrNoJob) { // The run ended before its job was submitted.
 		return nil
 	}
 	if err != nil || was == nil {
@@ -109,8 +108,8 @@ func (u *Runner) amend(ctx context.Context, auth authority.Authority) error {
 	return nil
 }
 
-// awaitsStart reports whether the run ended before its job began, which then needs nothing but
-// its workers. The store knows: a coordinator says the same until it has read the decisions.
+// awaitsStart reports whether the run ended before its job began, in which case the job only needs its workers. It
+// reads the store, because a coordinator reports the same state until it has loaded the decisions.
 func (u *Runner) awaitsStart(ctx context.Context, auth authority.Authority) (bool, error) {
 	decided, err := admin.ReadDecided(ctx, auth, u.rec.Name, ledger.State{Keep: u.pipe.Checkpoints})
 	if err != nil {
@@ -126,13 +125,13 @@ func (u *Runner) awaitsStart(ctx context.Context, auth authority.Authority) (boo
 	return true, nil
 }
 
-// goOn resumes a job that was stopped, or any from where --from says. One that was
-// killed continues by itself.
+// goOn resumes a stopped job or, with --from, returns any job to that checkpoint. A job that was killed continues by
+// itself.
 func (u *Runner) goOn(parent context.Context) error {
 	ctx := follow.NewPatience(parent, 30*time.Second, u.show.Wait)
 	defer ctx.End()
 	from := u.cmd.From
-	for asked, since := false, uint64(0); ; { // since: how many decisions there were when it was asked
+	for asked, since := false, uint64(0); ; { // since is the number of decisions at the time of the request.
 		s, err := admin.StatusOf(ctx, u.link.NATS(), u.rec)
 		switch ctx.Status(&s); {
 		case err != nil:
