@@ -9,8 +9,7 @@ import (
 	"tributary/layout"
 )
 
-// adaptedTwin is the loss of a model with adapters in float64: that of the whole
-// model at W + B·A, added up by the definition.
+// adaptedTwin is a float64 reference for the loss of a model with adapters. It evaluates the whole model at W + B·A.
 type adaptedTwin struct {
 	twin
 	whole  Model
@@ -38,7 +37,7 @@ func (t adaptedTwin) merge(p []float64) []float64 {
 	return w
 }
 
-// adaptedModel is a model with adapters, none of them 0.
+// adaptedModel returns a model whose adapters are all nonzero.
 func adaptedModel(t testing.TB, c sized, rank int) (Model, adaptedTwin, []float32) {
 	whole := newModel(t, c.spec, c.s)
 	tw := adaptedTwin{twin{c.spec, c.s}, whole, start(whole, 3), rank}
@@ -51,9 +50,9 @@ func adaptedModel(t testing.TB, c sized, rank int) (Model, adaptedTwin, []float3
 	return m, tw, params
 }
 
-// The derivatives by the adapters are those of the loss at W + B·A: the gradient by
-// first differences of the twin, the product with the Hessian by second ones. Draws
-// with a kink between the points are left out.
+// The derivatives with respect to the adapters are those of the loss at W + B·A. The gradient is compared with first
+// differences of the reference, and the Hessian-vector product with second differences. Cases with a kink between the
+// points are skipped.
 func TestAdapters(t *testing.T) {
 	for _, c := range []sized{
 		{ModelSpec{Kind: "mlp", Hidden: []int{9, 7}}, Shape{Dim: 12, Classes: 4}, 5},
@@ -102,7 +101,7 @@ func TestAdapters(t *testing.T) {
 	}
 }
 
-// Training begins with the frozen model, and merged parameters do what the adapters do.
+// Training begins with the frozen model, and merged parameters give the same outputs as the adapters.
 func TestAdaptersMerge(t *testing.T) {
 	c := sized{ModelSpec{Kind: "mlp", Hidden: []int{70}}, Shape{Dim: 40, Classes: 4}, 9}
 	m, tw, params := adaptedModel(t, c, 3)
@@ -131,7 +130,7 @@ func TestAdaptersMerge(t *testing.T) {
 	}
 }
 
-// A loss of one's own keeps its tensors, which are trained whole.
+// A custom loss keeps its tensors, which are trained in full.
 func TestAdaptersWithTensorsOfTheLoss(t *testing.T) {
 	c := sized{ModelSpec{Kind: "mlp", Hidden: []int{6}}, Shape{Dim: 20, Classes: 3}, 4}
 	plain := newModel(t, c.spec, c.s)
@@ -151,7 +150,7 @@ func TestAdaptersWithTensorsOfTheLoss(t *testing.T) {
 	}
 }
 
-// scaled is the sum of all scores times a number of its own.
+// scaled is a loss with one parameter, by which it multiplies the sum of all scores.
 type scaled struct{}
 
 func (scaled) Tensors() []layout.Tensor { return []layout.Tensor{{Name: "objective.factor", Len: 1}} }

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// An obviously right Batch: the rank's whole stream written out from fresh
-// permutations, then cut.
+// batchTwin is a plain reference for Batch. It writes out the rank's whole stream from fresh permutations, and then
+// splits it.
 func batchTwin(n, ranks, rank int, seed, step uint64, size int) (indices []int, epoch uint64) {
 	var stream []int
 	for e := uint64(0); len(stream) < int(step+1)*size; e++ {
@@ -21,7 +21,7 @@ func batchTwin(n, ranks, rank int, seed, step uint64, size int) (indices []int, 
 	return stream[int(step)*size : int(step+1)*size], step * uint64(size) / uint64(n/ranks)
 }
 
-// Neither the order of calls nor what was asked before changes a batch.
+// A batch depends neither on the order of the calls nor on earlier calls.
 func TestBatchIsAPureFunction(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 40).Draw(t, "n")
@@ -44,8 +44,8 @@ func TestBatchIsAPureFunction(t *testing.T) {
 	})
 }
 
-// In an epoch the ranks see every example once, but for the n mod ranks that
-// rest; and another epoch or seed has another order.
+// In an epoch the ranks see every example once, except for the remaining n mod ranks. Another epoch or seed has another
+// order.
 func TestEpochCoversTheData(t *testing.T) {
 	const n, ranks, size = 103, 4, 5 // 25 examples a rank: 5 steps an epoch
 	epochs := make([][]int, 3)
@@ -75,7 +75,7 @@ func TestEpochCoversTheData(t *testing.T) {
 	}
 }
 
-// Frozen: a change of the data order would silently change every logged run.
+// These values are frozen, because a change of the data order would silently change every logged run.
 func TestBatchGolden(t *testing.T) {
 	got, epoch := Batch(nil, 10, 2, 1, 1, 1, 4)
 	if want := []int{9, 1, 2, 3}; !slices.Equal(got, want) || epoch != 0 {
@@ -83,7 +83,7 @@ func TestBatchGolden(t *testing.T) {
 	}
 }
 
-// The shares of all ranks are the data, once each.
+// The shares of all ranks together contain every example once.
 func TestShares(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 40).Draw(t, "n")
@@ -108,11 +108,10 @@ func TestShares(t *testing.T) {
 	})
 }
 
-// Weighted by their shares, the ranks' gradients have the full one for their
-// mean.
+// The mean of the ranks' gradients, weighted by their shares, is the full gradient.
 func TestFullGradient(t *testing.T) {
 	data := digits(t, 1).Train
-	const ranks = 37 // of 1438 examples: 38 or 39 each
+	const ranks = 37 // Each rank gets 38 or 39 of the 1438 examples.
 	m := newModel(t, ModelSpec{Kind: "softmax"}, Shape(data.Shape()))
 	params := start(m, 1)
 	off, grad := make([]float32, len(params)), make([]float32, len(params))

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// What trains knows nothing of servers, networks or jobs.
+// This package does not depend on servers, networks or jobs.
 func TestDeps(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {

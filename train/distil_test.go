@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// soft is the distillation loss of a student by its definition.
+// soft computes a student's distillation loss from its definition.
 func (t twin) soft(params []float64, x, targets []float32, temperature float64) (mean float64) {
 	softmax := func(z []float64) []float64 {
 		total := 0.0
@@ -69,8 +69,7 @@ func TestGradSoftIsTheDerivative(t *testing.T) {
 	})
 }
 
-// A student that is its own teacher has nothing to learn, and a teacher that
-// is certain is a label.
+// A student that is its own teacher has no gradient, and a teacher that is certain acts like a label.
 func TestTeachers(t *testing.T) {
 	s := Shape{Dim: 12, Classes: 4}
 	const n = 70

@@ -44,7 +44,7 @@ func TestHardGolden(t *testing.T) {
 	}
 }
 
-// A class without two parts has no hard one.
+// A class that cannot be split into two clusters has no hard examples.
 func TestHardEdges(t *testing.T) {
 	if got := Hard([]float32{1, 2, 1, 2, 1, 2, 5, 5}, 2, []int32{0, 0, 0, 1}, []float64{1, 2, 3, 9}); got[0] || got[1] || got[2] || got[3] {
 		t.Errorf("equal outputs and a class of one: %v", got)

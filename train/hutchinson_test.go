@@ -10,7 +10,7 @@ import (
 	"tributary/layout"
 )
 
-// A part of the vector is that part of the whole one.
+// Generating a part of the vector gives the same values as that part of the whole vector.
 func TestRademacherIsKeyedByElement(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seed, step := rapid.Uint64().Draw(t, "seed"), rapid.Uint64().Draw(t, "step")
@@ -30,8 +30,8 @@ func TestRademacherIsKeyedByElement(t *testing.T) {
 	})
 }
 
-// The signs are even and those of different elements, steps and seeds have
-// nothing to do with each other. Sums of 2^16 signs deviate by 256.
+// The signs are balanced, and independent between elements, steps and seeds. A sum of 2^16 signs has a standard
+// deviation of 256.
 func TestRademacherIsRandom(t *testing.T) {
 	const n = 1 << 16
 	draw := func(seed, step uint64) []float32 {
@@ -62,7 +62,7 @@ func TestRademacherIsRandom(t *testing.T) {
 	}
 }
 
-// Frozen: other signs would silently change every logged run.
+// These values are frozen, because other signs would silently change every logged run.
 func TestRademacherGolden(t *testing.T) {
 	got := make([]float32, 12)
 	Rademacher(1, 2, 58, got)

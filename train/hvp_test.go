@@ -8,7 +8,7 @@ import (
 	"tributary/internal/rng"
 )
 
-// direction is a vector of standard normal numbers.
+// direction returns a vector of standard normal numbers.
 func direction(n int, seed uint64) []float32 {
 	k, v := rng.New(seed, "direction"), make([]float32, n)
 	for i := range v {
@@ -26,7 +26,7 @@ func dot(a, b []float32) (sum float64) {
 
 func norm(a []float32) float64 { return math.Sqrt(dot(a, a)) }
 
-// along is p + s·v + t·u.
+// along returns p + s·v + t·u.
 func along(p []float64, s float64, v []float32, t float64, u []float32) []float64 {
 	out := slices.Clone(p)
 	for i := range out {
@@ -48,8 +48,8 @@ type sized struct {
 	n    int
 }
 
-// small has one of each layer, and layers of each in a row, at odd sizes. One
-// is wide enough to have tiles, one has many examples for its chunks.
+// small lists models that have each kind of layer, alone and in sequence, with odd sizes. One is wide enough to be
+// split into tiles, and one has enough examples for several chunks.
 var small = []sized{
 	{ModelSpec{Kind: "softmax"}, Shape{Dim: 7, Classes: 4}, 5},
 	{ModelSpec{Kind: "sparse"}, Shape{Dim: 7, Classes: 4}, 5},
@@ -60,9 +60,8 @@ var small = []sized{
 	{ModelSpec{Kind: "cnn", Channels: []int{2, 3}, Hidden: []int{5}}, Shape{Dim: 30, Classes: 4, Height: 5, Width: 6}, 2},
 }
 
-// ⟨u, H·v⟩ is the mixed second difference of the twin's loss in float64, for
-// each of many coordinates u and a few random ones. Draws with a kink between
-// the four points have no second derivative there and are left out.
+// ⟨u, H·v⟩ equals the mixed second difference of the float64 reference loss, for many coordinate vectors u and a few
+// random ones. Cases with a kink between the four points have no second derivative there, and are skipped.
 func TestHVPIsTheSecondDerivative(t *testing.T) {
 	for _, c := range small {
 		m := newModel(t, c.spec, c.s)
@@ -106,8 +105,8 @@ func TestHVPIsTheSecondDerivative(t *testing.T) {
 	}
 }
 
-// H·v is the central difference of the model's own gradient. Float32 leaves
-// some 1e-7/h of rounding, so h is large, and its square remains.
+// H·v equals the central difference of the model's own gradient. Float32 adds a rounding error of about 1e-7/h, so h is
+// large, and an error of order h² remains.
 func TestHVPIsTheDerivativeOfGrad(t *testing.T) {
 	for _, c := range small {
 		m := newModel(t, c.spec, c.s)
@@ -216,9 +215,8 @@ func TestHVPOfSoftmax(t *testing.T) {
 	}
 }
 
-// As for the gradient: the same bits wherever the arguments lie and whatever
-// was computed before, and nothing else is written. A product leaves no trace
-// in later gradients.
+// Like the gradient, the product is bitwise identical for any addresses of the arguments and after any earlier calls,
+// and it writes only its result. It does not affect later gradients.
 func TestHVPIsDeterministic(t *testing.T) {
 	s := Shape{Dim: 63, Classes: 3, Height: 9, Width: 7}
 	for _, spec := range []ModelSpec{
@@ -263,7 +261,7 @@ func TestHVPIsDeterministic(t *testing.T) {
 	}
 }
 
-// In a batch of copies of one example the product is that of the example.
+// A batch of copies of one example has the same product as that example.
 func TestHVPIsOfTheMean(t *testing.T) {
 	for _, c := range small {
 		m := newModel(t, c.spec, c.s)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The gradient by the features is that of the scores' differences, with one chunk of
-// examples and with several.
+// The gradient with respect to the inputs agrees with finite differences of the scores, for one chunk of examples and
+// for several.
 func TestByInputs(t *testing.T) {
 	for _, spec := range []ModelSpec{{Kind: "softmax"}, {Kind: "sparse"}, {Kind: "mlp", Hidden: []int{7}}, {Kind: "cnn", Channels: []int{2}}} {
 		m, err := NewModel(spec, Shape{Dim: 16, Classes: 3, Height: 4, Width: 4})

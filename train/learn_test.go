@@ -16,7 +16,7 @@ func digits(t testing.TB, seed uint64) *dataset.Set {
 	return set
 }
 
-// recipe is a run of plain AdamW with a cosine to zero.
+// recipe describes a run of plain AdamW with a cosine schedule that ends at zero.
 type recipe struct {
 	model        ModelSpec
 	ranks, batch int
@@ -69,9 +69,8 @@ func learn(t testing.TB, r recipe, seed uint64) (losses []float64, accuracy floa
 	return losses, float64(correct) / float64(test.N)
 }
 
-// A short run learns the digits. The bounds leave about four of the 359 test
-// examples to another machine's rounding; a gradient that is off, or labels
-// that are mixed up, fall far below.
+// A short run learns the digits. The bounds allow about four of the 359 test examples for another machine's rounding. A
+// wrong gradient, or mixed-up labels, would fall far below them.
 func TestLearnDigits(t *testing.T) {
 	for _, c := range []struct {
 		recipe

@@ -39,9 +39,9 @@ func genModel(t *rapid.T) (ModelSpec, Shape) {
 	return spec, s
 }
 
-// The gradient agrees with differences of the twin's loss, coordinate by coordinate.
-// The twin being float64, a step of 1e-6 is far from rounding; what remains is the
-// float32 of the model. On a kink the slope on either side, or between, will do.
+// The gradient agrees with finite differences of the reference loss in every coordinate. The reference uses float64, so
+// a step of 1e-6 has little rounding error, and only the model's float32 error remains. At a kink, any slope between
+// those of the two sides is accepted.
 func TestGradIsTheDerivative(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		spec, shape := genModel(t)
@@ -81,8 +81,8 @@ func TestGradIsTheDerivative(t *testing.T) {
 	})
 }
 
-// At full size, where products are cut into tiles and n into chunks, the
-// derivative along random directions agrees.
+// At full size, where products are split into tiles and batches into chunks, the derivatives along random directions
+// agree with the reference.
 func TestGradAlongDirections(t *testing.T) {
 	big := Shape{Dim: 784, Classes: 10, Height: 28, Width: 28}
 	for _, c := range []struct {
@@ -124,9 +124,8 @@ func TestGradAlongDirections(t *testing.T) {
 	}
 }
 
-// The bits do not depend on the address of any argument, on what the model
-// computed before, or on whether it is a fresh one. Arguments are unchanged and
-// grad is overwritten, no more and no less.
+// The gradient is bitwise identical for any addresses of the arguments, after any earlier calls, and in a fresh model.
+// Grad leaves its arguments unchanged, and overwrites exactly the slice grad.
 func TestGradIsDeterministic(t *testing.T) {
 	s := Shape{Dim: 63, Classes: 3, Height: 9, Width: 7}
 	for _, spec := range []ModelSpec{
@@ -166,8 +165,7 @@ func TestGradIsDeterministic(t *testing.T) {
 
 const sentinel = 12345
 
-// moved copies x to an address that is shift elements behind a 16-byte
-// boundary and puts a sentinel behind it.
+// moved copies x to an address that is shift elements after a 16-byte boundary, and puts a sentinel after it.
 func moved(x []float32, shift int) []float32 {
 	b := make([]float32, (len(x)+5+31)&^31) // the runtime aligns these
 	out := b[shift : shift+len(x) : shift+len(x)+1]
@@ -220,8 +218,7 @@ func TestSoftmaxByHand(t *testing.T) {
 	}
 }
 
-// A NaN among the biases or the weights of inputs that are not 0 must reach the
-// loss, and great scores must not overflow.
+// A NaN in the biases, or in the weights of nonzero inputs, must reach the loss. Large scores must not overflow.
 func TestLossOfExtremes(t *testing.T) {
 	s := Shape{Dim: 16, Classes: 3, Height: 4, Width: 4}
 	for _, spec := range []ModelSpec{{Kind: "softmax"}, {Kind: "mlp", Hidden: []int{4}}, {Kind: "cnn", Channels: []int{2}}} {
@@ -229,7 +226,7 @@ func TestLossOfExtremes(t *testing.T) {
 		x := slices.Repeat([]float32{1}, 16)
 		for i, tensor := range m.Tensors() {
 			if i > 0 && !tensor.NoDecay {
-				continue // weights of hidden units, which may be 0
+				continue // These weights multiply hidden units, which may be 0.
 			}
 			for k := range tensor.Len {
 				params := start(m, 1)
@@ -246,7 +243,7 @@ func TestLossOfExtremes(t *testing.T) {
 	}
 }
 
-// Of equal scores the first counts as the answer.
+// If scores are equal, the first class is the prediction.
 func TestTies(t *testing.T) {
 	m := newModel(t, ModelSpec{Kind: "softmax"}, Shape{Dim: 1, Classes: 3})
 	if _, correct := m.Eval(make([]float32, 6), make([]float32, 3), []int32{0, 1, 2}, 3); correct != 1 {
@@ -362,7 +359,7 @@ func TestNewModelErrors(t *testing.T) {
 	}
 }
 
-// Shapes that do not fit are a programmer's mistake.
+// Arguments of the wrong shape cause a panic.
 func TestGradPanics(t *testing.T) {
 	m := newModel(t, ModelSpec{Kind: "softmax"}, Shape{Dim: 2, Classes: 2})
 	for _, c := range []struct{ params, x, y, n, grad int }{

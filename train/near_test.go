@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Near begins with the gradient of cross-entropy, times the rate, and its value has the
-// gradient that it says.
+// The gradient of Near starts as the rate times the gradient of cross-entropy, and agrees with the derivative of its
+// value.
 func TestNear(t *testing.T) {
 	const n = 5
 	spec, s := ModelSpec{Kind: "mlp", Hidden: []int{6}}, Shape{Dim: 8, Classes: 3}

@@ -35,7 +35,7 @@ func TestScores(t *testing.T) {
 	})
 }
 
-// Probabilities 1/8, 1/2, 0, 3/8, and every border between them.
+// The test samples the probabilities 1/8, 1/2, 0 and 3/8 at every boundary between them.
 func TestSample(t *testing.T) {
 	z := []float32{0, float32(math.Log(4)), float32(math.Inf(-1)), float32(math.Log(3))}
 	for _, c := range []struct {
@@ -62,8 +62,7 @@ func TestSample(t *testing.T) {
 	}
 }
 
-// Uniforms on a fine grid hit each class as often as it is likely: the inverse
-// distribution function has no error of chance.
+// Uniform numbers on a fine grid hit each class in proportion to its probability. The grid avoids sampling error.
 func TestSampleLabelsFollowTheModel(t *testing.T) {
 	const n = 1000
 	for _, c := range small {
@@ -97,8 +96,8 @@ func TestSampleLabelsFollowTheModel(t *testing.T) {
 	}
 }
 
-// Of softmax regression the Hessian does not depend on labels, so that n·g² of
-// sampled labels has the Hessian's diagonal for its mean.
+// The Hessian of softmax regression does not depend on the labels, so the mean of n·g² over sampled labels is the
+// Hessian's diagonal.
 func TestSampledGradientsEstimateTheDiagonal(t *testing.T) {
 	s := Shape{Dim: 3, Classes: 3}
 	const n, draws = 8, 20000

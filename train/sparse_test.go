@@ -10,13 +10,12 @@ import (
 	"tributary/layout"
 )
 
-// The sparse model is the softmax model with its weight transposed, bit for
-// bit, in all it computes.
+// The sparse model gives bitwise the same results as the softmax model with its weight transposed.
 func TestSparseIsSoftmaxTransposed(t *testing.T) {
 	s := Shape{Dim: 201, Classes: 7}
 	const n = 70
 	table, plain := newModel(t, ModelSpec{Kind: "sparse"}, s), newModel(t, ModelSpec{Kind: "softmax"}, s)
-	flip := func(p []float32) []float32 { // from the table's order to softmax's
+	flip := func(p []float32) []float32 { // flip converts the sparse model's order of weights to the softmax model's.
 		weights := s.Dim * s.Classes
 		return append(transposed(p[:weights], s.Dim, s.Classes), p[weights:]...)
 	}
@@ -71,7 +70,7 @@ func TestTouched(t *testing.T) {
 			t.Errorf("Touched(%v) = %v, want %v", c.x, got, c.want)
 		}
 	}
-	// What is there already stays apart.
+	// The ranges that dst already has are not merged with the new ones.
 	dst := []layout.Range{{Lo: 0, Hi: 15}}
 	if got := m.Touched([]float32{0, 0, 0, 0, 0, 7}, 1, dst); !slices.Equal(got, []layout.Range{{Lo: 0, Hi: 15}, {Lo: 15, Hi: 21}}) {
 		t.Errorf("Touched after a run = %v", got)
@@ -81,8 +80,8 @@ func TestTouched(t *testing.T) {
 	}
 }
 
-// Gradients and products are 0 outside of the runs and, of data at random,
-// nowhere 0 inside. Parameters outside have no say.
+// Gradients and Hessian-vector products are 0 outside the touched ranges and, for random data, nonzero everywhere
+// inside. The parameters outside do not affect them.
 func TestTouchedHoldsTheGradient(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Shape{Dim: rapid.IntRange(1, 60).Draw(t, "dim"), Classes: rapid.IntRange(2, 5).Draw(t, "classes")}
@@ -137,9 +136,8 @@ func TestTouchedDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Each layer's product is bilinear with the two adjoints it says, and all
-// three add: ⟨dy, W∘x⟩ = ⟨byWeight(x, dy), W⟩ = ⟨byInput(W, dy), x⟩. Small
-// whole numbers make the sums exact.
+// Each layer's product is bilinear, byWeight and byInput are its adjoints, and all three add to their result: ⟨dy, W∘x⟩
+// = ⟨byWeight(x, dy), W⟩ = ⟨byInput(W, dy), x⟩. Small integers make the sums exact.
 func TestAdjoints(t *testing.T) {
 	for name, c := range map[string]struct {
 		bilinear

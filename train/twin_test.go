@@ -9,16 +9,15 @@ import (
 	"tributary/layout"
 )
 
-// twin is the loss of a model in float64, by the definitions and with no
-// regard for speed: an oracle for loss and, by differences, for gradients.
+// twin is a slow float64 reference for a model's loss, written from the definitions. Its finite differences are the
+// reference for gradients.
 type twin struct {
 	spec  ModelSpec
 	shape Shape
 }
 
-// pieces names the linear piece of each ReLU and maximum that is active on the
-// examples: two points of equal pieces have, in all likelihood, no kink
-// between them.
+// pieces identifies the linear piece of each ReLU and max pooling that is active on the examples. Two points with equal
+// pieces very likely have no kink between them.
 func (t twin) pieces(params []float64, x []float32) uint64 {
 	hash := fnv.New64a()
 	for ; len(x) > 0; x = x[t.shape.Dim:] {
@@ -27,7 +26,7 @@ func (t twin) pieces(params []float64, x []float32) uint64 {
 	return hash.Sum64()
 }
 
-// loss is the mean cross-entropy and the number of right answers.
+// loss returns the mean cross-entropy and the number of correct predictions.
 func (t twin) loss(params []float64, x []float32, y []int32) (mean float64, correct int) {
 	for i, label := range y {
 		z := t.scores(params, x[i*t.shape.Dim:(i+1)*t.shape.Dim])
@@ -50,7 +49,7 @@ func (t twin) scores(params []float64, example []float32) []float64 {
 	return t.trace(params, example, func(int) {})
 }
 
-// trace is scores and calls active with the piece of every unit.
+// trace returns the scores of an example, and calls active with the linear piece of every unit.
 func (t twin) trace(params []float64, example []float32, active func(int)) []float64 {
 	x := make([]float64, len(example))
 	for i, v := range example {
@@ -92,7 +91,7 @@ func twinDense(x, weight, bias []float64) []float64 {
 	return y
 }
 
-// transposed is the transpose of a rows×cols matrix.
+// transposed returns the transpose of a rows×cols matrix.
 func transposed[T any](x []T, rows, cols int) (out []T) {
 	for j := range cols {
 		for i := range rows {

@@ -19,7 +19,7 @@ import (
 // Large initial parameters bypass the broker on their way to a server whose folder the submitter can reach, and no
 // draft stays behind.
 func TestFirstOnTheServersHost(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	s.direct = "unused" // the worker of this test uses only the broker
 	s.serve("near")
 	s.serve("far")

@@ -26,8 +26,8 @@ import (
 	"tributary/layout"
 )
 
-// site is a broker with the limits of a stock NATS server, and servers.
-type site struct {
+// stockCluster is a cluster whose broker has the limits of a stock NATS server.
+type stockCluster struct {
 	t    *testing.T
 	url  string
 	dir  string
@@ -37,20 +37,20 @@ type site struct {
 	direct string // the address that servers announce for direct connections
 }
 
-func newSite(t *testing.T) *site {
+func newStockCluster(t *testing.T) *stockCluster {
 	t.Helper()
 	b, err := broker.Start(broker.Options{MaxPayload: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { noError(t, b.Close()) })
-	s := &site{t: t, url: b.URL(), dir: t.TempDir(), auth: authority.NewMemory(nil)}
+	s := &stockCluster{t: t, url: b.URL(), dir: t.TempDir(), auth: authority.NewMemory(nil)}
 	s.link = (&place{t: t}).dial(s.url)
 	return s
 }
 
 // serve starts a server, which lives until it is stopped or the test ends.
-func (s *site) serve(name string) (stop func()) {
+func (s *stockCluster) serve(name string) (stop func()) {
 	s.t.Helper()
 	data, control := (&place{t: s.t}).dial(s.url), (&place{t: s.t}).dial(s.url)
 	n, err := cluster.NewNode(cluster.Options{Name: name, Dir: filepath.Join(s.dir, name), Data: data, Control: control, Auth: s.auth, LeaseTTL: time.Minute,
@@ -98,7 +98,7 @@ func values(n int) []float32 {
 }
 
 // begins fails unless the job begins with x.
-func (s *site) begins(name string, x []float32) {
+func (s *stockCluster) begins(name string, x []float32) {
 	s.t.Helper()
 	w, err := client.Join(s.t.Context(), client.Options{Conn: s.link, Control: s.link, Job: name, Worker: "w1"})
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *site) begins(name string, x []float32) {
 // TestFirst: first parameters get to the servers' disks over a stock NATS server, and only
 // then there is a job. A second submitter sends what the first one had left.
 func TestFirst(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	s.serve("ps-1")
 	s.serve("ps-2")
 	const n = 3 << 20
@@ -168,7 +168,7 @@ func TestFirst(t *testing.T) {
 
 // TestFirstRefused: what is wrong with first parameters is said at once.
 func TestFirstRefused(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(1000)
@@ -186,7 +186,7 @@ func TestFirstRefused(t *testing.T) {
 // TestStoredFirst: what earlier versions have put into the broker's store is copied to the
 // servers' disks, and deleted when no job needs it there any more.
 func TestStoredFirst(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(300_000)
@@ -222,7 +222,7 @@ func TestStoredFirst(t *testing.T) {
 
 // TestDamagedFirst: a job whose first parameters are damaged on all servers halts and names the file.
 func TestDamagedFirst(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(300_000)
@@ -265,7 +265,7 @@ func TestDamagedFirst(t *testing.T) {
 
 // TestJobNamedAsFile: a job may have the name of a file that its server keeps.
 func TestJobNamedAsFile(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(1000)
@@ -278,7 +278,7 @@ func TestJobNamedAsFile(t *testing.T) {
 // TestFirstOutlivesServer: a server that ends while first parameters arrive and comes back is
 // waited for, and needs only what it lacks.
 func TestFirstOutlivesServer(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(3 << 20)
@@ -324,7 +324,7 @@ func (b beforeJob) CAS(ctx context.Context, op authority.Op) (uint64, error) {
 // TestForgottenFirst: parts of a first checkpoint that never became a job's go after an
 // hour. Those of a job that has not begun stay.
 func TestForgottenFirst(t *testing.T) {
-	s := newSite(t)
+	s := newStockCluster(t)
 	stop := s.serve("ps-1")
 	s.serve("ps-2")
 	x := values(1000)

@@ -9,9 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// deploy/compose.yaml gives commands that ps understands, and variables that
-// each of them reads. The rest of it is tried by `make compose-test`, which
-// needs a container engine.
+// The program accepts each command in deploy/compose.yaml, and reads each variable there. `make compose-test`, which
+// needs a container engine, tests the rest of the file.
 func TestComposeFile(t *testing.T) {
 	b, err := os.ReadFile("../../deploy/compose.yaml")
 	if err != nil {
@@ -32,7 +31,7 @@ func TestComposeFile(t *testing.T) {
 	}
 	for name, s := range file.Services {
 		if s.Image != "tributary" {
-			continue // others' programs
+			continue // This service runs another program.
 		}
 		args := s.Command
 		if slices.Equal(s.Entrypoint, []string{"/worker"}) {

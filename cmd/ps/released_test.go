@@ -17,8 +17,8 @@ import (
 	"tributary/worker"
 )
 
-// releasedFiles are those of released versions: job files, written by people or by
-// `tributary up --print`, the commands with their flags, the fields of `tributary status --json`, and the metrics.
+// releasedFiles returns files of released versions: job files, written by hand or by `tributary up --print`, the
+// commands with their flags, the fields of `tributary status --json`, and the metrics.
 func releasedFiles(t *testing.T, pattern string) []string {
 	t.Helper()
 	names, err := filepath.Glob("testdata/released/*/" + pattern)
@@ -36,7 +36,7 @@ func TestReleasedJobFiles(t *testing.T) {
 			continue
 		}
 		if s.Data.Name != "digits" && s.Data.Name != "none" {
-			continue // data that may not be here
+			continue // The job's data may be missing on this machine.
 		}
 		rec, err := worker.NewRecord(s)
 		if err != nil {
@@ -83,7 +83,7 @@ func TestReleasedFlags(t *testing.T) {
 	}
 }
 
-// jsonFields adds the names that a type has as JSON, those inside of others behind a dot.
+// jsonFields adds the JSON field names of a type to all. Nested fields follow their parent's name after a dot.
 func jsonFields(t reflect.Type, before string, all map[string]bool) {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
@@ -119,7 +119,7 @@ func TestReleasedStatus(t *testing.T) {
 }
 
 func TestReleasedMetrics(t *testing.T) {
-	text, err := os.ReadFile("testdata/released/b13a6a2/metrics.txt") // there were none before
+	text, err := os.ReadFile("testdata/released/b13a6a2/metrics.txt") // Earlier releases had no metrics.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"tributary/internal/deptest"
 )
 
-// The worker is no server.
+// The worker's program does not link the server.
 func TestDeps(t *testing.T) {
 	deptest.Without(t, "tributary/shard", "tributary/cluster", "tributary/cluster/node/coord")
 }

@@ -6,7 +6,7 @@ import (
 	"tributary/comm/wire"
 )
 
-// TestLearners: jobs with fragments end under all faults, equal their replay, and have early and late updates.
+// Jobs with fragments end under all faults, equal their replay, and have both early and late updates.
 func TestLearners(t *testing.T) {
 	var early, late, compared uint64
 	for i := range number(t, "FAULT_SEEDS", 24) {

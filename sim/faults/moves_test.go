@@ -9,7 +9,7 @@ import (
 	"tributary/round"
 )
 
-// spread is a quiet job on three servers.
+// spread returns a job without faults on three servers.
 func spread(closing round.Closing) Plan {
 	p := quietPlan(closing, true)
 	p.Servers, p.Shards, p.Workers, p.Ranks, p.Steps, p.CutEvery, p.Old = 3, 3, 3, 4, 60, 5, false
@@ -17,7 +17,7 @@ func spread(closing round.Closing) Plan {
 	return p
 }
 
-// at does something at the n-th message of a kind.
+// at calls do at the n-th message of a kind.
 func (w *world) at(kind wire.Kind, n int, do func()) {
 	w.watch = func(_ string, h *wire.Header) {
 		if h.Kind == kind {
@@ -28,8 +28,8 @@ func (w *world) at(kind wire.Kind, n int, do func()) {
 	}
 }
 
-// The coordinator ends in mid-step, mid-round, mid-checkpoint or mid-stop, and another server takes over.
-// No rank moves and no step is made twice.
+// The coordinator fails during a step, a round, a checkpoint or a stop, and another server takes over. No rank moves
+// and no step is repeated.
 func TestCoordinatorMoves(t *testing.T) {
 	for _, kind := range []wire.Kind{wire.Push, wire.Staged, wire.Saved, wire.Held} {
 		p := spread(round.Closing{Who: round.Decided})
@@ -61,7 +61,7 @@ func TestAnyServerLost(t *testing.T) {
 	}
 }
 
-// Servers leave, one or all, and the job gets other shards: no step is made twice.
+// One or all servers leave, and the job gets another number of shards. No step is repeated.
 func TestNoStepTwice(t *testing.T) {
 	for name, do := range map[string]func(*world){
 		"one leaves": func(w *world) { w.leader().leave(false) },

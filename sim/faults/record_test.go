@@ -2,7 +2,7 @@ package faults
 
 import "testing"
 
-// Every plan is a job that people could submit, and closes its steps as it says.
+// Every plan is a job that users could submit, and has the commit mode that the plan names.
 func TestRecords(t *testing.T) {
 	for seed := range uint64(2000) {
 		for _, p := range []Plan{NewPlan(seed), NewPlan(seed).Calm()} {

@@ -8,7 +8,7 @@ import (
 	"tributary/round"
 )
 
-// scene runs a job in which nothing goes wrong but what is planned.
+// scene runs a job whose only faults are those that planned schedules.
 func scene(t *testing.T, p Plan, planned func(w *world)) *world {
 	t.Helper()
 	w, err := newWorld(p, nil, nil)
@@ -23,9 +23,8 @@ func scene(t *testing.T, p Plan, planned func(w *world)) *world {
 	return w
 }
 
-// TestStoodStill: the coordinator's process stands still for longer than a silent
-// worker is waited for, with all that others say meanwhile in its inbox. Nobody loses
-// a rank, and nothing is done twice.
+// The coordinator's process pauses for longer than the workers' timeout, while their messages queue in its inbox. No
+// worker loses a rank, and no step is repeated.
 func TestStoodStill(t *testing.T) {
 	for _, closing := range []round.Closing{{}, {Who: round.Decided}} {
 		p := quietPlan(closing, true)
@@ -41,7 +40,7 @@ func TestStoodStill(t *testing.T) {
 	}
 }
 
-// TestOneRestart: a server that dies with all of its shards costs one timeline at most.
+// A server that dies with all of its shards causes at most one rollback.
 func TestOneRestart(t *testing.T) {
 	p := quietPlan(round.Closing{}, true)
 	p.Shards, p.Steps, p.CutEvery = 7, 200, 20
@@ -59,8 +58,8 @@ func TestOneRestart(t *testing.T) {
 	}
 }
 
-// TestLongHistory: a job that has made 100,000 decisions goes on as fast as any. A process that
-// comes late or comes back needs one message.
+// A job with 100,000 decisions continues as fast as any other. A process that joins late or returns needs one message
+// to catch up.
 func TestLongHistory(t *testing.T) {
 	p := quietPlan(round.Closing{}, true)
 	p.Servers, p.Shards, p.Workers, p.Ranks, p.Late, p.Steps, p.Old = 1, 1, 1, 2, 1, 100, true

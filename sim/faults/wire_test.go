@@ -9,7 +9,7 @@ import (
 	"tributary/round"
 )
 
-// quietPlan is a small job in which nothing goes wrong but what a test adds.
+// quietPlan returns a small job whose only faults are those that a test adds.
 func quietPlan(closing round.Closing, broadcast bool) Plan {
 	p := planWithoutBackups(1)
 	p.Rule, p.LR, p.Hyper, p.Closing, p.Staleness, p.Pinned, p.Phases, p.EvalEvery = "sgd", 0.05, nil, closing, 0, false, 1, 0
@@ -36,8 +36,7 @@ func play(t *testing.T, p Plan) Counts {
 	return w.counts
 }
 
-// TestSlowLink: a worker whose pushes take longer than the coordinator's patience
-// with a silent one keeps its ranks.
+// A worker keeps its ranks although its pushes take longer than the timeout for a silent worker.
 func TestSlowLink(t *testing.T) {
 	p := quietPlan(round.Closing{}, true)
 	p.Faults.Link, p.Faults.Until = 100, time.Minute // about 500 bytes per push
@@ -46,8 +45,7 @@ func TestSlowLink(t *testing.T) {
 	}
 }
 
-// TestQuestionsCostNothing: where messages take long and none is lost, every tensor
-// travels once, however often somebody asks.
+// If messages are slow but none is lost, every tensor is sent once, however many probes there are.
 func TestQuestionsCostNothing(t *testing.T) {
 	for _, closing := range []round.Closing{{}, {Sums: true}, {Who: round.Decided}} {
 		for _, broadcast := range []bool{true, false} {

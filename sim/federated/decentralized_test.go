@@ -13,7 +13,7 @@ import (
 
 const nodes = "decentralized: {nodes: 9, rounds: 25, partition: {kind: dirichlet, alpha: 0.3}}"
 
-// Every rule and topology gives one model, whatever the number of cores.
+// Every rule and topology gives the same model for any number of cores.
 func TestDecentralizedOnCores(t *testing.T) {
 	sets := [][]string{{"decentralized.noise=0.1"}}
 	for _, r := range fedopt.NetworkRules {
@@ -36,8 +36,8 @@ func TestDecentralizedOnCores(t *testing.T) {
 	}
 }
 
-// Rounds say how far the nodes are apart, and every tenth, and the last, how
-// good the mean model and the worst node are.
+// Every round reports the consensus distance. Every tenth round, and the last, also reports the accuracy of the mean
+// model and of the worst node.
 func TestDecentralizedRounds(t *testing.T) {
 	var last *watch.Round
 	_, _, err := Run(t.Context(), task(t, nodes), Options{Cores: 2}, func(r *watch.Round) error {

@@ -13,7 +13,7 @@ import (
 	"tributary/watch"
 )
 
-// A run of another numerics version goes on, and says after which round.
+// A run of another numerics version resumes, and reports the round at which the version changed.
 func TestResumeOtherNumerics(t *testing.T) {
 	task, dir := task(t, impatient), t.TempDir()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -2,7 +2,7 @@ package federated
 
 import "testing"
 
-// Clients that sample their examples give the same bits here and on a cluster.
+// Clients that sample rollouts give bitwise identical results in a simulation and on a cluster.
 func TestPolicies(t *testing.T) {
 	for name, in := range map[string]string{"ppo": "cartpole", "trpo": "pendulum", "aro_ddpg": "pendulum", "grpo": "letters"} {
 		task := task(t, file, "world={name: "+in+", games: 4, steps: 8}", "objective="+name, "strategy=FedAvg", "federated={clients: 3, rounds: 3, local: {batch: 4, lr: 0.001}}")

@@ -21,8 +21,8 @@ import (
 	"tributary/worker"
 )
 
-// impatient rounds ask eight clients, close with five of them or, after a while, with
-// three, and count the others later.
+// impatient describes rounds that invite eight clients. They commit with five of them or, after a while, with three,
+// and count the others later.
 const impatient = `
 name: fed
 strategy: FedAvgM
@@ -33,7 +33,7 @@ federated:
 closing: {quorum: 3, grace: 2s, deadline: 30s, late: count, max_lag: 4}
 `
 
-// atOnce sets clients that take no time.
+// atOnce is the setting for clients that take no time.
 const atOnce = "federated.latency={median: 0s, spread: 0, jitter: 0, dropout: 0}"
 
 // run runs a task in dir and returns its rounds and digest.
@@ -49,7 +49,7 @@ func run(t *testing.T, task *worker.Task, o Options) ([]*watch.Round, string) {
 	return rounds, checkpoint.Digest(w)
 }
 
-// outcomes counts what became of clients.
+// outcomes counts the clients of the rounds by outcome.
 func outcomes(rounds []*watch.Round) map[string]int {
 	n := map[string]int{}
 	for _, r := range rounds {
@@ -60,7 +60,7 @@ func outcomes(rounds []*watch.Round) map[string]int {
 	return n
 }
 
-// Every field of closing, and over-selection, does in a simulation what it says.
+// Every field of closing, and over-selection, has its documented effect in a simulation.
 func TestClosing(t *testing.T) {
 	for _, x := range []struct {
 		name string
@@ -118,7 +118,7 @@ func TestClosing(t *testing.T) {
 	}
 }
 
-// A late client trained on the parameters that it was asked with: a plain program finds the
+// A late client trains on the parameters that it received with its invitation, so a plain reference program finds the
 // same model.
 func TestLateClients(t *testing.T) {
 	task := task(t, impatient, "strategy=FedAvg")
@@ -177,8 +177,8 @@ func TestLateClients(t *testing.T) {
 	}
 }
 
-// Wherever a run ends, and however, it goes on to the model that it would have had. Saves
-// are as far apart as it takes to lose rounds, clients' states among them.
+// A run that is interrupted at any point, in any way, resumes to the same model. Saves are far enough apart that rounds
+// and clients' states are lost.
 func TestResume(t *testing.T) {
 	for _, sets := range [][]string{
 		nil, {"strategy=SCAFFOLD", "closing.late=drop"}, {"strategy=FedDyn"}, {"strategy=FedYogi", "encoding=int8"},
@@ -192,7 +192,7 @@ func TestResume(t *testing.T) {
 			rounds, want := run(t, task, Options{Cores: 2, Dir: whole})
 			for kill := range 10 {
 				dir := t.TempDir()
-				at, saved := uint64(kill+1), uint64(kill*7%(kill+1)) // rounds made, and saved
+				at, saved := uint64(kill+1), uint64(kill*7%(kill+1)) // the rounds that were completed, and those that were saved
 				ctx, cancel := context.WithCancel(t.Context())
 				died := errors.New("killed")
 				o := Options{Cores: 2, Dir: dir, saves: func(round uint64) bool { return round == saved }}
@@ -201,10 +201,10 @@ func TestResume(t *testing.T) {
 						return nil
 					}
 					if kill%2 == 0 {
-						cancel() // a signal: the run saves itself
+						cancel() // After a signal the run saves its state.
 						return nil
 					}
-					return died // nothing more is written
+					return died // After a crash nothing more is written.
 				})
 				cancel()
 				if !errors.Is(err, died) && !errors.Is(err, context.Canceled) {
@@ -224,7 +224,7 @@ func TestResume(t *testing.T) {
 			}
 		})
 	}
-	// Nothing goes on as another job.
+	// A run does not resume with a different job.
 	dir := t.TempDir()
 	run(t, task(t, impatient), Options{Dir: dir})
 	if _, _, err := Run(t.Context(), task(t, impatient, "seed=2"), Options{Dir: dir, Resume: true}, nil); err == nil || !strings.Contains(err.Error(), "is of another job") {
@@ -243,7 +243,7 @@ func TestReplay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Who counts comes from the file, whatever clients would take now.
+	// The file determines which clients count, whatever their latency is now.
 	other := task(t, impatient, atOnce)
 	again := t.TempDir()
 	if _, got := run(t, other, Options{Replay: file, Dir: again}); got != want {
@@ -293,8 +293,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// A job that went back, and then forward again to a cut that it had left behind, is replayed
-// along the rounds that are in its model.
+// A job was rolled back, and then resumed from a later checkpoint that it had left behind. The replay follows the
+// rounds that are in its model.
 func TestReplayLeftBehind(t *testing.T) {
 	dir := t.TempDir()
 	_, want := run(t, task(t, impatient, "closing.late=drop"), Options{Dir: dir})
@@ -342,7 +342,7 @@ func TestReplayLeftBehind(t *testing.T) {
 	}
 }
 
-// A round that never can close ends the run, and the file of decisions says why.
+// A round that can never commit ends the run, and the file of decisions says why.
 func TestNeverCloses(t *testing.T) {
 	dir := t.TempDir()
 	_, w, err := Run(t.Context(), task(t, impatient, "closing.deadline=1ms", "closing.grace=0s"), Options{Dir: dir}, func(*watch.Round) error { return nil })
@@ -363,7 +363,7 @@ func TestNeverCloses(t *testing.T) {
 	}
 }
 
-// Clients take as long as the job says: half of them no longer than the median.
+// The clients' latencies follow the job's settings: half of them are at most the median.
 func TestLatency(t *testing.T) {
 	l := latency{job.Latency{Median: job.Duration(10 * time.Second), Spread: 0.5, Jitter: 0.5, Dropout: 0.2}, 1}
 	const n = 4000
@@ -376,7 +376,7 @@ func TestLatency(t *testing.T) {
 		}
 	}
 	slices.Sort(took)
-	// Together both have a deviation of √½ in the logarithm: 84 % are within a factor e^√½.
+	// Spread and jitter together give the logarithm a deviation of √½, so 84 % are below the median times e^√½.
 	if m, far := took[n/2].Seconds(), took[n*841/1000].Seconds(); m < 9.5 || m > 10.5 || far < 19 || far > 21.6 || failed < 700 || failed > 900 {
 		t.Errorf("median %v, 84 %% within %v, %d of %d failed", took[n/2], took[n*841/1000], failed, n)
 	}

@@ -43,7 +43,7 @@ func simulate(t *testing.T, fields string) Result {
 	return res
 }
 
-// With n machines of availability A, goodput is A, and that of a data-parallel job Aⁿ.
+// With n machines of availability A, the goodput of DiLoCo is A, and that of a data-parallel job is Aⁿ.
 func TestClosedForms(t *testing.T) {
 	for _, x := range []struct {
 		fields string

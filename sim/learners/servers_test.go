@@ -12,7 +12,8 @@ import (
 	"tributary/shard"
 )
 
-// A shard drops invalid updates, which the status counts, and holds back the furthest ones.
+// A shard drops invalid updates, which the status counts. When it is short of room, it defers the updates for the most
+// distant rounds.
 func TestShardRefuses(t *testing.T) {
 	p := compile(t, plan.Compile, "ranks: 1, shards: 1, diloco: {fragments: 4}, encoding: int4")
 	tail := wire.Int4.Append(nil, make([]float32, 125), &wire.How{})
@@ -68,7 +69,7 @@ func TestShardRefuses(t *testing.T) {
 	}
 }
 
-// The budget need not hold what all learners could send at once.
+// The memory budget need not hold all updates that the learners could send at once.
 func TestBudget(t *testing.T) {
 	compile(t, plan.Compile, "ranks: 512, memory_budget: 1MiB, diloco: {fragments: 2}")
 }

@@ -46,7 +46,7 @@ func allAre(x []float32, want uint64) bool {
 	return slices.Min(x) == float32(want) && slices.Max(x) == float32(want)
 }
 
-// A worker has the reference of its step, and a follower never a mixture of two.
+// A worker gets the shadow model of its step, and a follower never gets a mixture of two versions.
 func TestFollow(t *testing.T) {
 	const n, every = 400, 3
 	c, p := counting(t, n, optim.ShadowSpec{Reference: true, Rate: 1, Every: every})
@@ -87,14 +87,14 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// deaf is a connection that loses what coordinators broadcast.
+// deaf is a connection that drops the coordinator's broadcasts.
 type deaf struct{ comm.Conn }
 
 func (c deaf) Subscribe(subject string, _ func(string, *wire.Message)) (comm.Subscription, error) {
 	return c.Conn.Subscribe(subject, func(_ string, m *wire.Message) { m.Release() })
 }
 
-// The answer to its question is enough for a follower: it waits for no beacon.
+// A follower needs only the answer to its request, and does not wait for the coordinator's heartbeat.
 func TestFollowWithoutBeacon(t *testing.T) {
 	c, p := counting(t, 400, optim.ShadowSpec{Reference: true})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -120,7 +120,7 @@ func TestFollowWithoutShadow(t *testing.T) {
 	}
 }
 
-// BenchmarkFollow is a follower's fetch of 25 M parameters beside a new worker's first pull.
+// BenchmarkFollow compares a follower's fetch of 25 M parameters with a new worker's first pull.
 func BenchmarkFollow(b *testing.B) {
 	c, p := counting(b, 25e6, optim.ShadowSpec{Reference: true})
 	conn := c.Connect("reader")

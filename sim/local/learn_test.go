@@ -13,7 +13,7 @@ import (
 	"tributary/sim/local"
 )
 
-// A learner that diverges ends alone. One that leaves has every inner step counted once.
+// A learner that diverges ends without affecting the others. If a learner leaves, each of its inner steps counts once.
 func TestLearn(t *testing.T) {
 	ctx := t.Context()
 	must := func(err error) {

@@ -20,11 +20,11 @@ import (
 	"tributary/sim/local"
 )
 
-// The programs below are written against released versions and only ever copied, never
-// adapted: what they use has to compile, and to do the same.
+// The programs below were written against released versions, and must never be adapted. They must keep compiling and
+// giving the same results.
 
-// worker84be7ef is a worker as commit 84be7ef had them: it makes its own gradients, keeps
-// the state of its ranks on the servers, and opens the plan itself.
+// worker84be7ef is a worker for the API of commit 84be7ef. It allocates its own gradients, keeps the state of its ranks
+// on the servers, and opens the plan itself.
 func worker84be7ef(ctx context.Context, conn comm.Conn, name string) (err error) {
 	var plan *client.Plan
 	w, err := client.Join(ctx, client.Options{Conn: conn, Job: "line", Worker: name, JoinTimeout: time.Minute, OnWait: func(string) {},
@@ -64,7 +64,7 @@ func worker84be7ef(ctx context.Context, conn comm.Conn, name string) (err error)
 		for _, rank := range work.Ranks {
 			seen[rank]++
 			w.SaveState(rank, binary.LittleEndian.AppendUint64(nil, seen[rank]))
-			grad := slices.Clone(work.Params) // of half the square
+			grad := slices.Clone(work.Params) // This is the gradient of half the squared norm.
 			err := w.Push(ctx, client.Contribution{Rank: rank, Step: work.Step, Version: work.Version, Grad: grad, Loss: 1, Examples: 8})
 			if err != nil && !errors.Is(err, client.ErrNotMine) {
 				return err
@@ -73,8 +73,8 @@ func worker84be7ef(ctx context.Context, conn comm.Conn, name string) (err error)
 	}
 }
 
-// workerB13a6a2 is one as commit b13a6a2 had them: servers read gradients where they are
-// made, and the worker says how it goes.
+// workerB13a6a2 is a worker for the API of commit b13a6a2. It writes its gradients into shared buffers, and reports
+// metrics.
 func workerB13a6a2(ctx context.Context, conn comm.Conn, name string) (err error) {
 	w, err := client.Join(ctx, client.Options{Conn: conn, Control: conn, Job: "line", Worker: name})
 	if err != nil {

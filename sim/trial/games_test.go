@@ -17,7 +17,7 @@ import (
 	"tributary/worker"
 )
 
-// compiled is the default job with assignments, between which semicolons stand, or why it cannot run.
+// compiled returns the default job with the given assignments, which semicolons separate.
 func compiled(sets string) (*worker.Task, error) {
 	s := job.Default()
 	for set := range strings.SplitSeq(sets, "; ") {
@@ -58,7 +58,7 @@ func ending(t testing.TB, task *worker.Task) (params []float32, last []measure.V
 	return params, last
 }
 
-// workerCounts are those of the clusters that a result without one is compared with.
+// workerCounts returns the numbers of workers of the clusters with which a local result is compared.
 func workerCounts() []int {
 	if os.Getenv("TRIBUTARY_LONG") == "1" {
 		return []int{1, 2, 5}
@@ -68,8 +68,8 @@ func workerCounts() []int {
 
 const smallNet = "model={kind: mlp, hidden: [5]}; chunk=100; "
 
-// Games, graphs and estimates give one model without a cluster and with 1, 2 and 5 workers, of which
-// one leaves, on shards that cut their tensors.
+// Games, graphs and gradient estimators give the same model without a cluster and with 1, 2 and 5 workers. One worker
+// leaves, and the shards split the tensors.
 func TestSameModel(t *testing.T) {
 	for _, sets := range []string{
 		"objective=nash", "objective=nash; optimizer.rule=adam; optimizer.project=simplex 0.001",
@@ -96,8 +96,8 @@ func TestSameModel(t *testing.T) {
 	}
 }
 
-// Players move at once: on x·y descent-ascent lengthens the field by exactly √(1 + lr²) in each step.
-// One after the other, they would circle.
+// The players move simultaneously, so on x·y descent-ascent lengthens the field by exactly √(1 + lr²) in each step.
+// With alternating moves they would circle.
 func TestPlayersMoveAtOnce(t *testing.T) {
 	residual := func(steps int) float64 {
 		_, m := ending(t, taskWith(t, fmt.Sprint("objective={rule: saddle, hyper: {rows: 1}}; optimizer.rule=sgd; optimizer.hyper.lr=0.5; steps=", steps)))
@@ -111,7 +111,7 @@ func TestPlayersMoveAtOnce(t *testing.T) {
 func TestGamesSettle(t *testing.T) {
 	const biased = "[0,-1,2, 1,0,-1, -2,1,0" // rock, paper, scissors with the equilibrium ¼, ½, ¼
 	for sets, most := range map[string]float64{
-		"objective=saddle; steps=100": 10. / 100, "objective=saddle; steps=2000": 10. / 2000, // aog: as 1/t
+		"objective=saddle; steps=100": 10. / 100, "objective=saddle; steps=2000": 10. / 2000, // The error of aog falls as 1/t.
 		"objective=saddle; optimizer.rule=cgo; optimizer.hyper={lr: 0.4, alpha: 4}; steps=1000":                                        2e-3,
 		"objective={rule: saddle, hyper: {rows: 3, matrix: " + biased + "]}}; optimizer.rule=extragradient; optimizer.project=simplex": 1e-3,
 		"objective={rule: nash, hyper: {actions: [3,3], temperature: 0, payoffs: " + biased + ", 0,1,-2, -1,0,1, 2,-1,0]}}; steps=300": 1e-4,

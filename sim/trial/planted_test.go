@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// Faults that the tests must find. Without TRIBUTARY_LONG=1 it is only checked that each can
-// still be planted.
+// The tests must find each planted fault. Without TRIBUTARY_LONG=1, this test only checks that each can still be
+// planted.
 func TestPlantedFaults(t *testing.T) {
 	for _, f := range []struct{ name, file, old, planted, test string }{
 		{"a batch by rank", "streams.go", "\t\tranks = 1\n", "", "TestCoordinatesJoin"},

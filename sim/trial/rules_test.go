@@ -10,8 +10,8 @@ import (
 	"tributary/optim"
 )
 
-// A trial has the result of a cluster for every rule that takes one gradient, on the model and
-// schedule of the built-in job. Without TRIBUTARY_LONG=1 every eighth rule stands for them.
+// A trial has the same result as a cluster for every rule that takes one gradient, with the model and schedule of the
+// built-in job. Without TRIBUTARY_LONG=1, only every eighth rule is tested.
 func TestEveryRuleAsOnACluster(t *testing.T) {
 	for i, name := range optim.Names() {
 		r, err := optim.New[float32](name, nil)
@@ -31,7 +31,7 @@ func TestEveryRuleAsOnACluster(t *testing.T) {
 	}
 }
 
-// However many ranks share the coordinates, their sum is one estimate of one batch.
+// The ranks' estimates add up to one estimate for one batch, however many ranks share the coordinates.
 func TestCoordinatesJoin(t *testing.T) {
 	const sets = smallNet + "estimate=coordinates; steps=3; batch=4; ranks="
 	want, _ := ending(t, taskWith(t, sets+"1"))

@@ -18,7 +18,7 @@ import (
 	"tributary/worker"
 )
 
-// tuned is a small search.
+// tuned returns a small search.
 func tuned(t *testing.T, by string, workers int) *worker.Task {
 	t.Helper()
 	s := job.Default()
@@ -39,9 +39,8 @@ func tuned(t *testing.T, by string, workers int) *worker.Task {
 	return task
 }
 
-// A search has one table for every number of workers, also if one of them leaves, and it is
-// that of a plain loop: each answer in its own row, each question from all answers of the steps
-// before.
+// A search has the same results for any number of workers, even if one leaves. They equal those of a plain loop, which
+// stores each result in its own row and chooses each trial from the results of all earlier steps.
 func TestSearch(t *testing.T) {
 	for _, way := range search.Methods() {
 		t.Run(way.Name, func(t *testing.T) {
@@ -77,8 +76,8 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-// With a quorum, steps go on without slow trials, and further ones make up for the rows that stay
-// empty. Whoever was late, there are enough answers, each that of its own settings.
+// With a quorum, steps commit without the slow trials, and further trials replace them. There are always enough
+// results, and each belongs to its own settings.
 func TestSlowTrials(t *testing.T) {
 	for _, late := range []string{"count", "drop"} {
 		task := taskWith(t, "ranks=1; workers=3; closing={quorum: 1, grace: 1ns, late: "+late+"}; search={trials: 9, parallel: 3, over: [{field: steps, from: 1, to: 300, log: true, whole: true}]}")
@@ -102,7 +101,7 @@ func TestGrid(t *testing.T) {
 	}
 }
 
-// A worker outwaits the trial of another that takes longer than any step of training would.
+// A worker waits for another worker's trial, even if that takes longer than any training step would.
 func TestWorkersWaitForSlowTrials(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		task := taskWith(t, "steps=2; workers=2; servers=1; search={trials: 4, parallel: 2, over: [{field: batch, values: [4, 8]}]}")

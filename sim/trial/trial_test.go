@@ -21,7 +21,7 @@ import (
 	"tributary/worker"
 )
 
-// leaving is the connection of a worker that goes away after some messages.
+// leaving is the connection of a worker that disappears after some messages.
 type leaving struct {
 	comm.Conn
 	leave func()
@@ -35,14 +35,14 @@ func (l *leaving) Publish(subject string, h *wire.Header, tail []byte) error {
 	return l.Conn.Publish(subject, h, tail)
 }
 
-// onCluster trains a job on servers and workers, of whom one leaves halfway, unless it is 0.
+// onCluster trains a job on servers and workers. The worker with the number leaver, unless that is 0, leaves halfway.
 // Time is virtual, so waiting for heartbeats costs nothing.
 func onCluster(t *testing.T, task *worker.Task, leaver int) (params []float32) {
 	bubble.Test(t, func(t *testing.T) { params = trained(t, task, leaver) })
 	return params
 }
 
-// trained is [onCluster] on the caller's clock.
+// trained is like [onCluster], on the caller's clock.
 func trained(t *testing.T, task *worker.Task, leaver int) []float32 {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -98,8 +98,8 @@ func trained(t *testing.T, task *worker.Task, leaver int) []float32 {
 	return m.Params
 }
 
-// A trial has the bits of a cluster, for rules with and without sums, two pushes, a point of
-// evaluation, a memory of gradients, and for aggregations and losses.
+// A trial's result is bitwise identical to a cluster's. The test covers rules with and without reductions, with two
+// pushes, a point of evaluation or stored gradients, and several aggregations and losses.
 func TestTrialIsTheJob(t *testing.T) {
 	for name, set := range map[string]func(s *job.Spec){
 		"adamw":         func(*job.Spec) {},
@@ -138,9 +138,9 @@ func TestTrialIsTheJob(t *testing.T) {
 	}
 }
 
-// Objectives with tensors or a memory of their own have one result for any number of servers
-// and workers, also if one of these leaves and others take over its ranks. Their tensors have
-// a rule of their own, and learn. All have a shadow.
+// Objectives with their own tensors or state have the same result for any number of servers and workers, even if a
+// worker leaves and others take over its ranks. Their tensors are trained with their own rule. All of the jobs have a
+// shadow model.
 func TestOwnTensors(t *testing.T) {
 	for _, name := range objectivetest.Names("legendretron", "correctness_aware", "aldr", "road", "meco", "nce", "sy_con", "latency_nas") {
 		t.Run(name, func(t *testing.T) {

@@ -74,7 +74,7 @@ func TestSameJob(t *testing.T) {
 	const a = `{"name":"x","steps":5,"optimizer":{"rule":"sgd","hyper":{"lr":1}},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`
 	for b, want := range map[string]string{
 		a:                                       "",
-		strings.Replace(a, `"steps":5,`, "", 1): "", // what is not named is the job's
+		strings.Replace(a, `"steps":5,`, "", 1): "", // A field that the parent omits may have any value.
 		strings.Replace(a, `"steps":5`, `"steps":6`, 1): "steps is 5 there and 6 here",
 		strings.Replace(a, `[2]`, `[3]`, 1):             "tensor w has shape [2] there and [3] here",
 		strings.Replace(a, `"lr":1`, `"lr":2`, 1):       "optimizer.hyper.lr is 1 there and 2 here",
@@ -93,7 +93,7 @@ func TestSameJob(t *testing.T) {
 	}
 }
 
-// With fragments rda is by tensor in a new job; the same script joins a stored job in which it is not.
+// In a new job with fragments, rda works by tensor. The same script can still join a stored job in which it does not.
 func TestSameJobWithRDA(t *testing.T) {
 	named := json.RawMessage(`{"diloco":{},"aggregate":{"rule":"rda"},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]}}`)
 	here, err := jobfile.Parse(named)
@@ -107,8 +107,7 @@ func TestSameJobWithRDA(t *testing.T) {
 	}
 }
 
-// TestCompiled: a job whose tensors have the names of torch.compile is that of a parent
-// who has the model's own.
+// A parent with an uncompiled model can join a job whose tensors have the names that torch.compile gives them.
 func TestCompiled(t *testing.T) {
 	const named = `{"name":"x","optimizer":{"groups":[{"match":["a.w"],"hyper":{"lr":1}}]},"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"a.w","shape":[2]},{"name":"b","shape":[2]}]}}`
 	there, err1 := jobfile.Parse([]byte(strings.ReplaceAll(named, "a.w", "a._orig_mod.w")))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A turn may be too short to know its processor time, which JSON could not say as a ratio.
+// A run may be too short to measure its CPU time. That must not produce a ratio that JSON cannot hold.
 func TestMeasuresOfShortTurns(t *testing.T) {
 	ways := []string{"shared", "tcp"}
 	runs := [][]stepResult{{{Step: 1, CPU: 0}, {Step: 2, CPU: 3}}, {{Step: 4, CPU: 5}, {Step: 4, CPU: 6}}}

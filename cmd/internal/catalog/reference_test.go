@@ -13,7 +13,7 @@ import (
 	"tributary/world"
 )
 
-// docs/reference/optimizers.md says of every rule what the rule says of itself.
+// docs/reference/optimizers.md contains every update rule's own description.
 func TestOptimizersPage(t *testing.T) {
 	var table, rules strings.Builder
 	for _, name := range optim.Names() {
@@ -45,7 +45,7 @@ func TestOptimizersPage(t *testing.T) {
 		"| rule | | pushed | passes | state | sparse gradients |\n| --- | --- | --- | --- | --- | --- |\n"+table.String()+rules.String())
 }
 
-// docs/reference/objectives.md says of every objective what it says of itself.
+// docs/reference/objectives.md contains every objective's own description.
 func TestObjectivesPage(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../objectives.md).\n")
@@ -65,7 +65,7 @@ func TestObjectivesPage(t *testing.T) {
 	pagetest.Keep(t, "../../../docs/reference/objectives.md", b.String())
 }
 
-// docs/reference/worlds.md says of every world what it says of itself.
+// docs/reference/worlds.md contains every world's own description.
 func TestWorldsPage(t *testing.T) {
 	page := "# Worlds\n\nAll values of `world`, as `tributary rules --world NAME` explains them. [How policies are trained](../policies.md).\n"
 	for _, name := range world.Names() {
@@ -75,7 +75,7 @@ func TestWorldsPage(t *testing.T) {
 	pagetest.Keep(t, "../../../docs/reference/worlds.md", page)
 }
 
-// docs/reference/estimates.md says of every estimate what it says of itself.
+// docs/reference/estimates.md contains every gradient estimator's own description.
 func TestEstimatesPage(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("# Estimates\n\nAll values of `estimate`, as `tributary rules --estimate NAME` explains them.\n")
@@ -91,7 +91,7 @@ func TestEstimatesPage(t *testing.T) {
 	pagetest.Keep(t, "../../../docs/reference/estimates.md", b.String())
 }
 
-// docs/reference/strategies.md says of every strategy which fields it stands for.
+// docs/reference/strategies.md lists the fields that each strategy sets.
 func TestStrategiesPage(t *testing.T) {
 	var b strings.Builder
 	b.WriteString("# Federated strategies\n\nAll values of `strategy`, as `tributary rules --strategy` prints them. Explicit fields of a job file win.\n" +
@@ -107,7 +107,7 @@ func TestStrategiesPage(t *testing.T) {
 	pagetest.Keep(t, "../../../docs/reference/strategies.md", b.String())
 }
 
-// sentence is text with a capital, unless it begins with a name.
+// sentence capitalizes text, unless it begins with a name.
 func sentence(text string) string {
 	first, rest, _ := strings.Cut(text, " ")
 	if _, name := optim.Lookup(first); name || first == "" {

@@ -10,7 +10,7 @@ import (
 	"tributary/optim"
 )
 
-// rulesText is what `tributary rules` prints.
+// rulesText returns the output of `tributary rules`.
 func rulesText(t *testing.T, c RulesCmd) string {
 	t.Helper()
 	var b strings.Builder
@@ -20,7 +20,7 @@ func rulesText(t *testing.T, c RulesCmd) string {
 	return b.String()
 }
 
-// The list has every rule, and the page of a rule every hyper-parameter.
+// The list has every update rule, and a rule's page has all of its hyper-parameters.
 func TestRules(t *testing.T) {
 	list := rulesText(t, RulesCmd{})
 	var all []ruleInfo
@@ -51,7 +51,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// The same of rules that combine contributions.
+// The list has every aggregation rule, and a rule's page has all of its hyper-parameters.
 func TestAggregations(t *testing.T) {
 	list := rulesText(t, RulesCmd{Aggregate: true})
 	for _, name := range aggregate.Names() {
@@ -79,7 +79,7 @@ func TestAggregations(t *testing.T) {
 	}
 }
 
-// What is said about rules of each kind.
+// The pages state the right facts about each kind of rule.
 func TestRulesFacts(t *testing.T) {
 	for name, want := range map[string][]string{
 		"sgd":                 {"pushes grad; 1 pass without sums; row-sparse\n    state: none\n", "lr 0.01, momentum 0, "},
@@ -126,7 +126,7 @@ func TestWhere(t *testing.T) {
 	}
 }
 
-// The name of a loss needs no flag.
+// `tributary rules NAME` finds an objective without the flag --objective.
 func TestRuleOfAnObjective(t *testing.T) {
 	if got := rulesText(t, RulesCmd{Rule: "ldr"}); got != rulesText(t, RulesCmd{Rule: "ldr", Objective: true}) {
 		t.Error(got)

@@ -16,16 +16,16 @@ import (
 	"tributary/comm/wire"
 )
 
-// site is a broker whose users have JWTs. What workers may do stands with a signing key of
-// their account, which the broker alone knows.
-type site struct {
+// jwtBroker is a broker whose users have JWTs. The workers' permissions are attached to a signing key of their account,
+// which only the broker knows.
+type jwtBroker struct {
 	t        *testing.T
 	broker   *server.Server
 	resolver *server.MemAccResolver
 	operator nkeys.KeyPair
 	account  *jwt.AccountClaims
-	workers  nkeys.KeyPair // signs them
-	own      nkeys.KeyPair // signs servers
+	workers  nkeys.KeyPair // signs the workers' JWTs
+	own      nkeys.KeyPair // signs the servers' JWTs
 }
 
 func must[T any](t *testing.T) func(T, error) T {
@@ -38,10 +38,10 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-func newSite(t *testing.T) *site {
+func newJWTBroker(t *testing.T) *jwtBroker {
 	t.Helper()
 	key, text := must[nkeys.KeyPair](t), must[string](t)
-	s := &site{t: t, resolver: &server.MemAccResolver{}, operator: key(nkeys.CreateOperator()), own: key(nkeys.CreateAccount()), workers: key(nkeys.CreateAccount())}
+	s := &jwtBroker{t: t, resolver: &server.MemAccResolver{}, operator: key(nkeys.CreateOperator()), own: key(nkeys.CreateAccount()), workers: key(nkeys.CreateAccount())}
 	s.account = jwt.NewAccountClaims(text(s.own.PublicKey()))
 	scope := jwt.NewUserScope()
 	scope.Key, scope.Role = text(s.workers.PublicKey()), "worker"
@@ -60,15 +60,15 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) store() {
+func (s *jwtBroker) store() {
 	s.t.Helper()
 	if err := s.resolver.Store(s.account.Subject, must[string](s.t)(s.account.Encode(s.operator))); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-// user returns how somebody reaches the broker, and his public key.
-func (s *site) user(name string, signer nkeys.KeyPair) (b Broker, public string) {
+// user returns the flags with which a new user reaches the broker, and the user's public key.
+func (s *jwtBroker) user(name string, signer nkeys.KeyPair) (b Broker, public string) {
 	s.t.Helper()
 	pair := must[nkeys.KeyPair](s.t)(nkeys.CreateUser())
 	c := jwt.NewUserClaims(must[string](s.t)(pair.PublicKey()))
@@ -84,18 +84,18 @@ func (s *site) user(name string, signer nkeys.KeyPair) (b Broker, public string)
 	return b, c.Subject
 }
 
-func (s *site) revoke(public string) {
+func (s *jwtBroker) revoke(public string) {
 	s.t.Helper()
 	s.account.Revoke(public)
 	s.store()
 	s.broker.UpdateAccountClaims(must[*server.Account](s.t)(s.broker.LookupAccount(s.account.Subject)), s.account)
 }
 
-// What a worker may do the broker alone decides: a direct connection opens with what came
-// through it, for the subjects that the worker has there. Its JWT opens nothing. With
-// TRIBUTARY_LONG, whoever is revoked hears nothing more after a while.
+// Only the broker decides what a worker may do. A direct connection needs a token that came through the broker, and
+// allows the subjects that the worker has there. The worker's JWT does not open one. With TRIBUTARY_LONG, the test also
+// checks that a revoked worker stops receiving messages after a while.
 func TestBrokerJudges(t *testing.T) {
-	s := newSite(t)
+	s := newJWTBroker(t)
 	log := slog.New(slog.DiscardHandler)
 	asServer, _ := s.user("ps-1", s.own)
 	asWorker, public := s.user("w", s.workers)
@@ -106,7 +106,7 @@ func TestBrokerJudges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go e.Run(t.Context()) // its error would be seen below
+	go e.Run(t.Context()) // A failure would show in the checks below.
 	through := make(chan string, 100)
 	if _, err := node.Data.Subscribe("tb.j.shard.0.*", func(subject string, m *wire.Message) {
 		if m.Kind == wire.AskAddress {
@@ -137,7 +137,7 @@ func TestBrokerJudges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The first tensor waits for the way without the broker.
+	// The first tensor waits until the direct connection is open.
 	if err := worker.Data.Publish("tb.j.shard.0.w", &wire.Header{Kind: wire.Push, Job: "j", Worker: "w"}, []byte{0, 0, 0, 0}); err != nil {
 		t.Fatal(err)
 	}

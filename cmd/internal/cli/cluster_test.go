@@ -12,7 +12,7 @@ import (
 	"tributary/cluster/gossip"
 )
 
-// Secrets come from the line or a file, and show nowhere.
+// Secrets come from the command line or from a file, and are never printed.
 func TestSecret(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"token": " s3cret\n", "empty": "\n"} {

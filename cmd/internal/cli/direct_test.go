@@ -19,8 +19,8 @@ import (
 	"tributary/comm/wire"
 )
 
-// A server and a worker that reach their broker by TLS and with a key talk the same way to
-// each other, without a further flag; without the key there is no way to the server.
+// If a server and a worker use TLS and a key with their broker, their direct connection does too, without a further
+// flag. A client without the key cannot connect to the server.
 func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 	user, err := nkeys.CreateUser()
 	if err != nil {
@@ -59,7 +59,7 @@ func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go e.Run(t.Context()) // its error would be seen below
+	go e.Run(t.Context()) // A failure would show in the checks below.
 	if n := len(strings.Fields(address)); n != 3 {
 		t.Fatalf("address %q without a certificate's fingerprint", address)
 	}
@@ -78,7 +78,7 @@ func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 	if err := node.Data.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// Another server gets at checkpoint files.
+	// Another server can request checkpoint files.
 	asked := make(chan struct{})
 	must[comm.Subscription](t)(node.Data.Subscribe(comm.FilesSubject("j", "ps-1", "*"), func(_ string, m *wire.Message) { m.Release(); close(asked) }))
 	peer := must[comm.Conn](t)(Direct{"tcp"}.Dialer(node, b, "ps-2")(t.Context(), address, "j", ""))
@@ -95,7 +95,7 @@ func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 	if _, err := worker.Data.Subscribe(comm.WorkerSubject("j", "w"), func(_ string, m *wire.Message) { m.Release() }); err != nil {
 		t.Fatal(err)
 	}
-	// The first tensor waits for the way without the broker.
+	// The first tensor waits until the direct connection is open.
 	if err := worker.Data.Publish("tb.j.shard.0.w", &wire.Header{Kind: wire.Push, Job: "j", Worker: "w"}, []byte{0, 0, 0, 0}); err != nil {
 		t.Fatal(err)
 	}

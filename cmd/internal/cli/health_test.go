@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// serveHealth answers for dir until the test ends or the result is called.
+// serveHealth answers health requests for dir until the test ends or stop is called.
 func serveHealth(t *testing.T, dir string, state func() error) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -35,7 +35,7 @@ func serveHealth(t *testing.T, dir string, state func() error) (stop func()) {
 	}
 }
 
-// check compares what tributary health would say; "" means that it serves.
+// check compares the answer of tributary health with want. An empty want means that the process is ready.
 func check(t *testing.T, dir, want string) {
 	t.Helper()
 	if err := AskHealth(dir); err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The broker's token lets train, stop and delete: it must not be what a dashboard has.
+// The broker's token allows training, stopping and deleting, so a dashboard must not get it as its HTTP token.
 func TestHTTPToken(t *testing.T) {
 	if _, _, err := (HTTP{HTTPToken: "one"}).Listen("127.0.0.1:0", 0, "two", "one"); err == nil || !strings.Contains(err.Error(), "broker") {
 		t.Errorf("the broker's token opens a view: %v", err)

@@ -8,14 +8,14 @@ type serve struct {
 	Host string
 }
 
-var served serve // by the last run
+var served serve // the flags of the latest run
 
 func (c *serve) Run() error {
 	served = *c
 	return nil
 }
 
-// Kubernetes sets variables in every container for each Service beside it.
+// Kubernetes sets variables in every container for each Service in its namespace. They must not be read as flags.
 func TestServicesSetNoFlags(t *testing.T) {
 	for _, service := range []string{"PS", "TRIBUTARY", "TRIBUTARY_BROKER"} {
 		for name, value := range map[string]string{"_SERVICE_HOST": "10.0.0.1", "_SERVICE_PORT": "4333", "_PORT": "tcp://10.0.0.1:4333",

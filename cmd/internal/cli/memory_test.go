@@ -34,7 +34,7 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// The pace follows what lives: a heap of 400 MB gets no 400 MB of garbage.
+// The collector's pace follows the live heap: 400 MB of live data do not allow 400 MB of garbage.
 func TestPace(t *testing.T) {
 	before := debug.SetGCPercent(100)
 	defer debug.SetGCPercent(before)

@@ -12,12 +12,12 @@ func TestOldNames(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	for _, name := range []string{"TRIBUTARY_LEASE_TTL", "TRIBUTARY_BROKER_USER"} {
-		t.Setenv(name, "") // is put back at the end
+		t.Setenv(name, "") // This restores the variable at the end of the test.
 		os.Unsetenv(name)
 	}
 	var said strings.Builder
 	takeOldNames(&said)
-	takeOldNames(&said) // as a child does
+	takeOldNames(&said) // The second call is like that of a child process.
 	if want := "deprecated: PS_LEASE_TTL, PS_USER: write TRIBUTARY_LEASE_TTL, TRIBUTARY_BROKER_USER\n"; said.String() != want {
 		t.Errorf("said %q, want %q", said.String(), want)
 	}

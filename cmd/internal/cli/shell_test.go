@@ -41,7 +41,7 @@ func TestComplete(t *testing.T) {
 		"u":                "up",
 		"up --p":           "--plain",
 		"up --plain --l":   "--level",
-		"up ":              "", // files
+		"up ":              "", // The shell proposes files.
 		"up -p --level ":   "info warn",
 		"--level warn r":   "rules",
 		"tell ":            "bash zsh",

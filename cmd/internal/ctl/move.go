@@ -15,7 +15,7 @@ import (
 	"tributary/watch"
 )
 
-// moveTime is how long commands wait at least for shards to move.
+// moveTime is the minimum time that commands wait for shards to move.
 const moveTime = 5 * time.Minute
 
 // DrainCmd is the command `drain`, which moves all shards, coordinators and checkpoints off a server.
@@ -89,7 +89,7 @@ func (c *RebalanceCmd) Run(ctx context.Context) error {
 	})
 }
 
-// shardsBy says how many shards each server has.
+// shardsBy describes how many shards each server has.
 func shardsBy(s *watch.Status) string {
 	var each []string
 	for _, n := range s.Nodes {

@@ -8,7 +8,7 @@ import (
 	"tributary/job"
 )
 
-// What is recommended can serve the job.
+// The recommended worker can serve the job.
 func TestWorkersOf(t *testing.T) {
 	for kind, want := range map[string]string{"mlp": "tributary worker run --job j", "tensors": "for PyTorch, its script"} {
 		s := job.Default()

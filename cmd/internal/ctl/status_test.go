@@ -10,7 +10,7 @@ import (
 	"tributary/watch"
 )
 
-// Programs read how long a job waits where it stood in commit 84be7ef, too.
+// The JSON still has the duration of a wait in the field that commit 84be7ef used.
 func TestWaitingSeconds(t *testing.T) {
 	b, err := json.Marshal(statusJSON(watch.Status{Job: "a", WaitingFor: &watch.Wait{Seconds: 1.5}}))
 	if err != nil {

@@ -9,8 +9,7 @@ import (
 	"tributary/watch"
 )
 
-// The line never wraps, however narrow the terminal, and shows as much as there is
-// room for.
+// The progress line never wraps, however narrow the terminal is, and shows as many figures as fit.
 func TestProgressFits(t *testing.T) {
 	figures := []string{"loss 0.1234", "accuracy not measured yet", "35.1 steps/s", "1994.3 MB/s", "12 min left"}
 	for width := range 200 {
@@ -27,7 +26,7 @@ func TestProgressFits(t *testing.T) {
 	}
 }
 
-// That trials take time is no news; that their worker is lost is.
+// A search does not report that it waits for running trials, but it reports a lost worker.
 func TestTuneWaitsSilently(t *testing.T) {
 	for _, alive := range []bool{true, false} {
 		var out strings.Builder

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The built-in job is as short as people want it; what they say themselves stands.
+// The built-in job's warm-up shrinks with its number of steps, but a warm-up that the user sets is kept.
 func TestShortJobs(t *testing.T) {
 	for _, c := range []struct {
 		set  []string
@@ -34,7 +34,7 @@ func TestShortJobs(t *testing.T) {
 	}
 }
 
-// KEY=@FILE is what the file says, in the place where the job is made.
+// KEY=@FILE is replaced with the file's content on the machine that creates the job.
 func TestSetFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "hyper.json")
 	if err := os.WriteFile(file, []byte(`{"lr": 0.5}`), 0o600); err != nil {

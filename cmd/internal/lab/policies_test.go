@@ -28,7 +28,7 @@ import (
 	"tributary/worker"
 )
 
-// policyTask is the task of tributary up with these assignments.
+// policyTask returns the task of tributary up with these assignments.
 func policyTask(sets string) (*worker.Task, error) {
 	s, err := (&jobflags.Flags{Set: strings.Fields(sets)}).Load()
 	if err != nil {
@@ -37,7 +37,7 @@ func policyTask(sets string) (*worker.Task, error) {
 	return worker.NewTask(s)
 }
 
-// trainPolicy runs it without a cluster.
+// trainPolicy trains that task without a cluster.
 func trainPolicy(sets string) (task *worker.Task, w []float32, err error) {
 	switch task, err = policyTask(sets); {
 	case err != nil:
@@ -89,7 +89,7 @@ func farthest(a, b []float32) (d float64) {
 	return d
 }
 
-// With one epoch the two are the same. With more, PPO compares with the policy that sampled.
+// With one epoch, A2C and PPO are the same. With more, PPO compares with the policy that sampled the rollout.
 func TestA2CIsPPO(t *testing.T) {
 	const both = "world=cartpole world.steps=5 batch=40 steps=200 objective.hyper.lambda=1 objective.hyper.normalize=none optimizer.hyper.betas=[0,0.99] optimizer.hyper.lr=0.0007 optimizer.clip.norm=0.5 world.epochs="
 	apart := func(epochs string) float64 {
@@ -119,7 +119,7 @@ func TestPoliciesLearn(t *testing.T) {
 	}
 }
 
-// A target that copies the parameters after every third update is what they were then.
+// A target network that is copied after every third update holds the parameters of that update.
 func TestTargetIsOnTime(t *testing.T) {
 	probed = nil
 	policyOf(t, "world=tables objective=probe ranks=1 steps=7 optimizer.rule=sgd optimizer.hyper.lr=1")
@@ -128,7 +128,7 @@ func TestTargetIsOnTime(t *testing.T) {
 	}
 }
 
-// probed are the targets of a tensor that counts updates.
+// probed records the target network's values of a tensor that counts updates.
 var probed []float64
 
 func init() {
@@ -142,7 +142,7 @@ func init() {
 		}})
 }
 
-// The page has a command for every objective of games, and each runs.
+// The page has a command for every objective of reinforcement learning, and each command runs.
 func TestPolicyPapers(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/rl-papers.md")
 	if err != nil {
@@ -203,7 +203,7 @@ func TestPolicyMistakes(t *testing.T) {
 	}
 }
 
-// A trained policy goes on with its critic, or under another objective without it.
+// A trained policy can be trained further with its critic, or under another objective without it.
 func TestPolicyIsContinued(t *testing.T) {
 	t.Chdir(t.TempDir())
 	before := savePolicy(t, "pole", "world=cartpole steps=5")

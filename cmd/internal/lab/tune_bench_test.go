@@ -13,7 +13,7 @@ import (
 	"tributary/worker"
 )
 
-// against runs a command and its baseline in turns, and reports the ratios of their times.
+// against alternates between a command and its baseline, and reports the ratios of their times.
 func against(b *testing.B, command, baseline func() error) {
 	out := cli.Out
 	cli.Out = io.Discard

@@ -32,7 +32,8 @@ func TestTuneSummary(t *testing.T) {
 	}
 }
 
-// The built-in job's hyper-parameters give way to a searched rule; those that the user gave stay, or are refused by name.
+// A searched rule replaces the built-in job's hyper-parameters. Those that the user gave are kept, or are refused by
+// name.
 func TestTuneKeepsGivenValues(t *testing.T) {
 	s, err := tuning(t, "optimizer.rule=adamw,sgd", "optimizer.hyper.lr=0.5").search()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"tributary/cmd/internal/rundir"
 )
 
-// tuning is a search of four short trials.
+// tuning returns a search with four short trials.
 func tuning(t testing.TB, over string, sets ...string) *TuneCmd {
 	up := brief(filepath.Join(t.TempDir(), "run"), sets...)
 	return &TuneCmd{Flags: up.Flags, RunFlags: up.RunFlags, Over: []string{over}, Trials: new(4), By: "grid"}
@@ -58,7 +58,7 @@ func TestTuneRefuses(t *testing.T) {
 	wantLine(t, err, "search.trials", "got 0")
 }
 
-// Fields of the search that have no flag are set as any other. A quorum is one of trials, not of their ranks.
+// --set changes the fields of a search that have no flag. A quorum counts trials, not their ranks.
 func TestTuneTakesSets(t *testing.T) {
 	s, err := tuning(t, "optimizer.hyper.lr=0.01..1", "objective=saddle", "search.parallel=8", "search.holdout=0.1").search()
 	if err != nil || s.Name != "tune-digits" || s.Search.Parallel != 8 || s.Search.Holdout != 0.1 || s.Search.Minimise != "residual" {
@@ -91,7 +91,7 @@ func TestTuneFailedTrials(t *testing.T) {
 	wantLine(t, c.Run(t.Context()), "infeasible", "nearest is trial 1 with model.hidden=[4]")
 }
 
-// Trials shorter than the warm-up run, and a measure that is better the higher keeps its sign.
+// Trials that are shorter than the warm-up still run, and a metric that is maximized keeps its sign.
 func TestTuneShortTrialsAboveALimit(t *testing.T) {
 	c := tuning(t, "optimizer.hyper.lr=1e-9,0.02", "steps=600")
 	c.Steps, c.Keep = 10, []string{"accuracy < 0.999"}
@@ -161,13 +161,13 @@ func TestLandscapeOfFoldersAndCopies(t *testing.T) {
 	cancel()
 	c = landscapeOf(t, run)
 	for _, err := range []error{c.Run(ctx), (&CurvatureCmd{c.finishedFlags}).Run(ctx)} {
-		if fmt.Sprint(err) != context.Canceled.Error() { // which ends the command without a word
+		if fmt.Sprint(err) != context.Canceled.Error() { // A bare cancellation ends the command without a message.
 			t.Errorf("after Ctrl-C: %v", err)
 		}
 	}
 }
 
-// There is a curve also if the game halts before its first evaluation.
+// A curve is plotted even if the game halts before its first evaluation.
 func TestGameRunsAway(t *testing.T) {
 	for _, every := range []string{"5", "50"} {
 		c := brief(filepath.Join(t.TempDir(), "run"), "objective=saddle", "optimizer.rule=sgd", "optimizer.hyper.lr=10", "steps=100", "eval.every="+every)
@@ -176,7 +176,7 @@ func TestGameRunsAway(t *testing.T) {
 	}
 }
 
-// hearing calls do whenever a command prints a text.
+// hearing is a writer that calls do whenever a command prints a given text.
 type hearing struct {
 	text string
 	do   func()

@@ -11,7 +11,7 @@ import (
 	"tributary/worker"
 )
 
-// policyTask is the task of tributary up with these assignments.
+// policyTask returns the task of tributary up with these assignments.
 func policyTask(sets string) (*worker.Task, error) {
 	s, err := (&jobflags.Flags{Set: strings.Fields(sets)}).Load()
 	if err != nil {

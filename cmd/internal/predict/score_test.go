@@ -7,13 +7,12 @@ import (
 	"tributary/dataset"
 )
 
-// TestScore: rows of unknown classes count as wrong and are named, and rare classes
-// have figures of their own.
+// Rows of unknown classes count as wrong and are named, and rare classes get their own figures.
 func TestScore(t *testing.T) {
 	names := []string{"buy", "rent"}
 	for _, c := range []struct {
 		name string
-		rows string // r, b: of that class and right; R, B: wrong; l: of another class; -: without one
+		rows string // r and b are rows of those classes that are right, R and B wrong; l has another class; - has no label
 		want string
 	}{
 		{"even", "rrbbB-", "accuracy 80.00 % (4 of 5 rows with a label)\n"},

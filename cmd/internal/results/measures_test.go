@@ -9,8 +9,7 @@ import (
 	"tributary/measure"
 )
 
-// A summary of an earlier version has no measures by name, and a new one has those fields
-// still.
+// A summary of an earlier version has no list of named metrics, and a new summary still has the old fields.
 func TestSummaries(t *testing.T) {
 	var old rundir.Summary
 	if err := json.Unmarshal([]byte(`{"job":"digits","step":300,"accuracy":0.9777,"test_loss":0.0991,"calibration_error":0.034,"seed":1}`), &old); err != nil {
@@ -37,7 +36,7 @@ func TestSummaries(t *testing.T) {
 	}
 }
 
-// Seeds are summed up measure by measure.
+// Runs with different seeds are summarized metric by metric.
 func TestSpread(t *testing.T) {
 	var s SeedStats
 	for i, x := range []float64{0.9, 0.8} {

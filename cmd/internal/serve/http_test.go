@@ -41,8 +41,7 @@ func TestEndpoints(t *testing.T) {
 	}
 }
 
-// Prometheus reads the token from a file, so it must outlive the process, and nobody else
-// may read it.
+// Prometheus reads the token from a file, so the token must outlive the process, and no other user may read it.
 func TestKeptToken(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "new", tokenFile)
 	for _, made := range []string{"one", "two"} {
@@ -58,7 +57,7 @@ func TestKeptToken(t *testing.T) {
 	}
 }
 
-// What cannot be served safely is not served at all.
+// Metrics are not served if the flags would make that unsafe.
 func TestMetricsRefused(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	for text, f := range map[string]metricsFlags{

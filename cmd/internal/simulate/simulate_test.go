@@ -15,8 +15,8 @@ import (
 	"tributary/cmd/internal/up"
 )
 
-// Runs that differ in their seeds are summed up as far as they have finished, and one that
-// was stopped goes on with the others.
+// The summary of runs with different seeds includes those that have finished, and a stopped run resumes with the
+// others.
 func TestSimulateSeeds(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "run")
 	short := []string{"federated.rounds=3", "federated.clients=10"}
@@ -37,7 +37,7 @@ func TestSimulateSeeds(t *testing.T) {
 	if len(want.Seeds) != 3 || want.SpreadAccuracy == 0 {
 		t.Errorf("summed up %+v", want)
 	}
-	// As if the second one had been killed before it saved anything.
+	// Pretend that the second run was killed before it saved anything.
 	for _, name := range []string{rundir.SummaryFile, "rounds.jsonl", "decisions.jsonl"} {
 		if err := os.Remove(filepath.Join(dir, "seed-2", name)); err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func TestSimulateSeeds(t *testing.T) {
 	}
 }
 
-// Variants that --set makes equal are one, under the name of what it is.
+// Variants that --set makes equal run once, under the name of the resulting strategy.
 func TestSimulateVariants(t *testing.T) {
 	for set, want := range map[string]string{"seed=2": "FedAvg FedYogi", "strategy=FedAdam": "FedAdam", "optimizer.rule=sgd": "FedAvg sgd", "optimizer.rule=lion": "lion"} {
 		runs, err := (&Cmd{Set: []string{set}, Seeds: 1, Dir: t.TempDir()}).runs()
@@ -73,7 +73,7 @@ func TestSimulateVariants(t *testing.T) {
 	}
 }
 
-// What cannot be done is said in one line, before anything begins.
+// Each mistake is reported in one line, before any run begins.
 func TestSimulateMistakes(t *testing.T) {
 	dir := t.TempDir()
 	job := func(text string) string {
@@ -83,7 +83,7 @@ func TestSimulateMistakes(t *testing.T) {
 		}
 		return file
 	}
-	of := func(file string) string { // a folder of a run, by a file that only such runs have
+	of := func(file string) string { // of returns a run's folder with a file that only that kind of run has.
 		dir := filepath.Dir(job("federated: {rounds: 2}"))
 		if err := os.WriteFile(filepath.Join(dir, file), nil, 0o644); err != nil {
 			t.Fatal(err)

@@ -90,7 +90,7 @@ func TestReadsTheNumberThatIsMeant(t *testing.T) {
 	}
 }
 
-// Stored searches read these outputs as they did.
+// Stored searches keep reading these outputs as they did before.
 func TestUnclearOutputIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		output, want string

@@ -7,8 +7,8 @@ import (
 	"tributary/cmd/internal/rundir"
 )
 
-// A run resumes from its checkpoint with other settings. Those that only concern its operation change no bit of the
-// result, and the others take effect.
+// A run resumes from its checkpoint with other settings. Settings that only concern its operation leave the result
+// bitwise identical, and the others take effect.
 func TestResumeWithOtherSettings(t *testing.T) {
 	federated := []string{"federated={clients: 4, rounds: 2}", "strategy=FedAdam", "model={kind: softmax}"}
 	withState := []string{federated[0], "strategy=SCAFFOLD", federated[2], "closing.deadline=2h"}

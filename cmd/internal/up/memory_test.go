@@ -9,8 +9,8 @@ import (
 	"tributary/layout"
 )
 
-// A job that does not fit is refused before it starts; where fewer workers would do, they
-// are proposed.
+// A job that does not fit into memory is refused before it starts. If fewer workers would fit, the message proposes
+// that.
 func TestFits(t *testing.T) {
 	s := job.Default()
 	s.Name, s.Workers, s.Ranks, s.Servers = "large", 64, 64, 1

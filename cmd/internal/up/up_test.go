@@ -68,7 +68,7 @@ func read(t *testing.T, name string) []byte {
 	return b
 }
 
-// files are the contents of a folder.
+// files returns the contents of a folder's files, by name.
 func files(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -88,8 +88,8 @@ func files(t *testing.T, dir string) map[string]string {
 	return all
 }
 
-// A run that has finished stays as it is when it is resumed; made longer, it ends
-// with the model of a run that was as long from the start.
+// Resuming a finished run changes nothing. If the run is made longer, it ends with the same model as a run that had
+// that length from the start.
 func TestResumeLonger(t *testing.T) {
 	dir, whole := filepath.Join(t.TempDir(), "run"), filepath.Join(t.TempDir(), "whole")
 	if err := errors.Join(brief(dir).Run(t.Context()), brief(whole, "steps=10").Run(t.Context())); err != nil {
@@ -133,7 +133,7 @@ func TestResumeLonger(t *testing.T) {
 	}
 }
 
-// Who stops a run before it begins has stopped it: that is no success.
+// A run that is stopped before it begins counts as stopped, not as successful.
 func TestUpStopped(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -187,7 +187,7 @@ func TestSeeds(t *testing.T) {
 	read(t, filepath.Join(dir, rundir.CurvesFile))
 }
 
-// A run that names a file is resumed from another directory.
+// A run whose job names a file can be resumed from another directory.
 func TestResumeElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)

@@ -15,7 +15,7 @@ import (
 	"tributary/watch"
 )
 
-// write makes files below a folder: names and texts in turn.
+// write creates files in a folder. Its arguments alternate between names and contents.
 func write(t *testing.T, dir string, files ...string) {
 	t.Helper()
 	for i := 0; i < len(files); i += 2 {
@@ -57,7 +57,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-// What leads out of the folder, or is no file, is not read.
+// Links that lead out of the folder, and files that are not regular, are not read.
 func TestOpen(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "secret", "x", "runs/a/job.yaml", "", "runs/b/job.yaml", "")
@@ -83,7 +83,7 @@ const (
 	finished = `{"state":"finished","step":7,"steps":7,"accuracy":0.9,"seconds":3}`
 )
 
-// No run is running for ever: what its files say last counts.
+// A run does not count as running for ever: the last lines of its files determine its state.
 func TestEnd(t *testing.T) {
 	old := time.Now().Add(-time.Hour)
 	for _, c := range []struct {
@@ -124,8 +124,7 @@ func TestEnd(t *testing.T) {
 	}
 }
 
-// A file that is as long as it likes is read piece by piece, and lines that are no use
-// cost nothing.
+// A file of any length is read piece by piece, and unusable lines are skipped without using memory.
 func TestTail(t *testing.T) {
 	dir := t.TempDir()
 	f := &folder{root: dir, dir: "."}
@@ -145,7 +144,7 @@ func TestTail(t *testing.T) {
 	write(t, dir, rundir.MetricsFile, "one\ntwo\n"+strings.Repeat("x", 3*maxLine)+"\nthree\nfo")
 	read("two", "three")
 	write(t, dir, rundir.MetricsFile, "one\n")
-	read("one") // a shorter file is another one
+	read("one") // A shorter file counts as a new file.
 	write(t, dir, rundir.MetricsFile, "")
 	read()
 }
@@ -180,7 +179,7 @@ func FuzzParseMetric(f *testing.F) {
 	})
 }
 
-// TestManyRuns: a thousand runs are a list that takes no minute.
+// A thousand runs can be listed.
 func TestManyRuns(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 1000 {

@@ -9,7 +9,7 @@ import (
 	"tributary/watch"
 )
 
-// The page is no larger, compressed, than a common library for charts alone.
+// The compressed page is no larger than a common charting library.
 func TestPageSize(t *testing.T) {
 	sum := 0
 	for name, a := range assets() {
@@ -21,8 +21,8 @@ func TestPageSize(t *testing.T) {
 	}
 }
 
-// first is the first message about a run that made so many steps, a hundred a second, with
-// an evaluation every 50 and a checkpoint every 100.
+// first returns the first message about a run with the given number of steps. The run takes a hundred steps a second,
+// with an evaluation every 50 steps and a checkpoint every 100.
 func first(steps uint64) message {
 	r := newRun(&Server{}, nil, "digits")
 	r.spec = readSpec(&folder{})

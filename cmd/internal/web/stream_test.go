@@ -54,8 +54,8 @@ func serve(t *testing.T, s *Server) string {
 	return srv.URL
 }
 
-// listen returns a function that waits for the next message of a stream; nil says that it
-// was the last.
+// listen returns a function that waits for the next message of a stream. The function returns nil after the last
+// message.
 func listen(t *testing.T, ctx context.Context, address string) func() *message {
 	t.Helper()
 	r, err := http.NewRequestWithContext(ctx, "GET", address, nil)
@@ -91,7 +91,7 @@ func listen(t *testing.T, ctx context.Context, address string) func() *message {
 	}
 }
 
-// A viewer hears of a job that lives what is new, and asks nothing when it is gone.
+// A viewer receives the new data of a live job, and the server stops querying the job when the viewer has left.
 func TestLive(t *testing.T) {
 	f := &fake{status: watch.Status{Job: "digits", State: watch.Running, Step: 2, Steps: 10}}
 	f.hist.Add("loss", 1, 1, 0, 3)
@@ -153,7 +153,7 @@ func TestEndOfRun(t *testing.T) {
 	}
 }
 
-// Whatever a folder holds and whatever a viewer asks, it is answered or refused.
+// Every request is answered or refused, whatever it asks and whatever the folder holds.
 func TestHostile(t *testing.T) {
 	dir := t.TempDir()
 	names := []string{`<img src=x onerror=alert(1)>`, `</script><script>alert(1)<`, "\u202egnp.exe", "$(touch x)", "-rf", strings.Repeat("n", 200), "a b%2e%2e"}
@@ -182,8 +182,7 @@ func TestHostile(t *testing.T) {
 	}
 }
 
-// TestSlowViewers: two hundred viewers that do not read take little memory, and others are
-// served meanwhile.
+// Two hundred viewers that do not read use little memory, and other viewers are served meanwhile.
 func TestSlowViewers(t *testing.T) {
 	f := &fake{status: watch.Status{Job: "digits", State: watch.Running}}
 	for i := range uint64(2000) {
@@ -218,9 +217,9 @@ func TestSlowViewers(t *testing.T) {
 	}
 }
 
-// TestLongFile: a file of any length is read in pieces, and shows as far as it was read.
+// A file of any length is read in pieces, and is shown as far as it has been read.
 func TestLongFile(t *testing.T) {
-	const long = 1 << 36 // no disk is so fast that one look reads it all
+	const long = 1 << 36 // No disk is fast enough to read all of this in one refresh.
 	dir := t.TempDir()
 	write(t, dir, "run/job.yaml", "name: long")
 	f, err := os.Create(filepath.Join(dir, "run/metrics.jsonl"))

@@ -14,7 +14,7 @@ import (
 	"tributary/cmd/internal/jobflags"
 )
 
-// The comparisons of docs/reference/federated-results.md are jobs that can be run.
+// The comparisons of docs/reference/federated-results.md describe valid jobs.
 func TestResultsAreJobs(t *testing.T) {
 	all, err := readComparisons("../../../../examples/federated/results.yaml")
 	if err != nil {
@@ -42,8 +42,8 @@ const digitsComparison = `
     - {name: slow, grid: {federated.local.lr: [1e-6], optimizer.hyper.lr: [1]}}
 `
 
-// The best point of a grid is taken, runs are as those of tributary simulate, and none is made
-// twice, but for one whose line was cut.
+// The comparison chooses the best point of a grid, and its runs equal those of tributary simulate. No run is repeated,
+// unless its line in the cache was truncated.
 func TestCompare(t *testing.T) {
 	dir := t.TempDir()
 	file, keep := filepath.Join(dir, "what.yaml"), filepath.Join(dir, "kept.jsonl")
@@ -117,7 +117,7 @@ func TestBadComparisons(t *testing.T) {
 
 func TestCurve(t *testing.T) {
 	r := &curve{AccSteps: []float64{5, 10, 15, 20, 25}, Acc: []float64{0.2, 0.7, 0.5, 0.8, 0.6}}
-	if got := r.settled(); got != 0.7 { // of two of five
+	if got := r.settled(); got != 0.7 { // the mean of the last two of five evaluations
 		t.Errorf("settled at %v", got)
 	}
 	if a, b := r.rounds(0.7), r.rounds(0.9); a != 10 || !math.IsInf(b, 1) {

@@ -9,8 +9,7 @@ import (
 	"tributary/optim"
 )
 
-// What is measured is whole steps: they give the parameters of the plain
-// runner.
+// The benchmark measures whole steps, which give the same parameters as the plain runner.
 func TestStepsAreTheRunners(t *testing.T) {
 	l, err := layout.New([]layout.Tensor{{Name: "w0", Shape: []int{Side, Side}}}, 0)
 	if err != nil {
