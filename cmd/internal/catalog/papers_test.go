@@ -37,7 +37,7 @@ This table lists every method that comes from a paper. Its links lead to the for
 * **Status.** *Full* means the whole method, not the paper's models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a
   part could not be checked against the paper's text.
 * **Takes.** *PyTorch* is your own model, through [the optimizer](pytorch.md), [a loss](reference/python-losses.md), [a federated client](federated.md) or
-  [a tuned script](search.md). *Table* is [your data](data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
+  [a tuned script](search.md). *Data file* is [your data](data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
 * **Command.** It runs the method on a built-in problem, from the root of the repository. FILE stands for a model, a log of moves or a job file of yours.
 
 | method | kind | source | command | status | takes |
@@ -112,7 +112,7 @@ func objectiveTakes(d *objective.Def) string {
 		_, copies := dataset.Made(name)
 		return copies
 	})
-	takes := "table"
+	takes := "data file"
 	if d.Policy != nil || d.Alone || d.Library || needsCopies {
 		takes = builtInProblem
 	}
@@ -240,7 +240,7 @@ func TestPapersPage(t *testing.T) {
 }
 
 func TestPapersChecksCanFail(t *testing.T) {
-	registry := map[string]registered{"a": {takes: "table"}}
+	registry := map[string]registered{"a": {takes: "data file"}}
 	for what, s := range map[string]paperSection{
 		"a missing method":       {},
 		"an unknown method":      {Full: []string{"a", "b"}},

@@ -6,7 +6,7 @@
 
 - kind: update rule
   command: tributary up --set optimizer.rule=NAME
-  input: PyTorch, table
+  input: PyTorch, data file
   full: [adadelta, adafactor, adagrad, adahessian, adam, adam_lazy, adamax, adamp, adamw, adamw_paper, ag_nonconvex, amsgrad, c_adamw, c_lion, delayed_nesterov,
     dot, dsgd, exadam, exp_gradient, extragradient, fedadagrad, fedadam, feddyn, fedyogi, ftrl, gravity, lamb, lamb_clip, lion, mime_lite, moe_bias, momo,
     momo_adam, muon, nadam, nag4, nag_gs, normalized_gd, o2nc, oasis, radam, rmsprop, runge_kutta, sam, sania_adagrad_sqr, sania_adam_sqr, scaffold,
@@ -40,25 +40,25 @@
   takes:
     cgo: PyTorch, built-in problem
     exp_gradient: PyTorch, built-in problem
-    feddyn: table
-    mime_lite: table
+    feddyn: data file
+    mime_lite: data file
     moe_bias: PyTorch (your loop pushes the experts' loads)
-    scaffold: table
+    scaffold: data file
   others:
     - {name: Averaged weights, source: "Polyak and Juditsky, 1992", command: tributary up --set optimizer.shadow.rate=0.02}
-    - {name: LoRA, source: "Hu et al., arXiv:2106.09685", command: tributary up --set model.adapters.rank=4 --set model.adapters.from=FILE, takes: table,
+    - {name: LoRA, source: "Hu et al., arXiv:2106.09685", command: tributary up --set model.adapters.rank=4 --set model.adapters.from=FILE, takes: data file,
        simplified: "the factor alpha/rank is 1"}
     - {name: OptEx with parallel gradients, source: "Shu et al., arXiv:2402.11427", command: tributary run -n 4 examples/numpy/optex.py,
        takes: your gradient function in numpy, simplified: "the base rule is gradient descent, and each push is as large as the history"}
-    - {name: μP, source: "Yang et al., arXiv:2203.03466", command: tributary up --set model.kind=mup, takes: table,
+    - {name: μP, source: "Yang et al., arXiv:2203.03466", command: tributary up --set model.kind=mup, takes: data file,
        simplified: "only an mlp, in the form of μLO; only `mu_lo` scales the steps of hidden matrices"}
-    - {name: USEFUL, command: tributary up --set data.upsample=FILE, takes: table}
+    - {name: USEFUL, command: tributary up --set data.upsample=FILE, takes: data file}
     - {name: "Optimistic mirror descent, exp-concave", source: "Chen et al., arXiv:2302.04552", simplified: the step size is recalled,
        command: "tributary up --set objective=saddle --set 'optimizer={rule: optimistic, hyper: {mode: exp_concave}, project: ball}'"}
 
 - kind: aggregation
   command: tributary up --set aggregate.rule=NAME
-  input: PyTorch, table
+  input: PyTorch, data file
   full: [a_gem, adaptive_clipping, agnostic, aligned_mtl, arc, bloop, bulyan, cagrad, centered_clipping, config, config_pair, consensus, constant, dualproj,
     fedbuff, fednova, fltrust, gem, geometric_median, graddrop, group_dro, imtl_g, krum, m_config, mda, mean, mean_around_median, median, mgda, min_norm,
     monna, multi_krum, nash_mtl, nnm, norm_clipping, paretoda, pcgrad, prospect, qffl, random, rda, smea, spectral_risk, sum, trimmed_mean, upgrad]
@@ -73,23 +73,23 @@
     fedbuff: tributary simulate examples/federated/stragglers.yaml --set strategy=FedBuff
     fednova: tributary simulate examples/federated/stragglers.yaml --set strategy=FedNova
     qffl: tributary simulate examples/federated/stragglers.yaml --set strategy=QFedAvg
-  takes: {fednova: table, qffl: table}
+  takes: {fednova: data file, qffl: data file}
 
 - kind: federated
   command: tributary simulate examples/federated/stragglers.yaml --set strategy=NAME
-  input: PyTorch, table
+  input: PyTorch, data file
   full: [FedAvg, FedAvgM, FedProx, FedAdagrad, FedAdam, FedYogi, SCAFFOLD, FedDyn, FedNova, MimeLite, QFedAvg, Reptile, MAML, FOMAML, FedBuff, FedMedian,
     FedTrimmedAvg]
-  takes: {SCAFFOLD: table, FedDyn: table, FedNova: table, MimeLite: table, QFedAvg: table, MAML: table, FOMAML: table,
-    FedProx: "PyTorch (your loop adds the term), table"}
+  takes: {SCAFFOLD: data file, FedDyn: data file, FedNova: data file, MimeLite: data file, QFedAvg: data file, MAML: data file, FOMAML: data file,
+    FedProx: "PyTorch (your loop adds the term), data file"}
   others:
     - {name: DiLoCo, source: "Douillard et al., arXiv:2311.08105", command: tributary simulate examples/diloco/learners.yaml}
     - {name: "[DP-FedAvg](privacy.md)", source: "McMahan et al., arXiv:1710.06963",
        command: "tributary simulate FILE --set 'privacy={epsilon: 2, delta: 1e-4, clip: 1}'"}
-    - {name: SSO, command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: table}
+    - {name: SSO, command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: data file}
     - {name: "Decentralised SGD, with annealing", source: "Swenson et al., JMLR 2022", command: tributary simulate FILE --set decentralized.rule=dsgd_annealed,
-       takes: table}
-    - {name: "D-PSGD, adapt-then-combine, gradient tracking", command: tributary simulate FILE --set decentralized.rule=gradient_tracking, takes: table}
+       takes: data file}
+    - {name: "D-PSGD, adapt-then-combine, gradient tracking", command: tributary simulate FILE --set decentralized.rule=gradient_tracking, takes: data file}
 
 - kind: loss
   command: tributary up --set objective=NAME
@@ -121,15 +121,15 @@
     rationale_contrastive: --set data.name=reviews
     road: --set data.name=applicants
   takes:
-    antidote: PyTorch, table
-    cdan: PyTorch, table
-    dann: PyTorch, table
-    colide: PyTorch, table
-    cosmo: PyTorch, table
+    antidote: PyTorch, data file
+    cdan: PyTorch, data file
+    dann: PyTorch, data file
+    colide: PyTorch, data file
+    cosmo: PyTorch, data file
     madl: PyTorch (as a measure; it has no gradient)
-    voice_grpo: PyTorch, table
+    voice_grpo: PyTorch, data file
   others:
-    - {name: SDAT, source: "Rangwani et al., arXiv:2206.08213", takes: "PyTorch, table",
+    - {name: SDAT, source: "Rangwani et al., arXiv:2206.08213", takes: "PyTorch, data file",
        command: "tributary up --set objective=cdan --set optimizer.rule=sam --set 'optimizer.hyper.only=[\"fc*\"]'"}
     - {name: Direct acquisition, command: go run ./examples/labels, takes: built-in problem, simplified: the formula is recalled}
     - {name: Private experts, source: "Asi et al., arXiv:2302.14154", command: go run ./examples/private, takes: built-in problem,
@@ -166,7 +166,7 @@
     cloning: --set world.stored=FILE
     mahalo: --set world.stored=FILE
     oppo: --set world.stored=FILE
-  takes: {cloning: "PyTorch, table (a log of moves)", mahalo: table (a log of moves), oppo: table (a log of moves)}
+  takes: {cloning: "PyTorch, data file (a log of moves)", mahalo: data file (a log of moves), oppo: data file (a log of moves)}
   others:
     - {name: A3C, source: "Mnih et al., arXiv:1602.01783", command: tributary up --set world=cartpole --set objective=a2c --set staleness=-1,
        takes: "PyTorch, built-in problem"}
@@ -222,16 +222,16 @@
 
 - kind: zeroth order
   command: tributary up --set estimate=NAME
-  input: PyTorch, table
+  input: PyTorch, data file
   full: [consensus, coordinates, directions, ranking]
 
 - kind: search
   command: tributary tune --over optimizer.hyper.lr=1e-4..1 --by NAME
-  input: PyTorch, table
+  input: PyTorch, data file
   full: [config, consensus, grid, improvement, race, random, swarm]
   others:
-    - {name: Loss landscapes, command: tributary landscape FILE, takes: table}
-    - {name: Curvature and warm-up, source: "arXiv:2110.04369", command: tributary curvature FILE, takes: table}
+    - {name: Loss landscapes, command: tributary landscape FILE, takes: data file}
+    - {name: Curvature and warm-up, source: "arXiv:2110.04369", command: tributary curvature FILE, takes: data file}
     - {name: Perceptron of optimality margins, source: "Sun et al., arXiv:2301.11260", command: go run ./examples/search margins, takes: built-in problem}
     - {name: TOPO, command: go run ./examples/search orders, takes: built-in problem}
     - {name: A swarm per neuron, command: go run ./examples/search neurons, takes: built-in problem, simplified: the method is reconstructed}
