@@ -125,3 +125,11 @@ func (s *checkpoints) continueAhead() {
 		}
 	}
 }
+
+// checkAhead halts a job whose settings have changed so that it cannot complete the steps that its checkpoint has begun.
+func (s *Shard) checkAhead() {
+	if _, hi := s.closer.Steps(); hi > s.led.Base.Step && (s.traits.Atomic || hi > s.cfg.Steps) {
+		s.stop(fmt.Sprintf("the checkpoint at step %d is in the middle of a step, which the changed settings cannot complete: "+
+			"resume with the previous settings, stop the job while its workers run, and change them then", s.userStep(s.led.Base.Step)))
+	}
+}

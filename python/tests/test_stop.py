@@ -61,6 +61,9 @@ class Stop(unittest.TestCase):
             until(lambda: self.status("half").get("unsaved") == 6)
         self.assertIn("stopped at step 5 of 8", self.cluster.ps("stop", "half"))
         np.testing.assert_array_equal(self.export("half", "w"), before)
+        self.cluster.ps("resume", "half", "--set", "on_loss=shrink")  # Steps would commit by decision, in all chunks at once.
+        until(lambda: "resume with the previous settings" in self.status("half").get("reason", ""))
+        self.cluster.ps("resume", "half", "--set", "on_loss=reassign")
         self.assertIn("3 shards", self.cluster.ps("resume", "half", "--shards", "3"))
         resumed = self.finish(self.join("half", "nadam"))
         self.assertEqual(self.status("half")["rollbacks"], 0)

@@ -70,7 +70,7 @@ func (n *workerNode) goAway(how int) {
 		switch how {
 		case 0, 4:
 			x.doomed = true
-			x.after(300*time.Millisecond, x.crash)
+			x.after(300*time.Millisecond, func() { x.crash(); n.restart() })
 		case 1:
 			x.leave()
 		case 2:

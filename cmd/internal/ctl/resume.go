@@ -35,7 +35,7 @@ type ResumeCmd struct {
 
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
-	if len(c.Set) > 0 || c.Shards != nil {
+	if len(c.Set) > 0 || c.Shards != nil || c.Force {
 		c.Timeout = max(c.Timeout, 30*time.Second) // servers restart their parts
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {

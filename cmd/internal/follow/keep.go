@@ -65,7 +65,11 @@ func (f ForceFlag) KeepSteps(ctx context.Context, link *cli.Link, a authority.Au
 		if err != nil && !f.Force && j.stuck() {
 			err = fmt.Errorf("%w; job %q has %d steps that are not saved: repair the cause, or discard them with --force", err, j.rec.Name, j.last.Unsaved)
 		} else if after, unread := decisions(ctx, a, j.rec); unread == nil {
-			err = errors.Join(err, j.report(after, f.Force))
+			if lost := j.report(after, f.Force); lost != nil && errors.Is(err, admin.ErrPending) { // which is no failure
+				err = lost
+			} else {
+				err = errors.Join(err, lost)
+			}
 		} else if err == nil {
 			err = fmt.Errorf("job %q may have been rolled back, because its decisions cannot be read: %w", j.rec.Name, unread)
 		}
