@@ -25,7 +25,7 @@ import (
 	"tributary/watch"
 )
 
-// In this job no rule depends on the number of the step. The model is larger than the buffer of a pipe.
+// The model of this job is larger than the buffer of a pipe.
 const clicks = `
 name: ads
 model: {kind: tensors, tensors: [{name: w, shape: [300, 256], init: {kind: normal, scale: 0.1}}, {name: b, shape: [5]}]}
@@ -223,6 +223,17 @@ func TestExportOfRunningJob(t *testing.T) {
 	if _, said, err := rest(); fmt.Sprint(err) != "exit status 1" || strings.Count(said, "pipe was closed") != 1 {
 		t.Errorf("with a closed pipe: %v: %s", err, said)
 	}
+
+	// One copy of a part is damaged, on the server that is asked first.
+	copies, err := filepath.Glob(filepath.Join(r.dir, "ps-*", "ads", "gen-*-25.shard-0.db"))
+	closed(t, err)
+	damaged, err := os.ReadFile(copies[0])
+	closed(t, err)
+	damaged[len(damaged)/2] ^= 1
+	closed(t, os.WriteFile(copies[0], damaged, 0o600))
+	r.export()
+	damaged[len(damaged)/2] ^= 1
+	closed(t, os.WriteFile(copies[0], damaged, 0o600))
 
 	// The job removes the checkpoint of a slow export, and a server fails. The last tensors come from copies.
 	want, err := os.ReadFile(whole)

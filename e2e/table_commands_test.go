@@ -191,7 +191,7 @@ func TestTableCommands(t *testing.T) {
 	export(8)
 	ps(0, fmt.Sprintf("^%d\t%[1]d 0.5 -2\n$", first), "lookup ads user %d", first)
 	start(t, "verify", "ps", "checkpoint", "verify", filepath.Join(r.dir, "ps-1")).succeeds()
-	ps(1, `^ps: .*has rows of the table "recent", and a job cannot start from rows.*\n$`, "submit %s --set name=next --set model.init=%s", write(t, r.spec), exported)
+	ps(1, `^ps: model.init: the initial rows \(2 of table "recent", 0 of table "unused", 3030 of table "user"\) need .* which is 65.5 kB: raise it.*\n$`, "submit %s --set name=next --set model.init=%s", write(t, r.spec), exported)
 }
 
 func TestBrowserTables(t *testing.T) {

@@ -19,11 +19,11 @@ func denseInFile(s *job.Spec, file string, l *layout.Layout) (*layout.Layout, er
 		if has, err := checkpoint.HasTable(file, name); err != nil {
 			return nil, fmt.Errorf("model.init: %w", err)
 		} else if has {
-			return nil, fmt.Errorf("model.init: %s has rows of the table %q, and a job cannot start from rows: resume the job that trained them, or use a file with only the dense tensors", file, name)
+			return nil, fmt.Errorf("model.init: %s has rows of the table %q, which this program does not upload: start the job with tributary submit, or use a file with only the dense tensors", file, name)
 		}
 	}
 	if len(s.Model.Tensors) == 0 {
-		return nil, fmt.Errorf("model.init: the model has only embedding tables, and a job cannot take rows from %s: leave it out", file)
+		return nil, fmt.Errorf("model.init: the model has only embedding tables, and this program does not upload the rows of %s: start the job with tributary submit", file)
 	}
 	return layout.New(table.Unpadded(l.Tensors), 0)
 }

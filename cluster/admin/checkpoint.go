@@ -215,7 +215,7 @@ func (c *Checkpoint) askOne(ctx context.Context, server, what string, q *ctl.Fil
 }
 
 // read sends q to the servers that have file k in turn, until one answers or c.Wait has passed.
-func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) (snapshot.Section, error) {
+func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) ([]snapshot.Section, error) {
 	f := &c.Files[k]
 	q.Shard, q.Seal = k, f.seal
 	for began, timeout := time.Now(), 2*time.Second; ; timeout = min(2*timeout, time.Minute) { // The link may be slow.
@@ -225,27 +225,27 @@ func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) (snapsh
 			err := c.askOne(ctx, f.servers[0], "file-read", &q, &reply, timeout)
 			if err == nil {
 				var s []snapshot.Section
-				if s, err = checkpoint.Decode(reply); len(s) == 1 {
-					return s[0], nil
+				if s, err = checkpoint.Decode(reply); len(s) == max(1, len(q.Sections)) {
+					return s, nil
 				}
 			}
 			failures, f.servers = append(failures, fmt.Sprint(err)), append(f.servers[1:], f.servers[0])
 		}
 		err := c.unreadable(k, errors.New(strings.Join(failures, "; ")))
 		if !Sleep(ctx, 100*time.Millisecond) {
-			return snapshot.Section{}, ctx.Err()
+			return nil, ctx.Err()
 		}
 		if time.Since(began) >= c.Wait {
-			return snapshot.Section{}, fmt.Errorf("%w; try again when the servers are back", err)
+			return nil, fmt.Errorf("%w; try again when the servers are back", err)
 		}
 		c.Progress("waiting: " + err.Error())
 	}
 }
 
-// Section returns the section with entry i of file k. For a section of a table, rows may select what it returns.
-func (c *Checkpoint) Section(ctx context.Context, k, i int, rows *table.Selection) (snapshot.Section, error) {
+// Sections returns the sections with the given entries of file k. For those of a table, rows may select what it returns.
+func (c *Checkpoint) Sections(ctx context.Context, k int, entries []int, rows *table.Selection) ([]snapshot.Section, error) {
 	q := c.request
-	q.Section, q.Rows = &i, rows
+	q.Sections, q.Rows = entries, rows
 	return c.read(ctx, k, q)
 }
 
@@ -254,7 +254,7 @@ func (c *Checkpoint) Copy(ctx context.Context, k int, w io.Writer) error {
 	for q := c.request; q.At < c.Files[k].Size; q.At += checkpoint.PieceLen {
 		s, err := c.read(ctx, k, q)
 		if err == nil {
-			_, err = w.Write(s.Raw)
+			_, err = w.Write(s[0].Raw)
 		}
 		if err != nil {
 			return err

@@ -40,6 +40,10 @@ type First struct {
 	Slots []string
 	// Sections are the optimizer state of rows, columns, tensors and the model. Every shard gets all of them.
 	Sections []snapshot.Section
+	// Rows, if set, passes add the sections with the initial rows of a chunk, from [table.Table.InitialSections]. It is
+	// called twice for each chunk, by several goroutines. RowBytes is about their total size, for progress reports.
+	Rows     func(chunk int, add func(*snapshot.Section) error) error
+	RowBytes int64
 	// Ask sends requests to servers. [NATSRequester] returns a suitable function.
 	Ask Requester
 	// Wait is how long the upload may go without any reply from a server. The default is 30 s. The upload's total
@@ -96,6 +100,17 @@ func (s *sending) digest(ctx context.Context) (string, error) {
 	for _, section := range f.Sections {
 		h.Write([]byte(section.Name))
 		h.Write(wire.Bytes64(section.F64))
+	}
+	for c, done := 0, 4*int64(all); f.Rows != nil && c < l.Chunks(); c++ {
+		if err := f.Rows(c, func(section *snapshot.Section) error {
+			h.Write([]byte(section.Name))
+			h.Write(section.Raw)
+			done += int64(len(section.Raw))
+			s.report(fmt.Sprintf("checking the initial rows of job %q: %s", s.rec.Name, measure.FormatProgress(min(done, s.bytes()), s.bytes())))
+			return ctx.Err()
+		}); err != nil {
+			return "", err
+		}
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
@@ -170,8 +185,8 @@ func (s *sending) awaitDigest(ctx context.Context) error {
 	}
 }
 
-// bytes returns the size of the initial parameters and their per-parameter optimizer state.
-func (s *sending) bytes() int64 { return 4 * int64(s.lay.P) * int64(1+len(s.Slots)) }
+// bytes returns the size of the initial parameters, their per-parameter optimizer state and the initial rows.
+func (s *sending) bytes() int64 { return 4*int64(s.lay.P)*int64(1+len(s.Slots)) + s.RowBytes }
 
 // shard uploads shard k's part of the initial checkpoint and has the owner verify it. It makes up to three attempts if
 // the part arrives incomplete.
@@ -223,6 +238,11 @@ func (s *sending) stream(w *checkpoint.Stream, chunks layout.Range) error {
 				return err
 			}
 			if err := w.Add(&snapshot.Section{Name: name, Range: r, F32: x}); err != nil {
+				return err
+			}
+		}
+		if s.Rows != nil {
+			if err := s.Rows(c, w.Add); err != nil {
 				return err
 			}
 		}

@@ -22,7 +22,7 @@ import (
 
 // textFiles lists the files in a job's folder other than checkpoints. The label comes last, so that an interrupted
 // removal is retried.
-var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, labelFile}
+var textFiles = []string{metrics.MetricsFile, metrics.DecisionsFile, watch.EventsFile, watch.RoundsFile, "backup.json", labelFile}
 
 // claimFolder prepares and labels the named job's folder before the job in the store entry e starts on this node. It
 // ensures that files of an earlier submission are not mistaken for this job's, and that an outdated store does not
@@ -118,7 +118,7 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 // false: a folder without a label belongs to the job that currently has the name.
 func (n *Node) deleted(ctx context.Context, name string, l label) (bool, error) {
 	tombstone, err := n.opts.Auth.Get(ctx, store.DeletedPrefix+name)
-	if errors.Is(err, authority.ErrNotFound) {
+	if errors.Is(err, authority.ErrNotFound) || l.Backup != 0 { // A backup may bring a deleted job back.
 		return false, nil
 	}
 	if err != nil {

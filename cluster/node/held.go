@@ -52,7 +52,7 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 	defer all.mu.Unlock()
 	switch h = all.of[q.Reader]; {
 	case h != nil:
-		h.expiry.Reset(holdTime)
+		h.expiry.Reset(ctl.HoldTime)
 		return h, q, nil
 	case run == nil || run.rec.SubmissionID() != q.Submission:
 		return nil, q, fmt.Errorf("the server does not run job %.64q", q.Job)
@@ -69,13 +69,10 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 			}
 		}
 	})
-	h.expiry = time.AfterFunc(holdTime, func() { all.release(func(name string) bool { return name == q.Reader }) })
+	h.expiry = time.AfterFunc(ctl.HoldTime, func() { all.release(func(name string) bool { return name == q.Reader }) })
 	all.of[q.Reader] = h
 	return h, q, nil
 }
-
-// holdTime is [ctl.HoldTime]. Tests lower it.
-var holdTime = ctl.HoldTime
 
 // release closes the files of the readers whose names match.
 func (r *readers) release(match func(name string) bool) {
@@ -149,7 +146,7 @@ func (n *Node) fileIndex(req []byte) (any, error) {
 	return ctl.FileIndex{Sections: f.sections}, nil
 }
 
-// fileRead handles a request for a section or a piece of a file. The reply is one section in the format of
+// fileRead handles a request for sections or a piece of a file. The reply has sections in the format of
 // [checkpoint.Encode], which has a checksum. NATS passes the requests of one subject to a server one at a time.
 func (n *Node) fileRead(req []byte) (any, error) {
 	h, q, err := n.holdOf(req)
@@ -160,12 +157,19 @@ func (n *Node) fileRead(req []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := make([]snapshot.Section, 1)
-	defer snapshot.Recycle(s)
-	if q.Section == nil {
-		s[0].Raw, err = f.Piece(q.At)
-	} else if s[0], err = f.Section(*q.Section); err == nil && q.Rows != nil {
-		s[0].Raw, err = q.Rows.From(h.tables, &s[0])
+	if len(q.Sections) == 0 {
+		piece, err := f.Piece(q.At)
+		return ctl.Binary(checkpoint.Encode([]snapshot.Section{{Raw: piece}})), err
 	}
-	return ctl.Binary(checkpoint.Encode(s)), err
+	all := make([]snapshot.Section, len(q.Sections))
+	defer snapshot.Recycle(all)
+	for i, entry := range q.Sections {
+		if all[i], err = f.Section(entry); err == nil && q.Rows != nil {
+			all[i].Raw, err = q.Rows.From(h.tables, &all[i])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return ctl.Binary(checkpoint.Encode(all)), nil
 }

@@ -19,6 +19,7 @@ const labelFile = "submitted.json"
 type label struct {
 	Revision uint64          `json:"revision"`
 	Record   json.RawMessage `json:"record"`
+	Backup   int             `json:"backup"` // not 0 if the folder was unpacked from a backup and is not restored yet
 	job      *protocol.Job   // Record, decoded by identify
 }
 

@@ -21,10 +21,10 @@ type FileRequest struct {
 	ledger.Part
 	Seal uint32 `json:"seal,omitempty"` // The server refuses to read a file with another seal.
 
-	// A request file-read names either a section or the offset of a piece.
-	Section *int             `json:"section,omitempty"`
-	Rows    *table.Selection `json:"rows,omitempty"` // what to send of a table's section
-	At      int64            `json:"at,omitempty"`
+	// A request file-read names either sections or the offset of a piece.
+	Sections []int            `json:"sections,omitempty"`
+	Rows     *table.Selection `json:"rows,omitempty"` // what to send of a table's sections
+	At       int64            `json:"at,omitempty"`
 }
 
 // HeldFile describes a file that a server keeps open. A list of them is the reply to file-hold.

@@ -34,6 +34,7 @@ type ModelCmd struct {
 	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
 	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
 	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
+	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
 	follow.ClusterFlags
 }
 
@@ -114,7 +115,7 @@ func (c *ModelCmd) check(rec *job.Record) error {
 
 // task returns the task on which the model is evaluated, or nil if it is not evaluated.
 func (c *ModelCmd) task(rec *job.Record) (*worker.Task, error) {
-	if c.NoEval || c.Adapters || c.State || rec.Spec.HasRegisteredClients() { // Only the clients have data.
+	if c.NoEval || c.Adapters || c.State || c.JSON || rec.Spec.HasRegisteredClients() { // Only the clients have data.
 		return nil, nil
 	}
 	task, err := worker.NewTask(rec.Spec)
@@ -223,6 +224,9 @@ func besides(file string) io.Writer {
 // report describes the saved model o, and saves the tables and plots that belong to it.
 func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) (err error) {
 	out, w := c.Out, besides(c.Out)
+	if c.JSON {
+		return rundir.WriteJSONLine(w, map[string]any{"job": rec.Name, "step": o.Step, "digest": o.Digest()})
+	}
 	if c.Adapters {
 		fmt.Fprintf(w, "adapters of job %q at step %d saved in %s\n", rec.Name, o.Step, out)
 		return nil

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/snapshot"
+	"tributary/table"
 )
 
 // paramsSection names the sections with the parameters at which workers compute gradients.
@@ -19,8 +21,8 @@ const paramsSection = "params"
 type sections struct {
 	ctx    context.Context
 	c      *admin.Checkpoint
-	byName map[string][]place          // in ascending order of their ranges
-	latest map[string]snapshot.Section // by name, because many small tensors may share a section
+	byName map[string][]place // in ascending order of their ranges
+	latest map[string]batch   // by name, because many small tensors may share a section
 }
 
 // place says where a section is.
@@ -30,7 +32,7 @@ type place struct {
 }
 
 func newSections(ctx context.Context, c *admin.Checkpoint) *sections {
-	s := &sections{ctx, c, map[string][]place{}, map[string]snapshot.Section{}}
+	s := &sections{ctx, c, map[string][]place{}, map[string]batch{}}
 	for k, f := range c.Files {
 		for i, e := range f.Sections {
 			s.byName[e.Name] = append(s.byName[e.Name], place{k, i, layout.Range{Lo: e.Lo, Hi: e.Hi}})
@@ -42,22 +44,48 @@ func newSections(ctx context.Context, c *admin.Checkpoint) *sections {
 	return s
 }
 
+// batch holds consecutive sections of one name, from number first on.
+type batch struct {
+	first    int
+	sections []snapshot.Section
+}
+
+// get returns section number i of the given name. One request also reads the small sections that follow it.
+func (s *sections) get(name string, i int, rows *table.Selection) (_ *snapshot.Section, err error) {
+	b := s.latest[name]
+	if i < b.first || i >= b.first+len(b.sections) {
+		places, bytes := s.byName[name][i:], 0
+		var entries []int
+		for _, p := range places {
+			if bytes += s.c.Files[p.file].Sections[p.entry].Bytes; entries != nil && (p.file != places[0].file || bytes > checkpoint.PieceLen) {
+				break
+			}
+			entries = append(entries, p.entry)
+		}
+		snapshot.Recycle(b.sections)
+		b.first = i
+		b.sections, err = s.c.Sections(s.ctx, places[0].file, entries, rows)
+		if s.latest[name] = b; err != nil {
+			return nil, err
+		}
+	}
+	return &b.sections[i-b.first], nil
+}
+
 // each passes the values that the named sections have for the parameters of t to f, in order.
-func (s *sections) each(name string, t *layout.Tensor, f func([]float32) error) (err error) {
+func (s *sections) each(name string, t *layout.Tensor, f func([]float32) error) error {
+	places := s.byName[name]
 	for at, end := t.Offset, t.Offset+t.Len; at < end; {
-		x, places := s.latest[name], s.byName[name]
-		if at < x.Lo || at >= x.Hi {
-			i, _ := slices.BinarySearchFunc(places, at, func(p place, at int) int { return cmp.Compare(p.Hi-1, at) })
-			if i == len(places) || places[i].Lo > at {
-				return s.lacks(name, t.Name)
-			}
-			snapshot.Recycle([]snapshot.Section{x})
-			if x, err = s.c.Section(s.ctx, places[i].file, places[i].entry, nil); err != nil {
-				return err
-			}
-			if s.latest[name] = x; x.Range != places[i].Range || len(x.F32) != x.Len() {
-				return s.lacks(name, t.Name)
-			}
+		i, _ := slices.BinarySearchFunc(places, at, func(p place, at int) int { return cmp.Compare(p.Hi-1, at) })
+		if i == len(places) || places[i].Lo > at {
+			return s.lacks(name, t.Name)
+		}
+		x, err := s.get(name, i, nil)
+		if err != nil {
+			return err
+		}
+		if x.Range != places[i].Range || len(x.F32) != x.Len() {
+			return s.lacks(name, t.Name)
 		}
 		hi := min(end, x.Hi)
 		if err := f(x.F32[at-x.Lo : hi-x.Lo]); err != nil {

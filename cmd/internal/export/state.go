@@ -2,6 +2,7 @@ package export
 
 import (
 	"io"
+	"strconv"
 
 	"tributary/checkpoint"
 	"tributary/comm/wire"
@@ -10,8 +11,11 @@ import (
 	"tributary/table"
 )
 
-// metaRule is the key of the metadata that name the rule of a file's optimizer state.
-const metaRule = "optimizer"
+// The metadata of a file with optimizer state name its rule, and count the updates behind it.
+const (
+	metaRule    = "optimizer"
+	metaUpdates = "optimizer.updates"
+)
 
 // stateName returns the name of the tensor with a slot of the optimizer's state for a tensor or a table.
 func stateName(of, slot string) string { return of + ".optimizer." + slot }
@@ -42,7 +46,7 @@ func smallStates(rule *optim.Spec, tensors []layout.Tensor) (all []smallState) {
 // state returns the tensors with the optimizer's state for the dense parameters, and describes them in meta.
 func (s *sections) state(meta map[string]string) (all []tensor) {
 	rule, tensors := s.c.Plan.Rule.Spec(), table.Unpadded(s.c.Plan.Layout.Tensors)
-	meta[metaRule] = rule.Name
+	meta[metaRule], meta[metaUpdates] = rule.Name, strconv.FormatUint(s.c.Record.Spec.Optimizer.Updates+s.c.Step()*s.updatesPerStep(), 10)
 	for i := range tensors {
 		t := &tensors[i]
 		if s.served(t) != paramsSection {
@@ -56,11 +60,11 @@ func (s *sections) state(meta map[string]string) (all []tensor) {
 	}
 	for _, small := range smallStates(rule, tensors) {
 		all = append(all, tensor{Tensor: checkpoint.Tensor{Name: small.tensor, Type: "F64", Shape: []int{small.len}}, write: func(w io.Writer) error {
-			places := s.byName[small.section] // Every shard that holds a part of the tensor has all values.
-			if len(places) == 0 {
+			if len(s.byName[small.section]) == 0 {
 				return s.lacks(small.section, small.tensor)
 			}
-			x, err := s.c.Section(s.ctx, places[0].file, places[0].entry, nil)
+			x, err := s.get(small.section, 0, nil) // Every shard that holds a part of the tensor has all values.
+			delete(s.latest, small.section)
 			if err == nil && len(x.F64) != small.len {
 				err = s.lacks(small.section, small.tensor)
 			}

@@ -71,7 +71,7 @@ func (s *sections) tables(o Options, meta map[string]string) (all []tensor, coun
 		numbers := func(suffix string, of func(table.Row) uint64) tensor {
 			return tensor{checkpoint.Tensor{Name: t.Name + suffix, Type: "I64", Shape: []int{n}}, func(w io.Writer) error {
 				b := make([]byte, 8)
-				return s.merge(&t, table.Selection{After: after}, w, func(r table.Row) []byte { return binary.LittleEndian.AppendUint64(b[:0], of(r)) })
+				return s.merge(&t, table.Selection{After: after}, w, func(r table.Row) []byte { return le.AppendUint64(b[:0], of(r)) })
 			}, suffix == idsSuffix}
 		}
 		values := func(name string, i int) tensor {
@@ -83,6 +83,9 @@ func (s *sections) tables(o Options, meta map[string]string) (all []tensor, coun
 		if each := s.updatesPerStep(); t.Expire > 0 || o.Since != nil && t.HasSteps() {
 			all = append(all, numbers(stepsSuffix, func(r table.Row) uint64 { return (max(r.Last, t.ExpireFrom) + each - 1) / each }))
 			meta[t.Name+".expire"] = strconv.FormatUint(t.Expire/each, 10)
+		}
+		if o.Since != nil { // A reader that gets only tensors must not take them for the whole table.
+			all = append(all, tensor{Tensor: checkpoint.Tensor{Name: t.Name + "." + metaSince, Type: "I64"}, write: func(w io.Writer) error { return binary.Write(w, le, *o.Since) }})
 		}
 		if o.State {
 			meta[t.Name+"."+metaRule] = t.Rule.Spec().Name
@@ -101,25 +104,31 @@ type cursor struct {
 	rest   []byte
 }
 
-// cursors returns a cursor for each chunk of table t, before its first row.
-func (s *sections) cursors(t *table.Table) ([]*cursor, error) {
-	l := s.c.Plan.Layout
+// cursors returns a cursor for each chunk of table t, before its first selected row.
+func (s *sections) cursors(t *table.Table, rows table.Selection) ([]*cursor, error) {
+	l, first := s.c.Plan.Layout, table.Place{Table: t.Name}.String()
 	all := make([]*cursor, l.Chunks())
-	first := s.byName[table.Place{Table: t.Name}.String()]
-	if len(first) != len(all) {
-		return nil, s.lacks(table.Place{Table: t.Name}.String(), t.Name)
+	if len(s.byName[first]) != len(all) {
+		return nil, s.lacks(first, t.Name)
 	}
+	defer delete(s.latest, first) // The next pass selects other values.
 	for i := range all {
-		all[i] = &cursor{}
+		x, err := s.get(first, i, &rows)
+		if err != nil {
+			return nil, err
+		}
+		all[i] = &cursor{rest: x.Raw}
 	}
-	for index, places := 1, first; len(places) > 0; index++ {
+	for index := 1; ; index++ {
+		places := s.byName[table.Place{Table: t.Name, Index: index}.String()]
+		if len(places) == 0 {
+			return all, nil
+		}
 		for _, p := range places {
 			c := all[p.Lo/l.ChunkLen]
 			c.pieces = append(c.pieces, p)
 		}
-		places = s.byName[table.Place{Table: t.Name, Index: index}.String()]
 	}
-	return all, nil
 }
 
 // advance moves c to its next row, and reports whether there is one.
@@ -129,17 +138,17 @@ func (s *sections) advance(c *cursor, rows table.Selection) (ok bool, err error)
 			return ok, nil
 		}
 		asked := rows // so that rows stays on the stack
-		x, err := s.c.Section(s.ctx, c.pieces[0].file, c.pieces[0].entry, &asked)
+		x, err := s.c.Sections(s.ctx, c.pieces[0].file, []int{c.pieces[0].entry}, &asked)
 		if err != nil {
 			return false, err
 		}
-		c.rest, c.pieces = x.Raw, c.pieces[1:]
+		c.rest, c.pieces = x[0].Raw, c.pieces[1:]
 	}
 }
 
 // count returns the number of rows of t that were pushed after the given version.
 func (s *sections) count(t *table.Table, after uint64) (n int, err error) {
-	all, err := s.cursors(t)
+	all, err := s.cursors(t, table.Selection{After: after})
 	for i, c := range all {
 		s.c.Progress(fmt.Sprintf("counting the rows of table %s: chunk %d of %d", t.Name, i+1, len(all)))
 		for more := true; more && err == nil; {
@@ -153,7 +162,7 @@ func (s *sections) count(t *table.Table, after uint64) (n int, err error) {
 
 // merge writes what encode returns for each selected row of t to w, in ascending order of the ids.
 func (s *sections) merge(t *table.Table, rows table.Selection, w io.Writer, encode func(table.Row) []byte) error {
-	all, err := s.cursors(t)
+	all, err := s.cursors(t, rows)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cluster/gossip"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/export"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/plan"
@@ -160,7 +161,7 @@ func Distinct(names []string) []string {
 
 // firstOf returns the parameters of `model.init`, or those that follow from data, for a job
 // that is new; nil if its seed says with what it begins.
-func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*admin.First, error) {
+func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, files *export.Initial, patience time.Duration, onWait func(string)) (*admin.First, error) {
 	if !worker.HasInitialParams(rec.Spec) {
 		return nil, nil
 	}
@@ -172,6 +173,14 @@ func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *jo
 		return nil, err
 	}
 	first := &admin.First{Ask: admin.NATSRequester(link.NATS()), Wait: patience, Waiting: onWait}
+	if rec.Spec.Model.Init != "" {
+		if err := files.AddFile(first, p); err != nil {
+			return nil, fmt.Errorf("model.init: %w", err)
+		}
+		if first.Params != nil {
+			return first, nil
+		}
+	}
 	if file := worker.OpenInitialParams(rec.Spec, p.Layout); file != nil {
 		first.Params = file
 		return first, nil
@@ -187,9 +196,14 @@ func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *jo
 // Submit submits rec and returns the record with its placement. If the cluster has too few servers, it retries for up
 // to patience and passes progress messages to onWait.
 func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, patience time.Duration, onWait func(string)) (*job.Record, error) {
-	first, err := firstOf(ctx, link, a, rec, patience, onWait)
+	var files export.Initial
+	defer files.Close()
+	first, err := firstOf(ctx, link, a, rec, &files, patience, onWait)
 	if err != nil {
 		return nil, err
+	}
+	for _, note := range files.Notes {
+		onWait(note)
 	}
 	if first != nil {
 		if file, ok := first.Params.(io.Closer); ok {

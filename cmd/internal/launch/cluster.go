@@ -69,8 +69,8 @@ func (r *runCluster) close() (err error) {
 	return err
 }
 
-// takeFolder creates and locks the run's folder, opens the log in it, and deletes its jobs for --fresh.
-func (l *launcher) takeFolder() (release func(), err error) {
+// takeFolder creates and locks the run's folder, reads --from, deletes its jobs for --fresh, and opens the log.
+func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	dir := l.cmd.Dir
 	state := filepath.Join(dir, clusterDir)
 	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
@@ -79,12 +79,19 @@ func (l *launcher) takeFolder() (release func(), err error) {
 	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) { // other errors show when it is written
 		return nil, fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
 	}
+	existed := rundir.Exists(dir)
 	if _, err := rundir.MakeDir(dir, ""); err != nil {
 		return nil, err
 	}
 	unlock, err := rundir.Lock(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: wait for it, or choose another --dir", err)
+	}
+	if err := l.unpack(ctx); err != nil {
+		if err = errors.Join(err, unlock()); !existed {
+			err = errors.Join(err, os.RemoveAll(dir))
+		}
+		return nil, err
 	}
 	if l.cmd.Fresh && rundir.Exists(state) {
 		if err := removeAtOnce(state); err != nil {
@@ -123,6 +130,9 @@ func (l *launcher) startCluster(ctx context.Context) error {
 		return err
 	}
 	if r.auth, err = r.link.Authority(ctx); err != nil {
+		return err
+	}
+	if err := l.restore(ctx); err != nil {
 		return err
 	}
 	var node atomic.Pointer[cluster.Node]

@@ -29,6 +29,7 @@ type Cmd struct {
 	Job         string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir         string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh       bool     `help:"Delete the jobs in the folder and start over." env:"-"`
+	From        string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	MaxRestarts int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
 	Host        string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
 	Port        int      `help:"Port of the broker (default: that of the last run in the folder, or a free one)." placeholder:"PORT"`
@@ -38,6 +39,8 @@ type Cmd struct {
 	Script      []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
 	webcmd.PageFlags
 	cli.Broker
+
+	named bool // --job was given
 }
 
 // joins reports whether the scripts work for a cluster that exists.
@@ -74,6 +77,8 @@ func (c *Cmd) complete() error {
 		return fmt.Errorf("--max-restarts %d: want 0 or more", c.MaxRestarts)
 	case c.joins() && c.Host != "":
 		return errors.New("--host starts a cluster, and --nats, --join or --creds (or their TRIBUTARY_ variables) name one that exists: leave out one of them")
+	case c.joins() && c.From != "":
+		return errors.New("--from does not restore into the cluster that --nats, --join or --creds names: unpack the backup with tar -x in a server's folder, and run tributary restore")
 	case c.joins() && c.Fresh:
 		return errors.New("--fresh does not delete jobs of the cluster that --nats, --join or --creds names: start over with tributary delete JOB")
 	case c.Nproc > 1 && c.CredsFile().WorkerName() != "":
@@ -81,7 +86,7 @@ func (c *Cmd) complete() error {
 	case c.Job != "" && c.Job != jobNameOf(c.Job):
 		return fmt.Errorf("--job %q: want up to 63 lower-case letters, digits, - and _, such as %s", c.Job, jobNameOf(c.Job))
 	}
-	if c.Job == "" && len(c.Script) > 0 {
+	if c.named = c.Job != ""; !c.named && len(c.Script) > 0 {
 		c.Job = jobNameOf(strings.TrimSuffix(filepath.Base(c.Script[0]), filepath.Ext(c.Script[0])))
 	}
 	c.Ranks = cmp.Or(c.Ranks, c.Nproc)
@@ -104,6 +109,7 @@ type launcher struct {
 	log     *slog.Logger
 	parts   *proc.Supervisor
 	cluster *runCluster
+	backup  backup
 }
 
 // Run runs the scripts until all have ended. A signal first stops the jobs of its own cluster at a checkpoint.
@@ -121,7 +127,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 		l.out.say("%s", warning)
 	}
 	if !c.joins() {
-		release, err := l.takeFolder()
+		release, err := l.takeFolder(ctx)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,56 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/rundir"
+)
+
+// BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.
+type BackupCmd struct {
+	Job string `arg:"" help:"Name of the job, which may be running."`
+	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path"`
+	follow.ClusterFlags
+}
+
+// Run reads the checkpoint's files from the servers and writes the backup.
+func (c *BackupCmd) Run(ctx context.Context) error {
+	c.Out, c.Timeout = cmp.Or(c.Out, c.Job+".tar"), max(c.Timeout, 30*time.Second)
+	if err := rundir.CheckOutput(c.Out); err != nil {
+		return err
+	}
+	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := follow.LoadJob(limited, a, c.Job)
+		if err != nil {
+			return err
+		}
+		stored, err := a.Get(limited, admin.JobKey(c.Job))
+		if err != nil {
+			return err
+		}
+		files, err := newCheckpoint(link, rec, c.Timeout)
+		if err == nil {
+			err = files.Open(ctx, a)
+		}
+		if err != nil {
+			return err
+		}
+		defer files.Close()
+		cli.SaveMemory()
+		if err := rundir.WriteOutput(c.Out, func(w io.Writer) error { return export.Backup(ctx, files, stored.Value, w) }); err != nil {
+			return fmt.Errorf("save the backup: %w", err)
+		}
+		fmt.Fprintf(besides(c.Out), "backup of job %q at %s %d saved in %s\n", rec.Name, jobflags.StepUnit(rec.Spec), files.Step(), c.Out)
+		return nil
+	})
+}

@@ -1,0 +1,105 @@
+package export
+
+import (
+	"archive/tar"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"path"
+	"time"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/job/plan"
+	"tributary/ledger"
+)
+
+// A backup is a tar file of a job's folder on a server that has all shards. Its entries have this order:
+//
+//	JOB/submitted.json       the job's record
+//	JOB/decisions.jsonl      one line with the state of the job's ledger, which names the checkpoint
+//	JOB/shard-K.job          for each shard, its marker file
+//	JOB/gen-T-S.shard-K.db   and its part of the checkpoint
+//	JOB/backup.json          the size and SHA-256 of each entry above
+const (
+	labelFile     = "submitted.json"
+	decisionsFile = "decisions.jsonl"
+	manifestFile  = "backup.json"
+
+	backupFormat = 1
+)
+
+// label is the content of labelFile.
+type label struct {
+	Backup int             `json:"backup"` // the format of the backup; a server rewrites the file without it
+	Record json.RawMessage `json:"record"`
+}
+
+// entry describes a file of a backup in its manifest.
+type entry struct {
+	Name   string `json:"name"`
+	Size   int64  `json:"size"`
+	SHA256 string `json:"sha256"`
+}
+
+// Backup writes checkpoint c to w as a backup. record is the job's record as the store has it.
+func Backup(ctx context.Context, c *admin.Checkpoint, record []byte, w io.Writer) error {
+	name := c.Record.Name
+	if c.Plan.Privacy != nil && (!c.State.Rests() || c.State.Moving) {
+		return fmt.Errorf("job %q is private and running, and a backup would not count the budget that it spends from now on: run tributary stop %[1]s first", name)
+	}
+	stored, err := plan.Compiler{}.Decode(record)
+	if err != nil {
+		return err
+	}
+	out := &counter{w: w, what: "reading the checkpoint", progress: c.Progress}
+	for _, f := range c.Files {
+		out.total += f.Size
+	}
+	b := &backupWriter{tar: tar.NewWriter(out), job: name}
+	b.addBytes(labelFile, fmt.Appendf(nil, `{"backup":%d,"record":%s}`+"\n", backupFormat, record))
+	b.addBytes(decisionsFile, append(portable(*c.State).Encode(), '\n'))
+	for k, f := range c.Files {
+		b.addBytes(checkpoint.MarkerName(k), stored.Origin)
+		b.add(checkpoint.FileName(ledger.Part{Cut: c.State.Newest(), Shard: k}), f.Size, func(w io.Writer) error { return c.Copy(ctx, k, w) })
+	}
+	manifest, _ := json.Marshal(b.entries) // No field can fail to encode.
+	if b.addBytes(manifestFile, manifest); b.err != nil {
+		return b.err
+	}
+	return b.tar.Close()
+}
+
+// portable returns a job's state with only its latest checkpoint. It lacks the workers and the number of the decision,
+// because those are fencing tokens that another cluster's store may not have reached.
+func portable(s ledger.State) *ledger.Record {
+	s.N, s.RestoredAt, s.Cuts, s.Left = 1, 0, []ledger.CheckpointID{s.Newest()}, nil
+	s.Ranks, s.Since, s.Out, s.Counted, s.Closed = nil, nil, nil, nil, nil
+	return &ledger.Record{State: s}
+}
+
+// backupWriter adds files to a backup until the first error.
+type backupWriter struct {
+	tar     *tar.Writer
+	job     string
+	entries []entry
+	err     error
+}
+
+func (b *backupWriter) add(name string, size int64, write func(io.Writer) error) {
+	name, sum := path.Join(b.job, name), sha256.New()
+	if b.err == nil {
+		b.err = b.tar.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o644, ModTime: time.Now().Truncate(time.Second)})
+	}
+	if b.err == nil {
+		b.err = write(io.MultiWriter(b.tar, sum))
+	}
+	b.entries = append(b.entries, entry{name, size, hex.EncodeToString(sum.Sum(nil))})
+}
+
+func (b *backupWriter) addBytes(name string, data []byte) {
+	b.add(name, int64(len(data)), func(w io.Writer) error { _, err := w.Write(data); return err })
+}

@@ -1,0 +1,193 @@
+package export
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"tributary/checkpoint"
+	"tributary/cluster/admin"
+	"tributary/comm/wire"
+	"tributary/job/plan"
+	"tributary/measure"
+	"tributary/snapshot"
+	"tributary/table"
+)
+
+// Source names the table of a model file from which a job's table starts.
+type Source struct {
+	File  string `json:"file"`
+	Table string `json:"table"`
+}
+
+// Initial keeps the files open from which a new job starts, until they are uploaded.
+type Initial struct {
+	Notes []string // what each table starts from
+	files []*checkpoint.TensorFile
+}
+
+// Close closes the files.
+func (in *Initial) Close() {
+	for _, f := range in.files {
+		f.Close() // only read
+	}
+}
+
+func (in *Initial) open(path string) (*checkpoint.TensorFile, error) {
+	f, err := checkpoint.OpenTensors(path)
+	if err == nil {
+		in.files = append(in.files, f)
+	}
+	return f, err
+}
+
+// initialRows holds the ids of one table's initial rows. The rows stay in their file.
+type initialRows struct {
+	*table.Table
+	byChunk [][]table.Keyed // ascending ids, each with the number of its row in the file
+	columns []column        // the weights, and the optimizer's slots if the file has them
+}
+
+type column struct {
+	data     *io.SectionReader
+	encoding wire.Encoding
+}
+
+// AddRows makes the tables of job p start from the rows that sources names for them. It keeps 16 bytes per row in memory.
+func (in *Initial) AddRows(first *admin.First, p *plan.Pipeline, sources map[string]Source) error {
+	var all []*initialRows
+	for i, t := range p.Tables() {
+		from, given := sources[t.Name]
+		if !given {
+			in.Notes = append(in.Notes, fmt.Sprintf("table %s starts empty", t.Name))
+			continue
+		}
+		rows := &initialRows{Table: &p.Tables()[i], byChunk: make([][]table.Keyed, p.Layout.Chunks())}
+		f, err := in.open(from.File)
+		var n int
+		if err == nil {
+			n, err = rows.index(f, from.Table)
+		}
+		if err != nil {
+			return fmt.Errorf("initial rows of table %q in %s: %w", t.Name, from.File, err)
+		}
+		all, first.RowBytes = append(all, rows), first.RowBytes+int64(n)*(16+t.StateBytes())
+		in.Notes = append(in.Notes, fmt.Sprintf("table %s starts from %d rows of %s", t.Name, n, from.File))
+	}
+	first.Rows = func(chunk int, add func(*snapshot.Section) error) error {
+		for _, rows := range all {
+			ids, buf := rows.byChunk[chunk], make([]byte, 4*rows.Dim)
+			read := func(i int, values []float32) (int64, error) { return ids[i].ID, rows.read(ids[i], values, buf) }
+			if err := rows.InitialSections(p.Layout.Chunk(chunk), len(ids), read, add); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return checkMemory(p, all)
+}
+
+// index finds the tensors of the file's table with the given name, reads its ids and returns their number.
+func (r *initialRows) index(f *checkpoint.TensorFile, name string) (n int, err error) {
+	if f.Meta[metaSince] != "" {
+		return 0, fmt.Errorf("it has only the rows that changed after step %.20s: give a whole export", f.Meta[metaSince])
+	}
+	ids, data, err := f.Find(name + idsSuffix)
+	if err != nil {
+		return 0, err
+	}
+	if ids.Type != "I64" || len(ids.Shape) != 1 || int64(ids.Shape[0]) > math.MaxUint32 {
+		return 0, fmt.Errorf("tensor %q is %s of shape %v, want I64 with one dimension", ids.Name, ids.Type, ids.Shape)
+	}
+	n, names := ids.Shape[0], []string{name + rowsSuffix}
+	if rule := f.Meta[name+"."+metaRule]; rule != "" {
+		if rule != r.Rule.Spec().Name {
+			return 0, otherRule(rule, r.Rule.Spec().Name)
+		}
+		for _, slot := range r.Rule.Spec().Slots {
+			names = append(names, stateName(name, slot.Name))
+		}
+	}
+	for _, name := range names {
+		t, values, err := f.Find(name)
+		if err != nil {
+			return 0, err
+		}
+		encoding, ok := map[string]wire.Encoding{"F32": wire.F32, "F16": wire.F16, "BF16": wire.BF16}[t.Type]
+		if !ok || !slices.Equal(t.Shape, []int{n, r.Dim}) {
+			return 0, fmt.Errorf("tensor %q is %s of shape %v, want F32, F16 or BF16 of [%d %d] for %[4]d ids and dim %[5]d", name, t.Type, t.Shape, n, r.Dim)
+		}
+		r.columns = append(r.columns, column{values, encoding})
+	}
+	return n, r.sortIDs(data, n)
+}
+
+// sortIDs reads n ids into r.byChunk.
+func (r *initialRows) sortIDs(data io.Reader, n int) error {
+	for chunk := range r.byChunk {
+		r.byChunk[chunk] = make([]table.Keyed, 0, n/len(r.byChunk)*21/20)
+	}
+	buf := make([]byte, 64<<10)
+	for i := 0; i < n; {
+		b := buf[:min(len(buf), 8*(n-i))]
+		if _, err := io.ReadFull(data, b); err != nil {
+			return err
+		}
+		for ; len(b) > 0; b, i = b[8:], i+1 {
+			id := int64(le.Uint64(b))
+			chunk := &r.byChunk[table.BucketOf(id, len(r.byChunk))]
+			*chunk = append(*chunk, table.Keyed{ID: id, Index: uint32(i)})
+		}
+	}
+	var spare []table.Keyed
+	for _, ids := range r.byChunk {
+		spare = slices.Grow(spare, len(ids))
+		table.Sort(ids, spare[:len(ids)])
+		for i := 1; i < len(ids); i++ {
+			if ids[i].ID == ids[i-1].ID {
+				return fmt.Errorf("rows %d and %d both have the id %d: keep one of them", ids[i-1].Index, ids[i].Index, ids[i].ID)
+			}
+		}
+	}
+	return nil
+}
+
+// read copies what the file has of a row to values. buf has room for the weights as float32.
+func (r *initialRows) read(row table.Keyed, values []float32, buf []byte) error {
+	for i, c := range r.columns {
+		b, x := buf[:c.encoding.Bytes(r.Dim, nil)], values[i*r.Dim:][:r.Dim]
+		if _, err := c.data.ReadAt(b, int64(row.Index)*int64(len(b))); err != nil {
+			return fmt.Errorf("initial rows of table %q: %w", r.Name, err)
+		}
+		c.encoding.Decode(x, b, r.Dim, 0)
+		if bad := wire.FirstNonFinite(x); bad >= 0 {
+			return fmt.Errorf("initial rows of table %q: row %d, of id %d, has the value %v: %w", r.Name, row.Index, row.ID, x[bad], wire.ErrNotFinite)
+		}
+	}
+	return nil
+}
+
+// checkMemory returns an error if the initial rows of a chunk exceed its share of embedding_memory.
+func checkMemory(p *plan.Pipeline, all []*initialRows) error {
+	var fullest int64
+	counts := map[string]int{}
+	for chunk := range p.Layout.Chunks() {
+		var bytes int64
+		for _, r := range all {
+			bytes += int64(len(r.byChunk[chunk])) * r.RowBytes()
+			counts[r.Name] += len(r.byChunk[chunk])
+		}
+		fullest = max(fullest, bytes)
+	}
+	if fullest <= p.BucketMemory() {
+		return nil
+	}
+	rows := ""
+	for _, r := range all {
+		rows += fmt.Sprintf(", %d of table %q", counts[r.Name], r.Name)
+	}
+	need := fullest * int64(p.Layout.Chunks())
+	return fmt.Errorf("the initial rows (%s) need %s of embedding_memory, which is %s: raise it, for example to %dMiB", rows[2:],
+		measure.FormatBytes(need), measure.FormatBytes(p.EmbeddingMemory), measure.LargerMiB(p.EmbeddingMemory, need))
+}
