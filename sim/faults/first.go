@@ -1,11 +1,14 @@
 package faults
 
 import (
+	"slices"
+
 	"tributary/checkpoint"
 	"tributary/internal/rng"
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/snapshot"
+	"tributary/table"
 )
 
 // given are first parameters that do not follow from the layout. Sums of them are exact,
@@ -18,6 +21,42 @@ func given(seed uint64, r layout.Range) []float32 {
 	return x
 }
 
+// initialRows returns the rows with which a chunk starts. Their optimizer state is not the rule's initial one.
+func (w *world) initialRows(chunk int) plainBucket {
+	rows := plainBucket{}
+	for index, t := range w.pipe.Tables() {
+		for i := range w.plan.Tables.Initial {
+			if id := w.plan.Tables.id(i); table.BucketOf(id, w.layout.Chunks()) == chunk {
+				values := given(w.plan.Seed+uint64(id), layout.Range{Hi: int(t.StateBytes() / 4)})
+				for j := t.Dim; j < len(values); j++ {
+					values[j] = 0.25
+				}
+				rows[rowID{index, id}] = plainRow{values, 1}
+			}
+		}
+	}
+	return rows
+}
+
+// initialSections returns the initial rows of a chunk as sections of the first checkpoint.
+func (w *world) initialSections(chunk int) (parts []snapshot.Section) {
+	rows := w.initialRows(chunk)
+	for index, t := range w.pipe.Tables() {
+		var ids []int64
+		for key := range rows {
+			if key.table == index {
+				ids = append(ids, key.id)
+			}
+		}
+		slices.Sort(ids)
+		_ = t.InitialSections(w.layout.Chunk(chunk), len(ids), func(i int, values []float32) (int64, error) { // Neither function fails.
+			copy(values, rows[rowID{index, ids[i]}].values)
+			return ids[i], nil
+		}, func(s *snapshot.Section) error { parts = append(parts, *s); return nil })
+	}
+	return parts
+}
+
 // putFirst puts the first checkpoint on the disks of the shards' owners, where it is before
 // there is a job.
 func (w *world) putFirst() {
@@ -26,6 +65,7 @@ func (w *world) putFirst() {
 		for c := w.ranges[k].Lo; c < w.ranges[k].Hi; c++ {
 			r := w.layout.Chunk(c)
 			parts = append(parts, snapshot.Section{Name: "params", Range: r, F32: given(w.plan.Seed, r)})
+			parts = append(parts, w.initialSections(c)...)
 		}
 		w.node(owner).disk[ledger.Part{Cut: ledger.CheckpointID{}, Shard: k}] = checkpoint.Encode(parts)
 	}

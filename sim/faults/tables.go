@@ -19,9 +19,10 @@ const Embeddings = 1 << 49
 
 // Tables describes the embedding tables of a schedule's job.
 type Tables struct {
-	Each   []job.Embedding // the tables t0, t1, …; empty if the job has none
-	IDs    int             // number of different ids that ranks draw from
-	Memory job.Bytes       // embedding_memory, if it is so small that the job may halt
+	Each    []job.Embedding // the tables t0, t1, …; empty if the job has none
+	IDs     int             // number of different ids that ranks draw from
+	Memory  job.Bytes       // embedding_memory, if it is so small that the job may halt
+	Initial int             // The tables start with rows for the first Initial ids.
 	// Padded gives the job its 64 or more chunks. Most jobs keep the plan's few chunks, which is ten times as fast.
 	Padded bool
 }
@@ -46,7 +47,14 @@ func (p *Plan) drawTables(d *dice) {
 	if d.chance(0.2) && !t.Padded {
 		t.Memory = job.Bytes(d.pick(1024, 5000))
 	}
+	if t.Memory == 0 && d.chance(0.6) { // The submitter refuses rows that exceed the memory.
+		t.Initial = d.pick(1, t.IDs)
+	}
+	if admit := float64(d.pick(1, 3)) / 4; d.chance(0.5) {
+		t.Each[0].Admit = &admit
+	}
 	with := *p
+	with.First = p.First || t.Initial > 0
 	if with.Tables = t; adapt && !with.compiles() {
 		with.allowTables()
 	}

@@ -77,7 +77,7 @@ func (a *audit) history(led *ledger.State, chunk int) []plainBucket {
 func (a *audit) historyOf(timeline uint64, chunk int) []plainBucket {
 	key := bucketOf{timeline, chunk}
 	if a.tables.versions[key] == nil {
-		a.tables.versions[key] = []plainBucket{{}}
+		a.tables.versions[key] = []plainBucket{a.w.initialRows(chunk)}
 		if base := a.stops.bases[timeline]; base.Step > 0 {
 			a.tables.versions[key] = a.historyUpTo(base, chunk)
 		}
@@ -146,7 +146,8 @@ func (a *audit) updateRows(led *ledger.State, e *shard.Entry, chunk int) {
 	}
 	next := maps.Clone(history[v])
 	for key, of := range grads { // Rows are independent, so the order does not matter.
-		if g := make([]float32, w.pipe.Tables()[key.table].Dim); !weights.Idle {
+		t := &w.pipe.Tables()[key.table]
+		if g := make([]float32, t.Dim); !weights.Idle && (next[key].values != nil || t.Admits(w.plan.Seed, key.id, v)) {
 			vec.Combine(g, of[:len(ranks)], weights.Weights)
 			next[key] = a.updateRow(key, next[key], g, v+1, e.LR)
 		}
