@@ -8,6 +8,7 @@ import argparse
 import pathlib
 import runpy
 import statistics
+import tempfile
 import time
 from typing import Callable, Iterable
 
@@ -56,12 +57,33 @@ def with_torch(ids: torch.Tensor, labels: torch.Tensor, n: int, seed: int) -> tu
     return seconds, EXAMPLE["auc"](model, ids[n:], labels[n:])
 
 
+def with_admission(ids: torch.Tensor, labels: torch.Tensor, n: int, seed: int, admit: float) -> tuple[int, float]:
+    """Returns the number of rows and the AUC of a table that admits ids with the given probability."""
+    torch.manual_seed(seed)
+    model = EXAMPLE["DeepFM"](tributary.Embedding(DIM + 1, lr=TABLE_LR, admit=admit), ids.shape[1])
+    with tributary.local(), tempfile.NamedTemporaryFile() as file:
+        opt = tributary.wrap(model, torch.optim.Adam(model.parameters(), lr=DENSE_LR), steps=n // BATCH, settings={"seed": seed + 1})
+        median_step(model, [opt], opt.loader(range(n), BATCH, seed=seed), ids, labels)
+        tributary.export(file.name, opt.job)
+        return len(model.table.load(file.name).state_dict()["ids"]), EXAMPLE["auc"](model, ids[n:], labels[n:])
+
+
+def compare_admission(examples: int, seeds: int, admit: float) -> None:
+    for seed in range(seeds):
+        ids, labels = EXAMPLE["generated_clicks"](examples, seed)
+        (rows, auc), (all_rows, best) = (with_admission(ids, labels, examples * 9 // 10, seed, p) for p in (admit, 1))
+        print(f"seed {seed}: {rows} of {all_rows} rows ({rows / all_rows:.3f}), AUC {auc:.4f} against {best:.4f} ({auc / best:.4f})", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--examples", type=int, default=500_000)
     parser.add_argument("--seeds", type=int, default=3)
+    parser.add_argument("--admit", type=float, help="compare a table with this admit= with one that has all rows, instead of with torch")
     args = parser.parse_args()
     torch.set_num_threads(1)
+    if args.admit is not None:
+        return compare_admission(args.examples, args.seeds, args.admit)
     sides: dict[Callable, list] = {with_tributary: [], with_torch: []}
     for seed in range(args.seeds):
         torch.manual_seed(seed)

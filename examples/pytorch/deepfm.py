@@ -89,6 +89,7 @@ def main() -> None:
     parser.add_argument("--epochs", type=float, default=1, help="passes over the training examples (default: %(default)s)")
     parser.add_argument("--batch", type=int, default=1024, help="examples of one rank in a step (default: %(default)s)")
     parser.add_argument("--ranks", type=int, default=2, help="streams of examples, which the processes share (default: %(default)s)")
+    parser.add_argument("--admit", type=float, default=1, help="probability that a gradient creates a missing row (default: %(default)s)")
     parser.add_argument("--out", help="safetensors file for the trained model")
     args = parser.parse_args()
 
@@ -96,7 +97,7 @@ def main() -> None:
     ids, labels = read_csv(args.csv, args.label) if args.csv else generated_clicks(args.examples)
     n = len(ids) * 9 // 10
     batch = min(args.batch, n)
-    model = DeepFM(tributary.Embedding(DIM + 1, lr=TABLE_LR), ids.shape[1])
+    model = DeepFM(tributary.Embedding(DIM + 1, lr=TABLE_LR, admit=args.admit), ids.shape[1])
     steps = tributary.steps(n, batch, args.ranks, args.epochs)
     opt = tributary.wrap(model, torch.optim.Adam(model.parameters(), lr=DENSE_LR), steps=steps, ranks=args.ranks)
     for examples in opt.loader(range(n), batch, seed=0):

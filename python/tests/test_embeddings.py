@@ -416,8 +416,6 @@ class AfterTheJob(Case):
             with self.refused("is truncated or not a safetensors file"):
                 tributary.Embedding.load(file + ".cut", "user")
 
-        with self.refused("table 'more.tags' serves saved rows, and a job cannot begin with them"):
-            self.join(parts)
         parts.more["tags"] = tributary.EmbeddingBag(3)
         frozen = self.train(model=parts)[1]
         self.assertEqual([name for name in map_tensors(exported(frozen.job)) if name.endswith(".ids")], ["more.tags.ids"])

@@ -2,7 +2,7 @@
 
 import functools
 import logging
-from typing import Any, Callable, Optional, Protocol, TypeVar, cast
+from typing import Any, Callable, Optional, Protocol, Sequence, TypeVar, Union, cast
 
 import numpy as np
 import torch
@@ -10,7 +10,8 @@ import torch.nn.functional as F
 
 from .arguments import plain
 from .errors import Invalid, TributaryError
-from .exported import Path, StoredRows, map_tensors, table_names
+from .exported import ModelFile, Path, StoredRows, table_names
+from .row_files import read_table
 from .row_gradients import RowGradients
 
 log = logging.getLogger("tributary")
@@ -67,7 +68,7 @@ def _refuses_vocabulary_size(init: _Init) -> _Init:
 class Table(torch.nn.Module):
     """What `Embedding` and `EmbeddingBag` have in common."""
 
-    def __init__(self, dim: int, rule: str, init: Optional[dict], expire: int, padding_idx: Optional[int], hyper: dict) -> None:
+    def __init__(self, dim: int, rule: str, init: Optional[dict], expire: int, padding_idx: Optional[int], hyper: dict, admit: float = 1) -> None:
         super().__init__()
         for option in hyper.keys() & TORCH_OPTIONS.keys():
             raise TypeError(f"tributary.{type(self).__name__} takes no {option}=: {TORCH_OPTIONS[option]}")
@@ -77,6 +78,8 @@ class Table(torch.nn.Module):
         self.padding_idx = padding_idx
         given = {"dim": dim, "rule": rule, "hyper": hyper, "init": init, "expire": expire}
         self._description = plain({field: value for field, value in given.items() if value})  # the table's entry in the job file
+        if admit != 1:
+            self._description["admit"] = plain(admit)
         self.anchor = torch.nn.Parameter(torch.empty(0, self.dim))  # It has the module's dtype, device and gradients, but no values.
         self._gradients = RowGradients()
         self._source: Optional[Source] = None
@@ -105,11 +108,14 @@ class Table(torch.nn.Module):
         return compiler.disable(self._lookup) if compiler and hasattr(compiler, "is_compiling") and compiler.is_compiling() else self._lookup
 
     @_class_or_instance_method
-    def load(self: Any, file: Path, name: Optional[str] = None, **options: Any) -> Any:
+    def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster. `Embedding.load(file)` returns a new, frozen
-        module with the options; `module.load(file)` changes that module. `name` chooses among several tables."""
-        tensors, is_new = map_tensors(file), isinstance(self, type)
-        names = table_names(tensors)
+        module with the options; `module.load(file)` changes that module. `name` chooses among several tables. `file` may be a list of a
+        whole export and files of changed rows. With `freeze=False`, a new job starts from the rows."""
+        files, is_new = [ModelFile(f) for f in (file if isinstance(file, (list, tuple)) else [file])], isinstance(self, type)
+        if not files:
+            raise Invalid("load() got an empty list: want a file of tributary model, and optionally files of changed rows after it")
+        names = table_names(files[0].tensors)
         if name is None and not is_new and self._source is not None and self._source.name in names:
             name = self._source.name
         if name is None and len(names) == 1:
@@ -120,8 +126,10 @@ class Table(torch.nn.Module):
             raise Invalid(f"{file} has the tables {', '.join(names)}{'' if name is None else f', and not {name!r}'}: choose one with name=")
         if options and not is_new:
             raise TypeError(f"load() of an existing module takes no {next(iter(options))}=: pass it when the module is made")
-        stored = StoredRows(name, tensors[f"{name}.ids"], tensors[f"{name}.rows"])
-        module = self(stored.rows.shape[1], **options).requires_grad_(False) if is_new else self
+        stored, trained = read_table(files, name), not options.pop("freeze", True)
+        if f"{name}.optimizer" in files[0].meta:  # the rule that the file's state belongs to
+            options.setdefault("rule", files[0].meta[f"{name}.optimizer"])
+        module = self(stored.rows.shape[1], **options).requires_grad_(trained) if is_new else self
         module._serve(stored)
         return module
 
@@ -130,7 +138,7 @@ class Table(torch.nn.Module):
             raise Invalid(f"the saved table {stored.name!r} has dim {stored.rows.shape[1]}, and this module has dim {self.dim}: "
                           "want the model that the job trained")
         if getattr(self._source, "is_training", False):
-            raise TributaryError(f"table {stored.name!r} is being trained by a job, and rows cannot be loaded into a job: load them into another model")
+            raise TributaryError(f"table {stored.name!r} is being trained by a job, and only a new job can start from rows: load them before the optimizer is made")
         self._source = stored
 
     def _save_to_state_dict(self, destination: dict, prefix: str, keep_vars: bool) -> None:
@@ -142,8 +150,11 @@ class Table(torch.nn.Module):
     def _load_from_state_dict(self, state_dict: dict, prefix: str, local_metadata: dict, strict: bool, missing_keys: list, unexpected_keys: list,
                               error_msgs: list) -> None:
         own = [prefix + "ids", prefix + "rows"]
+        if prefix + "since" in state_dict:
+            raise Invalid(f"the state_dict has only the changed rows of table {prefix[:-1]!r}: call the module's load([whole, changes]) with the files")
         if all(key in state_dict for key in own):
             self._serve(StoredRows(prefix[:-1], *(state_dict[key] for key in own)))
+            own += [key for key in state_dict if key.startswith((prefix + "last_steps", prefix + "optimizer."))]
         else:
             own = []
             if getattr(self._source, "job", None) is None:  # torch does not tell a module whether the load is strict, and the rows may follow
@@ -156,7 +167,7 @@ class Table(torch.nn.Module):
         if job is not None and self._source is not None and not self._warned_of_state:
             self._warned_of_state = True
             log.warning("job %r: the rows of table %r stay on the servers, and are not in a state_dict() or a copy of the model: "
-                        "save them with tributary.export(file, %r) when the job has ended", job, self._source.name, job)
+                        "save them with tributary.export(file, %r)", job, self._source.name, job)
 
     def __getstate__(self) -> dict:
         """A copy has no connection to the job."""
@@ -173,16 +184,18 @@ class Embedding(Table):
 
     `rule` is `adagrad`, `adam_lazy`, `ftrl` or `sgd`, and other names are its hyper-parameters, such as `lr`. `init` defaults to
     `{"kind": "normal", "scale": 0.01}`. A row is deleted `expire` steps after its last gradient; 0 means never. The id `padding_idx`
-    reads as zeros and never gets a row.
+    reads as zeros and never gets a row. `admit` is the probability that a gradient creates a missing row, so that rare ids seldom get one.
 
     `Embedding.load(file, name=None)` returns a frozen module that serves a table from a file of `tributary model`, which is mapped and needs no
-    cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with the file's tensors for a whole model.
+    cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with the file's tensors for a whole model. The file may
+    be a list: a whole export, followed by exports with `since`. A new job starts from the rows of a module that is not frozen, such as that of
+    `Embedding.load(file, name, freeze=False)`.
     """
 
     @_refuses_vocabulary_size
     def __init__(self, dim: int, *, rule: str = "adagrad", init: Optional[dict] = None, expire: int = 0, padding_idx: Optional[int] = None,
-                 **hyper: Any) -> None:
-        super().__init__(dim, rule, init, expire, padding_idx, hyper)
+                 admit: float = 1, **hyper: Any) -> None:
+        super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
 
     def forward(self, input: Any) -> torch.Tensor:
         """Returns a row for each id: the result has the shape of the input, followed by `dim`."""
@@ -198,10 +211,10 @@ class EmbeddingBag(Table):
 
     @_refuses_vocabulary_size
     def __init__(self, dim: int, *, mode: str = "mean", include_last_offset: bool = False, rule: str = "adagrad", init: Optional[dict] = None,
-                 expire: int = 0, padding_idx: Optional[int] = None, **hyper: Any) -> None:
+                 expire: int = 0, padding_idx: Optional[int] = None, admit: float = 1, **hyper: Any) -> None:
         if mode not in ("sum", "mean", "max"):
             raise Invalid(f"mode={mode!r}: want \"sum\", \"mean\" or \"max\"")
-        super().__init__(dim, rule, init, expire, padding_idx, hyper)
+        super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
         self.mode, self.include_last_offset = mode, include_last_offset
 
     def forward(self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None) -> torch.Tensor:

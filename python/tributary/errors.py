@@ -17,6 +17,10 @@ class Halted(TributaryError):
     """An error ended the job; the text has the reason."""
 
 
+class Running(TributaryError):
+    """The request needs a job that has ended."""
+
+
 class Lost(TributaryError):
     """The worker process that speaks with the servers is gone."""
 
@@ -40,4 +44,5 @@ def too_late(job, end):
                      f"{more}, to train again another name or tributary.delete({job!r})")
 
 
-KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "other file": OtherFile, "not finite": Invalid}
+KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "other file": OtherFile, "not finite": Invalid,
+         "running": Running}

@@ -4,7 +4,7 @@ import json
 import math
 import mmap
 import os
-from typing import Union
+from typing import Optional, Union
 
 import numpy as np
 import torch
@@ -12,22 +12,37 @@ import torch
 from .errors import Invalid
 
 Path = Union[str, os.PathLike]
-DTYPES: dict[str, np.dtype] = {"F32": np.dtype("<f4"), "I64": np.dtype("<i8")}
+DTYPES: dict[str, np.dtype] = {"F32": np.dtype("<f4"), "I64": np.dtype("<i8"), "F16": np.dtype("<f2"), "BF16": np.dtype("<i2")}
 MAX_HEADER = 100 << 20  # bytes, as in the safetensors library
 
 
+class ModelFile:
+    """The metadata of a file, and its tensors of the types in DTYPES by name. The operating system reads their pages when they are used."""
+
+    def __init__(self, file: Path) -> None:
+        self.path = os.path.abspath(file)
+        with open(file, "rb") as f:
+            self.identity = self.identify(os.fstat(f.fileno()))
+            try:
+                size = int.from_bytes(f.read(8), "little")
+                if size > MAX_HEADER:
+                    raise ValueError("it has no header")
+                header = json.loads(f.read(size))
+                data = _map(f.fileno())
+                self.meta: dict[str, str] = dict(header.pop("__metadata__", None) or {})
+                self.tensors = {name: _tensor(data, 8 + size, entry) for name, entry in header.items() if entry.get("dtype") in DTYPES}
+            except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
+                raise Invalid(f"{file} is truncated or not a safetensors file: export it with tributary model JOB -o FILE.safetensors") from None
+
+    @staticmethod
+    def identify(stat: os.stat_result) -> tuple:
+        """Returns a value that changes when the file is written or replaced."""
+        return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns
+
+
 def map_tensors(file: Path) -> dict[str, torch.Tensor]:
-    """Returns the float32 and int64 tensors of a file by name. The operating system reads their pages when they are used."""
-    with open(file, "rb") as f:
-        try:
-            size = int.from_bytes(f.read(8), "little")
-            if size > MAX_HEADER:
-                raise ValueError("it has no header")
-            header = json.loads(f.read(size))
-            data = _map(f.fileno())
-            return {name: _tensor(data, 8 + size, entry) for name, entry in header.items() if entry.get("dtype") in DTYPES}
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
-            raise Invalid(f"{file} is truncated or not a safetensors file: export it with tributary model JOB -o FILE.safetensors") from None
+    """Returns the tensors of a `ModelFile`."""
+    return ModelFile(file).tensors
 
 
 def _map(fd: int) -> mmap.mmap:
@@ -43,7 +58,8 @@ def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
     if begin < 0 or end - begin != count * dtype.itemsize:
         raise ValueError("a tensor's shape does not fit its bytes")
     array = np.frombuffer(data, dtype, count, start + begin).reshape(entry["shape"])
-    return torch.from_numpy(array if array.flags.aligned else array.copy())
+    tensor = torch.from_numpy(array if array.flags.aligned else array.copy())
+    return tensor.view(torch.bfloat16) if entry["dtype"] == "BF16" else tensor  # numpy lacks this type
 
 
 def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
@@ -53,6 +69,8 @@ def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
 
 class StoredRows:
     """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
+
+    origin: Optional[tuple] = None  # see row_files.original
 
     def __init__(self, name: str, ids: torch.Tensor, rows: torch.Tensor) -> None:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):

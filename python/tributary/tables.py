@@ -3,6 +3,8 @@
 import contextlib
 import logging
 import os
+import shutil
+import tempfile
 import threading
 import weakref
 from typing import Any, Iterable, Iterator, Optional
@@ -15,6 +17,7 @@ from .embedding import ROOT_NAME, Table
 from .errors import Invalid, JobDiffers, TributaryError
 from .exported import StoredRows
 from .job_queries import CONNECTION, describe
+from .row_files import original, write_table
 from .row_transfer import RowsGone, lookup
 from .worker import Worker, flags
 
@@ -60,10 +63,23 @@ class Tables:
         self.anchors = [m.anchor for m in self.modules.values()]
         self._reader: Optional[JobReader] = None
         self._warned: set[tuple[str, str]] = set()
+        self._scratch: Optional[weakref.finalize] = None  # removes the temporary files of initial rows
+
+    def initial_rows(self) -> dict:
+        """Returns the field of the request `open` that names the files from which the tables of a new job start."""
+        sources, folder = {}, None
         for name, m in self.modules.items():
-            if isinstance(m._source, StoredRows):
-                raise Invalid(f"table {name!r} serves saved rows, and a job cannot begin with them: "
-                              "freeze the module with requires_grad_(False), or make a new one to train")
+            if not isinstance(m._source, StoredRows):
+                continue
+            file = original(m._source)
+            if file is None:
+                if folder is None:
+                    folder = tempfile.mkdtemp(prefix="tributary-rows-")
+                    self._scratch = weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
+                file = os.path.join(folder, f"{len(sources)}.safetensors")
+                write_table(file, m._source)
+            sources[name] = {"file": file, "table": m._source.name}
+        return {"initial_rows": sources} if sources else {}
 
     def add_to(self, settings: dict, groups: list[dict]) -> None:
         """Adds the tables to the job's settings, and their anchors to torch's parameter groups, where zero_grad and GradScaler find them."""
@@ -99,6 +115,8 @@ class Tables:
 
     def connect(self, optimizer: Any, connection: dict) -> None:
         """Makes the modules read through the optimizer's session."""
+        if self._scratch is not None:
+            self._scratch()
         for name, m in self.modules.items():
             if isinstance(m._source, JobRows) and m._source.job != optimizer.job:
                 log.warning("job %r has its own table %r: the rows of job %r are not copied into it", optimizer.job, name, m._source.job)
@@ -139,15 +157,20 @@ class Tables:
             log.warning("table %r " + text, name, *args)
 
 
-def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
-    """Makes a model read the tables of a job that this process has not joined. `answer` is the worker's description of the job."""
-    there, modules = answer.get("tables") or {}, job_modules(model)
+def modules_for(model: torch.nn.Module, job: str, there: dict[str, int]) -> dict[str, Table]:
+    """Returns the model's modules for the tables of a job, whose dims `there` has by name."""
+    modules = job_modules(model)
     modules.update({name: m for name, m in modules_of(model).items() if name in there})
     for name in {**there, **modules}:
         here = modules[name].dim if name in modules else "none"
         if there.get(name, "none") != here:
             raise JobDiffers(f"table {name!r} has dim {there.get(name, 'none')} in job {job!r}, and {here} in this model: want the model that the job trains")
-    reader = JobReader(job, answer.get("submission"), connection)
+    return modules
+
+
+def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
+    """Makes a model read the tables of a job that this process has not joined. `answer` is the worker's description of the job."""
+    modules, reader = modules_for(model, job, answer.get("tables") or {}), JobReader(job, answer.get("submission"), connection)
     if answer.get("tensors"):
         reader.version = answer["version"]
     _connect(modules, reader)
@@ -188,7 +211,7 @@ class JobReader:
                 return self._read_alone(table, dim, ids)
             except RowsGone:
                 raise TributaryError(f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step {self.version}: "
-                                     "call tributary.load(job, model) again when the job has ended, or serve a file of tributary.export") from None
+                                     "call tributary.load(job, model) again, or serve a file of tributary.export") from None
 
     def _read_alone(self, table: str, dim: int, ids: np.ndarray) -> np.ndarray:
         if self._worker is None or self._worker.pid != os.getpid():

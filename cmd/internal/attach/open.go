@@ -14,6 +14,7 @@ import (
 	"tributary/client"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cmd/internal/export"
 	"tributary/comm"
 	"tributary/comm/wire"
 	"tributary/job"
@@ -239,8 +240,10 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 			return nil, false, err
 		}
 	}
+	var files export.Initial
+	defer files.Close()
 	if q.Values {
-		if err := padFirst(values, rec); err != nil {
+		if err := cmp.Or(padFirst(values, rec), addInitialRows(&files, values, rec, q.InitialRows)); err != nil {
 			return nil, false, err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"tributary/client"
 	"tributary/cluster/admin"
+	"tributary/cmd/internal/export"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/table"
@@ -25,6 +26,8 @@ type tableRequest struct {
 	// Tables describes what the parent's memory holds from byte At on, in lookup and push.
 	Tables []tablePart `json:"tables"`
 	At     int64       `json:"at"`
+	// InitialRows names the files from which the tables of a new job start, in open.
+	InitialRows map[string]export.Source `json:"initial_rows"`
 	// Eval asks for the newest rows, with zeros for an id without one.
 	Eval bool `json:"eval"`
 	// Submission identifies the job that trained the parent's model, in a lookup without open.
@@ -92,6 +95,21 @@ func padFirst(first *admin.First, rec *job.Record) error {
 		values.pieces = append(values.pieces, piece{at: i*p.Layout.P + padding.Offset, len: padding.Len, from: -1})
 	}
 	first.Params = values
+	return nil
+}
+
+// addInitialRows makes the new job rec start from the rows that the parent names. The caller must close files.
+func addInitialRows(files *export.Initial, first *admin.First, rec *job.Record, sources map[string]export.Source) error {
+	if len(sources) == 0 {
+		return nil
+	}
+	p, err := plan.Compile(rec)
+	if err != nil {
+		return err
+	}
+	if err := files.AddRows(first, p, sources); err != nil {
+		return errUsage.wrap(err)
+	}
 	return nil
 }
 

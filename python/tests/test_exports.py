@@ -1,0 +1,91 @@
+"""Exports of running jobs, files of changed rows, and jobs that start from rows."""
+
+import json
+import os
+import tempfile
+
+import torch
+
+import test_embeddings
+import tributary
+from cluster import until
+from test_embeddings import Case, Net, exported, plain_step
+from tributary.exported import map_tensors
+
+setUpModule = test_embeddings.setUpModule
+
+
+def rows_of(module):
+    state = module.state_dict()
+    return state["ids"].tolist(), state["rows"].tolist()
+
+
+def click(model, opt, step):
+    """Trains three ids, which move with the step."""
+    opt.zero_grad()
+    (model(torch.tensor([step, step + 1, 100 + step % 2])) - 1).square().sum().backward()
+    opt.step()
+
+
+class Exports(Case):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = folder.name
+
+    def export(self, job, step, **options):
+        """Exports the checkpoint of the step, once it is recorded."""
+        file = os.path.join(self.folder, f"{job}-{step}-{options.get('since')}.safetensors")
+        until(lambda: json.loads(test_embeddings.cluster.ps("status", job, "--json")).get("checkpoint") == step)
+        self.assertEqual(tributary.export(file, job, **options), step)
+        return file
+
+    def test_changes_follow_a_whole_export(self):
+        for expire in (0, 3):
+            model, files = tributary.Embedding(2, expire=expire), []
+            opt = self.join(model, f"changes-{expire}", steps=99, settings={"checkpoint": {"every": 2}})
+            for step in range(8):
+                click(model, opt, step)
+                if step % 2:
+                    files.append(self.export(opt.job, step + 1, since=step - 1 if files else None))
+            whole = tributary.Embedding.load(self.export(opt.job, 8))
+            self.assertEqual(rows_of(tributary.Embedding.load(files)), rows_of(whole))
+            self.assertEqual(rows_of(whole)[0], [*range(5 if expire else 0, 9), 100, 101])
+            self.assertEqual(map_tensors(files[-1])["embedding.last_steps"].tolist(), [7, 8, 8, 7, 8])
+        for message, given in {"changes of steps 4 to 6 are missing": [*files[:2], files[3]], "put a whole export first": files[1],
+                               "is a whole export": [files[0], files[0]], "in the order of their steps": [*files, files[1]],
+                               "different jobs": [files[0].replace("changes-3", "changes-0"), files[1]]}.items():
+            with self.refused(message):
+                tributary.Embedding.load(given)
+        with self.refused("only the changed rows"):
+            torch.nn.ModuleDict({"embedding": whole}).load_state_dict(map_tensors(files[1]))
+
+    def test_load_of_a_running_job(self):
+        model, served = Net(expire=9), Net(expire=9)
+        opt = self.join(model, steps=99, settings={"checkpoint": {"every": 4}})
+        for _ in range(6):
+            plain_step(model, opt, *opt.unit)
+        self.export(opt.job, 4)
+        self.assertEqual(tributary.load(opt.job, served), 4)
+        ended = Net()
+        ended.load_state_dict(map_tensors(exported(self.train(model=Net(expire=9))[1].job)))
+        torch.testing.assert_close(served.state_dict(), ended.state_dict(), rtol=0, atol=0)
+
+    def test_new_job_starts_from_rows(self):
+        def trained(model, first, steps):
+            opt = self.join(model, steps=steps)
+            for step in range(first, first + steps):
+                click(model, opt, step)
+            return self.export(opt.job, steps, state=True)
+
+        half, whole = (trained(tributary.Embedding(2, lr=0.5), 0, steps) for steps in (3, 6))
+        second = trained(tributary.Embedding.load(half, freeze=False, lr=0.5), 3, 3)
+        self.assertEqual(rows_of(tributary.Embedding.load(second)), rows_of(tributary.Embedding.load(whole)))
+
+        edited = tributary.Embedding(2, admit=0).load(whole)  # Its rows are no longer the file's, and no id gets a new one.
+        edited.state_dict()["rows"].fill_(7)
+        self.assertEqual(rows_of(tributary.Embedding.load(trained(edited, 50, 1)))[1][:7], [[7, 7]] * 7)
+        with self.refused("that of the rule adagrad, and the job has ftrl"):
+            self.join(tributary.Embedding.load(half, freeze=False, rule="ftrl"))
+        with self.refused("admit: got 2, want a probability"):
+            self.join(tributary.Embedding(2, admit=2))
