@@ -69,13 +69,13 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 	if err != nil {
 		return err
 	}
+	defer files.Close()
 	opened, err := c.open(ctx, a, files)
 	if err != nil {
 		return err
 	}
 	var o *results.Model
 	if opened {
-		defer files.Close()
 		o, err = c.fromFiles(ctx, files, task)
 	} else {
 		o, err = c.fromShards(ctx, link, a, files, task)
@@ -127,7 +127,7 @@ func (c *ModelCmd) task(rec *job.Record) (*worker.Task, error) {
 
 // open opens the job's latest checkpoint. It reports false if the shards are to send the model instead. They have the
 // newest model of a running DiLoCo job, and of a job that is writing its last checkpoint. For a job that has ended they
-// also know the model of step 0, read the files of the first release, and recover from a damaged file.
+// also know the model of step 0 and of a stop in place, read the first release's files, and recover from a damaged file.
 func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin.Checkpoint) (bool, error) {
 	limited, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -140,7 +140,7 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 	case led.Finished || led.AtStop() && !led.Moving:
 		files.Wait = 0
 		defer func() { files.Wait = c.Timeout }()
-		return files.Open(ctx, a) == nil, nil
+		return files.Open(ctx, a) == nil && export.Check(files, false) == nil, nil
 	case files.Record.Spec.HasFragments() || led.Stopped && !led.Moving:
 		return false, nil
 	}
@@ -151,6 +151,9 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task *worker.Task) (*results.Model, error) {
 	if c.Since != nil && *c.Since > files.Step() {
 		return nil, fmt.Errorf("--since %d: the latest checkpoint of job %q is at step %d: give the step of an earlier file", *c.Since, c.Job, files.Step())
+	}
+	if err := export.Check(files, c.State); err != nil {
+		return nil, err
 	}
 	if task == nil && results.Plain(files.Record) {
 		cli.SaveMemory()

@@ -19,7 +19,7 @@ import (
 	"tributary/table"
 )
 
-func tableJob(f *testing.F) *job.Record {
+func tableJob(f testing.TB) *job.Record {
 	spec, err := jobfile.Parse([]byte("{name: j, shards: 1, model: {kind: tensors, tensors: [{name: w, shape: [1]}]}, embeddings: {t: {dim: 1}}}"))
 	if err != nil {
 		f.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/layout"
 	"tributary/measure"
+	"tributary/snapshot"
 	"tributary/table"
 )
 
@@ -37,6 +39,19 @@ type tensor struct {
 	checkpoint.Tensor
 	write    func(io.Writer) error
 	digested bool
+}
+
+// Check returns an error unless checkpoint c has the model, and optionally the optimizer's state, of one step. After a
+// stop in place some chunks may be ahead, and have only their parameters at the checkpoint's step.
+func Check(c *admin.Checkpoint, state bool) error {
+	ahead := slices.ContainsFunc(c.Files, func(f admin.CheckpointFile) bool {
+		return slices.ContainsFunc(f.Sections, func(e checkpoint.Entry) bool { return e.Name == snapshot.Ahead })
+	})
+	if ahead && (state || len(c.Plan.Tables()) > 0 || c.Plan.Rule.Spec().Eval != "") {
+		return fmt.Errorf("job %q was stopped without workers in the middle of step %d, and its checkpoint has parts of later steps: "+
+			"let it train to its next checkpoint, or use tributary backup", c.Record.Name, c.Step())
+	}
+	return nil
 }
 
 // Model writes the model in checkpoint c to w as a safetensors file. It holds only a few sections in memory, and one for

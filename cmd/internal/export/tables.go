@@ -42,26 +42,15 @@ func (s *sections) describeHistory(meta map[string]string) {
 	meta["step"], meta["history"] = strconv.FormatUint(s.c.Step(), 10), string(history)
 }
 
-// changedAfter returns the version of table t after which a row counts as changed since the given step.
-func (s *sections) changedAfter(t *table.Table, step uint64) uint64 {
-	switch p := s.c.Plan; {
-	case !t.HasSteps():
-		return 0
-	case p.Staleness < 0 && p.CutEvery == 0:
-		return 0
-	case p.Staleness < 0: // Only a regular checkpoint has all ranks at one step.
-		return step / p.CutEvery * p.CutEvery * s.updatesPerStep()
-	}
-	return step
-}
-
 // tables returns the tensors of the job's tables and their numbers of rows, and describes them in meta.
 func (s *sections) tables(o Options, meta map[string]string) (all []tensor, counts []int64, err error) {
 	for _, t := range s.c.Plan.Tables() {
 		s.describeHistory(meta)
 		var after uint64
 		if o.Since != nil {
-			after, meta[metaSince] = s.changedAfter(&t, *o.Since), strconv.FormatUint(*o.Since, 10)
+			if meta[metaSince] = strconv.FormatUint(*o.Since, 10); t.HasSteps() {
+				after = *o.Since * s.updatesPerStep()
+			}
 		}
 		n, err := s.count(&t, after)
 		if err != nil {
