@@ -138,7 +138,8 @@ class Table(torch.nn.Module):
             raise Invalid(f"the saved table {stored.name!r} has dim {stored.rows.shape[1]}, and this module has dim {self.dim}: "
                           "want the model that the job trained")
         if getattr(self._source, "is_training", False):
-            raise TributaryError(f"table {stored.name!r} is being trained by a job, and only a new job can start from rows: load them before the optimizer is made")
+            raise TributaryError(f"table {stored.name!r} is being trained by a job, and only a new job can start from rows: "
+                                 "load them before the optimizer is made")
         self._source = stored
 
     def _save_to_state_dict(self, destination: dict, prefix: str, keep_vars: bool) -> None:
