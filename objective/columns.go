@@ -23,6 +23,15 @@ func (d *Def) Doubt(column string, values []float64, words bool) string {
 		return fmt.Sprintf("has %v, which rewards errors: want 0 or more", slices.Min(values))
 	case column == "group" && slices.ContainsFunc(values, func(x float64) bool { return x < 0 || x > 1 }):
 		return d.Name + " is for two groups, and its loss has no minimum for other values: want two words, or 0 and 1"
+	case column == "list" || column == "auction":
+		sizes, longest := map[float64]int{}, 0
+		for _, x := range values {
+			sizes[x]++
+			longest = max(longest, sizes[x])
+		}
+		if gb := float64(longest) * float64(longest) * map[string]float64{"list": listBytes, "auction": 250}[column] / 1e9; gb > 2 {
+			return fmt.Sprintf("the longest %s has %d rows, for which each worker needs about %.0f GB: split it, or keep only its best candidates", column, longest, gb)
+		}
 	}
 	return ""
 }

@@ -22,6 +22,7 @@ are scaled until rows and columns sum to 1. The loss is −Σ_i (P·G)_i/log₂(
 relevant items.`,
 		Notes: []string{
 			"The score is the lead of the second of two classes. Batches are whole lists.",
+			"Memory grows with the square of the longest list: 1,000 items take about 1 GB.",
 			"The transposed form has the same value and gradient: transposed changes nothing.",
 		},
 		Columns: []string{"relevance", "list"}, Classes: 2, Signed: true, Draw: whole("list"), Metrics: []Metric{ndcgMetric},
@@ -38,62 +39,91 @@ relevant items.`,
 				s = b.noisy(s, samples)
 			}
 			b.work = b.work[:0]
-			lists := 0 // with relevant items
+			lists, cells := 0, 0 // lists with relevant items, and elements of all matrices P
+			b.lists("list", func(items []int) { cells += max(1, samples) * len(items) * len(items) })
 			for i := range max(1, samples) {
 				column := s.Columns(i, i+1)
 				b.lists("list", func(items []int) {
-					if b.rank(column.Gather(items), items) {
+					p := column.Gather(items)
+					worth, gain, relevant := b.gains(items)
+					if relevant {
 						lists++
 					}
+					if cells <= mostKept {
+						p = b.places(p)
+					}
+					b.work = append(b.work, p, worth, gain)
 				})
 			}
-			b.sinkhorn()
 			total := b.tape.Number(0)
-			for w := b.work; len(w) > 0; w = w[3:] {
-				total = total.Add(w[1].Dot(w[0].Dot(w[2])))
+			if cells <= mostKept {
+				b.sinkhorn()
+				for w := b.work; len(w) > 0; w = w[3:] {
+					total = total.Add(w[1].Dot(w[0].Dot(w[2])))
+				}
+			} else {
+				for w, rounds := b.work, b.sinkhornRounds(); len(w) > 0; w = w[3:] {
+					total = total.Add(tape.Recompute(func(x ...tape.Value) tape.Value { return x[1].Dot(balanced(b.places(x[0]), rounds).Dot(x[2])) }, w[:3]...))
+				}
 			}
 			return total.Scale(-1 / float64(max(1, lists)))
 		},
 	})
 }
 
-// rank appends to the batch's work how likely each item of a list is at each place, what a
-// gain there is worth, and the gains. It reports whether there are any.
-func (b *Batch) rank(s tape.Value, items []int) bool {
+const (
+	mostRounds = 50
+	// mostKept is the number of elements of a batch's matrices up to which all Sinkhorn rounds stay on the tape, at
+	// about 5 KB for each. A larger batch recomputes them in the backward pass, list by list, with the same result.
+	mostKept = 1 << 16
+	// listBytes is the memory that recomputing needs for each element of the longest list's matrix.
+	listBytes = 1000
+)
+
+// gains returns what a gain at each place of a list is worth, and the gains of its items. It reports whether there are any.
+func (b *Batch) gains(items []int) (worth, gain tape.Value, relevant bool) {
 	n, t, relevance := len(items), &b.tape, b.Get("relevance").Data()
-	gain, best, place, worth := t.Full(n, 1, 0), t.Full(n, 1, 0), t.Full(n, 1, 0), t.Full(1, n, 0)
+	gain, best, worth := t.Full(n, 1, 0), t.Full(n, 1, 0), t.Full(1, n, 0)
 	for i, item := range items {
 		g := relevance[item]
 		if b.Hyper.Bool("powered") {
 			g = math.Exp2(g) - 1
 		}
-		gain.Data()[i], best.Data()[i], place.Data()[i] = g, -g, float64(n-1-2*i)
+		gain.Data()[i], best.Data()[i] = g, -g
 		if k := b.Hyper.Int("k"); k == 0 || i < k {
 			worth.Data()[i] = 1 / math.Log2(float64(i+2))
 		}
 	}
 	slices.Sort(best.Data())
-	ideal := -worth.Dot(best).Float()
-	if ideal > 0 {
-		worth = worth.Scale(1 / (ideal + 1e-10))
-	} else {
-		worth = worth.Scale(0)
+	if ideal := -worth.Dot(best).Float(); ideal > 0 {
+		return worth.Scale(1 / (ideal + 1e-10)), gain, true
+	}
+	return worth.Scale(0), gain, false
+}
+
+// places returns how likely each item of a list with the scores s is at each place.
+func (b *Batch) places(s tape.Value) tape.Value {
+	place := s.Tape().Full(s.Rows(), 1, 0)
+	for i := range s.Rows() {
+		place.Data()[i] = float64(s.Rows() - 1 - 2*i)
 	}
 	far := s.Sub(s.T()).Abs().SumCols()
-	p := place.Mul(s.T()).Sub(far).Scale(1 / b.Float("temperature")).Softmax()
-	b.work = append(b.work, p, worth, gain)
-	return ideal > 0
+	return place.Mul(s.T()).Sub(far).Scale(1 / b.Float("temperature")).Softmax()
+}
+
+// sinkhornRound scales the columns of p and then its rows to sum to 1.
+func sinkhornRound(p tape.Value) tape.Value {
+	least := p.Tape().Number(1e-10)
+	p = p.Div(p.SumCols().Max(least))
+	return p.Div(p.SumRows().Max(least))
 }
 
 // sinkhorn scales the rows and columns of all lists until they sum to 1.
 func (b *Batch) sinkhorn() {
-	least := b.tape.Number(1e-10)
-	for range 50 {
+	for range mostRounds {
 		done := true
 		for i := 0; i < len(b.work); i += 3 {
-			p := b.work[i]
-			p = p.Div(p.SumCols().Max(least))
-			p = p.Div(p.SumRows().Max(least))
+			p := sinkhornRound(b.work[i])
 			b.work[i] = p
 			done = done && even(p.SumCols()) && even(p.SumRows())
 		}
@@ -101,6 +131,45 @@ func (b *Batch) sinkhorn() {
 			return
 		}
 	}
+}
+
+// sinkhornRounds returns how many rounds sinkhorn would run, from the lists' scores. It holds one list at a time.
+func (b *Batch) sinkhornRounds() int {
+	rounds := 1
+	for i, agreed := 0, 0; agreed < len(b.work) && rounds < mostRounds; i, agreed = (i+3)%len(b.work), agreed+3 {
+		tape.Recompute(func(s ...tape.Value) tape.Value {
+			p := b.places(s[0])
+			for n := 1; n <= mostRounds; n++ {
+				tape.Recompute(func(x ...tape.Value) tape.Value { // Nothing is differentiated, so p can change in place.
+					copy(p.Data(), sinkhornRound(x[0]).Data())
+					return x[0].Tape().Number(0)
+				}, p)
+				if n > rounds {
+					rounds, agreed = n, 0
+				}
+				if n == rounds && even(p.SumCols()) && even(p.SumRows()) {
+					break
+				}
+			}
+			return s[0]
+		}, b.work[i])
+	}
+	return rounds
+}
+
+// balanced returns p after the given number of Sinkhorn rounds. It keeps only every seventh round for the backward pass.
+func balanced(p tape.Value, rounds int) tape.Value {
+	for ; rounds > 0; rounds -= 7 {
+		n := min(rounds, 7)
+		p = tape.Recompute(func(x ...tape.Value) tape.Value {
+			p := x[0]
+			for range n {
+				p = tape.Recompute(func(x ...tape.Value) tape.Value { return sinkhornRound(x[0]) }, p)
+			}
+			return p
+		}, p)
+	}
+	return p
 }
 
 func even(sums tape.Value) bool {

@@ -3,6 +3,7 @@ package tape
 import (
 	"fmt"
 	"math"
+	"slices"
 )
 
 // Grad appends to out the gradient of the scalar y with respect to each of xs, and returns the extended slice. The
@@ -25,7 +26,8 @@ func Grad(out []Value, y Value, xs ...Value) []Value {
 	}
 	for i := range n {
 		if x := &t.nodes[i]; !t.needs[i] {
-			t.needs[i] = x.op != step && (x.a != none && t.needs[x.a] || x.b != none && t.needs[x.b])
+			t.needs[i] = x.op != step && (x.a != none && t.needs[x.a] || x.b != none && t.needs[x.b]) ||
+				x.op == recomputed && slices.ContainsFunc(x.idx, func(i int) bool { return t.needs[i] })
 		}
 	}
 	if t.needs[y.i] {
@@ -73,6 +75,10 @@ func (t *Tape) give(i int32, g Value) {
 // back hands g, the gradient by v, on to the operands of v.
 func (t *Tape) back(v, g Value) {
 	n := *v.node()
+	if n.op == recomputed {
+		t.backRecomputed(n, g)
+		return
+	}
 	a, b := Value{t, n.a}, Value{t, n.b}
 	if t.wants(n.b) {
 		switch n.op {

@@ -41,6 +41,7 @@ const (
 	columns // from k on
 	pad     // the transpose of columns
 	reshape
+	recomputed // f of the nodes idx
 )
 
 // binary computes an operation on two operands element by element.

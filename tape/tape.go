@@ -8,6 +8,7 @@
 package tape
 
 import (
+	"errors"
 	"fmt"
 	"math"
 )
@@ -22,13 +23,15 @@ type Value struct {
 // Tape records the operations that produced each value, so that [Grad] can differentiate them. The zero value is ready
 // to use. A Tape is not safe for concurrent use. Repeating a computation after Reset allocates nothing.
 type Tape struct {
-	nodes []node
-	slabs [][]float64 // slabs[slab][used:] is free, and so are those after it
-	slab  int
-	used  int
-	by    []int32 // scratch of Grad: for each node the gradient by it, or none
-	needs []bool  // scratch of Grad: the node depends on what is asked for
-	ints  []int   // those that Ints handed out since Reset
+	nodes  []node
+	slabs  [][]float64 // slabs[slab][used:] is free, and so are those after it
+	slab   int
+	used   int
+	by     []int32 // scratch of Grad: for each node the gradient by it, or none
+	needs  []bool  // scratch of Grad: the node depends on what is asked for
+	ints   []int   // those that Ints handed out since Reset
+	inner  *Tape   // the tape on which Recompute runs its function
+	budget *int64  // bytes that this tape and its inner tapes may still allocate; nil means no limit
 }
 
 // node is one value and how it was computed.
@@ -39,6 +42,7 @@ type node struct {
 	k          float64 // a constant of the operation
 	idx        []int   // rows or columns that it names
 	data       []float64
+	f          func(xs ...Value) Value // the function of Recompute
 }
 
 // none stands for the absence of a node.
@@ -46,11 +50,25 @@ const none int32 = -1
 
 const slabLen = 1 << 13
 
+// ErrLimit is the value with which an operation panics if it would exceed the tape's [Tape.Limit].
+var ErrLimit = errors.New("tape: memory limit exceeded")
+
+// Limit bounds the bytes that the tape may allocate from now on.
+func (t *Tape) Limit(bytes int64) { t.budget, t.inner = &bytes, nil }
+
 // room returns n numbers that live until Reset. Their values are undefined.
 func (t *Tape) room(n int) []float64 {
 	for {
 		if t.slab == len(t.slabs) {
-			t.slabs = append(t.slabs, make([]float64, max(n, slabLen)))
+			t.slabs = append(t.slabs, nil)
+		}
+		if old := len(t.slabs[t.slab]); t.used == 0 && old < max(n, 1) {
+			if t.budget != nil {
+				if *t.budget -= 8 * int64(max(n, slabLen)-old); *t.budget < 0 {
+					panic(ErrLimit)
+				}
+			}
+			t.slabs[t.slab] = make([]float64, max(n, slabLen))
 		}
 		if s := t.slabs[t.slab]; t.used+n <= len(s) {
 			t.used += n
