@@ -1,4 +1,4 @@
-"""What lm_preferences.py and lm_grpo.py share: options, the model, JSON-lines files and the columns of a loss."""
+"""What lm_preferences.py and lm_grpo.py share: options, the model, tokens and the columns of a loss."""
 
 import argparse
 import hashlib
@@ -10,6 +10,7 @@ from typing import Any, Optional, Sequence
 import torch
 import transformers
 
+import lm_data
 import tributary
 
 
@@ -33,22 +34,8 @@ def options(description: Optional[str], loss: str) -> argparse.ArgumentParser:
 
 
 def read_lines(path: str, keys: Sequence[str]) -> list[dict]:
-    """Returns the objects of a JSON-lines file, which must have text under each of the keys."""
-    if not os.path.isfile(path):
-        sys.exit(f"{path}: there is no such file")
-    records = []
-    with open(path, "rb") as file:
-        for number, line in enumerate(file, 1):
-            if not line.strip():
-                continue
-            try:
-                record = json.loads(line)
-            except ValueError as e:
-                sys.exit(f"{path}:{number}: want one JSON object per line, in UTF-8 ({e})")
-            if not isinstance(record, dict) or not all(isinstance(record.get(key), str) for key in keys):
-                sys.exit(f"{path}:{number}: want an object with text under {', '.join(keys)}")
-            records.append(record)
-    return records
+    """Returns the records of a data file, which must have text or a list of messages under each of the keys."""
+    return [{**record, **{key: lm_data.text_or_messages(place, record, key) for key in keys}} for place, record in lm_data.read(path)]
 
 
 def make_loss(args: argparse.Namespace, available: set[str]) -> Any:
@@ -89,8 +76,11 @@ def optimizer(args: argparse.Namespace, model: Any, shadow: Optional[dict]) -> A
                                settings={"optimizer": {"clip": {"norm": 1.0}, **({"shadow": shadow} if shadow else {})}})
 
 
-def prompt_tokens(tokenizer: Any, text: str, limit: int) -> list[int]:
-    start = [] if tokenizer.bos_token_id is None else [tokenizer.bos_token_id]
+def prompt_tokens(tokenizer: Any, text: Any, limit: int, chat: bool = False) -> list[int]:
+    """Returns the tokens of a text or of a list of messages. With `chat`, the text is from a chat template, which has added the special tokens."""
+    if isinstance(text, list):
+        text, chat = lm_data.chat_text(tokenizer, text, True), True
+    start = [] if chat or tokenizer.bos_token_id is None else [tokenizer.bos_token_id]
     return start + tokenizer.encode(text, add_special_tokens=False)[-limit:] or [tokenizer.eos_token_id]
 
 

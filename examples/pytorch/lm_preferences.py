@@ -2,7 +2,8 @@
 
     tributary run -n 2 examples/pytorch/lm_preferences.py --model my-model --data pairs.jsonl --loss dpo --output tuned
 
-Each line of the file has the texts `prompt`, `chosen` and `rejected`. The servers keep the reference model.
+The file is JSON lines, a JSON list (both also with gzip) or Parquet. Each record has `chosen`, `rejected` and `prompt`, as texts or as lists of messages
+for the tokenizer's chat template. Without `prompt`, it is the beginning that both sides share. The servers keep the reference model.
 The script ends with the share of held-out pairs whose chosen answer has the higher implicit reward.
 """
 
@@ -14,33 +15,34 @@ from typing import Any
 import torch
 
 import lm_common
+import lm_data
 import tributary
 
-KEYS = ("prompt", "chosen", "rejected")
-
 parser = lm_common.options(__doc__, "dpo")
-parser.add_argument("--data", required=True, help="JSON-lines file of prompt, chosen and rejected")
+parser.add_argument("--data", required=True, help="file of prompt, chosen and rejected")
+parser.add_argument("--prompt-key", default="prompt", help="name of the prompt in the file, such as question (default: %(default)s)")
 parser.add_argument("--held-out", help="a second such file to evaluate on (default: about a tenth of the prompts of --data)")
 args = parser.parse_args()
 
 loss = lm_common.make_loss(args, {"chosen", "rejected", "initial", "old", "turn", "reward", "win_rate", "preference", "calibration"})
 if "chosen" not in loss.columns:
     sys.exit(f"{args.loss} is not a loss over pairs: choose another --loss, such as dpo or simpo")
-train = lm_common.read_lines(args.data, KEYS)
+model, tokenizer = lm_common.load(args)
+train = lm_data.pairs(args.data, tokenizer, args.prompt_key)
 if args.held_out:
-    held_out = lm_common.read_lines(args.held_out, KEYS)
+    held_out = lm_data.pairs(args.held_out, tokenizer, args.prompt_key)
 else:  # Split by prompt, so that no held-out prompt is trained on.
     held = [int(hashlib.sha256(r["prompt"].encode()).hexdigest(), 16) % 10 == 0 for r in train]
     train, held_out = [r for r, h in zip(train, held) if not h], [r for r, h in zip(train, held) if h]
 if len(train) < args.batch or not held_out:
     sys.exit(f"there are {len(train)} pairs to train on and {len(held_out)} held out: want at least --batch={args.batch} and 1; add pairs, or pass --held-out")
-model, tokenizer = lm_common.load(args)
 
 
 def encode(records: list[dict]) -> lm_common.Sequences:
     """Returns all chosen answers, then all rejected ones."""
-    prompts = [lm_common.prompt_tokens(tokenizer, r["prompt"], args.max_prompt) for r in records]
-    answers = [tokenizer.encode(r[side], add_special_tokens=False) + [tokenizer.eos_token_id] for side in KEYS[1:] for r in records]
+    prompts = [lm_common.prompt_tokens(tokenizer, r["prompt"], args.max_prompt, r["chat"]) for r in records]
+    answers = [tokenizer.encode(r[side], add_special_tokens=False) + ([] if r["chat"] else [tokenizer.eos_token_id])
+               for side in ("chosen", "rejected") for r in records]
     return lm_common.Sequences(2 * prompts, [a[:args.max_answer] for a in answers], args.device)
 
 

@@ -1,6 +1,7 @@
 """The scripts for language models and for PPO, with real servers, a tiny Llama and made data."""
 
 import contextlib
+import gzip
 import importlib.util
 import io
 import json
@@ -98,6 +99,20 @@ class Examples(unittest.TestCase):
         # The saved model is a Hugging Face folder, and another loss continues from it.
         lines = self.run_script("lm_preferences.py", f"{common} --model tuned --steps 20 --loss simpo --job simpo")
         self.assertGreaterEqual(float(lines[-1].split()[-1]), 0.9, lines)
+
+    @long
+    @with_transformers
+    def test_conversations(self):
+        """Whole conversations without a prompt, as a compressed JSON list."""
+        import transformers
+        tokenizer = transformers.ByT5Tokenizer(extra_ids=0)
+        tokenizer.chat_template = "{% for m in messages %}{{ m.role[0] }}:{{ m.content }}</s>{% endfor %}{% if add_generation_prompt %}a:{% endif %}"
+        tokenizer.save_pretrained(self.folder / "chat")
+        pairs = [{side: [{"role": "user", "content": str(i)}, {"role": "assistant", "content": text}] for side, text in (("chosen", "yes"), ("rejected", "no"))}
+                 for i in range(100)]
+        (self.folder / "pairs.json.gz").write_bytes(gzip.compress(json.dumps(pairs).encode()))
+        lines = self.run_script("lm_preferences.py", "--data pairs.json.gz --model config.json --tokenizer chat --steps 5 --lr 3e-3")
+        self.assertEqual(float(lines[-1].split()[-1]), 1, lines)
 
     @long
     @with_transformers
