@@ -29,7 +29,7 @@ where m is a constant in the second term.`,
 			others := lead.Step(0)
 			high := z.GatherCols(first(z)).Above(margin)
 			ties := others.Neg().Plus(1).SumRows()
-			far := lead.Above(margin)
+			far := b.allowed(lead.Above(margin))
 			penalty := high.Mul(high).Mul(ties).Scale(b.Float("pos_lambda")).Add(far.Mul(far).SumRows().Scale(b.Float("neg_lambda") / max(1, float64(z.Cols()-1))))
 			return b.crossEntropy().Add(penalty.Scale(b.Float("alpha")))
 		},
@@ -44,7 +44,7 @@ where m is a constant in the second term.`,
 		Hypers: []optim.Hyper{number("alpha", 0.1, 0, inf, "weight of the penalty"), number("margin", 10, 0, inf, "lag without a penalty")},
 		Loss: func(b *Batch) tape.Value {
 			z := b.Get("logits")
-			far := z.GatherCols(first(z)).Sub(z).Above(b.Float("margin"))
+			far := b.allowed(z.GatherCols(first(z)).Sub(z).Above(b.Float("margin")))
 			return b.crossEntropy().Add(far.SumRows().Scale(b.Float("alpha") / float64(z.Cols())))
 		},
 	})

@@ -46,6 +46,14 @@ sce is alpha·ce + beta·rce.`,
 	})
 }
 
+// allowedSum sums each row over the classes that are not masked out. It is not 0 where only one class is left.
+func (b *Batch) allowedSum(x tape.Value) tape.Value {
+	if !b.Has(Allowed) {
+		return x.SumRows()
+	}
+	return b.allowed(x).SumRows().Plus(-1e-100)
+}
+
 // part is one loss of each example.
 func (b *Batch) part(name string) tape.Value {
 	l := b.Get("logits").LogSoftmax()
@@ -61,7 +69,7 @@ func (b *Batch) part(name string) tape.Value {
 	}
 	switch name {
 	case "nce":
-		return ly.Div(l.SumRows())
+		return ly.Div(b.allowedSum(l))
 	case "rce":
 		return power(l, 1).SumRows().Sub(power(ly, 1)).Scale(-math.Log(1e-4))
 	case "mae":
@@ -73,7 +81,7 @@ func (b *Batch) part(name string) tape.Value {
 	case "fl":
 		return focal(ly).Mul(ly).Neg()
 	case "nfl":
-		return focal(ly).Mul(ly).Div(focal(l).Mul(l).SumRows())
+		return focal(ly).Mul(ly).Div(b.allowedSum(focal(l).Mul(l)))
 	}
 	return ly.Neg() // ce
 }

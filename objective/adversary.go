@@ -107,6 +107,6 @@ func (b *Batch) apart(p tape.Value) tape.Value {
 // shift is by how much copies change the lead of the right class over the others.
 func (b *Batch) shift() tape.Value {
 	d := b.Get(Adversarial).Sub(b.Get("logits"))
-	d = d.GatherCols(b.Labels).Sub(d)
+	d = b.allowed(d.GatherCols(b.Labels).Sub(d))
 	return d.Mul(d).SumRows().Sqrt()
 }

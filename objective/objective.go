@@ -152,7 +152,7 @@ type Loss struct {
 func New(c Config) (*Loss, error) {
 	d, ok := Lookup(c.Rule)
 	if !ok {
-		return nil, fmt.Errorf("%w %q: %s", ErrUnknown, c.Rule, optim.Suggest(c.Rule, Names()))
+		return nil, fmt.Errorf("%w %q: %s", ErrUnknown, c.Rule, Suggest(c.Rule))
 	}
 	v, err := (&optim.Def{Name: d.Name, Hypers: d.Hypers}).Resolve(c.Hyper)
 	if err != nil {

@@ -22,6 +22,18 @@ func (b *Batch) crossEntropy() tape.Value {
 	return z.LogSumExp().Sub(z.GatherCols(b.Labels))
 }
 
+// Allowed is the name of an optional column with the shape of the logits. It is 0 for the classes that are masked out,
+// whose logits are far below the others, and 1 elsewhere.
+const Allowed = "allowed"
+
+// allowed returns x, which has a number for each class, with 0 for the classes that are masked out.
+func (b *Batch) allowed(x tape.Value) tape.Value {
+	if !b.Has(Allowed) {
+		return x
+	}
+	return x.Mul(b.Get(Allowed))
+}
+
 // first is the number of the greatest element of each row, the first among equals.
 func first(z tape.Value) []int {
 	best, k := z.Tape().Ints(z.Rows()), z.Cols()

@@ -48,10 +48,15 @@ def example(loss):
         "chosen": [0, 2], "rejected": [1, 3], "generated": [1, 3], "calibration": [0, 2], "revisions": bits, "degree": [0, 3], "preference": [0.9, 0.7],
         "correct": [1, 0, 0, 1], "base": [1, 0, 0, 1], "format": [1, 1, 0, 1], "with_aux": [1, 0, 1, 0], "uses_aux": [1, 0, 0, 0], "judge": [1, 1, 1, 1],
         "level": [1, 2, 1, 3], "relevance": bits, "terminated": torch.arange(8) == 2, "truncated": torch.zeros(8), "finished": torch.ones(8),
+        "win_rate": [0.2, 0.9, 0.5, 0.4], "duels": torch.rand(4, 2),
         "next_states": F.one_hot(bits), "episode_steps": 4, "epoch": 30, "progress": 0.5, "update": 500, "updates": 1000,
     }
-    shapes = {"reward": (4,), "greedy_reward": (4,), "win_rate": (4,), "score": (4,), "other_rewards": (4, 1), "ref_rewards": (4, 3), "duels": (4, 2),
-              "degree_logits": (2, 4), "features": (16, 3), "observations": (8, 3), "outputs": (8, 2), "reduced_costs": (8, 4), "queue_key": (5, 1)}
+    shapes = {"reward": (4,), "greedy_reward": (4,), "score": (4,), "other_rewards": (4, 1), "ref_rewards": (4, 3),
+              "degree_logits": (2, 4), "features": (16, 3), "observations": (8, 3), "outputs": (8, 2), "reduced_costs": (8, 4), "queue_key": (5, 3)}
+    if loss.name == "oko":
+        fixed["labels"], n = bits[:6], 6
+    if loss.name == "sy_con":
+        shapes.update(q=(8, 3), k=(8, 3))
     if loss.name == "orchestrated_value":
         shapes.update({"outputs": (8, 4), "target.next_outputs": (8, 4)})
     wide = ("logits", "_outputs", "adversarial", "counterpart", "rationale", "target_domain", "unconditional", "noise")
@@ -60,6 +65,8 @@ def example(loss):
         x = randn(*shapes.get(name, (n, width) if name.endswith(wide) else (n,)))
         if name in ("logp", "ref", "old", "initial", "old_logp"):
             x = x / 20 - 1
+        if loss.name == "sy_con":
+            x = F.normalize(x)
         batch[name] = fixed[name] if name in fixed else (x.abs() + 5 if name in ("std", "bid") else x).requires_grad_()
     return {**batch, "seed": 1} if "seed" in loss._accepted else batch
 

@@ -11,6 +11,9 @@ from .arguments import plain
 from .errors import Invalid
 from .loss_process import Matrices, ask
 
+_DIFFUSION = ("cfg_diffusion", "seppo", "smpo_diffusion", "step_spo")
+_COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}  # columns with several copies of each example, and their axis of examples
+
 
 def loss(name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any) -> "Loss":
     """Returns a loss of `tributary rules --objective` as a torch module, with the given hyperparameters. It needs no cluster and no job.
@@ -108,6 +111,13 @@ class Loss(torch.nn.Module):
                 batch[name] = x if isinstance(x, torch.Tensor) else torch.tensor(np.asarray(x))
             except (TypeError, ValueError, RuntimeError):
                 raise Invalid(f"{self.name}: {name} is a {type(x).__name__} that is not an array of numbers: want a tensor") from None
+        if self.name in _DIFFUSION:  # Each sample is one row, whatever the shape of its image.
+            return {name: x.flatten(1) if x.dim() > 2 else x for name, x in batch.items()}
+        for name, axis in _COPIES.items():
+            x, logits = batch.get(name), batch.get("logits")
+            if x is not None and logits is not None and (x.dim(), logits.dim()) == (3, 2) and x.shape[axis] != len(logits):
+                want = "(copies, examples, classes)" if axis else "(examples, copies, classes)"
+                raise Invalid(f"{self.name}: {name} has the shape {tuple(x.shape)}, and there are {len(logits)} examples: want {want}")
         return batch
 
     @torch.no_grad()

@@ -3,6 +3,7 @@ package catalog
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -31,6 +32,9 @@ func (c *RulesCmd) printObjectives(w io.Writer) error {
 	describe := func(name string) (described, error) {
 		x := describeObjective(name)
 		return &x, nil
+	}
+	if c.Rule != "" && !slices.Contains(objective.Names(), c.Rule) {
+		return fmt.Errorf("%w %q: %s", objective.ErrUnknown, c.Rule, objective.Suggest(c.Rule))
 	}
 	return c.list(w, objective.Names(), objective.ErrUnknown, describe, "A job file names one as objective: NAME. Without one the loss is cross-entropy. More on one: tributary rules --objective NAME")
 }
@@ -75,7 +79,7 @@ func (x *objectiveInfo) fromPython() string {
 	if s.Note != "" {
 		text += "; " + s.Note
 	}
-	return text
+	return text + ". Layout: " + s.Layout
 }
 
 // entry prints the objective in the list of all.

@@ -10,6 +10,7 @@ import (
 	"tributary/internal/rng"
 	"tributary/objective"
 	"tributary/optim"
+	"tributary/tape"
 )
 
 // matrix is a named column of a request or a reply. Its numbers follow the line of JSON.
@@ -23,20 +24,15 @@ type matrix struct {
 var (
 	// scalars are single numbers that describe the batch. A formula would silently read a missing one as 0.
 	scalars = strings.Fields("seed epoch progress update updates last probe episode_steps group_size")
+	// knownColumns are read by some losses. Given to another loss, they are no misspelling.
+	knownColumns = strings.Fields("ref ref_logits chosen rejected advantage correct preference win_rate weights mask advantages returns baseline")
+	// groupColumns are those that tributary.columns.groups builds for every loss, whether it reads them or not.
+	groupColumns = strings.Fields("old group reward")
 	// indexes hold whole numbers of 0 or more.
-	indexes = strings.Fields(`labels token state answer len chosen rejected generated calibration revisions degree
+	indexes = strings.Fields(`labels token state answer len chosen rejected generated calibration revisions degree turn
 		seed epoch update updates last episode_steps group_size`)
-	// narrow columns have one number per row. The tape would broadcast a wider one, and give a wrong loss without an error.
-	narrow = strings.Fields(`labels weights logp ref old initial token answer len chosen rejected reward correct preference win_rate token_reward
-		value score scores forecast old_logp values old_values next_values advantages returns rewards terminated truncated entropy mask`)
-	// aligned lists the columns that have the same number of rows, for examples, steps, tokens, answers and pairs.
-	aligned = [][]string{
-		strings.Fields("labels weights logits scores forecast relevance list bid auction"),
-		strings.Fields("logp old_logp values old_values next_values advantages returns rewards terminated truncated entropy mask"),
-		strings.Fields("logp ref old initial token answer token_reward"),
-		strings.Fields("len reward group correct win_rate"),
-		strings.Fields("chosen rejected preference"),
-	}
+	// fractions hold numbers from 0 to 1.
+	fractions = strings.Fields("preference win_rate duels terminated truncated finished")
 )
 
 func find(columns []matrix, name string) *matrix {
@@ -47,17 +43,26 @@ func find(columns []matrix, name string) *matrix {
 }
 
 // check returns an error for a batch whose loss would be wrong or undefined.
-func (f *formula) check(columns []matrix) error {
+func (f *formula) check(op string, columns []matrix) error {
 	accepted := f.accepted()
+	fromGroups := !slices.ContainsFunc(groupColumns, func(name string) bool { return find(columns, name) == nil })
 	for _, c := range columns {
 		fractional := slices.IndexFunc(c.data, func(x float64) bool { return !(x >= 0 && x <= 1<<53) || x != math.Trunc(x) })
 		switch {
+		case !slices.Contains(accepted, c.Name) && slices.Contains(knownColumns, c.Name),
+			f.signature.unit == "answers" && slices.Contains(groupColumns, c.Name) && !fromGroups && !slices.Contains(f.Columns, c.Name):
+			return fmt.Errorf("the loss takes no column %q, and would ignore it: leave it out, or choose a loss that reads it; this one reads %s",
+				c.Name, strings.Join(f.signature.Columns, ", "))
 		case !slices.Contains(accepted, c.Name):
 			return fmt.Errorf("the loss takes no column %q: %s", c.Name, optim.Suggest(c.Name, slices.Concat(f.signature.Columns, f.signature.Optional)))
 		case slices.Contains(scalars, c.Name) && len(c.data) != 1:
 			return fmt.Errorf("%s has %d numbers: want one", c.Name, len(c.data))
-		case slices.Contains(narrow, c.Name) && c.Cols != 1:
-			return fmt.Errorf("%s is %d×%d: want one number per row; the functions of tributary.columns flatten padded tensors", c.Name, c.Rows, c.Cols)
+		case slices.Contains(fractions, c.Name) && slices.ContainsFunc(c.data, outsideUnit):
+			return fmt.Errorf("%s has %v: want numbers from 0 to 1", c.Name, c.data[slices.IndexFunc(c.data, outsideUnit)])
+		case c.Name == "labels" && f.Classes > 0 && slices.ContainsFunc(c.data, func(y float64) bool { return y >= float64(f.Classes) }):
+			return fmt.Errorf("labels has %v, and the loss is for %d classes", slices.Max(c.data), f.Classes)
+		case c.Name == "logits" && c.Cols == 1 && c.Rows > 1 && slices.Contains(f.signature.Columns, "labels") && f.Name != "legendretron":
+			return fmt.Errorf("logits is %d×1: want one logit per class; for a binary model's logit z, pass torch.cat([torch.zeros_like(z), z], 1)", c.Rows)
 		case fractional >= 0 && slices.Contains(indexes, c.Name):
 			return fmt.Errorf("%s has %v: want whole numbers of 0 or more", c.Name, c.data[fractional])
 		case fractional >= 0 && c.Name == "actions" && !f.settings.Continuous:
@@ -66,26 +71,23 @@ func (f *formula) check(columns []matrix) error {
 			return fmt.Errorf("progress is %v: want the finished fraction of training, from 0 to below 1", c.data[0])
 		}
 	}
-	for _, names := range aligned {
-		var first *matrix
-		for _, name := range names {
-			switch c := find(columns, name); {
-			case c == nil:
-			case first == nil:
-				first = c
-			case c.Rows != first.Rows:
-				return fmt.Errorf("%s has %d rows and %s has %d: want the same number", first.Name, first.Rows, c.Name, c.Rows)
-			}
+	if err := f.checkShapes(columns); err != nil {
+		return err
+	}
+	steps, group := find(columns, "episode_steps"), find(columns, "group_size")
+	for _, c := range columns {
+		switch {
+		case steps == nil || slices.Contains(scalars, c.Name) || !f.signature.takes(c.Name) || len(c.data) == 1 && slices.Contains(uniform, c.Name):
+		case steps.data[0] == 0 || c.Rows%int(steps.data[0]) != 0:
+			return fmt.Errorf("%s has %d rows: want whole sequences of episode_steps=%v rows", c.Name, c.Rows, steps.data[0])
+		case group != nil && slices.Contains(f.neededScalars(op), "group_size") && (group.data[0] < 2 || c.Rows/int(steps.data[0])%int(group.data[0]) != 0):
+			return fmt.Errorf("%s has %d episodes and group_size is %v: want whole groups of 2 or more", c.Name, c.Rows/int(steps.data[0]), group.data[0])
 		}
 	}
-	if steps := find(columns, "episode_steps"); steps != nil {
-		for _, name := range aligned[1] {
-			if c := find(columns, name); c != nil && (steps.data[0] == 0 || c.Rows%int(steps.data[0]) != 0) {
-				return fmt.Errorf("%s has %d rows: want whole sequences of episode_steps=%v rows", name, c.Rows, steps.data[0])
-			}
-		}
+	if logits, actions := find(columns, "logits"), find(columns, "actions"); f.settings.Continuous && logits != nil && actions != nil && logits.Cols != 2*actions.Cols {
+		return fmt.Errorf("logits has %d numbers per row and actions has %d: want a mean and a log standard deviation for each", logits.Cols, actions.Cols)
 	}
-	return nil
+	return f.checkAssumptions(columns)
 }
 
 // neededScalars returns the scalars that the request op reads with these hyperparameters.
@@ -109,7 +111,7 @@ func (f *formula) neededScalars(op string) (names []string) {
 
 // begin validates the columns of a request and makes them the objective's current batch.
 func (f *formula) begin(op string, columns []matrix) error {
-	if err := f.check(columns); err != nil {
+	if err := f.check(op, columns); err != nil {
 		return err
 	}
 	for _, name := range f.neededScalars(op) {
@@ -166,12 +168,19 @@ func (f *formula) lacks(op, name string, columns []matrix) error {
 	case len(missing) == 0:
 		missing = []string{name}
 	}
-	return fmt.Errorf("the batch lacks %s; tributary rules --objective %s lists the columns", strings.Join(missing, ", "), f.Name)
+	advice := fmt.Sprintf("tributary rules --objective %s lists the columns", f.Name)
+	if note := f.signature.Note; strings.HasPrefix(note, missing[0]+" ") {
+		advice = note + "; " + advice
+	}
+	return fmt.Errorf("the batch lacks %s; %s", strings.Join(missing, ", "), advice)
 }
 
 // explain converts the panic of a formula into an error. Formulas panic on missing columns, shapes that do not fit and
 // indexes out of range, which the built-in worker never produces.
 func (f *formula) explain(op string, panicked any, columns []matrix) error {
+	if panicked == tape.ErrLimit {
+		return fmt.Errorf("this batch needs more than %.1f GB, which is half of the memory: use a smaller batch, or shorter lists or answers", float64(f.memory)/1e9)
+	}
 	text := fmt.Sprint(panicked)
 	if quoted, ok := strings.CutPrefix(text, "objective: no column "); ok {
 		name, _ := strconv.Unquote(quoted)

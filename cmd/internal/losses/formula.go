@@ -36,6 +36,7 @@ type formula struct {
 	signature Signature
 	settings  settings
 	tensors   []layout.Tensor // the objective's own tensors, which the client holds
+	memory    int64           // bytes that an evaluation may take; 0 means no limit
 }
 
 func newFormula(s settings) (*formula, error) {
@@ -43,6 +44,9 @@ func newFormula(s settings) (*formula, error) {
 		if reason := SignatureOf(&d).Refused; reason != "" {
 			return nil, fmt.Errorf("%s does not work from Python: %s", s.Rule, reason)
 		}
+	}
+	if name, ok := s.Hyper["loss_type"].(string); ok {
+		return nil, fmt.Errorf("%s has no loss_type, because each type is a loss or a setting of its own; for %q: %s", s.Rule, name, objective.Suggest(name))
 	}
 	l, err := objective.New(objective.Config{Rule: s.Rule, Hyper: s.Hyper})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"tributary/objective"
 	"tributary/tape"
@@ -35,6 +36,9 @@ type request struct {
 	Columns []matrix `json:"columns"`
 	By      []string `json:"by"`    // columns to differentiate by
 	Along   []matrix `json:"along"` // a vector for each of By; the reply then has vector-Hessian products in place of gradients
+
+	memory  int64     // bytes that the request may take; 0 means no limit
+	allowed []float64 // the column [objective.Allowed], if some logits are masked
 }
 
 // reply is a line of JSON. The numbers of Columns follow it.
@@ -45,8 +49,9 @@ type reply struct {
 }
 
 // Serve answers the requests from in until it ends. A mistake in a request's content is reported in its reply. A
-// request that cannot be decoded ends Serve, because the start of the next one is unknown.
-func Serve(in io.Reader, out io.Writer) error {
+// request that cannot be decoded ends Serve, because the start of the next one is unknown. A request may take half
+// of memory, the machine's bytes, unless that is 0.
+func Serve(in io.Reader, out io.Writer, memory int64) error {
 	r, w := bufio.NewReaderSize(in, maxLine), bufio.NewWriterSize(out, 1<<16)
 	for {
 		q, err := readRequest(r)
@@ -56,6 +61,7 @@ func Serve(in io.Reader, out io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("reading a request: %w", err)
 		}
+		q.memory = memory / 2
 		a, err := answer(q)
 		if err != nil {
 			a = reply{Error: err.Error()}
@@ -128,7 +134,14 @@ func answer(q *request) (reply, error) {
 	if q.Op == opDescribe {
 		return reply{Description: f.describe()}, nil
 	}
-	columns, err := f.compute(q)
+	if f.memory = q.memory; f.memory > 0 {
+		f.Batch().Tape().Limit(f.memory)
+	}
+	compute := f.compute
+	if q.Op == opEvaluate && slices.ContainsFunc(q.Columns, isMasked) {
+		compute = f.computeMasked
+	}
+	columns, err := compute(q)
 	if err != nil {
 		return reply{}, fmt.Errorf("%s: %w", f.Name, err)
 	}
@@ -143,6 +156,9 @@ func (f *formula) compute(q *request) (out []matrix, err error) {
 	}()
 	if err := f.begin(q.Op, q.Columns); err != nil {
 		return nil, err
+	}
+	if logits := find(q.Columns, "logits"); q.allowed != nil {
+		f.Column(objective.Allowed, logits.Rows, logits.Cols, q.allowed)
 	}
 	switch b := f.Batch(); q.Op {
 	case opEvaluate:

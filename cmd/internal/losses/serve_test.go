@@ -24,7 +24,7 @@ const crossEntropy = `{"op":"evaluate","rule":"comp_sum","by":["logits"],"column
 // A mistake in one request does not affect the next.
 func TestServe(t *testing.T) {
 	var out bytes.Buffer
-	if err := Serve(bytes.NewReader(slices.Concat(encoded(crossEntropy, 0, 0, 7), encoded(crossEntropy, 0, 0, 1))), &out); err != nil {
+	if err := Serve(bytes.NewReader(slices.Concat(encoded(crossEntropy, 0, 0, 7), encoded(crossEntropy, 0, 0, 1))), &out, 0); err != nil {
 		t.Fatal(err)
 	}
 	r := bufio.NewReader(&out)
@@ -45,9 +45,19 @@ func TestServe(t *testing.T) {
 
 func TestServeEndsOnBrokenRequests(t *testing.T) {
 	for _, in := range [][]byte{encoded("{"), encoded(crossEntropy, 0), encoded(`{"columns":[{"rows":-1}]}`), encoded(`{"columns":[{"rows":65536,"cols":65536}]}`)} {
-		if err := Serve(bytes.NewReader(in), io.Discard); err == nil {
+		if err := Serve(bytes.NewReader(in), io.Discard, 0); err == nil {
 			t.Errorf("%q: got no error", in)
 		}
+	}
+}
+
+func TestBatchBeyondTheMemoryIsRefused(t *testing.T) {
+	q := request{Op: opEvaluate, settings: settings{Rule: "neural_ndcg"}, By: []string{"scores"}, memory: 1e7}
+	for _, name := range []string{"scores", "relevance", "list"} {
+		q.Columns = append(q.Columns, matrix{name, 100_000, 1, make([]float64, 100_000)})
+	}
+	if _, err := answer(&q); err == nil || !strings.Contains(err.Error(), "half of the memory") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -23,10 +23,13 @@ type Signature struct {
 	Optional []string `json:"optional,omitempty"`
 	// Note explains columns whose meaning does not follow from the formula.
 	Note string `json:"note,omitempty"`
+	// Layout gives the shapes of the columns, and says how their rows belong together.
+	Layout string `json:"layout,omitempty"`
 	// Random is true if the formula can draw random numbers, which the column seed determines.
 	Random bool `json:"random,omitempty"`
 
-	shared   []string // columns that batches of this kind of objective often have, and that are no mistake
+	unit     string   // what a row is by default: examples, answers or steps
+	shared   []string // columns that replace others, or that tributary.columns adds to every batch of this kind
 	networks bool     // the networks of Policy.Own are trained, because no column replaces them
 }
 
@@ -49,8 +52,8 @@ var refused = map[string]string{
 
 // special lists the inputs of objectives that do not follow from their [objective.Def]. Names after a slash are optional.
 var special = map[string]struct{ inputs, note string }{
-	"cdan":                 {"logits labels target_domain features update updates / probe", bothDomains},
-	"dann":                 {"logits labels features / target_domain", bothDomains},
+	"cdan":                 {"logits labels target_domain features update updates / probe", ""},
+	"dann":                 {"logits labels features / target_domain", ""},
 	"cfg_diffusion":        {"logits unconditional noise / w seed", "logits and unconditional are the predicted noise with and without the condition"},
 	"colide":               {"features update updates / covariance noise_levels", centred},
 	"cosmo":                {"features update updates / covariance", centred},
@@ -64,7 +67,7 @@ var special = map[string]struct{ inputs, note string }{
 	"latency_nas":          {"logits labels / w1 b1 w2 b2 times encodings", "logits are the model's features (hyperparameter width), and predict returns class logits"},
 	"neural_ndcg":          {"scores relevance list / logits uniform seed", ""},
 	"optimality_margin":    {"logits reduced_costs", "logits are the predicted costs"},
-	"sy_con":               {"q k queue_key / p z_old queue_old z1 z2 p1 p2 f1 f2", "q, k and the queue are unit vectors; form simclr takes z1, z2, p1, p2, f1 and f2"},
+	"sy_con":               {"q k queue_key / p z_old queue_old z1 z2 p1 p2 f1 f2", "form simclr takes z1, z2, p1, p2, f1 and f2"},
 	"voice_grpo":           {"logits labels target.logits / actions seed", "target.logits are those of the reference model"},
 
 	"apa":            {"logp value token_reward old ref answer len / old_value", "value is your critic's, before each token"},
@@ -73,6 +76,7 @@ var special = map[string]struct{ inputs, note string }{
 	"gamma_po":       {"logp ref chosen rejected answer len / previous", ""},
 	"ipl":            {"logp q target_q value chosen rejected preference answer len / next_value", "q, target_q and value are your critics', for each token"},
 	"online_nash":    {"logp group duels ref old answer len / sampler", ""},
+	"sppo":           {"logp chosen rejected ref win_rate preference answer len", `win_rate is read in the form "soft", and preference in the form "single", which with preference 1 is TRL's sppo_hard`},
 	"pqm":            {"q step_label answer len", "q is your model's value of each step"},
 	"ra_dpo":         {"logits ref_logits token ref chosen rejected answer len", vocabulary},
 	"shiq":           {"logits ref_logits token ref token_reward answer len", vocabulary},
@@ -98,7 +102,7 @@ var special = map[string]struct{ inputs, note string }{
 	"itakura_saito":  {"logp values next_values rewards terminated", ""},
 	"mdpo_off": {"logp_pi logp_pi_old q1 q2 q1_pi q2_pi values next_values rewards terminated",
 		"columns with _pi belong to a reparameterised action of the policy; compute q1_pi and q2_pi with frozen critics"},
-	"orchestrated_value": {"outputs target.next_outputs actions rewards terminated", "outputs has all heads side by side, and predict returns the policy's logits"},
+	"orchestrated_value": {"outputs target.next_outputs actions rewards terminated", "predict returns the policy's logits"},
 	"rl4co":              {"logp rewards baseline episode_steps epoch / greedy_return target.greedy_return", "prepare computes baseline"},
 	"robust_bellman":     {"outputs next_outputs observations actions rewards terminated / importance", "outputs are the action values"},
 }
@@ -111,7 +115,6 @@ const (
 
 	advantageOutputs = "columns with _outputs are those of your networks, and bootstrap is the value of the next observation"
 	attacked         = "adversarial are the logits of adversarial copies that you make; eps, step and iterations have no effect"
-	bothDomains      = "features has the rows of the source domain, then those of the target domain"
 	centred          = "features are the centred data, and predict returns the graph"
 	denoising        = "err and ref_err are the mean squared errors of the predicted noise, for each sample"
 	prepared         = "values are your critic's, and prepare computes advantages and returns from a rollout"
@@ -119,9 +122,9 @@ const (
 )
 
 var (
-	answerColumns = strings.Fields(`logp logits ref_logits token state answer len ref old chosen rejected group reward advantage correct preference win_rate`)
-	stepColumns   = strings.Fields(`observations next_observations actions logits old_logits logp old_logp ratio entropy values next_values old_values rewards
-		terminated truncated advantages returns finished bootstrap baseline episode_steps group_size epoch`)
+	answerColumns = strings.Fields(`logp logits token state answer len old group reward`)
+	stepColumns   = strings.Fields(`observations next_observations actions logits old_logits logp old_logp ratio entropy values next_values rewards
+		terminated truncated episode_steps group_size epoch`)
 )
 
 // SignatureOf returns the signature of an objective.
@@ -145,16 +148,26 @@ func SignatureOf(d *objective.Def) Signature {
 	}
 	switch {
 	case answers:
-		s.shared = answerColumns
+		s.unit, s.shared = "answers", slices.Clone(answerColumns)
+		if slices.Contains(d.Columns, "ref_logits") {
+			s.shared = append(s.shared, "ref_logits")
+		}
+		if slices.Contains(d.Columns, "chosen") {
+			s.shared = append(s.shared, "rejected")
+		}
+		if slices.Contains(strings.Fields("grpo dr_grpo difficulty_prior gcpo"), d.Name) {
+			s.Optional = append(s.Optional, "advantage")
+		}
 	case d.Policy != nil:
-		s.shared = stepColumns
+		s.unit, s.shared = "steps", slices.Concat(stepColumns, slices.DeleteFunc(slices.Clone(d.Policy.Prepared), func(c string) bool { return strings.HasPrefix(c, "advantage_") }))
 	case !d.Unweighted && d.Draw == nil:
 		s.Optional = append(s.Optional, "weights")
 		fallthrough
 	default:
-		s.shared = []string{"labels"}
+		s.unit, s.shared = "examples", []string{"labels"}
 	}
 	s.Random, s.networks = slices.Contains(s.Optional, "seed"), d.Name == "robust_bellman"
+	s.Layout = s.layout(d)
 	return s
 }
 

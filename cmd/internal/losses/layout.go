@@ -1,0 +1,133 @@
+package losses
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"tributary/layout"
+	"tributary/objective"
+)
+
+// shape is the size of a column. Each side is a number, "any", or the name of a size that all columns with that name
+// must share. "N·size" is a multiple of a size, and "n·size" any multiple.
+type shape struct{ rows, cols string }
+
+// shapes lists the columns of each shape. The tape would broadcast most other shapes, and give a wrong loss without an
+// error. A column that is not listed has one number for each example, step or answer.
+type shapes map[shape]string
+
+var (
+	exampleShapes = shapes{
+		{"examples", "classes"}:   "logits adversarial unconditional noise target.logits",
+		{"n·examples", "classes"}: "counterpart rationale", {"3·examples", "classes"}: "transformed",
+		{"n·examples", "any"}: "actions", {"examples", "n·classes"}: "reduced_costs", {"examples", "any"}: "uniform",
+		{"any", "classes"}: "target_domain", {"any", "inputs"}: "features", {"inputs", "inputs"}: "covariance", {"1", "inputs"}: "noise_levels",
+		{"examples", "features"}: "q k p z_old z1 z2 p1 p2 f1 f2", {"any", "features"}: "queue_key queue_old",
+		{"any", "any"}: "w1 b1 w2 b2", {"encodings", "any"}: "encodings", {"encodings", "1"}: "times",
+	}
+	answerShapes = shapes{
+		{"tokens", "1"}: "logp ref old initial sampler token answer state token_reward turn step_reward step_label segment_advantage " +
+			"value old_value next_value q target_q",
+		{"tokens", "vocabulary"}: "logits ref_logits", {"answers", "any"}: "other_rewards ref_rewards duels",
+		{"answers", "coordinates"}: "predicted noise mean ref_mean next", {"pairs", "1"}: "chosen rejected generated preference",
+		{"any", "1"}: "calibration previous", {"any", "any"}: "revisions", {"degraded", "1"}: "degree", {"degraded", "any"}: "degree_logits",
+	}
+	stepShapes = shapes{
+		{"steps", "actions"}: "logits old_logits target.logits advantage_outputs", {"steps", "outputs"}: "outputs next_outputs target.next_outputs",
+		{"steps", "states"}: "next_states luck_outputs dynamics_outputs", {"steps", "any"}: "observations next_observations actions",
+	}
+	// uniform columns may also be one number for all rows.
+	uniform = strings.Fields("w std log_density importance explained format judge greedy_reward with_aux uses_aux bootstrap noise_levels")
+)
+
+// shapeOf returns the shape of a column that is not a scalar.
+func (s *Signature) shapeOf(column string) shape {
+	table := map[string]shapes{"examples": exampleShapes, "answers": answerShapes, "steps": stepShapes}[s.unit]
+	for shape, names := range table {
+		if slices.Contains(strings.Fields(names), column) {
+			return shape
+		}
+	}
+	return shape{s.unit, "1"}
+}
+
+// String formats the shape as a tuple, as torch does.
+func (s shape) String() string { return "(" + strings.TrimSuffix(s.rows+", "+s.cols, ", 1") + ")" }
+
+// layout describes the shapes of the signature's columns, and how their rows belong together.
+func (s *Signature) layout(d *objective.Def) string {
+	var order []shape
+	names := map[shape][]string{}
+	for _, name := range slices.Concat(s.Columns, s.Optional) {
+		if shape := s.shapeOf(name); !slices.Contains(scalars, name) {
+			if names[shape] = append(names[shape], name); len(names[shape]) == 1 {
+				order = append(order, shape)
+			}
+		}
+	}
+	var parts []string
+	for _, shape := range order {
+		parts = append(parts, strings.Join(names[shape], ", ")+" "+shape.String())
+	}
+	for _, a := range assumptions {
+		if a.applies(d.Name, s) {
+			parts = append(parts, a.text)
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+// checkShapes returns an error unless the columns have their shapes.
+func (f *formula) checkShapes(columns []matrix) error {
+	type size struct {
+		n    int
+		from string
+	}
+	sizes, same := map[string]size{}, map[string]string{}
+	if find(columns, "answer") == nil { // Each token is then a whole answer.
+		same["tokens"] = "answers"
+	}
+	// Multiples come last, when the sizes that they refer to are known.
+	for _, multiples := range []bool{false, true} {
+		for _, c := range columns {
+			want := f.signature.shapeOf(c.Name)
+			own := slices.ContainsFunc(f.tensors, func(t layout.Tensor) bool { return t.Name == c.Name })
+			switch {
+			case own || slices.Contains(scalars, c.Name) || len(c.data) == 1 && slices.Contains(uniform, c.Name):
+				continue
+			case want.cols == "vocabulary" && find(columns, "state") != nil:
+				want.rows = "states"
+			case c.Name == "actions" && f.signature.unit == "steps" && !f.settings.Continuous:
+				want.cols = "1"
+			}
+			for side, name := range []string{want.rows, want.cols} {
+				n, noun := []int{c.Rows, c.Cols}[side], []string{"rows", "numbers per row"}[side]
+				factor, base, isMultiple := strings.Cut(name, "·")
+				name = cmp.Or(base, same[name], name)
+				fixed, err := strconv.Atoi(name)
+				times, _ := strconv.Atoi(factor)
+				switch first, known := sizes[name]; {
+				case name == "any" || isMultiple != multiples || side == 1 && c.Rows == 0:
+				case err == nil && n != fixed:
+					return fmt.Errorf("%s is %d×%d: want the shape %v; the functions of tributary.columns flatten padded tensors", c.Name, c.Rows, c.Cols, want)
+				case err == nil:
+				case !known:
+					sizes[name] = size{n, c.Name}
+				case !isMultiple && n != first.n:
+					return fmt.Errorf("%s has %d %s and %s has %d: want the same number of %s", c.Name, n, noun, first.from, first.n, name)
+				case isMultiple && (n%max(1, first.n) != 0 || times > 0 && n != times*first.n):
+					return fmt.Errorf("%s is %d×%d, and %s has %d %s: want the shape %v", c.Name, c.Rows, c.Cols, first.from, first.n, name, want)
+				}
+			}
+		}
+	}
+	for _, name := range []string{"answer", "chosen", "rejected", "generated"} {
+		if c, n := find(columns, name), sizes["answers"]; c != nil && c.Rows > 0 && n.from != "" && slices.Max(c.data) >= float64(n.n) {
+			return fmt.Errorf("%s has %v, and %s has %d rows: want numbers of answers, from 0", name, slices.Max(c.data), n.from, n.n)
+		}
+	}
+	return nil
+}
