@@ -223,6 +223,7 @@
 - kind: zeroth order
   command: tributary up --set estimate=NAME
   input: PyTorch, data file
+  takes: {coordinates: data file}
   full: [consensus, coordinates, directions, ranking]
 
 - kind: search
