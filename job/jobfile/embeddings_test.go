@@ -164,7 +164,7 @@ func TestEmbeddingRecord(t *testing.T) {
 	if explicit, _ := tablesRecord("embeddings.user.rule=adagrad", "embeddings.user.init={kind: normal, scale: 0.01}", "embedding_memory=0"); !rec.Same(explicit) {
 		t.Error("naming the defaults makes another job")
 	}
-	for set, allowed := range map[string]bool{"embedding_memory=8GiB": true, "embeddings.user.dim=8": false, "embeddings.user.hyper.lr=1": false} {
+	for set, allowed := range map[string]bool{"embedding_memory=8GiB": true, "embeddings.user.dim=8": false, "embeddings.user.hyper.lr=1": true, "embeddings.user.rule=sgd": false} {
 		changed := *rec.Spec
 		if err := Apply(&changed, set); err != nil {
 			t.Fatal(err)
