@@ -1,0 +1,3 @@
+name: j
+workers: 1
+federated: {clients: 2, rounds: 2}
