@@ -84,7 +84,13 @@ func TestStatusCountsCopies(t *testing.T) {
 		})
 	}
 	says("2 of every part of that checkpoint on live servers", "status", "moves")
+	mute, err := r.auth.Lease(t.Context(), "node.old", []byte("{}"), patience) // alive, but without an answer
+	closed(t, err)
+	says("on live servers, not counting old", "status", "moves")
 	r.destroy("ps-1")
+	says("cannot be counted: no answer from old", "status", "moves")
+	says("1 or more", "jobs")
+	closed(t, mute.Release(t.Context()))
 	says("on one live server only", "status", "moves")
 	says("1 (at risk)", "jobs")
 	r.destroy("ps-2")

@@ -109,9 +109,12 @@ func (r *Record) Amend(s *Spec) (*Record, error) {
 	return &a, nil
 }
 
-// StartAges makes the rows of the tables that did not expire in old count as pushed at the given step. Such a table has
-// not stored when its rows were pushed, so all of them would expire at once.
+// StartAges makes the rows of the tables that did not expire in old count as pushed at the given step, unless the job
+// has [Record.RowSteps]. Such a table has not stored when its rows were pushed, so all of them would expire at once.
 func (r *Record) StartAges(old *Spec, step uint64) {
+	if r.RowSteps {
+		return
+	}
 	if r.Spec.Staleness < 0 { // An asynchronous job makes one update per rank and step.
 		step *= uint64(r.Spec.RankCount())
 	}

@@ -91,3 +91,18 @@ func TestAmendmentOfSections(t *testing.T) {
 		}
 	}
 }
+
+// A table of an earlier release has not stored when its rows were pushed. They must not all expire when it gets an expiry.
+func TestLaterExpiryOfOlderTable(t *testing.T) {
+	s := Default()
+	s.Embeddings = map[string]Embedding{"user": {Dim: 4}}
+	old, now := &Record{Name: s.Name, Spec: s}, *s
+	now.Embeddings = map[string]Embedding{"user": {Dim: 4, Expire: 5}}
+	r, err := old.Amend(&now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.StartAges(s, 70); r.Amendment.ExpireFrom["user"] != 70 || r.format() != rowsFormat {
+		t.Errorf("ages count from %v, in format %d", r.Amendment.ExpireFrom, r.format())
+	}
+}

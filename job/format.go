@@ -32,7 +32,7 @@ func (s *Spec) format() int {
 
 // format returns the oldest format that describes the record.
 func (r *Record) format() int {
-	if r.RowSteps {
+	if r.RowSteps || len(r.Amendment.ExpireFrom) > 0 {
 		return rowsFormat
 	}
 	return r.Spec.format()

@@ -88,3 +88,11 @@ func FuzzRestore(f *testing.F) {
 		}
 	})
 }
+
+// Rows from before ExpireFrom count as pushed then.
+func TestExpireFrom(t *testing.T) {
+	x := Table{Expire: 5, ExpireFrom: 70}
+	if x.expired(1, 74) || !x.expired(1, 75) || x.expired(72, 76) || !x.expired(72, 77) {
+		t.Error("a row does not expire 5 versions after its last push or version 70")
+	}
+}

@@ -69,6 +69,11 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 		return 0, nil, fmt.Errorf("%s=%d: the run has made %d already: want more", rec.Spec.StepsField(), rec.Spec.StepCount(), made)
 	}
 	amended.StartAges(old.Spec, made)
+	if checkServers && len(amended.Amendment.ExpireFrom) > len(old.Amendment.ExpireFrom) {
+		if err := checkReadable(ctx, a, amended, "a later `expire`"); err != nil {
+			return 0, nil, err
+		}
+	}
 	b, err := amended.Encode()
 	if err != nil {
 		return 0, nil, err
@@ -90,19 +95,25 @@ func checkNewBackups(ctx context.Context, a authority.Authority, old, rec *job.R
 	if old.Spec.HasBackups() || !rec.Spec.HasBackups() {
 		return nil
 	}
-	servers, err := Servers(ctx, a)
+	err := checkReadable(ctx, a, rec, "`replicas`")
 	if err != nil {
 		return err
-	}
-	for _, x := range servers {
-		if !rec.Spec.ReadableBy(x.Format) { // It may hold the only copy of a checkpoint.
-			return fmt.Errorf("%w: the program on %s does not know `replicas`: upgrade it there", ErrVersion, x.Name)
-		}
 	}
 	fresh := *rec
 	fresh.Owners = nil
 	_, _, err = chooseServers(ctx, a, &fresh)
 	return cmp.Or(errors.Unwrap(err), err) // without the word "submit"
+}
+
+// checkReadable returns an error if a live server cannot read rec, which has got the named feature.
+func checkReadable(ctx context.Context, a authority.Authority, rec *job.Record, feature string) error {
+	servers, err := Servers(ctx, a)
+	for _, x := range servers {
+		if !rec.Spec.ReadableBy(x.Format) { // It may hold the only copy of a checkpoint.
+			return fmt.Errorf("%w: the program on %s does not know %s: upgrade it there", ErrVersion, x.Name, feature)
+		}
+	}
+	return err
 }
 
 // MadeLonger is the stop reason of a finished job to which [Amend] has added steps, until the job is resumed.

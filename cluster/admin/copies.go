@@ -15,7 +15,7 @@ import (
 
 // CountCopies fills in the number of checkpoint copies, and the servers that hold each shard's file, in the statuses of
 // jobs that have ended with a checkpoint. It queries every live server, because servers exchange no heartbeats about
-// such jobs. A server that does not reply within a second counts as holding no copy.
+// such jobs. Servers that do not reply within a second are listed as uncounted.
 func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, statuses ...*watch.Status) error {
 	wanted, parts := map[string]ledger.CheckpointID{}, map[string]int{}
 	for _, s := range statuses {
@@ -41,7 +41,7 @@ func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, stat
 	if err != nil {
 		return err
 	}
-	held, err := heldParts(ctx, nc, servers, wanted)
+	held, silent, err := heldParts(ctx, nc, servers, wanted)
 	if err != nil {
 		return err
 	}
@@ -61,24 +61,30 @@ func CountCopies(ctx context.Context, nc *nats.Conn, a authority.Authority, stat
 				s.Shards[k].Holders = holders
 			}
 		}
-		s.Copies = &fewest
+		s.Copies, s.Uncounted = &fewest, silent
 	}
 	return nil
 }
 
-// heldParts returns, for each server and job, the parts of the wanted checkpoint that the server has.
-func heldParts(ctx context.Context, nc *nats.Conn, servers []string, wanted map[string]ledger.CheckpointID) ([]map[string][]int, error) {
+// heldParts returns, for each server and job, the parts of the wanted checkpoint that the server has. silent names the
+// servers that gave no answer.
+func heldParts(ctx context.Context, nc *nats.Conn, servers []string, wanted map[string]ledger.CheckpointID) (held []map[string][]int, silent []string, err error) {
 	req, err := json.Marshal(wanted)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTime) // the end of ctx must not look like lost copies
 	defer cancel()
-	held := make([]map[string][]int, len(servers))
+	held, errs := make([]map[string][]int, len(servers)), make([]error, len(servers))
 	var wg sync.WaitGroup
 	for i, name := range servers {
-		wg.Go(func() { _ = Ask(ctx, nc, name, "held-parts", req, &held[i]) }) // no reply counts as no copy
+		wg.Go(func() { errs[i] = Ask(ctx, nc, name, "held-parts", req, &held[i]) })
 	}
 	wg.Wait()
-	return held, nil
+	for i, name := range servers {
+		if errs[i] != nil {
+			silent = append(silent, name)
+		}
+	}
+	return held, silent, nil
 }

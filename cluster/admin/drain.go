@@ -81,11 +81,19 @@ func obstacle(ctx context.Context, d *Drained, nc *nats.Conn, a authority.Author
 			return fmt.Sprintf("job %q cannot move: %s; start another server, %s", name, s.CannotMove, again)
 		case w.Progressing():
 		case w != nil && w.Kind == watch.ForCheckpoint && slices.Contains(w.Names, node):
-			return fmt.Sprintf("job %q cannot move: %s; repair the disk, %s. If you stop %s instead, the job goes back to its checkpoint at step %d",
-				name, w.Text, again, node, s.Checkpoint)
+			return fmt.Sprintf("job %q cannot move: %s; repair the disk, %s. If you stop %s instead, %s", name, w.Text, again, node, afterLossOf(&s, node))
 		case w != nil && (w.Kind == watch.ForCheckpoint && len(w.Names) > 0 || w.Kind == watch.ForBroker):
 			return fmt.Sprintf("job %q cannot move, because it waits for %s; repair that, %s", name, w.Text, again)
 		}
 	}
 	return ""
+}
+
+// afterLossOf says what happens to a job if a server ends without having been drained.
+func afterLossOf(s *watch.Status, node string) string {
+	unprotected := func(x watch.Shard) bool { return x.Node == node && x.Backup == "" }
+	if s.Replicas < 2 || slices.ContainsFunc(s.Shards, unprotected) {
+		return fmt.Sprintf("the job goes back to its checkpoint at step %d", s.Checkpoint)
+	}
+	return "the other replicas of its shards continue, and no step is lost"
 }

@@ -55,6 +55,8 @@ type Options struct {
 	Auth     authority.Authority
 	Logger   *slog.Logger
 	LeaseTTL time.Duration // default 3 s
+	// Admitted, if set, is called when the node has its folder and its name, before it runs any job. An error ends it.
+	Admitted func() error
 	// Report is the directory in which this node's coordinators write metrics.jsonl and decisions.jsonl. The default is
 	// Dir/<job>.
 	Report string
@@ -146,6 +148,11 @@ func (n *Node) Run(ctx context.Context) error {
 	lease, err := n.takeLease(ctx)
 	if err != nil {
 		return err
+	}
+	if n.opts.Admitted != nil {
+		if err := n.opts.Admitted(); err != nil {
+			return errors.Join(err, lease.Release(ctx))
+		}
 	}
 	n.held.Store(true)
 	n.lease.Store(n.token(lease.Revision()))

@@ -17,6 +17,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -148,6 +149,7 @@ type Broker struct {
 	srv    *server.Server
 	lock   *os.File
 	remove string        // temporary store to remove at Close; empty: none
+	unused bool          // the store was new, and Start has not succeeded yet
 	own    *nats.Conn    // the connection on which answer replies
 	quit   chan struct{} // closed to end mend
 	mended chan struct{} // closed when mend has ended
@@ -199,6 +201,7 @@ func Start(o Options) (*Broker, error) {
 		b.Close()
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
 	}
+	b.unused = false
 	o.Logger.Info("broker is up", "url", b.URL(), "store", b.opts.StoreDir)
 	return b, nil
 }
@@ -284,6 +287,10 @@ func (b *Broker) openStore() error {
 	if err := lockFile(f); err != nil {
 		return fmt.Errorf("%w: %s; stop the other broker or choose another directory", ErrStoreInUse, b.opts.StoreDir)
 	}
+	b.unused = !slices.ContainsFunc(storeEntries, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(b.opts.StoreDir, name))
+		return !errors.Is(err, fs.ErrNotExist)
+	})
 	unclaimed, err := b.opts.checkStoreKeys()
 	if err != nil {
 		return err
@@ -294,8 +301,17 @@ func (b *Broker) openStore() error {
 	return writeSynced(filepath.Join(b.opts.StoreDir, accountFile), []byte(b.opts.Keys.Account+"\n"))
 }
 
+// storeEntries are the files and folders that tie a store directory to the flags of its first start.
+var storeEntries = []string{server.JetStreamStoreDir, memberFile, accountFile, accountsDir}
+
+// closeStore unlocks the store. After a failed first start it empties it again, so that other flags can be tried.
 func (b *Broker) closeStore() error {
 	var errs []error
+	for _, name := range storeEntries {
+		if b.unused {
+			errs = append(errs, os.RemoveAll(filepath.Join(b.opts.StoreDir, name)))
+		}
+	}
 	if b.lock != nil {
 		errs = append(errs, b.lock.Close()) // closing unlocks
 	}

@@ -137,6 +137,11 @@ func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
 		c.note("worker %s is back", w.name)
 	}
 	w.seen, w.alive = now, true
+	if k := slices.IndexFunc(c.shards, func(s shardInfo) bool { return s.disk != "" }); k >= 0 && !c.led.Halted {
+		h := c.header(wire.Welcome) // The worker would otherwise report only the symptoms.
+		h.Worker, h.Seq, h.Code, h.Text = m.Worker, m.Seq, wire.ErrBusy, "waiting for "+c.shards[k].disk
+		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
+	}
 }
 
 // enter registers w, replacing any worker of the same name.

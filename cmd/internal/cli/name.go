@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,35 +11,44 @@ import (
 	"strings"
 
 	"tributary/checkpoint"
+	"tributary/comm"
 )
 
-// nameFile is the file in a node's folder that records the node's name.
+// nameFile has the name of the node that keeps its data in the folder.
 const nameFile = "name"
 
-// KeptName returns the name of the node that keeps its data in dir, and records it there. Without a given name it
-// reuses the recorded one, because jobs wait for that name. If neither exists, it generates a name.
+// KeptName returns the name of the node that keeps its data in dir: the given name, or else that of the previous
+// process, for which jobs wait, or else a new one. It writes nothing; [KeepName] does once the start has succeeded.
 func KeptName(dir, given, kind string, log *slog.Logger) (string, error) {
-	file := filepath.Join(dir, nameFile)
-	b, err := os.ReadFile(file)
+	was, err := storedName(dir)
+	if err != nil {
+		return "", err
+	}
+	name := cmp.Or(given, was, DefaultName(kind))
+	if err := comm.ValidToken(name); err != nil {
+		return "", fmt.Errorf("node name: %w; choose another --name", err)
+	}
+	if was != "" && name != was {
+		log.Warn("another node's data: jobs with shards in this folder wait for that node", "dir", dir, "node", was, "now", name)
+	}
+	return name, nil
+}
+
+// KeepName stores the name of the node that has taken the folder dir.
+func KeepName(dir, name string) error {
+	if was, err := storedName(dir); err != nil || was == name {
+		return err
+	}
+	if err := checkpoint.WriteFile(filepath.Join(dir, nameFile), []byte(name+"\n")); err != nil {
+		return fmt.Errorf("name of the node in %s: %w", dir, err)
+	}
+	return nil
+}
+
+func storedName(dir string) (string, error) {
+	b, err := os.ReadFile(filepath.Join(dir, nameFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("read the node's name in %s: %w", dir, err)
+		return "", fmt.Errorf("name of the node in %s: %w", dir, err)
 	}
-	was := strings.TrimSpace(string(b))
-	switch {
-	case given == "" && was != "":
-		return was, nil
-	case given == "":
-		given = DefaultName(kind)
-	case given == was:
-		return given, nil
-	case was != "":
-		log.Warn("the folder holds another node's data: jobs with shards in this folder wait for that node", "dir", dir, "node", was, "now", given)
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("create the node's folder: %w", err)
-	}
-	if err := checkpoint.WriteFile(file, []byte(given+"\n")); err != nil {
-		return "", fmt.Errorf("record the node's name in %s: %w", dir, err)
-	}
-	return given, nil
+	return strings.TrimSpace(string(b)), nil
 }

@@ -2,16 +2,18 @@ package cli
 
 import (
 	"log/slog"
-	"path/filepath"
 	"testing"
 )
 
 // A server that starts again in its folder is the same node.
 func TestKeptName(t *testing.T) {
-	dir, log := filepath.Join(t.TempDir(), "new"), slog.New(slog.DiscardHandler)
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	name := func(given string) string {
 		t.Helper()
 		s, err := KeptName(dir, given, "ps", log)
+		if err == nil {
+			err = KeepName(dir, s)
+		}
 		if err != nil || s == "" {
 			t.Fatalf("name %q: %v", s, err)
 		}

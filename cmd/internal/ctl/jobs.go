@@ -75,6 +75,8 @@ func copiesCell(s *watch.Status) string {
 	switch {
 	case s.Copies == nil:
 		return "-"
+	case len(s.Uncounted) > 0:
+		return fmt.Sprint(*s.Copies, " or more")
 	case *s.Copies == 0:
 		return "0 (missing)"
 	case *s.Copies == 1:

@@ -124,7 +124,7 @@ func printRecovery(w io.Writer, s *watch.Status) {
 		fmt.Fprintf(w, "checkpoint\tat step %d\n", s.Checkpoint)
 	}
 	if s.Copies != nil {
-		fmt.Fprintf(w, "copies\t%d of every part of that checkpoint on live servers\n", *s.Copies)
+		fmt.Fprintf(w, "copies\t%d of every part of that checkpoint on live servers%s\n", *s.Copies, withoutServers(s.Uncounted))
 	}
 	if s.Rollbacks > 0 {
 		fmt.Fprintf(w, "rollbacks\t%d to a checkpoint\n", s.Rollbacks)
@@ -226,4 +226,12 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status) {
 		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 		hint(x.Hint, x.Command)
 	}
+}
+
+// withoutServers returns a clause that names the servers that a count leaves out, or "".
+func withoutServers(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return ", not counting " + watch.List(names)
 }

@@ -128,7 +128,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		}
 		o := cluster.Options{Name: c.Name, Dir: c.Dir, Report: c.Report, Logger: log, LeaseTTL: c.LeaseTTL, Slow: c.Slow,
 			Memory: cmp.Or(int64(c.Capacity), cli.Memory()), OneMachine: c.OneMachine, Trace: notes}
-		o.Wait = c.Wait
+		o.Wait, o.Admitted = c.Wait, func() error { return cli.KeepName(c.Dir, c.Name) }
 		if c.Direct.Direct != "off" {
 			e, address, err := link.Listen(c.DirectAt, c.Broker, log)
 			if err != nil {
@@ -158,7 +158,7 @@ func (c *Cmd) leave(n *cluster.Node, log *slog.Logger) {
 	})
 	defer slow.Stop()
 	if err := n.Leave(ctx); err != nil {
-		log.Warn("jobs resume from their latest checkpoint", "err", err)
+		log.Warn("jobs that have not moved continue on their backups, or else from their latest checkpoint", "err", err)
 	}
 }
 
