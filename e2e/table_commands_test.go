@@ -87,11 +87,7 @@ func checkTablesFile(t *testing.T, file []byte, steps uint64) string {
 	}
 	var data []byte
 	n, digest := 8+int(binary.LittleEndian.Uint64(file)), sha256.New()
-	var written struct {
-		Meta struct{ History string } `json:"__metadata__"`
-	}
-	closed(t, json.Unmarshal(file[8:n], &written))
-	want := map[string]any{"__metadata__": map[string]string{"format": "pt", "step": fmt.Sprint(steps), "recent.expire": "2", "history": written.Meta.History}}
+	want := map[string]any{"__metadata__": map[string]string{"format": "pt", "step": fmt.Sprint(steps), "recent.expire": "2"}}
 	add := func(name, dtype string, values any, shape ...int) {
 		start := len(data)
 		if data, _ = binary.Append(data, binary.LittleEndian, values); name != "recent.last_steps" {

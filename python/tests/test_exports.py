@@ -54,11 +54,29 @@ class Exports(Case):
             self.assertEqual(map_tensors(files[-1])["embedding.last_steps"].tolist(), [7, 8, 8, 7, 8])
         for message, given in {"changes of steps 4 to 6 are missing": [*files[:2], files[3]], "put a whole export first": files[1],
                                "is a whole export": [files[0], files[0]], "in the order of their steps": [*files, files[1]],
-                               "different jobs": [files[0].replace("changes-3", "changes-0"), files[1]]}.items():
+                               "different jobs": [*files[:2], files[2].replace("changes-3", "changes-0")]}.items():
             with self.refused(message):
                 tributary.Embedding.load(given)
         with self.refused("only the changed rows"):
             torch.nn.ModuleDict({"embedding": whole}).load_state_dict(map_tensors(files[1]))
+
+    def test_changes_after_a_rollback(self):
+        model = tributary.Embedding(2)
+        opt = self.join(model, steps=3, settings={"checkpoint": {"every": 1, "keep": 3}})
+        files = []
+        for step in range(3):
+            click(model, opt, step)
+            files.append(self.export(opt.job, step + 1))
+        undone = self.export(opt.job, 3, since=1)
+        test_embeddings.cluster.ps("resume", opt.job, "--from", "1")
+        opt = self.join(model, opt.job, steps=3, settings={"checkpoint": {"every": 1, "keep": 3}})
+        for step in (50, 60):
+            click(model, opt, step)
+        changes = self.export(opt.job, 3, since=0)
+        self.assertEqual(rows_of(tributary.Embedding.load([files[0], changes]))[0], [0, 1, 50, 51, 60, 61, 100])
+        for given in ([files[1], changes], [files[0], undone, changes]):
+            with self.refused("has gone back from step"):
+                tributary.Embedding.load(given)
 
     def test_load_of_a_running_job(self):
         model, served = Net(expire=9), Net(expire=9)

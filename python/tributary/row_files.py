@@ -39,21 +39,29 @@ def _check_follows(before: ModelFile, after: ModelFile, name: str) -> None:
     again = "start again from a whole export"
     if "since" not in after.meta:
         raise Invalid(f"{after.path} is a whole export, not a file of tributary model --since: put it first, and leave out the files before it")
-    if "history" not in before.meta:
+    if "step" not in before.meta:
         raise Invalid(f"{before.path} does not name its step, so no changes can follow it: {again}")
-    (old, new), step = (json.loads(f.meta["history"]) for f in (before, after)), int(before.meta["step"])
-    if old["submission"] != new["submission"]:
+    old, new, step = json.loads(before.meta.get("history", "null")), json.loads(after.meta["history"]), int(before.meta["step"])
+    if old and old["submission"] != new["submission"]:
         raise Invalid(f"{before.path} and {after.path} are of different jobs: {again}")
     if int(after.meta["step"]) < step:
         raise Invalid(f"{after.path} is of step {after.meta['step']}, and {before.path} of the later step {step}: give the files in the order of their steps")
     if int(after.meta["since"]) > step:
         raise Invalid(f"the changes of steps {step} to {after.meta['since']} are missing between {before.path} and {after.path}: "
                       f"add their file, or export with --since {step}")
-    generation, resumed_at = new["resumed"]
-    if [old["generation"], step] in new["abandoned"] or old["generation"] < generation and resumed_at < step:
-        raise Invalid(f"the job went back to an earlier checkpoint between {before.path} and {after.path}: {again}")
+    if _may_be_abandoned(step, old and old["generation"], new):
+        raise Invalid(f"the job has gone back from step {step} of {before.path} to an earlier checkpoint: start again from a later whole export")
     if _expire(before, name) != _expire(after, name):
         raise Invalid(f"the expire of table {name!r} changed between {before.path} and {after.path}: {again}")
+
+
+def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bool:
+    """Whether a rollback may have undone a file's step. A whole export does not name its generation."""
+    resumed_in, resumed_at = history["resumed"]
+    if generation is not None:
+        return [generation, step] in history["abandoned"] or generation < resumed_in and resumed_at < step
+    steps = [s for _, s in history["abandoned"]]
+    return bool(steps) and min(resumed_at + 1, *steps) <= step <= max(steps)
 
 
 def _edits(stored: StoredRows) -> Optional[int]:

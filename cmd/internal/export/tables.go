@@ -31,6 +31,7 @@ func (s *sections) updatesPerStep() uint64 {
 }
 
 // describeHistory adds to meta what a reader needs in order to check that a file of changes follows another file.
+// A whole export lacks it, so that equal models give equal files.
 func (s *sections) describeHistory(meta map[string]string) {
 	led := s.c.State
 	abandoned := [][2]uint64{}
@@ -39,15 +40,16 @@ func (s *sections) describeHistory(meta map[string]string) {
 	}
 	history, _ := json.Marshal(map[string]any{"submission": s.c.Record.SubmissionID(), "generation": led.Newest().Timeline, // It cannot fail.
 		"resumed": [2]uint64{led.Timeline, led.Base.Step}, "abandoned": abandoned})
-	meta["step"], meta["history"] = strconv.FormatUint(s.c.Step(), 10), string(history)
+	meta["history"] = string(history)
 }
 
 // tables returns the tensors of the job's tables and their numbers of rows, and describes them in meta.
 func (s *sections) tables(o Options, meta map[string]string) (all []tensor, counts []int64, err error) {
 	for _, t := range s.c.Plan.Tables() {
-		s.describeHistory(meta)
+		meta["step"] = strconv.FormatUint(s.c.Step(), 10)
 		var after uint64
 		if o.Since != nil {
+			s.describeHistory(meta)
 			if meta[metaSince] = strconv.FormatUint(*o.Since, 10); t.HasSteps() {
 				after = *o.Since * s.updatesPerStep()
 			}
