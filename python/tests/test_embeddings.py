@@ -468,7 +468,7 @@ class BadInput(Case):
         for ids, given in ((torch.ones(2), "torch.float32 values"), (torch.ones(2) > 0, "torch.bool values"), (["a"], "strings"), ([0.5], "float64 values")):
             with self.refused(f"table 'user' got {given} as ids: want integers"):
                 model.user(ids)
-        with self.refused("rows cannot be loaded into a job", tributary.TributaryError):
+        with self.refused("only a new job can start from rows", tributary.TributaryError):
             model.user.load_state_dict({"ids": IDS, "rows": torch.zeros(len(IDS), 4)})
         with self.refused("takes no num_embeddings=", TypeError):
             tributary.Embedding(dim=4, num_embeddings=10)

@@ -2,6 +2,7 @@
 
 import functools
 import logging
+import os
 from typing import Any, Callable, Optional, Protocol, Sequence, TypeVar, Union, cast
 
 import numpy as np
@@ -112,7 +113,7 @@ class Table(torch.nn.Module):
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster. `Embedding.load(file)` returns a new, frozen
         module with the options; `module.load(file)` changes that module. `name` chooses among several tables. `file` may be a list of a
         whole export and files of changed rows. With `freeze=False`, a new job starts from the rows."""
-        files, is_new = [ModelFile(f) for f in (file if isinstance(file, (list, tuple)) else [file])], isinstance(self, type)
+        files, is_new = [ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)], isinstance(self, type)
         if not files:
             raise Invalid("load() got an empty list: want a file of tributary model, and optionally files of changed rows after it")
         names = table_names(files[0].tensors)

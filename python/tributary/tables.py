@@ -67,7 +67,8 @@ class Tables:
 
     def initial_rows(self) -> dict:
         """Returns the field of the request `open` that names the files from which the tables of a new job start."""
-        sources, folder = {}, None
+        sources: dict[str, dict] = {}
+        folder = None
         for name, m in self.modules.items():
             if not isinstance(m._source, StoredRows):
                 continue
