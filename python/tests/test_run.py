@@ -110,6 +110,26 @@ class Run(Launch):
         self.script("train()")
         self.assertEqual(self.result(self.run_to_end("--fresh", "fit.py")), self.result(first))
 
+    def test_other_arguments(self):
+        self.script("train(lambda step: step == int(sys.argv[-1]) and sys.exit())")
+        self.assertIn("stopped at step 3", self.run_to_end("fit.py", "--data=a", "--hf_token", "first", "--quit", "3"))
+        out = self.run_to_end("fit.py", "--hf_token", "second", "--data", "a", "--quit", "99")
+        self.assertIn("continues with other arguments: it had --quit 3 where this run has --quit 99\n", out)
+        self.assertNotIn("other arguments", self.run_to_end("fit.py", "--data", "a", "--hf_token=third", "--quit", "99"))
+        other = "fit.py", "--data", "b", "--hf_token=third", "--quit", "99"
+        out = self.run_to_end(*other, code=1)
+        self.assertRegex(out.splitlines()[-1], "--job NAME .* --fresh .* --accept-result .*it had --data a where this run has --data b")
+        self.assertNotIn("restart", out)
+        self.run_to_end("--accept-result", *other)
+        self.assertIn('"second" finished', self.run_to_end("--job", "second", *other))
+        self.assertNotIn("other arguments", self.run_to_end("--fresh", *other))
+
+    def test_script_that_joins_no_job(self):
+        self.script("if sys.argv[1:]: train()")
+        self.assertNotIn("joined a job", self.run_to_end("-n", "2", "fit.py", "train"))
+        self.assertIn("none of the 2 processes joined a job", self.run_to_end("-n", "2", "fit.py"))
+        self.assertNotIn("joined a job", self.run_to_end("fit.py"))
+
     def test_changed_script_is_told_about_fresh(self):
         self.script("train()")
         self.run_to_end("fit.py")

@@ -3,6 +3,8 @@
 import copy
 import functools
 import itertools
+import json
+import os
 import unittest
 from unittest import mock
 
@@ -263,6 +265,23 @@ class Wrap(unittest.TestCase):
                 plain.load_state_dict(opt.state_dict())
                 train_plain(model, [plain], range(5, 10))
                 self.assert_close(model, twin)
+
+    def test_finished_job_with_other_arguments_only_evaluates(self):
+        def wrapped(*arguments):
+            model = Net()
+            with mock.patch.dict(os.environ, TRIBUTARY_RUN_SCRIPT=json.dumps({"arguments": arguments, "accept": False})):
+                return model, self.wrap(model, of_class("SGD")(model), "arguments", steps=2)
+
+        trained, opt = wrapped("--data", "a")
+        train(trained, opt)
+        model, opt = wrapped("--data", "b")
+        with mock.patch.dict(os.environ, TRIBUTARY_RUN_SCRIPT=json.dumps({"arguments": ["--data", "b"], "accept": False})):
+            batches = opt.loader([0])
+            opt.eval()
+            self.assert_close(model, trained, 1e-30)
+            for trains in opt.step, lambda: list(batches), lambda: list(opt.epochs([0])), lambda: opt.ended:
+                with self.assertRaisesRegex(tributary.Invalid, "it had --data a where this run has --data b"):
+                    trains()
 
     def test_default_length_is_named(self):
         model = Net()

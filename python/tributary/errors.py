@@ -40,8 +40,10 @@ class OtherFile(Invalid):
 def too_late(job, end):
     """The error for who comes to a job that has ended."""
     more = f"to continue it tributary resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
-    return type(end)(f"job {job!r} ended before this process came ({end}); its parameters: tributary model {job}; "
-                     f"{more}, to train again another name or tributary.delete({job!r})")
+    error = type(end)(f"job {job!r} ended before this process came ({end}); its parameters: tributary model {job}; "
+                      f"{more}, to train again another name or tributary.delete({job!r})")
+    error.job = job
+    return error
 
 
 KINDS = {"done": Done, "stopped": Stopped, "halted": Halted, "other job": JobDiffers, "usage": Invalid, "other file": OtherFile, "not finite": Invalid,

@@ -14,12 +14,15 @@ class Description(NamedTuple):
     ranks: int
     before: int  # the updates behind the optimizer state that it began with
     base_rate: float  # the learning rate to which its schedule and its tables' rates refer
+    submission: str  # which tells it from other jobs of its name
 
 
 def describe(job: str, connection: dict) -> Optional[Description]:
     """Returns the size of a job, or None if there is no such job."""
     answer = _ask("describe", job, connection)
-    return Description(answer["steps"], answer["count"], answer.get("before", 0), answer.get("base_lr", 0.0)) if "steps" in answer else None
+    if "steps" not in answer:
+        return None
+    return Description(answer["steps"], answer["count"], answer.get("before", 0), answer.get("base_lr", 0.0), answer.get("submission", ""))
 
 
 def stop(job: str, connection: dict) -> None:

@@ -10,7 +10,7 @@ import threading
 from types import TracebackType
 from typing import IO, Iterator, Optional, Union
 
-from .errors import Done, Stopped, TributaryError
+from .errors import Done, Invalid, Stopped, TributaryError
 
 log = logging.getLogger("tributary")
 
@@ -53,6 +53,15 @@ def report_ended_jobs() -> None:
     previous, own_cluster = sys.excepthook, os.environ.get("TRIBUTARY_RUN") == "own"
 
     def hook(kind: type[BaseException], error: BaseException, traceback: Optional[TracebackType]) -> None:
+        if type(error) is Done and hasattr(error, "job"):  # it had finished before the script came
+            from .experiments import refuse_other_arguments
+
+            try:
+                refuse_other_arguments(error.job, {})
+            except Invalid as refusal:
+                kind, error = Invalid, refusal.with_traceback(traceback)
+            except TributaryError:  # the job is on another cluster than the launcher's
+                pass
         if not isinstance(error, (Done, Interrupted)):
             previous(kind, error, traceback)
             return

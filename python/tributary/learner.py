@@ -17,6 +17,7 @@ from typing import Any, Iterator, Optional
 from . import saved
 from .arguments import job_name, launcher_ranks, plain
 from .errors import Done, Invalid, OtherFile, TributaryError, too_late
+from .experiments import note_arguments
 from .fragments import Fragments
 from .inner import InnerOptimizers
 from .jobs import register, say_resumed
@@ -114,6 +115,8 @@ class Learner:
             self._exchange("due")
         except Done as end:
             raise too_late(self.job, end) from None
+        if self._session:
+            note_arguments(self._session._worker, self.job)
         if self._session and not self._session.made and self.progress > 0:
             say_resumed(self.job, round(self.progress * self.steps * self.fragments) // self.fragments, self.steps)
 

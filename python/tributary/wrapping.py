@@ -1,9 +1,11 @@
 """tributary.wrap: a torch optimizer becomes the optimizer of a job."""
 
 import contextlib
+import functools
 import logging
+import sys
 import uuid
-from typing import Any, Iterator, Optional, Sequence, Union
+from typing import Any, Callable, Iterator, Optional, Sequence, Union
 
 import torch
 
@@ -12,6 +14,7 @@ from .arguments import IGNORED, WITH_BASE, job_name, plain
 from .batches import UntilEnd
 from .changes import stored_tensors
 from .errors import Done, Invalid, Stopped, TributaryError
+from .experiments import refuse_other_arguments
 from .follower import read_model
 from .job_queries import CONNECTION, describe
 from .leading import leads_late
@@ -255,6 +258,8 @@ class Finished(Optimizer):
         self.job, self.ranks, self.steps, self.session = job, found.ranks, found.steps, None
         self._version, self._end, self._told = version, Done(f"job {job!r} has finished"), set()
         self._rates, self._leads = None, leads_late(job, connection)
+        self._submission = found.submission
+        self._trains = functools.lru_cache(lambda: refuse_other_arguments(job, connection))  # called when the script tries to train
         torch.optim.Optimizer.__init__(self, [{"params": g["params"]} for o in optimizers for g in o.param_groups], optimizers[0].defaults)
         self.param_groups, self._rates = [g for o in optimizers for g in o.param_groups], []
         how = f"its {version} steps" if version == found.steps else f"at step {version} of {found.steps}, where the script stopped it"
@@ -263,15 +268,24 @@ class Finished(Optimizer):
 
     def step(self, closure: Any = None, *, loss: Any = None, **options: Any) -> Any:
         """Changes nothing."""
+        self._trains()
         return _evaluated(closure, loss)
 
     def loader(self, *args: Any, **options: Any) -> Iterator:
         """Yields no batches."""
-        return _NoBatches()
+        return _NoBatches(self._trains)
 
     def epochs(self, *args: Any, **options: Any) -> Iterator:
         """Yields no epochs."""
-        return iter(())
+        self._trains()
+        yield from ()
+
+    @property
+    def ended(self) -> bool:
+        """Is true. A script that asks would have trained otherwise."""
+        if sys._getframe(1).f_globals.get("__package__") != __package__:
+            self._trains()
+        return True
 
     @property
     def leads(self) -> bool:
@@ -298,10 +312,14 @@ class Finished(Optimizer):
 class _NoBatches(UntilEnd):
     """The loader of a finished job."""
 
+    def __init__(self, trains: Callable[[], None]) -> None:
+        self._trains = trains
+
     def __iter__(self) -> Iterator:
         return self
 
     def __next__(self) -> Any:
+        self._trains()
         raise StopIteration
 
 

@@ -53,6 +53,7 @@ type request struct {
 	prefixRequest
 	federatedRequest
 	tableRequest
+	scriptArguments
 }
 
 // number is a float that is sent as a string, because a loss can be NaN, which JSON lacks.
@@ -82,6 +83,7 @@ type reply struct {
 	*work
 	learnerReply
 	federatedReply
+	scriptArguments
 	awaitedReply
 	State []byte `json:"state,omitempty"`
 	Query *query `json:"query,omitempty"`

@@ -43,6 +43,9 @@ var operations = map[string]operation{
 	"stop":     {handle: (*server).stop, needs: cluster, admin: "stopping a job"},
 	"delete":   {handle: (*server).delete, needs: cluster, admin: "tributary.delete"},
 
+	// The arguments of the script that trains a job.
+	"arguments": {handle: (*server).swapArguments, needs: cluster},
+
 	// A training step.
 	"pull":     {handle: (*server).pull, needs: session},
 	"push":     {handle: (*server).push, needs: session},

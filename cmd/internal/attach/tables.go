@@ -57,9 +57,6 @@ type tableState struct {
 }
 
 func describeTables(p *plan.Pipeline) tableReply {
-	if len(p.Tables()) == 0 {
-		return tableReply{}
-	}
 	r := tableReply{Tables: map[string]int{}, Submission: submissionText(p.Submission)}
 	for _, t := range p.Tables() {
 		r.Tables[t.Name] = t.Dim

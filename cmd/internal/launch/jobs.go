@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
@@ -72,6 +74,21 @@ func (l *launcher) trainingIsOver(ctx context.Context) bool {
 	defer cancel()
 	jobs, err := l.jobs(ctx)
 	return err == nil && len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j storedJob) bool { return !j.state.Finished && !j.state.Halted })
+}
+
+// noneJoined reports whether the scripts have ended without using a job. A program in another language does not note
+// that it has, so only a cluster without any job tells.
+func (l *launcher) noneJoined(ctx context.Context) bool {
+	if info, err := os.Stat(l.used); err != nil || info.Size() > 0 {
+		return false
+	}
+	if filepath.Ext(l.cmd.Script[0]) == ".py" {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	jobs, err := l.jobs(ctx)
+	return err == nil && len(jobs) == 0 && !l.cmd.joins()
 }
 
 // resumeJobs resumes the jobs that an earlier run in the folder has not finished.

@@ -24,19 +24,20 @@ import (
 // Cmd is the command `run`, which starts copies of a training script. It also starts a broker and a server, unless the
 // flags name an existing cluster.
 type Cmd struct {
-	Nproc       int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
-	Ranks       int      `help:"Ranks of a new job whose script does not set ranks= (default: N)." placeholder:"R"`
-	Job         string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
-	Dir         string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
-	Fresh       bool     `help:"Delete the jobs in the folder and start over." env:"-"`
-	From        string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
-	MaxRestarts int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
-	Host        string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
-	Port        int      `help:"Port of the broker (default: that of the last run in the folder, or a free one)." placeholder:"PORT"`
-	Web         bool     `help:"Serve a live page of the run for a browser."`
-	Python      string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
-	EOF         bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
-	Script      []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
+	Nproc        int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
+	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: N)." placeholder:"R"`
+	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
+	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
+	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
+	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
+	AcceptResult bool     `help:"Give the script the model of a job that finished with other arguments." env:"-"`
+	MaxRestarts  int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
+	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
+	Port         int      `help:"Port of the broker (default: that of the last run in the folder, or a free one)." placeholder:"PORT"`
+	Web          bool     `help:"Serve a live page of the run for a browser."`
+	Python       string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
+	EOF          bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
+	Script       []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
 	webcmd.PageFlags
 	cli.Broker
 
@@ -110,6 +111,8 @@ type launcher struct {
 	parts   *proc.Supervisor
 	cluster *runCluster
 	backup  backup
+	// used is the path of a file to which the Python package writes when a script connects to the cluster.
+	used string
 }
 
 // Run runs the scripts until all have ended. A signal first stops the jobs of its own cluster at a checkpoint.
@@ -233,8 +236,13 @@ const exitGrace = 5 * time.Second
 
 // runScripts runs the processes until all have ended, and leaves every job of its own cluster at a checkpoint.
 func (l *launcher) runScripts(ctx context.Context, command []string) error {
+	used, err := os.CreateTemp("", "tributary-run-")
+	if err != nil {
+		return err
+	}
+	defer func() { _, _ = used.Close(), os.Remove(used.Name()) }()
+	l.used = used.Name()
 	ended := l.startScripts(ctx, command)
-	var err error
 	select {
 	case x := <-l.parts.Failed:
 		return x.Err
@@ -247,6 +255,10 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 	if ctx.Err() != nil {
 		l.interrupt(ended)
 		err = cli.ErrStopped
+	}
+	if err == nil && l.cmd.Nproc > 1 && l.noneJoined(ctx) {
+		l.out.say("warning: none of the %d processes joined a job, so they trained nothing together; "+
+			"the script needs tributary.wrap, tributary.hf.adopt or tributary.lightning.adopt", l.cmd.Nproc)
 	}
 	if l.cmd.joins() {
 		return err

@@ -3,6 +3,7 @@ package launch
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -44,6 +45,9 @@ func (c *Cmd) command() ([]string, error) {
 	return append([]string{python}, c.Script...), nil
 }
 
+// maxVariable is the length of the longest variable that scripts get. Linux refuses to start a program with one of 128 KiB.
+const maxVariable = 100_000
+
 // environment returns the variables of all scripts. Secrets travel here because every user of the machine can read arguments.
 // RANK, LOCAL_RANK and WORLD_SIZE are not set: transformers and Accelerate would start a process group.
 func (l *launcher) environment(inherited []string, cores int) []string {
@@ -58,10 +62,14 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
 	}
 	env = append(env, inherited...)
+	script, _ := json.Marshal(map[string]any{"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult}) // strings always encode
+	if len(script) > maxVariable {
+		script = nil
+	}
 	for name, value := range map[string]string{
 		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
-		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA,
+		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
 	} {
 		prefix := "TRIBUTARY_" + name + "="
 		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {

@@ -1,0 +1,50 @@
+package attach
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+)
+
+// scriptArguments is a part of the request and the reply of the operation arguments.
+type scriptArguments struct {
+	// Arguments is a JSON list with the command-line arguments of a training script.
+	Arguments json.RawMessage `json:"arguments,omitempty"`
+}
+
+// swapArguments returns the arguments of the script that trained a job last, and stores those of the request if it has
+// some. Older jobs have none. The arguments are in the store, so a process with a worker's file skips both.
+func (s *server) swapArguments(ctx context.Context, q *request) (r reply, err error) {
+	if s.WorkerFile != nil {
+		return r, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Patience)
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return r, err
+	}
+	rec, err := admin.Job(ctx, auth, q.Name)
+	if err != nil {
+		return r, err
+	}
+	key := admin.DataKey(rec) + ".arguments"
+	stored, err := auth.Get(ctx, key)
+	if errors.Is(err, authority.ErrNotFound) {
+		err = nil
+	}
+	if r.Arguments = stored.Value; err == nil && q.Arguments != nil && !bytes.Equal(q.Arguments, stored.Value) {
+		_, err = auth.CAS(ctx, authority.Op{Key: key, Value: q.Arguments, Expect: stored.Revision})
+	}
+	if errors.Is(err, authority.ErrConflict) { // Another process was faster, and reports the difference.
+		return reply{}, nil
+	} else if err != nil {
+		return r, fmt.Errorf("job %q: compare the script's arguments with the stored ones: %w", q.Name, err)
+	}
+	return r, nil
+}
