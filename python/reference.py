@@ -16,7 +16,7 @@ PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
 
 # Classes that users get from a function or another module, as (module, name, name on the page).
 OTHERS = [("hf", "Trainer", "tributary.hf.Trainer"), ("learner", "Learner", "Learner"), ("session", "Work", "Work"), ("follower", "Follower", "Follower")]
-OTHERS += [("losses", "Loss", "Loss")]
+OTHERS += [("hf", "adopt", "tributary.hf.adopt"), ("lightning", "adopt", "tributary.lightning.adopt"), ("losses", "Loss", "Loss")]
 OTHERS += [("columns", f, f"tributary.columns.{f}") for f in ("classes", "token_logp", "answers", "pairs", "groups", "rollout", "minibatch")]
 
 Definition = Union[ast.FunctionDef, ast.ClassDef]

@@ -68,3 +68,4 @@ if __name__ == "__main__":
     trainer = Trainer(llama(), arguments(folder), train_dataset=examples(), data_collator=collate, callbacks=[callback])
     trainer.train()
     trainer.save_model()
+    print("saved:", (folder / "model.safetensors").exists(), trainer.accelerator.is_main_process)

@@ -6,6 +6,7 @@ import importlib.util
 import io
 import os
 import pathlib
+import re
 import runpy
 import subprocess
 import sys
@@ -26,7 +27,7 @@ if HAS_TRAINER:
     import transformers
 
     import llama
-    from tributary.hf import Trainer
+    from tributary.hf import Trainer, adopt
 
     transformers.utils.logging.disable_progress_bar()
 
@@ -121,6 +122,48 @@ class HuggingFace(unittest.TestCase):
         self.assertEqual(trainer.train().global_step, 16)  # 64 examples in steps of 8
         self.assertEqual(sorted(os.listdir(self.dir / "job")), ["checkpoint-16", "checkpoint-8"])
 
+    def test_subclass_with_a_sampler_and_a_loss(self):
+        class Sampler:
+            """Each pass differs from the one before, and 52 examples leave a short last step."""
+
+            def __init__(self):
+                self.generator = torch.Generator().manual_seed(1)
+
+            def __len__(self):
+                return 52
+
+            def __iter__(self):
+                return iter(torch.randperm(64, generator=self.generator)[:52].tolist())
+
+        class Own(transformers.Trainer):
+            def __init__(self, *args, scale, **kwargs):
+                super().__init__(llama.llama(), *args, train_dataset=llama.examples(), data_collator=llama.collate, **kwargs)
+                self.scale = scale
+
+            def _get_train_sampler(self, *_):
+                return Sampler()
+
+            def compute_loss(self, *args, **kwargs):
+                return self.scale * super().compute_loss(*args, **kwargs)
+
+        def arguments(**changes):
+            return llama.arguments(self.dir / "job", max_steps=-1, num_train_epochs=2, save_strategy="no", **changes)
+
+        plain = Own(arguments(per_device_train_batch_size=2 * llama.BATCH), scale=0.01)
+        plain.train()
+        with self.assertRaises(MemoryError):
+            adopt(Own)(arguments(), scale=0.01, job=self.job, ranks=2, callbacks=self.crash_at(9)).train()
+        resumed = adopt(Own)(arguments(), scale=0.01, job=self.job)
+        self.assertEqual(resumed.train().global_step, plain.state.global_step)
+        self.assertLess(distance(resumed.model, plain.model), 1e-5)
+
+        class Looping(Own):
+            def _inner_training_loop(self, *args, **kwargs):
+                pass
+
+        with self.assertRaisesRegex(tributary.Invalid, "Looping._inner_training_loop has a training loop of its own"):
+            adopt(Looping)(arguments(), scale=1, job="looping")
+
     def test_iterable_data_set(self):
         class Stream(torch.utils.data.IterableDataset):
             def __iter__(self):
@@ -140,10 +183,14 @@ class HuggingFace(unittest.TestCase):
         for launcher in "", "own":
             with self.subTest(launcher=launcher), mock.patch.dict(os.environ, TRIBUTARY_RUN=launcher):
                 trainer = self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job="stop" + launcher, callbacks=[Stop()])
-                self.assertLess(trainer.train().global_step, 100_000)
+                self.assertEqual(trainer.train().global_step, 3)
+                again = self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job=trainer.job)
+                self.assertEqual(again.train().global_step, 3)
                 twin = llama.llama()
                 self.assertEqual(tributary.load(trainer.job, twin), trainer.state.global_step)
                 self.assertEqual(distance(trainer.model, twin), 0)
+        rounds = self.trainer({"save_strategy": "no"}, job="stop-rounds", diloco={"every": 2}, callbacks=[Stop()])
+        self.assertEqual(rounds.train().global_step, 2)  # the last whole round
 
     def test_diloco_of_one_rank_is_plain_training(self):
         plain = llama.plain_trainer(self.dir / "plain", llama.in_job_order(llama.STEPS, 1), 1)
@@ -207,7 +254,7 @@ class HuggingFace(unittest.TestCase):
 
     def test_refusals(self):
         for changes, text in ({"lr_scheduler_type": "reduce_lr_on_plateau", "eval_strategy": "steps"}, "ReduceLROnPlateau"), \
-                             ({"train_sampling_strategy": "group_by_length"}, "train_sampling_strategy"):
+                             ({"train_sampling_strategy": "batch_rebalance"}, "train_sampling_strategy"):
             with self.subTest(text), self.assertRaisesRegex(tributary.Invalid, text):
                 self.trainer(changes, eval_dataset=llama.examples()).train()
 
@@ -235,6 +282,10 @@ class HuggingFace(unittest.TestCase):
         command = [sys.executable, "-m", "tributary", "run", "-n", "2", "--dir", f"{name}-state", llama.__file__, name, *args]
         run = subprocess.run(command, env=env, cwd=self.dir, capture_output=True, text=True)
         self.assertEqual(run.returncode, 0, run.stdout + run.stderr)
+        saved, main = zip(*re.findall(r"saved: (\w+) (\w+)", run.stdout))
+        self.assertEqual(saved, ("True", "True"), run.stdout + run.stderr)
+        if not args:  # A restarted process that comes after the others have ended is the main one too.
+            self.assertEqual(sorted(main), ["False", "True"])
         return transformers.LlamaForCausalLM.from_pretrained(self.dir / name)
 
     def test_two_processes_and_a_kill(self):

@@ -1,12 +1,14 @@
-"""Hugging Face's Trainer on a job: `from tributary.hf import Trainer` is the only change to a script."""
+"""Hugging Face's Trainer on a job: `from tributary.hf import Trainer` is the only change to a script, or `adopt` for a subclass."""
 
 import contextlib
 import fcntl
+import functools
 import logging
 import math
 import os
+import sys
 import time
-from typing import Any, Optional
+from typing import Any, Callable, Iterator, Optional
 
 import torch
 import transformers
@@ -17,11 +19,16 @@ from transformers.trainer_utils import TrainOutput, get_last_checkpoint, has_len
 
 from . import job_queries, schedulers
 from .arguments import job_name, launcher_ranks
+from .barrier import Barrier
 from .errors import Done, Invalid, Stopped
+from .experiments import refuse_other_arguments
 from .follower import read_model
 from .hf_best import BestCheckpoint
 from .hf_forms import Form, Fragments, Rounds, Synchronous
+from .hf_subclasses import generation_batches, has_own_order, refuse_own_state, trained_module
 from .launch import Interrupted
+from .main_process import Role
+from .sampled import Sampled, check_loader
 from .tables import job_modules
 
 log = logging.getLogger("tributary")
@@ -57,17 +64,25 @@ class Trainer(transformers.Trainer):
 
     model: Any
     optimizer: Any
+    _own_loader: Any  # the result of get_train_dataloader, if that has an order of its own
     _leads = True  # whether this process logs, evaluates and saves
+    _role: Optional[Role] = None  # the same for Accelerate, with the barrier after the training
+    _saving = False  # whether save_model is running
 
     def __init__(self, *args: Any, job: Optional[str] = None, ranks: Optional[int] = None, diloco: Optional[dict] = None,
                  job_options: Optional[dict] = None, **kwargs: Any) -> None:
+        if "_job_options" not in vars(self):  # else the class is one of adopt(), which has taken these arguments
+            self._configure(job, ranks, diloco, job_options)
+        super().__init__(*args, **kwargs)
+        refuse_own_state(self)
+
+    def _configure(self, job: Optional[str], ranks: Optional[int], diloco: Optional[dict], job_options: Optional[dict]) -> None:
         self.job, self._ranks, self._diloco, self._job_options = job_name(job), ranks, diloco, dict(job_options or {})
         if diloco is not None and not (isinstance(diloco, dict) and isinstance(diloco.get("every"), int) and diloco["every"] > 0):
             raise Invalid(f"diloco={diloco!r}: want the arguments of DiLoCo with the steps between two rounds, such as diloco={{\"every\": 50}}")
         if "steps" in {**(diloco or {}), **self._job_options}:
             raise Invalid("the job's steps come from TrainingArguments: set max_steps or num_train_epochs there")
         self._connection = {k: v for k, v in {**self._job_options, **(diloco or {})}.items() if k in job_queries.CONNECTION}
-        super().__init__(*args, **kwargs)
 
     def create_accelerator_and_postprocess(self) -> None:
         """Gives each process of `tributary run` one GPU, where a plain Trainer would spread its batches over all of them."""
@@ -88,17 +103,31 @@ class Trainer(transformers.Trainer):
         return self._leads and super().is_local_process_zero()
 
     def save_model(self, *args: Any, **kwargs: Any) -> None:
-        """Saves the model in the process that serves rank 0, or served it last."""
-        if self._leads:
-            super().save_model(*args, **kwargs)
+        """Saves the model in the leading process. After the training, the others that share `output_dir` return when the files are there."""
+        self._save_once(super().save_model, *args, **kwargs)
+
+    def _save_once(self, save: Callable, *args: Any, **kwargs: Any) -> None:
+        outermost, self._saving = not self._saving, True
+        try:
+            if self._leads:
+                save(*args, **kwargs)
+        finally:
+            self._saving = not outermost
+        if outermost and self._role is not None:
+            self._role.wait(f"save_model {(args[0] if args else kwargs.get('output_dir')) or ''}")
 
     def _inner_training_loop(self, batch_size: Any = None, args: Any = None, resume_from_checkpoint: Optional[str] = None, trial: Any = None,
                              ignore_keys_for_eval: Any = None) -> TrainOutput:
         self._refuse_unsupported(trial)
         self._began, self._ignore_keys, self._stopping, self._has_led = time.time(), ignore_keys_for_eval, False, False
         self._tr_loss, self._total_loss_scalar = torch.tensor(0.0, device=self.args.device), 0.0
+        folder = os.path.abspath(self.args.output_dir or ".")  # The barrier's file is beside it, since scripts refuse a folder that is not empty.
+        self._role = Role(Barrier(os.path.dirname(folder) if os.access(os.path.dirname(folder), os.W_OK) else folder, self.job, os.path.basename(folder)))
+        self._role.waits = False
+        self._role.take_accelerate()
         options = self._plan(resume_from_checkpoint)
         optimizer = self._create_optimizer_at(self._first_step, resume_from_checkpoint if self._is_new else None)
+        self._trained = trained_module(self, optimizer)
         model = self._wrap_model(self.model_wrapped)
         self.model_wrapped = model = self.accelerator.prepare(model) if model is self.model else model
         form = self._join(optimizer, options)
@@ -109,18 +138,23 @@ class Trainer(transformers.Trainer):
             return self._finish()
         finally:
             self._best.release()
+            self._role.waits = True
 
     def _run(self, form: Optional[Form], model: torch.nn.Module, optimizer: torch.optim.Optimizer) -> None:
         try:
+            if form is None:
+                refuse_other_arguments(self.job, self._connection)
             self._begin(form)
             if form is not None:
                 self._train(form, model)
-        except Interrupted:  # tributary run ends the scripts of a stopped job, but early stopping is part of the script
+        except Interrupted:  # tributary run ends the scripts of a stopped job, but learners with fragments stop theirs to end early
             if not self._stopping:
                 raise
             self._set_step(self._first_step + self._load_final())
         finally:
             self.optimizer = optimizer
+            if self._sampled is not None:
+                self._sampled.close()
             if form is not None:
                 form.job.close()
 
@@ -130,14 +164,12 @@ class Trainer(transformers.Trainer):
             "fsdp": self.is_fsdp_enabled or self.is_fsdp_xla_enabled,
             "auto_find_batch_size": self.args.auto_find_batch_size,
             "hyperparameter_search": trial is not None,
-            "group_by_length": getattr(self.args, "group_by_length", False),
-            "train_sampling_strategy": getattr(self.args, "train_sampling_strategy", "random") != "random",
-            "a get_train_dataloader of a subclass": type(self).get_train_dataloader is not transformers.Trainer.get_train_dataloader,
+            "train_sampling_strategy=batch_rebalance": getattr(self.args, "train_sampling_strategy", "") == "batch_rebalance",
         }
         for name, used in unsupported.items():
             if used:
                 raise Invalid(f"tributary.hf.Trainer does not support {name}: the job's servers hold the optimizer, and its ranks choose the batches")
-        if self.train_dataset is None:
+        if self.train_dataset is None and not has_own_order(self):
             raise Invalid("training needs a train_dataset")
         if self.args.load_best_model_at_end:
             self._refuse_tables("load_best_model_at_end")
@@ -156,7 +188,11 @@ class Trainer(transformers.Trainer):
             self._checkpoint_state = TrainerState.load_from_json(os.path.join(checkpoint, TRAINER_STATE_NAME))
             self._first_step = self._checkpoint_state.global_step
         self._step_examples = self._train_batch_size * args.gradient_accumulation_steps * args.world_size * ranks
-        if has_length(self.train_dataset):
+        self._seed = args.seed if args.data_seed is None else args.data_seed
+        self._sampled = self._sample(ranks)
+        if self._sampled is not None:
+            self._epoch_steps = self._sampled.steps
+        elif has_length(self.train_dataset) and self._own_loader is None:
             batches = len(self.train_dataset) / (self._train_batch_size * args.world_size * ranks)  # type: ignore[arg-type]
             self._epoch_steps = max(1, math.ceil((int(batches) if args.dataloader_drop_last else batches) / args.gradient_accumulation_steps))
         elif args.max_steps > 0:
@@ -176,6 +212,15 @@ class Trainer(transformers.Trainer):
         if args.world_size > 1:
             options["group"] = torch.distributed.group.WORLD
         return options
+
+    def _sample(self, ranks: int) -> Optional[Sampled]:
+        """Returns the batches of the trainer's own sampler, or None if the job shuffles the data or reads them in their order."""
+        self._own_loader = self.callback_handler.train_dataloader = loader = self.get_train_dataloader() if has_own_order(self) else None
+        online = generation_batches(self.args) > 0
+        if loader is None or isinstance(getattr(loader, "dataset", None), torch.utils.data.IterableDataset) and loader.batch_size and not online:
+            return None
+        check_loader(loader, "let get_train_dataloader return a DataLoader with a batch size, over a data set with a length")
+        return Sampled(loader, ranks, self.args.gradient_accumulation_steps, self._seed, whole_steps=online)
 
     def _create_optimizer_at(self, step: int, checkpoint: Optional[str]) -> torch.optim.Optimizer:
         """Returns the torch optimizer, with the state of the checkpoint and a scheduler at the step."""
@@ -198,20 +243,21 @@ class Trainer(transformers.Trainer):
         """Joins the job. If that has finished, it loads the final parameters and returns None."""
         clip = self.args.max_grad_norm if self.args.max_grad_norm and self.args.max_grad_norm > 0 else None
         if self._diloco is None:
-            form = Synchronous(self.model, optimizer, clip, options)
+            form = Synchronous(self._trained, optimizer, clip, options)
+            self._final_step = self._first_step + form.job.version
             return None if form.job.ended else form
         try:
-            return (Rounds if options.get("fragments") is None else Fragments)(self.model, optimizer, self.lr_scheduler, clip, options)
+            return (Rounds if options.get("fragments") is None else Fragments)(self._trained, optimizer, self.lr_scheduler, clip, options)
         except Stopped:
             raise
         except Done:
-            self._load_final()
+            self._final_step = self._first_step + self._load_final()
             log.warning("job %r has already finished: the model has its final parameters, and there is nothing to train", self.job)
             return None
 
     def _load_final(self) -> int:
         """Puts the parameters of the job, which has ended, into the model, and returns its optimizer steps."""
-        rounds, diloco = read_model(self.job, self.model, self._connection, as_worker=True), self._diloco or {}
+        rounds, diloco = read_model(self.job, self._trained, self._connection, as_worker=True), self._diloco or {}
         return rounds * diloco.get("every", 1) // (diloco.get("fragments") or 1)
 
     def _begin(self, form: Optional[Form]) -> None:
@@ -220,7 +266,7 @@ class Trainer(transformers.Trainer):
         self.state.train_batch_size = self._train_batch_size
         self.state.compute_steps(self.args, self._last_step)
         self.state.init_training_references(self, self._last_step, math.ceil(self._last_step / self._epoch_steps), None)
-        self._set_step(self._last_step if form is None else self._first_step + form.step)
+        self._set_step(self._final_step if form is None else self._first_step + form.step)
         self._globalstep_last_logged = self._joined_at = self.state.global_step
         self._initial_num_input_tokens_seen = self.state.num_input_tokens_seen
         for name in ("model", "optimizer", "lr_scheduler"):
@@ -236,6 +282,8 @@ class Trainer(transformers.Trainer):
     def _set_lead(self, leads: bool, announced: bool = True) -> None:
         """Makes this process the one that logs and saves, or one of the others. `announced` says that callbacks have seen on_train_begin."""
         first_time, self._leads = leads and not self._has_led, leads
+        if self._role is not None and (first_time or leads != self._role.leads):
+            self._role.move(sys.maxsize, self.is_world_process_zero())
         self.state.is_world_process_zero, self.state.is_local_process_zero = self.is_world_process_zero(), self.is_local_process_zero()
         if leads and self.args.load_best_model_at_end and self.args.should_save:
             self._best.hold()
@@ -267,9 +315,7 @@ class Trainer(transformers.Trainer):
 
     def _train(self, form: Form, model: torch.nn.Module) -> None:
         args, accumulated = self.args, self.args.gradient_accumulation_steps
-        dataset, options = self._dataset_and_loader_options()
-        batches = form.loader(dataset, self._train_batch_size, accumulated, args.seed if args.data_seed is None else args.data_seed, options)
-        self.current_gradient_accumulation_steps = accumulated
+        batches = self._batches(form)
         losses: list[tuple[torch.Tensor, float]] = []  # of this process's ranks in the present step, with their weights
         self.control = self.callback_handler.on_epoch_begin(args, self.state, self.control)
         while not form.job.ended:
@@ -277,8 +323,9 @@ class Trainer(transformers.Trainer):
             reports = form.at_last_rank
             if not losses:
                 self.control = self.callback_handler.on_step_begin(args, self.state, self.control)
-            model.zero_grad()
-            samples, items = self.get_batch_samples(batches, accumulated, args.device)
+            self._trained.zero_grad()
+            self.current_gradient_accumulation_steps = accumulated if self._sampled is None else self._sampled.count(self._first_step + form.step)
+            samples, items = self.get_batch_samples(batches, self.current_gradient_accumulation_steps, args.device)
             by_tokens = items is not None and getattr(args, "average_tokens_across_devices", False)
             weight = float(torch.as_tensor(items).flatten()[0]) if by_tokens else 1.0
             loss = self._backward(form, model, samples, items, weight)
@@ -290,9 +337,18 @@ class Trainer(transformers.Trainer):
             losses.append((loss.nan_to_num(), weight))
             if reports:
                 mean = torch.stack([x * w for x, w in losses]).sum() / max(1.0, sum(w for _, w in losses))
-                self._report(self._first_step + form.step, mean, rate, model, form.job.ended)
+                self._report(self._first_step + form.step, mean, rate, model, form)
                 losses.clear()
-        model.zero_grad()
+        self._trained.zero_grad()
+
+    def _batches(self, form: Form) -> Iterator:
+        if self._sampled is not None:
+            return form.sampled(self._sampled, self._first_step, self._seed)
+        own, accumulated = self._own_loader, self.args.gradient_accumulation_steps
+        if own is not None:
+            return form.loader(own.dataset, own.batch_size, accumulated, self._seed, {"collate_fn": own.collate_fn})
+        dataset, options = self._dataset_and_loader_options()
+        return form.loader(dataset, self._train_batch_size, accumulated, self._seed, options)
 
     def _dataset_and_loader_options(self) -> tuple[Any, dict]:
         args, dataset, collator = self.args, self.train_dataset, self.data_collator
@@ -328,9 +384,9 @@ class Trainer(transformers.Trainer):
                 self.control = self.callback_handler.on_substep_end(self.args, self.state, self.control)
         return loss
 
-    def _report(self, step: int, loss: torch.Tensor, rate: float, model: torch.nn.Module, ended: bool) -> None:
+    def _report(self, step: int, loss: torch.Tensor, rate: float, model: torch.nn.Module, form: Form) -> None:
         """Tells the callbacks that the job is at `step`, and logs, evaluates and saves if they ask for it."""
-        before = self.state.global_step
+        before, ended = self.state.global_step, form.job.ended
         if step <= before:  # the job went back to a checkpoint, or a rank's step was repeated
             if step < before:
                 self._set_step(step)
@@ -350,8 +406,9 @@ class Trainer(transformers.Trainer):
         self._maybe_log_save_evaluate(self._tr_loss, None, model, None, int(self.state.epoch or 0), self._ignore_keys, self._began, learning_rate=rate)
         if self.control.should_training_stop and step < self._last_step and not ended and not self._stopping:
             self._stopping = True
-            log.warning("job %r: a callback ends the training at step %d, so the job stops at its next checkpoint", self.job, step)
-            job_queries.stop(self.job, self._connection)
+            log.warning("job %r: a callback ends the training at step %d", self.job, step)
+            form.stop(self._connection)
+            self._set_step(self._first_step + form.step)
 
     def _share_best(self) -> None:
         """Gives the state of every process the best checkpoint that the leading process has found."""
@@ -389,3 +446,28 @@ class Trainer(transformers.Trainer):
             self.neftune_hook_handle.remove()
         self.is_in_train = False
         return TrainOutput(self.state.global_step, loss if steps else math.nan, metrics)
+
+
+@functools.lru_cache(maxsize=None)
+def adopt(cls: type) -> type:
+    """Returns a version of a subclass of `transformers.Trainer` that trains a job, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
+
+    The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of DDP. It also
+    takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.
+    """
+    if not (isinstance(cls, type) and issubclass(cls, transformers.Trainer)):
+        raise TypeError(f"adopt() got {cls!r:.60}: want a subclass of transformers.Trainer, as in tributary.hf.adopt(SFTTrainer)(model, …)")
+    if issubclass(cls, Trainer) or cls is transformers.Trainer:
+        return Trainer if cls is transformers.Trainer else cls
+
+    class Adopted(cls, Trainer):  # type: ignore[misc, valid-type]  # In this order, the subclass's calls of super() reach the job's loop.
+        def __init__(self, *args: Any, job: Optional[str] = None, ranks: Optional[int] = None, diloco: Optional[dict] = None,
+                     job_options: Optional[dict] = None, **kwargs: Any) -> None:
+            self._configure(job, ranks, diloco, job_options)
+            super().__init__(*args, **kwargs)
+
+        def save_model(self, *args: Any, **kwargs: Any) -> None:
+            self._save_once(super().save_model, *args, **kwargs)
+
+    Adopted.__name__, Adopted.__qualname__, Adopted.__doc__ = cls.__name__, cls.__qualname__, cls.__doc__
+    return Adopted

@@ -7,8 +7,10 @@ from typing import Any, ContextManager, Iterator, Optional
 
 import torch
 
-from . import batches
+from . import batches, job_queries
 from .diloco import DiLoCo
+from .errors import Invalid
+from .sampled import Sampled
 from .schedulers import Schedulers
 from .wrapping import wrap
 
@@ -37,6 +39,14 @@ class Form(abc.ABC):
     @abc.abstractmethod
     def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
         """Returns the batches of this process's ranks, of which each step takes `accumulated`."""
+
+    @abc.abstractmethod
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        """As `loader`, with the batches of the trainer's own sampler. The job began at the trainer's step `first`."""
+
+    @abc.abstractmethod
+    def stop(self, connection: dict) -> None:
+        """Finishes the job early, for all processes."""
 
     @abc.abstractmethod
     def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
@@ -68,6 +78,12 @@ class Synchronous(Form):
     def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
         self.job._follows = self.job._loads = True
         return _rank_batches(self.job, dataset, size, accumulated, seed, options)
+
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        return _sampled_batches(self, self.job, data, first, seed, 1)
+
+    def stop(self, connection: dict) -> None:
+        self.job.stop()
 
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
         self.job.record(examples=weight)
@@ -126,6 +142,12 @@ class Rounds(Local):
         self.job.outer._loads = True
         return _rank_batches(self.job.outer, dataset, size, accumulated * self.job.every, seed, options)
 
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        return _sampled_batches(self, self.job.outer, data, first, seed, self.job.every)
+
+    def stop(self, connection: dict) -> None:
+        self.job.outer.stop()
+
     def _begins_repeated_round(self) -> bool:
         return self.job._done == 0
 
@@ -152,6 +174,12 @@ class Fragments(Local):
     def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
         return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
 
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        raise Invalid("learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: leave out fragments")
+
+    def stop(self, connection: dict) -> None:
+        job_queries.stop(self.job.job, connection)
+
     def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
         step = self.step
         super().update(loss, weight, scaler)
@@ -159,6 +187,16 @@ class Fragments(Local):
 
     def _begins_repeated_round(self) -> bool:
         return self._steps + 1 >= self.job.steps * self.job.every  # the last step repeats until the job ends
+
+
+def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed: int, every: int) -> Iterator:
+    optimizer._loads, optimizer._common.mine["the digest of the sampler's order"] = True, data.digest()
+    while True:
+        rank, step = optimizer.unit[0], first + form.step
+        for k in range(data.count(step)):
+            batch = data.fetch(rank, step, k, list(optimizer._due.ranks), every)
+            optimizer.seed_unit(seed)
+            yield batch
 
 
 def _rank_batches(optimizer: Any, dataset: Any, size: int, per_unit: int, seed: int, options: dict) -> Iterator:

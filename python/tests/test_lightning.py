@@ -1,0 +1,131 @@
+"""tributary.lightning beside Lightning's own training on the same batches, and tributary.lead with Accelerate and Fabric."""
+
+import importlib.util
+import logging
+import os
+import re
+import unittest
+import warnings
+from unittest import mock
+
+import torch
+
+import tributary
+from cluster import Cluster
+from test_run import Launch
+
+HAS_LIGHTNING = all(importlib.util.find_spec(m) for m in ("pytorch_lightning", "accelerate"))
+if HAS_LIGHTNING:
+    import lit
+
+    logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
+
+
+def crash_at(step):
+    def at(module):
+        if module.global_step == step:
+            raise MemoryError
+    return at
+
+
+@unittest.skipUnless(HAS_LIGHTNING, "NOT RUN: pytorch_lightning and accelerate are not installed")
+class Lightning(Launch):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster()
+        cls.addClassCleanup(cls.cluster.close)
+
+    def setUp(self):
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, TRIBUTARY_NATS=self.cluster.nats))
+        self.enterContext(warnings.catch_warnings(action="ignore"))
+
+    def fit(self, module, job, ckpt_path=None, **changes):
+        trainer = lit.trainer(self.dir / (job or "plain"), **changes)
+        if job:
+            tributary.lightning.adopt(trainer, job, ranks=2, settings={"shards": 1})
+        trainer.fit(module, ckpt_path=ckpt_path)
+        return trainer
+
+    def assert_close(self, module, twin):
+        torch.testing.assert_close(module.state_dict(), twin.state_dict(), atol=1e-5, rtol=0)
+
+    def test_restart_early_stop_and_finished_job(self):
+        for job, plateau in ("schedules", False), ("plateau", True):
+            with self.subTest(job):
+                twin, module, late = lit.Module(8, plateau=plateau), lit.Module(plateau=plateau), lit.Module(plateau=plateau)
+                plain = self.fit(twin, None)
+                with self.assertRaises(MemoryError):
+                    self.fit(lit.Module(plateau=plateau, at=crash_at(13)), job)
+                with self.assertLogs("tributary"):
+                    resumed, again = self.fit(module, job), self.fit(late, job)
+                self.assert_close(module, twin)
+                self.assert_close(late, twin)
+                self.assertEqual((module.validated, late.validated), (twin.validated[3:], []))
+                for trainer in resumed, again:
+                    self.assertEqual((trainer.global_step, trainer.current_epoch), (20, 5))
+                    self.assertEqual(os.path.basename(trainer.checkpoint_callback.best_model_path), "epoch=1-step=8.ckpt")
+                self.assertEqual(plain.global_step, 20)
+
+    def test_checkpoints_continue_on_either_side(self):
+        twin, limits = lit.Module(8), {"val_check_interval": 2, "limit_train_batches": 6, "callbacks": []}
+        self.fit(twin, None, max_epochs=3, **limits)
+        for first, second in (None, "second"), ("first", None):
+            begun, module = lit.Module(4 if first else 8), lit.Module(4 if second else 8)
+            self.fit(begun, first, max_epochs=2, **limits).save_checkpoint(self.dir / "two.ckpt")
+            self.fit(module, second, self.dir / "two.ckpt", max_epochs=3, **limits)
+            self.assert_close(module, twin)
+            self.assertEqual(begun.validated + module.validated, twin.validated)
+
+    def test_refusals(self):
+        manual, several = lit.Module(), lit.Module()
+        manual.automatic_optimization = False
+        several.train_dataloader = lambda: [lit.Module.train_dataloader(several)] * 2
+        for module, text in (manual, "automatic_optimization=False"), (several, "is a list, and not one plain DataLoader"):
+            with self.assertRaisesRegex(tributary.Invalid, text):
+                self.fit(module, "refused", gradient_clip_val=None, accumulate_grad_batches=1)
+
+    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG"), "NOT RUN: it needs TRIBUTARY_LONG=1")
+    def test_two_processes_and_a_kill(self):
+        out = self.run_to_end("--ranks", "2", "--job", "calm", lit.__file__, "calm") + self.run_to_end("-n", "2", lit.__file__, "killed", "13")
+        self.assertIn("restart 1", out)
+        results = re.findall(r"result (.*)", out)
+        self.assertEqual(results, results[:1] * 3, out)
+        self.assertTrue(results[0].startswith("20 8 "), out)
+
+    def test_barriers_wait_for_the_leading_process(self):
+        """The leading process writes each file only when the other one is about to wait for it."""
+        self.script("""
+            import os, accelerate, lightning_fabric, torch, tributary
+            from cluster import until
+
+            model, accelerator, fabric = torch.nn.Linear(1, 1), accelerate.Accelerator(cpu=True), lightning_fabric.Fabric(accelerator="cpu")
+            for job, framework, barrier, is_main, save in (
+                    ("a", accelerator, accelerator.wait_for_everyone, lambda: accelerator.is_main_process, lambda name: accelerator.save({}, name)),
+                    ("b", fabric, fabric.barrier, lambda: fabric.is_global_zero, lambda name: fabric.strategy.save_checkpoint(name, {}))):
+                opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), job, steps=3)
+                tributary.lead(opt, framework)
+                stepper = accelerator.prepare(opt) if job == "a" else fabric.setup_optimizers(opt)
+                for x in opt.loader(torch.arange(8.0)[:, None], batch_size=2):
+                    model(x).sum().backward()
+                    stepper.step()
+                    name = f"{job}{opt.version}"
+                    if opt.leads:
+                        until(lambda: os.path.exists(name + ".wanted"))
+                        barrier()
+                    else:
+                        save(name + ".wrong")
+                        open(name + ".wanted", "w").close()
+                        barrier()
+                    save(name)
+                    barrier()
+                    print("found", os.path.exists(name), is_main() == opt.leads, os.path.exists(name + ".wrong"))
+        """, start="")
+        self.env["PYTHONPATH"] += os.pathsep + os.path.dirname(lit.__file__)
+        out = self.run_to_end("-n", "2", "fit.py")
+        self.assertEqual(re.findall(r"found (.*)", out), ["True True False"] * 12, out)
+        self.assertEqual(list(self.dir.glob(".tributary*")), [])
+
+
+if __name__ == "__main__":
+    unittest.main()
