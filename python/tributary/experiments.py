@@ -74,7 +74,7 @@ def refuse_other_arguments(job: str, connection: dict) -> None:
         worker.close()
     difference = _difference(stored, _options(launch["arguments"]))
     if difference:
-        other = "tributary run --job NAME" if job == os.environ.get("TRIBUTARY_JOB") else "another job name in the script"
-        anew = "--fresh" if os.environ.get("TRIBUTARY_RUN") == "own" else f"tributary delete {job}"
+        other = "--job NAME" if job == os.environ.get("TRIBUTARY_JOB") else "another job name in the script"
+        anew = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
         raise Invalid(f"job {job!r} finished with other arguments, so nothing would be trained: use {other} for a new experiment, "
-                      f"{anew} to start over, or --accept-result to take the old model; {difference}")
+                      f"{anew}or tributary run --accept-result to take the old model; {difference}")

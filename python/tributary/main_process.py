@@ -67,7 +67,7 @@ class Role:
     def take_strategy(self, strategy: Any) -> None:
         """Takes the rank and the barrier of a strategy of Lightning's Fabric or Trainer."""
         if not any(cls.__name__ == "SingleDeviceStrategy" for cls in type(strategy).__mro__):
-            raise Invalid(f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy, and tributary run -n N")
+            raise Invalid(f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy")
         self._strategy = strategy
         strategy.__class__ = type(type(strategy).__name__, (type(strategy),), {
             "is_global_zero": property(lambda _: self.leads), "barrier": lambda _, name=None, **__: self.wait(name)})
