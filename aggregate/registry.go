@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"tributary/internal/mistake"
 	"tributary/optim"
 )
 
@@ -84,7 +85,7 @@ type Values struct {
 // Errors of [New]; match them with errors.Is.
 var (
 	// ErrUnknownRule is returned if no aggregation rule has the requested name.
-	ErrUnknownRule = errors.New("unknown aggregation rule")
+	ErrUnknownRule = mistake.UnknownName.Wrap(errors.New("unknown aggregation rule"))
 	// ErrHyper is returned if a hyper-parameter is unknown or has an invalid value.
 	ErrHyper = optim.ErrHyper
 )
@@ -119,9 +120,9 @@ func New[T optim.Float](c Config, ranks int) (Rule[T], error) {
 	switch {
 	case c.By == "":
 	case d.By == "":
-		errs = append(errs, &optim.HyperError{Rule: d.Name, Name: "by", Text: "has no meaning for " + d.Name})
+		errs = append(errs, mistake.Inapplicable.Wrap(&optim.HyperError{Rule: d.Name, Name: "by", Text: "has no meaning for " + d.Name}))
 	case !slices.Contains(Bys, c.By):
-		errs = append(errs, &optim.HyperError{Rule: d.Name, Name: "by", Text: optim.NoneOf(c.By, Bys)})
+		errs = append(errs, mistake.UnknownChoice.Wrap(&optim.HyperError{Rule: d.Name, Name: "by", Text: optim.NoneOf(c.By, Bys)}))
 	default:
 		by = c.By
 	}

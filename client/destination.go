@@ -20,14 +20,14 @@ type destinations struct {
 	submission uint64
 	layout     *layout.Layout
 	async      bool
-	sites      []*site // one per version buffer of the session
-	left       []*site // sites that were replaced while a connection was still writing to them
-	reading    int     // unreleased messages in all sites
-	closed     func()  // set by close; called when reading reaches 0
+	landings   []*landing // one per version buffer of the session
+	left       []*landing // landings that were replaced while a connection was still writing to them
+	reading    int        // unreleased messages in all landings
+	closed     func()     // set by close; called when reading reaches 0
 }
 
-// site is the memory that receives one version of the parameters.
-type site struct {
+// landing is the memory that receives one version of the parameters.
+type landing struct {
 	data  []float32
 	shows []bool // per chunk: whether it maps a server's read-only memory; only the session uses it
 
@@ -58,9 +58,9 @@ func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 		h.Job != d.job || h.OtherSubmission(d.submission) || d.closed != nil || d.layout == nil || int(h.Chunk) >= d.layout.Chunks() {
 		return nil, nil
 	}
-	x, version, r := d.sites[0], h.Seq, d.layout.Chunk(int(h.Chunk))
+	x, version, r := d.landings[0], h.Seq, d.layout.Chunk(int(h.Chunk))
 	if !d.async {
-		x, version = d.sites[h.Step%uint64(len(d.sites))], h.Step
+		x, version = d.landings[h.Step%uint64(len(d.landings))], h.Step
 	}
 	if x.timeline != h.Timeline || x.version != version || x.chunks[h.Chunk] != missing || n != 4*r.Len() {
 		return nil, nil
@@ -73,7 +73,7 @@ func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {
 
 // done records that the message received into a chunk of x was released. If the session did not accept the chunk,
 // another message may be received there.
-func (d *destinations) done(x *site, chunk int) {
+func (d *destinations) done(x *landing, chunk int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	x.reading--
@@ -86,21 +86,21 @@ func (d *destinations) done(x *site, chunk int) {
 	}
 }
 
-// open prepares site i to receive the given version and returns it. If a connection is still writing an obsolete
-// version to the site, open replaces the site with another one.
-func (d *destinations) open(i int, timeline, version uint64, alloc func() []float32) *site {
+// open prepares landing i to receive the given version and returns it. If a connection is still writing an obsolete
+// version to the landing, open replaces the landing with another one.
+func (d *destinations) open(i int, timeline, version uint64, alloc func() []float32) *landing {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	x := d.sites[i]
+	x := d.landings[i]
 	if x.reading > 0 {
 		d.left = append(d.left, x)
-		if free := slices.IndexFunc(d.left, func(x *site) bool { return x.reading == 0 }); free >= 0 {
+		if free := slices.IndexFunc(d.left, func(x *landing) bool { return x.reading == 0 }); free >= 0 {
 			x = d.left[free]
 			d.left = slices.Delete(d.left, free, free+1)
 		} else {
-			x = newSite(alloc(), d.layout.Chunks())
+			x = newLanding(alloc(), d.layout.Chunks())
 		}
-		d.sites[i] = x
+		d.landings[i] = x
 	}
 	x.timeline, x.version = timeline, version
 	for ci, shows := range x.shows {
@@ -112,13 +112,13 @@ func (d *destinations) open(i int, timeline, version uint64, alloc func() []floa
 	return x
 }
 
-func newSite(data []float32, chunks int) *site {
-	return &site{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks)}
+func newLanding(data []float32, chunks int) *landing {
+	return &landing{data: data, shows: make([]bool, chunks), chunks: make([]progress, chunks)}
 }
 
 // accept stops connections from writing a chunk of x. here reports whether payload was received directly into the
 // chunk. ok is false if a connection is currently writing another copy there.
-func (d *destinations) accept(x *site, chunk int, payload []byte) (here, ok bool) {
+func (d *destinations) accept(x *landing, chunk int, payload []byte) (here, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	here = len(payload) > 0 && unsafe.SliceData(payload) == (*byte)(unsafe.Pointer(&x.data[d.layout.Chunk(chunk).Lo]))

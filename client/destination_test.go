@@ -63,7 +63,7 @@ func TestReceivedTooLate(t *testing.T) {
 	d := destinations{job: testJob, layout: newScript(t, nil).plan.Layout, async: true}
 	made := 0
 	alloc := func() []float32 { made++; return make([]float32, d.layout.P) }
-	d.sites = []*site{newSite(alloc(), d.layout.Chunks())}
+	d.landings = []*landing{newLanding(alloc(), d.layout.Chunks())}
 	first := d.open(0, 1, 7, alloc)
 	h := wire.Header{Kind: wire.Params, Job: testJob, Timeline: 1, Seq: 7}
 	_, done := d.find(&h, 16)

@@ -18,13 +18,19 @@ const troubleWait = time.Second
 // BrokerTrouble asks the broker why it cannot store data and returns the reason, or "" if it can. Only embedded brokers
 // give a specific reason.
 func BrokerTrouble(nc *nats.Conn) string {
+	why, _ := AskBrokerTrouble(nc)
+	return why
+}
+
+// AskBrokerTrouble is like [BrokerTrouble], and also reports whether the broker itself has given the reason.
+func AskBrokerTrouble(nc *nats.Conn) (why string, specific bool) {
 	switch m, err := nc.Request(BrokerReady, nil, troubleWait); {
 	case errors.Is(err, nats.ErrNoResponders):
-		return "the broker does not store decisions"
+		return "the broker does not store decisions", false
 	case err != nil:
-		return "the broker does not answer"
+		return "the broker does not answer", false
 	default:
-		return string(m.Data)
+		return string(m.Data), len(m.Data) > 0
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 
+	"tributary/internal/mistake"
 	"tributary/internal/seeded"
 	"tributary/layout"
 	"tributary/optim"
@@ -84,7 +85,7 @@ type Step struct {
 // These errors are returned by [New]. Match them with errors.Is.
 var (
 	// ErrUnknown means that no estimation method has the given name.
-	ErrUnknown = errors.New("unknown estimate")
+	ErrUnknown = mistake.UnknownName.Wrap(errors.New("unknown estimate"))
 	// ErrHyper means that a hyperparameter is unknown or out of range.
 	ErrHyper = optim.ErrHyper
 )

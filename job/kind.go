@@ -3,6 +3,8 @@ package job
 import (
 	"reflect"
 	"slices"
+
+	"tributary/internal/mistake"
 )
 
 // Kind identifies the workload of a job: what its ranks compute in each step.
@@ -54,11 +56,11 @@ func (k Kind) String() string {
 // HasRounds reports whether jobs of this kind run in rounds of local training instead of gradient steps.
 func (k Kind) HasRounds() bool { return k == KindFederated || k == KindDecentralized }
 
-// refusedBy maps each kind that does not allow a section to the message that the user sees.
-type refusedBy map[Kind]string
+// refusedBy maps each kind that does not allow a section to the message that the user sees: a string or an error.
+type refusedBy map[Kind]any
 
 // inRounds returns the refusals of a section that neither federated nor decentralized jobs allow.
-func inRounds(message string) refusedBy {
+func inRounds(message any) refusedBy {
 	return refusedBy{KindFederated: message, KindDecentralized: message}
 }
 
@@ -104,7 +106,7 @@ var sections = []struct {
 	{"model.kind", func(s *Spec) bool { return s.Model.Kind != "mlp" && s.Model.Kind != "softmax" },
 		refusedBy{KindRollout: "the policy of a world is mlp or softmax"}},
 	{"model.adapters", func(s *Spec) bool { return s.Model.Adapters != Adapters{} },
-		refusedBy{KindCustom: "has no meaning for kind tensors", KindRollout: needsData}},
+		refusedBy{KindCustom: mistake.NoMeaningFor("kind tensors"), KindRollout: needsData}},
 	{"distill.teacher", func(s *Spec) bool { return s.Distill.Teacher != "" }, refusedBy{KindRollout: needsData}},
 	{"eval.curvature", func(s *Spec) bool { return s.Eval.Curvature },
 		refusedBy{KindDecentralized: noCurvature, KindCustom: noCurvature, KindRollout: needsData}},
@@ -119,13 +121,13 @@ var sections = []struct {
 		refusedBy{KindSearch: "examples of a text overlap, so none can be held out for trials: want other data"}},
 	{"data.partition", func(s *Spec) bool { return s.Data.Partition != Partition{} }, inRounds(ownPartition).and(KindCustom, ownPartition)},
 	{"data.upsample", func(s *Spec) bool { return s.Data.Upsample != "" }, refusedBy{
-		KindCustom: "has no meaning for a model of tensors",
+		KindCustom: mistake.NoMeaningFor("a model of tensors"),
 		KindSearch: "would train trials on some of the examples that they are evaluated on: leave it out"}},
 
 	{"objective", func(s *Spec) bool { return !s.Loss.IsZero() },
-		refusedBy{KindCustom: "has no meaning for a model of tensors: its workers bring their own loss"}},
+		refusedBy{KindCustom: mistake.NoMeaningFor("a model of tensors: its workers bring their own loss")}},
 	{"objective.ranks", func(s *Spec) bool { return len(s.Loss.Ranks) > 0 },
-		inRounds("has no meaning for clients and nodes, which all take the objective: leave it out").and(KindRollout, needsData)},
+		inRounds(mistake.NoMeaningFor("clients and nodes, which all take the objective: leave it out")).and(KindRollout, needsData)},
 	{"estimate.rule", func(s *Spec) bool { return s.Estimator() != nil }, refusedBy{KindRollout: needsData}},
 
 	{"optimizer", func(s *Spec) bool { return !reflect.DeepEqual(s.Optimizer, serverless.Optimizer) },
@@ -154,9 +156,9 @@ func (s *Spec) checkSections(c *checker, among ...Kind) (allowed bool) {
 	among = slices.DeleteFunc(slices.Clone(among), func(k Kind) bool { return !kinds[k].in(s) })
 	allowed = true
 	for _, section := range sections {
-		i := slices.IndexFunc(among, func(k Kind) bool { return section.refused[k] != "" })
+		i := slices.IndexFunc(among, func(k Kind) bool { return section.refused[k] != nil })
 		if i >= 0 && section.set(s) {
-			c.bad(section.path, "%s", section.refused[among[i]])
+			c.bad(section.path, "%v", section.refused[among[i]])
 			allowed = false
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"tributary/internal/rng"
 	"tributary/ledger"
 	"tributary/objective"
+
+	"tributary/internal/mistake"
 )
 
 // LocalData is the value of data.name in a job whose clients register and train on their own data.
@@ -70,7 +72,7 @@ func (s *Spec) checkRegistered(c *checker) {
 		c.bad("federated.clients", "got %d, and up to %d clients can register: want fewer", n, ledger.MaxRanks)
 	}
 	if s.OnLoss != Reassign {
-		c.bad("on_loss", "has no meaning for registered clients: a lost client counts as failed, and the section closing decides")
+		c.bad("on_loss", "%v", mistake.NoMeaningFor("registered clients: a lost client counts as failed, and the section closing decides"))
 	}
 	d := &s.Data
 	if d.LabelNoise != 0 || d.Keep != 0 || d.Tail != 0 || d.Balance || len(d.Only) > 0 || d.Upsample != "" {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"slices"
 
+	"tributary/internal/mistake"
 	"tributary/layout"
 	"tributary/optim"
 	"tributary/tape"
@@ -115,7 +116,7 @@ type Def struct {
 // These errors are returned by [New]. Match them with errors.Is.
 var (
 	// ErrUnknown means that no objective has the given name.
-	ErrUnknown = errors.New("unknown objective")
+	ErrUnknown = mistake.UnknownName.Wrap(errors.New("unknown objective"))
 	// ErrHyper means that a hyperparameter is unknown or out of range.
 	ErrHyper = optim.ErrHyper
 )

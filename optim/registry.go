@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"tributary/internal/mistake"
 )
 
 // Hyper describes one hyper-parameter of a rule.
@@ -141,7 +143,7 @@ func (d *Def) BaseLR(v Values) (float64, error) {
 // Errors of this package's look-ups; match them with errors.Is.
 var (
 	// ErrUnknownRule is returned if no update rule has the requested name.
-	ErrUnknownRule = errors.New("unknown update rule")
+	ErrUnknownRule = mistake.UnknownName.Wrap(errors.New("unknown update rule"))
 	// ErrHyper is returned if a hyper-parameter is unknown, has the wrong type or is out of range.
 	ErrHyper = errors.New("bad hyper-parameter")
 )
@@ -172,7 +174,7 @@ func within(rule, name string, err error) error {
 	if h := (*HyperError)(nil); errors.As(err, &h) {
 		name += "." + h.Name
 	}
-	return &HyperError{rule, name, text}
+	return mistake.Of(err).Wrap(&HyperError{rule, name, text})
 }
 
 // registry is the one piece of global state: a rule is one file, which
@@ -237,7 +239,7 @@ func (d *Def) Resolve(hyper map[string]any) (Values, error) {
 			if len(known) == 0 {
 				text = fmt.Sprintf("%s has no hyper-parameters: leave out %q", d.Name, n)
 			}
-			errs = append(errs, &HyperError{d.Name, n, text})
+			errs = append(errs, mistake.UnknownHyper.Wrap(&HyperError{d.Name, n, text}))
 			continue
 		}
 		x, err := d.Hypers[i].check(hyper[n])

@@ -1,16 +1,19 @@
 package optim
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"tributary/internal/mistake"
 )
 
 // scheduleCheck collects the problems of a schedule.
 type scheduleCheck struct{ errs []error }
 
 func (c *scheduleCheck) bad(field, format string, args ...any) {
-	c.errs = append(c.errs, &ScheduleError{field, fmt.Sprintf(format, args...)})
+	c.errs = append(c.errs, mistake.Of(args...).Wrap(&ScheduleError{field, fmt.Sprintf(format, args...)}))
 }
 
 // spec checks s for a base rate and a number of updates. The names of its
@@ -27,7 +30,7 @@ func (c *scheduleCheck) spec(path string, s *ScheduleSpec, lr float64, total uin
 	}
 	kind := s.kind()
 	if !slices.Contains(ScheduleKinds, kind) {
-		c.bad(path+"kind", "%s", NoneOf(kind, ScheduleKinds))
+		c.bad(path+"kind", "%v", mistake.UnknownChoice.Wrap(errors.New(NoneOf(kind, ScheduleKinds))))
 		return
 	}
 	c.fields(path, s, lr)
@@ -127,7 +130,7 @@ func (c *scheduleCheck) fields(path string, s *ScheduleSpec, lr float64) {
 		switch {
 		case !f.here:
 		case !slices.Contains(strings.Fields(f.kinds), s.kind()):
-			c.bad(path+f.name, "has no meaning for kind %s", s.kind())
+			c.bad(path+f.name, "%v", mistake.NoMeaningFor("kind %s", s.kind()))
 		case !f.valid:
 			c.bad(path+f.name, "got %v, want %s", f.x, f.want)
 		}

@@ -6,6 +6,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"tributary/internal/mistake"
 )
 
 // Set is a convex set that parameters are kept in: each vector, and each row of a matrix, on
@@ -55,7 +57,7 @@ func ParseSet(text string) (Set, error) {
 	c := Set{Kind: words[0], Radius: 1, Low: -1, High: 1}
 	numbers, ok := map[string][]*float64{Simplex: {&c.Margin}, Ball: {&c.Radius}, Box: {&c.Low, &c.High}}[c.Kind]
 	if !ok {
-		return Set{}, errors.New(NoneOf(c.Kind, []string{Simplex, Ball, Box, "none"}))
+		return Set{}, mistake.UnknownChoice.Wrap(errors.New(NoneOf(c.Kind, []string{Simplex, Ball, Box, "none"})))
 	}
 	ok = len(words) == 1 || len(words) == 1+len(numbers)
 	for i := 1; ok && i < len(words); i++ {

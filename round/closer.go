@@ -88,7 +88,7 @@ type Shard interface {
 	DropFormer()
 }
 
-// Site holds the shard, the ledger and the dimensions that a [Closer] works with.
+// Site is the environment of a [Closer]: the shard, the ledger and the dimensions that it works with.
 type Site struct {
 	Shard
 	Ledger        *ledger.State

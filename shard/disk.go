@@ -70,7 +70,7 @@ func (s *Shard) sendUnread() {
 	case s.loadErr.damaged:
 		h.Code = wire.ErrGone
 	case progress != "": // with the code, a text would mean that the read has failed
-		h.Code, h.Text = wire.OK, fmt.Sprintf("to read the checkpoint at step %d (%s)", s.userStep(s.led.Base.Step), progress)
+		h.Code, h.Text = wire.OK, measure.WithProgress(fmt.Sprintf("to read the checkpoint at step %d", s.userStep(s.led.Base.Step)), progress)
 	}
 	s.toCoord(h, nil)
 }

@@ -52,9 +52,9 @@ func (l *learners) close() {
 	}
 }
 
-// learnerSite implements [round.Shard] for a shard of a job with fragments.
-type learnerSite struct{ site }
+// learnerView implements [round.Shard] for a shard of a job with fragments.
+type learnerView struct{ closerView }
 
-func (s learnerSite) Report(_ int, t uint64) { s.learners.updates.report(t) }
+func (s learnerView) Report(_ int, t uint64) { s.learners.updates.report(t) }
 
-func (s learnerSite) Select(t uint64, members []ledger.Member) { s.learners.updates.stage(t, members) }
+func (s learnerView) Select(t uint64, members []ledger.Member) { s.learners.updates.stage(t, members) }

@@ -244,12 +244,12 @@ func (s *checkpoints) blocks(t uint64) string {
 // its size, or with the progress of syncing its file. It returns "" for a small checkpoint.
 func (s *checkpoints) progress() string {
 	if text := s.fileWork(); text != "" {
-		return " (" + text + ")"
+		return measure.WithProgress("", text)
 	}
 	if w := s.writing; w == nil || !s.writes(w.Cut) || !w.More && !w.Continues {
 		return ""
 	}
-	return " (" + measure.FormatProgress(s.pending[0].size-s.pending[0].left, s.pending[0].size) + ")"
+	return measure.WithProgress("", measure.FormatProgress(s.pending[0].size-s.pending[0].left, s.pending[0].size))
 }
 
 // CheckpointSaved notifies the shard that the driver has written the sections of a [SaveCheckpoint] output for

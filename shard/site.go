@@ -7,20 +7,20 @@ import (
 	"tributary/round"
 )
 
-// site implements [round.Shard], the interface through which the closer controls the shard.
-type site struct{ *Shard }
+// closerView implements [round.Shard], the interface through which the closer controls the shard.
+type closerView struct{ *Shard }
 
-func (s site) Has(ci int, t uint64, rank int) bool { return s.in.has(ci, t, rank) }
-func (s site) Whole(t uint64, rank int) bool       { return s.in.whole(t, rank) }
-func (s site) Limit() uint64                       { return s.limit() }
-func (s site) Report(rank int, t uint64)           { s.offers.add(rank, t) }
-func (s site) Commit(step round.Step)              { s.commit(step) }
+func (s closerView) Has(ci int, t uint64, rank int) bool { return s.in.has(ci, t, rank) }
+func (s closerView) Whole(t uint64, rank int) bool       { return s.in.whole(t, rank) }
+func (s closerView) Limit() uint64                       { return s.limit() }
+func (s closerView) Report(rank int, t uint64)           { s.offers.add(rank, t) }
+func (s closerView) Commit(step round.Step)              { s.commit(step) }
 
-func (s site) CanSave(t uint64, rank int) bool {
+func (s closerView) CanSave(t uint64, rank int) bool {
 	return s.checkpoints.hasRoom(t+1) && s.checkpoints.fits(t) && s.states.ready(rank, t+1)
 }
 
-func (s site) Select(t uint64, members []ledger.Member) {
+func (s closerView) Select(t uint64, members []ledger.Member) {
 	s.in.each(func(_, rank int, e *entry) {
 		if e.step == t && (rank >= len(members) || members[rank].Worker == "" || members[rank] != e.member) {
 			e.drop()
@@ -44,7 +44,7 @@ func (s site) Select(t uint64, members []ledger.Member) {
 
 // DropFormer drops the contributions to open steps, and their offers and states, that came from a rank's former worker.
 // This ensures that all chunks of a contribution come from one process (C8).
-func (s site) DropFormer() {
+func (s closerView) DropFormer() {
 	s.in.each(func(ci, rank int, e *entry) {
 		if !s.closer.Closed(ci, rank, e.step) && !(s.serves(rank, e.member) && e.msg.View >= s.led.Since[rank]) {
 			e.drop()

@@ -73,7 +73,7 @@ type siteRunner struct {
 func (r *siteRunner) join(ctx context.Context) (err error) {
 	o := &r.opts
 	r.w, err = client.Join(ctx, client.Options{Conn: o.Data, Control: o.Control, Job: o.Job, Worker: o.Name, Replace: o.Replace,
-		Logger: o.Logger, OnWait: o.OnWait, JoinTimeout: o.JoinTimeout, Trace: o.Trace, Open: r.open})
+		Logger: o.Logger, OnWait: o.OnWait, JobExists: o.JobExists, JoinTimeout: o.JoinTimeout, Trace: o.Trace, Open: r.open})
 	if err != nil {
 		return err
 	}

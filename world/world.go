@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"tributary/internal/mistake"
 	"tributary/internal/rng"
 	"tributary/measure"
 	"tributary/objective"
@@ -121,7 +122,7 @@ type Models struct {
 }
 
 // ErrUnknown means that no environment has the given name.
-var ErrUnknown = errors.New("unknown world")
+var ErrUnknown = mistake.UnknownName.Wrap(errors.New("unknown world"))
 
 // registry is global so that adding a world touches no other file.
 var registry optim.Registry[Def]

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -326,11 +325,11 @@ func (d *coordDriver) recall(ctx context.Context) error {
 // unstored returns a user-facing explanation of why a write to the store failed with err, or "" if the cause is
 // unknown.
 func (d *coordDriver) unstored(err error) string {
-	why, nc := "", comm.Raw(d.job.node.opts.Control)
+	why, specific, nc := "", false, comm.Raw(d.job.node.opts.Control)
 	if nc != nil {
-		why = comm.BrokerTrouble(nc)
+		why, specific = comm.AskBrokerTrouble(nc)
 	}
-	if errors.Is(err, authority.ErrFull) && !strings.Contains(why, "cannot store") { // that text is more specific
+	if errors.Is(err, authority.ErrFull) && !specific {
 		why = "the broker's store is full"
 	}
 	return why

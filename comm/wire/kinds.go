@@ -43,7 +43,7 @@ var Uses = [NumKinds]Use{
 	Leave: {"Leave", "worker → coordinator", "sq",
 		"The job need not wait for this process. `sq` is the nonce", ""},
 	News: {"News", "coordinator → all, → one", "sq er tx sm hi",
-		"Tail: the newest decision, number `sq`, or for a process that asked the [record](../protocol.md#the-authority) of all, as JSON. Without a tail it is a beacon, every 200 ms, and `tx` says why no checkpoint can be recorded. If decisions are not stored, shards take no further checkpoints; with `er` busy it is a server's disk, and they do. The last beacon before a stopped or halted job rests repeats `sq` in `hi`", ""},
+		"Tail: the newest decision, number `sq`, or for a process that asked the [record](../protocol.md#the-coordination-store) of all, as JSON. Without a tail it is a beacon, every 200 ms, and `tx` says why no checkpoint can be recorded. If decisions are not stored, shards take no further checkpoints; with `er` busy it is a server's disk, and they do. The last beacon before a stopped or halted job rests repeats `sq` in `hi`", ""},
 	AskNews: {"AskNews", "worker or shard → coordinator", "sq",
 		"`sq` is the first decision wanted", "one News with the record of all, to the asker alone"},
 	Report: {"Report", "shard → coordinator", "lo hi st ns kn rs n at sm er tx rk wk rt re fr",

@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"tributary/internal/mistake"
 	"tributary/job"
 	"tributary/optim"
 )
@@ -34,7 +35,7 @@ func accepts(path string, t reflect.Type, value *yaml.Node) bool {
 		return false
 	}
 	return t.Kind() != reflect.String || !slices.ContainsFunc(problemsOf(s), func(p job.Problem) bool {
-		return p.Path == path && (strings.HasPrefix(p.Text, "unknown ") || strings.Contains(p.Text, " is none of "))
+		return p.Path == path && (p.Kind == mistake.UnknownName || p.Kind == mistake.UnknownChoice)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"tributary/internal/mistake"
 	"tributary/job"
 	"tributary/search"
 )
@@ -59,8 +60,9 @@ func Over(s *job.Spec, text string) (search.Dimension, error) {
 	if why := job.Unsearched(o.Field); why != "" {
 		return o, fmt.Errorf("%s cannot be searched: %s", o.Field, why)
 	}
-	if none := Set(s.Trial(), o.Field+"=1"); none != nil && strings.Contains(none.Error(), "no such field") {
-		return o, none
+	var refused job.Problems
+	if errors.As(Set(s.Trial(), o.Field+"=1"), &refused) && slices.ContainsFunc(refused, func(p job.Problem) bool { return p.Kind == mistake.UnknownField }) {
+		return o, refused
 	}
 	if err != nil {
 		return o, fmt.Errorf("%s: %w", o.Field, err)
@@ -93,7 +95,7 @@ func Misspelled(s *job.Spec) error {
 			if Set(t, o.Field+"="+o.Text(o.At((float64(i)+0.5)/float64(n)))) != nil || !errors.As(t.Validate(), &ps) {
 				continue
 			}
-			if text := ps[0].Text; strings.HasPrefix(text, "unknown ") || !sortsVary && strings.Contains(text, ` has no "`) {
+			if kind := ps[0].Kind; kind == mistake.UnknownName || !sortsVary && kind == mistake.UnknownHyper {
 				return ps[:1]
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"tributary/aggregate"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
@@ -62,11 +63,11 @@ func (p *Pipeline) Explain() string {
 	row("pushed", "%s", p.pushed())
 	row("encoding", "%s", p.encodings())
 	row("passes", "%s", p.passes())
-	row("memory", "%s", p.memory())
+	row("memory", "%s", p.memory("clients"))
 	p.explainBackups(row)
 	row("flow", "%d chunks of one rank and step in flight to one shard; new parameters are %s", p.Window, p.handedOut())
 	row("acknowledged", "%s", p.level())
-	row("checkpoints", "%s", p.checkpoints())
+	row("checkpoints", "%s", p.checkpoints("steps"))
 	row("on loss", "%s", p.onLoss())
 	row("reproducible", "%s", strings.Join(p.reproducible(), "\n"))
 	return b.String() + p.explainPrivacy()
@@ -135,7 +136,9 @@ func (p *Pipeline) Path() string {
 	}
 	by := s.Aggregate.Weighs()
 	if s.HasFragments() {
-		bad, by = "drop the update if not", strings.Replace(by, "examples", "tokens²/steps", 1)
+		if bad = "drop the update if not"; by == aggregate.ByExamples {
+			by = "tokens²/steps"
+		}
 	}
 	weigh := ""
 	if s.Aggregate.Clip > 0 {
@@ -329,12 +332,12 @@ func (p *Pipeline) level() string {
 	return "applied: when it is in the model that the owner of the shard holds in memory (one replica); durable later, when a checkpoint is recorded"
 }
 
-func (p *Pipeline) checkpoints() string {
+func (p *Pipeline) checkpoints(unit string) string {
 	c := p.Spec.Checkpoint
 	if c.Every == 0 {
 		return "only at the end: " + p.onServerLoss() + " takes the job back to its start"
 	}
-	return fmt.Sprintf("every %d steps without stopping, %d kept; %s takes the job back to the newest", c.Every, c.Keep, p.onServerLoss())
+	return fmt.Sprintf("every %d %s without stopping, %d kept; %s takes the job back to the newest", c.Every, unit, c.Keep, p.onServerLoss())
 }
 
 func (p *Pipeline) onLoss() string {

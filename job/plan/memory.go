@@ -54,7 +54,10 @@ func (m *Memory) Sum() int64 {
 }
 
 // String lists the sizes of the parts for messages, and omits optional parts that are zero.
-func (m *Memory) String() string {
+func (m *Memory) String() string { return m.describe("clients") }
+
+// describe implements String. owners names the participants that keep states on the servers.
+func (m *Memory) describe(owners string) string {
 	parts := []string{fmt.Sprintf("%v of contributions", job.Bytes(m.Staged)), fmt.Sprintf("%v of tables for them", job.Bytes(m.Tables))}
 	if m.Older > 0 {
 		parts = append(parts, fmt.Sprintf("%v of older parameters", job.Bytes(m.Older)))
@@ -72,7 +75,7 @@ func (m *Memory) String() string {
 		parts = append(parts, fmt.Sprintf("%v of error-feedback residuals, at checkpoints", job.Bytes(m.Held)))
 	}
 	if m.States > 0 {
-		parts = append(parts, fmt.Sprintf("%v of clients' states", job.Bytes(m.States)))
+		parts = append(parts, fmt.Sprintf("%v of %s' states", job.Bytes(m.States), owners))
 	}
 	if m.Added > 0 {
 		parts = append(parts, fmt.Sprintf("%v of running sums of accepted updates", job.Bytes(m.Added)))

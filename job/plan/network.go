@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"strings"
 
 	"tributary/fedopt"
 	"tributary/job"
@@ -88,9 +87,9 @@ func (p *Pipeline) explainNodes(row func(name, format string, args ...any)) {
 	row("steps", "after every %d rounds each node pushes its parameters and a state of %s, and the servers store the mean as the model\n"+
 		"that is the largest number up to %d that divides decentralized.rounds, checkpoint.every and eval.every",
 		p.Stride, Rounded(bytesF32*int64(n.StateLen)), maxStride)
-	row("memory", "%s", strings.Replace(p.memory(), "clients' states", "nodes' states", 1))
+	row("memory", "%s", p.memory("nodes"))
 	p.explainBackups(row)
-	row("checkpoints", "%s", strings.Replace(p.checkpoints(), " steps ", " rounds ", 1))
+	row("checkpoints", "%s", p.checkpoints("rounds"))
 	row("on loss", "%s", p.onLoss())
 	row("reproducible", "bitwise identical to tributary simulate for any number of workers, servers and shards, also after failures\n"+
 		"gradients of the built-in models: the same on all processors of one architecture (x86-64 with AVX2)")

@@ -187,7 +187,7 @@ func (p *Pipeline) ExplainCapacity(memory int64) string {
 	}
 }
 
-func (p *Pipeline) memory() string {
+func (p *Pipeline) memory(stateOwners string) string {
 	versions := protocol.Versions(p.Closing, p.Spec.Staleness, p.Rule.Spec())
 	server, worker := p.Processes()
 	text := fmt.Sprintf("about %s for a server and %s for a worker, without its data", Rounded(server), Rounded(worker))
@@ -207,7 +207,7 @@ func (p *Pipeline) memory() string {
 		text += fmt.Sprintf("\nup to %s resident if the workers are on the server's host and it can spare %s to keep their gradients mapped", Rounded(peak+n), Rounded(n))
 	}
 	return text + fmt.Sprintf("\n%v at most on one server (budget %v)\n%s of parameters (%d versions) and %s of optimizer state over all servers",
-		&p.Memory, p.Spec.MemoryBudget, Rounded(int64(bytesF32*p.Layout.P*versions)), versions, Rounded(p.stateBytes()))
+		p.Memory.describe(stateOwners), p.Spec.MemoryBudget, Rounded(int64(bytesF32*p.Layout.P*versions)), versions, Rounded(p.stateBytes()))
 }
 
 // Rounded returns a rounded amount of memory for messages, such as "1.5 GB".

@@ -11,8 +11,8 @@ import (
 	"tributary/table"
 )
 
-// given are first parameters that do not follow from the layout. Sums of them are exact,
-// as asynchronous plans need it.
+// given returns initial parameters that differ from those of the layout. Their sums are exact, as asynchronous plans
+// require.
 func given(seed uint64, r layout.Range) []float32 {
 	k, x := rng.New(seed, "given"), make([]float32, r.Len())
 	for i := range x {
@@ -57,8 +57,8 @@ func (w *world) initialSections(chunk int) (parts []snapshot.Section) {
 	return parts
 }
 
-// putFirst puts the first checkpoint on the disks of the shards' owners, where it is before
-// there is a job.
+// putFirst writes the initial checkpoint to the disks of the shards' owners, as a submission does before it creates the
+// job.
 func (w *world) putFirst() {
 	for k, owner := range w.owners {
 		var parts []snapshot.Section

@@ -100,7 +100,7 @@ func (w *world) tablesFull() bool {
 	return w.plan.Tables.Memory > 0 && w.auth.led.Halted && protocol.Full(&w.auth.led)
 }
 
-// reading is the state of a worker's lookups for the work at hand.
+// reading is the state of a worker's lookups for the current work.
 type reading struct {
 	lookups   []client.Lookup // for each rank of the work, one for each table
 	pending   bool
@@ -108,7 +108,7 @@ type reading struct {
 	abandoned bool // The lookup for training failed, so that no push of the work may be accepted.
 }
 
-// lookUp reads the rows that the ranks of the work at hand need, at times for evaluation first, and then computes.
+// lookUp reads the rows that the ranks of the current work need, sometimes for evaluation first, and then computes.
 func (x *worker) lookUp() {
 	w := x.w
 	x.reading = reading{eval: w.chance(0.15)}

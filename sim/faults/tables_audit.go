@@ -51,7 +51,7 @@ type tablesAudit struct {
 	versions map[bucketOf][]plainBucket // from version 0 on
 }
 
-// sent remembers a push of a job with tables.
+// sent records a push of a job with tables.
 func (a *audit) sent(o *client.Out) {
 	if h := &o.H; h.Kind == wire.Push && a.w.plan.hasTables() {
 		in := shard.Input{Chunk: int(h.Chunk), Rank: int(h.Rank), Role: h.Role, Timeline: h.Timeline, CRC: h.CRC,
@@ -159,7 +159,7 @@ func (a *audit) updateRows(led *ledger.State, e *shard.Entry, chunk int) {
 	a.tables.versions[bucketOf{led.Timeline, chunk}] = append(history, next)
 }
 
-// updateRow returns what the gradient g of update n makes of a row, which may be absent.
+// updateRow returns a row after update n with the gradient g. The old row may be absent.
 func (a *audit) updateRow(key rowID, old plainRow, g []float32, n uint64, lr float64) plainRow {
 	t := &a.w.pipe.Tables()[key.table]
 	values := slices.Clone(old.values)

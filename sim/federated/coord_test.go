@@ -15,18 +15,18 @@ import (
 	"tributary/ledger"
 )
 
-// office is the coordinator of a cluster in virtual time, with one shard and one worker,
-// who serves clients that take as long as those of a simulation.
+// office runs a cluster's coordinator in virtual time, with one shard and one worker. The worker's clients take as long
+// as those of a simulation.
 type office struct {
 	c     *coord.Coordinator
 	who   latency
 	now   time.Duration
 	grace time.Duration
-	made  []*ledger.Decision // from the first opening on
-	open  *ledger.Round      // nil: none is
-	comes []time.Duration    // by place: when it is done
-	told  map[int]uint64     // by place: the opening since which the coordinator knows
-	ticks []time.Duration    // when something may be due
+	made  []*ledger.Decision // the decisions from the first opening of a round on
+	open  *ledger.Round      // nil if no round is open
+	comes []time.Duration    // by place, the time at which the client finishes
+	told  map[int]uint64     // by place, the opening of the round since which the coordinator knows that the client has finished
+	ticks []time.Duration    // the times at which a timer of the coordinator may expire
 }
 
 func (o *office) do(outs []coord.Out) {
@@ -63,7 +63,7 @@ func (o *office) opened(r *ledger.Round) {
 	}
 }
 
-// send hands the coordinator a message of the shard or of the worker.
+// send passes a message of the shard or of the worker to the coordinator.
 func (o *office) send(h wire.Header) {
 	led := o.c.Ledger()
 	h.Job, h.Epoch, h.Timeline, h.View, h.Worker, h.Incarnation = "fed", 1, led.Timeline, led.View, server, 1
@@ -73,13 +73,13 @@ func (o *office) send(h wire.Header) {
 	o.do(o.c.Handle(wire.NewMessage(h, nil, nil), o.now))
 }
 
-// beat is the heartbeat of the shard's server.
+// beat sends a heartbeat of the shard's server.
 func (o *office) beat() {
 	h, tail := (&roster.Beat{Server: ledger.Server{Node: "ps-1", Process: 1}}).Encode("fed")
 	o.do(o.c.Handle(wire.NewMessage(h, tail, nil), o.now))
 }
 
-// next goes on to the next arrival, or to when something is due.
+// next advances the time to the next arrival or timer.
 func (o *office) next() {
 	at, place := o.now+100*time.Millisecond, -1
 	for i, t := range o.comes {
@@ -92,7 +92,7 @@ func (o *office) next() {
 		at, place, o.ticks = o.ticks[0], -1, o.ticks[1:]
 	}
 	if o.now = at; place < 0 {
-		o.send(wire.Header{Kind: wire.Beat, Seq: 1, Known: o.c.Ledger().N}) // no round fails for want of clients while others are silent
+		o.send(wire.Header{Kind: wire.Beat, Seq: 1, Known: o.c.Ledger().N}) // The heartbeat keeps the worker alive, so that no round fails for lack of clients.
 		o.beat()
 		o.send(wire.Header{Kind: wire.Alive})
 		o.do(o.c.Tick(o.now))
@@ -110,7 +110,7 @@ func TestDecidesAsTheCluster(t *testing.T) {
 		{"closing={quorum: 5, deadline: 6s, grace: 0s}"}, {"closing={quorum: 4, deadline: 5s}", "closing.late=drop"},
 	} {
 		t.Run(strings.Join(sets, " "), func(t *testing.T) {
-			task := task(t, impatient, append(sets, "federated.latency.dropout=0", "workers=1", "servers=1")...) // a coordinator does not learn that nothing will come
+			task := task(t, impatient, append(sets, "federated.latency.dropout=0", "workers=1", "servers=1")...) // A coordinator is not told of a client that drops out.
 			rec, err := task.Record()
 			if err != nil {
 				t.Fatal(err)
@@ -131,10 +131,10 @@ func TestDecidesAsTheCluster(t *testing.T) {
 			for range 12 {
 				d, err := c.next()
 				if want = append(want, d.lines...); err != nil {
-					break // it halts, and so does the cluster
+					break // The simulation halts, and so does the cluster.
 				}
 			}
-			want = want[1:] // the beginning
+			want = want[1:] // Skip the decision that begins the job.
 			for i := 0; len(o.made) < len(want); i++ {
 				if i > 1e5 {
 					t.Fatalf("the cluster has come to %d decisions, the simulation to %d", len(o.made), len(want))

@@ -13,17 +13,17 @@ import (
 	"tributary/watch"
 )
 
-// decided is a round of which is known who counts.
+// decided is a round whose counted clients are known.
 type decided struct {
 	*watch.Round
 	open  *ledger.Round
-	lines []*ledger.Decision // since the round before; the last one closes this one
-	// Digests of the parameters after the round: what a replay expects, and what came out;
-	// empty if it is not known.
+	lines []*ledger.Decision // the decisions since the previous round; the last one commits this round
+	// want is the digest of the parameters after the round that a replay expects, and digest is the actual one. Each is
+	// empty if unknown.
 	want, digest string
 }
 
-// counted are the places of the clients that count.
+// counted returns the places of the clients whose updates count.
 func (d *decided) counted() (places []int) {
 	for i := range d.Clients {
 		if d.Clients[i].Outcome == watch.Counted {
@@ -33,8 +33,8 @@ func (d *decided) counted() (places []int) {
 	return places
 }
 
-// on is the version of the parameters that the client in a place computed on: the one of
-// the round that asked it or, if the decision says so, a later one.
+// on returns the version of the parameters on which the client in a place has trained. That is the version of the round
+// that invited it, unless the decision names a later one.
 func (d *decided) on(place int) uint64 {
 	if end := d.lines[len(d.lines)-1]; end.Pulled != nil {
 		return end.Pulled[place]
@@ -42,8 +42,8 @@ func (d *decided) on(place int) uint64 {
 	return d.open.AskedFor(place)
 }
 
-// decider knows how rounds end. With an error, what next returns has nothing but the
-// decisions until then.
+// decider determines the outcome of each round. If next returns an error, its result holds only the decisions up to
+// that error.
 type decider interface {
 	next() (*decided, error)
 }
@@ -59,11 +59,11 @@ type clock struct {
 	privacy *privacy.Plan // nil unless the job is private
 }
 
-// coming is a client on its way.
+// coming is an invited client whose update has not arrived yet.
 type coming struct {
 	asked, at time.Duration
 	fails     bool
-	lot       uint64 // the lowest is first among clients that come at once
+	lot       uint64 // breaks ties between clients that arrive together; the lowest is first
 }
 
 func newClock(s *job.Spec, who latency) *clock {
@@ -73,7 +73,7 @@ func newClock(s *job.Spec, who latency) *clock {
 	return c
 }
 
-// next opens a round until it closes.
+// next opens the next round, repeatedly if it fails, until it commits.
 func (c *clock) next() (*decided, error) {
 	d := &decided{}
 	decide := func(x *ledger.Decision) {
@@ -119,7 +119,7 @@ func (c *clock) opening() *ledger.Decision {
 	return d
 }
 
-// wait lets time pass until a round has ended.
+// wait advances the virtual time until the round has ended.
 func (c *clock) wait() round.Verdict {
 	order := make([]int, len(c.led.Round.Clients))
 	for place := range order {
@@ -151,7 +151,7 @@ func (c *clock) wait() round.Verdict {
 	}
 }
 
-// outcomes says what became of everybody in a round that closes.
+// outcomes returns the outcome of every invited client in a round that commits.
 func (c *clock) outcomes(r *ledger.Round) *watch.Round {
 	out := &watch.Round{Round: r.Step + 1, Voids: r.Try, Time: c.now.Seconds(), Clients: make([]watch.Drawn, len(r.Clients))}
 	for place, client := range r.Clients {
@@ -177,5 +177,5 @@ func (c *clock) outcomes(r *ledger.Round) *watch.Round {
 	return out
 }
 
-// server is the worker that serves all clients of a simulation.
+// server is the name of the worker that serves all clients of a simulation.
 const server = "simulation"

@@ -19,36 +19,36 @@ import (
 	"tributary/watch"
 )
 
-// Files of a run.
+// These are the files of a run.
 const (
-	DecisionsFile = "decisions.jsonl" // a [ledger.Decision] on each, as on a cluster
-	stateFile     = "run.state"       // from which it can go on
+	DecisionsFile = "decisions.jsonl" // one [ledger.Decision] per line, as on a cluster
+	stateFile     = "run.state"       // the state from which the run resumes
 )
 
 // journal reports a run's rounds and writes its round and decision files. The files may be longer than the saved state
 // records; on resuming, the excess is truncated and written again.
 type journal struct {
 	each              func(*watch.Round) error
-	dir               string // empty: there is no folder
+	dir               string // empty if the run has no folder
 	rounds, decisions *os.File
-	replay            *os.File // nil: decides by itself
+	replay            *os.File // nil unless the run replays a file of decisions
 
 	job   []byte
-	from  place                       // where the run goes on, and
-	state map[string]snapshot.Section // what it was there; nil: from the start
+	from  place                       // the position at which the run resumes
+	state map[string]snapshot.Section // the run's state at that position; nil for a new run
 	saved time.Time
-	took  time.Duration // the last time it saved itself
+	took  time.Duration // the duration of the latest save
 }
 
-// place is how far a run had come when it saved itself.
+// place records how far a run had progressed when it was saved.
 type place struct {
 	Round     uint64 `json:"round"`
-	Rounds    int64  `json:"rounds"` // bytes of the files
+	Rounds    int64  `json:"rounds"` // the sizes of the files, in bytes
 	Decisions int64  `json:"decisions"`
 	Replay    string `json:"replay,omitempty"`
 }
 
-// Sections of the state beside those of vectors and numbers.
+// These are the sections of the saved state that hold no vectors or numbers.
 const (
 	jobSection     = "job"
 	placeSection   = "place"
@@ -83,7 +83,7 @@ func openAt(name string, size int64) (*os.File, error) {
 		return nil, err
 	}
 	if info, err := f.Stat(); err != nil || info.Size() < size {
-		return nil, errors.Join(err, f.Close(), fmt.Errorf("%s is shorter than when the run was saved: it cannot go on", name))
+		return nil, errors.Join(err, f.Close(), fmt.Errorf("%s is shorter than when the run was saved: the run cannot resume", name))
 	}
 	if err := f.Truncate(size); err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -102,7 +102,7 @@ func (j *journal) close() error {
 	return errors.Join(errs...)
 }
 
-// round tells of a round.
+// round records a round and reports it to the caller of the run.
 func (j *journal) round(r *watch.Round) error {
 	if j.rounds != nil {
 		if err := json.NewEncoder(j.rounds).Encode(r); err != nil {
@@ -112,13 +112,13 @@ func (j *journal) round(r *watch.Round) error {
 	return j.each(r)
 }
 
-// line is a decision with what came of it.
+// line is a line of the decisions file: a decision with its result.
 type line struct {
 	*ledger.Decision
-	Digest string `json:"digest,omitempty"` // of the parameters after the round that it closes
+	Digest string `json:"digest,omitempty"` // the digest of the parameters after the round that the decision commits
 }
 
-// decide tells of decisions.
+// decide records the decisions of a round.
 func (j *journal) decide(d *decided) error {
 	if j.decisions == nil {
 		return nil
@@ -137,7 +137,7 @@ func (j *journal) decide(d *decided) error {
 	return err
 }
 
-// write tells of a round and of the decisions behind it.
+// write records a round and its decisions.
 func (j *journal) write(d *decided) error {
 	if err := j.decide(d); err != nil {
 		return err
@@ -145,7 +145,7 @@ func (j *journal) write(d *decided) error {
 	return j.round(d.Round)
 }
 
-// due reports whether it is time to save the run: that takes a twentieth of the time at most.
+// due reports whether the run should be saved now. Saving takes at most a twentieth of the run's time.
 func (j *journal) due() bool { return time.Since(j.saved) > max(time.Second, 20*j.took) }
 
 // save replaces the run's saved state by sections, the state after the given number of rounds.
@@ -181,7 +181,7 @@ func (j *journal) save(round uint64, sections []snapshot.Section) error {
 	return nil
 }
 
-// load reads what save wrote. A run that had not come to saving itself starts again.
+// load reads the state that save has written. A run that was never saved starts again.
 func (j *journal) load(otherwise func(made uint64, was int)) error {
 	name := filepath.Join(j.dir, stateFile)
 	b, err := os.ReadFile(name)
@@ -200,7 +200,7 @@ func (j *journal) load(otherwise func(made uint64, was int)) error {
 		j.state[s.Name] = s
 	}
 	if !job.SameRecord(j.state[jobSection].Raw, j.job) {
-		return fmt.Errorf("%s is of another job or of other data: want those that the run began with", name)
+		return fmt.Errorf("%s belongs to another job or to other data: use the job and the data that the run began with", name)
 	}
 	if err := json.Unmarshal(j.state[placeSection].Raw, &j.from); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -217,7 +217,7 @@ func ReadRounds(dir string, each func(*watch.Round) error) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close() // only read
+	defer f.Close()
 	for lines := json.NewDecoder(bufio.NewReader(f)); lines.More(); {
 		r := &watch.Round{}
 		if err := lines.Decode(r); err != nil {

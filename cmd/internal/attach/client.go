@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"tributary/comm"
 	"tributary/job"
@@ -23,7 +22,7 @@ func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error)
 	}
 	res, err := worker.RunSite(ctx, worker.SiteOptions{
 		Options: worker.Options{Data: p.Data, Control: p.Control, Job: q.Name, Name: p.name, Replace: q.Replace,
-			Logger: slog.New(withoutCallFailures{p.Logger.Handler()}), OnWait: p.waitingSince(time.Now()), JoinTimeout: p.Patience},
+			Logger: slog.New(withoutCallFailures{p.Logger.Handler()}), OnWait: p.waiting, JobExists: true, JoinTimeout: p.Patience},
 		Client: q.Client, Final: true,
 		Open: func(rec *job.Record, _ *plan.Worker) (worker.Site, error) { return p, p.checkJob(ctx, rec) },
 	})

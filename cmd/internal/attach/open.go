@@ -109,7 +109,7 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	}
 	s.record, s.name = rec, q.Worker
 	s.worker, err = client.Join(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: spec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
-		Logger: s.Logger, OnWait: s.waitingSince(time.Now()), OnWarning: func(text string) { s.warning.Store(&text) },
+		Logger: s.Logger, OnWait: s.waiting, JobExists: true, OnWarning: func(text string) { s.warning.Store(&text) },
 		JoinTimeout: s.Patience, Mapped: true})
 	if err != nil {
 		return nil, err
@@ -125,20 +125,6 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	s.slots = slotsOf(s.pipe.Rule.Spec())
 	return &opened{Tensors: table.Unpadded(p.Layout.Tensors), Made: made, Total: p.Steps / uint64(s.rule.Phases), Count: p.Ranks, Slots: s.slots,
 		Before: rec.Spec.Optimizer.Updates, Prefix: s.prefixLen(), ruleReply: s.rule, tableReply: describeTables(s.pipe)}, nil
-}
-
-// quietStart is how long a job may take to start, on a busy machine, before the parent is told of the wait.
-const quietStart = 5 * time.Second
-
-// waitingSince returns the function that tells the parent what the worker waits for. The parent has
-// just read or written the job's record, so a coordinator that has not answered yet is starting.
-func (s *server) waitingSince(began time.Time) func(string) {
-	return func(text string) {
-		text, _, unanswered := strings.Cut(text, ": nobody answers")
-		if starting := unanswered || strings.Contains(text, " to start: "); !starting || time.Since(began) > quietStart {
-			s.waiting(text)
-		}
-	}
 }
 
 // withRanks returns the parent's description of the job with another number of ranks.

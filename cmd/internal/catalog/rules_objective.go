@@ -20,11 +20,11 @@ type objectiveInfo struct {
 	Notes   []string    `json:"notes,omitempty"`
 	Columns []string    `json:"columns,omitempty"`
 	Classes int         `json:"classes,omitempty"`
-	Library bool        `json:"library,omitempty"` // it is for workers of one's own
+	Library bool        `json:"library,omitempty"` // The objective is only for custom workers.
 	Hypers  []hyperInfo `json:"hypers"`
 	// Python says how tributary.loss calls the objective. It is nil for entries that are not objectives.
 	Python  *losses.Signature `json:"python,omitempty"`
-	section string            // of the job file
+	section string            // the section of the job file that selects it
 }
 
 // printObjectives lists the objectives, or explains the named one.
@@ -51,7 +51,7 @@ func describeObjective(name string) objectiveInfo {
 	return x
 }
 
-// needs says what data the objective wants.
+// needs describes the data that the objective needs.
 func (x *objectiveInfo) needs() string {
 	var out []string
 	if x.Classes > 0 {
@@ -82,7 +82,7 @@ func (x *objectiveInfo) fromPython() string {
 	return text + ". Layout: " + s.Layout
 }
 
-// entry prints the objective in the list of all.
+// entry prints the objective's entry in the list of objectives.
 func (x *objectiveInfo) entry(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
 	var facts []string
@@ -102,7 +102,7 @@ func (x *objectiveInfo) entry(w io.Writer) {
 	}
 }
 
-// page prints all there is to say about the objective.
+// page prints the objective's full description.
 func (x *objectiveInfo) page(w io.Writer) error {
 	fmt.Fprintf(w, "%s: %s\n", x.Name, x.Doc)
 	if x.From != "" {

@@ -190,7 +190,7 @@ func (c *ModelCmd) save(o *results.Model, rec *job.Record) error {
 	return rundir.SaveModelWithPrivacy(c.Out, o.Pipeline.Layout, o.Params, rec, o.Privacy)
 }
 
-// sayAbsent names the owners of shards that have no lease: reading the model waits for them.
+// sayAbsent prints the servers that own shards but have no lease, because reading the model waits for them.
 func sayAbsent(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) {
 	alive, err := admin.Nodes(ctx, a)
 	absent := slices.DeleteFunc(follow.Distinct(admin.WhereIs(ctx, link.NATS(), rec).Owners), func(node string) bool { return slices.Contains(alive, node) })
@@ -250,7 +250,7 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	}
 	if n := rec.FrozenTensors; n > 0 {
 		fmt.Fprintf(w, "the file lacks the model's %d frozen tensors, which stay in the script: load it over them with load_state_dict(…, strict=False)\n", n)
-	} else if rec.Spec.OwnWorkers() && rec.Submission == 0 { // earlier releases did not count them
+	} else if rec.Spec.OwnWorkers() && rec.Submission == 0 { // Earlier releases did not count the frozen tensors.
 		fmt.Fprintln(w, "the file has the trained tensors and buffers; if the model has frozen tensors, they are not in it")
 	}
 	if len(o.Measures) > 0 {

@@ -36,7 +36,7 @@ type ResumeCmd struct {
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
 	if len(c.Set) > 0 || c.Shards != nil || c.Force {
-		c.Timeout = max(c.Timeout, 30*time.Second) // servers restart their parts
+		c.Timeout = max(c.Timeout, 30*time.Second) // The servers must restart the job's shards and coordinator.
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
@@ -129,7 +129,7 @@ func (c *ResumeCmd) resume(ctx context.Context, link *cli.Link, a authority.Auth
 	return s, err
 }
 
-// shards is the number that --shards asks for, 0 without it.
+// shards returns the number that --shards asks for, or 0 without that flag.
 func (c *ResumeCmd) shards(rec *job.Record, s *watch.Status) (int, error) {
 	if c.Shards == nil {
 		return 0, nil
@@ -144,8 +144,8 @@ func (c *ResumeCmd) shards(rec *job.Record, s *watch.Status) (int, error) {
 	return *c.Shards, admin.CheckShards(pipe, *c.Shards)
 }
 
-// givesUp reports whether the command only sets timeouts.replace, of a job that can neither stop nor resume: it
-// waits for a server, or has finished.
+// givesUp reports whether the command only sets timeouts.replace for a job that can neither stop nor resume, because it
+// is waiting for a server or has finished.
 func (c *ResumeCmd) givesUp(s *watch.Status) bool {
 	waits := !s.Ended() && s.WaitingFor != nil && s.WaitingFor.Kind == watch.ForServer
 	return (waits || s.State == watch.Finished) && len(c.Set) == 1 && strings.HasPrefix(c.Set[0], "timeouts.replace=") && c.From == "" && c.Shards == nil
@@ -164,9 +164,9 @@ func (c *ResumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.
 	return nil
 }
 
-// changed returns the job as --set wants it.
+// changed returns the job's record with the changes of --set.
 func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job.Record) (*job.Record, error) {
-	now, err := admin.Job(ctx, a, rec.Name) // a copy of its own
+	now, err := admin.Job(ctx, a, rec.Name) // This reads a separate copy, which can be modified.
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	return now, nil
 }
 
-// amend changes the job as --set says and has it go on.
+// amend applies --set to the job and resumes it.
 func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record) (*job.Record, error) {
 	s, err := admin.StatusOf(ctx, link.NATS(), rec)
 	if err != nil {
@@ -199,7 +199,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 		}
 		return nil, fmt.Errorf("job %q has made all its %d %ss: want more, as in --set %s=%d", rec.Name, s.Step, jobflags.StepUnit(rec.Spec), rec.Spec.StepsField(), 2*s.Steps)
 	}
-	if s.Timeline == 0 { // it never began
+	if s.Timeline == 0 { // The job has never begun.
 		return now, admin.Restart(ctx, a, now)
 	}
 	made, was, err := admin.Amend(ctx, a, now)
@@ -219,7 +219,7 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	return now, admin.Continue(ctx, link.NATS(), now, c.From)
 }
 
-// sayStands says how a job stands that was submitted before, unless it has yet to begin.
+// sayStands prints the status of a job that already exists, unless it has not begun. It reports whether it printed.
 func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -237,7 +237,7 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 	return true
 }
 
-// finished says of a job that it has finished, and what can be done with it.
+// finished returns a message that says that the job has finished, and what the user can do with it.
 func finished(s *watch.Status, rec *job.Record) string {
 	name := shell.Quote(rec.Name)
 	if rec.Spec.IsSearch() {

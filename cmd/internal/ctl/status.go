@@ -63,7 +63,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if s.State == watch.Unknown {
 		fmt.Fprintf(w, "job\t%s: unknown, %d steps in all\n", s.Job, s.Steps)
-		c.verdict(w, s)
+		c.verdict(w, s, rec)
 		return w.Flush()
 	}
 	age := ""
@@ -85,7 +85,7 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	if s.Reason != "" {
 		fmt.Fprintf(w, "reason\t%s\n", s.Reason)
 	}
-	c.verdict(w, s)
+	c.verdict(w, s, rec)
 	printRecovery(w, s)
 	printBackups(w, s)
 	fmt.Fprintf(w, "coordinator\t%s; metrics in %s\n", cmp.Or(s.Coordinator, rec.Coordinator), s.Dir)
@@ -189,9 +189,11 @@ func (c *StatusCmd) printShard(w io.Writer, x watch.Shard) {
 
 // verdict prints what the job is waiting for, however briefly, or any other remark on its state. Suggested commands
 // include the address of the broker that this command uses.
-func (c *StatusCmd) verdict(w io.Writer, s *watch.Status) {
+func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 	hint := func(text, command string) {
-		if command != "" && c.NamesCluster() {
+		if x := s.WaitingFor; command != "" && c.NamesCluster() && x != nil && command == x.Command {
+			command = c.WaitCommand(x, rec)
+		} else if command != "" && c.NamesCluster() {
 			command = c.Addressed(command)
 		}
 		if text != "" {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"tributary/cluster/admin"
@@ -45,23 +44,43 @@ func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	case registered && rec.Spec.OwnWorkers():
 		return "s" + watch.OwnClients[1:]
 	case registered:
-		return "start a client at each site with: " + c.Addressed("tributary worker run --job "+rec.Name+" --name SITE --data FILE")
+		return "start a client at each site with: " + c.clientCommand(rec)
 	case rec.Spec.OwnWorkers():
 		return "s" + watch.OwnWorkers[1:]
 	}
-	if file := c.CredsFile(); file != nil && file.Role != "" {
+	if c.hasRoles() {
 		return fmt.Sprintf("start workers with: tributary worker run --job %s --creds NAME.creds%s (tributary keys DIR --add NAME creates the file)", rec.Name, CommandSuffix(rec.Spec))
 	}
 	return fmt.Sprintf("start workers with: tributary worker run --job %s %s%s", rec.Name, c.At(), CommandSuffix(rec.Spec))
 }
 
-// Addressed returns command with the flags that reach this cluster. A worker's command gets a placeholder for the
-// worker's own credentials file, never the administrator's file.
-func (c *ClusterFlags) Addressed(command string) string {
-	if file := c.CredsFile(); file != nil && file.Role != "" && strings.Contains(command, "worker run") {
-		return strings.Replace(command, " --name SITE", "", 1) + " --creds NAME.creds"
+// Addressed returns an administrator's command with the flags that reach this cluster.
+func (c *ClusterFlags) Addressed(command string) string { return command + " " + c.At() }
+
+// WaitCommand returns the command that ends the wait w of the job rec, with the flags that reach this cluster. A worker's
+// command gets a placeholder for the worker's own credentials file, never the administrator's file.
+func (c *ClusterFlags) WaitCommand(w *watch.Wait, rec *job.Record) string {
+	switch startsWorker := w.Kind == watch.ForWorker || w.Kind == watch.ForStart; {
+	case startsWorker && rec.Spec.HasRegisteredClients():
+		return c.clientCommand(rec)
+	case startsWorker && c.hasRoles():
+		return w.Command + " --creds NAME.creds"
 	}
-	return command + " " + c.At()
+	return c.Addressed(w.Command)
+}
+
+// clientCommand returns the command that starts a registered client. A credentials file supplies the client's name.
+func (c *ClusterFlags) clientCommand(rec *job.Record) string {
+	if c.hasRoles() {
+		return "tributary worker run --job " + rec.Name + " --data FILE --creds NAME.creds"
+	}
+	return c.Addressed("tributary worker run --job " + rec.Name + " --name SITE --data FILE")
+}
+
+// hasRoles reports whether workers and administrators of this cluster have different credentials files.
+func (c *ClusterFlags) hasRoles() bool {
+	file := c.CredsFile()
+	return file != nil && file.Role != ""
 }
 
 // CommandSuffix returns what a command line needs at its end to run the trials of the job, or "" if the job tunes no command.
@@ -159,8 +178,8 @@ func Distinct(names []string) []string {
 	return out
 }
 
-// firstOf returns the parameters of `model.init`, or those that follow from data, for a job
-// that is new; nil if its seed says with what it begins.
+// firstOf returns the initial parameters of a new job, which come from `model.init` or from its data. It returns nil if
+// the servers generate them from the job's seed.
 func firstOf(ctx context.Context, link *cli.Link, a authority.Authority, rec *job.Record, files *export.Initial, patience time.Duration, onWait func(string)) (*admin.First, error) {
 	if !worker.HasInitialParams(rec.Spec) {
 		return nil, nil
@@ -207,7 +226,7 @@ func Submit(ctx context.Context, link *cli.Link, a authority.Authority, rec *job
 	}
 	if first != nil {
 		if file, ok := first.Params.(io.Closer); ok {
-			defer file.Close() // only read
+			defer file.Close()
 		}
 	}
 	start, told := time.Now(), time.Duration(0)
@@ -246,7 +265,7 @@ func StopJob(ctx context.Context, link *cli.Link, rec *job.Record) (watch.Status
 			p.Advance(fmt.Sprintf("waiting for the job to stop: it is at step %d", s.Step))
 		}
 		if s.State != watch.Stopping { // another coordinator has taken over
-			_ = admin.Command(ctx, link.NATS(), rec, "stop", "", nil) // the next status tells
+			_ = admin.Command(ctx, link.NATS(), rec, "stop", "", nil) // The next status shows whether it has worked.
 		}
 		select {
 		case <-ctx.Done():
@@ -271,7 +290,7 @@ func NewPoller(link *cli.Link, r *job.Record) *admin.StatusPoller {
 	if link.Seen != nil {
 		l.Fates = func(ctx context.Context) map[string]admin.NodeState {
 			fates := map[string]admin.NodeState{}
-			nodes, _ := link.Seen.Nodes(ctx) // without an answer the list is empty
+			nodes, _ := link.Seen.Nodes(ctx) // After an error the list is empty.
 			for _, n := range nodes {
 				if n.State != gossip.Alive {
 					fates[n.Name] = admin.NodeState{Is: "is " + n.State, Ago: time.Duration(n.Seconds * float64(time.Second))}

@@ -8,6 +8,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/comm/keys"
 	"tributary/job"
+	"tributary/watch"
 )
 
 func TestSitesAreNotToldToUseTheAdministratorsFile(t *testing.T) {
@@ -21,6 +22,11 @@ func TestSitesAreNotToldToUseTheAdministratorsFile(t *testing.T) {
 	s.Name, s.Data.Name, s.Federated.Clients = "study", job.LocalData, 3
 	if got := c.WorkersHint(job.NewRecord(s, nil)); !strings.HasSuffix(got, "--job study --data FILE --creds NAME.creds") {
 		t.Errorf("the hint for sites is %q", got)
+	}
+	for kind, want := range map[watch.Kind]string{watch.ForStart: "NAME.creds", watch.ForWorker: "NAME.creds", watch.ForServer: "operator.creds"} {
+		if got := c.WaitCommand(&watch.Wait{Kind: kind, Command: "command"}, job.NewRecord(job.Default(), nil)); !strings.Contains(got, want) {
+			t.Errorf("the command for a wait of kind %s is %q, want %s", kind, got, want)
+		}
 	}
 	if got := c.Addressed("tributary resume study"); !strings.Contains(got, "operator.creds") {
 		t.Errorf("the hint for the administrator is %q", got)

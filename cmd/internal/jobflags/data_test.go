@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// --data takes a file, whatever is in its name, and names the job after it.
+// --data accepts a file with any characters in its name, and names the job after it.
 func TestDataFlag(t *testing.T) {
 	for file, want := range map[string]string{"My wine: red.csv": "my-wine--red", "Säure.csv": "s-ure", "...": "data", "iris": "iris",
 		"2024.csv": "2024", "true.csv": "true", "null.csv": "null", "1e3.csv": "1e3", "0x10": "0x10", "2024-01-31.csv": "2024-01-31", "a=@b #c.csv": "a--b--c"} {

@@ -41,7 +41,7 @@ type Flags struct {
 
 	// Load sets the following fields.
 	text        []byte
-	assignments []string          // of --data and --set, with the text of each @FILE
+	assignments []string          // the assignments of --data and --set, with each @FILE replaced by its content
 	Combined    *jobfile.Combined `kong:"-"`
 }
 
@@ -106,7 +106,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 		s = cmp.Or(policy, s)
 	}
 	if f.File == "" || f.Saved {
-		text = nil // the user gave none of its values
+		text = nil // No value of the built-in job counts as given by the user.
 	}
 	steps := s.StepCount()
 	if f.Combined, err = jobfile.Combine(s, text, f.assignments); err != nil {
@@ -122,8 +122,8 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	}
 	if !f.Saved {
 		f.findFiles(s)
-		if s.Data.Name == "csv" && !f.Combined.Given("data.name") { // the content says more than the file's name
-			if format, err := dataset.Guess(s.Data.Path); err == nil { // else the reader of the file says what is wrong
+		if s.Data.Name == "csv" && !f.Combined.Given("data.name") { // The file's content is more reliable than its name.
+			if format, err := dataset.Guess(s.Data.Path); err == nil { // Otherwise the file's reader reports the problem.
 				s.Data.Name = format
 			}
 		}
@@ -145,11 +145,11 @@ func (f *Flags) readAssignments(s *job.Spec) error {
 		if err != nil {
 			return err
 		}
-		if f.File == "" { // the built-in job has another's name
+		if f.File == "" { // The built-in job is named after its own data, so rename it.
 			data = append(data, "name="+strconv.Quote(nameFrom(f.Data)))
 		}
 		if s.Data.Path != "" && data[0] != "data.name="+s.Data.Name {
-			f.assignments = []string{"data.path="} // --data replaces the file, too
+			f.assignments = []string{"data.path="} // --data also replaces the path in the job file.
 		}
 		f.assignments = append(f.assignments, data...)
 	}
@@ -164,7 +164,7 @@ func (f *Flags) readAssignments(s *job.Spec) error {
 	return errors.Join(errs...)
 }
 
-// fromFile is an assignment with the text of the file that KEY=@FILE names, in YAML or JSON.
+// fromFile expands an assignment KEY=@FILE with the file's content, which is YAML or JSON.
 func fromFile(set string) (string, error) {
 	key, file, ok := strings.Cut(set, "=@")
 	if !ok || strings.Contains(key, "=") {
@@ -174,7 +174,7 @@ func fromFile(set string) (string, error) {
 	return key + "=" + string(b), err
 }
 
-// readJob reads a file; - is standard input.
+// readJob reads a job file. The name "-" means standard input.
 func readJob(file string) (text []byte, name string, err error) {
 	if file != "-" {
 		text, err = cli.ReadSettings(file)
@@ -184,7 +184,7 @@ func readJob(file string) (text []byte, name string, err error) {
 	return text, "standard input", err
 }
 
-// dataSets are the assignments that --data stands for.
+// dataSets returns the assignments that --data stands for.
 func dataSets(data string) ([]string, error) {
 	info, err := os.Stat(data)
 	if err != nil || info.IsDir() && slices.Contains(dataset.Names, data) {
@@ -197,11 +197,11 @@ func dataSets(data string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	path, err := json.Marshal(data) // as YAML takes it, whatever is in the name
+	path, err := json.Marshal(data) // A JSON string is valid YAML, whatever characters the name has.
 	return []string{"data.name=" + format, "data.path=" + string(path)}, err
 }
 
-// nameFrom makes the name of a job from that of its data.
+// nameFrom derives a job's name from the name of its data file.
 func nameFrom(file string) string {
 	base, _, _ := strings.Cut(filepath.Base(file), ".")
 	name := strings.Trim(strings.Map(func(r rune) rune {

@@ -264,7 +264,7 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 		return err
 	}
 	if stopErr := l.stopJobs(); stopErr != nil {
-		if errors.Is(err, cli.ErrStopped) { // which would hide the error
+		if errors.Is(err, cli.ErrStopped) { // The exit code of a signal would hide the error.
 			return stopErr
 		}
 		return errors.Join(err, stopErr)

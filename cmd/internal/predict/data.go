@@ -60,7 +60,7 @@ func (c *DataCmd) Run() error {
 	return err
 }
 
-// shownColumns and shownClasses are how many a table lists.
+// shownColumns and shownClasses limit how many columns and classes the summary lists.
 const (
 	shownColumns = 50
 	shownClasses = 20
@@ -111,7 +111,7 @@ func more(w *tabwriter.Writer, n int) {
 	}
 }
 
-// short cuts values to what fits a table.
+// short truncates values so that they fit the columns of the summary.
 func short(values []string) []string {
 	out := make([]string, len(values))
 	for i, v := range values {

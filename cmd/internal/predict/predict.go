@@ -1,4 +1,4 @@
-// Package predict implements the commands data and predict, which read the tables of users.
+// Package predict implements the commands data and predict, which read the users' data files.
 package predict
 
 import (
@@ -27,13 +27,13 @@ type Cmd struct {
 }
 
 const (
-	batchRows   = 256     // the most rows that are classified at once
-	batchValues = 1 << 20 // in them
+	batchRows   = 256     // the maximum number of rows that are classified at once
+	batchValues = 1 << 20 // the maximum number of values in those rows
 )
 
 // Run prints the predicted class and its probability for each row, as soon as the row has been read.
 func (c *Cmd) Run(ctx context.Context) error {
-	if info, err := os.Stat(c.Model); err == nil && info.IsDir() { // the folder of a run
+	if info, err := os.Stat(c.Model); err == nil && info.IsDir() { // It is a run's folder.
 		c.Model = filepath.Join(c.Model, rundir.ModelFile)
 	}
 	m, err := worker.OpenClassifier(c.Model)
@@ -45,7 +45,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 		if in, err = os.Open(c.File); err != nil {
 			return err
 		}
-		defer in.Close() // only read
+		defer in.Close()
 	}
 	rows, err := m.Schema.NewSheetReader(in, c.Separator, c.Sheet, "--sheet")
 	if err != nil {
@@ -67,7 +67,7 @@ func (c *Cmd) Run(ctx context.Context) error {
 	return err
 }
 
-// predictions writes what a model says, and counts how often it is right.
+// predictions writes a model's predictions, and counts the correct ones.
 type predictions struct {
 	out     *bufio.Writer
 	json    bool
@@ -115,7 +115,7 @@ func (p *predictions) run(ctx context.Context, m *worker.Classifier, rows *datas
 	return ctx.Err()
 }
 
-// write writes a line for the row. One that lacks a cell has no class.
+// write writes the prediction for a row. A row with a missing cell gets no class.
 func (p *predictions) write(row dataset.Row, class int, probability float64) error {
 	p.rows++
 	name := ""
@@ -148,7 +148,7 @@ func (p *predictions) write(row dataset.Row, class int, probability float64) err
 	return errors.Join(err, w.Error())
 }
 
-// sum says how it went, apart from the predictions.
+// sum writes a summary of the predictions to w.
 func (p *predictions) sum(w io.Writer, unknown int) {
 	p.score.print(w, p.classes)
 	if p.silent > 0 {

@@ -32,7 +32,8 @@ func writeTable(t *testing.T, names []string, row func(i int) []string) string {
 	return path
 }
 
-// visitsTable has 20 different dates: one feature now, and 20 by version 1 of the rules.
+// visitsTable returns a data file with 20 different dates. They are one feature today, and 20 features in version 1 of
+// the parser.
 func visitsTable(t *testing.T) string {
 	return writeTable(t, []string{"day", "left"}, func(i int) []string { return []string{fmt.Sprintf("2024-01-%02d", 1+i%20), fmt.Sprint(i % 20 / 10)} })
 }
@@ -63,7 +64,8 @@ func TestRunKeepsItsReading(t *testing.T) {
 	}
 }
 
-// Workers of a stored job read its table as it was read, and submitting its job file again names the same job.
+// Workers parse the data file of a stored job as it was parsed at first, and submitting its job file again names the
+// same job.
 func TestRecordKeepsItsReading(t *testing.T) {
 	path := visitsTable(t)
 	record := func(sets ...string) *job.Record {

@@ -1,0 +1,53 @@
+// Package mistake classifies the errors in a job's settings, so that no code has to search the text of a message.
+package mistake
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Kind is a class of errors.
+type Kind uint8
+
+// These are the kinds that some code treats specially.
+const (
+	Other         Kind = iota
+	UnknownField       // The job has no such field.
+	UnknownName        // No rule, objective, estimator or world has this name.
+	UnknownChoice      // The value is not one of the words that the field takes.
+	UnknownHyper       // The rule has no such hyper-parameter.
+	Inapplicable       // The field has no meaning, given the value of another field.
+)
+
+type classified struct {
+	error
+	kind Kind
+}
+
+// Unwrap returns the error without its kind.
+func (e *classified) Unwrap() error { return e.error }
+
+// Wrap returns an error of kind k that wraps err and has the same text.
+func (k Kind) Wrap(err error) error {
+	if k == Other {
+		return err
+	}
+	return &classified{err, k}
+}
+
+// Of returns the kind of the first of the values that is an error with a kind, or Other. The values may be the
+// arguments of a format.
+func Of(values ...any) Kind {
+	for _, x := range values {
+		var e *classified
+		if err, ok := x.(error); ok && errors.As(err, &e) {
+			return e.kind
+		}
+	}
+	return Other
+}
+
+// NoMeaningFor returns an Inapplicable error for a field. The format describes the setting that excludes the field.
+func NoMeaningFor(format string, args ...any) error {
+	return Inapplicable.Wrap(errors.New("has no meaning for " + fmt.Sprintf(format, args...)))
+}
