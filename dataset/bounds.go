@@ -37,7 +37,7 @@ func (s Schema) MarshalJSON() ([]byte, error) {
 }
 
 // ReadSchemaFile returns the JSON in a schema file that a person may have edited, converted to UTF-8. It refuses a
-// numeric column of a table that lacks a bound, because the column would be scaled wrongly or become constant.
+// numeric column of a data frame that lacks a bound, because the column would be scaled wrongly or become constant.
 func ReadSchemaFile(path string) ([]byte, error) {
 	b, err := readFile(path)
 	if err != nil {

@@ -175,7 +175,7 @@ func (v *survey) oneObjectAdvice() string {
 	return "; the file has one row only: " + writeRecords
 }
 
-// pairsAdvice says what to do with a table that has the columns of preference pairs. It is empty for other tables.
+// pairsAdvice says what to do with a data frame that has the columns of preference pairs. It is empty for other data frames.
 func pairsAdvice(names []string) string {
 	if !slices.Contains(names, "chosen") || !slices.Contains(names, "rejected") {
 		return ""
@@ -186,7 +186,7 @@ func pairsAdvice(names []string) string {
 const pairsOfText = "chosen and rejected look like preference pairs, and the built-in models do not read text: " +
 	"train on them from PyTorch, as docs/preferences.md describes"
 
-// pairsError is the further line of a refusal if the table has preference pairs.
+// pairsError is the further line of a refusal if the data frame has preference pairs.
 func (v *survey) pairsError() error {
 	if pairsAdvice(v.titles()) == "" {
 		return nil

@@ -3,7 +3,7 @@ package dataset
 import "fmt"
 
 // Counterpart is the name of the side column that holds, for each example, a similar example from another group. For a
-// table, the job maps it to the column with the group, and the counterparts are real rows.
+// data frame, the job maps it to the column with the group, and the counterparts are real rows.
 const Counterpart = "counterpart"
 
 // maxPaired is among how many examples counterparts are looked for: each meets each.

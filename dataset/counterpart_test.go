@@ -72,7 +72,7 @@ func hired(t *testing.T, apart int) Source {
 	return Source{Name: "csv", Path: path, Columns: map[string]string{Counterpart: "sex"}}
 }
 
-// Rows of a table get the nearest row of the other group; the group is no feature.
+// Rows of a data frame get the nearest row of the other group; the group is no feature.
 func TestCounterparts(t *testing.T) {
 	set, err := hired(t, 0).Load(1)
 	if err != nil {

@@ -12,18 +12,18 @@ import (
 // errChanged: the two passes over a file saw different things.
 var errChanged = errors.New("the file changed while it was read: try again")
 
-// readCSV reads the table that open returns.
+// readCSV reads the data frame that open returns.
 func (s *Source) readCSV(open opener, sum *Summary) (*Examples, *Schema, error) {
-	table, err := s.openTable(open)
+	table, err := s.openDataFile(open)
 	if err != nil {
 		return nil, nil, err
 	}
 	return s.readTable(table, sum)
 }
 
-// readTable reads a table in two passes: what its columns are, then the numbers,
+// readTable reads a data frame in two passes: what its columns are, then the numbers,
 // each at its place. Values are as in the file; what is missing is NaN.
-func (s *Source) readTable(table *tableFile, sum *Summary) (*Examples, *Schema, error) {
+func (s *Source) readTable(table *dataFile, sum *Summary) (*Examples, *Schema, error) {
 	v, err := s.look(table)
 	if err != nil {
 		return nil, nil, err

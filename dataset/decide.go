@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// NewestReading is version 2 of the rules for parsing tables. [Source.NewestReading] returns the version that a new job
+// NewestReading is version 2 of the rules for parsing data frames. [Source.NewestReading] returns the version that a new job
 // gets. Version 2 added dates, indexes in any order, repeated headers, numeric headers, and one value for all spellings
 // of true and false. Version 1 added formatted numbers, such as $1,250. A job record without a version has version 0,
-// and its tables are parsed with version 1.
+// and its data frames are parsed with version 1.
 const NewestReading = 2
 
-// Reading is version 1 of the rules by which tables are read.
+// Reading is version 1 of the rules by which data frames are read.
 //
-// Deprecated: Use [Source.NewestReading], or [Summary.Reading] for the version that a table was read by.
+// Deprecated: Use [Source.NewestReading], or [Summary.Reading] for the version that a data frame was read by.
 const Reading = 1
 
-// These are the values of [Source.Decimal], which sets the decimal mark of an ambiguous table.
+// These are the values of [Source.Decimal], which sets the decimal mark of an ambiguous data frame.
 const (
 	DecimalPoint = "point"
 	DecimalComma = "comma"
@@ -141,7 +141,7 @@ func (s *spelling) seeOdd(cell string, plain *numerals) (v float64, ok bool) {
 type verdict struct {
 	kind     cellKind // missing if it is empty
 	numerals numerals
-	// open says that the table does not tell how to read the column. The verdict is
+	// open says that the data frame does not tell how to read the column. The verdict is
 	// the one of the first releases then, by which stored jobs go on.
 	open string
 	made []Decision

@@ -144,7 +144,7 @@ type unpacked struct {
 }
 
 const (
-	maxRatio = 256      // tables of zeros and ones reach 100
+	maxRatio = 256      // data frames of zeros and ones reach 100
 	anyRatio = 16 << 20 // up to this many bytes, any ratio is accepted
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// folder lists the parts of a table that Spark, Dask, DuckDB or Hugging Face wrote as a folder.
+// folder lists the parts of a data frame that Spark, Dask, DuckDB or Hugging Face wrote as a folder.
 type folder struct {
 	dir   string
 	parts []string // The paths of the parts below dir, with slashes, in the order of their rows.
@@ -28,7 +28,7 @@ const (
 	maxDepth = 16 // This limit also ends a cycle of links.
 )
 
-// notPlainParts maps the entries that show that a folder's files are not simply its table, to the reason.
+// notPlainParts maps the entries that show that a folder's files are not simply its data frame, to the reason.
 var notPlainParts = map[string]string{
 	"_delta_log": "is a Delta Lake table, whose files also hold deleted rows: write the table as plain Parquet",
 	".hoodie":    "is a Hudi table, whose files also hold deleted rows: write the table as plain Parquet",

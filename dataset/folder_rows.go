@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// partsTable is a folder whose parts are read as one table. The partition columns precede the parts' own, so that the
+// partsTable is a folder whose parts are read as one data frame. The partition columns precede the parts' own, so that the
 // last column is still the default label.
 type partsTable struct {
 	*folder
@@ -20,8 +20,8 @@ type partsTable struct {
 	types     []ColumnType // The types of the parts' own columns. It is nil for CSV.
 }
 
-// openFolder returns the table in a folder. The first part decides the columns and their order.
-func (s *Source) openFolder(dir string) (*tableFile, error) {
+// openFolder returns the data frame in a folder. The first part decides the columns and their order.
+func (s *Source) openFolder(dir string) (*dataFile, error) {
 	f, err := listFolder(dir)
 	if err != nil {
 		return nil, err
@@ -45,16 +45,16 @@ func (s *Source) openFolder(dir string) (*tableFile, error) {
 			f.notes = append(f.notes, fmt.Sprintf("column %d is %s, from the names of the folders", len(p.added), key))
 		}
 	}
-	return &tableFile{format: table.format, parts: p}, nil
+	return &dataFile{format: table.format, parts: p}, nil
 }
 
 // open starts to read one part.
-func (p *partsTable) open(name string) (*tableFile, *rowReader, error) {
+func (p *partsTable) open(name string) (*dataFile, *rowReader, error) {
 	open, err := reopen(p.path(name))
 	if err != nil {
 		return nil, nil, err
 	}
-	table, err := p.source.openTable(open)
+	table, err := p.source.openDataFile(open)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -63,7 +63,7 @@ func (p *partsTable) open(name string) (*tableFile, *rowReader, error) {
 }
 
 // inspectFirst learns the columns, the separator and the presence of a header from the first part.
-func (p *partsTable) inspectFirst(label string) (*tableFile, error) {
+func (p *partsTable) inspectFirst(label string) (*dataFile, error) {
 	table, r, err := p.open(p.parts[0])
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ type partsReader struct {
 	t       *rowReader // The reader that the caller has.
 	part    *rowReader // The reader of the current part, or nil between two parts.
 	next    int        // The index of the next part.
-	from    []int      // The place of each of the table's columns in the current part.
+	from    []int      // The place of each of the data frame's columns in the current part.
 	pending []string   // The first row of the current part, if that is not a header.
 	values  []string   // The cells of the partition columns.
 	cells   []string
@@ -183,7 +183,7 @@ func (r *partsReader) nextRow() (row []string, err error) {
 	}
 }
 
-// begin opens the next part and matches its columns with the table's. A CSV part need not repeat the header.
+// begin opens the next part and matches its columns with the data frame's. A CSV part need not repeat the header.
 func (r *partsReader) begin() (err error) {
 	name := r.parts[r.next]
 	r.next, r.t.part = r.next+1, r.next

@@ -21,7 +21,7 @@ func folderOf(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// shopRows returns the rows from first up to end of a small table, each after the given cells.
+// shopRows returns the rows from first up to end of a small data frame, each after the given cells.
 func shopRows(first, end int, before string) (text string) {
 	for i := first; i < end; i++ {
 		text += fmt.Sprintf("%s%d.5,%d,%s\n", before, i*7%31, i%5, []string{"no", "yes"}[i%2])

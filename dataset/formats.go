@@ -11,29 +11,29 @@ import (
 	"strings"
 )
 
-// The formats of tables, as a [Summary] names them.
+// The formats of data frames, as a [Summary] names them.
 const (
 	formatCSV     = "csv"
 	formatJSON    = "JSON"
 	formatParquet = "Parquet"
 )
 
-// tableFile is a table in any format that can be read several times.
-type tableFile struct {
+// dataFile is a data frame in any format that can be read several times.
+type dataFile struct {
 	open   opener
 	format string
 	keys   []string    // The columns of JSON objects.
-	parts  *partsTable // It is nil unless the table is a folder, which has no opener.
+	parts  *partsTable // It is nil unless the data frame is a folder, which has no opener.
 }
 
-// openPath opens the table in the source's file or folder.
-func (s *Source) openPath() (table *tableFile, err error) {
+// openPath opens the data frame in the source's file or folder.
+func (s *Source) openPath() (table *dataFile, err error) {
 	if isFolder(s.Path) {
 		table, err = s.openFolder(s.Path)
 	} else if open, errOpen := reopen(s.Path); errOpen != nil {
 		return nil, errOpen
 	} else {
-		table, err = s.openTable(open)
+		table, err = s.openDataFile(open)
 	}
 	if err == nil && table.format != formatWorkbook {
 		err = s.sheet().unused()
@@ -49,8 +49,8 @@ func (s *Source) sheet() sheetChoice {
 	return sheetChoice{name: s.Sheet, setting: "data.sheet (--sheet)"}
 }
 
-// openTable tells the format of a table from its content.
-func (s *Source) openTable(open opener) (*tableFile, error) {
+// openDataFile tells the format of a data frame from its content.
+func (s *Source) openDataFile(open opener) (*dataFile, error) {
 	f, err := open()
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func (s *Source) openTable(open opener) (*tableFile, error) {
 		return nil, err
 	}
 	if startsParquet(raw) {
-		return &tableFile{open: open, format: formatParquet}, nil
+		return &dataFile{open: open, format: formatParquet}, nil
 	}
 	if startsWorkbook(raw) {
 		return s.sheet().convert(raw)
@@ -73,16 +73,16 @@ func (s *Source) openTable(open opener) (*tableFile, error) {
 	head, _ := br.Peek(br.Buffered())
 	if !isObjects(head) {
 		if s.reading() < 2 {
-			return &tableFile{open: open, format: formatCSV}, nil
+			return &dataFile{open: open, format: formatCSV}, nil
 		}
-		return &tableFile{open: open, format: formatCSV}, notATable(head)
+		return &dataFile{open: open, format: formatCSV}, notATable(head)
 	}
 	keys, err := objectKeys(s.objects(br, g))
-	return &tableFile{open: open, format: formatJSON, keys: keys}, err
+	return &dataFile{open: open, format: formatJSON, keys: keys}, err
 }
 
-// rows starts a pass over a table. The caller closes the reader.
-func (s *Source) rows(table *tableFile) (t *rowReader, err error) {
+// rows starts a pass over a data frame. The caller closes the reader.
+func (s *Source) rows(table *dataFile) (t *rowReader, err error) {
 	if table.parts != nil {
 		t = table.parts.rows()
 		t.unlabelled = s.Unlabelled
@@ -106,7 +106,7 @@ func (s *Source) rows(table *tableFile) (t *rowReader, err error) {
 	return t, nil
 }
 
-func (s *Source) textRows(f io.Reader, table *tableFile) (t *rowReader, err error) {
+func (s *Source) textRows(f io.Reader, table *dataFile) (t *rowReader, err error) {
 	br, g, text, err := openText(f)
 	if err != nil {
 		return nil, err
@@ -124,13 +124,13 @@ func (s *Source) textRows(f io.Reader, table *tableFile) (t *rowReader, err erro
 	return t, nil
 }
 
-// ReadAsCSV returns a table in any format that [Source] reads as the text of a CSV file, for callers that interpret the cells themselves.
+// ReadAsCSV returns a data frame in any format that [Source] reads as the text of a CSV file, for callers that interpret the cells themselves.
 // A CSV file keeps its bytes, unless it is compressed or in UTF-16. Tables of more than 1 GiB are refused.
 func ReadAsCSV(path string) ([]byte, error) {
 	var b []byte
 	var err error
 	if s := (&Source{}); isFolder(path) {
-		var table *tableFile
+		var table *dataFile
 		if table, err = s.openFolder(path); err == nil {
 			b, err = s.writeCSV(table)
 		}
@@ -147,7 +147,7 @@ func ReadAsCSV(path string) ([]byte, error) {
 
 func asCSV(b []byte) ([]byte, error) {
 	s := &Source{}
-	table, err := s.openTable(fromMemory(b))
+	table, err := s.openDataFile(fromMemory(b))
 	if err != nil {
 		return nil, err
 	}
@@ -164,8 +164,8 @@ func asCSV(b []byte) ([]byte, error) {
 	return s.writeCSV(table)
 }
 
-// writeCSV returns the rows of a table as text.
-func (s *Source) writeCSV(table *tableFile) ([]byte, error) {
+// writeCSV returns the rows of a data frame as text.
+func (s *Source) writeCSV(table *dataFile) ([]byte, error) {
 	r, err := s.rows(table)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ const (
 	otherCompression = "decompress it first; only gzip is read directly"
 )
 
-// binaryFormats are the files that users take for tables, by their first bytes.
+// binaryFormats are the files that users take for data frames, by their first bytes.
 var binaryFormats = []struct{ magic, is, try string }{
 	{"\xd0\xcf\x11\xe0", "an Excel workbook (.xls, or .xlsx with a password)", saveAsCSV},
 	{"PARE", "an encrypted Parquet file", "write it without encryption"},

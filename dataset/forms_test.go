@@ -26,7 +26,7 @@ func described(t *testing.T, text string, s Source) (*Summary, error) {
 	return s.Describe()
 }
 
-// TestForms: what people write otherwise is read as the plain table, and said.
+// TestForms: what people write otherwise is read as the plain data frame, and said.
 func TestForms(t *testing.T) {
 	rows := func(header, separator string, cells ...string) string {
 		return table(60, header+"\n", func(i int) string {
@@ -123,7 +123,7 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-// form is a way to write a table.
+// form is a way to write a data frame.
 type form struct {
 	separator, decimal, group string
 	unit, missing, end        string
@@ -132,7 +132,7 @@ type form struct {
 	json                      bool
 }
 
-// TestAnyForm: a table written in any form and read back has the digest of the
+// TestAnyForm: a data frame written in any form and read back has the digest of the
 // plain one, or is refused with the field that decides.
 func TestAnyForm(t *testing.T) {
 	towns := []string{"Orléans", "Köln", "Rome", "Le Mans"}

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// headerFilter finds the first line of a table where it occurs again, as in files that were concatenated.
+// headerFilter finds the first line of a data frame where it occurs again, as in files that were concatenated.
 type headerFilter struct {
 	names     []string
 	initials  [256]bool // The first bytes of the names that are no numbers. Most rows are dismissed by them.

@@ -24,7 +24,7 @@ type indexSurvey struct {
 	steps      int // The cells that are one more than the cell before.
 }
 
-// watchIndexes starts a survey of each column that may be an index: the leading ones without a name, or the first of a table without a header.
+// watchIndexes starts a survey of each column that may be an index: the leading ones without a name, or the first of a data frame without a header.
 func (v *survey) watchIndexes() {
 	for i, name := range v.first {
 		if !isUnnamed(name) && (i > 0 || !isDigits(name)) {
@@ -63,7 +63,7 @@ func (s *indexSurvey) distinct() bool {
 }
 
 // isFrameIndex reports whether a column is the index of a data frame. Under an empty name, distinct integers in any order are one, and so is
-// a count that starts again, as after pandas.concat. In a table without a header no column has a name, so the integers must also leave no gap.
+// a count that starts again, as after pandas.concat. In a data frame without a header no column has a name, so the integers must also leave no gap.
 func (v *survey) isFrameIndex(c *column) bool {
 	s := c.index
 	switch {

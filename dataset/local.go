@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// Schema reads all rows of a table or libsvm file and returns the schema that federated clients share: the columns with
+// Schema reads all rows of a data frame or libsvm file and returns the schema that federated clients share: the columns with
 // their ranges, words and means. It contains no row. The summary is the one that [Source.Describe] returns.
 func (s Source) Schema() (*Schema, *Summary, error) {
 	sum := &Summary{}

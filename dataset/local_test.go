@@ -55,7 +55,7 @@ func TestClientsReadByTheSharedSchema(t *testing.T) {
 	}
 }
 
-// WriteParts itself compares the files with the examples, so these tables only have to pass.
+// WriteParts itself compares the files with the examples, so these data frames only have to pass.
 func TestWriteParts(t *testing.T) {
 	for _, x := range []struct {
 		head, row string

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// named are the columns of a table that objectives take ([Source.Columns]). A word is the
+// named are the columns of a data frame that objectives take ([Source.Columns]). A word is the
 // number of those before it.
 type named struct {
 	beside Beside

@@ -51,7 +51,7 @@ func (o *objectReader) decode(r io.Reader) {
 	o.dec.UseNumber()
 }
 
-// start reads the beginning of the text. If its first object has nothing but lists and objects, it is the whole table and not a row.
+// start reads the beginning of the text. If its first object has nothing but lists and objects, it is the whole data frame and not a row.
 func (o *objectReader) start() error {
 	if o.list {
 		_, err := o.dec.Token()
@@ -126,7 +126,7 @@ func (o *objectReader) explain(err error) error {
 // nestedCell stands for a list, an object or binary data. Such a column is an error only if it is used.
 const nestedCell = "(nested or binary)"
 
-// jsonCell is a value as a table has it.
+// jsonCell is a value as a data frame has it.
 func jsonCell(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -173,7 +173,7 @@ func objectKeys(rows *objectReader) (names []string, err error) {
 	return keys.names, err
 }
 
-// objectRows reads JSON objects as the rows of a table with these columns.
+// objectRows reads JSON objects as the rows of a data frame with these columns.
 func objectRows(rows *objectReader, keys []string) *rowReader {
 	cells := make([]string, len(keys))
 	named := false

@@ -10,7 +10,7 @@ import (
 	"strconv"
 )
 
-// ColumnReader reads a table that is stored by columns, a batch of rows at a time.
+// ColumnReader reads a data frame that is stored by columns, a batch of rows at a time.
 type ColumnReader interface {
 	// Names returns the names of the columns.
 	Names() []string

@@ -31,8 +31,8 @@ func (s *Set) SharedSchema() *Schema {
 	return &shared
 }
 
-// WriteParts writes a CSV file for each of the parts, which list training examples of s. from is the table that s was
-// loaded from. A file has the label and the used columns, with the cells as the table has them. WriteParts reads each
+// WriteParts writes a CSV file for each of the parts, which list training examples of s. from is the data frame that s was
+// loaded from. A file has the label and the used columns, with the cells as the data frame has them. WriteParts reads each
 // file back, and fails unless a client with [Set.SharedSchema] gets exactly the part's examples from it.
 func (s *Set) WriteParts(from Source, parts [][]int, path func(part int) string) error {
 	rows, separator, err := s.trainingRows(from)

@@ -53,15 +53,15 @@ type Row struct {
 // memory does not grow with their number. The rows may lack the label, and in a
 // file with a header the columns may come in another order or among others.
 type Reader struct {
-	Notes []string // what was no row of the table
+	Notes []string // what was no row of the data frame
 
 	buffer   *bufio.Reader
 	next     func(x []float32) (Row, error)
 	features []feature
 	enc      *encoder
 
-	last      []string        // last holds the cells of the latest row of a table, where they stood in training.
-	separator rune            // separator is 0 unless the input is a table of cells.
+	last      []string        // last holds the cells of the latest row of a data frame, where they stood in training.
+	separator rune            // separator is 0 unless the input is a data frame of cells.
 	keys      map[string]bool // keys lists the columns that some JSON object had. It is nil for other input.
 }
 
@@ -211,7 +211,7 @@ func (r *Row) is(label string, enc *encoder) {
 }
 
 // whole reads a folder or a workbook, whose rows are all at hand. A folder's files close as their rows end.
-func (r *Reader) whole(s *Schema, source *Source, table *tableFile) error {
+func (r *Reader) whole(s *Schema, source *Source, table *dataFile) error {
 	t, err := source.rows(table)
 	if err != nil {
 		return err
@@ -230,7 +230,7 @@ func (r *Reader) table(s *Schema, g *guard, text *textReader, separator string) 
 	return r.below(s, t)
 }
 
-// below reads the rows below the titles and units of a table.
+// below reads the rows below the titles and units of a data frame.
 func (r *Reader) below(s *Schema, t *rowReader) error {
 	if t.top.empty {
 		t.top.units = 0 // each row has an answer

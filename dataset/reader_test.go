@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
-// people is a table with all that one has: words, gaps, an index, a column to
+// people is a data frame with all that one has: words, gaps, an index, a column to
 // ignore.
 func people(n int) string {
 	return table(n, ",name,age,town,fare,died\n", func(i int) string {
@@ -128,7 +128,7 @@ func TestReaderForms(t *testing.T) {
 	}
 }
 
-// A single new row is read as the whole table was.
+// A single new row is read as the whole data frame was.
 func TestReaderKeepsNotation(t *testing.T) {
 	text := table(60, "pay;n;age;kind\n", func(i int) string { return fmt.Sprintf("%d.%03d €;%d;%d,5;%d", 1+i%7, i*37%1000, i%11*99, i%9, i%2) })
 	set, err := Source{Name: "csv", Path: write(t, t.TempDir(), "data", []byte(text))}.Load(5)

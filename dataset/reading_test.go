@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// shop is row i of a table of numbers, and towns of a table of words.
+// shop is row i of a data frame of numbers, and towns of a data frame of words.
 func shop(i int) string {
 	return fmt.Sprintf("%d,%d.1,%s", 20+i*7%41, i*977%301, []string{"no", "yes"}[i*i%3])
 }
@@ -22,7 +22,7 @@ func towns(i int) string {
 	return fmt.Sprintf("%s,%s,%s", []string{"Ash", "Birch", "Cedar"}[i%3], []string{"basic", "plus"}[i/3%2], []string{"no", "yes"}[i%5%2])
 }
 
-// parts is a table of 60 rows in two parts, each of which starts with its own header.
+// parts is a data frame of 60 rows in two parts, each of which starts with its own header.
 func parts(first, second string, row func(i int) string) string {
 	return table(30, first, row) + table(30, second, func(i int) string { return row(30 + i) })
 }
@@ -31,7 +31,7 @@ func indexed(index func(i int) int) func(i int) string {
 	return func(i int) string { return fmt.Sprintf("%d,%s", index(i), shop(i)) }
 }
 
-// dated is a table whose first column has the given cells in turn.
+// dated is a data frame whose first column has the given cells in turn.
 func dated(cells ...string) string {
 	return table(60, "day,n,c\n", func(i int) string { return fmt.Sprintf("%q,%d,%d", cells[i%len(cells)], i%7, i%2) })
 }
@@ -234,7 +234,7 @@ func TestPredictionReadsCellsAsTrainingDid(t *testing.T) {
 	}
 }
 
-// booleans is a table with booleans as feature and as label. Row i has the spelling i modulo the number of spellings.
+// booleans is a data frame with booleans as feature and as label. Row i has the spelling i modulo the number of spellings.
 func booleans(spellings ...func(string) string) string {
 	return table(60, "member,n,c\n", func(i int) string {
 		spell := spellings[i%len(spellings)]
@@ -350,7 +350,7 @@ func TestLimitsComeBeforeReading(t *testing.T) {
 	}
 }
 
-// Version 1 of the rules still gives the digests that `tributary data` of release a10900b printed for tables that are read differently now.
+// Version 1 of the rules still gives the digests that `tributary data` of release a10900b printed for data frames that are read differently now.
 func TestEarlierReading(t *testing.T) {
 	for _, c := range []struct{ name, text, digest string }{
 		{"index", table(60, ",age,pay,c\n", indexed(func(i int) int { return i * 37 % 60 })), "816c419dc2d34c2c"},

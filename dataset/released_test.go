@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// releasedTable is a table that earlier releases read rightly.
+// releasedTable is a data frame that earlier releases read rightly.
 type releasedTable struct {
 	name, text string
 	source     Source
@@ -105,7 +105,7 @@ func releasedTables() []releasedTable {
 	return out
 }
 
-// randomTable is a table with columns, separators and gaps of all ordinary kinds.
+// randomTable is a data frame with columns, separators and gaps of all ordinary kinds.
 func randomTable(seed uint64) releasedTable {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	separator := []string{",", ",", ";", "\t", "|"}[rng.IntN(5)]
@@ -157,7 +157,7 @@ func randomTable(seed uint64) releasedTable {
 
 var corpus = flag.String("corpus", "", "folder to write the tables of TestReleased to, with the arguments of tributary data")
 
-// TestReleased: tables that earlier releases read rightly keep their digests, by
+// TestReleased: data frames that earlier releases read rightly keep their digests, by
 // which workers and stored jobs know their data. testdata/released.txt has them as
 // `tributary data` of release b13a6a2 printed them, for the files that -corpus writes.
 func TestReleased(t *testing.T) {

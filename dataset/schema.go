@@ -21,7 +21,7 @@ type Schema struct {
 	Weighted  bool `json:"weighted,omitempty"`   // its lines begin with label:weight
 	// RelevantAbove is set for ranking data in libsvm format. Labels above it have the second class, and the others the first.
 	RelevantAbove *float64 `json:"relevant_above,omitempty"`
-	// Reading is the version of the rules that the table was read by, or 0 for versions up to 3. It is no part of the
+	// Reading is the version of the rules that the data frame was read by, or 0 for versions up to 3. It is no part of the
 	// data's digest.
 	Reading int `json:"reading,omitempty"`
 	Height  int `json:"height,omitempty"` // of images
@@ -183,7 +183,7 @@ type columnEncoder struct {
 	missing  int       // The cells that were missing, or counted as missing.
 }
 
-// encoder returns one for a table in which plain reads what is not written in a
+// encoder returns one for a data frame in which plain reads what is not written in a
 // notation of its own.
 func (s *Schema) encoder(plain numerals) *encoder {
 	e := &encoder{schema: s, columns: make([]columnEncoder, len(s.Columns)), label: s.Label.numerals(plain), numbered: true, classes: index(s.Classes)}

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// withNotationOf returns a copy of s that reads dates and numbers as the table in a file writes them, wherever that table
+// withNotationOf returns a copy of s that reads dates and numbers as the data frame in a file writes them, wherever that data frame
 // proves its notation. A federated site's spreadsheet may be set to another country than the one that the schema came
-// from. If the table cannot be surveyed, s stays as it is, and reading the rows reports the cause.
+// from. If the data frame cannot be surveyed, s stays as it is, and reading the rows reports the cause.
 func (s *Schema) withNotationOf(file *Source) (_ *Schema, notes []string) {
 	if info, err := os.Stat(file.Path); s.Format != "csv" || err != nil || !info.Mode().IsRegular() && !info.IsDir() {
 		return s, nil // A pipe can be read only once.

@@ -38,7 +38,7 @@ type ClassSummary struct {
 	Examples int    `json:"examples"`
 }
 
-// ColumnSummary describes how one column of a table was interpreted, or why it was left out.
+// ColumnSummary describes how one column of a data frame was interpreted, or why it was left out.
 type ColumnSummary struct {
 	Name     string   `json:"name"`
 	Kind     string   `json:"kind"`               // numbers, dates, words, label or left out; nested or text if it cannot be used

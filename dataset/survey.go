@@ -17,7 +17,7 @@ const (
 	samples    = 5       // cells of each column that a summary shows
 )
 
-// survey holds the findings of a first pass over a table. They determine how each column is converted; the second pass
+// survey holds the findings of a first pass over a data frame. They determine how each column is converted; the second pass
 // reads the numbers.
 type survey struct {
 	separator rune
@@ -80,7 +80,7 @@ func emptyRange() valueRange { return valueRange{lo: math.Inf(1), hi: math.Inf(-
 
 // lookWith makes the first pass. If words is not nil, it marks the columns that are declared as words, and header says
 // whether the first line has the names.
-func (s *Source) lookWith(table *tableFile, words []bool, header bool) (*survey, error) {
+func (s *Source) lookWith(table *dataFile, words []bool, header bool) (*survey, error) {
 	r, err := s.rows(table)
 	if err != nil {
 		return nil, err

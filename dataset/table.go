@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 )
 
-// rowReader reads the rows of a table: lines of cells with a separator between
+// rowReader reads the rows of a data frame: lines of cells with a separator between
 // them, as spreadsheets and statistics programs write them, or JSON objects.
 type rowReader struct {
 	read       func() (row []string, line int, err error)
@@ -175,7 +175,7 @@ func separatorName(r rune) string {
 
 // findSeparator returns the first of tab, semicolon, bar and comma that cuts all
 // of the first lines into as many cells. The comma comes last: it may be a
-// decimal one. If none does, there may be lines above the table.
+// decimal one. If none does, there may be lines above the data frame.
 func findSeparator(head []byte) rune {
 	const lines = 10
 	for _, above := range []int{0, maxTop} {

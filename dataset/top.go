@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// maxTop is how many lines there may be above a table.
+// maxTop is how many lines there may be above a data frame.
 const maxTop = 20
 
 // enough is how many rows tell that a word is not one of their column's.
 const enough = 5
 
-// top describes the lines around a table's header that are not data: titles and comments above it, and units below it.
+// top describes the lines around a data frame's header that are not data: titles and comments above it, and units below it.
 type top struct {
 	above int  // rows to skip
 	units int  // row to skip, counted from 1 as all rows; 0: none
@@ -25,14 +25,14 @@ type top struct {
 	notes []string // what was skipped
 }
 
-// skips reports whether the next row is none of the table.
+// skips reports whether the next row is none of the data frame.
 func (t *top) skips() bool {
 	t.row++
 	return t.row <= t.above || t.row == t.units
 }
 
 // findTop looks at the first rows of a text. What is certain to be the first row of
-// a table, or its names, stays.
+// a data frame, or its names, stays.
 func findTop(head []byte, separator rune) (t top) {
 	all := headRows(head, separator, maxTop+10)
 	var rows []headRow
@@ -71,7 +71,7 @@ type headRow struct {
 	at    int
 }
 
-// isAbove reports whether a row stands above the table that begins with the next one:
+// isAbove reports whether a row stands above the data frame that begins with the next one:
 // a title, a comment, a fact of its own or names of groups.
 func (r headRow) isAbove(below []headRow, plain *numerals) bool {
 	width := 0

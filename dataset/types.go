@@ -52,7 +52,7 @@ func (v *survey) applyTypes(s *Source, types []ColumnType) {
 }
 
 // look makes the first pass. If the source declares columns as words, it needs their names, and so a pass before that.
-func (s *Source) look(table *tableFile) (*survey, error) {
+func (s *Source) look(table *dataFile) (*survey, error) {
 	v, err := s.lookWith(table, nil, false)
 	if err != nil || len(s.Words) == 0 {
 		return v, err

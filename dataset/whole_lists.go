@@ -16,7 +16,7 @@ const (
 	relevanceColumn = "relevance"
 )
 
-// wholeListsReading is the version of the reading rules from which the lists and auctions of a table are not divided
+// wholeListsReading is the version of the reading rules from which the lists and auctions of a data frame are not divided
 // between the training and test parts.
 const wholeListsReading = 3
 
@@ -28,7 +28,7 @@ func (s Source) NewestReading() int {
 	return NewestReading
 }
 
-// listsIn returns the side column of a table that groups its rows into lists or auctions, or "" if there is none.
+// listsIn returns the side column of a data frame that groups its rows into lists or auctions, or "" if there is none.
 func (s *Source) listsIn() string {
 	for _, name := range []string{listColumn, "auction"} {
 		if s.Columns[name] != "" {

@@ -51,8 +51,8 @@ type sheetChoice struct {
 	setting string // The field or flag that sets the name. It is empty where there is none.
 }
 
-// convert reads a workbook and returns the chosen sheet as a table of text.
-func (c sheetChoice) convert(r io.Reader) (*tableFile, error) {
+// convert reads a workbook and returns the chosen sheet as a data frame of text.
+func (c sheetChoice) convert(r io.Reader) (*dataFile, error) {
 	file, err := readAll(r)
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (c sheetChoice) convert(r io.Reader) (*tableFile, error) {
 	if err := book.WriteCSV(&text, c.name); err != nil {
 		return nil, fmt.Errorf("sheet %q: %w", c.name, err)
 	}
-	return &tableFile{open: fromMemory(text.Bytes()), format: formatWorkbook}, nil
+	return &dataFile{open: fromMemory(text.Bytes()), format: formatWorkbook}, nil
 }
 
 // unused returns an error if a sheet is named for a file that is not a workbook.

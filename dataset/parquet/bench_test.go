@@ -18,7 +18,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// customer is a row of the benchmark's table.
+// customer is a row of the benchmark's data frame.
 type customer struct {
 	A, B, C, D, E, F, G, H, I, J, K, L, M, N, O, P float64
 	Age                                            int64
@@ -27,7 +27,7 @@ type customer struct {
 	Class                                          string `parquet:",dict"`
 }
 
-// writeCustomers writes one table as CSV of about the given size and as Parquet. It repeats one block of rows, which is a row group.
+// writeCustomers writes one data frame as CSV of about the given size and as Parquet. It repeats one block of rows, which is a row group.
 func writeCustomers(csvPath, parquetPath string, size int) (rows int) {
 	rng, block, text := rand.New(rand.NewPCG(1, 2)), make([]customer, 100_000), []byte(nil)
 	for i := range block {
@@ -51,7 +51,7 @@ func writeCustomers(csvPath, parquetPath string, size int) (rows int) {
 	return rows
 }
 
-// BenchmarkLongTables times `data FILE` of the program TRIBUTARY_PS on one table as CSV and as Parquet, and of the program
+// BenchmarkLongTables times `data FILE` of the program TRIBUTARY_PS on one data frame as CSV and as Parquet, and of the program
 // TRIBUTARY_BASELINE, an earlier release, on the CSV file. The runs are interleaved, and their digests must agree. TRIBUTARY_MB is the size
 // of the CSV file, 1000 by default.
 func BenchmarkLongTables(b *testing.B) {

@@ -133,7 +133,7 @@ func (r *reader) Close() (err error) {
 	return err
 }
 
-// damaged does not wrap its cause, which may be io.EOF and would then pass for the end of the table.
+// damaged does not wrap its cause, which may be io.EOF and would then pass for the end of the data frame.
 func damaged(cause any) error {
 	return fmt.Errorf("is a Parquet file that is damaged, or uses a feature that is not supported (%v): download or write it again", cause)
 }

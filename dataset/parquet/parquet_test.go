@@ -46,7 +46,7 @@ func predicted(s *dataset.Schema, in io.Reader) (all []float32, err error) {
 	return nil, err
 }
 
-// The files that pandas, Polars and pyarrow wrote of one table have one digest, and a model sees the same rows in each.
+// The files that pandas, Polars and pyarrow wrote of one data frame have one digest, and a model sees the same rows in each.
 func TestFilesOfOtherPrograms(t *testing.T) {
 	same := must(filepath.Glob("testdata/same-*"))
 	if len(same) != 12 {
