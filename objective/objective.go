@@ -235,7 +235,7 @@ func (b *Batch) Get(name string) tape.Value { return b.columns[b.find(name)].Val
 func (b *Batch) find(name string) int {
 	i := slices.IndexFunc(b.columns, func(c column) bool { return c.name == name })
 	if i < 0 {
-		panic(fmt.Sprintf("objective: no column %q", name))
+		panic(mistake.MissingColumn(name))
 	}
 	return i
 }

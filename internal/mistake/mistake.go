@@ -51,3 +51,9 @@ func Of(values ...any) Kind {
 func NoMeaningFor(format string, args ...any) error {
 	return Inapplicable.Wrap(errors.New("has no meaning for " + fmt.Sprintf(format, args...)))
 }
+
+// MissingColumn is the panic of an objective whose batch lacks the named column.
+type MissingColumn string
+
+// Error implements error.
+func (name MissingColumn) Error() string { return fmt.Sprintf("objective: no column %q", string(name)) }

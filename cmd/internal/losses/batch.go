@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
+	"tributary/internal/mistake"
 	"tributary/internal/rng"
 	"tributary/objective"
 	"tributary/optim"
@@ -181,14 +181,12 @@ func (f *formula) explain(op string, panicked any, columns []matrix) error {
 	if panicked == tape.ErrLimit {
 		return fmt.Errorf("this batch needs more than %.1f GB, which is half of the memory: use a smaller batch, or shorter lists or answers", float64(f.memory)/1e9)
 	}
-	text := fmt.Sprint(panicked)
-	if quoted, ok := strings.CutPrefix(text, "objective: no column "); ok {
-		name, _ := strconv.Unquote(quoted)
-		return f.lacks(op, name, columns)
+	if name, ok := panicked.(mistake.MissingColumn); ok {
+		return f.lacks(op, string(name), columns)
 	}
 	var shapes []string
 	for _, c := range columns {
 		shapes = append(shapes, fmt.Sprintf("%s %d×%d", c.Name, c.Rows, c.Cols))
 	}
-	return fmt.Errorf("the columns do not fit together (%s): check their shapes and indexes: %s", text, strings.Join(shapes, ", "))
+	return fmt.Errorf("the columns do not fit together (%v): check their shapes and indexes: %s", panicked, strings.Join(shapes, ", "))
 }
