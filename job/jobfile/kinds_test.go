@@ -16,7 +16,6 @@ func TestKindsOfProblems(t *testing.T) {
 		"optimizer: {groups: [{match: ['*'], rule: adamx}]}":       mistake.UnknownName,
 		"aggregate: {rule: meen}":                                  mistake.UnknownName,
 		"objective: {rule: fokal}":                                 mistake.UnknownName,
-		"objective: {rule: crossentropie}":                         mistake.UnknownName,
 		"estimate: {rule: direktions}":                             mistake.UnknownName,
 		"world: {name: cartpoll}":                                  mistake.UnknownName,
 		"on_loss: shrunk":                                          mistake.UnknownChoice,
@@ -29,7 +28,7 @@ func TestKindsOfProblems(t *testing.T) {
 		"model: {kind: softmax, hidden: [8]}":                      mistake.Inapplicable,
 		"encoding: {push: bf16, keep: 0.5}":                        mistake.Inapplicable,
 		"optimizer: {schedule: {kind: constant, milestones: [1]}}": mistake.Inapplicable,
-		"federated: {}\nobjective: {ranks: [{rule: focal}]}":       mistake.Inapplicable,
+		"federated: {}\nobjective: {rule: focal, ranks: [0]}":      mistake.Inapplicable,
 		"optimizer: {hyper: {lr: -1}}":                             mistake.Other,
 	} {
 		var problems job.Problems
