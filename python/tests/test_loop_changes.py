@@ -65,6 +65,7 @@ class Changes(Jobs):
                         return opt.close()
                     self.turn(opt, model, x)
                     both[1].update_parameters(model)
+                    opt.eval(), opt.train()
             return flat(both)
 
         model = network()

@@ -119,7 +119,7 @@ class Changes:
         self._o: Any = weakref.proxy(optimizer)
         model = optimizer._model
         self._index = {name: i for i, name in enumerate(names) if not optimizer._trained[i]}
-        self._stored = [self._index[name] for name in stored]
+        self.stored = {self._index[name] for name in stored}
         self._names = [name for name in names if name not in self._index]
         self._slots = _buffer_slots(model)
         local = {name: t for name, (_, _, t) in self._slots.items() if name not in self._index and t is not None}
@@ -205,7 +205,7 @@ class Changes:
         versions = [t._version for t in o._buffers]
         if self._begun_with is None:
             changed = versions != self._buffer_versions  # then any may have changed: torch does not count all writes of batch norm
-            self._begun_with = {i: o._tensors[i].clone() for i in (self._index.values() if changed else self._stored)}
+            self._begun_with = {i: o._tensors[i].clone() for i in (self._index.values() if changed else self.stored)}
             return
         if o._site.size == 1 and o._installed is not None and (o._due.step, o._due.phase) == (0, 0):  # the code after step() has run before any update
             o._install(o._work._arrays)

@@ -165,8 +165,10 @@ class Plateaus:
         fields = [{k: plain(v) for k, v in vars(s).items() if k in ("best", "num_bad_epochs", "cooldown_counter", "last_epoch")} for s in self._schedulers]
         return {"fields": fields, "rates": [float(g["lr"]) for g in self._groups]}
 
-    def load(self, saved: dict) -> None:
-        """Continues from what `save` returned in another process."""
+    def catch_up(self, saved: Optional[dict]) -> None:
+        """Continues from what `save` returned in another process, if that had seen more metrics."""
+        if saved is None or all(fields["last_epoch"] <= s.last_epoch for s, fields in zip(self._schedulers, saved["fields"])):
+            return
         for s, fields in zip(self._schedulers, saved["fields"]):
             vars(s).update(fields)
         for g, lr in zip(self._groups, saved["rates"]):

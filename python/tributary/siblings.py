@@ -25,8 +25,9 @@ class Siblings(threading.local):
     def __init__(self) -> None:
         self._all: list[weakref.ref] = []
         self._last = ""  # the job that was stepped last
+        self._shared: weakref.WeakSet = weakref.WeakSet()  # the optimizers that were running while another one was stepped
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
-        self._warned: set[str] = set()
+        self._warned = False
 
     def _open(self) -> list[Any]:
         found = (ref() for ref in self._all)
@@ -39,7 +40,7 @@ class Siblings(threading.local):
         earlier = self._open()
         self._all = [weakref.ref(o) for o in (*earlier, optimizer)]
         if not earlier:
-            self._slips, self._warned = int(optimizer._due.step > 0), set()
+            self._slips, self._warned = int(optimizer._due.step > 0), False
         for o in earlier:
             o.session._worker.while_waiting = _Watch(self, o)
 
@@ -54,11 +55,14 @@ class Siblings(threading.local):
 
     def pushed(self, optimizer: Any) -> None:
         """Warns once if the jobs of a loop are not in lockstep."""
+        if len(self._all) < 2:
+            return
+        self._shared.update(o for o in self._open() if o is not optimizer and not o.ended)
         job, before, self._last = optimizer.job, self._last, optimizer.job
         if before == job or self._warned or not optimizer._pushed or not (self._slips or len(optimizer._due.ranks) > 1):
             return
         if any(o.job == before and not o.ended for o in self._open()):
-            self._warned.add(job)
+            self._warned = True
             log.warning("jobs %r and %r share a loop. After a restart, or with several ranks in a process, a gradient of one may see the other's weights "
                         "a step early or late. %s", before, job, EXACT)
 
@@ -80,7 +84,7 @@ class Siblings(threading.local):
         if not any(type(o._end) is Done for o in found):
             return
         for o in found:
-            if o._pushed and not o.ended and o.steps - o._due.step <= self._slips:
+            if o in self._shared and o._pushed and not o.ended and o.steps - o._due.step <= self._slips:
                 log.warning("job %r fell behind the other job of its loop in a restart, and skips its last %d steps", o.job, o.steps - o._due.step)
                 while not o.ended:
                     with contextlib.suppress(Done):

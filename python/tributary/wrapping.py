@@ -169,6 +169,7 @@ class Wrapped(Optimizer):
         if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.per_epoch:
             self._notes.due(self)["per_epoch"] = self._schedulers.per_epoch
         if self._plateaus is not None:
+            self._plateaus.catch_up(self._notes.due(self).get("plateaus"))
             self._notes.due(self)["plateaus"] = self._plateaus.save()
         self._show_rates()
         rates: dict[int, float] = {}
@@ -194,8 +195,6 @@ class Wrapped(Optimizer):
         plateaus = schedulers.find(self.param_groups, metric=True)
         if plateaus and not found:
             self._plateaus = schedulers.Plateaus(plateaus, self.param_groups)
-            if "plateaus" in notes:
-                self._plateaus.load(notes["plateaus"])
         if plateaus and step and (found or epochs.epoch_of(step) != epochs.epoch_of(step - 1)):
             self._once("job %r: ReduceLROnPlateau lacks %s in this restarted process, so its rates may differ: "
                        "a scheduler that follows the epoch or the step is exact", self.job, "its state" if found else "the last epoch's metric")
