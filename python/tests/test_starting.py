@@ -18,7 +18,7 @@ from tributary.messages import in_python_terms
 
 
 def train(opt, model, batches=None):
-    for x, y in itertools.islice(opt.loader(dataset(), batch_size=8), batches):
+    for x, y in itertools.islice(opt.loader(dataset(), batch_size=8, seed=0), batches):
         opt.zero_grad()
         backward(model, x, y)
         opt.step()

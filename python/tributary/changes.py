@@ -98,13 +98,14 @@ def _box(parameters: Iterable[torch.Tensor], ours: Iterable[torch.Tensor]) -> Op
 
 
 def stored_tensors(model: torch.nn.Module, store: Any) -> Named:
-    """Returns the parameters of the model that `store` names: a module, a tensor, or a list of them."""
+    """Returns the tensors of the model that `store` names: a module, a tensor, or a list of them."""
     names = {id(t): own_name(n) for n, t in (*model.named_parameters(), *model.named_buffers())}
     out: Named = {}
     for part in [store] if isinstance(store, (torch.nn.Module, torch.Tensor)) else store or ():
         if not isinstance(part, (torch.nn.Module, torch.Tensor)):
             raise Invalid(f"store= has a {type(part).__name__}: want modules or tensors of the model")
-        for t in part.parameters() if isinstance(part, torch.nn.Module) else [part]:
+        saved = part.state_dict(keep_vars=True).values() if isinstance(part, torch.nn.Module) else [part]
+        for t in (t for t in saved if isinstance(t, torch.Tensor) and t.numel() and torch.isfinite(t).all()):
             if id(t) not in names:
                 raise Invalid("store= has a tensor that is not the model's: pass a module that has both, such as torch.nn.ModuleList([model, ema])")
             out[names[id(t)]] = t
