@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import multiprocessing
 import threading
 import unittest
 
@@ -146,6 +147,23 @@ class Epochs(Jobs):
                 self.assertTrue(torch.equal(*models))
                 self.assertEqual(lines, [])
 
+    def test_rollback_into_an_earlier_epoch(self):
+        results = []
+        for fails in (False, True):
+            model, numbers = network(), []
+            opt = self.wrap(model, fails, steps=9, ranks=2)
+            scheduler = lr_scheduler.StepLR(opt, 1, 0.5)
+            for epoch, batches in opt.epochs(numbered(24), 4, seed=0):
+                numbers.append(epoch)
+                if fails and numbers == [0, 1, 2]:
+                    self.cluster.kill("ps-1")
+                    self.cluster.serve("ps-1")
+                self.accumulated(opt, model, batches, 1)
+                scheduler.step()
+            results.append(flat(model))
+        self.assertEqual(numbers, [0, 1, 2] * 2)
+        self.assertTrue(torch.equal(*results))
+
     def test_loader_counts_accumulation(self):
         """A pass of opt.loader has each example once, also across a restart, and whether accumulate= is given or not."""
         orders = []
@@ -243,6 +261,30 @@ class Ending(Jobs):
             self.wrap(network(), steps=30, ranks=2, settings={"on_bad": "null"})
         run(33)
         self.assertEqual(results[-1][:2], (True, 33))
+
+    def member(self, index, results):
+        torch.distributed.init_process_group("gloo", f"file://{self.cluster.path('group')}", rank=index, world_size=2)
+        model, seen = torch.nn.parallel.DistributedDataParallel(network()), []
+        opt = self.wrap(model, steps=30)
+        for epoch, batches in opt.epochs(numbered(21), 4, seed=0):
+            for x, numbers in batches:
+                self.turn(opt, model, x)
+                seen += numbers.tolist() if epoch == 0 else []
+            if opt.leads:
+                opt.stop()
+        results.put((opt.leads, opt.version, flat(model).tolist(), seen))
+
+    def test_leader_stops_a_process_group(self):
+        fork = multiprocessing.get_context("fork")
+        results = fork.Queue()
+        for index in range(2):
+            process = fork.Process(target=self.member, args=(index, results))
+            process.start()
+            self.addCleanup(process.join)
+            self.addCleanup(process.kill)
+        other, leader = sorted(results.get(timeout=60) for _ in range(2))
+        self.assertEqual((other[:3], leader[:2]), ((False, 3, leader[2]), (True, 3)))
+        self.assertEqual(sorted(other[3] + leader[3]), list(range(21)))
 
     def test_stop_in_any_job(self):
         cases = {"start": ({}, 0), "half": ({"ranks": 2}, 3), "stale": ({"ranks": 2, "settings": {"staleness": 1}}, 4), "sam": ({"rule": "sam", "ranks": 2}, 7),

@@ -83,6 +83,14 @@ func TestCopyLines(t *testing.T) {
 	}
 }
 
+func TestIgnoredExceptionIsNotTheScripts(t *testing.T) {
+	const traceback = "Traceback (most recent call last):\n  File\n"
+	in := traceback + "KeyError: 1\nException ignored in: <function Optimizer.__del__>\n" + traceback + "AttributeError: x\n"
+	if exception := new(console).copyLines(new(strings.Builder), "", strings.NewReader(in)); exception != "KeyError: 1" {
+		t.Errorf("got %q", exception)
+	}
+}
+
 func TestFailureOf(t *testing.T) {
 	crash := errors.New("crash")
 	for _, c := range []struct {

@@ -49,18 +49,20 @@ func splitLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 }
 
 // copyLines copies r to w with a prefix before each line. It returns the exception of the last Python traceback, if there is one.
+// Exceptions that Python has ignored, such as those of destructors, do not count.
 func (c *console) copyLines(w io.Writer, prefix string, r io.Reader) (exception string) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 2*longestLine)
 	lines.Split(splitLines)
-	for inTraceback := false; lines.Scan(); {
+	for inTraceback, previous := false, ""; lines.Scan(); {
 		line := lines.Text()
 		c.write(w, prefix+line)
 		if strings.HasPrefix(line, "Traceback (most recent call last):") {
-			inTraceback = true
+			inTraceback = !strings.HasPrefix(previous, "Exception ignored ")
 		} else if inTraceback && !strings.HasPrefix(line, " ") {
 			inTraceback, exception = false, strings.TrimSpace(line)
 		}
+		previous = line
 	}
 	return exception
 }
