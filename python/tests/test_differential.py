@@ -1,7 +1,7 @@
 """Drawn training scripts give the result of plain torch, with two processes and after a kill, or print the expected message.
 
 Each draw runs three times: as a job, as a job with a kill, and in plain torch on the batches that the job has logged. Processes are
-forked from this one, which has imported torch. TRIBUTARY_DRAWS=FIRST:END chooses the seeds; TRIBUTARY_LONG=1 runs 300.
+forked from this one, which has imported torch. TRIBUTARY_DRAWS="0:20 82" chooses the seeds; TRIBUTARY_LONG=1 runs 300.
 """
 
 import contextlib
@@ -252,6 +252,8 @@ class Case:
             assert all(text in calm.said for text in expected), f"want {expected} in: {calm.said}"
             return "message"
         advice = [line for line in calm.said.splitlines() if line.startswith("job '")]
+        if (self.names["optimizer"], self.names["saving"]) == ("two optimizers", "checkpoint"):  # the state of mixed rules stays on the servers
+            assert "state_dict() is without optimizer state" in advice.pop()
         assert not advice, advice
         gap = max(abs(a - b) for a, b in zip(results[0][0], self.plain(calm.read("batch"))))
         assert gap <= (BFLOAT16_TOLERANCE if self.names["autocast"] in ("forward", "whole loop") else TOLERANCE), f"{gap:.1e} from torch"
@@ -261,14 +263,20 @@ class Case:
         return "message after the kill"
 
 
+def seeds_in(text):
+    """Yields the seeds of a list of numbers and ranges FIRST:END."""
+    for first, _, end in (part.partition(":") for part in text.split()):
+        yield from range(int(first), int(end or int(first) + 1))
+
+
 class Differential(unittest.TestCase):
     def test_draws(self):
-        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:4")
+        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:2 82 172")
         cluster, outcomes = Cluster(), []
         self.addCleanup(cluster.close)
         gc.freeze()  # or each process copies the whole heap when it searches for schedulers
         self.addCleanup(gc.unfreeze)
-        for seed in range(*map(int, seeds.split(":"))):
+        for seed in seeds_in(seeds):
             with self.subTest(seed=seed, **idioms.draw(seed)), tempfile.TemporaryDirectory(prefix="tributary-") as folder:
                 outcomes.append(Case(seed, cluster.nats, folder).check())
         print({outcome: outcomes.count(outcome) for outcome in sorted(set(outcomes))})

@@ -25,6 +25,7 @@ class Siblings(threading.local):
     def __init__(self) -> None:
         self._all: list[weakref.ref] = []
         self._last = ""  # the job that was stepped last
+        self._pair: tuple = ()  # two jobs that were stepped one after the other since the last one joined
         self._shared: weakref.WeakSet = weakref.WeakSet()  # the optimizers that were running while another one was stepped
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
         self._warned = False
@@ -39,6 +40,7 @@ class Siblings(threading.local):
             return
         earlier = self._open()
         self._all = [weakref.ref(o) for o in (*earlier, optimizer)]
+        self._last, self._pair = "", ()
         if not earlier:
             self._slips, self._warned = int(optimizer._due.step > 0), False
         for o in earlier:
@@ -51,20 +53,28 @@ class Siblings(threading.local):
 
     def pulled(self, step: int, gained: list[int]) -> None:
         """Takes note of the ranks that a job has given to this process."""
-        self._slips += bool(step and gained)
+        if step and gained:
+            self._slips += 1
+            self._warn()
 
     def pushed(self, optimizer: Any) -> None:
-        """Warns once if the jobs of a loop are not in lockstep."""
+        """Takes note of a push, which shows whether jobs share a loop."""
         if len(self._all) < 2:
             return
-        self._shared.update(o for o in self._open() if o is not optimizer and not o.ended)
-        job, before, self._last = optimizer.job, self._last, optimizer.job
-        if before == job or self._warned or not optimizer._pushed or not (self._slips or len(optimizer._due.ranks) > 1):
+        running = [o for o in self._open() if o is not optimizer and not o.ended]
+        self._shared.update(running)
+        before, self._last = self._last, optimizer.job
+        if before in ("", optimizer.job):
             return
-        if any(o.job == before and not o.ended for o in self._open()):
+        self._pair = before, optimizer.job
+        if self._slips or optimizer._pushed and len(optimizer._due.ranks) > 1 and any(o.job == before for o in running):
+            self._warn()
+
+    def _warn(self) -> None:
+        if self._pair and not self._warned:
             self._warned = True
             log.warning("jobs %r and %r share a loop. After a restart, or with several ranks in a process, a gradient of one may see the other's weights "
-                        "a step early or late. %s", before, job, EXACT)
+                        "a step early or late. %s", *self._pair, EXACT)
 
     def give_way(self, optimizer: Any) -> None:
         """Lets a job's step commit without this process, and keeps the model as it is, since a backward pass may be pending."""
