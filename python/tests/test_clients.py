@@ -129,8 +129,11 @@ class Clients(ClusterCase):
         self.assertTrue(tributary.submit("strict", Regression(0), **job))
         with self.assertLogs("tributary", "WARNING"):
             self.assertFalse(tributary.submit("strict", Regression(0), **job))
-        with self.assertRaisesRegex(tributary.JobDiffers, "\nfederated.rounds is 2 there and 3 here"):
+        with self.assertRaisesRegex(tributary.JobDiffers, "\nfederated.clients is 2 there and 3 here"):
+            tributary.submit("strict", Regression(0), federated=federated(3, 2))
+        with self.assertLogs("tributary", "WARNING") as logs:
             tributary.submit("strict", Regression(0), federated=federated(2, 3))
+        self.assertIn("federated.rounds from 2 to 3", logs.output[0])
         with self.assertRaisesRegex(tributary.Invalid, "^strategy: SCAFFOLD .*built-in models"):
             tributary.submit("other", Regression(0), strategy="SCAFFOLD")
         with self.assertRaisesRegex(tributary.Invalid, "name="):

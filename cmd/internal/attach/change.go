@@ -111,8 +111,11 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 				return nil, err
 			}
 			s.warn(fmt.Sprintf("job %q continues from step %d, and changes %s", name, status.Checkpoint, listChanges(e.changes)))
-			if rec, err = admin.Job(ctx, auth, name); err != nil || !status.Ended() {
-				return rec, err
+			if rec, err = admin.Job(ctx, auth, name); err != nil {
+				return nil, err
+			}
+			if !status.Ended() { // It has not begun. The coordinator must restart before a worker joins.
+				continue
 			}
 			if status.Timeline == 0 {
 				return rec, admin.Restart(ctx, auth, rec)
