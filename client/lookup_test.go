@@ -148,7 +148,11 @@ func TestBadEmbeddings(t *testing.T) {
 			crowded = append(crowded, id)
 		}
 	}
-	wantError(t, r.push(s, ones(&work, crowded...)), wire.ErrTooLarge, "submit the job with `chunks: 192` instead of 64")
+	if err := r.push(s, ones(&work, crowded...)); err != nil || s.Err() != nil || len(s.flight) > 0 {
+		t.Errorf("a push that the default budget allows: %v, %v, %d contributions in flight", err, s.Err(), len(s.flight))
+	}
+	r, s, work = oneRank(t, func(s *job.Spec) { s.MemoryBudget = 64 << 20 })
+	wantError(t, r.push(s, ones(&work, crowded...)), wire.ErrTooLarge, "--set memory_budget=")
 	if err := r.push(s, ones(&work, crowded[:len(crowded)-2]...)); err != nil || s.Err() != nil || len(s.flight) > 0 {
 		t.Errorf("a push just below the limit: %v, %v, %d contributions in flight", err, s.Err(), len(s.flight))
 	}
