@@ -74,8 +74,8 @@ class Stop(unittest.TestCase):
         data = torch.utils.data.TensorDataset(*torch.randn(2, 32, 4, generator=torch.Generator().manual_seed(1)))
 
         def train(job, fails_at=None):
-            torch.manual_seed(0)
-            model = torch.nn.Linear(4, 4)
+            model = torch.nn.Linear(4, 4, bias=False)
+            torch.nn.init.eye_(model.weight)
             opt = tributary.Optimizer(model, job=job, rule="sam", rho=0.2, lr=0.1, steps=6, nats=self.cluster.nats)
             with contextlib.closing(opt), contextlib.suppress(ZeroDivisionError):
                 for x, y in opt.loader(data, batch_size=4):

@@ -6,6 +6,7 @@ import (
 
 	"tributary/cluster/node/coord"
 	"tributary/ledger"
+	"tributary/round"
 )
 
 // Operator describes the commands that an operator gives while workers are absent, paused or hanging. The workers return
@@ -42,7 +43,10 @@ func (w *world) operate(commands int) {
 		return
 	}
 	w.operating = true
-	all, how := w.chance(0.6), w.intn(5)
+	all, how := w.chance(0.6), w.intn(4)
+	if w.plan.Closing.Who != round.Decided && w.chance(0.5) { // Here a crash can leave a step half applied.
+		all, how = true, 0
+	}
 	for _, n := range w.workers {
 		if all || w.chance(0.5) {
 			w.after(w.between(0, 100*time.Millisecond), func() { n.goAway(how) })
@@ -68,7 +72,7 @@ func (n *workerNode) goAway(how int) {
 	n.away = true
 	for _, x := range slices.Clone(n.procs) {
 		switch how {
-		case 0, 4:
+		case 0: // The other workers complete their pushes, so that some chunks take the step.
 			x.doomed = true
 			x.after(300*time.Millisecond, func() { x.crash(); n.restart() })
 		case 1:

@@ -48,7 +48,7 @@ type worker struct {
 	view      view
 	app       *application // set only for a learner
 	step      *peers.Step  // the current step of its nodes, in a decentralized job
-	doomed    bool         // The process crashes during its next push.
+	doomed    bool         // The process is about to crash. That of the first worker does so during a push.
 	receiving bool         // the nodes wait for their neighbours
 
 	busy   bool           // the application computes or waits for states
@@ -135,7 +135,7 @@ func (x *worker) flush() {
 // push, as the seed determines.
 func (x *worker) do(outs []client.Out) {
 	w := x.w
-	doomed := x.doomed && slices.ContainsFunc(outs, func(o client.Out) bool { return o.H.Kind == wire.Push }) && w.chance(0.4)
+	doomed := x.doomed && x.node.id == 0 && len(outs) > 1 && slices.ContainsFunc(outs, func(o client.Out) bool { return o.H.Kind == wire.Push }) && w.chance(0.7)
 	if doomed || len(outs) > 1 && w.plan.Faults.WorkerCrash > 0 && w.bad(0.002) {
 		x.sendAll(outs[:w.intn(len(outs))])
 		x.crash()
