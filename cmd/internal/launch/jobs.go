@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
+	"tributary/measure"
 	"tributary/protocol"
 	"tributary/watch"
 )
@@ -175,21 +175,19 @@ func (l *launcher) stopJobs() error {
 		case l.cmd.EOF:
 		case s.State == watch.Stopped:
 			l.out.say("job %q stopped at step %d of %d, with a checkpoint; the same command resumes it", name, s.Step, s.Steps)
-		case l.cluster.finished[name] != steps: // else the script has said that it came too late
+		case l.cluster.finished[name] != steps: // Otherwise the script has already reported that the job had finished.
 			l.out.say("job %q finished after %d steps", name, s.Step)
 		}
 	}
 	return err
 }
 
-// moreMemory matches the advice in [protocol.Terms.FullReason], which needs a cluster that still runs.
-var moreMemory = regexp.MustCompile(`^(.*): continue with .* --set embedding_memory=(\w+)`)
-
 // haltedError says why a job has halted, and how to continue it once the run's cluster has ended.
 func haltedError(name string, s *watch.Status) error {
 	reason, fix := s.Reason, "after fixing the cause"
-	if m := moreMemory.FindStringSubmatch(reason); m != nil {
-		reason, fix = m[1], fmt.Sprintf(`with settings={"embedding_memory": %q} in the script`, m[2])
+	if e := s.Embeddings; e != nil && e.Used > 1 { // The stored reason advises a command, which needs a running cluster.
+		reason = fmt.Sprintf("the embedding tables are full (%v), and all steps are saved", e)
+		fix = fmt.Sprintf(`with settings={"embedding_memory": "%dMiB"} in the script`, measure.LargerMiB(e.Limit, e.Needed()))
 	}
 	return fmt.Errorf("job %q halted: %s; %s, the same command resumes it from step %d", name, reason, fix, s.Checkpoint)
 }

@@ -121,8 +121,8 @@ func TestIgnoredFlags(t *testing.T) {
 
 func TestFullTablesAdviseTheScriptsSetting(t *testing.T) {
 	terms := &protocol.Terms{Job: "ads", EmbeddingMemory: 1 << 20}
-	got := haltedError("ads", &watch.Status{Reason: terms.FullReasonFor(5 << 20)}).Error()
-	if !strings.Contains(got, `settings={"embedding_memory": "8MiB"}`) || strings.Contains(got, "tributary resume") {
+	got := haltedError("ads", &watch.Status{Reason: terms.FullReasonFor(5 << 20), Embeddings: &watch.Embeddings{Limit: 1 << 20, Used: 5}}).Error()
+	if !strings.Contains(got, `settings={"embedding_memory": "8MiB"}`) || strings.Contains(got, " resume ads") {
 		t.Errorf("got %q", got)
 	}
 }
