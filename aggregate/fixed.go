@@ -31,13 +31,23 @@ func InFixedPoint[T optim.Float](r Rule[T], bound, room float64) Rule[T] {
 	if r.Spec().Fold == NoFold {
 		return r
 	}
-	f := &fixed[T]{Solver: r, spec: *r.Spec(), room: room}
+	f := &fixed[T]{Solver: r, spec: *r.Spec(), room: room, bound: bound}
 	f.spec.Fixed = true
 	if !f.spec.Shortens {
 		f.spec.Bound = bound
 	}
 	f.spec.Coef = func(rows int) int { return rows + 1 }
 	return f
+}
+
+// InFixedPointUnbounded is like [InFixedPoint], but takes any finite element. Where all contributions stay within usual,
+// the result has the same bits. Any other element gets a coarser scale, which follows from its own values.
+func InFixedPointUnbounded[T optim.Float](r Rule[T], usual, room float64) Rule[T] {
+	r = InFixedPoint(r, usual, room)
+	if f, ok := r.(*fixed[T]); ok && !f.spec.Shortens {
+		f.spec.Bound, f.unbounded = 0, true
+	}
+	return r
 }
 
 // Traveled is the factor by which an element may exceed [Spec.Bound] after compression. It allows for half precision,
@@ -57,8 +67,10 @@ func Beyond(x []float32, bound float64) int {
 // row, and one for the sum.
 type fixed[T optim.Float] struct {
 	Solver
-	spec Spec
-	room float64
+	spec      Spec
+	room      float64
+	bound     float64 // the magnitude of elements that the scale leaves room for
+	unbounded bool    // larger elements may occur
 }
 
 // Spec returns the description of the aggregation rule.
@@ -104,7 +116,7 @@ func (r *fixed[T]) greatest(k *Step) float64 {
 	if sum <= r.room {
 		sum = r.room
 	}
-	return float64(sum * r.spec.Bound)
+	return float64(sum * r.bound)
 }
 
 // Factor returns the multiplier that the fixed-point rule r applies to the elements of the contribution m before it
@@ -131,5 +143,31 @@ func (r *fixed[T]) Combine(k *Step, s *Span[T]) {
 		clear(sum)
 		vec.AddRounded(sum, s.Rows[:k.M], lo, k.Coef[:k.M])
 		vec.FromFixed(out, sum, k.Coef[k.M])
+		if r.unbounded && slices.ContainsFunc(s.Rows[:k.M], func(x []T) bool { return x != nil && vec.MaxAbs(x[lo:lo+len(out)]) > r.bound*Traveled }) {
+			r.combineLarge(k, s, lo, lo+len(out))
+		}
+	}
+}
+
+// combineLarge computes again the elements from lo to hi−1 whose sums may have overflowed.
+func (r *fixed[T]) combineLarge(k *Step, s *Span[T], lo, hi int) {
+	for j := lo; j < hi; j++ {
+		largest := 0.0
+		for i, x := range s.Rows[:k.M] {
+			if x != nil && k.Coef[i] != 0 {
+				largest = max(largest, math.Abs(float64(x[j])))
+			}
+		}
+		if !(largest > r.bound*Traveled) {
+			continue
+		}
+		_, shift := math.Frexp(largest / r.bound)
+		var sum int64
+		for i, x := range s.Rows[:k.M] {
+			if x != nil {
+				sum += int64(math.RoundToEven(float64(float64(x[j]) * math.Ldexp(k.Coef[i], -shift))))
+			}
+		}
+		s.Out[j] = T(float64(sum) * math.Ldexp(k.Coef[k.M], shift))
 	}
 }
