@@ -14,9 +14,10 @@ import (
 
 // Answer is what a federated client reports about one round of training, or about one evaluation.
 type Answer struct {
-	Examples float64 // Examples is the answer's weight. Zero means that the client has no result.
-	Loss     float64
-	Metrics  map[string]float64
+	Examples float64              `json:"examples"` // Examples is the answer's weight. Zero means that the client has no result.
+	Loss     float64              `json:"loss"`
+	Metrics  map[string]float64   `json:"metrics,omitempty"`
+	Lists    map[string][]float64 `json:"lists,omitempty"` // Lists are metrics such as histograms, which are summed instead of averaged.
 }
 
 // MaxMetrics limits the metrics of one answer, and MaxMetricName the bytes of a metric's name.
@@ -24,6 +25,9 @@ const (
 	MaxMetrics    = 16
 	MaxMetricName = 40
 )
+
+// MaxListBytes limits the JSON of all lists of one answer. That is room for 80 arbitrary numbers, or 400 counts below 10,000.
+const MaxListBytes = 2200
 
 // maxMetricsText is the size limit of encoded metrics, which travel in a message's header.
 const maxMetricsText = 4096
@@ -46,8 +50,7 @@ func (a *Answer) Check() error {
 func (a *Answer) Trim() (dropped []string) {
 	kept := map[string]float64{}
 	for _, name := range slices.Sorted(maps.Keys(a.Metrics)) {
-		printable := utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
-		if x := a.Metrics[name]; printable && name != "" && len(name) <= MaxMetricName && finite(x) && len(kept) < MaxMetrics {
+		if x := a.Metrics[name]; validName(name) && finite(x) && len(kept) < MaxMetrics {
 			kept[name] = x
 		} else {
 			dropped = append(dropped, name)
@@ -56,37 +59,88 @@ func (a *Answer) Trim() (dropped []string) {
 	if len(dropped) > 0 {
 		a.Metrics = kept
 	}
+	return append(dropped, a.trimLists()...)
+}
+
+func validName(name string) bool {
+	return name != "" && len(name) <= MaxMetricName && utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+// trimLists keeps the valid lists that fit into [MaxListBytes], in the order of their names, and returns the names of the others.
+func (a *Answer) trimLists() (dropped []string) {
+	kept, room := map[string][]float64{}, MaxListBytes
+	for _, name := range slices.Sorted(maps.Keys(a.Lists)) {
+		text, err := json.Marshal(map[string][]float64{name: a.Lists[name]}) // It fails on a number that is not finite.
+		if _, taken := a.Metrics[name]; err == nil && validName(name) && !taken && len(text) <= room && len(kept) < MaxMetrics {
+			kept[name], room = a.Lists[name], room-len(text)
+		} else {
+			dropped = append(dropped, name)
+		}
+	}
+	if len(dropped) > 0 {
+		a.Lists = kept
+	}
 	return dropped
 }
 
+// Limits describes what [Answer.Trim] keeps, for a warning.
+func Limits() string {
+	return fmt.Sprintf("an answer has up to %d finite numbers and %d bytes of lists as metrics, with printable names of up to %d bytes",
+		MaxMetrics, MaxListBytes, MaxMetricName)
+}
+
 // EncodeMetrics returns the metrics that [Answer.Trim] keeps as a JSON object, or "" if there are none.
-func EncodeMetrics(metrics map[string]float64) string {
-	a := Answer{Metrics: metrics}
-	if a.Trim(); len(a.Metrics) == 0 {
+func EncodeMetrics(metrics map[string]float64) string { return Answer{Metrics: metrics}.Text() }
+
+// Text is like [EncodeMetrics] for the answer's metrics and lists.
+func (a Answer) Text() string {
+	if a.Trim(); len(a.Metrics)+len(a.Lists) == 0 {
 		return ""
+	}
+	all := map[string]any{}
+	for name, x := range a.Metrics {
+		all[name] = x
+	}
+	for name, list := range a.Lists {
+		all[name] = list
 	}
 	var b strings.Builder
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false) // Escapes could exceed the size limit.
-	if err := enc.Encode(a.Metrics); err != nil {
+	if err := enc.Encode(all); err != nil {
 		panic(err) // The values are finite.
 	}
 	return strings.TrimSpace(b.String())
 }
 
 // DecodeMetrics parses the text that [EncodeMetrics] wrote. It skips invalid metrics, and returns nil for invalid text.
-func DecodeMetrics(text string) map[string]float64 {
-	var a Answer
-	if len(text) > maxMetricsText || json.Unmarshal([]byte(text), &a.Metrics) != nil {
-		return nil
+func DecodeMetrics(text string) map[string]float64 { return DecodeAnswer(0, 0, text).Metrics }
+
+// DecodeAnswer returns the answer whose metrics and lists [Answer.Text] wrote. Invalid text gives none.
+func DecodeAnswer(examples, loss float64, text string) Answer {
+	var all map[string]json.RawMessage
+	if len(text) > maxMetricsText || json.Unmarshal([]byte(text), &all) != nil || all == nil {
+		return Answer{Examples: examples, Loss: loss}
+	}
+	a := Answer{examples, loss, map[string]float64{}, map[string][]float64{}}
+	for name, value := range all {
+		var x float64
+		var list []float64
+		if json.Unmarshal(value, &x) == nil {
+			a.Metrics[name] = x
+		} else if json.Unmarshal(value, &list) == nil {
+			a.Lists[name] = list
+		} else {
+			return Answer{Examples: examples, Loss: loss}
+		}
 	}
 	a.Trim()
-	return a.Metrics
+	return a
 }
 
 // Average returns the total examples of the answers, and the means of their losses and metrics weighted by examples. It
 // also returns how many answers pass [Answer.Check]; the others are skipped. Each metric is averaged over the answers
-// that have it. Of more than [MaxMetrics] names, those that most answers have are kept.
+// that have it, and each list is summed. Of more than [MaxMetrics] names, those that most answers have are kept.
 func Average(answers []Answer) (mean Answer, counted int) {
 	type running struct {
 		weight, mean float64
@@ -98,18 +152,19 @@ func Average(answers []Answer) (mean Answer, counted int) {
 		return running{r.weight + weight, min(max(next, min(r.mean, x)), max(r.mean, x)), r.answers + 1}
 	}
 	var loss running
+	var sums map[string][]float64
 	metrics := map[string]running{}
 	for _, a := range answers {
 		if a.Check() != nil {
 			continue
 		}
 		a.Trim()
-		loss = add(loss, a.Examples, a.Loss)
+		loss, sums = add(loss, a.Examples, a.Loss), addLists(sums, a.Lists)
 		for name, x := range a.Metrics {
 			metrics[name] = add(metrics[name], a.Examples, x)
 		}
 	}
-	mean = Answer{Examples: loss.weight, Loss: loss.mean}
+	mean = Answer{Examples: loss.weight, Loss: loss.mean, Lists: sums}
 	names := slices.SortedFunc(maps.Keys(metrics), func(a, b string) int { return cmp.Or(metrics[b].answers-metrics[a].answers, cmp.Compare(a, b)) })
 	for _, name := range names[:min(len(names), MaxMetrics)] {
 		if mean.Metrics == nil {
@@ -118,4 +173,23 @@ func Average(answers []Answer) (mean Answer, counted int) {
 		mean.Metrics[name] = metrics[name].mean
 	}
 	return mean, loss.answers
+}
+
+// addLists adds lists to sums element by element, and returns sums, which keeps up to [MaxMetrics] names. A shorter list
+// counts as if it ended with zeros, and a sum that overflows stays at the largest number.
+func addLists(sums, lists map[string][]float64) map[string][]float64 {
+	for _, name := range slices.Sorted(maps.Keys(lists)) {
+		sum, known := sums[name]
+		if sums == nil {
+			sums = map[string][]float64{}
+		} else if !known && len(sums) == MaxMetrics {
+			continue
+		}
+		sum = append(sum, make([]float64, max(0, len(lists[name])-len(sum)))...)
+		for i, x := range lists[name] {
+			sum[i] = min(max(sum[i]+x, -math.MaxFloat64), math.MaxFloat64)
+		}
+		sums[name] = sum
+	}
+	return sums
 }
