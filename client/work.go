@@ -37,6 +37,8 @@ type Work struct {
 	// Evaluate asks a registered client to evaluate Params, the model after round Update, and to call [Worker.Answer].
 	// Ranks is then empty.
 	Evaluate bool
+	// Config is the JSON object of further settings that a steering process gave a registered client for this round, or "".
+	Config string
 }
 
 // Client returns the federated client that occupies rank, which must be in w.Ranks.
@@ -85,7 +87,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	if len(w.Ranks) == 0 {
 		return w, false
 	}
-	w.First = slices.Contains(w.Ranks, s.first())
+	w.First, w.Config = slices.Contains(w.Ranks, s.first()), s.led.Round.Config(w.Ranks[0])
 	s.worked = true
 	s.buffers.reclaim(&w, s.async(), s.flight)
 	return w, true

@@ -8,13 +8,16 @@ const (
 	privacyFormat = 3 // An earlier program would skip the section privacy and train without noise.
 	tablesFormat  = 4 // An earlier program would skip the section embeddings and train without tables.
 	backupsFormat = 5 // An earlier program would run the job without backups, and misread its failovers.
-	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, and lose the steps of rows.
+	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, lose the steps of rows, and skip the steering.
 	recordFormat  = rowsFormat
 )
 
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
 // so that earlier releases can still run them.
 func (s *Spec) format() int {
+	if s.hasStudyFields() {
+		return rowsFormat
+	}
 	if s.HasBackups() {
 		return backupsFormat
 	}

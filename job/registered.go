@@ -3,8 +3,10 @@ package job
 import (
 	"encoding/json"
 	"maps"
+	"reflect"
 
 	"tributary/fedopt"
+	"tributary/internal/exact"
 	"tributary/internal/rng"
 	"tributary/ledger"
 	"tributary/objective"
@@ -21,7 +23,15 @@ func (s *Spec) HasRegisteredClients() bool { return s.Data.Name == LocalData }
 
 // ClientConfig returns the settings that a client's own code receives in a round, counted from 1: federated.config,
 // and server_round, lr, proximal_mu and seed. The seed differs between clients and rounds, and fits into 31 bits.
+// Everyone who knows the job can compute it, so it must not seed noise that protects the client's data.
 func (s *Spec) ClientConfig(client int, round uint64) (map[string]any, error) {
+	config, err := s.ExactClientConfig(client, round, "")
+	return exact.Floats(config), err
+}
+
+// ExactClientConfig is like [Spec.ClientConfig], but a number that a float64 would misrepresent, such as 1.0 or a large
+// integer, is a json.Number. The keys of the JSON object extra, unless it is empty, take precedence.
+func (s *Spec) ExactClientConfig(client int, round uint64, extra string) (map[string]any, error) {
 	l := &s.Federated.Local
 	lr, err := l.Schedule.New(l.LR, s.StepCount())
 	if err != nil {
@@ -30,7 +40,52 @@ func (s *Spec) ClientConfig(client int, round uint64) (map[string]any, error) {
 	seed := rng.New(s.Seed, "client seed").With(round).Uint64(uint64(client)) >> 33
 	config := map[string]any{"server_round": round, "lr": lr(round), "proximal_mu": l.Mu, "seed": seed}
 	maps.Copy(config, s.Federated.Config)
-	return config, nil
+	if extra == "" {
+		return config, nil
+	}
+	more, err := exact.Decode([]byte(extra))
+	maps.Copy(config, more)
+	return config, err
+}
+
+// UnmarshalJSON implements json.Unmarshaler. It keeps the numbers of Config as they were written.
+func (f *Federated) UnmarshalJSON(b []byte) (err error) {
+	type fields Federated // without this method
+	read := struct {
+		*fields
+		Config json.RawMessage `json:"config"`
+	}{fields: (*fields)(f)}
+	if err = json.Unmarshal(b, &read); err == nil && read.Config != nil {
+		f.Config, err = exact.Decode(read.Config)
+	}
+	return err
+}
+
+// DefaultMaxDelta is the default of [Federated.MaxDelta] for built-in models. A job without a limit sums all smaller
+// elements as a job with this limit does.
+const DefaultMaxDelta = 1e3
+
+// WithDefaultsOf returns a copy of s that has the values of old, a stored job, where the two differ only in the
+// defaults or the number types that releases up to 0.2.0 gave to registered clients.
+func (s *Spec) WithDefaultsOf(old *Spec) *Spec {
+	c := *s
+	f, was := &c.Federated, &old.Federated
+	if f.MaxDelta == 0 && was.MaxDelta == DefaultMaxDelta {
+		f.MaxDelta = was.MaxDelta
+	}
+	if f.MinAvailableNodes == 0 && was.MinAvailableNodes == 2 {
+		f.MinAvailableNodes = was.MinAvailableNodes
+	}
+	if reflect.DeepEqual(exact.Floats(f.Config), was.Config) {
+		f.Config = was.Config
+	}
+	return &c
+}
+
+// hasStudyFields reports whether the job uses values in the section federated that releases up to 0.2.0 refuse or skip.
+func (s *Spec) hasStudyFields() bool {
+	f := &s.Federated
+	return s.IsFederated() && (f.Steered || f.MaxDelta == 0 || f.MinAvailableNodes == 0)
 }
 
 // derivedConfig maps the keys that [Spec.ClientConfig] adds to the fields that determine their values.

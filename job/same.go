@@ -27,7 +27,7 @@ func (r *Record) Same(o *Record) bool {
 func (r *Record) canonical() ([]byte, error) {
 	s := *r
 	s.Numerics, s.Submission, s.Spec, s.Amendment = 0, 0, s.Spec.withDefaults(), Amendment{}
-	s.Format, s.FrozenTensors, s.SkipsUnused, s.RowSteps, s.Resolved = 0, 0, false, false, nil
+	s.Format, s.FrozenTensors, s.SkipsUnused, s.RowSteps, s.Resolved, s.FrozenDigests = 0, 0, false, false, nil, nil
 	if s.Began != nil {
 		s.Began = s.Began.withDefaults()
 	}

@@ -7,10 +7,16 @@ import (
 	"strings"
 )
 
-// Registration gives a client's name its number, for the rest of the job.
+// Registration gives a client's name its number, until it is removed.
 type Registration struct {
 	Name   string `json:"name"`
 	Number int    `json:"number"`
+}
+
+// Removal frees the number of a registered client.
+type Removal struct {
+	Registration
+	Banned bool `json:"banned,omitempty"` // The name may not register again.
 }
 
 // register adds the clients of a Register decision to s.Clients, which copies of the state share.
@@ -19,6 +25,9 @@ func (s *State) register(d *Decision) {
 	for _, r := range d.Registers {
 		s.Clients = append(s.Clients, make([]string, max(0, r.Number+1-len(s.Clients)))...)
 		s.Clients[r.Number] = r.Name
+	}
+	if r := d.Removal; r != nil && s.ClientName(r.Number) == r.Name && r.Name != "" {
+		s.Clients[r.Number] = ""
 	}
 }
 

@@ -20,6 +20,16 @@ type Round struct {
 	// Private marks a round of a private job. It may have no clients, commits with any number of updates, and is charged
 	// to [State.Spent] when it does.
 	Private bool `json:"private,omitempty"`
+	// Configs holds, by rank, the JSON object of further settings that a steering process gave the client. It may be nil.
+	Configs []string `json:"configs,omitempty"`
+}
+
+// Config returns the further settings of the client at rank, or "" if it has none. r may be nil.
+func (r *Round) Config(rank int) string {
+	if r == nil || rank < 0 || rank >= len(r.Configs) {
+		return ""
+	}
+	return r.Configs[rank]
 }
 
 // Lags reports whether the client at rank is a straggler that was invited in an earlier round.

@@ -105,10 +105,7 @@ func (m *Members) Opening() *ledger.Decision {
 // OpeningWithout is like [Members.Opening] for a round that invites the given number of clients, none of them absent. If
 // counted is smaller than that number, the round commits as soon as it has that many updates.
 func (m *Members) OpeningWithout(absent map[int]bool, invited, counted int) *ledger.Decision {
-	t, try := m.led.Next, uint64(0)
-	if r := m.led.Round; r != nil && r.Step == t {
-		try = r.Try + 1
-	}
+	t, try := m.led.Next, m.NextTry()
 	cohorts := m.cohorts
 	cohorts.Places = invited
 	r := cohorts.openingWithout(absent, m.Quorum, m.led.Round, t, try)

@@ -22,7 +22,7 @@ func (c *Config) Needed(sections []snapshot.Section) []snapshot.Section {
 
 // Needs reports whether this shard restores from the checkpoint section with the given name and range of parameters.
 func (c *Config) Needs(name string, r layout.Range) bool {
-	if kind, number, _ := strings.Cut(name, "/"); kind == "rank" || kind == "client" {
+	if kind, number, _ := strings.Cut(name, "/"); kind == "rank" || kind == "client" || kind == "owner" {
 		n, err := strconv.Atoi(number)
 		return err != nil || n%c.Shards == c.ID
 	}

@@ -17,6 +17,9 @@ type offers struct {
 	in    *staging
 	made  map[offer]bool
 	noise uint64 // the step that [Shard.offerNoise] last offered, plus 1
+	// reports holds the offers of a steered job. A new coordinator needs the clients' metrics in them
+	// until the steering process has answered about their round.
+	reports map[offer]wire.Header
 }
 
 type offer struct {
@@ -44,6 +47,14 @@ func (s *offers) repeat() {
 	for _, m := range slices.SortedFunc(maps.Keys(s.made), offer.compare) {
 		s.send(m)
 	}
+	for _, m := range slices.SortedFunc(maps.Keys(s.reports), offer.compare) {
+		if h := s.reports[m]; s.led.Study.Unanswered && m.step+1 == s.led.Next {
+			h.Epoch = s.cfg.Epoch // A backup may have been promoted since.
+			s.toCoord(h, nil)
+		} else if m.step < s.led.Next {
+			delete(s.reports, m)
+		}
+	}
 }
 
 func (s *offers) drop(which func(offer) bool) {
@@ -60,6 +71,9 @@ func (s *offers) send(m offer) {
 	h.Pulled, h.Examples, h.Loss = e.msg.Pulled, e.msg.Examples, e.msg.Loss
 	if s.cfg.ID == 0 && s.cfg.HasRegisteredClients() {
 		h.Text = e.msg.Text // the client's metrics
+	}
+	if s.cfg.ID == 0 && s.cfg.Steered {
+		s.reports[m] = h
 	}
 	s.toCoord(h, nil)
 }

@@ -32,7 +32,7 @@ func (s closerView) Select(t uint64, members []ledger.Member) {
 			s.absent[rank].Add(t)
 			s.states.leave(rank, t)
 		case s.in.summed(rank, t) || s.in.whole(t, rank):
-			s.states.count(rank, t)
+			s.states.count(rank, t, m.Worker)
 		default:
 			s.stop(fmt.Sprintf("step %d closed with rank %d of %s, which shard %d does not have", t, rank, m.Worker, s.cfg.ID))
 			return

@@ -19,6 +19,7 @@ type states struct {
 	byRank  map[stateKey][]byte
 	asks    []stateAsk     // by rank: the last request for its state
 	clients map[int][]byte // each client's state after the last round that counted it
+	owners  map[int]string // the name of the registered client that each of those states belongs to
 	counted []clientState  // new states from the round that is closing
 }
 
@@ -28,7 +29,7 @@ type stateKey struct {
 }
 
 func newStates(c *core) *states {
-	return &states{core: c, byRank: map[stateKey][]byte{}, asks: make([]stateAsk, c.cfg.Ranks), clients: map[int][]byte{}}
+	return &states{core: c, byRank: map[stateKey][]byte{}, asks: make([]stateAsk, c.cfg.Ranks), clients: map[int][]byte{}, owners: map[int]string{}}
 }
 
 // keep handles a State message. It validates and stores the opaque state that a rank has before it computes step
@@ -128,6 +129,9 @@ func (s *states) give(m *wire.Message) {
 		} else if s.moved(m) {
 			code, b = wire.ErrGone, nil
 		}
+	}
+	if s.cfg.HasRegisteredClients() {
+		code, b = s.ownState(m, code, b)
 	}
 	if code == wire.OK && !ok {
 		code = wire.ErrGone
@@ -235,6 +239,9 @@ func (s *states) appendTo(parts []snapshot.Section, v uint64) []snapshot.Section
 	}
 	for _, client := range slices.Sorted(maps.Keys(s.clients)) {
 		parts = append(parts, snapshot.Section{Name: fmt.Sprintf("client/%d", client), Raw: s.clients[client]})
+		if owner := s.owners[client]; owner != "" {
+			parts = append(parts, snapshot.Section{Name: fmt.Sprintf("owner/%d", client), Raw: []byte(owner)})
+		}
 	}
 	return parts
 }

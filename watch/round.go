@@ -24,9 +24,12 @@ type Round struct {
 	// reported for training and for evaluation.
 	FitMetrics    map[string]float64 `json:"fit_metrics,omitempty"`
 	ClientMetrics map[string]float64 `json:"client_metrics,omitempty"`
-	Privacy       *privacy.Report    `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
-	*Judged                          // nil unless clients evaluate the model
-	*Apart                           // nil unless the job is decentralized
+	// FitSums and ClientSums are the sums of those metrics that are lists.
+	FitSums    map[string][]float64 `json:"fit_sums,omitempty"`
+	ClientSums map[string][]float64 `json:"client_sums,omitempty"`
+	Privacy    *privacy.Report      `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
+	*Judged                         // nil unless clients evaluate the model
+	*Apart                          // nil unless the job is decentralized
 }
 
 // Measured returns the model's evaluation metrics after the round, the primary metric first. It returns none if the
@@ -40,7 +43,7 @@ func (r *Round) Measured() []measure.Value {
 func (r *Round) SetEvaluation(answers []measure.Answer) {
 	if mean, n := measure.Average(answers); n > 0 {
 		r.Judged = &Judged{Judges: n, ClientAccuracy: mean.Metrics[measure.Accuracy.Name], ClientLoss: mean.Loss}
-		r.ClientMetrics = mean.Metrics
+		r.ClientMetrics, r.ClientSums = mean.Metrics, mean.Lists
 	}
 }
 
@@ -51,6 +54,7 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 		return
 	}
 	r.Privacy, r.Loss, r.FitMetrics, r.ClientMetrics, r.Judged = report, 0, nil, nil, nil
+	r.FitSums, r.ClientSums = nil, nil
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Took, c.Examples, c.Loss = 0, 0, 0

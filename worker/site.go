@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"tributary/fedopt"
+	"tributary/internal/exact"
+	"tributary/job"
 	"tributary/measure"
 )
 
@@ -26,8 +28,32 @@ type Site interface {
 type SiteCall struct {
 	Client int
 	Round  uint64         // Round counts from 1.
-	Config map[string]any // Config is the result of [job.Spec.ClientConfig].
+	Config map[string]any // Config is the result of [job.Spec.ClientConfig], with the keys that a steering process added.
+	// ExactConfig is Config with the numbers as they were written; see [job.Spec.ExactClientConfig].
+	ExactConfig map[string]any
 }
+
+// NewSiteCall returns the call for a client and a round. extra is a JSON object of further settings, or "".
+func NewSiteCall(s *job.Spec, client int, round uint64, extra string) (SiteCall, error) {
+	config, err := s.ExactClientConfig(client, round, extra)
+	return SiteCall{client, round, exact.Floats(config), config}, err
+}
+
+// SiteError is an error of a [Site] whose Reason may leave the site, so that a job without updates can say why. The text
+// of an error never does, because it may quote data.
+type SiteError struct {
+	Reason string // Reason has up to [measure.MaxMetricName] bytes.
+	Err    error
+}
+
+// TooManyExamples is the reason of a client that reports more examples than its job allows.
+const TooManyExamples = "above federated.max_examples"
+
+// Error returns the text of Err.
+func (e *SiteError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *SiteError) Unwrap() error { return e.Err }
 
 // ErrSiteUnusable is wrapped by an error of a [Site] that no later round can fix, such as arrays of the wrong shape.
 var ErrSiteUnusable = errors.New("the client cannot take part")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"tributary/client"
@@ -37,6 +38,8 @@ type SiteResult struct {
 	Result
 	Client int       // Client is the client's number, or [client.AnyNumber] if it has not registered.
 	Params []float32 // Params are the final parameters, if [SiteOptions.Final] asked for them.
+	// BudgetSpent is true if the job has ended, and its privacy budget pays for no further round.
+	BudgetSpent bool
 }
 
 // RunSite joins a job with data.name: local as one client, and trains and evaluates the site in the rounds that invite
@@ -83,8 +86,32 @@ func (r *siteRunner) join(ctx context.Context) (err error) {
 	if o.Final && (errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped)) {
 		err = cmp.Or(r.fetchFinal(ctx), err)
 	}
+	if errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped) {
+		r.noteEnd(ctx)
+	}
 	r.res.Wire = r.w.Stats()
 	return errors.Join(err, r.w.Close())
+}
+
+// noteEnd logs how many sites took part in the job, which has ended, and warns if this one did not.
+func (r *siteRunner) noteEnd(ctx context.Context) {
+	led, err := r.w.Ledger(ctx)
+	if err != nil || r.rec == nil {
+		return
+	}
+	budget, _ := r.rec.Spec.PrivacyPlan() // The job has compiled.
+	r.res.BudgetSpent = budget != nil && led.Spent.Charged() >= budget.MaxRounds
+	number := slices.Index(led.Clients, r.opts.Name)
+	sites := fmt.Sprintf("%d of %d sites took part", led.Study.TookPart, max(led.Study.TookPart, r.rec.Spec.Federated.Clients))
+	switch {
+	case number < 0:
+		r.opts.Logger.Warn(fmt.Sprintf("job %q ended before this site registered, so its model has no update from here; %s", r.opts.Job, sites))
+	case led.Study.TookPart == 0: // Servers of earlier releases do not count.
+	case !led.Study.HasContributed(number):
+		r.opts.Logger.Warn(fmt.Sprintf("job %q ended without an update from this site; %s", r.opts.Job, sites))
+	default:
+		r.opts.Logger.Info(sites, "job", r.opts.Job)
+	}
 }
 
 // open keeps the record that the coordinator sent, and returns its plan.
@@ -128,8 +155,8 @@ func (r *siteRunner) loop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		call := SiteCall{Client: r.res.Client, Round: work.Update}
-		if call.Config, err = r.rec.Spec.ClientConfig(call.Client, call.Round); err != nil {
+		call, err := NewSiteCall(r.rec.Spec, r.res.Client, work.Update, work.Config)
+		if err != nil {
 			return err
 		}
 		if work.Evaluate {
@@ -187,8 +214,12 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 	case err != nil:
 		r.opts.Logger.Warn("the round continues without this client", "round", call.Round, "err", err)
 		con.Null, con.Extra, con.State = true, nil, wire.Bytes32(x.State)
+		if public := (*SiteError)(nil); errors.As(err, &public) {
+			con.Metrics = map[string]float64{public.Reason: 1}
+		}
 	default:
 		con.Examples, con.Loss, con.Metrics, con.LocalSteps, con.State = a.Examples, a.Loss, a.Metrics, uint64(x.Steps), wire.Bytes32(x.Next)
+		con.Lists = a.Lists
 	}
 	if err = r.w.Push(ctx, con); errors.Is(err, client.ErrNotMine) { // The round has ended without this client.
 		return nil
@@ -203,9 +234,9 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 func checkUpdate(p *plan.Worker, x *fedopt.Round[float32]) error {
 	switch Refused(p, x) {
 	case watch.NotFinite:
-		return errors.New("the trained parameters are not finite: try a smaller learning rate")
+		return &SiteError{watch.NotFinite, errors.New("the trained parameters are not finite: try a smaller learning rate")}
 	case watch.TooLarge:
-		return fmt.Errorf("a parameter changed by more than federated.max_delta, %v: try a smaller learning rate", p.MaxDelta)
+		return &SiteError{watch.TooLarge, fmt.Errorf("a parameter changed by more than federated.max_delta, %v: raise it, or try a smaller learning rate", p.MaxDelta)}
 	}
 	return nil
 }
@@ -214,11 +245,11 @@ func checkUpdate(p *plan.Worker, x *fedopt.Round[float32]) error {
 func (r *siteRunner) check(a *measure.Answer) error {
 	if dropped := a.Trim(); len(dropped) > 0 && !r.warned {
 		r.warned = true
-		r.opts.Logger.Warn(fmt.Sprintf("some metrics are not reported: an answer may have %d finite numbers, with printable names of up to %d bytes",
-			measure.MaxMetrics, measure.MaxMetricName), "metrics", dropped)
+		r.opts.Logger.Warn("some metrics are not reported: "+measure.Limits(), "metrics", dropped)
 	}
 	if most := r.w.Plan().MaxExamples; a.Examples > most {
-		return fmt.Errorf("the client has %.0f examples, and federated.max_examples is %.0f: submit the job with a larger limit", a.Examples, most)
+		return &SiteError{TooManyExamples,
+			fmt.Errorf("the client has %.0f examples, and federated.max_examples is %.0f: submit the job with a larger limit", a.Examples, most)}
 	}
 	return a.Check()
 }

@@ -65,6 +65,9 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 		return 0, nil, err
 	}
 	led := decided.Sum()
+	if p := pipe.Privacy; p != nil && led.Spent.Charged() >= p.MaxRounds && old.Spec.Federated.Rounds != rec.Spec.Federated.Rounds {
+		return 0, nil, errors.New(watch.NoBudget(rec.Name))
+	}
 	if made = pipe.Progress(led.Newest().Step); rec.Spec.StepCount() < made {
 		return 0, nil, fmt.Errorf("%s=%d: the run has made %d already: want more", rec.Spec.StepsField(), rec.Spec.StepCount(), made)
 	}

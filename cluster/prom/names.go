@@ -41,7 +41,7 @@ var (
 	loss           = metric("job_loss", "gauge", "Training loss of the latest update.", Label)
 	accuracy       = metric("job_accuracy_ratio", "gauge", "Latest test accuracy, 0 to 1.", Label)
 	measured       = metric("job_measure", "gauge", "Latest value of what the job reports of its model, such as accuracy, test_loss or reward.", Label, "measure")
-	waiting        = metric("job_waiting_seconds", "gauge", "How long the job has been blocked on a worker, server, coordinator, broker, checkpoint, or its start; 0: not blocked on it.", Label, "kind")
+	waiting        = metric("job_waiting_seconds", "gauge", "How long the job has been blocked on a worker, server, coordinator, broker, checkpoint, steering process, or its start; 0: not blocked on it.", Label, "kind")
 	workers        = metric("job_workers", "gauge", "Workers of the job, alive or lost.", Label, "state")
 	unrecorded     = metric("job_checkpoints_blocked", "gauge", "1 while no checkpoint can be recorded, for example because a disk or the broker's store is full.", Label)
 	rollbacks      = metric("job_rollbacks_total", "counter", "Rollbacks to a checkpoint after a server restarted.", Label)

@@ -55,6 +55,8 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
 		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves, Clients: f.led.Clients,
 		Failovers: f.led.Failovers, LastFailover: f.led.LastFailover}
+	s.Study = f.led.Study
+	s.Study.Unanswered, s.Study.Ends = false, false // They may be about another step.
 	s.Cuts, s.Left = f.checkpoints()
 	if len(s.Cuts) == 0 && (len(f.led.Cuts) > 0 || f.led.N == 0 && len(s.Left) > 0) {
 		id := slices.MaxFunc(append(s.Left, f.led.Newest()), byAge)

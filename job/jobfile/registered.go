@@ -13,4 +13,15 @@ func expandRegistered(s *job.Spec, root *yaml.Node) {
 	if !s.HasRegisteredClients() && valueAt(root, "data", "name") == job.LocalData {
 		s.Timeouts.Worker, s.OnBad = job.Duration(time.Minute), "null"
 	}
+	if !s.IsFederated() || !s.HasRegisteredClients() && valueAt(root, "data", "name") != job.LocalData {
+		return
+	}
+	// The scale of a user's own model is unknown: its arrays may hold prices or running variances.
+	if !s.OwnWorkers() && valueAt(root, "model", "kind") == "tensors" || s.OwnWorkers() && !s.HasRegisteredClients() {
+		s.Federated.MaxDelta = 0
+	}
+	// A private job waits for all clients, because a round without them spends its share of the budget on noise.
+	if (s.IsPrivate() || nodeAt(root, "privacy") != nil) && !(s.IsPrivate() && s.HasRegisteredClients()) {
+		s.Federated.MinAvailableNodes = 0
+	}
 }

@@ -18,7 +18,7 @@ func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.OnBad != "null" || s.Timeouts.Worker != job.Duration(time.Minute) {
+	if s.OnBad != "null" || s.Federated.MaxDelta != 0 || s.Federated.MinAvailableNodes != 2 || s.Timeouts.Worker != job.Duration(time.Minute) {
 		t.Errorf("on_bad is %q and timeouts.worker %v", s.OnBad, s.Timeouts.Worker)
 	}
 	a, _ := s.ClientConfig(0, 2)
@@ -30,7 +30,7 @@ func TestRegisteredClientsHaveDefaultsAndNewerFormat(t *testing.T) {
 	}
 	for spec, newer := range map[*job.Spec]bool{s: true, job.Default(): false} {
 		record, err := job.NewRecord(spec, nil).Encode()
-		if err != nil || strings.Contains(string(record), `"format":2`) != newer {
+		if err != nil || strings.Contains(string(record), `"format":6`) != newer {
 			t.Errorf("%v: %s", err, record)
 		}
 		if read, err := job.DecodeRecord(record); err != nil || !read.Same(job.NewRecord(spec, nil)) {
@@ -57,6 +57,15 @@ func TestMistakesInJobsWithRegisteredClients(t *testing.T) {
 	} {
 		if _, err := Parse([]byte(file)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s\ngot %v, want one line with %q", file, err, want)
+		}
+	}
+}
+
+func TestPrivateJobWaitsForAllSites(t *testing.T) {
+	const privacy = "\nprivacy: {epsilon: 2, delta: 1e-4, clip: 1}"
+	for file, want := range map[string]int{"federated: {clients: 200}": 0, "federated: {clients: 200, min_available_nodes: 2}": 2} {
+		if s, err := Parse([]byte(customClients + file + privacy)); err != nil || s.Federated.MinAvailableNodes != want {
+			t.Errorf("%s: %+v, %v", file, s, err)
 		}
 	}
 }

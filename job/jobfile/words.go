@@ -138,7 +138,7 @@ func byRounds(s *job.Spec) {
 
 // defaultFederated holds the defaults of the section federated.
 var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, MinTrainNodes: 2, Invite: 1, MinEvaluateNodes: 2,
-	MinAvailableNodes: 2, MaxDelta: 1e3, MaxExamples: 1 << 20,
+	MinAvailableNodes: 2, MaxDelta: job.DefaultMaxDelta, MaxExamples: 1 << 20,
 	Partition: job.Partition{Kind: "iid", Alpha: 0.5, Classes: 2, Shard: 20, MinSize: 1},
 	Local:     job.Local{Epochs: 1, Batch: job.DefaultLocalBatch, LR: 0.05, Loss: job.LossOfSteps}}
 

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"cmp"
+
 	"tributary/job"
 	"tributary/protocol"
 )
@@ -12,7 +14,7 @@ func registration(s *job.Spec) protocol.Registration {
 		return protocol.Registration{}
 	}
 	f, quorum := &s.Federated, s.Closing.Quorum
-	r := protocol.Registration{MinAvailable: max(f.MinAvailableNodes, quorum), FractionTrain: f.FractionTrain, MinTrain: max(f.MinTrainNodes, quorum),
+	r := protocol.Registration{MinAvailable: max(cmp.Or(f.MinAvailableNodes, f.Clients), quorum), FractionTrain: f.FractionTrain, MinTrain: max(f.MinTrainNodes, quorum),
 		Invite: f.Invite, FractionEvaluate: f.FractionEvaluate, MinEvaluate: f.MinEvaluateNodes}
 	if s.Evaluators() == 0 {
 		r.FractionEvaluate = 0

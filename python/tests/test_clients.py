@@ -1,6 +1,7 @@
 """tributary.submit and tributary.run_client, with a real broker and server."""
 
 import concurrent.futures
+import json
 import math
 import os
 import pathlib
@@ -115,6 +116,56 @@ class Clients(ClusterCase):
         self.assertEqual(sum("continues without" in line for line in logs.output), 3)
         files = [f for f in pathlib.Path(self.cluster.dir.name).rglob("*") if f.is_file()]
         self.assertEqual([f for f in files if f.suffix == ".jsonl" and b"patient" in f.read_bytes()], [])
+
+    def test_rounds_without_updates_halt_until_the_site_is_replaced(self):
+        class Broken(Regression):
+            def fit(self, parameters, config):
+                raise FileNotFoundError("patients.csv")
+
+        tributary.submit("empty", Regression(0), federated=federated(1, 9))
+        with self.assertLogs("tributary", "ERROR"), self.assertRaisesRegex(tributary.Halted, "3 rounds in a row .*raised FileNotFoundError: 1"):
+            tributary.run_client("empty", Broken(0), name="broken")
+        self.assertIn("0 of 1 sites took part; 3 updates failed", self.cluster.ps("status", "empty"))
+        self.cluster.ps("remove", "empty", "broken")
+        self.cluster.ps("resume", "empty")
+        with self.assertRaisesRegex(tributary.TributaryError, "an operator has removed broken"):
+            tributary.run_client("empty", Regression(0), name="broken")
+        self.assertEqual(tributary.run_client("empty", Regression(0), name="new")[2], 7 + 9 * 3)
+        with self.assertLogs("tributary", "WARNING") as logs:
+            tributary.run_client("empty", Regression(0), name="late")
+        self.assertRegex("\n".join(logs.output), "ended before this site registered.*1 of 1 sites took part")
+
+    def test_large_values_and_exact_configs(self):
+        class Prices:
+            def fit(_, parameters, config):
+                self.assertEqual(json.dumps({key: config[key] for key in settings}), json.dumps(settings))
+                return [np.array([250000, 0.25]) * (1 + _.number)], 1, {}
+
+        def client(number):
+            return type("Numbered", (Prices,), {"number": number})()
+
+        settings = {"float": 1.0, "int": 1, "big": 2**70 + 1, "list": [2.0, 3, 1e20, 0.5], "nested": {"x": -0.0}}
+        job = dict(federated=federated(2, 1, config=settings), initial_parameters=[np.zeros(2, np.float32)])
+        tributary.submit("prices", client(0), **job)
+        for site in [self.start("prices", client(number), number) for number in range(2)]:
+            self.assert_same(site.result(100), [np.float32([375000, 0.375])])
+        result = self.simulate(client, **job)
+        self.assert_same(result.arrays, [np.float32([375000, 0.375])])
+        self.assertIn("float: 1.0", pathlib.Path(result.dir, "job.yaml").read_text())
+
+    def test_other_layers_are_refused(self):
+        def client(seed, name="head"):
+            torch.manual_seed(seed)
+            model = torch.nn.ModuleDict({"base": torch.nn.Linear(2, 2).requires_grad_(False), name: torch.nn.Linear(2, 2)})
+            return tributary.TorchClient(model, lambda *_: {"examples": 1})
+
+        tributary.submit("layers", client(0), federated=federated(1, 1))
+        for i, (other, text) in enumerate([(client(1), "frozen parameter base.bias of .* has other values"), (client(0, "tail"), "has tail.weight where")]):
+            with self.assertRaisesRegex(tributary.Invalid, text):
+                tributary.run_client("layers", other, name="other")
+            with self.assertRaisesRegex(tributary.Invalid, text):
+                tributary.simulate(lambda number: other if number else client(0), dir=self.cluster.path(f"layers-{i}"))
+        tributary.run_client("layers", client(0), name="same")
 
     def test_refusals(self):
         class Transposed(Regression):

@@ -1,14 +1,21 @@
 """Converts between the arrays of a federated client and the float32 tensors of its job."""
 
-from typing import Any, NamedTuple, Optional, Sequence
+import logging
+from typing import Any, Mapping, NamedTuple, Optional, Sequence
 
 import numpy as np
 
 from .errors import Invalid
 
+log = logging.getLogger("tributary")
+
 
 class BadUpdate(Invalid):
-    """A client's answer is unusable in this round, but its next one may be fine."""
+    """A client's answer is unusable in this round, but its next one may be fine. `reason` quotes no data."""
+
+    def __init__(self, text: str, reason: str = "not finite") -> None:
+        super().__init__(text)
+        self.reason = reason
 
 
 class Array(NamedTuple):
@@ -50,6 +57,7 @@ class Arrays:
         self.arrays = list(arrays)
         self.offsets = [0, *np.cumsum([a.size for a in arrays]).tolist()]
         self.size: int = self.offsets[-1]
+        self.rounded: set[str] = set()  # the integer arrays that were reported as rounded
 
     @classmethod
     def of(cls, client: Any, values: Sequence[np.ndarray]) -> "Arrays":
@@ -74,6 +82,15 @@ class Arrays:
         """Raises `Invalid` unless the arrays have the shapes of a job's tensors."""
         own = [(index, a.shape) for index, a in enumerate(self.arrays) if a.size]
         _check_shapes(own, [tuple(t["shape"] or ()) for t in tensors], "get_parameters", f"job {job!r}")
+        for a, tensor in zip([a for a in self.arrays if a.size], tensors):
+            if a.name != tensor["name"] and not a.name.isdecimal() and not tensor["name"].isdecimal():
+                raise Invalid(f"the model has {a.name} where job {job!r} has {tensor['name']}: all clients need the model that the job began with")
+
+    def check_names(self, client: Any, source: str) -> None:
+        """Raises `Invalid` if a `TorchClient` has other layers than those that the arrays are named after."""
+        for a, name in zip(self.arrays, getattr(client, "_is_buffer", ())):
+            if a.name != name and not a.name.isdecimal():
+                raise Invalid(f"{source} has {name} where the job has {a.name}: all clients need the model that the job began with")
 
     def read(self, vector: np.ndarray) -> list[np.ndarray]:
         """Returns copies of the arrays in `vector`, each with its own dtype."""
@@ -89,12 +106,38 @@ class Arrays:
         with np.errstate(over="ignore"):
             for x, start, end in zip(values, self.offsets, self.offsets[1:]):
                 np.copyto(vector[start:end].reshape(x.shape), x, casting="unsafe")
+        for a, x, start, end in zip(self.arrays, values, self.offsets, self.offsets[1:]):
+            if x.dtype.kind in "iu" and a.name not in self.rounded and _is_rounded(x, vector[start:end]):
+                self.rounded.add(a.name)
+                log.warning("array %s from %s has integers that float32 cannot hold, and they are rounded: keep such values at the client, "
+                            "or pass them in federated.config", a.name, source)
         finite = np.isfinite(vector)
         if not finite.all():
             first = int(finite.argmin())
             index = int(np.searchsorted(self.offsets, first, side="right")) - 1
             name = "" if self.arrays[index].name.isdecimal() else f" ({self.arrays[index].name})"
             raise BadUpdate(f"{source} returned {vector[first]} in array {index}{name}: check the client's data, or lower its learning rate")
+
+
+def _is_rounded(integers: np.ndarray, floats: np.ndarray) -> bool:
+    large = np.abs(floats) >= 2**24
+    return integers.ravel()[large].tolist() != floats[large].tolist()  # Python compares an int with a float exactly.
+
+
+def frozen_digests(client: Any) -> Optional[dict[str, str]]:
+    """Returns the digest of each frozen parameter of a `TorchClient` by name, and None for other clients."""
+    return client._frozen_digests() if hasattr(client, "_frozen_digests") else None
+
+
+def check_frozen(client: Any, wanted: Optional[Mapping[str, str]], source: str) -> None:
+    """Raises `Invalid` if a client's frozen parameters differ from those that the job began with, as far as both are known."""
+    own = None if wanted is None else frozen_digests(client)
+    if own is None or wanted is None or own == wanted:
+        return
+    name = min(name for name in {*own, *wanted} if own.get(name) != wanted.get(name))
+    how = "is missing" if name not in own else "is extra" if name not in wanted else "has other values"
+    raise Invalid(f"the frozen parameter {name} of {source} {how} compared with the model that the job began with: frozen layers are "
+                  "not sent, so load the same weights at every client, or call torch.manual_seed with one value before building the model")
 
 
 def _check_shapes(given: Sequence[tuple[int, tuple]], wanted: Sequence[tuple], source: str, owner: str) -> None:

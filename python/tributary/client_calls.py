@@ -3,6 +3,7 @@
 `simulate` and `run_client` share this code, so a client gives bitwise identical results in both.
 """
 
+import logging
 import math
 import numbers
 import secrets
@@ -15,7 +16,10 @@ from .client_arrays import Arrays, BadUpdate, as_arrays
 from .errors import Invalid, TributaryError
 from .worker import Worker
 
+log = logging.getLogger("tributary")
+
 FIRST_PROTOCOL = 5  # the first version of the Go worker that serves federated clients
+HOOKS_PROTOCOL = 7  # the first one that calls hooks
 BUILT_IN_FIELDS = ("holdout", "partition", "local.epochs", "local.batch", "local.momentum", "local.stragglers")  # of the section federated
 
 
@@ -59,7 +63,7 @@ def _has_field(fields: Any, path: str) -> bool:
     return isinstance(fields, dict) and key in fields and (not rest or _has_field(fields[key], rest))
 
 
-def start_worker(flags: Sequence[str]) -> Worker:
+def start_worker(flags: Sequence[str], hooks: bool = False) -> Worker:
     """Starts a Go worker that can serve federated clients."""
     worker = Worker(flags)
     worker.job_fields = True
@@ -67,6 +71,8 @@ def start_worker(flags: Sequence[str]) -> Worker:
         worker.greet()
         if worker.protocol < FIRST_PROTOCOL:
             raise TributaryError("federated clients are not supported" + worker._older())
+        if hooks and worker.protocol < HOOKS_PROTOCOL:
+            raise TributaryError("hooks are not supported" + worker._older())
     except BaseException:
         worker.close()
         raise
@@ -84,17 +90,18 @@ def wait_flag(wait: Optional[float]) -> Optional[str]:
 
 def ask_with_job(worker: Worker, op: str, job: dict, **fields: Any) -> dict:
     """Sends a request with a job file, whose values come from the user and may have no form in JSON."""
-    _check_plain(job, "")
+    check_plain(job, "")
     return worker.ask(op, job=job, **fields)
 
 
-def _check_plain(value: Any, path: str) -> None:
+def check_plain(value: Any, path: str) -> None:
+    """Raises `Invalid` unless the value has a form in JSON."""
     if isinstance(value, dict):
         for key, inner in value.items():
-            _check_plain(inner, f"{path}.{key}" if path else str(key))
+            check_plain(inner, f"{path}.{key}" if path else str(key))
     elif isinstance(value, (list, tuple)):
         for index, inner in enumerate(value):
-            _check_plain(inner, f"{path}[{index}]")
+            check_plain(inner, f"{path}[{index}]")
     elif not isinstance(value, (str, int, float, type(None))) or isinstance(value, float) and not math.isfinite(value):
         raise Invalid(f"{path}: got {value!r:.60}, want a finite number, a string, a boolean, a list or a dict")
 
@@ -103,6 +110,22 @@ def numeric_metrics(metrics: Mapping[Any, Any]) -> dict[str, float]:
     """Returns the metrics that are finite numbers. Others, such as strings, have no average."""
     values = {str(name): _number(value) for name, value in metrics.items()}
     return {name: x for name, x in values.items() if x is not None and math.isfinite(x)}
+
+
+def list_metrics(metrics: Mapping[Any, Any]) -> dict[str, list[float]]:
+    """Returns the metrics that are lists or arrays of finite numbers, each flattened."""
+    lists = {}
+    for name, value in metrics.items():
+        if _number(value) is None and (isinstance(value, (list, tuple)) or hasattr(value, "tolist")):
+            try:
+                array = np.asarray(value.tolist() if hasattr(value, "tolist") else value)
+            except (TypeError, ValueError, RuntimeError):  # such as rows of different lengths
+                array = np.asarray(None)
+            if array.dtype.kind in "fiub" and np.isfinite(array).all():
+                lists[str(name)] = array.astype(float).ravel().tolist()
+            elif array.dtype.kind not in "US":
+                log.warning("the metric %r is left out: want a list or an array of finite numbers", name)
+    return lists
 
 
 def _number(value: Any) -> Optional[float]:
@@ -128,10 +151,14 @@ class Calls:
         """Returns copies of the parameters that came with the latest call or answer."""
         return self.arrays.read(self._vector())
 
+    def write(self, arrays: Any, source: str) -> None:
+        """Puts arrays into the memory, for the next answer. `source` names their origin in errors."""
+        self.arrays.write(as_arrays(arrays, source), self._vector(), source)
+
     def invoke(self, client: Any, call: dict) -> Any:
         """Calls the client's method and returns its result unchecked."""
         config = dict(call["config"])
-        for name in ("lr", "proximal_mu"):  # JSON does not tell 1.0 from 1
+        for name in ("lr", "proximal_mu"):  # The Go worker writes these two as 1, not 1.0.
             if type(config.get(name)) is int:
                 config[name] = float(config[name])
         if self.secret_seeds:
@@ -150,13 +177,13 @@ class Calls:
         if method == "evaluate" and examples == 0:  # as Flower's base class answers
             return {}
         if method == "fit":
-            self.arrays.write(as_arrays(first, "fit"), self._vector(), "fit")
+            self.write(first, "fit")
         if examples is None or not examples >= 1 or not examples.is_integer():
-            raise BadUpdate(f"{method} returned {result[1]!r:.40} as its number of examples: want a whole number of 1 or more")
+            raise BadUpdate(f"{method} returned {result[1]!r:.40} as its number of examples: want a whole number of 1 or more", "no examples")
         reported = metrics.pop("loss", metrics.get("train_loss"))
         loss = _number(reported if method == "fit" else first)
         if loss is None and method == "evaluate":
             raise Invalid(f"evaluate returned {first!r:.40} as its loss: want a number")
         if loss is not None and not math.isfinite(loss):
             raise BadUpdate(f"{method} returned a loss of {loss}: check the client's data, or lower its learning rate")
-        return {"examples": examples, "loss": loss, "metrics": numeric_metrics(metrics)}
+        return {"examples": examples, "loss": loss, "metrics": numeric_metrics(metrics), "lists": list_metrics(metrics)}

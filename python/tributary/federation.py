@@ -7,7 +7,7 @@ from typing import Any, Optional, Sequence
 import numpy as np
 
 from .arguments import job_name
-from .client_arrays import Arrays, BadUpdate
+from .client_arrays import Arrays, BadUpdate, check_frozen, frozen_digests
 from .client_calls import Calls, ask_with_job, checked_client, new_job, own_parameters, start_worker, wait_flag
 from .errors import Invalid
 from .worker import flags
@@ -26,11 +26,14 @@ def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]]
     job = job_name(job)
     if fields.setdefault("name", job) != job:
         raise Invalid(f"name: the first argument already names the job {job!r}: leave it out")
-    _, initial, fields = new_job(checked_client(client, "client"), initial_parameters, fields)
+    if "hooks" in fields:
+        raise Invalid('hooks: servers run no code of yours: add "steered": True to federated, and run tributary.steer(job, hooks) beside the job')
+    client = checked_client(client, "client")
+    _, initial, fields = new_job(client, initial_parameters, fields)
     worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
     try:
         worker.write_first([initial])
-        created = bool(ask_with_job(worker, "submit", fields)["made"])
+        created = bool(ask_with_job(worker, "submit", fields, frozen_digests=frozen_digests(client))["made"])
     finally:
         worker.close()
     if not created:
@@ -53,7 +56,7 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
     With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
 
     If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
-    without it. Arrays of the wrong shape raise `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
+    without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
     """
     job, client = job_name(job), checked_client(client, "client")
     if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
@@ -69,6 +72,7 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
                 answer = _answer(calls, client, call)
             elif own.size:
                 own.check_job(call["tensors"], job)
+                check_frozen(client, call.get("frozen_digests"), "this site")
             else:
                 calls.arrays = Arrays.of_job(call["tensors"])
             reply = worker.ask("return", result=answer)
@@ -78,17 +82,17 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
 
 
 def _answer(calls: Calls, client: Any, call: dict) -> dict:
-    """Returns the client's answer to a call. Of a failure, only the fact leaves this process: messages may quote data."""
+    """Returns the client's answer to a call. Of a failure, only the kind leaves this process: messages may quote data."""
     failure = f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this client"
     try:
         result = calls.invoke(client, call)
     except Invalid:
         raise
-    except Exception:
+    except Exception as e:
         log.exception("%s: %s raised an exception", failure, call["method"])
-        return {"failed": True}
+        return {"failed": True, "reason": f"raised {type(e).__name__}"[:40]}
     try:
         return calls.answer(call, result)
     except BadUpdate as e:
         log.error("%s: %s", failure, e)
-        return {"failed": True}
+        return {"failed": True, "reason": e.reason}

@@ -1,5 +1,6 @@
 """A federated client made of a PyTorch model and its training loop."""
 
+import hashlib
 import random
 import secrets
 from typing import Any, Callable, Mapping, Optional, Sequence
@@ -9,7 +10,7 @@ import torch
 
 from .client_calls import SecretSeed
 from .errors import Invalid
-from .model import own_name, real, set_value, tensors_of, unwrap
+from .model import first_value, own_name, real, set_value, tensors_of, unwrap
 from .seeds import generators, seed_all
 from .tables import refuse_tables
 
@@ -25,7 +26,8 @@ class TorchClient:
     `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term with
     `config["proximal_mu"]`.
 
-    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here.
+    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here, and
+    a client whose frozen parameters differ from those of the job's first model is refused.
     """
 
     def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
@@ -35,9 +37,15 @@ class TorchClient:
             raise TypeError("train and evaluate must be functions of the model and a config")
         refuse_tables(unwrap(model), "a federated client", "local steps need a private copy of the rows")
         self.model, self._train, self._evaluate = model, train, evaluate
-        trained, buffers, _, _ = tensors_of(unwrap(model))
+        trained, buffers, frozen, _ = tensors_of(unwrap(model))
         position = {own_name(name): index for index, name in enumerate(unwrap(model).state_dict())}
         self._is_buffer = {name: name in buffers for name in sorted([*trained, *buffers], key=lambda name: position.get(name, len(position)))}
+        self._frozen = list(frozen)
+
+    def _frozen_digests(self) -> dict[str, str]:
+        named = {own_name(name): t for name, t in unwrap(self.model).named_parameters()}
+        values = ((name, np.ascontiguousarray(first_value(named[name]))) for name in self._frozen if not named[name].is_meta)
+        return {name: hashlib.sha256(x.reshape(-1).data).hexdigest()[:16] for name, x in values}
 
     def _tensors(self) -> list[torch.Tensor]:
         # They are looked up each time, because model.to() and some layers replace buffers.

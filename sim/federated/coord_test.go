@@ -100,7 +100,7 @@ func (o *office) next() {
 	}
 	o.told[place] = o.made[len(o.made)-1].N
 	o.ticks = append(o.ticks, o.now+o.grace)
-	o.send(wire.Header{Kind: wire.Staged, Rank: uint32(place), Step: o.open.Step, Pulled: o.open.AskedFor(place)})
+	o.send(wire.Header{Kind: wire.Staged, Rank: uint32(place), Step: o.open.Step, Pulled: o.open.AskedFor(place), Examples: 1})
 }
 
 // The same arrivals give the same decisions in a simulation and on a cluster.

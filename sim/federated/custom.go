@@ -3,11 +3,13 @@ package federated
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"tributary/fedopt"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/ledger"
 	"tributary/measure"
 	"tributary/round"
 	"tributary/watch"
@@ -22,6 +24,8 @@ type Custom struct {
 	Site worker.Site
 	// Evaluate, if set, evaluates the model centrally after a round. It returns the main metric first.
 	Evaluate func(ctx context.Context, round uint64, params []float32) ([]measure.Value, error)
+	// Hooks are the user's own strategy.
+	Hooks Hooks
 }
 
 // RunCustom is like [Run] for a job whose clients have their own code and data. It uses o.Cores only to aggregate.
@@ -36,8 +40,11 @@ func RunCustom(ctx context.Context, c Custom, o Options, each func(*watch.Round)
 	if len(c.Initial) != pipe.Layout.P {
 		return nil, nil, fmt.Errorf("got %d initial parameters, and the model has %d", len(c.Initial), pipe.Layout.P)
 	}
+	if err := c.Hooks.Check(pipe.Spec); err != nil {
+		return nil, nil, err
+	}
 	sites := &customClients{Custom: c, spec: pipe.Spec, buffers: layout.Parts(pipe.Layout.Tensors, true), answers: map[int]measure.Answer{}}
-	return (&simulation{pipe: pipe, first: c.Initial, population: sites}).run(ctx, c.Record, o, each)
+	return (&simulation{pipe: pipe, first: c.Initial, population: sites, custom: sites}).run(ctx, c.Record, o, each)
 }
 
 // customClients is the population of a [Custom] job.
@@ -46,17 +53,14 @@ type customClients struct {
 	spec    *job.Spec
 	buffers []layout.Range
 	answers map[int]measure.Answer // answers holds the training results of the open round, by client.
+	open    *ledger.Round          // open is the round in progress.
+	report  round.Question         // report holds the clients' answers in and after the latest round.
 }
 
 func (*customClients) cores() int { return 1 }
 
-func (s *customClients) call(client int, round uint64) (worker.SiteCall, error) {
-	config, err := s.spec.ClientConfig(client, round)
-	return worker.SiteCall{Client: client, Round: round, Config: config}, err
-}
-
 func (s *customClients) train(ctx context.Context, _ int, round uint64, c *watch.Drawn, x *fedopt.Round[float32]) error {
-	call, err := s.call(c.Client, round)
+	call, err := worker.NewSiteCall(s.spec, c.Client, round, s.open.Config(slices.Index(s.open.Clients, c.Client)))
 	if err != nil {
 		return err
 	}
@@ -74,20 +78,21 @@ func (s *customClients) train(ctx context.Context, _ int, round uint64, c *watch
 
 func (s *customClients) summarize(r *watch.Round) {
 	var counted []measure.Answer
+	s.report = round.Question{Round: r.Round, Fit: map[int]measure.Answer{}, Evaluation: map[int]measure.Answer{}}
 	for _, c := range r.Clients {
 		if c.Outcome == watch.Counted {
-			counted = append(counted, s.answers[c.Client])
+			counted, s.report.Fit[c.Client] = append(counted, s.answers[c.Client]), s.answers[c.Client]
 		}
 	}
 	mean, _ := measure.Average(counted)
-	r.FitMetrics = mean.Metrics
+	r.FitMetrics, r.FitSums = mean.Metrics, mean.Lists
 	clear(s.answers)
 }
 
 func (s *customClients) evaluate(ctx context.Context, params []float32, r *watch.Round) (err error) {
 	var answers []measure.Answer
 	for _, client := range round.Evaluators(s.spec.Seed, r.Round, s.spec.Federated.Clients, s.spec.Evaluators()) {
-		call, err := s.call(client, r.Round)
+		call, err := worker.NewSiteCall(s.spec, client, r.Round, "")
 		if err != nil {
 			return err
 		}
@@ -95,7 +100,9 @@ func (s *customClients) evaluate(ctx context.Context, params []float32, r *watch
 		if err != nil {
 			return fmt.Errorf("client %d in round %d: %w", client, r.Round, err)
 		}
-		answers = append(answers, answer)
+		if answers = append(answers, answer); answer.Check() == nil {
+			s.report.Evaluation[client] = answer
+		}
 	}
 	if r.SetEvaluation(answers); s.Evaluate == nil {
 		return nil

@@ -57,6 +57,8 @@ type clock struct {
 	now     time.Duration
 	comes   []coming      // by place
 	privacy *privacy.Plan // nil unless the job is private
+	// choose, unless it is nil, is asked who trains in an attempt at the round at step.
+	choose func(step, try uint64) (round.Choice, error)
 }
 
 // coming is an invited client whose update has not arrived yet.
@@ -87,7 +89,14 @@ func (c *clock) next() (*decided, error) {
 		decide(&ledger.Decision{Kind: ledger.Begin, Epochs: []uint64{1}})
 	}
 	for !c.led.Halted {
-		decide(c.opening())
+		var choice round.Choice
+		if c.choose != nil {
+			var err error
+			if choice, err = c.choose(c.led.Next, c.members.NextTry()); err != nil {
+				return &decided{}, err // A resumed run makes the round's earlier decisions again.
+			}
+		}
+		decide(c.opening(choice))
 		if c.wait() == round.Closes {
 			d.open, d.Round = c.led.Round, c.outcomes(c.led.Round)
 			decide(c.members.Close(d.open.AskedFor))
@@ -102,10 +111,12 @@ func (c *clock) next() (*decided, error) {
 }
 
 // opening returns the decision that opens the next round, and schedules the arrival of each newly asked client.
-func (c *clock) opening() *ledger.Decision {
+func (c *clock) opening(choice round.Choice) *ledger.Decision {
 	var d *ledger.Decision
 	if c.privacy != nil {
 		d = c.members.PrivateOpening(c.privacy.Sample(privacy.SimulationKey(c.who.seed), c.led.Next+1))
+	} else if choice != nil {
+		d = c.members.ChosenOpening(choice)
 	} else {
 		d = c.members.Opening()
 	}

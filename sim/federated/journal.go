@@ -199,6 +199,11 @@ func (j *journal) load(otherwise func(made uint64, was int)) error {
 	for _, s := range sections {
 		j.state[s.Name] = s
 	}
+	if was, err := job.DecodeRecord(j.state[jobSection].Raw); err == nil && was.Spec.HasRegisteredClients() {
+		if now, err := job.DecodeRecord(j.job); err == nil && now.Like(was).Same(was) { // The defaults may have changed since.
+			j.job = j.state[jobSection].Raw
+		}
+	}
 	if !job.SameRecord(j.state[jobSection].Raw, j.job) {
 		return fmt.Errorf("%s belongs to another job or to other data: use the job and the data that the run began with", name)
 	}

@@ -16,6 +16,7 @@ import (
 // of the round is recorded when the evaluation ends.
 type evaluation struct {
 	round        *watch.Round
+	inherited    bool // A previous coordinator closed the round, so its report is unknown.
 	version      uint64
 	clients      []int                  // ascending
 	answers      map[int]measure.Answer // by client; a lost client has the zero value
@@ -38,18 +39,20 @@ func (x *clients) evaluators(t uint64) []int {
 // asks for. An earlier evaluation ends here.
 func (x *clients) closed(d *ledger.Decision, r *watch.Round) {
 	x.endEvaluation()
+	x.steering.review(d.Step + 1)
 	var answers []measure.Answer
 	for rank := range r.Clients {
 		if d.Member(rank).Worker != "" {
 			made := x.c.shards[0].staged[stagedAt{rank, d.Step}]
-			answers = append(answers, measure.Answer{Examples: made.examples, Loss: made.loss, Metrics: measure.DecodeMetrics(made.metrics)})
+			answers = append(answers, made.answer())
+			x.noteFit(rank, d.Step, made)
 		} else if x.c.members.Lost(rank) {
 			r.Clients[rank].Outcome = watch.Failed
 		}
 	}
 	mean, _ := measure.Average(answers)
 	if r.Privacy == nil {
-		r.Loss, r.FitMetrics = mean.Loss, mean.Metrics
+		r.Loss, r.FitMetrics, r.FitSums = mean.Loss, mean.Metrics, mean.Lists
 	}
 	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.c.awake, asked: x.c.awake}
 	if len(d.Evaluators) == 0 {
@@ -67,7 +70,7 @@ func (x *clients) answered(m *wire.Message) {
 	if _, asked := slices.BinarySearch(e.clients, number); !asked || e.answers[number].Examples > 0 {
 		return
 	}
-	e.answers[number] = measure.Answer{Examples: min(m.Examples, x.c.cfg.MaxExamples), Loss: m.Loss, Metrics: measure.DecodeMetrics(m.Text)}
+	e.answers[number] = measure.DecodeAnswer(min(m.Examples, x.c.cfg.MaxExamples), m.Loss, m.Text)
 	if len(e.answers) == len(e.clients) {
 		x.endEvaluation()
 	}
@@ -101,7 +104,7 @@ func (x *clients) tickEvaluation(now time.Duration) {
 		}
 	}
 	limit := c.cfg.Patience.Deadline
-	if limit == 0 && !x.patient() && c.ends(e.version) { // No later round will end the evaluation.
+	if limit == 0 && !x.patient() && (c.ends(e.version) || c.cfg.Steered) { // No later round will end the evaluation.
 		limit = c.cfg.WorkerTimeout
 	}
 	if len(e.answers) == len(e.clients) || limit > 0 && now-e.began >= limit || c.led.Halted || c.stop.givenUp && now-e.began > stopPatience {
@@ -120,6 +123,7 @@ func (x *clients) endEvaluation() {
 		answers = append(answers, e.answers[number])
 	}
 	e.round.SetEvaluation(answers)
+	x.steering.evaluations = e.answers
 	for _, v := range e.round.ClientValues() {
 		x.c.outs = append(x.c.outs, Out{Kind: NoteStep, Step: e.version / x.c.cfg.Phases, Text: v.Name, Losses: []float64{v.Value}})
 	}
@@ -129,9 +133,10 @@ func (x *clients) endEvaluation() {
 // dropEvaluation records the round that was waiting for an evaluation, and discards the answers. The curves get no values,
 // because a rollback may have undone the round.
 func (x *clients) dropEvaluation() {
-	if e := x.evaluation; e != nil {
-		x.c.outs, x.evaluation = append(x.c.outs, Out{Kind: NoteRound, Round: e.round}), nil
+	if e := x.evaluation; e != nil && !e.inherited {
+		x.c.outs = append(x.c.outs, Out{Kind: NoteRound, Round: e.round})
 	}
+	x.evaluation = nil
 }
 
 // patient reports whether the job waits for every live client, however slow it is.
@@ -146,5 +151,5 @@ func (x *clients) delaysClose() bool { return x != nil && x.evaluation != nil &&
 // delaysCheckpoint reports whether the checkpoint at step must wait for the evaluation of its model. The checkpoint may
 // end the job, and with it the clients. x may be nil.
 func (x *clients) delaysCheckpoint(step uint64) bool {
-	return x != nil && x.evaluation != nil && x.evaluation.version == step && (x.patient() || x.c.ends(step))
+	return x != nil && (x.awaitsAnswer(step) || x.evaluation != nil && x.evaluation.version == step && (x.patient() || x.c.ends(step)))
 }

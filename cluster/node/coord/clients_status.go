@@ -51,6 +51,9 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	if c.led.Open {
 		return c.forRanks(now)
 	}
+	if w := x.forSteering(now); w != nil {
+		return w
+	}
 	if !x.tooFew() || c.led.Timeline > 0 && c.ends(c.led.Next) {
 		return nil
 	}
@@ -68,6 +71,9 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	}
 	if len(w.Names) > 0 {
 		w.Hint = "Registered, but not connected: " + watch.List(w.Names) + ". "
+	}
+	if n := x.available(); c.cfg.Registration.MinAvailable > len(x.numbers) && n > 0 && (c.led.Timeline > 0 || c.cfg.Privacy != nil) {
+		w.Hint += fmt.Sprintf("To go on with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
 	}
 	if c.cfg.Own {
 		w.Hint += watch.OwnClients + "."

@@ -71,7 +71,10 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 			return nil
 		}
 		if c.clients != nil {
-			d.Evaluators = c.clients.evaluators(t)
+			d.Evaluators, d.Steered = c.clients.evaluators(t), c.cfg.Steered
+		}
+		if c.members.Draws() {
+			return c.closeOrHalt(d)
 		}
 		return d
 	case round.Fails:

@@ -39,6 +39,9 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if !c.Leads() {
 		return c.dueLead()
 	}
+	if d := c.clients.dueRemove(); d != nil {
+		return d
+	}
 	if c.led.Halted && !c.resume {
 		return c.dueWhileHalted(now)
 	}
@@ -59,6 +62,9 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 		return d
 	}
 	if d := c.dueView(now); d != nil {
+		return d
+	}
+	if d := c.clients.dueSteer(now); d != nil {
 		return d
 	}
 	if d := c.dueCheckpoint(now); d != nil {

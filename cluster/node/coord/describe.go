@@ -48,6 +48,11 @@ func describe(d *ledger.Decision, made uint64) string {
 		return s
 	case ledger.Register:
 		return describeRegisters(d)
+	case ledger.Steer:
+		if d.Ends {
+			return fmt.Sprintf("the steering process ends the job after round %d", made)
+		}
+		return fmt.Sprintf("the steering process has answered about round %d", made)
 	case ledger.Count:
 		n := 0
 		for _, m := range d.Ranks {
@@ -76,6 +81,9 @@ func describe(d *ledger.Decision, made uint64) string {
 
 // describeRegisters names the clients that d registers, with their numbers.
 func describeRegisters(d *ledger.Decision) string {
+	if r := d.Removal; r != nil {
+		return fmt.Sprintf("removed %s, which frees the number %d", r.Name, r.Number)
+	}
 	var clients []string
 	for _, r := range d.Registers {
 		clients = append(clients, fmt.Sprintf("%s as client %d", r.Name, r.Number))

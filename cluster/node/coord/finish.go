@@ -14,8 +14,14 @@ const finishReason = "a worker ends the training"
 // stop, and a rollback or a new coordinator cancels it. The caller therefore repeats it until the stop is decided.
 func (c *Coordinator) RequestFinish(updates uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
+	c.wantFinish(updates, now)
+	return c.outs
+}
+
+// wantFinish implements [Coordinator.RequestFinish].
+func (c *Coordinator) wantFinish(updates uint64, now time.Duration) {
 	if c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.led.Stopped || c.stop.wanted {
-		return nil
+		return
 	}
 	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, finishReason, false, 0
 	c.stop.at = max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.reached())
@@ -23,7 +29,6 @@ func (c *Coordinator) RequestFinish(updates uint64, now time.Duration) []Out {
 		c.shards[i].held = false
 	}
 	c.askHold(now)
-	return c.outs
 }
 
 // finishes reports whether the requested stop is one that finishes the job.

@@ -23,6 +23,9 @@ func (c *Coordinator) lastStep() uint64 {
 	return c.led.Next + p.MaxRounds - min(p.MaxRounds, c.led.Spent.Charged())
 }
 
+// budgetSpent reports whether the job is private, and its budget pays for no further round.
+func (c *Coordinator) budgetSpent() bool { return c.lastStep() == c.led.Next }
+
 // stopAtBudget starts to stop a job whose budget does not pay for its next round. It halts a private job whose
 // coordinator was given no key.
 func (c *Coordinator) stopAtBudget(now time.Duration) {

@@ -10,6 +10,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/ledger"
+	"tributary/watch"
 )
 
 // RequestResume resumes a stopped or halted job from its latest checkpoint, on a new timeline. If from is not empty, it
@@ -19,6 +20,9 @@ func (c *Coordinator) RequestResume(from string, now time.Duration) ([]Out, erro
 	c.outs = c.outs[:0]
 	if !c.led.Halted && (c.led.Timeline == 0 && from != "" || from == "" && (c.led.Finished || !c.led.Stopped || c.led.Moving)) {
 		return nil, errors.New("the job is neither stopped nor halted")
+	}
+	if c.budgetSpent() && (c.led.AtStop() || c.led.Finished) && !c.led.Halted && len(c.damaged) == 0 && c.reshard == 0 && !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" }) {
+		return nil, errors.New(watch.NoBudget(c.cfg.Job))
 	}
 	if from != "" {
 		id, ok := c.checkpointAt(from)

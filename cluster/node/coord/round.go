@@ -46,6 +46,9 @@ func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 			if x.Outcome = watch.Counted; made.examples == 0 {
 				x.Outcome = watch.Failed // its update reports no examples
 			}
+			if why := c.failure(d, rank); rejects(why) {
+				x.Outcome = why
+			}
 			x.Examples, x.Loss = int(made.examples), made.loss
 			examples += made.examples
 			out.Loss += float64(made.examples * made.loss)

@@ -26,6 +26,8 @@ type worker struct {
 	// client is true if the worker is ready to train as a registered client, with the number asksFor, or any if that is −1.
 	client  bool
 	asksFor int
+	// mutedUntil is the time until which its heartbeats do not make it a client, because its file was revoked.
+	mutedUntil time.Duration
 }
 
 // join handles a worker's request to join. A repeated request from the same process (the same nonce) gets the same

@@ -12,6 +12,7 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/measure"
+	"tributary/round"
 	"tributary/watch"
 	"tributary/worker"
 )
@@ -22,6 +23,9 @@ type federatedRequest struct {
 	Client     *int              `json:"client"`     // client: the number that it asks for, if any
 	Replace    bool              `json:"replace"`    // client: take over from a process with the same name
 	Result     callResult        `json:"result"`     // return
+	Hooks      []string          `json:"hooks"`      // simulate, steer: the methods that the user's hooks have
+	// FrozenDigests, in submit, has the digest of each frozen tensor by name. It is nil if the client does not know them.
+	FrozenDigests map[string]string `json:"frozen_digests"`
 }
 
 // federatedReply holds the fields of the replies to those requests.
@@ -39,14 +43,23 @@ type call struct {
 	Config  map[string]any  `json:"config,omitempty"`  // fit, evaluate
 	Result  *watch.Round    `json:"result,omitempty"`  // round
 	Tensors []layout.Tensor `json:"tensors,omitempty"` // check
+	// FrozenDigests belongs to check.
+	FrozenDigests map[string]string `json:"frozen_digests,omitzero"`
+	Clients       []int             `json:"clients,omitempty"`  // configure, aggregate
+	Question      *round.Question   `json:"question,omitempty"` // after_round
 }
 
 // callResult is the parent's answer to a call.
 type callResult struct {
-	Failed   bool               `json:"failed"` // The parent has logged why. The reason does not leave its machine.
-	Examples float64            `json:"examples"`
-	Loss     *float64           `json:"loss"`
-	Metrics  map[string]float64 `json:"metrics"`
+	Failed   bool                 `json:"failed"` // The parent has logged why.
+	Reason   string               `json:"reason"` // the kind of failure, which quotes no data and may leave the site
+	Examples float64              `json:"examples"`
+	Loss     *float64             `json:"loss"`
+	Metrics  map[string]float64   `json:"metrics"`
+	Lists    map[string][]float64 `json:"lists"`
+	Choice   round.Choice         `json:"choice"`   // configure
+	Replaced bool                 `json:"replaced"` // aggregate: the memory holds the new parameters
+	Stop     bool                 `json:"stop"`     // after_round
 }
 
 // errCallFailed reports that the user's code has no result for a call.
@@ -114,7 +127,7 @@ func (p *parent) call(ctx context.Context, c call, params []float32) (callResult
 		return callResult{}, errUsage.errorf("%w: want the request %q after a call, got %.40q", worker.ErrSiteUnusable, opReturn, line)
 	}
 	if q.Result.Failed {
-		return callResult{}, errCallFailed
+		return callResult{}, &worker.SiteError{Reason: q.Result.Reason, Err: errCallFailed}
 	}
 	return q.Result, nil
 }
@@ -138,13 +151,15 @@ func (p *parent) readParams(params []float32) error {
 
 // Fit implements [worker.Site].
 func (p *parent) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[float32]) (measure.Answer, error) {
-	result, err := p.call(ctx, call{Method: "fit", Client: c.Client, Round: c.Round, Config: c.Config}, r.X)
+	result, err := p.call(ctx, call{Method: "fit", Client: c.Client, Round: c.Round, Config: c.ExactConfig}, r.X)
 	switch f := &p.spec.Federated; {
 	case err != nil:
 	case result.Examples > f.MaxExamples:
-		err = errUsage.errorf("fit returned %.0f examples, and federated.max_examples is %.0f: raise that field", result.Examples, f.MaxExamples)
+		err = &worker.SiteError{Reason: worker.TooManyExamples,
+			Err: errUsage.errorf("fit returned %.0f examples, and federated.max_examples is %.0f: raise that field", result.Examples, f.MaxExamples)}
 	case result.Loss == nil && f.Local.Loss == job.LossAtStart:
-		err = errUsage.errorf(`the job weights clients by their loss: return the loss of the received parameters from fit, as the metric "loss"`)
+		err = &worker.SiteError{Reason: "fit returned no loss",
+			Err: errUsage.errorf(`the job weights clients by their loss: return the loss of the received parameters from fit, as the metric "loss"`)}
 	default:
 		err = p.readParams(r.Delta)
 	}
@@ -157,19 +172,18 @@ func (p *parent) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[flo
 
 // Evaluate implements [worker.Site].
 func (p *parent) Evaluate(ctx context.Context, c worker.SiteCall, params []float32) (measure.Answer, error) {
-	result, err := p.call(ctx, call{Method: "evaluate", Client: c.Client, Round: c.Round, Config: c.Config}, params)
+	result, err := p.call(ctx, call{Method: "evaluate", Client: c.Client, Round: c.Round, Config: c.ExactConfig}, params)
 	return p.trimmed(result), err
 }
 
 // trimmed returns a result without the metrics that an answer cannot carry, and warns about them.
 func (p *parent) trimmed(r callResult) measure.Answer {
-	a := measure.Answer{Examples: r.Examples, Metrics: r.Metrics}
+	a := measure.Answer{Examples: r.Examples, Metrics: r.Metrics, Lists: r.Lists}
 	if r.Loss != nil {
 		a.Loss = *r.Loss
 	}
 	if dropped := a.Trim(); len(dropped) > 0 {
-		p.warnOnce("metrics", fmt.Sprintf("an answer has up to %d metrics, with names of up to %d bytes; these are left out: %.200s",
-			measure.MaxMetrics, measure.MaxMetricName, strings.Join(dropped, ", ")))
+		p.warnOnce("metrics", fmt.Sprintf("%s; these are left out: %.200s", measure.Limits(), strings.Join(dropped, ", ")))
 	}
 	return a
 }

@@ -34,7 +34,9 @@ func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error)
 			return r, err
 		}
 	}
-	if res.Ended == watch.Stopped {
+	if res.Ended == watch.Stopped && res.BudgetSpent {
+		r.Warning = fmt.Sprintf("job %q has ended before its last round, because its privacy budget is spent", q.Name)
+	} else if res.Ended == watch.Stopped {
 		r.Warning = fmt.Sprintf("job %q was stopped before its last round; after tributary resume, start this client again", q.Name)
 	}
 	return r, p.writeParams(res.Params)
@@ -64,7 +66,7 @@ func (p *parent) checkJob(ctx context.Context, rec *job.Record) error {
 		return errUsage.errorf("its clients do not run their own code: join it with worker run, or create a job with tributary.submit")
 	}
 	p.spec = rec.Spec
-	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors}, nil)
+	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors, FrozenDigests: rec.FrozenDigests}, nil)
 	return err
 }
 

@@ -216,7 +216,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 		return nil, false, refuseForNewJob(q.Saved, spec.Name)
 	}
 	rec = job.NewRecord(spec, nil)
-	rec.FrozenTensors = max(0, q.Frozen)
+	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
 	var values *admin.First
 	if q.Values {
 		values = &admin.First{Params: s.Memory, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.waiting}

@@ -63,6 +63,10 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 	if err != nil {
 		return r, err
 	}
+	hooks := p.hooks(q.Hooks)
+	if err := hooks.Check(rec.Spec); err != nil {
+		return r, errUsage.wrap(err)
+	}
 	if r.Dir, err = runFolder(q.Simulation, rec.Spec); err != nil {
 		return r, errUsage.wrap(err)
 	}
@@ -82,7 +86,7 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 		_, err := p.call(ctx, call{Method: "round", Round: x.Round, Result: x}, nil)
 		return err
 	}
-	custom := federated.Custom{Record: rec, Initial: initial, Site: p}
+	custom := federated.Custom{Record: rec, Initial: initial, Site: p, Hooks: hooks}
 	if q.Simulation.Central {
 		custom.Evaluate = p.evaluateCentrally
 	}
@@ -93,7 +97,7 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 		return r, err
 	}
 	summary, saveErr := rundir.SaveSimulation(r.Dir, rundir.Simulation{Record: rec, Layout: l, Params: params, Last: &last,
-		Measures: last.Measures, Took: time.Since(began)})
+		Measures: last.Measures, Took: time.Since(began), Ended: err == nil})
 	r.Digest = summary.Digest
 	return r, errors.Join(err, saveErr, p.writeParams(params))
 }

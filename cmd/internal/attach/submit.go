@@ -14,6 +14,7 @@ func (p *parent) submitFederated(ctx context.Context, q *request) (reply, error)
 	q.Values = true
 	rec, made, err := p.find(ctx, described.Spec, q)
 	if err == nil && !made {
+		described.Spec.Federated.Config = described.Spec.WithDefaultsOf(rec.Spec).Federated.Config
 		_, err = p.adopt(ctx, rec, described.Spec, q.Job)
 	}
 	return reply{opened: &opened{Made: made}}, err

@@ -54,6 +54,9 @@ func (c *ResumeCmd) Run(ctx context.Context) error {
 		if c.givesUp(&s) {
 			return c.giveUp(ctx, a, rec)
 		}
+		if s.BudgetSpent && s.Ended() && s.State != watch.Halted && s.WaitingFor == nil && shards == 0 {
+			return errors.New(watch.NoBudget(rec.Name))
+		}
 		if err := c.checkRoom(ctx, a, rec, &s); err != nil {
 			return err
 		}
@@ -229,6 +232,8 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 		return false
 	case s.State == watch.Finished:
 		fmt.Fprintln(w, finished(&s, rec))
+	case s.State == watch.Stopped && s.BudgetSpent:
+		fmt.Fprintln(w, watch.NoBudget(rec.Name))
 	case s.Ended():
 		fmt.Fprintf(w, "job %q was submitted before and is %s at step %d of %d; resume with: tributary resume %s\n", rec.Name, s.State, s.Step, s.Steps, shell.Quote(rec.Name))
 	default:
@@ -240,6 +245,9 @@ func sayStands(ctx context.Context, w io.Writer, link *cli.Link, rec *job.Record
 // finished returns a message that says that the job has finished, and what the user can do with it.
 func finished(s *watch.Status, rec *job.Record) string {
 	name := shell.Quote(rec.Name)
+	if s.BudgetSpent || rec.Spec.IsPrivate() && rec.Spec.Privacy.Noise == 0 { // Its noise spreads the budget over its rounds.
+		return fmt.Sprintf("job %q has finished after %d rounds; %s", rec.Name, s.Step, watch.NoBudget(rec.Name))
+	}
 	if rec.Spec.IsSearch() {
 		return fmt.Sprintf("job %q has finished. Save its trials and the best job: tributary model %s. %s", rec.Name, name, jobflags.MoreTrials)
 	}

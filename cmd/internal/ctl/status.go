@@ -76,6 +76,9 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 	if s.Privacy != nil {
 		fmt.Fprintf(w, "privacy\t%v; the budget is %v\n", s.Privacy, rec.Spec.Privacy.Epsilon)
 	}
+	if s.Participation != nil {
+		fmt.Fprintf(w, "updates\t%v\n", s.Participation)
+	}
 	if e := s.Embeddings; e != nil {
 		fmt.Fprintf(w, "embeddings\t%v\n", e)
 		for _, t := range e.Tables {

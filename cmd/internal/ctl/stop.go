@@ -9,6 +9,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/job"
+	"tributary/watch"
 )
 
 // StopCmd stops a job.
@@ -32,6 +33,10 @@ func (c *StopCmd) Run(ctx context.Context) error {
 			s, err := follow.StopJob(patience, link, rec)
 			if err != nil {
 				return err
+			}
+			if s.BudgetSpent {
+				fmt.Fprintln(cli.Out, watch.NoBudget(c.Job))
+				return nil
 			}
 			fmt.Fprintf(cli.Out, "job %q is %s at step %d of %d; resume with: tributary resume %s\n", c.Job, s.State, s.Step, s.Steps, c.Job)
 			return nil

@@ -221,4 +221,7 @@ func (p *Progress) clear() {
 func (p *Progress) Done(s *watch.Status) {
 	p.clear()
 	p.line(p.counted(s))
+	if x := s.Participation; x != nil && (x.Sites > 0 || x.Failed+x.Rejected > 0) {
+		fmt.Fprintln(p.out, x)
+	}
 }

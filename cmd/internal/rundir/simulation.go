@@ -20,6 +20,7 @@ type Simulation struct {
 	Last     *watch.Round // the last complete round
 	Measures []measure.Value
 	Took     time.Duration
+	Ended    bool // The run has finished, even if a hook ended it before its last round.
 }
 
 // SaveSimulation writes the model and the summary of a simulated run into dir, and returns the summary. If the run has
@@ -34,7 +35,7 @@ func SaveSimulation(dir string, r Simulation) (Summary, error) {
 		Timeline: 1, Numerics: spec.Numerics(), Digest: checkpoint.Digest(r.Params), Measures: r.Measures,
 		Classified: ClassifierMeasures(r.Measures), Seconds: r.Took.Seconds(), Parameters: r.Layout.P, Seed: spec.Seed, Privacy: r.Last.Privacy,
 	}
-	if s.Step < s.Steps {
+	if s.Step < s.Steps && !r.Ended {
 		s.State = watch.Stopped
 	}
 	if err := SaveJSON(filepath.Join(dir, SummaryFile), s); err != nil || s.State != watch.Finished {

@@ -5,17 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
 	"tributary/comm/keys"
+	"tributary/job"
+	"tributary/ledger"
 )
 
-// updateCluster records in the coordination store that the brokers have all revocations. The revocations hold whether or
-// not that succeeds, so a failure is only a warning.
+// updateCluster records in the coordination store that the brokers have all revocations, and frees the
+// places of a revoked site. The revocations hold whether or not that succeeds, so a failure is only a warning.
 func (c *KeysCmd) updateCluster(ctx context.Context, folder *keys.Folder) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
@@ -44,5 +49,31 @@ func (c *KeysCmd) updateStore(ctx context.Context, folder *keys.Folder) error {
 		return err
 	}
 	defer store.Close()
-	return admin.SetRevocationsInDoubt(ctx, store, false)
+	if err := admin.SetRevocationsInDoubt(ctx, store, false); err != nil || c.Revoke == "" {
+		return err
+	}
+	jobs, err := admin.Jobs(ctx, store)
+	for _, rec := range jobs {
+		err = errors.Join(err, c.freePlace(ctx, nc, store, rec))
+	}
+	return err
+}
+
+// freePlace removes the revoked site from a job that has not finished, if it is registered there.
+func (c *KeysCmd) freePlace(ctx context.Context, nc *nats.Conn, store authority.Authority, rec *job.Record) error {
+	if !rec.Spec.HasRegisteredClients() {
+		return nil
+	}
+	decided, err := admin.ReadDecided(ctx, store, rec.Name, ledger.State{})
+	if err != nil {
+		return err
+	}
+	if led := decided.Sum(); led.Finished || !slices.Contains(led.Clients, c.Revoke) {
+		return nil
+	}
+	if err := admin.RemoveSite(ctx, nc, rec, c.Revoke, false); err != nil {
+		return fmt.Errorf("job %q: %w", rec.Name, err)
+	}
+	fmt.Fprintf(cli.Out, "the place of %s in job %q is free\n", c.Revoke, rec.Name)
+	return nil
 }

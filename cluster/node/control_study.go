@@ -1,0 +1,52 @@
+package node
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"tributary/cluster/internal/ctl"
+	"tributary/cluster/node/coord"
+	"tributary/round"
+)
+
+// remove handles a request to remove a registered client. req holds the job's name, the client's name and optionally the
+// word "ban", separated by spaces. The reply reports whether the client is removed yet.
+func (n *Node) remove(req []byte) (any, error) {
+	name, args, _ := strings.Cut(string(req), " ")
+	site, option, _ := strings.Cut(args, " ")
+	var done atomic.Bool
+	_, err := n.request([]byte(name), func(cd *coordDriver) ([]coord.Out, error) {
+		outs, removed, err := cd.c.RequestRemove(site, option == "ban", cd.now())
+		done.Store(removed)
+		return outs, err
+	})
+	return done.Load(), err
+}
+
+// steer handles a poll of a steering process. req is the job's name, a space, and a [ctl.Poll] as JSON.
+func (n *Node) steer(req []byte) (any, error) {
+	name, text, _ := bytes.Cut(req, []byte(" "))
+	var poll ctl.Poll
+	if err := json.Unmarshal(text, &poll); err != nil {
+		return nil, fmt.Errorf("steer: %w", err)
+	}
+	var answer atomic.Pointer[ctl.Steering]
+	_, err := n.request(name, func(cd *coordDriver) (outs []coord.Out, err error) {
+		var q *round.Question
+		if poll.Submission != cd.job.rec.SubmissionID() {
+			err = fmt.Errorf("job %q was deleted and submitted again: start the steering process again", name)
+		} else {
+			outs, q, err = cd.c.RequestSteer(poll.Reply, cd.now())
+		}
+		a := &ctl.Steering{Question: q, Reason: cd.c.Ledger().Reason}
+		if _, a.State = cd.c.Progress(); err != nil {
+			a.Refusal = err.Error()
+		}
+		answer.Store(a)
+		return outs, nil
+	})
+	return answer.Load(), err
+}

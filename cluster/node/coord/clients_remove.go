@@ -1,0 +1,59 @@
+package coord
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/ledger"
+	"tributary/watch"
+)
+
+// revocationDelay is how long the heartbeats of a revoked site may still arrive.
+const revocationDelay = 3 * time.Second
+
+// RequestRemove requests that the named client's number is freed, and reports whether that has been decided. ban keeps
+// the name from registering again. A new coordinator forgets the request, so the caller repeats it until it is done.
+func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (outs []Out, done bool, err error) {
+	c.outs = c.outs[:0]
+	x := c.clients
+	if x == nil {
+		return nil, false, fmt.Errorf("job %q has no registered clients", c.cfg.Job)
+	}
+	number, registered := x.number(name)
+	switch {
+	case !registered && ban && !slices.Contains(c.led.Study.Banned, name):
+		names := slices.DeleteFunc(slices.Clone(c.led.Clients), func(name string) bool { return name == "" })
+		return nil, false, fmt.Errorf("no site %.64q is registered in job %q, which has %d: %s", name, c.cfg.Job, len(names), watch.List(names))
+	case !registered:
+		return nil, true, nil
+	case c.led.Finished:
+		return nil, false, fmt.Errorf("job %q has finished: make it longer before you remove a site", c.cfg.Job)
+	}
+	if w := c.workers[name]; w != nil && !ban { // Its file is revoked, so only delayed heartbeats can come.
+		w.alive, w.client, w.mutedUntil = false, false, now+revocationDelay
+		c.moves++
+	}
+	x.removal = &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}, Banned: ban}
+	c.decide(now)
+	return c.outs, false, nil
+}
+
+// dueRemove returns the decision that frees the number of a client whose removal was requested, or nil. x may be nil.
+func (x *clients) dueRemove() *ledger.Decision {
+	if x == nil || x.removal == nil {
+		return nil
+	}
+	if x.c.led.ClientName(x.removal.Number) != x.removal.Name {
+		x.removal = nil
+		x.c.moves++
+		return nil
+	}
+	return &ledger.Decision{Kind: ledger.Register, Removal: x.removal}
+}
+
+// removed reports whether the client that the open round invited at rank has lost its number since.
+func (x *clients) removed(rank int) bool {
+	led := &x.c.led
+	return led.Ranks[rank].Worker != led.ClientName(led.Round.Clients[rank])
+}

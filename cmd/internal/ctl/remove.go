@@ -1,0 +1,36 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+
+	"tributary/cluster/admin"
+	"tributary/cluster/authority"
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
+	"tributary/comm"
+)
+
+// RemoveCmd is the command `remove`, which takes a site out of a federated job.
+type RemoveCmd struct {
+	Job  string `arg:"" help:"Name of the job."`
+	Site string `arg:"" help:"Name of the site. It cannot register under that name again."`
+	follow.ClusterFlags
+}
+
+// Run frees the site's place.
+func (c *RemoveCmd) Run(ctx context.Context) error {
+	if err := comm.ValidToken(c.Site); err != nil {
+		return fmt.Errorf("the site's name %w", err)
+	}
+	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
+		rec, err := follow.LoadJob(ctx, a, c.Job)
+		if err == nil {
+			err = admin.RemoveSite(ctx, link.NATS(), rec, c.Site, true)
+		}
+		if err == nil {
+			fmt.Fprintf(cli.Out, "%s is removed from job %q, and a new site can take its place; its earlier updates stay in the model\n", c.Site, c.Job)
+		}
+		return err
+	})
+}
