@@ -54,10 +54,12 @@ type Counts struct {
 	StaleWorkers   uint64 `json:"stale_workers"` // workers of a deleted job with the same name
 	Views          uint64 `json:"views"`
 	Timelines      uint64 `json:"timelines"`
-	Rounds         uint64 `json:"rounds"` // rounds that were opened
-	Voids          uint64 `json:"voids"`  // rounds that ended without a step
-	Late           uint64 `json:"late"`   // late clients that a round took over from the previous one
-	Twins          uint64 `json:"twins"`  // checkpoints that equal the result computed from the decisions alone
+	Rounds         uint64 `json:"rounds"`  // rounds that were opened
+	Voids          uint64 `json:"voids"`   // rounds that ended without a step
+	Late           uint64 `json:"late"`    // late clients that a round took over from the previous one
+	Steered        uint64 `json:"steered"` // rounds that a steering process answered
+	Removed        uint64 `json:"removed"` // sites that an operator removed
+	Twins          uint64 `json:"twins"`   // checkpoints that equal the result computed from the decisions alone
 	Cuts           uint64 `json:"cuts"`
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`
@@ -82,6 +84,8 @@ type Counts struct {
 func (c *Counts) add(o *Counts) {
 	c.Events += o.Events
 	c.Messages += o.Messages
+	c.Steered += o.Steered
+	c.Removed += o.Removed
 	c.Tensors += o.Tensors
 	c.SlowSends += o.SlowSends
 	c.Lost += o.Lost

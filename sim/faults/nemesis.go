@@ -22,6 +22,7 @@ func (w *world) begin() {
 		w.every(f.Away, n.unmount)
 	}
 	w.silenceBrokers()
+	w.beginStudy()
 	w.every(f.CoordRestart, func() { w.leader().restartCoord() })
 	w.every(w.plan.Moves.Rebalance, w.rebalance)
 	w.every(f.Full, w.fill)
@@ -209,7 +210,7 @@ func (w *world) rescue() {
 // tooFew reports whether the job has halted because too few clients finished in time in repeated attempts at a round.
 func (w *world) tooFew() bool {
 	led := &w.auth.led
-	return led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
+	return w.hadNoUpdates() || led.Halted && (w.plan.Waits.Deadline > 0 || w.plan.MinAvailable > 0) && strings.Contains(led.Reason, "too few clients")
 }
 
 // mayHalt reports whether this schedule has given the job a reason to halt, in which case the simulated operator

@@ -14,6 +14,7 @@ const firstSeedWithPrefixes = 1000
 // prepare computes a rank's contribution to the current work, and moves it to the memory from which it is sent.
 func (x *worker) prepare(rank int, state []byte) client.Contribution {
 	c := x.contribution(rank, state)
+	x.w.plan.failSite(&c, x.begun.timeline)
 	addBeside(&c, x.beside)
 	x.addRows(&c)
 	x.lay(&c)

@@ -49,6 +49,7 @@ func (p *Plan) registeredRecord(s *job.Spec) {
 	if p.MinAvailable > 0 {
 		s.Data.Name, s.Eval.Every, s.Federated.Local.Batch = job.LocalData, 1, job.DefaultLocalBatch
 		s.Federated.MinAvailableNodes, s.Federated.FractionEvaluate = p.MinAvailable, 0.7
+		s.Federated.Steered = p.Study.Steered
 	}
 }
 
@@ -74,7 +75,7 @@ func (x *worker) answer() {
 
 // ownClient checks that a registered client trains for itself only.
 func (a *audit) ownClient(x *worker, work *client.Work) {
-	if a.w.plan.MinAvailable == 0 {
+	if a.ownConfig(x, work); a.w.plan.MinAvailable == 0 || x.node == a.w.study.banned { // A removed site may not know it yet.
 		return
 	}
 	for _, number := range work.Clients {

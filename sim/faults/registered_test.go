@@ -11,6 +11,9 @@ func TestRegistered(t *testing.T) {
 			t.Errorf("seed %d: %s\n\t%s", r.Seed, r.Fault, r.Plan)
 		}
 	}
+	if total.Steered == 0 || total.Removed == 0 {
+		t.Errorf("%d steered rounds, %d removed sites: want some of each", total.Steered, total.Removed)
+	}
 	if total.Twins == 0 || total.Evaluated == 0 || total.Voids == 0 || total.WorkerCrashes == 0 {
 		t.Errorf("%d checkpoints compared, %d evaluations, %d aborted rounds, %d crashes: want some of each", total.Twins, total.Evaluated, total.Voids, total.WorkerCrashes)
 	}

@@ -70,6 +70,7 @@ func (a *audit) twin() [][]float32 {
 				_, work.Prev = w.handedOut(versions[on-1])
 			}
 			c := p.contribution(w, &work, rank, states[who])
+			p.failSite(&c, s.close.Timeline)
 			next[who] = c.State
 			addBeside(&c, beside[on])
 			x := aggregate.Contribution[float32]{Meta: aggregate.Meta{Rank: rank, Examples: c.Examples, Loss: c.Loss, Staleness: uint64(t) - on}, Null: c.Null}

@@ -146,6 +146,10 @@ func (x *worker) do(outs []client.Out) {
 	x.flush()
 	switch err := x.session.Err(); {
 	case err == nil, errors.Is(err, client.ErrDone), errors.Is(err, client.ErrStopped), errors.Is(err, client.ErrHalted) && (w.mayHalt() || w.plan.Tables.Memory > 0):
+	case errors.Is(err, wire.ErrForbidden) && x.node == w.study.banned:
+		x.node.away = true
+		x.leave()
+		return
 	case errors.Is(err, client.ErrReplaced):
 		w.log(x.name, "was replaced")
 		x.end()

@@ -130,8 +130,9 @@ type world struct {
 	severed     map[[2]string]time.Duration // until when the streams from one server to another are broken
 	stopped     bool                        // The job has stopped at an operator's request.
 	resumed     bool                        // The job was resumed after that.
-	failed      bool                        // The job has halted because a round failed repeatedly.
-	operating   bool                        // An operator's command is under way.
+	study       study
+	failed      bool // The job has halted because a round failed repeatedly.
+	operating   bool // An operator's command is under way.
 	fault       string
 	counts      Counts
 }
