@@ -106,6 +106,7 @@ func TestPrivateRollback(t *testing.T) {
 			t.Errorf("run %d is %s at round %d with %v; its model has %v", i+1, s.State, s.Step, s.Privacy, &got)
 		}
 	}
+	start(t, "resume", "ps", "resume", spec.Name, "--nats", r.url).fails("budget of job")
 	out := start(t, "status", "ps", "status", spec.Name, "--nats", r.url).succeeds()
 	if len(digests) != 3 || !strings.Contains(out, "the privacy budget is spent") || !strings.Contains(out, "against participants") {
 		t.Errorf("%d different models:\n%s", len(digests), out)

@@ -28,7 +28,7 @@ func RemoveSite(ctx context.Context, nc *nats.Conn, rec *job.Record, site string
 			return err
 		}
 		if !Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("job %q has not removed %s yet; see what it waits for: tributary status %[1]s", rec.Name, site)
+			return fmt.Errorf("job %q has not removed %s yet, because its decision is not stored: repeat this command", rec.Name, site)
 		}
 	}
 }

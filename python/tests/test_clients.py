@@ -135,6 +135,31 @@ class Clients(ClusterCase):
             tributary.run_client("empty", Regression(0), name="late")
         self.assertRegex("\n".join(logs.output), "ended before this site registered.*1 of 1 sites took part")
 
+    def test_fewer_sites_and_later_hooks(self):
+        class Leaving(Regression):
+            def fit(self, parameters, config):
+                return super().fit(parameters, config) if config["server_round"] == 1 else ([], 1, {})
+
+        class Hooks:
+            def after_round(self, round, arrays, metrics):
+                seen.append((round, list(metrics)))
+
+        seen = []
+        tributary.submit("fewer", Regression(0), federated=federated(2, 3))
+        with self.assertRaisesRegex(tributary.Invalid, "--set federated.steered=true"):
+            tributary.steer("fewer", Hooks())
+        with self.assertLogs("tributary", "WARNING"):
+            staying, leaving = self.start("fewer", Regression(0), 0), self.start("fewer", Leaving(1), 1)
+            self.assertIsInstance(leaving.exception(100), tributary.Invalid)
+            self.cluster.ps("remove", "fewer", "site-1")
+            until(lambda: "--set federated.min_available_nodes=1" in self.cluster.ps("status", "fewer"))
+            self.cluster.ps("stop", "fewer")
+            staying.result(100)
+        self.cluster.ps("resume", "fewer", "--set", "federated.min_available_nodes=1", "--set", "federated.steered=true")
+        steering = in_thread(tributary.steer, "fewer", Hooks())
+        self.assertEqual((self.start("fewer", Regression(0), 0).result(100)[2], steering.result(100)[2]), (7 + 3 * 3, 7 + 3 * 3))
+        self.assertEqual(seen, [(2, [0]), (3, [0])])
+
     def test_large_values_and_exact_configs(self):
         class Prices:
             def fit(_, parameters, config):

@@ -94,6 +94,11 @@ class Hooks(unittest.TestCase):
         whole = self.simulate(WorstTwo(self.folder()), **JOB)
         self.assertEqual((resumed.digest, asked), (whole.digest, [1, 2, 3, 4, 4, 5, 6]))
 
+    def test_configure_needs_rounds_without_late_clients(self):
+        with self.assertRaisesRegex(tributary.Invalid, "want closing.late: drop"):
+            self.simulate(WorstTwo(self.folder()), closing={"quorum": 2, "late": "count"}, **JOB)
+        self.assertEqual(len(self.simulate(WorstTwo(self.folder()), closing={"quorum": 2, "late": "drop"}, **JOB).rounds), 6)
+
     def test_refusals(self):
         def hooks(**methods):
             return type("Hooks", (), {name: staticmethod(f) for name, f in methods.items()})()

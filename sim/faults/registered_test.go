@@ -11,10 +11,27 @@ func TestRegistered(t *testing.T) {
 			t.Errorf("seed %d: %s\n\t%s", r.Seed, r.Fault, r.Plan)
 		}
 	}
-	if total.Steered == 0 || total.Removed == 0 {
-		t.Errorf("%d steered rounds, %d removed sites: want some of each", total.Steered, total.Removed)
-	}
 	if total.Twins == 0 || total.Evaluated == 0 || total.Voids == 0 || total.WorkerCrashes == 0 {
 		t.Errorf("%d checkpoints compared, %d evaluations, %d aborted rounds, %d crashes: want some of each", total.Twins, total.Evaluated, total.Voids, total.WorkerCrashes)
+	}
+}
+
+// TestStudies runs the first seeds whose steering process ends the job, whose sites fail, and whose operator removes a site.
+func TestStudies(t *testing.T) {
+	var total Counts
+	for _, has := range []func(Study) bool{func(s Study) bool { return s.StopAt > 0 }, func(s Study) bool { return s.Fails > 0 }, func(s Study) bool { return s.Removes }} {
+		for seed, left := uint64(Registered), 3; left > 0; seed++ {
+			if !has(NewPlan(seed).Study) {
+				continue
+			}
+			left--
+			r := Run(seed, nil)
+			if total.add(&r.Counts); !r.OK {
+				t.Errorf("seed %d: %s\n\t%s", r.Seed, r.Fault, r.Plan)
+			}
+		}
+	}
+	if total.Steered == 0 || total.Removed == 0 {
+		t.Errorf("%d steered rounds, %d removed sites: want some of each", total.Steered, total.Removed)
 	}
 }
