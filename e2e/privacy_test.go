@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"tributary/checkpoint"
 	"tributary/job"
@@ -106,7 +107,10 @@ func TestPrivateRollback(t *testing.T) {
 			t.Errorf("run %d is %s at round %d with %v; its model has %v", i+1, s.State, s.Step, s.Privacy, &got)
 		}
 	}
-	start(t, "resume", "ps", "resume", spec.Name, "--nats", r.url).fails("budget of job")
+	again := start(t, "resume", "ps", "resume", spec.Name, "--nats", r.url)
+	if code, _ := again.exits(time.Minute); code == 0 || !strings.Contains(again.output(), "no further round can run") {
+		t.Errorf("resume without a budget exits with %d: %s", code, again.output())
+	}
 	out := start(t, "status", "ps", "status", spec.Name, "--nats", r.url).succeeds()
 	if len(digests) != 3 || !strings.Contains(out, "the privacy budget is spent") || !strings.Contains(out, "against participants") {
 		t.Errorf("%d different models:\n%s", len(digests), out)
