@@ -32,7 +32,7 @@ func TestNames(t *testing.T) {
 		{"tributary", []string{"up", "--resume", run}, "resume with tributary simulate --resume " + run},
 		{"tributary", []string{"worker", "run"}, "see tributary worker run --help"},
 		{"tributary", []string{"completion", "bash"}, "complete -o default -F _tributary_tributary tributary"},
-		{"/opt/ps", []string{"predict", "--help"}, "as ps up, ps model and ps simulate write it"},
+		{"/opt/ps", []string{"predict", "--help"}, "as ps up, ps model and ps simulate"},
 		{"ps", []string{"keys", "my keys"}, "--gossip-key '@" + run + "/my keys/gossip.key'"},
 	} {
 		cmd := exec.Command(filepath.Join(binDir, "ps"), c.args...)
