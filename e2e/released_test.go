@@ -9,11 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -163,8 +165,10 @@ func (s *stored) cluster() {
 		case "private":
 			s.spentBudget(url, name)
 		case "tables":
-			if got, want := tensorData(s.t, file), tensorData(s.t, s.final(name)); !bytes.Equal(got, want) {
-				s.t.Errorf("%s: other rows than the old program's: %d bytes, want %d", name, len(got), len(want))
+			for _, tensor := range tensorNames(s.t, s.final(name)) { // The new file also has the last steps of rows that expire.
+				if got, want := tensorOf(s.t, file, tensor), tensorOf(s.t, s.final(name), tensor); !bytes.Equal(got, want) {
+					s.t.Errorf("%s: %s differs from the old program's: %d bytes, want %d", name, tensor, len(got), len(want))
+				}
 			}
 		default:
 			s.reached(name, file, numerics)
@@ -185,13 +189,14 @@ func (s *stored) spentBudget(url, name string) {
 	}
 }
 
-// tensorData returns the bytes of all tensors in a safetensors file, whatever their types.
-func tensorData(t *testing.T, file string) []byte {
+// tensorNames returns the names of the tensors in a safetensors file.
+func tensorNames(t *testing.T, file string) []string {
 	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b[8+binary.LittleEndian.Uint64(b):]
+	closed(t, err)
+	var head map[string]any
+	closed(t, json.Unmarshal(b[8:8+binary.LittleEndian.Uint64(b)], &head))
+	delete(head, "__metadata__")
+	return slices.Collect(maps.Keys(head))
 }
 
 func (s *stored) final(name string) string {

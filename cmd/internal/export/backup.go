@@ -48,7 +48,7 @@ type entry struct {
 // Backup writes checkpoint c to w as a backup. record is the job's record as the store has it.
 func Backup(ctx context.Context, c *admin.Checkpoint, record []byte, w io.Writer) error {
 	name := c.Record.Name
-	if c.Plan.Privacy != nil && (!c.State.Rests() || c.State.Moving) {
+	if c.Plan.Privacy != nil && !c.State.Finished && !c.State.Halted && (!c.State.AtStop() || c.State.Moving) {
 		return fmt.Errorf("job %q is private and running, and a backup would not count the budget that it spends from now on: run tributary stop %[1]s first", name)
 	}
 	stored, err := plan.Compiler{}.Decode(record)
@@ -78,6 +78,7 @@ func Backup(ctx context.Context, c *admin.Checkpoint, record []byte, w io.Writer
 func portable(s ledger.State) *ledger.Record {
 	s.N, s.RestoredAt, s.Cuts, s.Left = 1, 0, []ledger.CheckpointID{s.Newest()}, nil
 	s.Ranks, s.Since, s.Out, s.Counted, s.Closed = nil, nil, nil, nil, nil
+	s.Open, s.Round = false, nil // An open round has spent nothing, and a restoration would charge it.
 	return &ledger.Record{State: s}
 }
 
