@@ -107,7 +107,7 @@ class Sessions(unittest.TestCase):
         with self.assertRaisesRegex(ValueError, "rank 0, step 0: the loss is NaN"):
             s.push(0, {"w": np.zeros(3)}, loss=float("nan"))
         with self.assertRaisesRegex(TypeError, "arrays by name"):
-            tributary.join("x", [np.zeros(3)])
+            tributary.join("x", np.zeros(3), nats=self.cluster.nats)
         with mock.patch.dict(os.environ, TRIBUTARY_WAIT="1s"), self.assertRaisesRegex(tributary.TributaryError, "no broker at nats://127.0.0.1:1.*tributary broker"):
             tributary.join("x", {"w": np.zeros(1)}, nats="nats://127.0.0.1:1", settings={}, worker="w")
 
