@@ -103,7 +103,7 @@ func findSlot(spec *optim.Spec, t *layout.Tensor, e stateEntry) (*layout.Tensor,
 	return t, i, nil
 }
 
-// readSection reads n numbers of the memory, from number at on, into a section of float64.
+// readSection converts n float32 values of the shared memory, starting at index at, into a section of float64.
 func readSection(memory io.ReaderAt, name string, at, n int) (snapshot.Section, error) {
 	x := make([]float32, n)
 	if _, err := memory.ReadAt(raw(x), 4*int64(at)); err != nil {
@@ -125,14 +125,14 @@ type assembled struct {
 	pieces []piece // ascending, without gaps
 }
 
-// piece is a run of numbers, which begins at number at.
+// piece is a range of float32 values that starts at index at.
 type piece struct {
 	at, len int
 	from    int // the first number in the memory; −1 if all numbers are fill
 	fill    float32
 }
 
-// addSlot appends a slot for all tensors, from number at on.
+// addSlot appends one slot of optimizer state for all tensors. Its values start at index at of the shared memory.
 func (a *assembled) addSlot(l *layout.Layout, slot *optim.Slot, given map[*layout.Tensor]int, at int) {
 	for i := range l.Tensors {
 		t := &l.Tensors[i]

@@ -154,7 +154,8 @@ func (c *ResumeCmd) givesUp(s *watch.Status) bool {
 	return (waits || s.State == watch.Finished) && len(c.Set) == 1 && strings.HasPrefix(c.Set[0], "timeouts.replace=") && c.From == "" && c.Shards == nil
 }
 
-// giveUp amends the job with the new timeouts.replace. Its servers restart their parts from the latest checkpoint.
+// giveUp stores a new timeouts.replace in the job's record, so that the job stops waiting for a missing server. The
+// other servers then restart the job's shards and its coordinator from the latest checkpoint.
 func (c *ResumeCmd) giveUp(ctx context.Context, a authority.Authority, rec *job.Record) error {
 	now, err := c.changed(ctx, a, rec)
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 // bestSettingsFile holds the settings of the best trial of a command.
 const bestSettingsFile = "best.json"
 
-// saveBestCommand writes the settings of the best trial of a command, and prints the command that repeats it without the search's budget.
+// saveBestCommand writes the settings of the best trial of a command, and prints the command that repeats it. That
+// command has the search's number of steps only if its arguments contain {steps}.
 func saveBestCommand(prefix string, s *job.Spec, best *search.Row, say func(string, ...any)) error {
 	x := s.Search
 	settings := map[string]any{}
