@@ -143,7 +143,7 @@ func (r *fixed[T]) Combine(k *Step, s *Span[T]) {
 		clear(sum)
 		vec.AddRounded(sum, s.Rows[:k.M], lo, k.Coef[:k.M])
 		vec.FromFixed(out, sum, k.Coef[k.M])
-		if r.unbounded && slices.ContainsFunc(s.Rows[:k.M], func(x []T) bool { return x != nil && vec.MaxAbs(x[lo:lo+len(out)]) > r.bound*Traveled }) {
+		if r.unbounded && slices.ContainsFunc(s.Rows[:k.M], func(x []T) bool { return x != nil && vec.MaxAbs(x[lo:lo+len(out)]) > float64(r.bound*Traveled) }) {
 			r.combineLarge(k, s, lo, lo+len(out))
 		}
 	}
@@ -158,7 +158,7 @@ func (r *fixed[T]) combineLarge(k *Step, s *Span[T], lo, hi int) {
 				largest = max(largest, math.Abs(float64(x[j])))
 			}
 		}
-		if !(largest > r.bound*Traveled) {
+		if !(largest > float64(r.bound*Traveled)) {
 			continue
 		}
 		_, shift := math.Frexp(largest / r.bound)

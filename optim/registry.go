@@ -174,7 +174,7 @@ func within(rule, name string, err error) error {
 	if h := (*HyperError)(nil); errors.As(err, &h) {
 		name += "." + h.Name
 	}
-	return mistake.Of(err).Wrap(&HyperError{rule, name, text})
+	return mistake.Of(err).Mark(&HyperError{rule, name, text})
 }
 
 // registry is the one piece of global state: a rule is one file, which
@@ -239,7 +239,7 @@ func (d *Def) Resolve(hyper map[string]any) (Values, error) {
 			if len(known) == 0 {
 				text = fmt.Sprintf("%s has no hyper-parameters: leave out %q", d.Name, n)
 			}
-			errs = append(errs, mistake.UnknownHyper.Wrap(&HyperError{d.Name, n, text}))
+			errs = append(errs, mistake.UnknownHyper.Mark(&HyperError{d.Name, n, text}))
 			continue
 		}
 		x, err := d.Hypers[i].check(hyper[n])

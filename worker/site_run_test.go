@@ -144,8 +144,9 @@ func TestRoundsContinueWithoutFailingSites(t *testing.T) {
 	if r.FitMetrics["added"] != 1.5 || r.Judges != 2 || r.ClientMetrics["first"] != 13 || r.ClientMetrics["round"] != 2 {
 		t.Errorf("recorded %+v", r)
 	}
+	outcomes := []string{watch.Counted, watch.Counted, watch.Failed, watch.NotFinite, watch.Failed, watch.Failed}
 	for _, c := range r.Clients {
-		if (c.Outcome == watch.Failed) != (c.Client >= 2) {
+		if c.Outcome != outcomes[c.Client] {
 			t.Errorf("recorded %+v", c)
 		}
 	}

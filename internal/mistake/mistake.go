@@ -4,6 +4,10 @@ package mistake
 import (
 	"errors"
 	"fmt"
+	"reflect"
+	"runtime"
+	"sync"
+	"weak"
 )
 
 // Kind is a class of errors.
@@ -35,13 +39,47 @@ func (k Kind) Wrap(err error) error {
 	return &classified{err, k}
 }
 
+// marks holds the kinds that [Kind.Mark] gave, by a weak pointer to the error.
+var marks sync.Map
+
+// Mark gives kind k to err, which must point to a struct, and returns err itself. It is for exported types of errors:
+// callers may assert such a type, and may write its literals without keys, so it can get neither a wrapper nor a field.
+func (k Kind) Mark(err error) error {
+	address := (*byte)(reflect.ValueOf(err).UnsafePointer())
+	key := weak.Make(address)
+	marks.Store(key, k)
+	runtime.AddCleanup(address, func(key weak.Pointer[byte]) { marks.Delete(key) }, key)
+	return err
+}
+
+// kindOf returns the first kind in the tree of err.
+func kindOf(err error) Kind {
+	if v := reflect.ValueOf(err); v.Kind() == reflect.Pointer && !v.IsNil() {
+		if k, _ := marks.Load(weak.Make((*byte)(v.UnsafePointer()))); k != nil && k != Other {
+			return k.(Kind)
+		}
+	}
+	switch e := err.(type) {
+	case *classified:
+		return e.kind
+	case interface{ Unwrap() error }:
+		return kindOf(e.Unwrap())
+	case interface{ Unwrap() []error }:
+		for _, inner := range e.Unwrap() {
+			if k := kindOf(inner); k != Other {
+				return k
+			}
+		}
+	}
+	return Other
+}
+
 // Of returns the kind of the first of the values that is an error with a kind, or Other. The values may be the
 // arguments of a format.
 func Of(values ...any) Kind {
 	for _, x := range values {
-		var e *classified
-		if err, ok := x.(error); ok && errors.As(err, &e) {
-			return e.kind
+		if err, ok := x.(error); ok && kindOf(err) != Other {
+			return kindOf(err)
 		}
 	}
 	return Other

@@ -127,7 +127,7 @@ class Hooks(unittest.TestCase):
         want = self.simulate(WorstTwo(simulated), **JOB)
 
         def start(code):
-            process = subprocess.Popen([sys.executable, "-c", "import os, tributary, test_hooks as t; " + code], cwd=HERE, stderr=subprocess.DEVNULL)
+            process = subprocess.Popen([sys.executable, "-c", f"import os, sys; sys.path.insert(0, {str(HERE)!r}); import tributary, test_hooks as t; {code}"])
             self.addCleanup(lambda: (process.kill(), process.wait()))
             return process
 

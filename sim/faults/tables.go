@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -25,6 +26,12 @@ type Tables struct {
 	Initial int             // The tables start with rows for the first Initial ids.
 	// Padded gives the job its 64 or more chunks. Most jobs keep the plan's few chunks, which is ten times as fast.
 	Padded bool
+}
+
+// String describes the tables without the address in [job.Embedding.Admit], which differs between runs.
+func (t Tables) String() string {
+	text, _ := json.Marshal(t) // The fields are plain data.
+	return string(text)
 }
 
 func (p *Plan) hasTables() bool { return len(p.Tables.Each) > 0 }

@@ -227,7 +227,7 @@ func TestResume(t *testing.T) {
 	// A run does not resume with a different job.
 	dir := t.TempDir()
 	run(t, task(t, impatient), Options{Dir: dir})
-	if _, _, err := Run(t.Context(), task(t, impatient, "seed=2"), Options{Dir: dir, Resume: true}, nil); err == nil || !strings.Contains(err.Error(), "is of another job") {
+	if _, _, err := Run(t.Context(), task(t, impatient, "seed=2"), Options{Dir: dir, Resume: true}, nil); err == nil || !strings.Contains(err.Error(), "belongs to another job") {
 		t.Errorf("resumed as another job: %v", err)
 	}
 }
