@@ -38,7 +38,7 @@ func (s *Source) useGivenSchema(set *Set) error {
 			s.SchemaFile, examples.N, set.Train.N, s.Path, strings.Join(notes, "; "))
 	}
 	examples.Owner, examples.Beside = set.Train.Owner, set.Train.Beside
-	set.Train, set.Schema, set.SchemaNotes = examples, schema, notes
+	set.Train, set.Schema, set.Summary.SchemaNotes = examples, schema, notes
 	set.Digest, err = digest(schema, examples)
 	return err
 }

@@ -28,8 +28,8 @@ func TestGivenSchemaHidesTheRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, _ := json.Marshal(set.Schema); strings.Contains(string(text), "huntington") || strings.Contains(string(text), "140") || len(set.SchemaNotes) == 0 {
-		t.Errorf("schema %s, notes %q", text, set.SchemaNotes)
+	if text, _ := json.Marshal(set.Schema); strings.Contains(string(text), "huntington") || strings.Contains(string(text), "140") || len(set.Summary.SchemaNotes) == 0 {
+		t.Errorf("schema %s, notes %q", text, set.Summary.SchemaNotes)
 	}
 	for i, owner := range set.Train.Owner {
 		want := [][]float32{{0.5, 0, 1}, {2, 0.5, 0.5}}[owner]

@@ -27,6 +27,8 @@ type Summary struct {
 	Numbered []string `json:"-"`
 	// Reading is the version of the rules by which the file was read.
 	Reading int `json:"-"`
+	// SchemaNotes report the cells that were replaced because they do not fit [Source.SchemaFile].
+	SchemaNotes []string `json:"-"`
 
 	converted []string // notes on the text
 }

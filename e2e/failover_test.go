@@ -253,6 +253,12 @@ func TestFinishedOutlives(t *testing.T) {
 	drained := r.status().Coordinator
 	r.command("drain", drained).succeeds()
 	r.destroy(drained)
-	r.destroy(r.until("another one coordinates", func(s *watch.Status) bool { return s.Ended() }).Coordinator)
+	lost := r.until("another one coordinates", func(s *watch.Status) bool { return s.Ended() }).Coordinator
+	r.destroy(lost)
+	// The model can be read from the copies at once. The test also reads the owners' folders, so it waits for new owners.
+	r.command("model", r.spec.Name, "--no-eval", "-o", filepath.Join(t.TempDir(), "model.safetensors")).succeeds()
+	r.until("the last server owns all shards", func(s *watch.Status) bool {
+		return s.Ended() && !slices.Contains(admin.WhereIs(t.Context(), r.nats, r.rec).Owners, lost)
+	})
 	same(t, r.final(), want)
 }

@@ -73,7 +73,7 @@ bacth: 32
 // TestClusterMistakes: mistakes that only a running cluster can tell.
 func TestClusterMistakes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "name=mistakes", "steps=1000000", "servers=1", "workers=1"))
+	r := newRig(t, smallJob(t, "name=mistakes", "steps=1000000", "servers=1", "workers=1", "checkpoint.every=500000"))
 	first := r.worker("w1")
 	r.atStep(3)
 	fails := func(name, bin string, args []string, want string) {
@@ -85,7 +85,7 @@ func TestClusterMistakes(t *testing.T) {
 	}
 	fails("status", "ps", []string{"status", "nosuch"}, `no such job: "nosuch"`)
 	fails("stop", "ps", []string{"stop", "nosuch"}, `no such job: "nosuch"`)
-	fails("model", "ps", []string{"model", "mistakes", "--no-eval"}, "has no checkpoint yet: the first is due at step 10")
+	fails("model", "ps", []string{"model", "mistakes", "--no-eval"}, "has no checkpoint yet: the first is due at step 500000")
 	fails("resume", "ps", []string{"resume", "mistakes"}, "the job is neither stopped nor halted")
 	fails("another job", "ps", []string{"submit", write(t, smallJob(t, "name=mistakes", "steps=7", "servers=1"))}, "another job of this name exists")
 	fails("up beside servers", "ps", []string{"up", "--set", "name=other", "--dir", filepath.Join(t.TempDir(), "run")}, "has servers already (ps-1), and ps up brings its own")

@@ -41,8 +41,13 @@ func (r *Record) format() int {
 	return r.Spec.format()
 }
 
-// NewestFormat is the newest format of records that this program reads.
-const NewestFormat = recordFormat
+// MaxFormat returns the newest format of records that this program reads.
+func MaxFormat() int { return recordFormat }
+
+// NewestFormat is the newest format of records that release 0.2.0 reads.
+//
+// Deprecated: Use [MaxFormat], which rises with new formats.
+const NewestFormat = 5
 
 // ReadableBy reports whether a server that announces the given newest format can run the job, if it is submitted now.
 // Programs that read up to the format of private jobs announce none.

@@ -25,7 +25,7 @@ func TestTrialArguments(t *testing.T) {
 }
 
 func TestEverySettingReachesTheCommand(t *testing.T) {
-	c := &Config{Steps: 50, Version: Version, Over: []Dimension{{Field: "lr", From: 0, To: 1}, {Field: "amp", Values: []Value{"", "--amp"}}}}
+	c := &Config{Steps: 50, Version: StrictVersion, Over: []Dimension{{Field: "lr", From: 0, To: 1}, {Field: "amp", Values: []Value{"", "--amp"}}}}
 	for command, want := range map[string][2]string{
 		"train":                {"train --lr=0.25 --steps=50", "train --lr=0.25 --amp --steps=50"},
 		"train -r {lr}":        {"train -r 0.25 --steps=50", "train -r 0.25 --amp --steps=50"},

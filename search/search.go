@@ -42,8 +42,9 @@ type Config struct {
 	Version int `json:"version,omitempty" yaml:"version,omitempty"`
 }
 
-// Version is the [Config.Version] of new searches. Version 0 may repeat settings while others are untried.
-const Version = 2
+// Version is the [Config.Version] of the searches of release 0.2.0. Version 0 may repeat settings while others are
+// untried. New searches have [StrictVersion].
+const Version = 1
 
 // StrictVersion is the first version that passes every setting to a command, refuses output that can be read in several
 // ways, and fits its surrogate model to a sample of the results.

@@ -36,7 +36,7 @@ func TestNoSettingsTwiceWhileOthersAreUntried(t *testing.T) {
 		{two, {From: 0.1, To: 1}}} {
 		for _, method := range Methods() {
 			for seed := range uint64(3) {
-				c := &Config{By: method.Name, Parallel: 4, Over: over, Minimise: "loss", Version: Version}
+				c := &Config{By: method.Name, Parallel: 4, Over: over, Minimise: "loss", Version: StrictVersion}
 				c.Trials = int(math.Min(c.Size()+2, 22))
 				rows := run(t, c, seed)
 				if method.Seeds { // later steps repeat settings with new seeds
@@ -61,7 +61,7 @@ func TestVersion1KeepsItsTrials(t *testing.T) {
 }
 
 func TestSurrogateIsFittedToBestAndWorst(t *testing.T) {
-	q := Request{Config: &Config{Version: Version}}
+	q := Request{Config: &Config{Version: StrictVersion}}
 	for n := range 1000 {
 		q.Answers = append(q.Answers, Result{Value: float64(n * 7 % 1000)})
 	}

@@ -30,8 +30,8 @@ func (t *Task) Warnings() (all []string) {
 			all = append(all, fmt.Sprintf("data.columns.%s (%s): %s", name, t.Spec.Data.Columns[name], doubt))
 		}
 	}
-	if t.Set != nil {
-		all = append(all, t.SchemaNotes...)
+	if t.Set != nil && t.Summary != nil {
+		all = append(all, t.Summary.SchemaNotes...)
 	}
 	return append(all, t.Spec.PrivacyWarnings()...)
 }

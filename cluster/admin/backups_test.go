@@ -25,7 +25,7 @@ func TestBackupsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	need, _ := pipe.Processes()
-	current := func(memory int64) string { return fmt.Sprintf(`,"format":%d,"memory":%d`, job.NewestFormat, memory) }
+	current := func(memory int64) string { return fmt.Sprintf(`,"format":%d,"memory":%d`, job.MaxFormat(), memory) }
 	for _, c := range []struct {
 		leases []string
 		err    error

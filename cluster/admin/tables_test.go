@@ -16,7 +16,7 @@ import (
 // Tables that a server of 1 GB cannot hold are refused, at submission and in an amendment.
 func TestTablesMustFitTheServers(t *testing.T) {
 	a := authority.NewMemory(nil)
-	lease := strings.TrimSuffix(plan.Own().String(), "}") + fmt.Sprintf(`,"format":%d,"memory":1000000000}`, job.NewestFormat)
+	lease := strings.TrimSuffix(plan.Own().String(), "}") + fmt.Sprintf(`,"format":%d,"memory":1000000000}`, job.MaxFormat())
 	if _, err := a.Lease(t.Context(), "node.ps-1", []byte(lease), time.Hour); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func TestScores(t *testing.T) {
 		"50%| tributary.report: loss=0.25\nloss=9\n":       0.25,
 		strings.Repeat("x", 3*maxLine) + "\nloss=.5\nloss": 0.5,
 	} {
-		for version := range search.Version + 1 {
+		for version := range search.StrictVersion + 1 {
 			if got := read(version, "", text); got.Fault != search.Fine || got.Measured["loss"] != want {
 				t.Errorf("version %d: %.60q gives %+v, want %v", version, text, got, want)
 			}
@@ -78,7 +78,7 @@ func TestReadsTheNumberThatIsMeant(t *testing.T) {
 		{"test_loss", lightningPlain, "read test_loss 0.25 "},
 		{"eval_loss", transformers, "read eval_loss 0.25 "},
 	} {
-		got := read(search.Version, c.goal, c.output)
+		got := read(search.StrictVersion, c.goal, c.output)
 		if !strings.Contains(got.Read, c.want) {
 			t.Errorf("goal %q, %q: %+v, want %q", c.goal, c.output, got, c.want)
 		}
@@ -107,7 +107,7 @@ func TestUnclearOutputIsRefused(t *testing.T) {
 		{"  test_loss     0.25     1.25  ", "more than one number", 0},
 		{lightningPlain, "printed train_loss and test_loss", 0},
 	} {
-		if got := read(search.Version, "", c.output); got.Fault != search.Unclear || !strings.Contains(got.Reason, c.want) {
+		if got := read(search.StrictVersion, "", c.output); got.Fault != search.Unclear || !strings.Contains(got.Reason, c.want) {
 			t.Errorf("%q: %+v, want %q", c.output, got, c.want)
 		}
 		if got := read(1, "loss", c.output); got.Measured["loss"] != c.before {
@@ -120,7 +120,7 @@ func FuzzScores(f *testing.F) {
 	f.Add([]byte("loss=-nan\raccuracy 1e999"))
 	f.Add([]byte(keras + lightningRich))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		s := newScores(&search.Config{Minimise: "loss", Keep: []search.Limit{{Measure: "-accuracy"}}, Version: len(text) % (search.Version + 1)})
+		s := newScores(&search.Config{Minimise: "loss", Keep: []search.Limit{{Measure: "-accuracy"}}, Version: len(text) % (search.StrictVersion + 1)})
 		s.Write(text)
 		for name, x := range s.result(0).Measured {
 			if x-x != 0 {
