@@ -138,6 +138,9 @@ func (s *Source) schema(v *survey, sum *Summary) (*Schema, error) {
 			out.Label = column
 		} else if used {
 			out.Columns = append(out.Columns, column)
+			if c.padded != "" && read.kind == number {
+				sum.Notes = append(sum.Notes, fmt.Sprintf("%s is read as amounts, although %q looks like a code: if it is one, name the column in data.words", v.title(i), c.padded))
+			}
 			if c.isIndex() {
 				sum.Notes = append(sum.Notes, v.title(i)+" counts the rows: if it means nothing, leave it out with data.ignore")
 			} else if i == 0 && v.header && isUnnamed(c.name) {

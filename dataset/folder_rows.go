@@ -42,7 +42,11 @@ func (s *Source) openFolder(dir string) (*dataFile, error) {
 	for i, key := range f.keys {
 		if !slices.Contains(p.names, key) {
 			p.added = append(p.added, i)
-			f.notes = append(f.notes, fmt.Sprintf("column %d is %s, from the names of the folders", len(p.added), key))
+			note := fmt.Sprintf("column %d is %s, from the names of the folders", len(p.added), key)
+			if s.Label == "" {
+				note += ": to predict it, name it in data.label"
+			}
+			f.notes = append(f.notes, note)
 		}
 	}
 	return &dataFile{format: table.format, parts: p}, nil

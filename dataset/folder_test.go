@@ -67,6 +67,18 @@ func TestFolderIsOneTable(t *testing.T) {
 	}
 }
 
+func TestPartitionAsLabel(t *testing.T) {
+	part := "pay,age,c\n" + shopRows(0, 12, "")
+	s := Source{Name: "csv", Path: folderOf(t, map[string]string{"churn=0/0.csv": part, "churn=1/0.csv": part})}
+	if sum, err := s.Describe(); err != nil || sum.Label != "c" || !strings.Contains(sum.Line(), "churn, from the names of the folders: to predict it") {
+		t.Errorf("%v: %s", err, sum.Line())
+	}
+	s.Label = "churn"
+	if sum, err := s.Describe(); err != nil || sum.Label != "churn" || len(sum.Classes) != 2 || sum.Features != 4 {
+		t.Errorf("%v: %s", err, sum.Line())
+	}
+}
+
 func TestFolderRefusals(t *testing.T) {
 	part := "pay,age,c\n" + shopRows(0, 12, "")
 	for want, files := range map[string]map[string]string{

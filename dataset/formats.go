@@ -46,7 +46,7 @@ func (s *Source) sheet() sheetChoice {
 	if s.Name == "" {
 		return sheetChoice{}
 	}
-	return sheetChoice{name: s.Sheet, setting: "data.sheet (--sheet)"}
+	return sheetChoice{name: s.Sheet, setting: "data.sheet (for tributary data: --sheet)"}
 }
 
 // openDataFile tells the format of a data frame from its content.

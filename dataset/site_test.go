@@ -23,6 +23,9 @@ func TestDeclaredWords(t *testing.T) {
 	if want := []float32{1, 0, 0, 1, 1, 0, 0, 1, 1, 0, 0, 1}; err != nil || !slices.Equal(d.X, want) || !slices.Equal(d.Y, []int32{0, 1}) {
 		t.Errorf("got %+v, %v, want %v", d, err, want)
 	}
+	if sum, _ := described(t, text, Source{Missing: MissingMean}); !strings.Contains(sum.Line(), `"01067" looks like a code`) {
+		t.Errorf("no note about the postcodes: %s", sum.Line())
+	}
 	if _, err := described(t, text, Source{Words: []string{"postcode"}}); err == nil || !strings.Contains(err.Error(), `data.words: "postcode" matches no column`) {
 		t.Errorf("got %v", err)
 	}

@@ -59,6 +59,7 @@ type column struct {
 	nested                  int // The cells that are lists, objects or binary data.
 	huge                    int // The words that are infinite, or numbers beyond the range of a float32.
 	firstHuge               string
+	padded                  string // The first whole number with a leading zero, which suggests a code.
 	hugeLine                int
 	longText                bool // The levels were given up because of a cell of more than maxWord bytes.
 	dates                   dateSurvey
@@ -320,6 +321,9 @@ func (v *survey) note(c *column, cell string, line int) (x float64, kind cellKin
 	} else if ok = ok && math.Abs(x) <= math.MaxFloat32; ok {
 		c.numbers++
 		c.spread(x)
+		if len(cell) > 2 && cell[0] == '0' && isDigits(cell) {
+			keep(&c.padded, cell)
+		}
 		if v.separator != ',' || v.decimal == DecimalComma { // else a point is the decimal mark
 			c.see(cell)
 		}

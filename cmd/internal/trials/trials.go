@@ -81,7 +81,7 @@ func FirstReading(dir string, n int) (text string, err error) {
 		case res.Read != "":
 			return fmt.Sprintf("trial %d: %s", number, res.Read), nil
 		case res.Fault == search.Unclear && err == nil:
-			err = fmt.Errorf("trial %d: %s", number, res.Reason)
+			err = fmt.Errorf("trial %d: %s (in a new folder, because this search keeps its goal)", number, res.Reason)
 		case res.Fault == search.NoScore && text == "":
 			text = fmt.Sprintf("warning: trial %d: %s", number, res.Reason)
 		}

@@ -54,6 +54,16 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 	}
 }
 
+func TestSheetIsNamed(t *testing.T) {
+	report := must(os.ReadFile("testdata/report.xlsx"))
+	if _, err := describe(t, report, ""); err == nil || !strings.Contains(err.Error(), "several sheets with data (Sales, Formulas): name one with data.sheet") {
+		t.Errorf("got %v", err)
+	}
+	if sum, err := describe(t, report, "Sales"); err != nil || sum.Examples != 24 {
+		t.Errorf("%v: %s", err, sum.Line())
+	}
+}
+
 // rewritten returns a workbook in which change has replaced the content of the first sheet.
 func rewritten(file []byte, change func([]byte) []byte) []byte {
 	var out bytes.Buffer
@@ -81,7 +91,6 @@ func TestRefusals(t *testing.T) {
 		file        []byte
 		sheet, want string
 	}{
-		{report, "", "several sheets with data (Sales, Formulas): name one with data.sheet"},
 		{report, "Sale", `no sheet "Sale" with data`},
 		{report, "Formulas", "the formula in B2 has no stored result"},
 		{[]byte("a,b\n1,x\n2,y\n"), "Sales", "is not a workbook"},
