@@ -60,12 +60,14 @@ class Sessions(unittest.TestCase):
         """Gradient descent from the given values, as numpy makes it."""
         w = np.array([[3.0, -1.0], [0.5, 2.0]], np.float32)
         b = np.float32(4)
-        s = self.join("descent", {"w": w, "b": b}, rule="sgd", lr=0.25, steps=20, ranks=2)
+        patient = {"timeouts": {"worker": "1m"}}  # a worker that a busy machine delays would get its step again
+        s = self.join("descent", {"w": w, "b": b}, rule="sgd", lr=0.25, steps=20, ranks=2, settings=patient)
         self.assertTrue(s.made)
         steps = 0
         try:
             while True:
                 work = s.pull()
+                self.assertEqual((work.step, work.ranks), (steps, [0, 1]))
                 np.testing.assert_array_equal(work.params["w"], w)
                 np.testing.assert_array_equal(work.params["b"], b)
                 for rank in work.ranks:
