@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"tributary/layout"
 	"tributary/ledger"
 	"tributary/round"
 	"tributary/snapshot"
@@ -29,6 +30,9 @@ func (s *Shard) captureInPlace() {
 		return
 	}
 	if s.cfg.Closing.Who == round.Each {
+		if s.tables != nil { // Earlier checkpoints that still wait for the disk need the buckets as they are.
+			q.preserve(layout.Range{Hi: s.cfg.Chunks.Len()})
+		}
 		s.states.skipTo(v)
 		s.tables.skipTo(v * uint64(s.cfg.Ranks))
 	}

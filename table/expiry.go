@@ -61,7 +61,8 @@ func (b *Bucket) expire() {
 // longer be read.
 func (b *Bucket) SkipTo(v uint64) {
 	for at := b.ages.oldest; at != none && b.table.Expire > 0; at = b.rows.age(at).newer {
-		b.rows.age(at).last = max(b.rows.last(at), b.table.ExpireFrom) + v - b.version
+		// An initial row counts as pushed at version 1 even while the bucket is at version 0.
+		b.rows.age(at).last = min(max(b.rows.last(at), b.table.ExpireFrom)+v-b.version, max(v, 1))
 	}
 	b.version, b.undos = v, nil
 }

@@ -97,7 +97,7 @@ func (a *audit) historyUpTo(id ledger.CheckpointID, chunk int) []plainBucket {
 	}
 	rows := plainBucket{}
 	for key, r := range history[len(history)-1] {
-		rows[key] = plainRow{r.values, r.last + uint64(n-len(history))}
+		rows[key] = plainRow{r.values, min(r.last+uint64(n-len(history)), uint64(n-1))}
 	}
 	return slices.Concat(history, slices.Repeat([]plainBucket{rows}, n-len(history)))
 }
