@@ -143,12 +143,25 @@ func (s *states) firstOwed(rank int) uint64 {
 	return math.MaxUint64
 }
 
+// completeSteps returns the number of steps that all chunks have taken and for which no state is owed. The coordinator
+// must not stop the job in place at a later step, because that checkpoint would lack a state.
+func (s *states) completeSteps() uint64 {
+	if len(s.owed) > 0 {
+		return s.owed[0].step - 1
+	}
+	lo, _ := s.closer.Steps()
+	return lo
+}
+
 // owes reports whether the state that rank has after computing step t is owed.
 func (s *states) owes(rank int, t uint64) bool { return slices.Contains(s.owed, stateKey{rank, t + 1}) }
 
 // keepState stores the rank state in m, and continues with whatever has waited for it.
 func (s *Shard) keepState(m *wire.Message) {
 	owed := len(s.states.owed) > 0
+	if m.Step > s.limit() && s.states.owes(int(m.Rank), m.Step-1) {
+		return // The state would complete a step that must not close. The shard asks for it again.
+	}
 	if !s.states.keep(m) {
 		return
 	}

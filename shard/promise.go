@@ -71,6 +71,5 @@ func (s *Shard) lowestOpen() uint64 {
 	if s.traits.Atomic {
 		return s.closer.FirstOpen()
 	}
-	lo, _ := s.closer.Steps()
-	return lo
+	return s.states.completeSteps()
 }
