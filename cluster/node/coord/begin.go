@@ -134,7 +134,7 @@ func (c *Coordinator) forgetShards() {
 		}
 		s.saved, s.staged = map[ledger.CheckpointID]bool{}, map[stagedAt]staged{}
 		s.promised, s.held, s.missing, s.since, s.disk, s.full = 0, false, nil, 0, "", ""
-		s.lag, s.promoted = backupLag{}, false
+		s.lag, s.promoted, s.running = backupLag{}, false, false
 		s.tables.Rows = nil
 		s.lo, s.hi, s.noise, s.tablesFull = c.led.Base.Step, c.led.Base.Step, 0, 0
 	}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"slices"
 	"time"
 
 	"tributary/ledger"
@@ -11,7 +12,7 @@ import (
 // each sampled client a rank and assigns the ranks to live workers.
 func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	t := c.led.Next
-	if !c.members.Draws() || c.led.Open || c.ends(t) {
+	if !c.members.Draws() || c.led.Open || c.ends(t) || c.loadsCheckpoint() {
 		return nil
 	}
 	if c.clients != nil {
@@ -27,6 +28,13 @@ func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	d := c.members.Opening()
 	d.Ranks = AssignRound(t/c.cfg.Phases+d.Round.Try, c.led.Ranks, alive, d.Round.Lags)
 	return d
+}
+
+// loadsCheckpoint reports whether a shard has yet to load the checkpoint that the timeline starts from. A round that
+// opened now would use up its deadline, and a client's pull could be lost because the shard does not exist yet.
+func (c *Coordinator) loadsCheckpoint() bool {
+	return c.led.Base.Timeline != 0 && c.led.Next == c.led.Base.Step &&
+		slices.ContainsFunc(c.shards, func(s shardInfo) bool { return !s.running })
 }
 
 // outcomes returns the report of the round that d closes, with each client's outcome and the mean loss.

@@ -300,3 +300,25 @@ func TestCountedInVain(t *testing.T) {
 		t.Errorf("opened again with %+v", r)
 	}
 }
+
+// After a restart from a checkpoint, the first round opens when the last shard has loaded its part.
+func TestRoundWaitsForLoadingShards(t *testing.T) {
+	o := rounds(t, round.StragglerPolicy{})
+	o.staged(0, 0, 0, 1, 2, 3)
+	o.report(1, 1)
+	o.saved(1)
+	o.epochs[1]++
+	o.ready()
+	report := wire.Header{Kind: wire.Report, Step: 1}
+	wire.Progress{Lo: 1, Hi: 1}.Put(&report)
+	for k := range o.epochs {
+		o.beat("a", "b")
+		if l := o.c.Ledger(); l.Timeline != 2 || l.Base.Step != 1 || l.Open {
+			t.Fatalf("after %d shards have reported: %+v", k, l)
+		}
+		o.fromShard(k, report, nil)
+	}
+	if d := o.last(); d.Kind != ledger.Open || d.Step != 1 {
+		t.Errorf("decided %+v, want the second round to open", d)
+	}
+}
