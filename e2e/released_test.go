@@ -134,14 +134,17 @@ func (s *stored) oldStore(archive string) {
 // cluster starts the broker and the servers on the folders that they had, reads the model of
 // a job that had finished, and resumes those that were stopped.
 func (s *stored) cluster() {
+	names := slices.DeleteFunc([]string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables"}, func(name string) bool {
+		return !exists(s.final(name)) // That version had no such jobs.
+	})
+	numerics := map[string]int{}
+	for _, name := range names { // A running broker adds and removes files in its store.
+		numerics[name] = numericsIn(s.t, s.path("broker"), name)
+	}
 	url := s.serve(s.path("broker"))
 	s.reached("finished", s.model(url, "finished"), exactly)
 
-	for _, name := range []string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables"} {
-		if !exists(s.final(name)) {
-			continue // that version had no such jobs
-		}
-		numerics := numericsIn(s.t, s.path("broker"), name)
+	for _, name := range names {
 		args := []string{"resume", name, "--nats", url, "--timeout", "30s"}
 		if name == "given" { // which needs the parameters that it began with
 			args = append(args, "--from", "start")
@@ -171,7 +174,7 @@ func (s *stored) cluster() {
 				}
 			}
 		default:
-			s.reached(name, file, numerics)
+			s.reached(name, file, numerics[name])
 		}
 	}
 }
