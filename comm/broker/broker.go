@@ -340,7 +340,7 @@ func (b *Broker) Ready() error {
 	if err := cmp.Or(b.CheckCertificate(), b.cannotStore(), b.outvoted()); err != nil {
 		return err
 	}
-	if h := b.srv.Healthz(nil); h.Status != "ok" {
+	if h := health(b.srv.Healthz); h.Status != "ok" {
 		return fmt.Errorf("the broker at %s is not ready: %s", b.URL(), h.Error)
 	}
 	return b.lacksReplica()

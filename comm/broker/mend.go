@@ -58,7 +58,7 @@ func (b *Broker) mend() {
 func (b *Broker) cannotStore() error {
 	why := "its store is closed"
 	if b.srv.JetStreamEnabled() {
-		h := b.srv.Healthz(nil)
+		h := health(b.srv.Healthz)
 		_, text, failed := strings.Cut(h.Error, "write error: ")
 		if !failed {
 			return nil
