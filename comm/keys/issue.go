@@ -26,7 +26,8 @@ type Party struct {
 	Name string
 	Jobs []string // nil means all jobs
 	Pool bool     // may work under any name
-	// OldUntil, in a renewal, is the time until which the old file works. The zero value revokes it at once.
+	// OldUntil, in a renewal, is the time until which the old file works, rounded down to a second. The zero value
+	// revokes it at once.
 	OldUntil time.Time
 	// Options without addresses give the party the cluster's addresses.
 	Options
@@ -119,7 +120,7 @@ func (f *Folder) Renew(p Party) (*credentials.File, error) {
 	case slices.Contains(f.registry.Revoked, old.Key):
 		err = fmt.Errorf("the old file of %s is revoked, and cannot work any longer: leave out --overlap", p.Name)
 	default:
-		f.retire(old.Key, retiring{p.Name, p.OldUntil})
+		f.retire(old.Key, retiring{p.Name, p.OldUntil.Truncate(time.Second)})
 		err = f.updateAccount()
 	}
 	if err != nil {

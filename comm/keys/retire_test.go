@@ -32,7 +32,8 @@ func TestOldFileWorksUntilTheStatedTime(t *testing.T) {
 	_, ended, err := connect(t, quick, b.URL())
 	noError(t, err)
 	must(f.Renew(keys.Party{Name: "slow", OldUntil: time.Now().Add(time.Hour)}))
-	renewed := must(f.Renew(keys.Party{Name: "quick", OldUntil: time.Now().Add(3 * time.Second)}))
+	// Brokers count whole seconds. If the folder did not, its next change would admit the file again for the rest of that second.
+	renewed := must(f.Renew(keys.Party{Name: "quick", OldUntil: time.Now().Truncate(time.Second).Add(3999 * time.Millisecond)}))
 	must(f.Publish(t.Context(), nil))
 	awaitEnd(t, ended)
 	if !refused(t, quick, b.URL()) || refused(t, renewed, b.URL()) || refused(t, slow, b.URL()) {
