@@ -145,9 +145,23 @@ func (b *Broker) revokeRetired(account string, now time.Time) {
 	if applied := b.keys.claims; applied != nil && applied.ID == claims.ID && len(applied.Revocations) == len(claims.Revocations) {
 		return
 	}
-	if live, err := b.srv.LookupAccount(claims.Subject); err == nil {
+	live, err := b.srv.LookupAccount(claims.Subject)
+	if err != nil {
+		return
+	}
+	for {
 		b.srv.UpdateAccountClaims(live, claims)
 		b.keys.claims = claims
+		// If a newer account has arrived meanwhile, that update may have undone its revocations.
+		latest, err := b.srv.AccountResolver().Fetch(claims.Subject)
+		if err != nil || latest == account {
+			return
+		}
+		if claims, err = jwt.DecodeAccountClaims(latest); err != nil {
+			return
+		}
+		account = latest
+		keys.RevokeRetired(claims, now)
 	}
 }
 
