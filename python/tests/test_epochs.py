@@ -27,6 +27,14 @@ def network():
     return torch.nn.Sequential(torch.nn.Linear(4, 6), torch.nn.Tanh(), torch.nn.Linear(6, 1))
 
 
+def side_by_side(run, *args):
+    """Calls run(model, *args) in two threads. Both models are made first, because threads share torch's generator."""
+    model, other = network(), threading.Thread(target=run, args=(network(), *args))
+    other.start()
+    run(model, *args)
+    other.join()
+
+
 def loss_of(model, x):
     return (model(x) - x.sum(1, keepdim=True)).pow(2).mean()
 
@@ -149,8 +157,7 @@ class Epochs(Jobs):
 
     def test_taking_the_lead(self):
         """The leading process leaves instead of validating. The other one says what it lacks."""
-        def run():
-            model = network()
+        def run(model):
             opt = self.wrap(model, steps=9, ranks=2, settings={"workers": 2})
             for epoch, batches in opt.epochs(numbered(24), 4, seed=0):
                 self.accumulated(opt, model, batches, 1)
@@ -159,10 +166,7 @@ class Epochs(Jobs):
             opt.close()
 
         with warnings() as lines:
-            other = threading.Thread(target=run)
-            other.start()
-            run()
-            other.join()
+            side_by_side(run)
         self.assert_warned([line for line in lines if line.startswith("job")], "leads from step 6 on, without the variables",
                            "code after the batches of epoch 1")
 
@@ -253,8 +257,7 @@ class Ending(Jobs):
         """One of two processes leads. It finishes the job at its step for both, and only more steps continue the job."""
         results = []
 
-        def run(steps):
-            model = network()
+        def run(model, steps):
             opt = self.wrap(model, steps=steps, ranks=2, settings={"workers": 2})
             for epoch, batches in opt.epochs(numbered(24), 4, seed=0):
                 for x, _ in batches:
@@ -266,20 +269,17 @@ class Ending(Jobs):
             results.append((opt.leads, opt.version, flat(model).tolist()))
             opt.close()
 
-        other = threading.Thread(target=run, args=(30,))
-        other.start()
-        run(30)
-        other.join()
+        side_by_side(run, 30)
         results.remove(True)
         weights = results[0][2]
         self.assertEqual(sorted(results), [(False, 6, weights), (True, 6, weights)])
         with warnings() as lines:
-            run(30)
+            run(network(), 30)
         self.assertEqual(results[-1], (True, 6, weights))
         self.assert_warned(lines, "finished at step 6 of 30", "code after the batches of the last epoch")
         with self.assertRaises(tributary.JobDiffers):  # a running job would take this setting
             self.wrap(network(), steps=30, ranks=2, settings={"on_bad": "null"})
-        run(33)
+        run(network(), 33)
         self.assertEqual(results[-1][:2], (True, 33))
 
     def test_break(self):

@@ -251,9 +251,9 @@ class Kills(Case):
             step(opt, model)
         want[40], final = bits(model.parameters()), [p.detach().clone() for p in model.parameters()]
         seen, followers = [], []
+        sampler = network(2)  # In the thread this would draw from the generator that gives the trainer its tokens.
 
         def sample():
-            sampler = network(2)
             while not followers or not followers[-1].ended:
                 try:
                     with tributary.follow(sampler, "killed", nats=self.cluster.nats) as follower:
