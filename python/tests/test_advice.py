@@ -7,6 +7,7 @@ import re
 import subprocess
 import tempfile
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import numpy as np
@@ -168,6 +169,25 @@ class Models(Case):
             while not opt.ended:
                 descend(model, opt, *opt.unit)
         self.assertEqual(lines, [])
+
+    def test_weights_of_workers_without_a_launcher(self):
+        def start(maker, *models):
+            """Lets one process make the job, and two others join it. Returns their warnings."""
+            options = {"ranks": 2, "settings": {"workers": 2, **SMALL}}
+            tributary.join("by-hand", {n: p.detach().numpy() for n, p in maker.named_parameters()}, rule="sgd", lr=0.1, steps=4, **options).close()
+            with warnings() as lines, ThreadPoolExecutor(2) as pool:
+                for opt in list(pool.map(lambda model: self.join(model, "by-hand", **options), models)):
+                    opt.close()
+            return [line for line in lines if "made before" in line]
+
+        other = network()
+        torch.nn.init.ones_(other[0].weight)
+        [line] = start(other, network(), network())
+        self.assertRegex(line, r"call tributary.delete\(job\) first, and give every worker the same seed or weights")
+        tributary.delete("by-hand", force=True)
+        models = network(), network()
+        self.assertEqual(start(network(), *models), [])
+        self.assertTrue(all(torch.equal(flat(model), flat(network())) for model in models))
 
     def test_buffer_that_gets_its_shape(self):
         model = network()

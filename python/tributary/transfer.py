@@ -116,8 +116,9 @@ class Transfer:
         alone = launcher_workers(self._site.size) == 1  # else another process of this launch may just have made the job
         if not same and alone or self._given not in (0, self.session.before):
             self._once("job %r was made before, and starts from its own %s, not from those given here: to train from these, "
-                       "choose another job name, or call tributary.delete(job) first",
-                       self.job, "optimizer state and parameters" if same else "parameters")
+                       "choose another job name, or call tributary.delete(job) first%s",
+                       self.job, "optimizer state and parameters" if same else "parameters",
+                       ", and give every worker the same seed or weights" if self.session._waits_for_others else "")
 
     @contextlib.contextmanager
     def _with_shadow(self: Any) -> Iterator[None]:
