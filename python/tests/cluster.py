@@ -2,14 +2,38 @@
 
 import contextlib
 import json
+import logging
 import os
 import pathlib
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 
 PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), "..", "..", "bin", "ps"))
+
+
+def is_not_progress(record):
+    """Prints what a process says after it has waited for a while, and keeps that out of the log. Whether these messages
+    come depends on the machine's load, so a test that counts warnings would fail by chance."""
+    if record.msg == "%s (for %.0f s)" or "waiting for the leading process" in record.msg:
+        print(record.getMessage(), file=sys.stderr)
+        return False
+    return True
+
+
+logging.getLogger("tributary").addFilter(is_not_progress)
+
+
+@contextlib.contextmanager
+def progress_in_log():
+    """Lets the messages of a waiting process into the log within the block."""
+    logging.getLogger("tributary").removeFilter(is_not_progress)
+    try:
+        yield
+    finally:
+        logging.getLogger("tributary").addFilter(is_not_progress)
 
 
 class Cluster:

@@ -12,7 +12,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import until
+from cluster import progress_in_log, until
 from test_arguments import WithCluster, backward, dataset, network
 from tributary.messages import in_python_terms
 
@@ -78,7 +78,7 @@ class Starting(WithCluster):
             with join() as s:
                 s.pull()
 
-        with join() as first, self.assertLogs("tributary", logging.WARNING) as logs:
+        with join() as first, progress_in_log(), self.assertLogs("tributary", logging.WARNING) as logs:
             first.pull()
             thread = threading.Thread(target=second)
             thread.start()
