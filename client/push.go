@@ -1,0 +1,225 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"tributary/comm/wire"
+	"tributary/layout"
+	"tributary/optim"
+	"tributary/role"
+	"tributary/table"
+)
+
+// Contribution is the gradient of one rank at one step.
+type Contribution struct {
+	Rank    int
+	Step    uint64
+	Version uint64 // the version of the parameters that it was computed on
+	Grad    []float32
+	Extra   map[optim.Role][]float32 // further roles the rule asks for
+	// Runs, if not nil, makes the contribution row-sparse. It lists parameter ranges that are ascending and do not
+	// touch. Only those ranges of Grad count; other parameters keep their value and state unless another rank lists
+	// them. The rule must support sparse gradients ([optim.Spec.Runs]).
+	Runs []layout.Range
+	// Embeddings holds the gradients of rows in the job's embedding tables. Push copies them. Grad may be nil if
+	// the model has nothing but tables.
+	Embeddings []EmbeddingGrad
+	// Weights, in a job with the encoding seeds, are the coefficients that express the gradient as a sum of the vectors
+	// that [plan.Worker.Vectors] returns for the rank and step. Grad may then be nil.
+	Weights  []float32
+	Examples float64 // weight; 0 counts as 1
+	Loss     float64
+	// LocalSteps is the number of local steps that a federated client took in the round, for rules that weight by it
+	// (fednova).
+	LocalSteps uint64
+	Null       bool // an explicit contribution of weight zero
+	// Metrics describe a registered client's training. The coordinator averages those that [measure.Answer.Trim] keeps.
+	// With Null they may hold one name, the reason why the client has no update.
+	Metrics map[string]float64
+	Lists   map[string][]float64 // further metrics, which are summed
+	// Unused lists the tensors, by index in the layout, for which the rank has no gradient. Their
+	// numbers in Grad must be 0. A tensor that is unused in all contributions to a step keeps its
+	// values and its optimizer state. Only for rules with one push per update.
+	Unused []int
+	// Rates, unless empty, are the learning rates of the default parameter group and of the job's groups. The rates of
+	// the lowest rank that contributes to a step override the job's schedule for that step.
+	Rates []float64
+	// State is the rank's opaque application state after this step, to be stored in the next checkpoint.
+	State []byte
+	// Free, if set, is called once when the caller may reuse the slices. err is nil if the contribution was applied,
+	// and otherwise says why it was discarded. Free runs on the worker's goroutine, so it must not block or call the
+	// worker.
+	Free func(err error)
+}
+
+type chunkState uint8
+
+const (
+	unsent chunkState = iota
+	inFlight
+	safe // staged: credit is back, the bytes are still needed
+	done
+)
+
+type contribution struct {
+	Contribution
+	roles    []optim.Role
+	tensors  [][]float32 // by role
+	bytes    [][]byte    // encoded payloads by role and chunk, for compressed pushes; nil until encoded
+	rows     [][]byte    // by chunk: the payload in the role of embeddings
+	source   []uint32    // indexed like bytes; see [sourceChecksum]
+	resets   uint64      // 1 if the error-feedback residual was reset to 0 for this contribution
+	client   int         // the federated client; the rank in a job without rounds
+	first    uint64      // the step that it was originally computed for
+	timeline uint64
+	// counted is true if a decision includes the contribution in its step, so that newer parameters contain it.
+	counted bool
+	prefix  int // the number of values that are final, or allValues
+	state   []chunkState
+	acked   []uint32 // per chunk: roles known to be staged, one bit each
+	sent    []uint64 // per chunk: the sequence number of the last probe before it was sent
+	late    bool     // the step committed without it
+	left    int
+	out     []int // per shard: chunks in flight
+	next    []int // per shard: lowest chunk that may be unsent
+	since   time.Duration
+	wait    time.Duration
+	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
+}
+
+// Push accepts a contribution and returns the messages to send. The session owns c's slices until it calls c.Free, at
+// the latest when Take returns a version later than c.Step. Push fails with ErrNotMine if the rank was moved, or the
+// job was rolled back or stopped, since Take returned the work.
+func (s *Session) Push(c Contribution, now time.Duration) ([]Out, error) {
+	s.outs, s.now = s.outs[:0], now
+	if s.plan == nil {
+		return nil, ErrNotMine
+	}
+	if x := s.unfinished(c.Rank); x != nil && x.Step == c.Step {
+		return s.complete(x, c)
+	}
+	return s.begin(c, allValues, now)
+}
+
+// begin puts c in flight. prefix is the number of its values that are final, or allValues.
+func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, error) {
+	r := s.ranks[c.Rank]
+	if r == nil || !r.issued || r.next != c.Step {
+		return nil, fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+	}
+	if s.stopsBefore(c.Step) { // the stop was decided during the computation
+		return nil, fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+	}
+	if s.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
+		return nil, fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+	}
+	if c.Grad == nil && len(table.Unpadded(s.plan.Layout.Tensors)) == 0 {
+		c.Grad = make([]float32, s.plan.Layout.P)
+	}
+	first := c.Step
+	if !s.catchUp(&c) {
+		r.issued = false
+		return nil, fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
+	}
+	x := &contribution{Contribution: c, client: s.client(c.Rank), first: first, timeline: s.led.Timeline, prefix: prefix,
+		state: make([]chunkState, s.plan.Layout.Chunks()), since: now, wait: s.retryDelay(),
+		out: make([]int, len(s.ranges)), next: make([]int, len(s.ranges))}
+	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
+	x.left = len(x.state)
+	for i, rg := range s.ranges {
+		x.next[i] = rg.Lo
+	}
+	if err := s.check(&x.Contribution); err != nil {
+		return s.outs, err
+	}
+	if err := s.checkEmbeddings(x); err != nil {
+		return s.outs, err
+	}
+	x.roles = s.plan.Roles(c.Step)
+	for _, ro := range x.roles {
+		x.tensors = append(x.tensors, x.tensor(ro))
+	}
+	if x.Examples == 0 && !x.Null {
+		x.Examples = 1
+	}
+	s.buffers.push(&c)
+	if s.plan.Push.Feedback() {
+		s.encodeWithFeedback(x)
+	}
+	if len(s.plan.Tables()) > 0 {
+		x.roles = append(slices.Clip(x.roles), role.Embeddings)
+	}
+	// A step can commit before its prefix is completed, with the chunks of the rank's previous worker. The application's
+	// push is then refused, so it has to load the rank's state for the next step.
+	r.issued, r.own, r.next = false, prefix == allValues, c.Step+1
+	s.flight = append(s.flight, x)
+	s.pushedTo = max(s.pushedTo, c.Step+1)
+	s.stats.Pushed++
+	s.seq++
+	s.lastPush = s.seq
+	if s.plan.RankState {
+		s.pushState(r, x)
+	}
+	s.advance()
+	return s.outs, nil
+}
+
+// tensor returns c's tensor for the given role.
+func (c *Contribution) tensor(role optim.Role) []float32 {
+	if role == optim.Grad {
+		return c.Grad
+	}
+	return c.Extra[role]
+}
+
+// Unsendable ends the session because the message o can never be sent, for example because it exceeds the broker's size
+// limit. It returns a report for the coordinator, which halts the job, since any other worker would fail the same way.
+func (s *Session) Unsendable(o *Out, why error) []Out {
+	if s.err != nil {
+		return nil
+	}
+	h := s.header(wire.Bad)
+	h.Rank, h.Step, h.Code = o.H.Rank, o.H.Step, wire.ErrTooLarge
+	h.Text = fmt.Sprintf("worker %s, rank %d, step %d: %v", s.cfg.Worker, h.Rank, s.updateCount(h.Step), why)
+	s.err = fmt.Errorf("rank %d, step %d: %w", h.Rank, s.updateCount(h.Step), why)
+	s.outs, s.bad = s.outs[:0], &h
+	s.toCoord(h, nil)
+	return s.outs
+}
+
+// Flushed reports whether all pushed contributions have reached the job's durability level (applied, or in a recorded
+// checkpoint) or were discarded. The error reports a discarded one, once: it is a *Rewound, or ErrNotMine with the rank
+// and step.
+func (s *Session) Flushed() (bool, error) {
+	if len(s.flight) > 0 || s.discardErr == nil && s.plan != nil && s.plan.Durable && s.led.Newest().Step < s.pushedTo {
+		return false, nil
+	}
+	err := s.discardErr
+	s.discardErr = nil
+	return true, err
+}
+
+// settle calls f for each in-flight contribution, and removes and frees those for which f returns true (applied) or an
+// error (discarded). The others stay in flight.
+func (s *Session) settle(f func(c *contribution) (made bool, why error)) {
+	s.flight = slices.DeleteFunc(s.flight, func(c *contribution) bool {
+		made, why := f(c)
+		if !made && why == nil {
+			return false
+		}
+		if why != nil && s.discardErr == nil {
+			s.discardErr = why
+		}
+		if c.Free != nil {
+			c.Free(why)
+		}
+		return true
+	})
+}
+
+// notMine returns an error that wraps ErrNotMine and says why c was discarded.
+func (s *Session) notMine(c *contribution, why string) error {
+	return fmt.Errorf("rank %d, step %d: %s: %w", c.Rank, s.updateCount(c.Step), why, ErrNotMine)
+}

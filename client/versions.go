@@ -1,0 +1,152 @@
+package client
+
+import (
+	"math"
+	"sync/atomic"
+
+	"tributary/comm/wire"
+	"tributary/optim"
+	"tributary/role"
+)
+
+// version is one set of parameters being received or complete.
+type version struct {
+	v        uint64
+	used     bool
+	*landing // the memory that holds it
+	download
+	questioned bool             // see askIfMissed
+	lent       bool             // the application is reading data
+	tags       []*atomic.Uint64 // version tags of the server memory that data maps
+}
+
+// params validates one received chunk of parameters and stores it in the buffer of its version.
+func (s *Session) params(m *wire.Message) {
+	ci := int(m.Chunk)
+	if ci >= s.plan.Layout.Chunks() || ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
+		return
+	}
+	r := s.plan.Layout.Chunk(ci)
+	if int(m.Count) != r.Len() || !s.validEncoding(m) || !m.Sound() {
+		return
+	}
+	switch {
+	case m.Role == role.Residual:
+		s.residualChunk(m, ci, r)
+		return
+	case m.Point != optim.Train:
+		s.evalChunk(m, ci, r)
+		return
+	}
+	s.contains(m, ci)
+	v := s.buffer(m)
+	if v == nil || v.got[ci] {
+		return
+	}
+	here, ok := s.dest.accept(v.landing, ci, m.Tail)
+	if !ok {
+		return // another copy is being received, so treat this one as lost
+	}
+	if !here {
+		v.shows[ci] = false
+		if m.Encoding == wire.F32 && s.plan.Lag == 0 { // late work can outlive the server's version, and needs a copy
+			v.shows[ci] = s.cfg.Place(v.data[r.Lo:r.Hi], m.Tail)
+		} else {
+			m.Encoding.Decode(v.data[r.Lo:r.Hi], m.Tail, r.Len(), 0)
+		}
+	}
+	if !s.remains(v, m, v.shows[ci]) {
+		return // treat the chunk as lost
+	}
+	v.have(ci, s.now, s.retryDelay())
+	s.partial = v.left > 0
+	s.stats.BytesIn += uint64(len(m.Tail))
+	if v.left == 0 {
+		s.waitText = ""
+		s.measure()
+		for _, c := range s.flight {
+			if s.plan.Shrink && !s.async() && c.Step < v.v && !c.counted {
+				s.repairPush(c) // the step has committed, with or without c
+			}
+		}
+	}
+}
+
+// validEncoding reports whether the parameter chunk m has the encoding and length that the job prescribes.
+func (s *Session) validEncoding(m *wire.Message) bool {
+	e := s.plan.Pull
+	if m.Point != optim.Train || m.Role == role.Residual {
+		e = wire.F32
+	}
+	return m.Encoding == e && len(m.Tail) == e.Bytes(int(m.Count), nil)
+}
+
+// measure updates the estimate of the step duration when a version is complete. The estimate rises at once and falls
+// slowly.
+func (s *Session) measure() {
+	if s.wholeAt != 0 {
+		took := s.now - s.wholeAt
+		s.pace = max(took, s.pace-(s.pace-took)/8)
+	}
+	s.wholeAt = max(s.now, 1)
+}
+
+// sentBefore handles a shard's reply that it had already sent a probed chunk. If the chunk has not arrived, it was
+// lost, and it is pulled again with any other missing chunks.
+func (s *Session) sentBefore(m *wire.Message) {
+	ci := int(m.Chunk)
+	if ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
+		return
+	}
+	if e := &s.eval; m.Point != optim.Train {
+		if e.used && e.left > 0 && (m.Step == e.v || e.v == math.MaxUint64) {
+			e.lost(ci)
+		}
+		return
+	}
+	s.contains(m, ci)
+	v := &s.vers[0]
+	if !s.async() {
+		v = &s.vers[m.Step%uint64(len(s.vers))]
+	}
+	if v.used && (s.async() && v.v == m.Seq || !s.async() && v.v == m.Step) && !s.answersIfMissed(m, v) {
+		v.lost(ci)
+	}
+}
+
+// buffer returns the version buffer in which to store m's chunk, or nil if the session does not need the chunk.
+func (s *Session) buffer(m *wire.Message) *version {
+	if s.async() {
+		v := &s.vers[0]
+		if v.lent || !v.used || m.Seq != v.v {
+			return nil
+		}
+		return v
+	}
+	v := &s.vers[m.Step%uint64(len(s.vers))]
+	switch {
+	case v.used && v.v == m.Step:
+		if v.lent && v.left > 0 {
+			return nil
+		}
+		return v
+	case v.lent || v.used && (v.v > m.Step || s.wanted(v.v)):
+		return nil
+	case s.plan.HasRegisteredClients(): // A client gets no broadcasts, so m is a reply to [Worker.Fetch] or is outdated.
+		return nil
+	}
+	s.assign(v, m.Step, false)
+	return v
+}
+
+func (s *Session) assign(v *version, n uint64, pulling bool) {
+	i := 0
+	if !s.async() {
+		i = int(n % uint64(len(s.vers)))
+	}
+	v.landing = s.dest.open(i, s.led.Timeline, n, func() []float32 { return s.cfg.Alloc(s.plan.Layout.P) })
+	v.v, v.used, v.questioned = n, true, false
+	v.tags = v.tags[:0]
+	v.start(s.plan.Layout.Chunks(), s.now, s.retryDelay())
+	v.broadcast = !pulling
+}

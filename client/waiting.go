@@ -1,0 +1,102 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"tributary/comm/wire"
+)
+
+// Waiting returns a message for users that describes what blocks the session, or "" if nothing does.
+func (s *Session) Waiting(now time.Duration) string {
+	switch {
+	case s.inc == 0 && s.waitText != "":
+		return s.waitText
+	case s.inc == 0:
+		return fmt.Sprintf("waiting for the coordinator of job %q: nobody answers; was the job submitted?", s.cfg.Job)
+	case s.cause != "" && s.now-s.causeAt <= 6*s.cfg.Retry: // The coordinator repeats it for every heartbeat.
+		return s.cause
+	case s.plan.HasRegisteredClients() && s.clientWaiting() != "":
+		return s.clientWaiting()
+	case s.led.Timeline == 0:
+		return fmt.Sprintf("waiting for job %q to start: too few workers or parameter servers so far", s.cfg.Job)
+	case s.learner != nil:
+		return s.learner.waiting()
+	case s.plan.HasRegisteredClients(), s.lookup != nil:
+	case len(s.ranks) == 0 && s.plan.Clients > 0:
+		return "waiting for a round that asks a client of this worker"
+	case len(s.ranks) == 0 && (s.beatInc != s.inc || now-s.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
+		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
+	case len(s.ranks) == 0:
+		return fmt.Sprintf("waiting for a rank to serve: all ranks are with other workers; ranks=%d is the limit, and a new job may have more", s.plan.Ranks)
+	}
+	if text := s.neighbourWait(now); text != "" {
+		return text
+	}
+	for k, at := range s.heard {
+		if now-at > 5*s.cfg.Retry && s.expects(k) && now-s.heardServerOf(k) > 5*s.cfg.Retry {
+			return fmt.Sprintf("waiting for shard %d: no answer for %v", k, (now - at).Round(100*time.Millisecond))
+		}
+	}
+	return s.waitText
+}
+
+// heardServerOf returns when any shard on the server of shard k last sent a message. On a slow link one shard's
+// messages queue behind those of the others, so its silence alone is no sign of a failure.
+func (s *Session) heardServerOf(k int) time.Duration {
+	last := s.heard[k]
+	if owners := s.led.Owners; len(owners) == len(s.heard) {
+		for other, at := range s.heard {
+			if owners[other] == owners[k] {
+				last = max(last, at)
+			}
+		}
+	}
+	return last
+}
+
+// expects reports whether the session is waiting for an acknowledgement, a parameter chunk or rows from shard k.
+func (s *Session) expects(k int) bool {
+	if l := s.lookup; l != nil && l.requests != nil && l.awaits(k) {
+		return true
+	}
+	for _, c := range s.flight {
+		for i := s.ranges[k].Lo; i < s.ranges[k].Hi; i++ {
+			if c.state[i] == inFlight {
+				return true
+			}
+		}
+	}
+	for i := range s.vers {
+		if v := &s.vers[i]; v.used && v.left > 0 && !v.broadcast && slices.Contains(v.got[s.ranges[k].Lo:s.ranges[k].Hi], false) {
+			return true
+		}
+	}
+	return false
+}
+
+// waiting handles a shard's report of which ranks a step is blocked on, and saves it as the text for [Session.Waiting].
+func (s *Session) waiting(m *wire.Message) {
+	if len(m.Tail) != (s.plan.Ranks+7)/8 || int(m.Chunk) >= s.plan.Layout.Chunks() {
+		return
+	}
+	var others []string
+	for rank := range s.plan.Ranks {
+		if m.Tail[rank/8]&(1<<(rank%8)) != 0 && s.ranks[rank] == nil {
+			if len(others) == 20 {
+				others = append(others, "and more")
+				break
+			}
+			who := "nobody"
+			if mem, ok := s.led.Member(rank); ok {
+				who = mem.Worker
+			}
+			others = append(others, fmt.Sprintf("%s (%s)", s.led.Round.Who(rank), who))
+		}
+	}
+	if len(others) > 0 {
+		s.waitText = fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", "))
+	}
+}
