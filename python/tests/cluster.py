@@ -10,8 +10,12 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 
 PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), "..", "..", "bin", "ps"))
+LONG = os.environ.get("TRIBUTARY_LONG") == "1"
+# Marks a test, or a class of tests, that only `make test-long` runs.
+long = unittest.skipUnless(LONG, "a long test, which needs TRIBUTARY_LONG=1")
 
 
 def is_not_progress(record):

@@ -1,0 +1,159 @@
+"""Runs tests of the Python package with the programs in bin/, and reports their CPU time.
+
+    python3 python/tests/run.py [-j 2] [-k PATTERN] [test_wrap test_run.Local ...]
+
+Importing torch takes seconds, so this process imports it once and forks a process for each name. No module sees what
+another has changed. Tests marked with `cluster.long` run only with TRIBUTARY_LONG=1.
+"""
+
+import argparse
+import atexit
+import contextlib
+import gc
+import importlib
+import json
+import os
+import pathlib
+import re
+import resource
+import sys
+import tempfile
+import traceback
+import unittest
+
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+# The slow imports of a test module that mentions the key. The first optimizer imports torch._dynamo.
+SLOW_IMPORTS = {
+    "torch": ["torch", "torch._dynamo"],
+    "transformers|import groups|from groups": ["transformers.models.llama.modeling_llama", "torch.distributed.fsdp"],
+}
+
+
+def set_environment():
+    """Makes this process and its children use this checkout, and one thread each for arithmetic."""
+    for variable, program in ("TRIBUTARY_PS", "ps"), ("TRIBUTARY_WORKER", "worker"):
+        os.environ[variable] = os.path.abspath(os.environ.get(variable) or ROOT / "bin" / program)
+    os.environ["PYTHONPATH"] = os.pathsep.join([str(HERE.parent), str(HERE)])
+    os.environ["OMP_NUM_THREADS"] = "1"
+    sys.path.insert(0, str(HERE.parent))
+
+
+def preload(names):
+    """Imports what several of the named tests would each import."""
+    files = [HERE / f"{name.split('.')[0]}.py" for name in names]
+    sources = [file.read_text() for file in files if file.exists()]
+    gc.disable()
+    for pattern, modules in SLOW_IMPORTS.items():
+        if sum(bool(re.search(pattern, source)) for source in sources) > 1:
+            with contextlib.suppress(ImportError):
+                for module in modules:
+                    importlib.import_module(module)
+    gc.freeze()  # Otherwise every collection in a forked process would visit, and copy, all these objects.
+    gc.enable()
+
+
+def cpu_seconds():
+    """Returns the CPU time of this process and of its children that have ended."""
+    return sum(sum(resource.getrusage(who)[:2]) for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+
+
+class TimedResult(unittest.TextTestResult):
+    """A result that also records the CPU time of each test."""
+
+    def __init__(self, *args, **options):
+        super().__init__(*args, **options)
+        self.costs = {}
+
+    def startTest(self, test):
+        self.costs[test.id()] = -cpu_seconds()
+        super().startTest(test)
+
+    def stopTest(self, test):
+        super().stopTest(test)
+        if test.id() in self.costs:
+            self.costs[test.id()] += cpu_seconds()
+
+
+def run_tests(name, patterns, report):
+    """Runs the tests of one name in this process, writes the report, and returns the exit status."""
+    loader = unittest.TestLoader()
+    loader.testNamePatterns = [f"*{pattern}*" for pattern in patterns] or None
+    runner = unittest.TextTestRunner(verbosity=2, resultclass=TimedResult, warnings="default")
+    result = runner.run(loader.loadTestsFromName(name))
+    report.write_text(json.dumps({"costs": result.costs, "skipped": [reason for _, reason in result.skipped]}))
+    return 0 if result.wasSuccessful() else 1
+
+
+def start(name, patterns, folder):
+    """Forks a process for the tests of one name, and returns its id. Its output and report go into the folder."""
+    sys.stdout.flush()
+    if pid := os.fork():
+        return pid
+    status = 1
+    try:
+        atexit._clear()
+        with open(folder / f"{name}.log", "a") as log:
+            os.dup2(log.fileno(), 1)
+            os.dup2(log.fileno(), 2)
+        status = run_tests(name, patterns, folder / f"{name}.json")
+        atexit._run_exitfuncs()
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        sys.stdout.flush()
+        os._exit(status)
+
+
+def run_all(names, options, folder):
+    """Yields the name, wait status and CPU time of each process as it ends."""
+    waiting, running = list(names), {}
+    while waiting or running:
+        while waiting and len(running) < options.jobs:
+            name = waiting.pop(0)
+            running[start(name, options.patterns, folder)] = name
+        pid, status, usage = os.wait4(-1, 0)
+        if pid in running:
+            yield running.pop(pid), status, usage.ru_utime + usage.ru_stime
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", help="modules, classes or tests; the default is all modules")
+    parser.add_argument("-j", dest="jobs", type=int, default=1, help="how many names run at a time")
+    parser.add_argument("-k", dest="patterns", action="append", default=[], help="run tests whose name contains this")
+    parser.add_argument("-v", dest="verbose", action="store_true", help="also print the output of tests that pass")
+    parser.add_argument("--costs", type=int, default=10, help="how many of the most expensive tests to list")
+    return parser.parse_args()
+
+
+def main():
+    options = parse_arguments()
+    names = options.names or sorted(file.stem for file in HERE.glob("test_*.py"))
+    set_environment()
+    preload(names)
+    costs, failed = {}, []
+    with tempfile.TemporaryDirectory(prefix="tributary-tests-") as path:
+        folder = pathlib.Path(path)
+        for name, status, seconds in run_all(names, options, folder):
+            file = folder / f"{name}.json"
+            passed = status == 0 and file.exists()  # A test may have ended the process before the others ran.
+            report = json.loads(file.read_text()) if file.exists() else {"costs": {}, "skipped": []}
+            costs.update(report["costs"])
+            if options.verbose or not passed:
+                print((folder / f"{name}.log").read_text(errors="replace"))
+            print(f"{'ok' if passed else 'FAIL':4} {name}: {len(report['costs'])} tests, {seconds:.1f} s of CPU")
+            for reason in sorted(set(report["skipped"])):
+                print(f"     {report['skipped'].count(reason)} skipped: {reason}")
+            if not passed:
+                failed.append(name)
+    for test in sorted(costs, key=costs.get, reverse=True)[:options.costs]:
+        print(f"{costs[test]:7.1f} s of CPU  {test}")
+    if failed:
+        sys.exit(f"FAIL: {' '.join(failed)}")
+    if not costs:
+        sys.exit("FAIL: no test ran")
+
+
+if __name__ == "__main__":
+    main()
