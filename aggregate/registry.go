@@ -120,9 +120,9 @@ func New[T optim.Float](c Config, ranks int) (Rule[T], error) {
 	switch {
 	case c.By == "":
 	case d.By == "":
-		errs = append(errs, mistake.Inapplicable.Mark(&optim.HyperError{Rule: d.Name, Name: "by", Text: "has no meaning for " + d.Name}))
+		errs = append(errs, mistake.Inapplicable.Wrap(&optim.HyperError{Rule: d.Name, Name: "by", Text: "has no meaning for " + d.Name}))
 	case !slices.Contains(Bys, c.By):
-		errs = append(errs, mistake.UnknownChoice.Mark(&optim.HyperError{Rule: d.Name, Name: "by", Text: optim.NoneOf(c.By, Bys)}))
+		errs = append(errs, mistake.UnknownChoice.Wrap(&optim.HyperError{Rule: d.Name, Name: "by", Text: optim.NoneOf(c.By, Bys)}))
 	default:
 		by = c.By
 	}
@@ -131,7 +131,7 @@ func New[T optim.Float](c Config, ranks int) (Rule[T], error) {
 	}
 	v, err := (&optim.Def{Name: d.Name, Hypers: d.Hypers}).Resolve(c.Hyper)
 	if errs = append(errs, ofHyper(err)); errors.Join(errs...) != nil {
-		return nil, errors.Join(errs...)
+		return nil, mistake.Join(errs...)
 	}
 	values := Values{v, by, ranks}
 	r, err := newRule[T](&d, values)

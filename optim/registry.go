@@ -163,18 +163,18 @@ func (e *HyperError) Unwrap() error { return ErrHyper }
 // within turns problems of an inner rule's hyper-parameters into problems of
 // the hyper-parameter of rule that holds them.
 func within(rule, name string, err error) error {
-	if many, ok := err.(interface{ Unwrap() []error }); ok {
+	if many := mistake.Split(err); many != nil {
 		var errs []error
-		for _, e := range many.Unwrap() {
+		for _, e := range many {
 			errs = append(errs, within(rule, name, e))
 		}
-		return errors.Join(errs...)
+		return mistake.Join(errs...)
 	}
 	text := fmt.Sprintf("%s: %s: %v", rule, name, err)
 	if h := (*HyperError)(nil); errors.As(err, &h) {
 		name += "." + h.Name
 	}
-	return mistake.Of(err).Mark(&HyperError{rule, name, text})
+	return mistake.Of(err).Wrap(&HyperError{rule, name, text})
 }
 
 // registry is the one piece of global state: a rule is one file, which
@@ -239,7 +239,7 @@ func (d *Def) Resolve(hyper map[string]any) (Values, error) {
 			if len(known) == 0 {
 				text = fmt.Sprintf("%s has no hyper-parameters: leave out %q", d.Name, n)
 			}
-			errs = append(errs, mistake.UnknownHyper.Mark(&HyperError{d.Name, n, text}))
+			errs = append(errs, mistake.UnknownHyper.Wrap(&HyperError{d.Name, n, text}))
 			continue
 		}
 		x, err := d.Hypers[i].check(hyper[n])
@@ -250,7 +250,7 @@ func (d *Def) Resolve(hyper map[string]any) (Values, error) {
 		v[n] = x
 	}
 	if len(errs) > 0 {
-		return nil, errors.Join(errs...)
+		return nil, mistake.Join(errs...)
 	}
 	return v, nil
 }

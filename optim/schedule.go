@@ -1,6 +1,10 @@
 package optim
 
-import "errors"
+import (
+	"errors"
+
+	"tributary/internal/mistake"
+)
 
 // Schedule gives the learning rate of update t, counted from 1. It is a pure
 // function: the owner of a shard evaluates it once per step and the value
@@ -125,7 +129,7 @@ func (s ScheduleSpec) New(lr float64, total uint64) (Schedule, error) {
 	c.length("", &s)
 	c.spec("", &s, lr, total, maxScheduleDepth)
 	if len(c.errs) > 0 {
-		return nil, errors.Join(c.errs...)
+		return nil, mistake.Join(c.errs...)
 	}
 	at := s.curve(lr, total).at
 	return func(t uint64) float64 { return at(max(t, 1) - 1) }, nil

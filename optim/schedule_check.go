@@ -13,7 +13,7 @@ import (
 type scheduleCheck struct{ errs []error }
 
 func (c *scheduleCheck) bad(field, format string, args ...any) {
-	c.errs = append(c.errs, mistake.Of(args...).Mark(&ScheduleError{field, fmt.Sprintf(format, args...)}))
+	c.errs = append(c.errs, mistake.Of(args...).Wrap(&ScheduleError{field, fmt.Sprintf(format, args...)}))
 }
 
 // spec checks s for a base rate and a number of updates. The names of its

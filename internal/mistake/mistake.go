@@ -4,10 +4,7 @@ package mistake
 import (
 	"errors"
 	"fmt"
-	"reflect"
-	"runtime"
-	"sync"
-	"weak"
+	"slices"
 )
 
 // Kind is a class of errors.
@@ -39,36 +36,55 @@ func (k Kind) Wrap(err error) error {
 	return &classified{err, k}
 }
 
-// marks holds the kinds that [Kind.Mark] gave, by a weak pointer to the error.
-var marks sync.Map
+// joined is a list of errors that shows their kinds only to this package.
+type joined struct{ errs []error }
 
-// Mark gives kind k to err, which must point to a struct, and returns err itself. It is for exported types of errors:
-// callers may assert such a type, and may write its literals without keys, so it can get neither a wrapper nor a field.
-func (k Kind) Mark(err error) error {
-	address := (*byte)(reflect.ValueOf(err).UnsafePointer())
-	key := weak.Make(address)
-	marks.Store(key, k)
-	runtime.AddCleanup(address, func(key weak.Pointer[byte]) { marks.Delete(key) }, key)
-	return err
+// Join is like [errors.Join], but the Unwrap method of its result removes the wrappers of [Kind.Wrap]. Other modules
+// can therefore assert the exported types of the errors, while [Split] and [Of] still find their kinds.
+func Join(errs ...error) error {
+	errs = slices.DeleteFunc(slices.Clone(errs), func(err error) bool { return err == nil })
+	if len(errs) == 0 {
+		return nil
+	}
+	return &joined{errs}
+}
+
+// Error returns one line for each error.
+func (j *joined) Error() string { return errors.Join(j.errs...).Error() }
+
+// Unwrap returns the errors without their kinds.
+func (j *joined) Unwrap() []error {
+	errs := slices.Clone(j.errs)
+	for i, err := range errs {
+		if e, ok := err.(*classified); ok {
+			errs[i] = e.error
+		}
+	}
+	return errs
+}
+
+// Split returns the errors that err joins, with their kinds. It returns nil if err is a single error.
+func Split(err error) []error {
+	switch e := err.(type) {
+	case *joined:
+		return e.errs
+	case interface{ Unwrap() []error }:
+		return e.Unwrap()
+	}
+	return nil
 }
 
 // kindOf returns the first kind in the tree of err.
 func kindOf(err error) Kind {
-	if v := reflect.ValueOf(err); v.Kind() == reflect.Pointer && !v.IsNil() {
-		if k, _ := marks.Load(weak.Make((*byte)(v.UnsafePointer()))); k != nil && k != Other {
-			return k.(Kind)
-		}
-	}
 	switch e := err.(type) {
 	case *classified:
 		return e.kind
 	case interface{ Unwrap() error }:
 		return kindOf(e.Unwrap())
-	case interface{ Unwrap() []error }:
-		for _, inner := range e.Unwrap() {
-			if k := kindOf(inner); k != Other {
-				return k
-			}
+	}
+	for _, inner := range Split(err) {
+		if k := kindOf(inner); k != Other {
+			return k
 		}
 	}
 	return Other

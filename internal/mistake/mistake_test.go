@@ -5,20 +5,23 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"runtime"
 	"testing"
 )
 
 func TestKindSurvivesWrapping(t *testing.T) {
-	marked := UnknownHyper.Mark(&fs.PathError{Op: "open", Err: io.EOF})
-	if _, ok := marked.(*fs.PathError); !ok {
-		t.Errorf("a marked error has the type %T", marked)
+	list := Join(nil, UnknownHyper.Wrap(&fs.PathError{Op: "open", Err: io.EOF}), io.EOF)
+	first := list.(interface{ Unwrap() []error }).Unwrap()[0]
+	if _, ok := first.(*fs.PathError); !ok {
+		t.Errorf("a joined error has the type %T", first)
 	}
-	runtime.GC()
+	if err := Join(nil, nil); err != nil {
+		t.Errorf("a list without errors is %#v", err)
+	}
 	for err, want := range map[error]Kind{
 		io.EOF:                                 Other,
 		&fs.PathError{Op: "open", Err: io.EOF}: Other,
-		marked:                                 UnknownHyper,
+		list:                                   UnknownHyper,
+		Split(list)[0]:                         UnknownHyper,
 		NoMeaningFor("csv"):                    Inapplicable,
 	} {
 		if got := Of("text", errors.Join(io.EOF, fmt.Errorf("field: %w", err))); got != want {
