@@ -13,30 +13,13 @@ import (
 	"tributary/comm/credentials"
 )
 
-// socket is a connection to a broker that counts its successful reads.
-type socket struct {
-	net.Conn
-	address string // as it was dialled
-	reads   atomic.Uint64
-	// silentAt is the number of reads at which the broker was found to be silent. The next read ends that state.
-	silentAt  atomic.Uint64
-	hasOthers atomic.Bool // the last probe found another address of a broker
-}
-
-func (s *socket) Read(b []byte) (int, error) {
-	n, err := s.Conn.Read(b)
-	if n > 0 {
-		s.reads.Add(1)
-	}
-	return n, err
-}
-
 // redialer creates the successive sockets of one NATS connection. It closes the previous socket itself, because nats.go
 // leaks sockets on which a server rejected the credentials.
 type redialer struct {
 	find    func(context.Context) (string, error) // if set, its result replaces the address
 	current atomic.Pointer[socket]
 	dialing atomic.Bool
+	stalled atomic.Int64 // the result of [Stalled], which the watchdog updates
 	// webSocket is true if the connection uses WebSocket, and therefore the proxy of the environment.
 	webSocket bool
 
@@ -68,7 +51,7 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &socket{Conn: conn, address: address}
+	s := newSocket(conn, address)
 	d.current.Store(s)
 	return s, nil
 }
@@ -109,7 +92,7 @@ func (d *redialer) connecting() bool {
 		return false
 	}
 	s := d.current.Load()
-	return d.dialing.Load() || s != nil && s.reads.Load() == 0
+	return d.dialing.Load() || s != nil && s.received.Load() == 0
 }
 
 // silent reports whether the watchdog has found the current broker to be silent. The dialer may be nil.
@@ -118,5 +101,5 @@ func (d *redialer) silent() bool {
 		return false
 	}
 	s := d.current.Load()
-	return s != nil && s.silentAt.Load() == s.reads.Load()
+	return s != nil && s.silentAt.Load() == s.received.Load()
 }

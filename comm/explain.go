@@ -118,10 +118,11 @@ func (o *Options) attempt(ctx context.Context, url string, timeouts int, left ti
 	if o.Find != nil {
 		opts = append(opts, nats.SetCustomDialer(dialer), nats.SkipHostLookup(), nats.IgnoreDiscoveredServers())
 	}
+	opts = append(opts, withoutFixedTimeouts)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer time.AfterFunc(greetingWait, func() {
-		if s := dialer.current.Load(); s != nil && timeouts%4 == 0 && !credentials.IsWebSocket(url) && s.reads.Load() == 0 && expectsTLS(ctx, s.address) {
+		if s := dialer.current.Load(); s != nil && timeouts%4 == 0 && !credentials.IsWebSocket(url) && s.received.Load() == 0 && expectsTLS(ctx, s.address) {
 			cancel(errWantsTLS)
 		}
 	}).Stop()

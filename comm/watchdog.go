@@ -39,6 +39,7 @@ type watchdog struct {
 	dialer  *redialer
 	log     *slog.Logger
 	pinging atomic.Bool
+	pongs   atomic.Uint64            // the number of answered pings
 	delay   atomic.Int64             // how long the last ping took
 	known   atomic.Pointer[[]string] // URLs of all brokers, cached because nats.go blocks during a stalled write
 }
@@ -50,8 +51,9 @@ func (w *watchdog) run(closed <-chan struct{}) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	w.noteBrokers()
+	go w.closeDeadSockets(ctx)
 	var watched *socket
-	var reads uint64
+	var received uint64
 	for heard := time.Now(); ; {
 		select {
 		case <-tick.C:
@@ -62,11 +64,11 @@ func (w *watchdog) run(closed <-chan struct{}) {
 		if s == nil {
 			continue
 		}
-		if n := s.reads.Load(); s != watched || n != reads || n == 0 {
+		if n := s.received.Load(); s != watched || n != received || n == 0 {
 			if s != watched {
 				w.ping() // a new broker may know others
 			}
-			watched, reads, heard = s, n, time.Now()
+			watched, received, heard = s, n, time.Now()
 			continue
 		}
 		quiet := time.Since(heard)
@@ -79,7 +81,7 @@ func (w *watchdog) run(closed <-chan struct{}) {
 		if w.dialer.silent() && w.alone(s) {
 			continue // another probe could change nothing
 		}
-		if quiet >= probeAfter-watchEvery/2 && w.check(ctx, s, reads) {
+		if quiet >= probeAfter-watchEvery/2 && w.check(ctx, s, received) {
 			heard = time.Now()
 		}
 	}
@@ -104,14 +106,16 @@ func (w *watchdog) ping() {
 		defer w.pinging.Store(false)
 		w.noteBrokers()
 		began := time.Now()
-		_ = w.nc.FlushTimeout(closeTimeout) // the socket counts the answer
+		if w.nc.FlushTimeout(time.Hour) == nil { // closeDeadSockets decides when to give up
+			w.pongs.Add(1)
+		}
 		w.delay.Store(int64(time.Since(began)))
 	}()
 }
 
-// check probes the broker of socket s, whose read count has stayed at reads, and reports whether the broker answers. If
+// check probes the broker of socket s, whose byte count has stayed at received, and reports whether the broker answers. If
 // it does not, check marks s as silent, and closes s if another broker answers.
-func (w *watchdog) check(ctx context.Context, s *socket, reads uint64) bool {
+func (w *watchdog) check(ctx context.Context, s *socket, received uint64) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var probes sync.WaitGroup
 	defer probes.Wait()
@@ -155,11 +159,11 @@ func (w *watchdog) check(ctx context.Context, s *socket, reads uint64) bool {
 		case <-ctx.Done():
 			return true
 		}
-		if s.reads.Load() != reads || w.dialer.current.Load() != s {
+		if s.received.Load() != received || w.dialer.current.Load() != s {
 			return true
 		}
 	}
-	if s.silentAt.Swap(reads) != reads || alternative {
+	if s.silentAt.Swap(received) != received || alternative {
 		w.log.Warn("the broker is silent", "addr", s.address, "another answers", alternative)
 	}
 	if alternative {

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
+	"tributary/comm/wire"
 )
 
 // valve is a proxy in front of a broker that can hold back bytes while its connections stay open.
@@ -57,11 +58,11 @@ func pass(from, to net.Conn, gate *sync.RWMutex) {
 	}
 }
 
-// dialFirst connects to the first of two brokers. The pings of nats.go are off, so only the watchdog can end the connection.
+// dialFirst connects to the first of two brokers.
 func dialFirst(t *testing.T, first, second *valve, byGossip bool) (comm.Conn, <-chan bool) {
 	states := make(chan bool, 10)
 	o := comm.Options{URL: first.address + "," + second.address, OnState: func(up bool) { states <- up },
-		Extra: []nats.Option{nats.DontRandomize(), nats.PingInterval(time.Hour), nats.Timeout(time.Minute)}}
+		Extra: []nats.Option{nats.DontRandomize(), nats.Timeout(time.Minute)}}
 	if byGossip {
 		var asked atomic.Int64
 		o.Find = func(context.Context) (string, error) { return []*valve{second, first}[asked.Add(1)%2].address, nil }
@@ -146,5 +147,27 @@ func TestBusyBrokerIsReached(t *testing.T) {
 	defer c.Close()
 	if got := comm.Raw(c).Opts.Timeout; got != 2*time.Second {
 		t.Errorf("a reconnecting client would wait %v for each broker", got)
+	}
+}
+
+// The watchdog, and no fixed timeout of nats.go, frees a publisher whose broker has stopped reading.
+func TestStalledSocketIsClosed(t *testing.T) {
+	t.Parallel()
+	v := newValve(t)
+	c := dial(t, comm.Options{URL: v.address, Wait: time.Minute})
+	defer c.Close()
+	if o := &comm.Raw(c).Opts; o.FlusherTimeout > 0 || o.PingInterval > 0 {
+		t.Error("nats.go would end a slow transfer")
+	}
+	v.up.Lock()
+	defer v.up.Unlock()
+	stalled := make(chan time.Duration, 1)
+	go func() {
+		for payload := make([]byte, 1<<20); c.Publish("x", &wire.Header{Kind: wire.Push, Job: "j"}, payload) == nil; {
+		}
+		stalled <- comm.Stalled(c)
+	}()
+	if got := next(t, stalled); got < 5*time.Second { // The watchdog counts ticks, so load cannot lower this.
+		t.Errorf("Stalled = %v when the socket was closed", got)
 	}
 }

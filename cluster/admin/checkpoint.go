@@ -18,6 +18,7 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/authority"
 	"tributary/cluster/internal/ctl"
+	"tributary/comm"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -35,6 +36,9 @@ type Checkpoint struct {
 	Plan     *plan.Pipeline
 	Wait     time.Duration // how long a request is repeated while no server answers it
 	Progress func(string)  // receives descriptions of the progress, and of what a read waits for
+	// Received, if set, returns [comm.Received] for the connection of Ask. A request then does not time out while its
+	// answer is arriving.
+	Received func() uint64
 
 	// [Checkpoint.Open] sets these fields.
 	State *ledger.State // The checkpoint is State.Newest().
@@ -43,6 +47,7 @@ type Checkpoint struct {
 	request ctl.FileRequest
 	servers []string
 	release func()
+	timeout time.Duration // for the next read
 }
 
 // CheckpointFile describes one shard's file of a [Checkpoint].
@@ -204,28 +209,55 @@ func (c *Checkpoint) unreadable(k int, why error) error {
 }
 
 func (c *Checkpoint) askOne(ctx context.Context, server, what string, q *ctl.FileRequest, out any, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		c.awaitSilence(ctx, timeout)
+		cancel(context.DeadlineExceeded)
+	}()
 	req, _ := json.Marshal(q) // No field can fail to encode.
 	err := c.Ask(ctx, server, what, req, out)
+	if errors.Is(err, context.Canceled) {
+		return fmt.Errorf("server %s does not answer: %w", server, context.Cause(ctx))
+	}
 	if refused := Refusal(""); errors.As(err, &refused) {
 		return fmt.Errorf("server %s: %w", server, err)
 	}
 	return err
 }
 
+// awaitSilence returns when next to nothing has arrived for the duration timeout, or when ctx ends. It also returns
+// after more bytes than an answer has, because those belong to other users of the connection.
+func (c *Checkpoint) awaitSilence(ctx context.Context, timeout time.Duration) {
+	if c.Received == nil {
+		Sleep(ctx, timeout)
+		return
+	}
+	first := c.Received()
+	for last := first; Sleep(ctx, timeout); {
+		now := c.Received()
+		if now < last+uint64(timeout.Seconds()*comm.MinRate) || now-first > 2*comm.MaxMessageBytes {
+			return
+		}
+		last = now
+	}
+}
+
 // read sends q to the servers that have file k in turn, until one answers or c.Wait has passed.
 func (c *Checkpoint) read(ctx context.Context, k int, q ctl.FileRequest) ([]snapshot.Section, error) {
 	f := &c.Files[k]
 	q.Shard, q.Seal = k, f.seal
-	for began, timeout := time.Now(), 2*time.Second; ; timeout = min(2*timeout, time.Minute) { // The link may be slow.
+	// The timeout grows and is kept for the next read, because the server's own link may be slow.
+	for began, timeout := time.Now(), max(c.timeout, 2*time.Second); ; timeout = min(2*timeout, time.Minute) {
 		var failures []string
 		for range f.servers {
 			var reply ctl.Binary
+			asked := time.Now()
 			err := c.askOne(ctx, f.servers[0], "file-read", &q, &reply, timeout)
 			if err == nil {
 				var s []snapshot.Section
 				if s, err = checkpoint.Decode(reply); len(s) == max(1, len(q.Sections)) {
+					c.timeout = min(timeout, 4*time.Since(asked)) // An outage must not leave a long timeout behind.
 					return s, nil
 				}
 			}

@@ -49,6 +49,11 @@ const (
 	// records, decisions), never tensors, so these bounds are generous.
 	maxStoreMemory = 64 << 20
 	maxStoreDisk   = 4 << 30
+	// writeDeadline limits one write of up to 64 MiB to a client, even while its bytes move, so it must suit the slowest
+	// link. MaxPending bounds the memory that such a client takes.
+	writeDeadline = time.Hour
+	// flushGrace is how long a broker that shuts down waits for clients to take their last messages.
+	flushGrace = 2 * time.Second
 )
 
 // Options says where a broker listens and where it keeps its store. The zero
@@ -207,7 +212,7 @@ func Start(o Options) (*Broker, error) {
 func (o Options) settings() (*server.Options, error) {
 	s := o.clustered(&server.Options{
 		ServerName: o.Name, Host: o.Host, Port: o.Port, NoSigs: true,
-		MaxPayload: o.MaxPayload, MaxPending: o.MaxPending,
+		MaxPayload: o.MaxPayload, MaxPending: o.MaxPending, WriteDeadline: writeDeadline,
 		Username: o.User, Password: o.Password, Authorization: o.Token,
 		JetStream: true, StoreDir: o.StoreDir, SyncAlways: true,
 		JetStreamMaxMemory: maxStoreMemory, JetStreamMaxStore: maxStoreDisk,
@@ -390,13 +395,32 @@ func (b *Broker) Close() error {
 		if b.own != nil {
 			b.own.Close()
 		}
-		b.srv.Shutdown()
-		b.srv.WaitForShutdown()
+		b.shutdown()
 		if err := b.closeStore(); err != nil {
 			b.err = fmt.Errorf("close broker store: %w", err)
 		}
 	})
 	return b.err
+}
+
+// shutdown stops the NATS server. It waits for the store to close, but not for a write to a client that does not read,
+// which NATS cannot interrupt before writeDeadline.
+func (b *Broker) shutdown() {
+	listened := b.srv.Addr() != nil
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		b.srv.Shutdown()
+		b.srv.WaitForShutdown()
+	}()
+	for storeClosed := false; !storeClosed; {
+		storeClosed = listened && b.srv.Addr() == nil // The server closes its store before its listener.
+		select {
+		case <-done:
+			return
+		case <-time.After(flushGrace):
+		}
+	}
 }
 
 // natsLogger forwards the NATS server's log to slog. The server's notices are verbose, so they are logged at debug

@@ -71,7 +71,8 @@ func (o Options) clustered(s *server.Options) *server.Options {
 	// A route sees all messages, so it needs the clients' secret, too.
 	user, password := "broker", fmt.Sprintf("%x", sha256.Sum256([]byte(o.Token+o.Password)))
 	s.Cluster = server.ClusterOpts{Name: c.Name, Host: o.Host, Port: c.Port, Username: user, Password: password,
-		ConnectRetries: math.MaxInt32, PingInterval: 2 * time.Second, MaxPingsOut: 3}
+		ConnectRetries: math.MaxInt32, PingInterval: 2 * time.Second, MaxPingsOut: 3,
+		WriteDeadline: server.DEFAULT_FLUSH_DEADLINE} // A lost route is not dialled again while a write waits.
 	s.ReconnectErrorReports = 600 // attempts, one a second
 	// The server infers a new cluster's size from the number of routes, and drops routes to itself.
 	for i := range c.Size {

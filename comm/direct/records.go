@@ -2,7 +2,6 @@ package direct
 
 import (
 	"crypto/tls"
-	"io"
 	"net"
 	"sync"
 )
@@ -21,7 +20,6 @@ var recordBuffers = sync.Pool{New: func() any { return new([recordBatch]byte) }}
 // recordConn combines the records of a tensor into few system calls. It handles only encrypted bytes.
 type recordConn struct {
 	net.Conn
-	from      io.Reader
 	announced int                // bytes of the payload that the link's reader is waiting for
 	in        *[recordBatch]byte // holds unread, or is nil
 	unread    []byte
@@ -31,17 +29,17 @@ type recordConn struct {
 	more bool       // further records of the batch follow; guarded by mu
 }
 
-func newRecordConn(nc net.Conn) *recordConn { return &recordConn{Conn: nc, from: readerOf(nc)} }
+func newRecordConn(nc net.Conn) *recordConn { return &recordConn{Conn: nc} }
 
 func (c *recordConn) Read(p []byte) (int, error) {
 	if c.in == nil {
 		// crypto/tls may already hold a part of one record. All other announced bytes are sure to come.
 		sure := min(c.announced-recordBytes, recordBatch)
 		if sure <= maxLine {
-			return c.from.Read(p[:min(len(p), maxLine)])
+			return c.Conn.Read(p[:min(len(p), maxLine)])
 		}
 		in := recordBuffers.Get().(*[recordBatch]byte)
-		n, err := c.from.Read(in[:sure])
+		n, err := c.Conn.Read(in[:sure])
 		if n == 0 {
 			return 0, err
 		}
@@ -78,6 +76,9 @@ func (c *recordConn) update(f func()) {
 // writeAll writes bufs, whose last element is not empty, to nc in few system calls. All of them happen inside nc.Write,
 // so that closing a TLS connection interrupts them at once.
 func writeAll(nc net.Conn, bufs net.Buffers) error {
+	if plain, ok := nc.(*progressConn); ok {
+		return plain.writeBuffers(bufs)
+	}
 	if secure, ok := nc.(*tls.Conn); ok && len(bufs) > 1 {
 		c, out := secure.NetConn().(*recordConn), recordBuffers.Get().(*[recordBatch]byte)
 		defer recordBuffers.Put(out)

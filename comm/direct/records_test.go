@@ -49,7 +49,7 @@ func TestRecordsInBatches(t *testing.T) {
 	}
 	socket := &countedConn{Conn: out}
 	sender := tls.Client(newRecordConn(socket), pinned(fingerprint(cert.Certificate[0])))
-	receiver := announcer{tls.Server(newRecordConn(in), &tls.Config{Certificates: []tls.Certificate{*cert}})}
+	receiver := announcer{tls.Server(newRecordConn(withProgress(in)), &tls.Config{Certificates: []tls.Certificate{*cert}})}
 	go sender.Handshake() // the receiver reports a failure
 	if err := receiver.Handshake(); err != nil {
 		t.Fatal(err)

@@ -27,6 +27,7 @@ func TestSendFile(t *testing.T) {
 	if err := out.(*net.TCPConn).SetWriteBuffer(128 << 10); err != nil {
 		t.Fatal(err)
 	}
+	out, in = withProgress(out), withProgress(in)
 	from, to := newLink(out, false), newLink(in, false)
 	defer from.close()
 	defer to.close()

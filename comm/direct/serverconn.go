@@ -3,6 +3,7 @@ package direct
 import (
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"tributary/comm"
 	"tributary/comm/wire"
@@ -103,6 +104,9 @@ func (g *ServerConn) Stats() comm.Stats {
 	s.Malformed += near.Malformed
 	return s
 }
+
+// Stalled returns the result of [comm.Stalled] for the broker connection.
+func (g *ServerConn) Stalled() time.Duration { return comm.Stalled(g.Conn) }
 
 // Close closes both the local connection, which receives direct messages, and the broker connection.
 func (g *ServerConn) Close() error { return errors.Join(g.local.Close(), g.Conn.Close()) }

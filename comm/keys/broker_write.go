@@ -118,6 +118,7 @@ const serverConfig = `# Runs a stock nats-server (2.12 or later) as the cluster'
 port: %[1]s
 max_payload: 8MB
 max_pending: 256MB
+write_deadline: "1h"
 jetstream {store_dir: "nats", sync_interval: always}
 resolver {type: full, dir: "nats/accounts", interval: "1s"}
 tls {cert_file: %[2]q, key_file: %[2]q, timeout: 4}

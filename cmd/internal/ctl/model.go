@@ -19,6 +19,7 @@ import (
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
+	"tributary/comm"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
@@ -94,12 +95,14 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 func newCheckpoint(link *cli.Link, rec *job.Record, wait time.Duration) (*admin.Checkpoint, error) {
 	p, err := plan.Compile(rec)
 	printed := time.Now()
-	return &admin.Checkpoint{Ask: admin.NATSRequester(link.NATS()), Record: rec, Plan: p, Wait: wait, Progress: func(text string) {
+	progress := func(text string) {
 		if time.Since(printed) >= 2*time.Second {
 			printed = time.Now()
 			cli.Waiting(text)
 		}
-	}}, err
+	}
+	return &admin.Checkpoint{Ask: admin.NATSRequester(link.NATS()), Record: rec, Plan: p, Wait: wait,
+		Progress: progress, Received: func() uint64 { return comm.Received(link.Control) }}, err
 }
 
 // check returns an error if the flags do not fit the job.

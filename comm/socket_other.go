@@ -1,0 +1,7 @@
+//go:build !linux
+
+package comm
+
+import "net"
+
+func systemSendQueue(net.Conn) (sendQueue, bool) { return sendQueue{}, false }
