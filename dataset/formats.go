@@ -20,10 +20,11 @@ const (
 
 // dataFile is a data frame in any format that can be read several times.
 type dataFile struct {
-	open   opener
-	format string
-	keys   []string    // The columns of JSON objects.
-	parts  *partsTable // It is nil unless the data frame is a folder, which has no opener.
+	open    opener
+	format  string
+	keys    []string    // The columns of JSON objects.
+	parts   *partsTable // It is nil unless the data frame is a folder, which has no opener.
+	numbers [][]bool    // The cells that a workbook stores as numbers.
 }
 
 // openPath opens the data frame in the source's file or folder.
@@ -64,7 +65,7 @@ func (s *Source) openDataFile(open opener) (*dataFile, error) {
 		return &dataFile{open: open, format: formatParquet}, nil
 	}
 	if startsWorkbook(raw) {
-		return s.sheet().convert(raw)
+		return s.sheet().convert(raw, s.reading())
 	}
 	br, g, _, err := openText(raw)
 	if err != nil {
@@ -119,6 +120,9 @@ func (s *Source) textRows(f io.Reader, data *dataFile) (t *rowReader, err error)
 		t = objectRows(s.objects(br, g), data.keys)
 	} else if t, err = newRows(br, separator, s.Label == "" || s.Label == "last"); err != nil {
 		return nil, err
+	}
+	if len(data.numbers) > 0 {
+		t.addNumbers(data.numbers)
 	}
 	t.guard, t.text = g, text
 	return t, nil

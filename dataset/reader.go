@@ -103,7 +103,7 @@ func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice) (*R
 	out.buffer = bufio.NewReaderSize(g, headBytes)
 	if s.Format == "csv" && startsWorkbook(out.buffer) {
 		g.left = math.MaxInt // It has no lines, and its reader has limits of its own.
-		data, err := sheet.convert(out.buffer)
+		data, err := sheet.convert(out.buffer, s.Reading)
 		if err != nil {
 			return nil, err
 		}

@@ -35,6 +35,8 @@ type survey struct {
 	nothing   bool     // the row that is being noted is one of them
 	notes     []string // what of the text is no row, or was converted
 
+	firstNumbers []float64 // The stored numbers of the first line, as in [rowReader].
+
 	reading    int  // The version of the rules.
 	unlabelled bool // The label is not from the file.
 	part       int  // The index of the folder's part that is being read.
@@ -108,6 +110,7 @@ func (s *Source) lookWith(data *dataFile, words []bool, header bool) (*survey, e
 		return nil, fmt.Errorf("%d columns with %s between them: want a label and 1 to %d features; is data.separator right?", len(row), separatorName(r.separator), maxColumns-1)
 	}
 	v.firstLine = r.line
+	v.firstNumbers = slices.Clone(r.numbers)
 	v.columns = make([]column, len(row))
 	for _, cell := range row {
 		v.first = append(v.first, strings.Clone(cell))
@@ -228,14 +231,14 @@ func (v *survey) add(row []string, numbers []float64, line int) {
 		c := &v.columns[i]
 		var x float64
 		kind := number
-		if numbers != nil && !math.IsNaN(numbers[i]) {
+		if isStored(numbers, i) && cell == "" {
 			x = numbers[i]
 			c.noteStored(x, line)
 		} else {
 			if len(c.samples) < samples {
 				c.samples = append(c.samples, strings.Clone(cell))
 			}
-			x, kind = v.note(c, cell, line)
+			x, kind = v.noteCell(c, cell, line, isStored(numbers, i))
 		}
 		if c.index != nil && !c.index.note(x, kind, v.repeats+v.part) {
 			c.index = nil
@@ -247,6 +250,20 @@ func (v *survey) add(row []string, numbers []float64, line int) {
 		gap = gap || kind == missing
 	}
 	v.noteGap(gap)
+}
+
+// isStored reports whether cell i is stored as a number. numbers is as in [rowReader].
+func isStored(numbers []float64, i int) bool { return numbers != nil && !math.IsNaN(numbers[i]) }
+
+// noteCell adds a cell that has text. The point of a stored number is no evidence on the notation of typed cells.
+func (v *survey) noteCell(c *column, cell string, line int, stored bool) (x float64, kind cellKind) {
+	if !stored {
+		return v.note(c, cell, line)
+	}
+	evidence := c.marks
+	x, kind = v.note(c, cell, line)
+	c.marks = evidence
+	return x, kind
 }
 
 // noteStored adds a cell that the file stores as a number.
@@ -283,7 +300,7 @@ func (v *survey) addFirst(again bool) {
 		if !again {
 			c.samples = append([]string{cell}, c.samples[:min(len(c.samples), samples-1)]...)
 		}
-		x, kind := v.note(c, cell, v.firstLine)
+		x, kind := v.noteCell(c, cell, v.firstLine, isStored(v.firstNumbers, i))
 		if c.index != nil && !c.index.note(x, kind, v.repeats) {
 			c.index = nil
 		}

@@ -28,8 +28,8 @@ type rowReader struct {
 	unlabelled bool // each row gets one of halves as its last cell
 	rows       int
 	header     *headerFilter // If it is set, repetitions of the first line are skipped.
-	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. The text of such a cell is empty until
-	// spell writes it. It is nil for formats of text.
+	// numbers has the cells of the last row that the file stores as numbers, and NaN for the others. In Parquet, the text of such a
+	// cell is empty until spell writes it. It is nil for formats of text.
 	numbers      []float64
 	types        []ColumnType // The types that the file declares. It is nil for formats of text.
 	part         int          // The index of the folder's part that the last row came from.
@@ -50,7 +50,10 @@ func (t *rowReader) spell(row []string, i int) bool {
 	if t.numbers == nil || math.IsNaN(t.numbers[i]) {
 		return false
 	}
-	row[i], t.numbers[i] = numberText(t.numbers[i]), math.NaN()
+	if row[i] == "" {
+		row[i] = numberText(t.numbers[i])
+	}
+	t.numbers[i] = math.NaN()
 	return true
 }
 

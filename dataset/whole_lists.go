@@ -23,7 +23,7 @@ const wholeListsReading = 3
 // NewestReading returns the version of the reading rules that a new job with this source gets.
 func (s Source) NewestReading() int {
 	if s.Name == "csv" {
-		return typedReading
+		return workbookReading
 	}
 	return NewestReading
 }

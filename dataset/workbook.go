@@ -6,15 +6,30 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"strconv"
+	"strings"
 )
 
-// Workbook is an open Excel workbook.
+// workbookReading is the version of the reading rules from which a workbook's numbers are told from its text, and a
+// percent cell is read as it is shown.
+const workbookReading = 5
+
+// Workbook is an open Excel workbook. It may also have the method
+// WriteTypedCSV(w io.Writer, sheet string) (numbers [][]bool, err error), which new jobs prefer. That method writes
+// numbers in their shortest form and percentages as 44%, and reports for each cell of each record whether it is a
+// stored number, whose point is a decimal mark in any notation.
 type Workbook interface {
 	// Sheets returns the names of the sheets that have data. Hidden ones are listed only with all.
 	Sheets(all bool) ([]string, error)
 	// WriteCSV writes a sheet with commas between its cells, plain numbers, and dates as YYYY-MM-DD.
 	WriteCSV(w io.Writer, sheet string) error
+}
+
+// typedWorkbook has the optional method of [Workbook].
+type typedWorkbook interface {
+	WriteTypedCSV(w io.Writer, sheet string) (numbers [][]bool, err error)
 }
 
 // openWorkbook is nil in a program that does not link a library for workbooks.
@@ -52,7 +67,7 @@ type sheetChoice struct {
 }
 
 // convert reads a workbook and returns the chosen sheet as a data frame of text.
-func (c sheetChoice) convert(r io.Reader) (*dataFile, error) {
+func (c sheetChoice) convert(r io.Reader, reading int) (*dataFile, error) {
 	file, err := readAll(r)
 	if err != nil {
 		return nil, err
@@ -78,10 +93,43 @@ func (c sheetChoice) convert(r io.Reader) (*dataFile, error) {
 		return nil, fmt.Errorf("has several sheets with data (%s): name one with %s", list(sheets, 20), c.setting)
 	}
 	var text bytes.Buffer
-	if err := book.WriteCSV(&text, c.name); err != nil {
+	var numbers [][]bool
+	if typed, ok := book.(typedWorkbook); ok && reading >= workbookReading {
+		numbers, err = typed.WriteTypedCSV(&text, c.name)
+	} else {
+		err = book.WriteCSV(&text, c.name)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("sheet %q: %w", c.name, err)
 	}
-	return &dataFile{open: fromMemory(text.Bytes()), format: formatWorkbook}, nil
+	return &dataFile{open: fromMemory(text.Bytes()), format: formatWorkbook, numbers: numbers}, nil
+}
+
+// addNumbers makes a reader of a sheet's text also report the values of the cells that the sheet stores as numbers.
+func (t *rowReader) addNumbers(stored [][]bool) {
+	widest := slices.MaxFunc(stored, func(a, b []bool) int { return len(a) - len(b) })
+	t.numbers = make([]float64, len(widest)+1) // Data without labels get one more cell.
+	readText := t.read
+	t.read = func() ([]string, int, error) {
+		row, line, err := readText()
+		for i := range t.numbers {
+			t.numbers[i] = math.NaN()
+		}
+		if err != nil || len(stored) == 0 {
+			return row, line, err
+		}
+		for i := range min(len(row), len(stored[0])) {
+			if !stored[0][i] {
+				continue
+			}
+			x, err := strconv.ParseFloat(strings.TrimSuffix(row[i], "%"), 64)
+			if err == nil && math.Abs(x) <= math.MaxFloat32 {
+				t.numbers[i] = x
+			}
+		}
+		stored = stored[1:]
+		return row, line, nil
+	}
 }
 
 // unused returns an error if a sheet is named for a file that is not a workbook.

@@ -55,7 +55,7 @@ var about = []Field{
 	{Path: "data.sheet", Range: "name of a sheet", Meaning: "Sheet of an Excel workbook; none: the only visible one with data."},
 	{Path: "data.zero_based", Range: "true, false", Meaning: "Whether the indexes of a libsvm file start at 0; none: detected."},
 	{Path: "data.client", Range: "name of a column", Meaning: "Column of a csv file that names the owner of a row, for the partition natural. It is no feature."},
-	{Path: "data.reading", Range: "1 to 4; 0: the newest", Meaning: "Version of the rules by which a table is read. A run records it; 1 is that of release 0.1.0, and 2 that of 0.2.0, or 3 with lists and auctions. Name it to train on from a model of that release."},
+	{Path: "data.reading", Range: "1 to 5; 0: the newest", Meaning: "Version of the rules by which a table is read. A run records it; 1 is that of release 0.1.0, 2 that of 0.2.0 (3 with lists and auctions), and 4 that of 0.3.0. Name it to train on from a model of that release."},
 	{Path: "data.columns", Range: "map of names to columns", Meaning: "Columns of a csv file that an objective needs, by the objective's name for them, as in {bid: price, auction: page}; weights: how much each row counts. They are no features."},
 	{Path: "data.alpha", Range: "0 to 1000", Meaning: "synthetic: how much the models of clients differ."},
 	{Path: "data.beta", Range: "0 to 1000", Meaning: "synthetic: how much their examples differ."},

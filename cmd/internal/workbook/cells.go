@@ -7,7 +7,6 @@ import (
 	"io"
 	"math"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,9 +14,9 @@ import (
 	"github.com/xuri/excelize/v2"
 )
 
-// keepOnlyDateFormats gives all date cells one number format, and removes the format of all other cells. Otherwise a
-// format such as 0.0 or 0% would change the text that excelize returns for a number.
-func keepOnlyDateFormats(f *excelize.File) {
+// simplifyFormats gives all date cells one number format and, with percentages, all percent cells another. It removes
+// the format of all other cells, because a format such as 0.0 would change the text that excelize returns for a number.
+func simplifyFormats(f *excelize.File, percentages bool) {
 	if f.Styles == nil || f.Styles.CellXfs == nil {
 		return
 	}
@@ -28,12 +27,15 @@ func keepOnlyDateFormats(f *excelize.File) {
 		}
 	}
 	f.Styles.NumFmts = nil
-	date, unknown := 14, math.MaxInt32
+	percent, date, unknown := 9, 14, math.MaxInt32
 	for i := range f.Styles.CellXfs.Xf {
 		style := &f.Styles.CellXfs.Xf[i]
-		if id := style.NumFmtID; id != nil && isDateFormat(*id, custom) {
+		switch id := style.NumFmtID; {
+		case id != nil && isDateFormat(*id, custom):
 			style.NumFmtID = &date
-		} else {
+		case id != nil && percentages && isPercentFormat(*id, custom):
+			style.NumFmtID = &percent
+		default:
 			style.NumFmtID = &unknown
 		}
 	}
@@ -51,6 +53,14 @@ func isDateFormat(id int, custom map[int]string) bool {
 		return !elapsedTime.MatchString(code) && strings.ContainsAny(strings.ToLower(formatLiterals.ReplaceAllString(code, "")), "ymdhs")
 	}
 	return id >= 14 && id <= 22 || id >= 27 && id <= 36 || id == 45 || id == 47 || id >= 50 && id <= 58
+}
+
+// isPercentFormat reports whether a number format multiplies by 100. A percent sign in quotes does not.
+func isPercentFormat(id int, custom map[int]string) bool {
+	if code, ok := custom[id]; ok {
+		return strings.Contains(formatLiterals.ReplaceAllString(code, ""), "%")
+	}
+	return id == 9 || id == 10
 }
 
 // cell returns the CSV text of a cell, given its stored value and the text that excelize formats for it.
@@ -78,17 +88,11 @@ func (b *book) cell(stored, shown string) string {
 	return strings.TrimSuffix(at.Format(layout), " 00:00:00")
 }
 
-// threeDecimals matches, in a sheet's XML, a number such as 1.234, whose point could pass for a thousands separator.
-var threeDecimals = regexp.MustCompile(`v>-?[1-9]\d{0,2}\.\d{3}</`)
-
-// markDecimals rewrites numbers such as 1.234 as 1.2340. Otherwise, if the column also has text such as "2,5", package
-// dataset could take the point for a thousands separator and read 1234.
-func markDecimals(f *excelize.File) {
+// rewriteSheets replaces the XML of each sheet by the result of change.
+func rewriteSheets(f *excelize.File, change func(sheet []byte) []byte) {
 	f.Pkg.Range(func(name, content any) bool {
 		if isSheet(name) {
-			f.Pkg.Store(name, threeDecimals.ReplaceAllFunc(content.([]byte), func(m []byte) []byte {
-				return slices.Concat(m[:len(m)-2], []byte("0</"))
-			}))
+			f.Pkg.Store(name, change(content.([]byte)))
 		}
 		return true
 	})

@@ -25,7 +25,7 @@ const (
 	maxText     = 512 << 20 // The bytes of a sheet's cells. Many cells can share one long text.
 )
 
-// book implements [dataset.Workbook].
+// book implements [dataset.Workbook]. It can write one sheet, once.
 type book struct {
 	file     *excelize.File
 	from1904 bool // Dates count from 1904, as in workbooks of early Excel for Mac.
@@ -55,8 +55,6 @@ func open(file []byte) (_ dataset.Workbook, err error) {
 	if err != nil {
 		return nil, damaged(err)
 	}
-	keepOnlyDateFormats(f)
-	markDecimals(f)
 	return &book{file: f, from1904: props.Date1904 != nil && *props.Date1904}, nil
 }
 
@@ -89,13 +87,52 @@ func (b *book) Sheets(all bool) (names []string, err error) {
 // WriteCSV implements [dataset.Workbook]. Line n of the text is row n of the sheet.
 func (b *book) WriteCSV(w io.Writer, sheet string) (err error) {
 	defer refuseDamaged(&err)
-	if err := b.checkSheets(sheet); err != nil {
-		return err
-	}
-	rows, width, err := b.rows(sheet)
+	simplifyFormats(b.file, false)
+	rewriteSheets(b.file, markDecimals)
+	rows, width, err := b.rows(sheet, func(row, shown []string) {
+		for i := range shown {
+			row[i] = b.cell(row[i], shown[i])
+		}
+	})
 	if err != nil {
 		return err
 	}
+	return writeRows(w, rows, width)
+}
+
+// WriteTypedCSV implements the optional method of [dataset.Workbook].
+func (b *book) WriteTypedCSV(w io.Writer, sheet string) (numbers [][]bool, err error) {
+	defer refuseDamaged(&err)
+	simplifyFormats(b.file, true)
+	rewriteSheets(b.file, padFractions)
+	rows, width, err := b.rows(sheet, func(row, shown []string) {
+		isNumber := make([]bool, len(row))
+		for i := range shown {
+			if text, ok := number(row[i], shown[i]); ok {
+				row[i], isNumber[i] = text, true
+			} else if row[i] != shown[i] {
+				row[i] = b.cell(row[i], shown[i])
+			}
+		}
+		numbers = append(numbers, isNumber)
+	})
+	if err != nil {
+		return nil, err
+	}
+	var blank []string
+	if width == 1 {
+		blank = []string{" "} // An empty line would not count as a record.
+	}
+	for i, row := range rows {
+		if len(row) == 0 || slices.Equal(row, []string{""}) {
+			rows[i] = blank
+		}
+	}
+	return numbers, writeRows(w, rows, width)
+}
+
+// writeRows writes the rows of a sheet as CSV.
+func writeRows(w io.Writer, rows [][]string, width int) error {
 	out, line := csv.NewWriter(w), make([]string, width)
 	above := true
 	for _, row := range rows {
@@ -120,8 +157,11 @@ func isTitle(row []string, width int) bool {
 
 // rows returns the cells of a sheet, and the length of its longest row. The row iterator of excelize reports no cell
 // types, so rows reads the sheet twice side by side, raw and formatted. A cell that stores a number but is not
-// formatted as a number is a date or a boolean.
-func (b *book) rows(sheet string) (rows [][]string, width int, err error) {
+// formatted as a number is a date or a boolean. convert replaces the raw cells of each row by their text.
+func (b *book) rows(sheet string, convert func(row, shown []string)) (rows [][]string, width int, err error) {
+	if err := b.checkSheets(sheet); err != nil {
+		return nil, 0, err
+	}
 	stored, err := b.file.Rows(sheet)
 	if err != nil {
 		return nil, 0, damaged(err)
@@ -137,9 +177,9 @@ func (b *book) rows(sheet string) (rows [][]string, width int, err error) {
 		if err = errors.Join(err, errShown); err != nil {
 			return nil, 0, damaged(err)
 		}
-		for i := range min(len(row), len(formatted)) {
-			row[i] = b.cell(row[i], formatted[i])
-			text += len(row[i])
+		convert(row, formatted[:min(len(row), len(formatted))])
+		for _, cell := range row {
+			text += len(cell)
 		}
 		if rows = append(rows, row); len(row) > 0 {
 			used, width = len(rows), max(width, len(row))

@@ -136,7 +136,7 @@ func FuzzSheet(f *testing.F) {
 	f.Fuzz(func(t *testing.T, sheet []byte) {
 		b := must(open(rewritten(file, func([]byte) []byte { return sheet })))
 		var text bytes.Buffer
-		if err := b.WriteCSV(&text, "Sheet1"); err != nil && text.Len() > 0 {
+		if _, err := b.(*book).WriteTypedCSV(&text, "Sheet1"); err != nil && text.Len() > 0 {
 			t.Errorf("a part of the sheet was written before %v", err)
 		}
 	})
