@@ -168,6 +168,9 @@ func (r *partsReader) read() ([]string, int, error) {
 func (r *partsReader) nextRow() (row []string, err error) {
 	for {
 		switch {
+		case r.pending != nil && r.part.emptyAbove > 0:
+			r.part.emptyAbove--
+			return make([]string, r.width), nil
 		case r.pending != nil:
 			row, r.pending = r.pending, nil
 			return row, nil
@@ -197,6 +200,7 @@ func (r *partsReader) begin() (err error) {
 	if r.part.width > 0 && !r.part.named { // The last column may be empty in this part alone.
 		r.part.width = max(r.part.width, min(r.width, r.part.top.cells))
 	}
+	r.part.keepEmpty = r.t.keepEmpty
 	first, err := r.part.next()
 	if err != nil {
 		return err

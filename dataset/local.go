@@ -102,7 +102,7 @@ func (s *Schema) eachRow(from *Source, f func(r *Reader, row Row, x []float32) e
 		return nil, err
 	}
 	defer file.Close() // The file is only read.
-	r, err := s.newReader(file, from.Separator, from.sheet())
+	r, err := s.newReader(file, from.Separator, from.sheet(), false)
 	if err == nil && r.enc != nil {
 		r.enc.unknownIsMissing = true
 	}

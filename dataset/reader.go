@@ -55,10 +55,11 @@ type Row struct {
 type Reader struct {
 	Notes []string // what was no row of the data frame
 
-	buffer   *bufio.Reader
-	next     func(x []float32) (Row, error)
-	features []feature
-	enc      *encoder
+	buffer    *bufio.Reader
+	next      func(x []float32) (Row, error)
+	features  []feature
+	enc       *encoder
+	keepEmpty bool
 
 	last      []string        // last holds the cells of the latest row of a data frame, where they stood in training.
 	separator rune            // separator is 0 unless the input is a data frame of cells.
@@ -67,15 +68,15 @@ type Reader struct {
 
 // NewReader returns a reader of CSV, JSON or Parquet, or of libsvm or IDX images if the model was trained on that
 // format. The input may be compressed, a workbook with one sheet, or an [os.File] of a folder of parts. separator is as
-// in [Source].
+// in [Source]. A record whose cells are all empty is a row, so that predictions stay beside their rows.
 func (s *Schema) NewReader(r io.Reader, separator string) (*Reader, error) {
-	return printable(s.newReader(r, separator, sheetChoice{}))
+	return printable(s.newReader(r, separator, sheetChoice{}, true))
 }
 
 // NewSheetReader is like [Schema.NewReader], but reads the named sheet of a workbook. Errors call the name by the flag
 // that sets it.
 func (s *Schema) NewSheetReader(r io.Reader, separator, sheet, flag string) (*Reader, error) {
-	return printable(s.newReader(r, separator, sheetChoice{name: sheet, setting: flag}))
+	return printable(s.newReader(r, separator, sheetChoice{name: sheet, setting: flag}, true))
 }
 
 func printable(out *Reader, err error) (*Reader, error) {
@@ -85,8 +86,9 @@ func printable(out *Reader, err error) (*Reader, error) {
 	return out, nil
 }
 
-func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice) (*Reader, error) {
-	out := &Reader{features: s.features()}
+// newReader returns a reader that skips rows without any value, as training does, unless keepEmpty is set.
+func (s *Schema) newReader(r io.Reader, separator string, sheet sheetChoice, keepEmpty bool) (*Reader, error) {
+	out := &Reader{features: s.features(), keepEmpty: keepEmpty}
 	source := &Source{Separator: separator, Reading: max(s.Reading, 2), Label: "first"}
 	if f, ok := r.(*os.File); ok && s.Format == "csv" && sheet.name == "" && isFolder(f.Name()) {
 		data, err := source.openFolder(f.Name())
@@ -244,9 +246,11 @@ func (r *Reader) below(s *Schema, t *rowReader) error {
 func (r *Reader) rows(s *Schema, t *rowReader) error {
 	plain := numerals{comma: t.separator != ','}
 	r.enc, r.separator = s.encoder(plain), t.separator
+	t.keepEmpty = r.keepEmpty
 	first, err := t.next()
 	if err == io.EOF {
 		r.next = func([]float32) (Row, error) { return Row{}, io.EOF }
+		r.prependEmpty(s, t.emptyAbove)
 		return nil
 	}
 	if err != nil {
@@ -296,7 +300,23 @@ func (r *Reader) rows(s *Schema, t *rowReader) error {
 		}
 		return r.cells(s, cells, t.line, x)
 	}
+	if !header {
+		r.prependEmpty(s, t.emptyAbove)
+	}
 	return nil
+}
+
+// prependEmpty makes the reader return n rows without values before its other rows.
+func (r *Reader) prependEmpty(s *Schema, n int) {
+	others := r.next
+	line := 0
+	r.next = func(x []float32) (Row, error) {
+		if line == n {
+			return others(x)
+		}
+		line++
+		return r.cells(s, make([]string, s.Cells), line, x)
+	}
 }
 
 // names lists the columns that the model needs.

@@ -34,6 +34,9 @@ type rowReader struct {
 	types        []ColumnType // The types that the file declares. It is nil for formats of text.
 	part         int          // The index of the folder's part that the last row came from.
 	file, closer io.Closer
+
+	keepEmpty  bool // A record whose cells are all empty is a row.
+	emptyAbove int  // The number of such records above the first row. They are rows unless that is a header.
 }
 
 // close ends a pass. Nothing was written, so there is no error to report.
@@ -228,7 +231,7 @@ func filled(row []string) (n int) {
 
 // next returns the cells of the next row, without spaces around them. They are
 // valid until it is called again. Rows of empty cells, which spreadsheets leave
-// at the end, are skipped.
+// at the end, are skipped unless keepEmpty is set.
 func (t *rowReader) next() ([]string, error) {
 	for {
 		t.guard.left = maxRecord
@@ -253,6 +256,12 @@ func (t *rowReader) next() ([]string, error) {
 			}
 			row[i] = strings.TrimSpace(cell)
 			some = some || row[i] != ""
+		}
+		if !some && t.keepEmpty && (len(row) > 1 || t.width == 1) {
+			if t.rows > 0 {
+				return make([]string, t.width), nil
+			}
+			t.emptyAbove++
 		}
 		if !some {
 			t.blank++

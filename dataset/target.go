@@ -54,7 +54,7 @@ func (s *Source) readTarget(schema *Schema) (*Examples, error) {
 		return nil, errors.Unwrap(err) // The caller names the file.
 	}
 	defer f.Close() // only read
-	r, err := schema.NewReader(f, s.Separator)
+	r, err := printable(schema.newReader(f, s.Separator, sheetChoice{}, false))
 	if err != nil {
 		return nil, err
 	}

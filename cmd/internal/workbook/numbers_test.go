@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -41,8 +42,8 @@ func csvOf(cells ...string) []byte {
 }
 
 // features returns what a model sees of a file.
-func features(t *testing.T, schema *dataset.Schema, file []byte) (all []float32) {
-	rows := must(schema.NewReader(bytes.NewReader(file), ""))
+func features(t *testing.T, schema *dataset.Schema, from dataset.Source) (all []float32) {
+	rows := must(schema.NewSheetReader(bytes.NewReader(must(os.ReadFile(from.Path))), "", from.Sheet, "--sheet"))
 	for x := make([]float32, schema.Dim()); ; all = append(all, x...) {
 		if _, err := rows.Next(x); err == io.EOF {
 			return all
@@ -91,7 +92,7 @@ func TestWorkbookIsReadLikeItsCSVFile(t *testing.T) {
 					t.Errorf("the digests differ:\ngot  %+v\nwant %+v", got.Columns[0], want.Columns[0])
 				}
 				schema := must(source(text).Load(1)).Schema
-				if got, want := features(t, schema, book), features(t, schema, text); !slices.Equal(got, want) {
+				if got, want := features(t, schema, source(book)), features(t, schema, source(text)); !slices.Equal(got, want) {
 					t.Errorf("a model sees %v, want %v", got, want)
 				}
 			})

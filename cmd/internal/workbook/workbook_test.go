@@ -31,26 +31,28 @@ func describe(t *testing.T, file []byte, sheet string) (*dataset.Summary, error)
 
 // The workbooks that pandas and openpyxl wrote have the digest of the same table in CSV.
 func TestFilesOfOtherPrograms(t *testing.T) {
-	plain := must(os.ReadFile("testdata/plain.csv"))
-	want := must(describe(t, plain, ""))
-	schema := must(dataset.Source{Name: "csv", Path: "testdata/plain.csv", Missing: dataset.MissingMean}.Load(1)).Schema
-	rows := func(r *dataset.Reader, err error) (all []float32) {
-		for x := make([]float32, schema.Dim()); err == nil; all = append(all, x...) {
-			_, err = r.Next(x)
+	for _, c := range []struct{ book, sheet, csv string }{
+		{"pandas.xlsx", "", "plain.csv"},
+		{"report.xlsx", "Sales", "report.csv"}, // Its first column is formatted as percentages.
+	} {
+		text := dataset.Source{Name: "csv", Path: "testdata/" + c.csv, Missing: dataset.MissingMean}
+		book := text
+		book.Path, book.Sheet = "testdata/"+c.book, c.sheet
+		if got, want := must(book.Describe()), must(text.Describe()); got.Digest != want.Digest {
+			t.Errorf("%+v:\ngot  %s\nwant %s", c, got.Line(), want.Line())
 		}
-		if err != io.EOF {
-			t.Error(err)
+		schema := must(text.Load(1)).Schema
+		if !slices.Equal(features(t, schema, book), features(t, schema, text)) {
+			t.Errorf("%+v: a model sees other rows than in CSV", c)
 		}
-		return all
 	}
-	for name, sheet := range map[string]string{"pandas.xlsx": "", "report.xlsx": "Sales"} {
-		file := must(os.ReadFile("testdata/" + name))
-		if got, err := describe(t, file, sheet); err != nil || got.Digest != want.Digest {
-			t.Errorf("%s: %v\ngot  %s\nwant %s", name, err, got.Line(), want.Line())
-		}
-		if !slices.Equal(rows(schema.NewSheetReader(bytes.NewReader(file), "", sheet, "--sheet")), rows(schema.NewReader(bytes.NewReader(plain), ""))) {
-			t.Errorf("%s: a model sees other rows than in CSV", name)
-		}
+}
+
+func TestStoredJobReadsPercentagesAsFractions(t *testing.T) {
+	want := must(describe(t, must(os.ReadFile("testdata/plain.csv")), ""))
+	book := dataset.Source{Name: "csv", Path: "testdata/report.xlsx", Sheet: "Sales", Missing: dataset.MissingMean, Reading: 4}
+	if got := must(book.Describe()); got.Digest != want.Digest {
+		t.Errorf("got  %s\nwant %s", got.Line(), want.Line())
 	}
 }
 

@@ -38,3 +38,7 @@ hidden = book.create_sheet("Lists")
 hidden.append(["no", "yes"])
 hidden.sheet_state = "hidden"
 book.save("report.xlsx")
+
+# The CSV file of the report has its percentages and its empty row.
+shown = pd.read_csv("plain.csv", dtype=str).assign(share=[f"{100 * share:g}%" for share in frame.share])
+shown.reindex([*ROWS[:11], -1, *ROWS[11:]]).to_csv("report.csv", index=False)
