@@ -229,9 +229,10 @@ func (l *Learner) Due(now time.Duration) Due {
 		}
 	}
 	whole := !slices.ContainsFunc(l.state.Fragments, func(f FragmentState) bool { return !f.checked })
-	if whole && (!l.started || len(l.state.Streams) == 0) {
+	// A resumed learner keeps the positions of its saved streams while it waits for its ranks.
+	if whole && (!l.started || len(l.state.Streams) == 0) && len(l.assigned()) > 0 {
 		l.takeStreams()
-		if !l.started && len(l.state.Streams) > 0 {
+		if !l.started {
 			l.started, l.began = true, now
 			l.pacer.Start()
 		}
