@@ -9,6 +9,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/layout"
 	"tributary/ledger"
 	"tributary/shard"
 	"tributary/snapshot"
@@ -29,10 +30,11 @@ type rig struct {
 	tamper func(m *wire.Message) bool
 }
 
-// newRig starts the job s with the given number of workers, which take its ranks in turn.
-func newRig(t *testing.T, s *job.Spec, workers int) *rig {
+// newRig starts the job s with the given number of workers, which take its ranks in turn. A built-in model
+// needs its tensors.
+func newRig(t *testing.T, s *job.Spec, workers int, tensors ...layout.Tensor) *rig {
 	t.Helper()
-	p, err := plan.Compile(job.NewRecord(s, nil))
+	p, err := plan.Compile(job.NewRecord(s, tensors))
 	if err != nil {
 		t.Fatal(err)
 	}
