@@ -33,10 +33,15 @@ func (s *Study) flip(number int) {
 	s.Contributed[number/8] ^= 1 << (number % 8)
 }
 
+// ListsFailure reports whether d lists rank as failed or rejected.
+func (d *Decision) ListsFailure(rank int) bool {
+	return slices.Contains(d.Failed, rank) || slices.Contains(d.Rejected, rank)
+}
+
 // Updated returns the ranks whose updates the Close decision d counts, without those that only reported a failure.
 func (d *Decision) Updated() (ranks []int) {
 	for rank, m := range d.Ranks {
-		if m.Worker != "" && !slices.Contains(d.Failed, rank) && !slices.Contains(d.Rejected, rank) {
+		if m.Worker != "" && !d.ListsFailure(rank) {
 			ranks = append(ranks, rank)
 		}
 	}

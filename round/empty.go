@@ -17,12 +17,19 @@ func NoUpdates(round uint64, empty int, reasons map[string]int) string {
 	if empty > 1 {
 		text = fmt.Sprintf("%d rounds in a row had no update, up to round %d", empty, round)
 	}
-	var parts []string
-	for _, reason := range slices.SortedStableFunc(slices.Values(slices.Sorted(maps.Keys(reasons))), func(a, b string) int { return reasons[b] - reasons[a] }) {
-		parts = append(parts, fmt.Sprintf("%s: %d", reason, reasons[reason]))
-	}
-	if len(parts) > 0 {
-		text += " (its clients: " + strings.Join(parts[:min(len(parts), 4)], ", ") + ")"
+	if len(reasons) > 0 {
+		text += " (its clients: " + listReasons(reasons) + ")"
 	}
 	return text + ": read the clients' logs; for updates that are not finite or too large, lower the local rate or raise federated.max_delta"
+}
+
+// listReasons lists the most frequent reasons with their counts.
+func listReasons(reasons map[string]int) string {
+	names := slices.Sorted(maps.Keys(reasons))
+	slices.SortStableFunc(names, func(a, b string) int { return reasons[b] - reasons[a] })
+	var parts []string
+	for _, reason := range names[:min(len(names), 4)] {
+		parts = append(parts, fmt.Sprintf("%s: %d", reason, reasons[reason]))
+	}
+	return strings.Join(parts, ", ")
 }

@@ -57,6 +57,11 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 				m.Drop(rank)
 			}
 		}
+		for rank := range m.places {
+			if d.ListsFailure(rank) { // A straggler that has failed leaves its rank to another client.
+				m.Drop(rank)
+			}
+		}
 		m.AbortStep()
 	case ledger.View:
 		for rank := range d.Ranks {
@@ -91,7 +96,10 @@ func (m *Members) askAll(now time.Duration) {
 // reported to a previous coordinator.
 func (m *Members) keepCounted(now time.Duration) {
 	for rank := range m.led.Counted {
-		if _, counted := m.led.Counts(rank); counted {
+		switch _, counted := m.led.Counts(rank); {
+		case counted && slices.Contains(m.led.Empty, rank):
+			m.Fail(rank, "failed", now)
+		case counted:
 			m.Arrive(rank, now)
 		}
 	}
@@ -151,6 +159,8 @@ func (m *Members) Count(pulled func(rank int) uint64) *ledger.Decision {
 	for rank := range d.Ranks {
 		if _, known := m.led.Counts(rank); known {
 			d.Ranks[rank] = ledger.Member{}
+		} else if m.Failure(rank) != "" {
+			d.Empty = append(d.Empty, rank)
 		}
 	}
 	if !slices.ContainsFunc(d.Ranks, func(m ledger.Member) bool { return m.Worker != "" }) {
@@ -172,6 +182,8 @@ func (m *Members) Abort() *ledger.Decision {
 		return nil
 	case r.Try+1 < MaxTries:
 		return &ledger.Decision{Kind: ledger.Abort, Step: r.Step}
+	case m.failed > 0 && m.p.Quorum > 0:
+		return &ledger.Decision{Kind: ledger.Halt, Step: r.Step, Reason: m.describeFailures()}
 	}
 	return &ledger.Decision{Kind: ledger.Halt, Step: r.Step, Reason: fmt.Sprintf(
 		"round %d was opened %d times, and too few clients finished in time (%d of %d in the last attempt; %d are needed): try a smaller closing.quorum, a longer closing.deadline or a larger federated.invite",

@@ -44,6 +44,7 @@ type Quorum struct {
 	asked  int           // number of ranks asked to contribute
 	here   int           // number of those that have arrived
 	left   int           // number of those that may still arrive
+	failed int           // number of those that have answered without an update
 	took   []time.Duration
 	// private makes the round wait for all who can still arrive, and close with any number of them.
 	private bool
@@ -55,7 +56,8 @@ type place struct {
 	at      time.Duration // when it was asked
 	took    time.Duration // time from the request to the arrival
 	state   placeState
-	arrival int // its position in the order of arrival
+	arrival int    // its position in the order of arrival
+	failure string // why it has no update, if its state is failed
 }
 
 type placeState uint8
@@ -65,6 +67,7 @@ const (
 	coming                    // asked, but not yet arrived
 	arrived                   // complete on every shard
 	lost                      // will not arrive
+	failed                    // answered without an update
 )
 
 // NewQuorum returns a Quorum for the given number of ranks, with no open step.
@@ -77,6 +80,7 @@ func NewQuorum(p StragglerPolicy, ranks int) *Quorum {
 // keeps its progress.
 func (g *Quorum) Open(step uint64, asked func(rank int) (since uint64, ok bool), limit, now time.Duration) {
 	g.step, g.began, g.enough, g.limit, g.asked, g.here, g.left = step, now, -1, limit, 0, 0, 0
+	g.failed = 0
 	var before []int // ranks that have already arrived, to be sorted by arrival
 	for r := range g.places {
 		x := &g.places[r]
@@ -132,6 +136,8 @@ func (g *Quorum) Drop(rank int) {
 		return
 	case coming:
 		g.left--
+	case failed:
+		g.failed--
 	case arrived:
 		g.here--
 		for i := range g.places {
@@ -179,11 +185,13 @@ func (g *Quorum) closesWith() int {
 	return min(g.asked, cmp.Or(g.target, g.p.Enough, g.asked))
 }
 
+// quorum returns the number of updates without which the step does not close. Unless the policy sets that number, the
+// step goes on without the ranks that have failed.
 func (g *Quorum) quorum() int {
-	if n := g.closesWith(); g.p.Quorum == 0 || g.p.Quorum > n {
-		return n
+	if g.p.Quorum == 0 {
+		return max(0, g.closesWith()-g.failed)
 	}
-	return g.p.Quorum
+	return min(g.p.Quorum, g.closesWith())
 }
 
 // Due returns whether the open step should keep waiting, close or fail at time now.
@@ -195,7 +203,7 @@ func (g *Quorum) Due(now time.Duration) Verdict {
 		return Closes
 	case g.private:
 		return Waits
-	case quorum == 0 || g.here+g.left < quorum:
+	case g.asked == 0 || g.here+g.left < quorum:
 		return Fails
 	case g.here >= g.closesWith(), g.here >= quorum && (over || g.left == 0 || quorum < g.closesWith() && g.p.Grace > 0 && now-g.enough >= g.p.Grace):
 		return Closes
@@ -218,9 +226,10 @@ func (g *Quorum) At() (at time.Duration, ok bool) {
 }
 
 // Counts reports whether the step includes rank's contribution, that is, whether it was among the first to arrive.
+// The empty contribution of a failed rank is always included, and takes no other rank's place.
 func (g *Quorum) Counts(rank int) bool {
 	x := &g.places[rank]
-	return x.state == arrived && x.arrival < g.closesWith()
+	return x.state == failed || x.state == arrived && x.arrival < g.closesWith()
 }
 
 // Settle ends the open step. counted reports which ranks it included, which another coordinator may have decided. The
@@ -230,11 +239,11 @@ func (g *Quorum) Settle(counted func(rank int) bool) {
 		switch x := &g.places[rank]; {
 		case counted(rank):
 			*x = place{}
-		case x.state == arrived:
+		case x.state == arrived || x.state == failed:
 			x.state = coming
 		}
 	}
-	g.asked, g.here, g.left = 0, 0, 0
+	g.asked, g.here, g.left, g.failed = 0, 0, 0, 0
 }
 
 // AbortStep ends the open step without counting any contribution. Stragglers from earlier steps may still count when

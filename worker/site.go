@@ -8,6 +8,7 @@ import (
 	"tributary/internal/exact"
 	"tributary/job"
 	"tributary/measure"
+	"tributary/round"
 )
 
 // A Site trains and evaluates a model on the data of one federated client. A built-in model with a client's file is a
@@ -46,8 +47,8 @@ type SiteError struct {
 	Err    error
 }
 
-// TooManyExamples is the reason of a client that reports more examples than its job allows.
-const TooManyExamples = "above federated.max_examples"
+// TooManyExamples is the reason of a client that reports more examples than its job allows. It halts the job.
+const TooManyExamples = round.TooManyExamples
 
 // Error returns the text of Err.
 func (e *SiteError) Error() string { return e.Err.Error() }

@@ -249,7 +249,7 @@ func (r *siteRunner) check(a *measure.Answer) error {
 	}
 	if most := r.w.Plan().MaxExamples; a.Examples > most {
 		return &SiteError{TooManyExamples,
-			fmt.Errorf("the client has %.0f examples, and federated.max_examples is %.0f: submit the job with a larger limit", a.Examples, most)}
+			fmt.Errorf("the client has %.0f examples, and federated.max_examples is %.0f: raise that field", a.Examples, most)}
 	}
 	return a.Check()
 }
@@ -267,7 +267,9 @@ func (r *siteRunner) evaluate(ctx context.Context, call SiteCall, work *client.W
 	if ctx.Err() != nil || errors.Is(err, ErrSiteUnusable) {
 		return cmp.Or(ctx.Err(), err)
 	}
-	if err != nil {
+	if public := (*SiteError)(nil); errors.As(err, &public) && public.Reason == TooManyExamples {
+		r.opts.Logger.Warn("the job cannot use this evaluation", "round", call.Round, "err", err) // The answer halts it.
+	} else if err != nil {
 		r.opts.Logger.Warn("the evaluation continues without this client", "round", call.Round, "err", err)
 		a = measure.Answer{}
 	}

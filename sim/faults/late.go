@@ -16,7 +16,7 @@ func (a *audit) lateClients(led *ledger.State, d *ledger.Decision) {
 	case ledger.Close, ledger.Abort:
 		a.uncounted = a.uncounted[:0]
 		for rank := range led.Round.Clients {
-			if _, counted := led.Counts(rank); !counted && d.Member(rank).Worker == "" {
+			if _, counted := led.Counts(rank); !counted && d.Member(rank).Worker == "" && !d.ListsFailure(rank) {
 				a.uncounted = append(a.uncounted, rank)
 			}
 		}

@@ -52,13 +52,6 @@ func (p *Plan) fails(timeline, step uint64) bool {
 	return p.Study.Fails > 0 && timeline == 1 && step+1 >= p.Study.Fails
 }
 
-// failSite empties the contribution c, as a site does whose training failed, if Plan.fails says so.
-func (p *Plan) failSite(c *client.Contribution, timeline uint64) {
-	if p.fails(timeline, c.Version) {
-		c.Null, c.Grad, c.Extra, c.Examples, c.Loss = true, nil, nil, 0, 0
-	}
-}
-
 // mayBeNull reports whether contributions to a step may be made null at random. A federated job halts after too many
 // empty rounds in a row, and would again after each resume, so its last and every MaxEmpty-th step get no nulls.
 func (p *Plan) mayBeNull(step uint64) bool {

@@ -73,7 +73,9 @@ func (a *audit) twin() [][]float32 {
 				_, work.Prev = w.handedOut(versions[on-1])
 			}
 			c := p.contribution(w, &work, rank, states[who])
-			p.failSite(&c, s.close.Timeline)
+			if p.fails(s.close.Timeline, on) || p.repeatsFailedRounds() && s.close.ListsFailure(rank) {
+				dropUpdate(&c)
+			}
 			next[who] = c.State
 			addBeside(&c, beside[on])
 			x := aggregate.Contribution[float32]{Meta: aggregate.Meta{Rank: rank, Examples: c.Examples, Loss: c.Loss, Staleness: uint64(t) - on}, Null: c.Null}

@@ -63,8 +63,9 @@ type worker struct {
 	begunWith map[int]client.Contribution // by rank, the gradients of which pushPrefixes has pushed a first part
 }
 
-// begun holds the job's timeline (recovery generation) and view (rank assignment) when the worker took its work.
-type begun struct{ timeline, view uint64 }
+// begun holds the job's timeline (recovery generation), view (rank assignment) and attempt at a round when the worker
+// took its work.
+type begun struct{ timeline, view, try uint64 }
 
 // start starts a new process of the worker. A paused process may still hold the worker's name, so half of the new
 // processes set [client.SessionConfig.Replace] to take the name over.
@@ -208,7 +209,7 @@ func (x *worker) work() {
 		return
 	}
 	x.busy, x.todo, x.lacks = true, todo, nil
-	x.begun = begun{x.session.Ledger().Timeline, x.session.Ledger().View}
+	x.begun = begun{x.session.Ledger().Timeline, x.session.Ledger().View, tryOf(x.session.Ledger().Round)}
 	x.look(todo.Params)
 	x.look(todo.Prev)
 	x.w.audit.taken(x, &todo)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	"tributary/aggregate"
 	"tributary/fedopt"
@@ -20,10 +21,17 @@ type cohort struct {
 	n int // the number of parameters
 	// given holds the parameters that were sent to clients, by the step for which the clients were invited. An entry is
 	// kept as long as a late update that was computed from it may still be aggregated.
-	given  map[uint64][]float32
-	places []int                   // the indices in the round's client list of the clients whose updates count
-	made   []fedopt.Round[float32] // made[i] is the training result for places[i]; further entries are spare
-	states *states                 // nil if clients keep no state
+	given   map[uint64][]float32
+	attempt *ledger.Round   // the attempt at a round to which trained belongs
+	trained map[int]*result // by place, which is an index into the round's list of clients
+	results []*result       // the memory of trained, followed by spare entries
+	states  *states         // nil if clients keep no state
+}
+
+// result is the outcome of one client's training.
+type result struct {
+	fedopt.Round[float32]
+	report watch.Drawn
 }
 
 func newCohort(spec *job.Spec, n int, dir string) (*cohort, error) {
@@ -53,22 +61,21 @@ func (c *cohort) room() fedopt.Round[float32] {
 	return r
 }
 
-// hand records x in c.given as the parameters for the clients that round r invites. It deletes the entries older than
-// the earliest invitation of any client in r, because no client can still be training on those parameters.
-func (c *cohort) hand(r *ledger.Round, x []float32) {
+// forgetGiven deletes the entries of c.given that are older than the earliest invitation of any client in round r,
+// because no client can still be training on those parameters.
+func (c *cohort) forgetGiven(r *ledger.Round) {
 	oldest := r.Step
 	for _, step := range r.Asked {
 		oldest = min(oldest, step)
 	}
 	maps.DeleteFunc(c.given, func(step uint64, _ []float32) bool { return step < oldest })
-	c.given[r.Step] = x
 }
 
 // keep writes to c.states the new state of each client whose update was aggregated in round r.
 func (c *cohort) keep(r *watch.Round) error {
-	for i, place := range c.places {
-		if x := &r.Clients[place]; c.states != nil && x.Outcome == watch.Counted {
-			if err := c.states.store(x.Client, c.made[i].Next); err != nil {
+	for place, x := range r.Clients {
+		if c.states != nil && x.Outcome == watch.Counted {
+			if err := c.states.store(x.Client, c.trained[place].Next); err != nil {
 				return err
 			}
 		}
@@ -76,21 +83,43 @@ func (c *cohort) keep(r *watch.Round) error {
 	return nil
 }
 
-// train trains the clients whose updates count in round d, each on the version of the parameters that it received.
+// train trains the clients whose updates count in round d, each on the version of the parameters that it received, and
+// adds their outcomes to d. No client trains twice in one attempt at a round.
 func (f *federation) train(ctx context.Context, d *decided) error {
+	if f.attempt != d.open {
+		f.attempt, f.trained = d.open, map[int]*result{}
+		f.given[d.open.Step] = handedOut(f.pipe.Worker(), f.run.Params())
+	}
+	if f.custom != nil {
+		f.custom.open = d.open
+	}
+	places := slices.DeleteFunc(d.counted(), func(place int) bool { return f.trained[place] != nil })
+	for _, place := range places {
+		if len(f.results) == len(f.trained) {
+			f.results = append(f.results, &result{Round: f.room()})
+		}
+		next := f.results[len(f.trained)]
+		next.report = d.Clients[place]
+		f.trained[place] = next
+	}
+	err := f.trainPlaces(ctx, d, places)
+	for place, x := range f.trained {
+		d.Clients[place] = x.report
+	}
+	return err
+}
+
+// trainPlaces fills f.trained for the given places of round d.
+func (f *federation) trainPlaces(ctx context.Context, d *decided, places []int) error {
 	var beside []float32
 	if f.pipe.Rule.Spec().Beside != "" {
 		beside = f.run.Point(optim.Beside)
 	}
-	f.hand(d.open, handedOut(f.pipe.Worker(), f.run.Params()))
-	f.places = d.counted()
-	for len(f.made) < len(f.places) {
-		f.made = append(f.made, f.room())
-	}
 	p := f.pipe.Worker()
 	extra, more := f.o.Extra()
-	return parallel(ctx, f.population.cores(), len(f.places), func(core, i int) error {
-		c, x, step := &d.Clients[f.places[i]], &f.made[i], d.on(f.places[i])
+	return parallel(ctx, f.population.cores(), len(places), func(core, i int) error {
+		made := f.trained[places[i]]
+		c, x, step := &made.report, &made.Round, d.on(places[i])
 		if f.states != nil {
 			if err := f.states.load(c.Client, x.State); err != nil {
 				return err
@@ -114,11 +143,11 @@ func (f *federation) train(ctx context.Context, d *decided) error {
 
 // combine aggregates the clients' updates of a round, as shards do.
 func (f *federation) combine(d *decided) (optim.Input[float32], error) {
-	sent := make([]aggregate.Contribution[float32], len(f.places))
+	sent := make([]aggregate.Contribution[float32], len(f.trained))
 	extra, more := f.o.Extra()
 	var bad error
-	for i, place := range f.places {
-		c, x, step := &d.Clients[place], &f.made[i], d.on(place)
+	for i, place := range slices.Sorted(maps.Keys(f.trained)) {
+		c, x, step := &d.Clients[place], f.trained[place], d.on(place)
 		sent[i].Meta = aggregate.Meta{Rank: c.Client, Examples: float64(c.Examples), Loss: c.Loss, Steps: uint64(x.Steps), Staleness: d.open.Step - step}
 		if sent[i].G[optim.Delta] = x.Delta; more {
 			sent[i].G[extra] = x.Extra

@@ -13,7 +13,7 @@ import (
 	"tributary/watch"
 )
 
-// decided is a round whose outcome is fixed before any training: it says which clients' updates will be aggregated.
+// decided is a round whose members are fixed: it says which clients' updates will be aggregated.
 type decided struct {
 	*watch.Round
 	open  *ledger.Round
@@ -48,8 +48,8 @@ type decider interface {
 	next() (*decided, error)
 }
 
-// clock is the coordinator of a simulation in virtual time. It chooses the members of rounds as a cluster does. That
-// choice does not depend on the model's parameters, so rounds can be decided first and trained afterward.
+// clock is the coordinator of a simulation in virtual time. It chooses the members of rounds as a cluster does. Only
+// the clients that a round would count are trained. If it rejects some of their updates, it waits for further clients.
 type clock struct {
 	led     ledger.State
 	members *round.Members
@@ -60,6 +60,8 @@ type clock struct {
 	// choose, if set, selects the clients that train in the round at a step. The argument try counts the round's
 	// retries.
 	choose func(step, try uint64) (round.Choice, error)
+	// train, if set, finds the outcomes of the clients that a round is about to count.
+	train func(*decided) error
 }
 
 // coming is an invited client whose update has not arrived yet.
@@ -99,15 +101,19 @@ func (c *clock) next() (*decided, error) {
 			}
 		}
 		decide(c.opening(choice))
-		if c.wait() == round.Closes {
+		verdict, err := c.waitForUpdates()
+		if err != nil {
+			return &decided{}, err
+		}
+		if verdict == round.Closes {
 			d.open, d.Round = c.led.Round, c.outcomes(c.led.Round)
-			decide(c.members.Close(d.open.AskedFor))
+			decide(c.withRejected(c.members.Close(d.open.AskedFor)))
 			if d.Privacy = c.privacy.Report(c.led.Spent); d.Privacy != nil {
 				d.Privacy.Simulated = true
 			}
 			return d, nil
 		}
-		decide(c.members.Abort())
+		decide(c.withRejected(c.members.Abort()))
 	}
 	return d, errors.New(c.led.Reason)
 }
@@ -127,6 +133,39 @@ func (c *clock) opening(choice round.Choice) *ledger.Decision {
 		if !d.Round.Lags(place) {
 			took, ok, lot := c.who.of(client, d.Step, d.Round.Try)
 			c.comes[place] = coming{c.now, c.now + took, !ok, lot}
+		}
+	}
+	return d
+}
+
+// waitForUpdates advances the virtual time until the round has failed, or can commit with updates that are all valid.
+func (c *clock) waitForUpdates() (round.Verdict, error) {
+	for r := c.led.Round; ; {
+		if verdict := c.wait(); verdict != round.Closes || c.train == nil {
+			return verdict, nil
+		}
+		draft := &decided{Round: c.outcomes(r), open: r, lines: []*ledger.Decision{c.members.Close(r.AskedFor)}}
+		places, valid := draft.counted(), true
+		if err := c.train(draft); err != nil {
+			return round.Fails, err
+		}
+		for _, place := range places {
+			if outcome := draft.Clients[place].Outcome; outcome != watch.Counted && c.members.Failure(place) == "" {
+				c.members.Fail(place, outcome, c.now)
+				valid = false
+			}
+		}
+		if valid {
+			return round.Closes, nil
+		}
+	}
+}
+
+// withRejected adds the clients whose updates were rejected to d, which ends the open round, and returns d.
+func (c *clock) withRejected(d *ledger.Decision) *ledger.Decision {
+	for place := range c.led.Round.Clients {
+		if c.members.Failure(place) != "" {
+			d.Rejected = append(d.Rejected, place)
 		}
 	}
 	return d

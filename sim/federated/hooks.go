@@ -1,18 +1,13 @@
 package federated
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"slices"
 
 	"tributary/fedopt"
 	"tributary/job"
-	"tributary/ledger"
 	"tributary/optim"
 	"tributary/round"
 )
@@ -73,27 +68,6 @@ func (f *federation) chooser(ctx context.Context) func(step, try uint64) (round.
 		}
 		return choice, nil
 	}
-}
-
-// earlierChoices returns a function that looks up what Configure chose in the rounds before the last save. A resumed
-// run uses it to repeat the decisions of those rounds without calling the hook.
-func (j *journal) earlierChoices() (func(step, try uint64) (round.Choice, error), error) {
-	choices := map[[2]uint64]round.Choice{}
-	lines := bufio.NewScanner(io.NewSectionReader(j.decisions, 0, j.from.Decisions))
-	for lines.Buffer(nil, math.MaxInt); lines.Scan(); {
-		var d ledger.Decision // ledger.Decode is not used, because it refuses rounds that are too large for a cluster.
-		if err := json.Unmarshal(lines.Bytes(), &d); err != nil {
-			return nil, fmt.Errorf("%s: %w", j.decisions.Name(), err)
-		}
-		if r := d.Round; r != nil && r.Configs != nil {
-			choice := round.Choice{}
-			for rank, client := range r.Clients {
-				choice[client] = []byte(r.Config(rank))
-			}
-			choices[[2]uint64{r.Step, r.Try}] = choice
-		}
-	}
-	return func(step, try uint64) (round.Choice, error) { return choices[[2]uint64{step, try}], nil }, lines.Err()
 }
 
 // aggregateByHook calls the hook Aggregate for round d. If the hook returns an aggregate, that replaces the built-in

@@ -135,7 +135,7 @@ func (c *checker) take(d *ledger.Decision, closed uint64) error {
 		if !open || d.Step != closed {
 			return fmt.Errorf("round %d closes and was not open", d.Step+1)
 		}
-		if n := len(members(d)); n == 0 || n > c.enough || len(d.Ranks) != len(c.last.Clients) {
+		if n := len(members(d)); n == 0 || len(d.Updated()) > c.enough || len(d.Ranks) != len(c.last.Clients) {
 			return fmt.Errorf("round %d counts %d clients, want 1 to %d", d.Step+1, n, c.enough)
 		}
 		for _, place := range members(d) {

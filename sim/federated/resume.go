@@ -1,10 +1,16 @@
 package federated
 
 import (
+	"bufio"
+	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
+	"math"
 	"slices"
 
+	"tributary/ledger"
+	"tributary/round"
 	"tributary/snapshot"
 	"tributary/watch"
 )
@@ -78,4 +84,47 @@ func (f *federation) resume(before func(*watch.Round) error) error {
 		return nil
 	}
 	return ReadRounds(j.dir, before)
+}
+
+// recall makes c look up what the hook Configure chose, and which updates were rejected, in the rounds before the last
+// save. A resumed run can then repeat the decisions of those rounds without calling the hook or training.
+func (j *journal) recall(c *clock) error {
+	type attempt struct{ step, try uint64 }
+	var open attempt
+	choices, rejected := map[attempt]round.Choice{}, map[attempt][]int{}
+	lines := bufio.NewScanner(io.NewSectionReader(j.decisions, 0, j.from.Decisions))
+	for lines.Buffer(nil, math.MaxInt); lines.Scan(); {
+		var d ledger.Decision // ledger.Decode is not used, because it refuses rounds that are too large for a cluster.
+		if err := json.Unmarshal(lines.Bytes(), &d); err != nil {
+			return fmt.Errorf("%s: %w", j.decisions.Name(), err)
+		}
+		if r := d.Round; r != nil {
+			open = attempt{r.Step, r.Try}
+			choices[open] = choiceOf(r)
+		} else {
+			rejected[open] = d.Rejected
+		}
+	}
+	c.choose = func(step, try uint64) (round.Choice, error) { return choices[attempt{step, try}], nil }
+	c.train = func(d *decided) error {
+		for _, place := range d.counted() {
+			if slices.Contains(rejected[attempt{d.open.Step, d.open.Try}], place) {
+				d.Clients[place].Outcome = watch.NotFinite
+			}
+		}
+		return nil
+	}
+	return lines.Err()
+}
+
+// choiceOf returns what the hook Configure chose for round r, which is nil for the job's own sample.
+func choiceOf(r *ledger.Round) round.Choice {
+	if r.Configs == nil {
+		return nil
+	}
+	choice := round.Choice{}
+	for rank, client := range r.Clients {
+		choice[client] = []byte(r.Config(rank))
+	}
+	return choice
 }

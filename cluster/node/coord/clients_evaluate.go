@@ -70,7 +70,11 @@ func (x *clients) answered(m *wire.Message) {
 	if _, asked := slices.BinarySearch(e.clients, number); !asked || e.answers[number].Examples > 0 {
 		return
 	}
-	e.answers[number] = measure.DecodeAnswer(min(m.Examples, x.c.cfg.MaxExamples), m.Loss, m.Text)
+	if m.Examples > x.c.cfg.MaxExamples {
+		x.c.haltForExamples(m.Worker)
+		return
+	}
+	e.answers[number] = measure.DecodeAnswer(m.Examples, m.Loss, m.Text)
 	if len(e.answers) == len(e.clients) {
 		x.endEvaluation()
 	}

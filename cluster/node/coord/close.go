@@ -36,7 +36,7 @@ func (c *Coordinator) pulled(rank int) uint64 {
 }
 
 // arrived counts rank's contribution toward the quorum of the open step, if every shard has received all of it from the
-// rank's current worker.
+// rank's current worker. A federated client that has answered without an update does not count.
 func (c *Coordinator) arrived(rank int, now time.Duration) {
 	if !c.members.IsOpen() {
 		return
@@ -48,7 +48,15 @@ func (c *Coordinator) arrived(rank int, now time.Duration) {
 			return
 		}
 	}
-	c.members.Arrive(rank, now)
+	why := c.shards[0].staged[at].failure()
+	if why == "" || !c.members.Draws() {
+		c.members.Arrive(rank, now)
+		return
+	}
+	c.members.Fail(rank, why, now)
+	if why == round.TooManyExamples {
+		c.haltForExamples(m.Worker)
+	}
 }
 
 // dueClose returns the decision that closes or aborts the open step or round, or nil if the straggler policy is still
@@ -78,8 +86,8 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 		}
 		return d
 	case round.Fails:
-		if c.allHere() {
-			return c.members.Abort()
+		if c.members.TooManyFailed() || c.allHere() {
+			return c.abortOrHalt()
 		}
 	}
 	return nil

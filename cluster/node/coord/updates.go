@@ -2,6 +2,7 @@ package coord
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -15,13 +16,23 @@ import (
 func (c *Coordinator) failure(d *ledger.Decision, rank int) string {
 	made, member := c.shards[0].staged[stagedAt{rank, d.Step}], d.Member(rank)
 	switch {
+	case c.members.Failure(rank) != "":
+		return c.members.Failure(rank)
 	case member.Worker == "" && c.members.Lost(rank):
 		return "lost"
-	case member.Worker == "" || made.by != member || made.examples > 0: // A previous coordinator may have got the report.
+	case member.Worker == "" || made.by != member: // A previous coordinator may have got the report.
 		return ""
 	}
-	for _, reason := range slices.Sorted(maps.Keys(measure.DecodeMetrics(made.metrics))) {
-		return reason
+	return made.failure()
+}
+
+// failure returns why a federated client's contribution holds no update, or "" if it holds one.
+func (s staged) failure() string {
+	if s.examples > 0 {
+		return ""
+	}
+	for _, reason := range slices.Sorted(maps.Keys(measure.DecodeMetrics(s.metrics))) {
+		return cmp.Or(reason, watch.Failed)
 	}
 	return watch.Failed
 }
@@ -29,17 +40,44 @@ func (c *Coordinator) failure(d *ledger.Decision, rank int) string {
 // rejects reports whether a failure is an update that the job does not take.
 func rejects(failure string) bool { return failure == watch.NotFinite || failure == watch.TooLarge }
 
+// listFailure adds rank to the rejected or the failed ranks of d, unless failure is "".
+func listFailure(d *ledger.Decision, rank int, failure string) {
+	if rejects(failure) {
+		d.Rejected = append(d.Rejected, rank)
+	} else if failure != "" {
+		d.Failed = append(d.Failed, rank)
+	}
+}
+
+// abortOrHalt returns the decision that ends a round which has missed its quorum, or nil if the job has no rounds.
+func (c *Coordinator) abortOrHalt() *ledger.Decision {
+	d := c.members.Abort()
+	if d == nil {
+		return nil
+	}
+	for rank := range c.led.Round.Clients {
+		listFailure(d, rank, c.members.Failure(rank))
+	}
+	return d
+}
+
+// haltForExamples halts the job because a site has more examples than the job allows, which would keep the site out of
+// every round. A private job goes on, because a halt would disclose a fact about the site's data without noise.
+func (c *Coordinator) haltForExamples(site string) {
+	if c.halt == "" && !c.led.Halted && c.cfg.Privacy == nil {
+		c.halt = fmt.Sprintf("site %s has more than the %.0f examples that the job allows, and its log has their number: "+
+			"resume the job with --set federated.max_examples=N, and restart the sites", site, c.cfg.MaxExamples)
+	}
+}
+
 // closeOrHalt adds the failed and the rejected clients to d, which closes the open round, and returns it. If too many
 // rounds in a row have had no update, or all rounds of the job, it returns a halt instead.
 func (c *Coordinator) closeOrHalt(d *ledger.Decision) *ledger.Decision {
 	reasons := map[string]int{}
 	for rank := range c.led.Round.Clients {
 		why := c.failure(d, rank)
-		if reasons[cmp.Or(why, watch.TooLate)]++; rejects(why) {
-			d.Rejected = append(d.Rejected, rank)
-		} else if why != "" {
-			d.Failed = append(d.Failed, rank)
-		}
+		reasons[cmp.Or(why, watch.TooLate)]++
+		listFailure(d, rank, why)
 	}
 	study := &c.led.Study
 	never := d.Step+1 == c.cfg.Steps && (uint64(study.Empty) == d.Step || c.clients != nil && study.TookPart == 0 && study.Failed+study.Rejected > 0)
