@@ -88,7 +88,7 @@ def _go_sources() -> set[pathlib.Path]:
 
 
 def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:
-    own = [HERE / name for name in ("pyproject.toml", "README.md", "backend.py", "project.py", "wheel.py")] + list(HERE.glob("tributary/*.py"))
+    own = [HERE / name for name in ("pyproject.toml", "README.md", "backend.py", "project.py", "wheel.py")] + project.package_files()
     files = {str(path.relative_to(HERE)): path.read_bytes() for path in own}
     files.update({f"go/{path.resolve().relative_to(ROOT)}": path.read_bytes() for path in _go_sources()})
     files.update({"go/COMMIT": _commit().encode(), "PKG-INFO": project.core_metadata(wheel.VERSION).encode()})

@@ -46,6 +46,11 @@ def core_metadata(version: str) -> str:
     return "\n".join([*lines, "Description-Content-Type: text/markdown", "", (HERE / table["readme"]).read_text(encoding="utf-8")])
 
 
+def package_files() -> list[pathlib.Path]:
+    """Returns the source files of the package, and the marker that tells type checkers to read them."""
+    return sorted([*HERE.glob("tributary/**/*.py"), HERE / "tributary" / "py.typed"])
+
+
 def entry_points() -> str:
     """Returns the file entry_points.txt of a wheel."""
     return "[console_scripts]\n" + "".join(f"{name} = {target}\n" for name, target in _table()["scripts"].items())

@@ -16,17 +16,19 @@ PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
 
 # Classes that users get from a function or another module, as (module, name, name on the page).
 OTHERS = [("hf", "Trainer", "tributary.hf.Trainer"), ("learner", "Learner", "Learner"), ("session", "Work", "Work"), ("follower", "Follower", "Follower")]
-OTHERS += [("hf", "adopt", "tributary.hf.adopt"), ("lightning", "adopt", "tributary.lightning.adopt"), ("losses", "Loss", "Loss")]
+OTHERS += [("hf", "adopt", "tributary.hf.adopt"), ("lightning", "adopt", "tributary.lightning.adopt"), ("_losses.losses", "Loss", "Loss")]
 OTHERS += [("columns", f, f"tributary.columns.{f}") for f in ("classes", "token_logp", "answers", "pairs", "groups", "rollout", "minibatch")]
 
 Definition = Union[ast.FunctionDef, ast.ClassDef]
 
 
 def definition(module: str, name: str) -> Definition:
-    for node in ast.parse((PACKAGE / f"{module}.py").read_text(encoding="utf-8")).body:
+    path = PACKAGE.joinpath(*module.split("."))
+    source = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
+    for node in ast.parse(source.read_text(encoding="utf-8")).body:
         if isinstance(node, (ast.FunctionDef, ast.ClassDef)) and node.name == name:
             return node
-    raise LookupError(f"tributary/{module}.py does not define {name}")
+    raise LookupError(f"{source} does not define {name}")
 
 
 def parameters(function: ast.FunctionDef) -> str:

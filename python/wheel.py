@@ -42,9 +42,8 @@ def server_of(worker):
 
 
 def build(worker, out, system, version):
-    here = pathlib.Path(__file__).parent
     info = f"tributary_ps-{version}.dist-info"
-    files = {f"tributary/{p.name}": (p.read_bytes(), 0o644) for p in sorted((here / "tributary").glob("*.py"))}
+    files = {p.relative_to(project.HERE).as_posix(): (p.read_bytes(), 0o644) for p in project.package_files()}
     files["tributary/bin/worker"] = (pathlib.Path(worker).read_bytes(), 0o755)
     server = server_of(worker)
     if server:

@@ -20,7 +20,7 @@ var recommends = regexp.MustCompile(`\btributary[ .](up|run|serve|broker|submit|
 
 // unread lists the folders and files whose strings are no messages of the product.
 var unread = []string{"bin", "runs", "docs", "e2e", "examples", "testdata", "sim/faults", "internal", "python/tests", "cmd/internal/bench",
-	"job/jobfile/fields_table.go", "cmd/ps/main.go", "comm/commtest", "cluster/authority/authoritytest", "python/tributary/messages.py"}
+	"job/jobfile/fields_table.go", "cmd/ps/main.go", "comm/commtest", "cluster/authority/authoritytest", "python/tributary/_base/messages.py"}
 
 // message is a string of the source that recommends something. Parts that are computed appear as %s.
 type message struct{ where, text string }
@@ -34,7 +34,7 @@ func findMessages(t *testing.T, root fs.FS) (all []message) {
 		switch {
 		case skip && err == nil && d.IsDir():
 			return fs.SkipDir
-		case skip || !isGo && !(path.Ext(name) == ".py" && path.Dir(name) == "python/tributary"):
+		case skip || !isGo && !(path.Ext(name) == ".py" && strings.HasPrefix(name, "python/tributary/")):
 			return err
 		}
 		source, err := fs.ReadFile(root, name)

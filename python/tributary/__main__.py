@@ -4,8 +4,8 @@ import os
 import signal
 import sys
 
+from ._launch.launch import server_program
 from .errors import TributaryError
-from .launch import server_program
 
 
 def main(called: str = "tributary") -> None:

@@ -4,14 +4,14 @@ import types
 
 import torch
 
-from .arguments import plain, whole_number
+from ._base.arguments import plain, whole_number
+from ._launch.jobs import register
+from ._loop.inner import InnerOptimizers, optimizers_of
+from ._loop.sharded import before_step, sharded_site
+from ._tables.tables import refuse_tables
 from .batches import loader
-from .inner import InnerOptimizers, optimizers_of
-from .jobs import register
 from .learner import Learner
 from .model import real, tensors_of, unwrap
-from .sharded import before_step, sharded_site
-from .tables import refuse_tables
 from .torch import OuterOptimizer
 
 

@@ -9,13 +9,13 @@ from typing import Iterator, Optional
 import numpy as np
 import torch
 
-from .changes import followed
+from ._launch.exporting import export
+from ._loop.changes import followed
+from ._loop.sharded import fill, refuse_sharded, sharded_site
+from ._tables.exported import StoredRows, map_tensors, table_names
+from ._tables.tables import connect_reader, modules_for
 from .errors import Halted, JobDiffers, Running
-from .exported import StoredRows, map_tensors, table_names
-from .exporting import export
 from .model import own_name, real, set_value, unwrap
-from .sharded import fill, refuse_sharded, sharded_site
-from .tables import connect_reader, modules_for
 from .worker import PROTOCOL, Worker, flags
 
 log = logging.getLogger("tributary")

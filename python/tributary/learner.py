@@ -16,18 +16,18 @@ import zlib
 from typing import Any, Iterator, Optional
 
 from . import saved
-from .arguments import job_name, launcher_ranks, plain
+from ._base.arguments import job_name, launcher_ranks, plain
+from ._launch.experiments import note_arguments
+from ._launch.jobs import register, say_resumed
+from ._loop.inner import InnerOptimizers, optimizers_of
+from ._loop.sharded import before_step, refuse_later_sharding, site_of, unsharded_warning, wholes
+from ._tables.tables import refuse_tables
 from .errors import Done, Invalid, OtherFile, TributaryError, too_late
-from .experiments import note_arguments
 from .fragments import Fragments
-from .inner import InnerOptimizers, optimizers_of
-from .jobs import register, say_resumed
 from .model import digest, first_value, local, own_name, tensors_of, unwrap
 from .session import DILOCO_RANKS, Session
-from .sharded import before_step, refuse_later_sharding, site_of, unsharded_warning, wholes
 from .shares import Shares
 from .site import Alone
-from .tables import refuse_tables
 
 log = logging.getLogger("tributary")
 

@@ -6,8 +6,8 @@ from typing import Any, Sequence
 import numpy as np
 import torch
 
-from .arguments import clip_section, plain, without_ignored
-from .tables import job_modules, without_warnings
+from ._base.arguments import clip_section, plain, without_ignored
+from ._tables.tables import job_modules, without_warnings
 
 Named = dict[str, torch.Tensor]
 COMPILED = "_orig_mod."  # what torch.compile puts into names

@@ -18,8 +18,8 @@ from typing import Any, Optional
 
 import torch
 
+from ._loop.inner import load_state, optimizers_of
 from .errors import Invalid
-from .inner import load_state, optimizers_of
 from .model import Named, is_sharded, local, real, shape_differences
 from .site import Alone
 

@@ -6,9 +6,9 @@ from typing import Any, Sequence
 import numpy as np
 import torch
 
+from ._loop.sharded import wholes
 from .errors import TributaryError
 from .model import is_sharded, real
-from .sharded import wholes
 
 # What torch calls the slots of a rule that it has, too.
 TORCH = {"m": "exp_avg", "v": "exp_avg_sq", "vm": "max_exp_avg_sq", "u": "momentum_buffer"}

@@ -4,10 +4,10 @@ from typing import Any, Callable, Optional
 
 import torch
 
+from ._loop.sharded import refuse_sharded
+from ._tables.tables import refuse_tables
 from .errors import TributaryError
 from .model import Named, tensors_of, unwrap
-from .sharded import refuse_sharded
-from .tables import refuse_tables
 from .torch import Optimizer
 
 

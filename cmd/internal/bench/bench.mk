@@ -15,38 +15,38 @@ bench-instructions: build ## the instructions of one step of the built-in job; n
 	cmd/internal/bench/instructions.sh $(or $(PROGRAM),bin/ps)
 
 bench-muon: build ## a server's CPU time for a whole Muon step, against torch's iteration; TURNS=3
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_muon.py --turns $(TURNS)
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_muon.py --turns $(TURNS)
 
 bench-page: ## what looking at a run costs, for docs/benchmarks.md; needs chromium
 	TRIBUTARY_BROWSER=1 TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestPageFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
 
 bench-python: build ## Python workers against Go's, for docs/benchmarks.md
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_memory.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_memory.py
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench.py
 
 bench-fsdp: build ## memory and step time under FSDP2, with the Python of make python-current
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(CURRENT_PYTHON) python/bench_fsdp.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(CURRENT_PYTHON) python/benchmarks/bench_fsdp.py
 
 bench-loss: build ## a DPO step through tributary.loss against the same loss in torch
-	TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/bench_loss.py
+	TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/benchmarks/bench_loss.py
 
 bench-deepfm: build ## a DeepFM step and its AUC with a table on a server, against torch in one process
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/bench_deepfm.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python $(PYTHON) python/benchmarks/bench_deepfm.py
 
 bench-overlap: build ## a GPT's step with overlap, without it and under DDP on a slow link; needs unshare, ip and tc; TURNS=3
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_overlap.py --turns $(TURNS)
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_overlap.py --turns $(TURNS)
 
 bench-join: build ## time from tributary.join to the first step with 124 M parameters, against one step; TURNS=3
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_join.py --turns $(TURNS)
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_join.py --turns $(TURNS)
 
 bench-clients: build ## federated Python clients: through the broker against tributary.join, and simulate against a plain loop
-	for figure in broker simulate; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_clients.py $$figure || exit; done
+	for figure in broker simulate; do TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_clients.py $$figure || exit; done
 
 bench-start: build ## time to the first step: tributary run against torchrun with DDP, for docs/benchmarks.md; TURNS=3
-	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/bench_start.py --turns $(TURNS)
+	TRIBUTARY_PS=$(CURDIR)/bin/ps PYTHONPATH=$(CURDIR)/python $(PYTHON) python/benchmarks/bench_start.py --turns $(TURNS)
 
 bench-diloco-claim: build ## DiLoCo against data-parallel training from a pretrained model, for docs/reference/method-benchmarks.md; needs a current torch
-	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco_claim.py
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_diloco_claim.py
 
 bench-diloco: build ## the experiments and DiLoCo figures of docs/reference/method-benchmarks.md; SIZE=reduced
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/bench_diloco.py --size $(or $(SIZE),full)

@@ -1,0 +1,1 @@
+"""Federated learning with Python clients, on a cluster or in a simulation."""

@@ -1,0 +1,153 @@
+"""Converts between the arrays of a federated client and the float32 tensors of its job."""
+
+import logging
+from typing import Any, Mapping, NamedTuple, Optional, Sequence
+
+import numpy as np
+
+from ..errors import Invalid
+
+log = logging.getLogger("tributary")
+
+
+class BadUpdate(Invalid):
+    """A client's answer is unusable in this round, but its next one may be fine. `reason` quotes no data."""
+
+    def __init__(self, text: str, reason: str = "not finite") -> None:
+        super().__init__(text)
+        self.reason = reason
+
+
+class Array(NamedTuple):
+    """Describes one array of a client."""
+
+    name: str
+    shape: tuple[int, ...]
+    dtype: np.dtype
+    buffer: bool  # the servers average it, and the job's optimizer does not change it
+
+    @property
+    def size(self) -> int:
+        return int(np.prod(self.shape, dtype=np.int64))
+
+
+def as_arrays(values: Any, source: str) -> list[np.ndarray]:
+    """Returns `values` as a list of numpy arrays of real numbers. `source` names their origin in errors."""
+    if not isinstance(values, (list, tuple)):
+        raise Invalid(f"{source} gave a {type(values).__name__} as parameters: want a list of numpy arrays")
+    arrays = []
+    for index, value in enumerate(values):
+        try:
+            array = np.asarray(value)
+        except (TypeError, ValueError, RuntimeError) as e:  # such as a torch tensor on a GPU, or one that requires a gradient
+            raise Invalid(f"{source} gave a {type(value).__name__} as array {index}: want a numpy array ({e})") from None
+        if array.dtype.kind not in "fiub":
+            raise Invalid(f"{source} gave array {index} with dtype {array.dtype}: want floats, integers or booleans")
+        arrays.append(array)
+    return arrays
+
+
+class Arrays:
+    """The names, shapes and dtypes of a client's arrays, and their positions in the job's parameter vector.
+
+    An array without elements stays with the client, because a job has no empty tensors.
+    """
+
+    def __init__(self, arrays: Sequence[Array]) -> None:
+        self.arrays = list(arrays)
+        self.offsets = [0, *np.cumsum([a.size for a in arrays]).tolist()]
+        self.size: int = self.offsets[-1]
+        self.rounded: set[str] = set()  # the integer arrays that were reported as rounded
+
+    @classmethod
+    def of(cls, client: Any, values: Sequence[np.ndarray]) -> "Arrays":
+        """Describes `values`. They are named by their indexes, unless the client is a `TorchClient`."""
+        named: Optional[dict[str, bool]] = getattr(client, "_is_buffer", None)
+        if named is None or len(named) != len(values):
+            named = {str(index): False for index in range(len(values))}
+        return cls([Array(name, x.shape, x.dtype, buffer or x.dtype.kind != "f") for (name, buffer), x in zip(named.items(), values)])
+
+    @classmethod
+    def of_job(cls, tensors: Sequence[dict]) -> "Arrays":
+        """Describes a job's tensors for a client that has no parameters of its own to show their dtypes."""
+        integers = [bool(t.get("buffer")) and t["name"].isdecimal() for t in tensors]
+        return cls([Array(t["name"], tuple(t["shape"] or ()), np.dtype(np.int64 if whole else np.float32), bool(t.get("buffer")))
+                    for t, whole in zip(tensors, integers)])
+
+    def tensors(self) -> list[dict]:
+        """Returns the job's field model.tensors."""
+        return [{"name": a.name, "shape": list(a.shape), **({"buffer": True} if a.buffer else {})} for a in self.arrays if a.size]
+
+    def check_job(self, tensors: Sequence[dict], job: str) -> None:
+        """Raises `Invalid` unless the arrays have the shapes of a job's tensors."""
+        own = [(index, a.shape) for index, a in enumerate(self.arrays) if a.size]
+        _check_shapes(own, [tuple(t["shape"] or ()) for t in tensors], "get_parameters", f"job {job!r}")
+        for a, tensor in zip([a for a in self.arrays if a.size], tensors):
+            if a.name != tensor["name"] and not a.name.isdecimal() and not tensor["name"].isdecimal():
+                raise Invalid(f"the model has {a.name} where job {job!r} has {tensor['name']}: all clients need the model that the job began with")
+
+    def check_names(self, client: Any, source: str) -> None:
+        """Raises `Invalid` if a `TorchClient` has other layers than those that the arrays are named after."""
+        for a, name in zip(self.arrays, getattr(client, "_is_buffer", ())):
+            if a.name != name and not a.name.isdecimal():
+                raise Invalid(f"{source} has {name} where the job has {a.name}: all clients need the model that the job began with")
+
+    def read(self, vector: np.ndarray) -> list[np.ndarray]:
+        """Returns copies of the arrays in `vector`, each with its own dtype."""
+        out = []
+        for a, start, end in zip(self.arrays, self.offsets, self.offsets[1:]):
+            part = vector[start:end] if a.dtype.kind == "f" else np.rint(vector[start:end])
+            out.append(part.astype(a.dtype).reshape(a.shape))
+        return out
+
+    def write(self, values: Sequence[np.ndarray], vector: np.ndarray, source: str) -> None:
+        """Copies `values` into `vector` after checking their shapes. Raises `BadUpdate` if a value is not finite."""
+        _check_shapes([(index, x.shape) for index, x in enumerate(values)], [a.shape for a in self.arrays], source, "the job")
+        with np.errstate(over="ignore"):
+            for x, start, end in zip(values, self.offsets, self.offsets[1:]):
+                np.copyto(vector[start:end].reshape(x.shape), x, casting="unsafe")
+        for a, x, start, end in zip(self.arrays, values, self.offsets, self.offsets[1:]):
+            if x.dtype.kind in "iu" and a.name not in self.rounded and _is_rounded(x, vector[start:end]):
+                self.rounded.add(a.name)
+                log.warning("array %s from %s has integers that float32 cannot hold, and they are rounded: keep such values at the client, "
+                            "or pass them in federated.config", a.name, source)
+        finite = np.isfinite(vector)
+        if not finite.all():
+            first = int(finite.argmin())
+            index = int(np.searchsorted(self.offsets, first, side="right")) - 1
+            name = "" if self.arrays[index].name.isdecimal() else f" ({self.arrays[index].name})"
+            raise BadUpdate(f"{source} returned {vector[first]} in array {index}{name}: check the client's data, or lower its learning rate")
+
+
+def _is_rounded(integers: np.ndarray, floats: np.ndarray) -> bool:
+    large = np.abs(floats) >= 2**24
+    return integers.ravel()[large].tolist() != floats[large].tolist()  # Python compares an int with a float exactly.
+
+
+def frozen_digests(client: Any) -> Optional[dict[str, str]]:
+    """Returns the digest of each frozen parameter of a `TorchClient` by name, and None for other clients."""
+    return client._frozen_digests() if hasattr(client, "_frozen_digests") else None
+
+
+def check_frozen(client: Any, wanted: Optional[Mapping[str, str]], source: str) -> None:
+    """Raises `Invalid` if a client's frozen parameters differ from those that the job began with, as far as both are known."""
+    own = None if wanted is None else frozen_digests(client)
+    if own is None or wanted is None or own == wanted:
+        return
+    name = min(name for name in {*own, *wanted} if own.get(name) != wanted.get(name))
+    how = "is missing" if name not in own else "is extra" if name not in wanted else "has other values"
+    raise Invalid(f"the frozen parameter {name} of {source} {how} compared with the model that the job began with: frozen layers are "
+                  "not sent, so load the same weights at every client, or call torch.manual_seed with one value before building the model")
+
+
+def _check_shapes(given: Sequence[tuple[int, tuple]], wanted: Sequence[tuple], source: str, owner: str) -> None:
+    advice = "all clients need the model that the job began with"
+    counts = f"{source} returned {len(given)} arrays, and {owner} has {len(wanted)}"
+    for (index, shape), want in zip(given, wanted):
+        if shape != want:
+            also = "" if len(given) == len(wanted) else f"; {counts}"
+            raise Invalid(f"array {index} from {source} has shape {shape}, and in {owner} it has shape {want}{also}: {advice}")
+    if len(given) > len(wanted):
+        raise Invalid(f"{counts}; array {given[len(wanted)][0]} of shape {given[len(wanted)][1]} is extra: {advice}")
+    if len(given) < len(wanted):
+        raise Invalid(f"{counts}; array {len(given)} of shape {wanted[len(given)]} is missing: {advice}")

@@ -1,0 +1,189 @@
+"""Calls the methods of a federated client for the Go worker, and checks what they return.
+
+`simulate` and `run_client` share this code, so a client gives bitwise identical results in both.
+"""
+
+import logging
+import math
+import numbers
+import secrets
+from typing import Any, Mapping, Optional, Sequence
+
+import numpy as np
+
+from .._base.arguments import plain
+from ..errors import Invalid, TributaryError
+from ..worker import Worker
+from .client_arrays import Arrays, BadUpdate, as_arrays
+
+log = logging.getLogger("tributary")
+
+FIRST_PROTOCOL = 5  # the first version of the Go worker that serves federated clients
+HOOKS_PROTOCOL = 7  # the first one that calls hooks
+BUILT_IN_FIELDS = ("holdout", "partition", "local.epochs", "local.batch", "local.momentum", "local.stragglers")  # of the section federated
+
+
+def checked_client(client: Any, source: str) -> Any:
+    """Returns the object with the client's methods, which may be inside the result of Flower's `to_client()`."""
+    client = getattr(client, "numpy_client", client)
+    if isinstance(client, type) or not callable(getattr(client, "fit", None)):
+        what = f"the class {client.__name__}" if isinstance(client, type) else f"a {type(client).__name__}"
+        raise TypeError(f"{source} is {what}: want an object with get_parameters and fit, such as tributary.TorchClient(model, train)")
+    return client
+
+
+def own_parameters(client: Any) -> list[np.ndarray]:
+    """Returns the client's current arrays. The list is empty if the client does not implement get_parameters."""
+    return as_arrays(client.get_parameters({}), "get_parameters") if hasattr(client, "get_parameters") else []
+
+
+def new_job(client: Any, initial_parameters: Optional[Sequence[Any]], fields: dict) -> tuple[Arrays, np.ndarray, dict]:
+    """Returns the description of a new job's arrays, their initial values as one vector, and the job file."""
+    source = "get_parameters" if initial_parameters is None else "initial_parameters"
+    values = own_parameters(client) if initial_parameters is None else as_arrays(initial_parameters, source)
+    arrays = Arrays.of(client, values)
+    if not arrays.size:
+        raise Invalid("the job has no initial parameters: implement get_parameters in the client, or pass initial_parameters=[…]")
+    vector = np.empty(arrays.size, np.float32)
+    arrays.write(values, vector, source)
+    fields = plain(fields)
+    model = fields.get("model", {})
+    if not isinstance(model, dict) or set(model) - {"init"}:
+        raise Invalid("model: the clients define the model: leave it out, or set only model={\"init\": FILE}")
+    if fields.get("data", {"name": "local"}) != {"name": "local"}:
+        raise Invalid("data: the clients read their own data: leave it out")
+    for path in BUILT_IN_FIELDS:
+        if _has_field(fields, f"federated.{path}"):
+            raise Invalid(f"federated.{path}: only built-in models follow it: pass settings for your own code in federated.config")
+    return arrays, vector, {"federated": {}, **fields, "model": {**model, "kind": "tensors", "tensors": arrays.tensors()}, "data": {"name": "local"}}
+
+
+def _has_field(fields: Any, path: str) -> bool:
+    key, _, rest = path.partition(".")
+    return isinstance(fields, dict) and key in fields and (not rest or _has_field(fields[key], rest))
+
+
+def start_worker(flags: Sequence[str], hooks: bool = False) -> Worker:
+    """Starts a Go worker that can serve federated clients."""
+    worker = Worker(flags)
+    worker.job_fields = True
+    try:
+        worker.greet()
+        if worker.protocol < FIRST_PROTOCOL:
+            raise TributaryError("federated clients are not supported" + worker._older())
+        if hooks and worker.protocol < HOOKS_PROTOCOL:
+            raise TributaryError("hooks are not supported" + worker._older())
+    except BaseException:
+        worker.close()
+        raise
+    return worker
+
+
+def wait_flag(wait: Optional[float]) -> Optional[str]:
+    """Returns the value of the Go worker's flag --wait for a number of seconds."""
+    if wait is None:
+        return None
+    if isinstance(wait, bool) or not isinstance(wait, numbers.Real) or not wait > 0:
+        raise Invalid(f"wait={wait!r}: want a number of seconds above 0, or math.inf")
+    return f"{min(float(wait), 1e9):.6f}s"
+
+
+def ask_with_job(worker: Worker, op: str, job: dict, **fields: Any) -> dict:
+    """Sends a request with a job file, whose values come from the user and may have no form in JSON."""
+    check_plain(job, "")
+    return worker.ask(op, job=job, **fields)
+
+
+def check_plain(value: Any, path: str) -> None:
+    """Raises `Invalid` unless the value has a form in JSON."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            check_plain(inner, f"{path}.{key}" if path else str(key))
+    elif isinstance(value, (list, tuple)):
+        for index, inner in enumerate(value):
+            check_plain(inner, f"{path}[{index}]")
+    elif not isinstance(value, (str, int, float, type(None))) or isinstance(value, float) and not math.isfinite(value):
+        raise Invalid(f"{path}: got {value!r:.60}, want a finite number, a string, a boolean, a list or a dict")
+
+
+def numeric_metrics(metrics: Mapping[Any, Any]) -> dict[str, float]:
+    """Returns the metrics that are finite numbers. Others, such as strings, have no average."""
+    values = {str(name): _number(value) for name, value in metrics.items()}
+    return {name: x for name, x in values.items() if x is not None and math.isfinite(x)}
+
+
+def list_metrics(metrics: Mapping[Any, Any]) -> dict[str, list[float]]:
+    """Returns the metrics that are lists or arrays of finite numbers, each flattened."""
+    lists = {}
+    for name, value in metrics.items():
+        if _number(value) is None and (isinstance(value, (list, tuple)) or hasattr(value, "tolist")):
+            try:
+                array = np.asarray(value.tolist() if hasattr(value, "tolist") else value)
+            except (TypeError, ValueError, RuntimeError):  # such as rows of different lengths
+                array = np.asarray(None)
+            if array.dtype.kind in "fiub" and np.isfinite(array).all():
+                lists[str(name)] = array.astype(float).ravel().tolist()
+            elif array.dtype.kind not in "US":
+                log.warning("the metric %r is left out: want a list or an array of finite numbers", name)
+    return lists
+
+
+def _number(value: Any) -> Optional[float]:
+    if getattr(value, "ndim", None) == 0 or hasattr(value, "numel") and value.numel() == 1:
+        value = value.item()
+    return float(value) if isinstance(value, numbers.Real) else None
+
+
+class SecretSeed(int):
+    """A seed that nobody else knows. Its 31 bits could be searched, so `TorchClient` draws whole generator states in its place."""
+
+
+class Calls:
+    """Answers the Go worker's calls of `fit` and `evaluate`. Parameters pass through the memory that both processes share."""
+
+    def __init__(self, worker: Worker, arrays: Arrays, secret_seeds: bool = False) -> None:
+        self.worker, self.arrays, self.secret_seeds = worker, arrays, secret_seeds
+
+    def _vector(self) -> np.ndarray:
+        return np.frombuffer(self.worker.region(0), np.float32, self.arrays.size)
+
+    def parameters(self) -> list[np.ndarray]:
+        """Returns copies of the parameters that came with the latest call or answer."""
+        return self.arrays.read(self._vector())
+
+    def write(self, arrays: Any, source: str) -> None:
+        """Puts arrays into the memory, for the next answer. `source` names their origin in errors."""
+        self.arrays.write(as_arrays(arrays, source), self._vector(), source)
+
+    def invoke(self, client: Any, call: dict) -> Any:
+        """Calls the client's method and returns its result unchecked."""
+        config = dict(call["config"])
+        for name in ("lr", "proximal_mu"):  # The Go worker writes these two as 1, not 1.0.
+            if type(config.get(name)) is int:
+                config[name] = float(config[name])
+        if self.secret_seeds:
+            config["seed"] = SecretSeed(secrets.randbits(31))
+        if call["method"] == "evaluate" and not hasattr(client, "evaluate"):
+            return 0.0, 0, {}
+        return getattr(client, call["method"])(self.parameters(), config)
+
+    def answer(self, call: dict, result: Any) -> dict:
+        """Checks the result of `invoke` and returns the fields of the request that delivers it."""
+        method = call["method"]
+        if not isinstance(result, (tuple, list)) or len(result) != 3 or not isinstance(result[2], Mapping):
+            got = f"{len(result)} values" if isinstance(result, (tuple, list)) and len(result) != 3 else "something else"
+            raise Invalid(f"{method} must return ({'arrays' if method == 'fit' else 'loss'}, number of examples, dict of metrics), and returned {got}")
+        first, examples, metrics = result[0], _number(result[1]), dict(result[2])
+        if method == "evaluate" and examples == 0:  # as Flower's base class answers
+            return {}
+        if method == "fit":
+            self.write(first, "fit")
+        if examples is None or not examples >= 1 or not examples.is_integer():
+            raise BadUpdate(f"{method} returned {result[1]!r:.40} as its number of examples: want a whole number of 1 or more", "no examples")
+        reported = metrics.pop("loss", metrics.get("train_loss"))
+        loss = _number(reported if method == "fit" else first)
+        if loss is None and method == "evaluate":
+            raise Invalid(f"evaluate returned {first!r:.40} as its loss: want a number")
+        if loss is not None and not math.isfinite(loss):
+            raise BadUpdate(f"{method} returned a loss of {loss}: check the client's data, or lower its learning rate")
+        return {"examples": examples, "loss": loss, "metrics": numeric_metrics(metrics), "lists": list_metrics(metrics)}

@@ -1,0 +1,98 @@
+"""Submits a federated job to a cluster, and runs one of its clients."""
+
+import logging
+import numbers
+from typing import Any, Optional, Sequence
+
+import numpy as np
+
+from .._base.arguments import job_name
+from ..errors import Invalid
+from ..worker import flags
+from .client_arrays import Arrays, BadUpdate, check_frozen, frozen_digests
+from .client_calls import Calls, ask_with_job, checked_client, new_job, own_parameters, start_worker, wait_flag
+
+log = logging.getLogger("tributary")
+
+
+def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]] = None, nats: Optional[str] = None, join: Optional[str] = None,
+           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None, **fields: Any) -> bool:
+    """Creates a federated job for `run_client`, and returns whether it is new. Other keywords are job fields, as in `simulate`.
+
+    The job starts from `initial_parameters`, or else from `get_parameters` of `client`, which is not trained here. Submitting
+    the same job again changes nothing; a different job of that name raises `JobDiffers`. `nats`, `join`, `token`, `creds` and
+    `ca` name the cluster, as for `Optimizer`.
+    """
+    job = job_name(job)
+    if fields.setdefault("name", job) != job:
+        raise Invalid(f"name: the first argument already names the job {job!r}: leave it out")
+    if "hooks" in fields:
+        raise Invalid('hooks: servers run no code of yours: add "steered": True to federated, and run tributary.steer(job, hooks) beside the job')
+    client = checked_client(client, "client")
+    _, initial, fields = new_job(client, initial_parameters, fields)
+    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    try:
+        worker.write_first([initial])
+        created = bool(ask_with_job(worker, "submit", fields, frozen_digests=frozen_digests(client))["made"])
+    finally:
+        worker.close()
+    if not created:
+        log.warning("job %r exists and keeps its parameters; to start over, call tributary.delete(%r) first", job, job)
+    return created
+
+
+def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Optional[int] = None, replace: bool = False,
+               reproducible: bool = False, wait: Optional[float] = None, nats: Optional[str] = None, join: Optional[str] = None,
+               token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> list[np.ndarray]:
+    """Takes part in a federated job until it has finished, and returns the final arrays.
+
+    `client` is a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. `name` identifies this site
+    across restarts; it defaults to the name in the file `creds`. A new name gets the next free client number, or `number`.
+    `replace=True` takes over from a process with the same name, such as one on a machine that has just failed.
+    If the job is stopped early, a warning is logged and its latest arrays are returned. `wait` is the number of seconds to wait
+    for a broker and for the job to be submitted, by default 30; `math.inf` sets no limit.
+
+    `config["seed"]` is a secret that never leaves this process, so that nobody can subtract the noise that the client adds.
+    With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
+
+    If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
+    without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
+    """
+    job, client = job_name(job), checked_client(client, "client")
+    if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
+        raise Invalid(f"number={number!r}: want a client number, from 0")
+    own = Arrays.of(client, own_parameters(client))
+    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)))
+    try:
+        calls = Calls(worker, own, secret_seeds=not reproducible)
+        reply = worker.ask("client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace))
+        while "call" in reply:
+            call, answer = reply["call"], {}
+            if call["method"] != "check":
+                answer = _answer(calls, client, call)
+            elif own.size:
+                own.check_job(call["tensors"], job)
+                check_frozen(client, call.get("frozen_digests"), "this site")
+            else:
+                calls.arrays = Arrays.of_job(call["tensors"])
+            reply = worker.ask("return", result=answer)
+        return calls.parameters()
+    finally:
+        worker.close()
+
+
+def _answer(calls: Calls, client: Any, call: dict) -> dict:
+    """Returns the client's answer to a call. Of a failure, only the kind leaves this process: messages may quote data."""
+    failure = f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this client"
+    try:
+        result = calls.invoke(client, call)
+    except Invalid:
+        raise
+    except Exception as e:
+        log.exception("%s: %s raised an exception", failure, call["method"])
+        return {"failed": True, "reason": f"raised {type(e).__name__}"[:40]}
+    try:
+        return calls.answer(call, result)
+    except BadUpdate as e:
+        log.error("%s: %s", failure, e)
+        return {"failed": True, "reason": e.reason}

@@ -1,0 +1,113 @@
+"""A federated client made of a PyTorch model and its training loop."""
+
+import hashlib
+import random
+import secrets
+from typing import Any, Callable, Mapping, Optional, Sequence
+
+import numpy as np
+import torch
+
+from .._loop.sharded import refuse_sharded
+from .._tables.tables import refuse_tables
+from ..errors import Invalid
+from ..model import first_value, own_name, real, set_value, tensors_of, unwrap
+from ..seeds import generators, seed_all
+from .client_calls import SecretSeed
+
+Loop = Callable[[Any, dict], Mapping[str, Any]]
+
+
+class TorchClient:
+    """A client for `simulate`, `submit` and `run_client`, with the methods of Flower's `NumPyClient`.
+
+    `train(model, config)` trains the model in place. It returns a dict with `examples`, which weights the client, and
+    optionally `loss` and other metrics. `evaluate(model, config)` returns such a dict, with `loss`. Before each call the
+    model gets the job's parameters and its training or evaluation mode, and torch, numpy and `random` are seeded with
+    `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term with
+    `config["proximal_mu"]`.
+
+    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here, and
+    a client whose frozen parameters differ from those of the job's first model is refused.
+    """
+
+    def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
+        if not isinstance(model, torch.nn.Module):
+            raise TypeError(f"model is a {type(model).__name__}: want a torch.nn.Module")
+        if not callable(train) or not (evaluate is None or callable(evaluate)):
+            raise TypeError("train and evaluate must be functions of the model and a config")
+        refuse_tables(unwrap(model), "a federated client", "local steps need a private copy of the rows")
+        refuse_sharded(unwrap(model), "TorchClient", "give it a whole model, or train with tributary.DiLoCo")
+        self.model, self._train, self._evaluate = model, train, evaluate
+        trained, buffers, frozen, _ = tensors_of(unwrap(model))
+        position = {own_name(name): index for index, name in enumerate(unwrap(model).state_dict())}
+        self._is_buffer = {name: name in buffers for name in sorted([*trained, *buffers], key=lambda name: position.get(name, len(position)))}
+        self._frozen = list(frozen)
+
+    def _frozen_digests(self) -> dict[str, str]:
+        named = {own_name(name): t for name, t in unwrap(self.model).named_parameters()}
+        values = ((name, np.ascontiguousarray(first_value(named[name]))) for name in self._frozen if not named[name].is_meta)
+        return {name: hashlib.sha256(x.reshape(-1).data).hexdigest()[:16] for name, x in values}
+
+    def _tensors(self) -> list[torch.Tensor]:
+        # They are looked up each time, because model.to() and some layers replace buffers.
+        module = unwrap(self.model)
+        named = {own_name(name): t for name, t in [*module.named_parameters(), *module.named_buffers()]}
+        return [named[name] for name in self._is_buffer]
+
+    def get_parameters(self, config: Optional[dict] = None) -> list[np.ndarray]:
+        """Returns copies of the model's arrays. bfloat16, which numpy lacks, becomes float32."""
+        tensors = [real(t.detach()) for t in self._tensors()]
+        return [t.to("cpu", torch.float32 if t.dtype == torch.bfloat16 else t.dtype, copy=True).numpy() for t in tensors]
+
+    def set_parameters(self, parameters: Sequence[np.ndarray]) -> None:
+        """Copies arrays, such as the result of a job, into the model."""
+        tensors = self._tensors()
+        if len(parameters) != len(tensors):
+            raise Invalid(f"got {len(parameters)} arrays, and the model has {len(tensors)}: all clients need the model that the job began with")
+        with torch.no_grad():
+            for index, (name, t, x) in enumerate(zip(self._is_buffer, tensors, parameters)):
+                if np.shape(x) != real(t).shape:
+                    raise Invalid(f"array {index} ({name}) has shape {np.shape(x)}, and in the model it has shape {tuple(real(t).shape)}: "
+                                  "all clients need the model that the job began with")
+                set_value(t, torch.from_numpy(np.require(x, np.float32, ("C", "W"))))
+
+    def fit(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[list[np.ndarray], int, dict]:
+        """Runs `train` from the given parameters, and returns the new arrays, the number of examples and the metrics."""
+        self.model.train()
+        metrics = self._run(self._train, "train", ("examples",), parameters, config)
+        return self.get_parameters(), metrics.pop("examples"), metrics
+
+    def evaluate(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[float, int, dict]:
+        """Runs `evaluate`, and returns the loss, the number of examples and the metrics. Without that function there are no examples."""
+        if self._evaluate is None:
+            return 0.0, 0, {}
+        self.model.eval()
+        metrics = self._run(self._evaluate, "evaluate", ("examples", "loss"), parameters, config)
+        return metrics.pop("loss"), metrics.pop("examples"), metrics
+
+    def _run(self, loop: Loop, name: str, keys: Sequence[str], parameters: Sequence[np.ndarray], config: dict) -> dict:
+        self.set_parameters(parameters)
+        self.model.zero_grad(set_to_none=True)
+        own = generators(p.device for p in self.model.parameters())
+        if isinstance(config.get("seed"), SecretSeed):
+            _seed_secretly(own)
+        elif "seed" in config:
+            seed_all(config["seed"], own)
+        result = loop(self.model, config)
+        if not isinstance(result, Mapping) or any(key not in result for key in keys):
+            raise Invalid(f'{name} returned {result!r:.60}: want a dict with {" and ".join(keys)}, such as {{"examples": len(data), "loss": loss}}')
+        return dict(result)
+
+
+def _seed_secretly(own: Sequence[Any]) -> None:
+    """Seeds numpy, `random` and the given torch generators from the operating system."""
+    for generator in own:
+        generator.manual_seed(secrets.randbits(63))
+    words = np.frombuffer(secrets.token_bytes(4 * 624), np.uint32)
+    # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 624 words of 64 bits follow a header of 24 bytes.
+    state = torch.get_rng_state()
+    state.numpy()[24:24 + 8 * 624].view(np.uint64)[:] = words
+    torch.set_rng_state(state)
+    np.random.seed(np.frombuffer(secrets.token_bytes(32), np.uint32))
+    random.seed(secrets.randbits(256))

@@ -1,0 +1,1 @@
+"""Code that the adapters for Hugging Face's Trainer and for Lightning share."""

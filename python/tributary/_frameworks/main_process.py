@@ -1,0 +1,121 @@
+"""Makes the process that leads a job the main process of Accelerate and of Lightning, without importing either."""
+
+import functools
+import importlib
+import sys
+import weakref
+from typing import Any, Callable, Optional
+
+from .._launch.barrier import Barrier
+from .._tables.exported import Path
+from ..errors import Invalid
+
+ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later than this one
+
+
+def lead(optimizer: Any, framework: Any, folder: Path = ".") -> None:
+    """Makes `optimizer.leads` decide which process is the main one of an `accelerate.Accelerator` or a `lightning.Fabric`.
+
+    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow it. In the other processes,
+    `wait_for_everyone()` and `barrier()` return when the leading process has reached them. They learn that from a hidden file in `folder`,
+    so processes of other machines wait if they share it. Every process calls `lead` with the result of `wrap`, right after it.
+    """
+    if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
+        raise TypeError(f"lead() got a {type(optimizer).__name__}: want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)")
+    role = Role(Barrier(str(folder), optimizer.job, getattr(optimizer.session or optimizer, "_submission", ""), ARRIVAL))
+    if hasattr(framework, "wait_for_everyone"):
+        role.take_accelerate()
+    elif hasattr(framework, "strategy") and hasattr(framework, "barrier"):
+        role.take_strategy(framework.strategy)
+    else:
+        raise TypeError(f"lead() got a {type(framework).__name__}: want an Accelerator or a Fabric; a Trainer goes to tributary.hf or tributary.lightning")
+    role.follow(optimizer)
+
+
+class Role:
+    """Whether this process leads, as frameworks see it."""
+
+    def __init__(self, barrier: Barrier) -> None:
+        self.barrier, self.leads = barrier, True
+        self.waits = True  # whether the frameworks' barriers count; they do not where only the leading process passes them
+        self._strategy: Any = None
+        self._optimizer: Callable[[], Any] = type(None)
+
+    def follow(self, optimizer: Any) -> None:
+        """Keeps the role that of an optimizer, whose hooks keep this object alive."""
+        optimizer.register_step_pre_hook(lambda opt, *_: self.move(_step_of(opt), opt.leads, stepping=not opt.ended))
+        optimizer.register_step_post_hook(lambda opt, *_: self.move(_step_of(opt), opt.leads))
+        self.move(_step_of(optimizer), optimizer.leads)
+        self._optimizer = weakref.ref(optimizer)
+
+    def move(self, step: int, leads: bool, stepping: bool = False) -> None:
+        """As `Barrier.move`."""
+        self.leads = leads
+        self.barrier.move(step, leads, stepping)
+        if self._strategy is not None:
+            self._strategy.global_rank = self._strategy.local_rank = int(not leads)
+            set_rank(self._strategy, int(not leads))
+
+    def wait(self, name: Optional[str] = None) -> None:
+        """A framework's barrier."""
+        optimizer = self._optimizer()
+        if optimizer is not None:  # stop() ends the job without a step
+            self.move(_step_of(optimizer), optimizer.leads)
+        if self.waits:
+            self.barrier.wait(name or "")
+
+    def take_strategy(self, strategy: Any) -> None:
+        """Takes the rank and the barrier of a strategy of Lightning's Fabric or Trainer."""
+        if not any(cls.__name__ == "SingleDeviceStrategy" for cls in type(strategy).__mro__):
+            raise Invalid(f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy")
+        self._strategy = strategy
+        strategy.__class__ = type(type(strategy).__name__, (type(strategy),), {
+            "is_global_zero": property(lambda _: self.leads), "barrier": lambda _, name=None, **__: self.wait(name)})
+
+    def take_accelerate(self) -> None:
+        """Takes the main process and the barrier of Accelerate, whose state is one for the whole process."""
+        global _accelerate
+        _accelerate = weakref.ref(self)
+        _patch_accelerate()
+
+
+def _step_of(optimizer: Any) -> int:
+    return sys.maxsize if optimizer.ended else optimizer._due.step
+
+
+def set_rank(strategy: Any, rank: int) -> None:
+    """Sets the rank by which Lightning's loggers and messages know the main process."""
+    for package in {cls.__module__.rpartition(".strategies")[0] for cls in type(strategy).__mro__} - {""}:
+        setattr(importlib.import_module(f"{package}.utilities.rank_zero").rank_zero_only, "rank", rank)
+
+
+_accelerate: Callable[[], Optional[Role]] = type(None)  # returns the role that Accelerate follows, while there is one
+
+
+@functools.lru_cache(maxsize=None)
+def _patch_accelerate() -> None:
+    state = importlib.import_module("accelerate.state").PartialState
+
+    def leads() -> bool:
+        role = _accelerate()
+        return role is None or role.leads
+
+    def main_property(own: property) -> property:
+        return property(lambda self: leads() and own.__get__(self))
+
+    def main_decorator(own: Callable) -> Callable:
+        def decorate(self: Any, function: Callable) -> Callable:
+            decorated = own(self, function)
+            return functools.wraps(function)(lambda *args, **kwargs: decorated(*args, **kwargs) if leads() else None)
+        return decorate
+
+    def wait_for_everyone(self: Any, own: Callable = state.wait_for_everyone) -> None:
+        role = _accelerate()
+        if role is not None:
+            role.wait()
+        own(self)
+
+    for name in "main_process", "local_main_process":
+        setattr(state, f"is_{name}", main_property(getattr(state, f"is_{name}")))
+        setattr(state, f"on_{name}", main_decorator(getattr(state, f"on_{name}")))
+    state.wait_for_everyone = wait_for_everyone

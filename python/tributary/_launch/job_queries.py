@@ -1,0 +1,39 @@
+"""Asks about a job, and stops it, without joining it."""
+
+from typing import NamedTuple, Optional
+
+from ..worker import Worker, flags
+
+CONNECTION = ("nats", "join", "token", "creds", "ca")  # the arguments that name a cluster
+
+
+class Description(NamedTuple):
+    """The size of a job."""
+
+    steps: int
+    ranks: int
+    before: int  # the updates behind the optimizer state that it began with
+    base_rate: float  # the learning rate to which its schedule and its tables' rates refer
+    submission: str  # which tells it from other jobs of its name
+
+
+def describe(job: str, connection: dict) -> Optional[Description]:
+    """Returns the size of a job, or None if there is no such job."""
+    answer = _ask("describe", job, connection)
+    if "steps" not in answer:
+        return None
+    return Description(answer["steps"], answer["count"], answer.get("before", 0), answer.get("base_lr", 0.0), answer.get("submission", ""))
+
+
+def stop(job: str, connection: dict) -> None:
+    """Asks a job to stop at a checkpoint. Its workers have to continue until it has."""
+    _ask("stop", job, connection)
+
+
+def _ask(op: str, job: str, connection: dict) -> dict:
+    worker = Worker(flags(**connection))
+    try:
+        worker.greet()
+        return worker.ask(op, name=job)
+    finally:
+        worker.close()

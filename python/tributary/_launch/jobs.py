@@ -1,0 +1,52 @@
+"""Deleting a job, and the sessions that this process has open."""
+
+import logging
+import os
+import threading
+import weakref
+from typing import Any, Optional
+
+from .._base.arguments import job_name
+from ..worker import Worker, flags
+
+log = logging.getLogger("tributary")
+
+# The Session, Optimizer and DiLoCo objects of this process, with their jobs and threads.
+_members: "weakref.WeakKeyDictionary[Any, tuple[str, int]]" = weakref.WeakKeyDictionary()
+
+
+def register(member: Any, job: str) -> None:
+    """Notes an object that `delete` has to close."""
+    _members[member] = job, threading.get_ident()
+
+
+def members() -> list[Any]:
+    """Returns the objects that `register` has noted."""
+    return list(_members)
+
+
+def say_resumed(job: str, step: int, steps: int) -> None:
+    """Logs that the parameters are those of an existing job. It is a warning, since Python shows nothing lower by default."""
+    advice = "use tributary run --fresh" if os.environ.get("TRIBUTARY_RUN") == "own" else f"call tributary.delete({job!r}) first"
+    log.warning("job %r exists: resuming at step %d of %d with its parameters; to start over, %s. "
+                "The script's own variables, such as a best metric, are reset unless it loads them from a file", job, step, steps, advice)
+
+
+def delete(job: Optional[str] = None, *, force: bool = False, nats: Optional[str] = None, join: Optional[str] = None,
+           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> bool:
+    """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
+
+    Returns whether the job existed. This thread's optimizers of the job are closed first. While
+    other processes train the job it is not deleted, unless `force` is true. `job` defaults to
+    TRIBUTARY_JOB; the other arguments name the cluster, as for `Optimizer`.
+    """
+    job = job_name(job)
+    for member, of in reversed(list(_members.items())):  # a learner closes before its session
+        if of == (job, threading.get_ident()):
+            member.close()
+    worker = Worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
+    try:
+        worker.greet()
+        return bool(worker.ask("delete", name=job, force=force).get("deleted"))
+    finally:
+        worker.close()

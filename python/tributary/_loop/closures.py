@@ -1,0 +1,280 @@
+"""Runs the closure of `Optimizer.step` for update rules that need more than one gradient.
+
+The worker process knows the rule. It asks for one derivative after the other, and this module answers with autograd.
+"""
+
+import contextlib
+import random
+from typing import Any, Callable, Iterator, Optional, Sequence
+
+import numpy as np
+import torch
+
+from ..errors import Invalid
+from ..model import real, set_value
+
+Gradients = Sequence[Optional[torch.Tensor]]  # one for each trained parameter; None if it is unused
+
+FROM_GRAPH = {"hvp", "grad_kd", "hess_grad"}  # the queries that are answered from the graph of the first forward pass
+
+
+def refusal(rule: str) -> Invalid:
+    """Returns the error for a step without a closure."""
+    return Invalid(f"the rule {rule} computes the loss of a batch more than once, so step() needs a closure:\n"
+                   "    def closure(): opt.zero_grad(); loss = loss_fn(model(x), y); loss.backward(); return loss\n"
+                   "    opt.step(closure)")
+
+
+def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:
+    """Returns the groups without `maximize`, and the names of the parameters that had it. The rule sgd maximizes by itself."""
+    names = {id(p): n for n, p in named.items()}
+    kept, rivals = [], []
+    for g in groups:
+        if g.get("maximize") and g.get("rule", rule) != "sgd":
+            params = [g["params"]] if isinstance(g["params"], torch.Tensor) else [p[1] if isinstance(p, tuple) else p for p in g["params"]]
+            rivals += [names[id(p)] for p in params if id(p) in names]
+            g = {**g, "params": params, "maximize": False}
+        kept.append(g)
+    return kept, rivals
+
+
+class RandomState:
+    """The state of the random number generators of torch, numpy and Python at one moment."""
+
+    def __init__(self, generators: Sequence[Any]) -> None:
+        self._torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
+        self._numpy, self._python = np.random.get_state(), random.getstate()
+
+    def restore(self) -> None:
+        """Makes the generators draw the same numbers again."""
+        for generator, state in self._torch:
+            generator.set_state(state)
+        np.random.set_state(self._numpy)
+        random.setstate(self._python)
+
+
+class FullPass:
+    """The gradient over all examples of a rank, which the loop computes in one iteration for each batch."""
+
+    def __init__(self, weights: Sequence[float]) -> None:
+        self._weights = weights
+        self.batches, self.loss = 0, 0.0
+        self.gradients: list[Optional[torch.Tensor]] = []
+
+    @property
+    def complete(self) -> bool:
+        """Whether all batches were added."""
+        return self.batches == len(self._weights)
+
+    def add(self, loss: Any, gradients: Gradients) -> None:
+        """Adds the next batch."""
+        weight = self._weights[self.batches]
+        self.batches += 1
+        self.loss += weight * float(0.0 if loss is None else loss)
+        self.gradients = self.gradients or [None] * len(gradients)
+        for i, (total, g) in enumerate(zip(self.gradients, gradients)):
+            if g is not None:
+                self.gradients[i] = weight * g if total is None else total.add_(g, alpha=weight)
+
+
+class _KeepGraph(torch.overrides.TorchFunctionMode):
+    """Makes backward() keep its graph, and records the tensors that it was called on."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.roots: list[tuple[torch.Tensor, Optional[torch.Tensor]]] = []
+
+    def __torch_function__(self, func: Callable, types: Any, args: Sequence = (), kwargs: Optional[dict] = None) -> Any:
+        kwargs = kwargs or {}
+        if func is torch.Tensor.backward:
+            kwargs = {**kwargs, "retain_graph": True}
+            self.roots.append((args[0], kwargs.get("gradient")))
+        return func(*args, **kwargs)
+
+
+def _differentiable_attention() -> Any:
+    """Returns a context in which attention uses the kernel that has a second derivative."""
+    try:
+        from torch.nn import attention
+    except ImportError:  # torch before 2.3
+        return contextlib.nullcontext()
+    return attention.sdpa_kernel(attention.SDPBackend.MATH)
+
+
+def _logits(output: Any) -> Any:
+    """Returns the tensor in a model's output that holds the scores of the classes."""
+    if hasattr(output, "logits"):
+        return output.logits
+    return output[0] if isinstance(output, (tuple, list)) and output else output
+
+
+class Closure:
+    """The closure of one call of step(). Every run of it sees the same random numbers."""
+
+    def __init__(self, optimizer: Any, function: Callable[[], Any], full: Optional[Callable[[], Any]]) -> None:
+        self._o, self._function, self._full = optimizer, function, full
+        self._random = RandomState(optimizer._generators)
+        self._parameters: list[torch.Tensor] = optimizer._parameters
+        self.unused: list[int] = []  # the indexes of the tensors without any derivative in the last derivation
+        self._forget()
+
+    def _forget(self) -> None:
+        """Frees the graph of the last forward pass."""
+        self._roots: list[tuple[torch.Tensor, Optional[torch.Tensor]]] = []
+        self._second: Any = None  # the second value that the closure returned
+        self._outputs: list[Any] = []  # of the model
+        self._slopes: Optional[Gradients] = None  # the gradients with a graph of their own
+
+    def __call__(self) -> Any:
+        """Runs the closure for an optimizer that needs only its value."""
+        self._random.restore()
+        return self._function()
+
+    def add_to(self, full: FullPass) -> Any:
+        """Adds the closure's batch to the gradient over all examples, and returns its loss."""
+        loss, gradients = self._run(self._function)
+        full.add(loss, gradients)
+        return loss
+
+    def derive(self) -> Any:
+        """Computes all that the rule needs from the rank that is due, and returns the loss at the work's parameters."""
+        o, losses, used = self._o, [], set()
+        with self._moved(lambda: o._work._arrays()) if o._due.phase else contextlib.nullcontext():
+            query = o._site.first(lambda: o.session._query(o._left[0]))
+            while query:
+                with self._moved(lambda: o.session._views(query["params"])) if query.get("moved") else contextlib.nullcontext():
+                    loss, gradients = self._answer(query)
+                    self._write(query["out"], gradients)
+                losses.append(loss)
+                used |= {id(p) for p, g in zip(self._parameters, gradients) if g is not None}
+                query = o._site.first(lambda: o.session._query())
+            self._forget()
+        self.unused = [i for i, t in enumerate(o._tensors) if o._trained[i] and id(t) not in used]
+        return losses[0]
+
+    @contextlib.contextmanager
+    def _moved(self, values: Callable[[], dict]) -> Iterator[None]:
+        """Gives the model other values within the block. What the block does to buffers, such as running means, is undone."""
+        o = self._o
+        o._changes.find_buffers()
+        saved, evaluated = [t.detach().clone() for t in o._tensors], o._evaluated
+        try:
+            o._install(values)
+            yield
+        finally:
+            o._changes.find_buffers()
+            for t, x in zip(o._tensors, saved):
+                t.copy_(x)
+            torch.clear_autocast_cache()
+            o._changes.installed()
+            o._evaluated = evaluated
+
+    def _write(self, region: int, gradients: Gradients) -> None:
+        """Copies a derivative, and the values of the buffers, into the worker's memory."""
+        o, remaining = self._o, iter(gradients)
+        o._changes.find_buffers()
+        if o.session is None:
+            return
+        for to, t, trained in zip(o._at(o.session._views(region), read_only=False), o._tensors, o._trained):
+            x = next(remaining) if trained else t
+            if x is None:
+                to.zero_()
+            else:
+                to.copy_(real(x.to_dense() if x.is_sparse else x))
+
+    def _answer(self, query: dict) -> tuple[Any, Gradients]:
+        what, needs = query["what"], set(self._o._due.needs)
+        if what == "grad":
+            return self._run(self._function, set() if query.get("moved") else needs & FROM_GRAPH)
+        if what == "full_grad":
+            return self._over_all_examples()
+        with torch.enable_grad():
+            if what == "hvp":
+                return None, self._hessian_times()
+            loss = self._second if what == "grad_kd" else self._sampled_loss(query.get("seed", 0))
+            return None, self._mean(self._differentiate([(loss, None)]))
+
+    def _run(self, function: Callable[[], Any], needs: Any = frozenset()) -> tuple[Any, Gradients]:
+        """Runs a closure, and returns its loss and gradients. It keeps the graph if `needs` has further queries."""
+        self._forget()
+        self._random.restore()
+        for p in self._parameters:
+            p.grad = None
+        keeper = _KeepGraph()
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(torch.enable_grad())
+            if "hvp" in needs:
+                stack.enter_context(_differentiable_attention())
+            if "hess_grad" in needs:
+                stack.callback(self._o._model.register_forward_hook(lambda module, inputs, output: self._outputs.append(_logits(output))).remove)
+            if needs:
+                stack.enter_context(keeper)
+            loss = function()
+            if isinstance(loss, (tuple, list)) and len(loss) == 2:
+                loss, self._second = loss
+            if "grad_kd" in needs:
+                self._check_two_losses(loss)
+                return loss.detach(), self._mean(self._differentiate([(loss, None)]))
+            if all(p.grad is None for p in self._parameters):
+                if not getattr(loss, "requires_grad", False):
+                    raise Invalid("the closure left no gradients: run the model in it, call loss.backward() and return the loss")
+                loss.backward()
+        self._roots = keeper.roots or [(loss, None)]
+        return loss.detach() if isinstance(loss, torch.Tensor) else loss, [p.grad for p in self._parameters]
+
+    def _check_two_losses(self, task: Any) -> None:
+        if not all(isinstance(x, torch.Tensor) and x.numel() == 1 for x in (task, self._second)):
+            raise Invalid(f"the rule {self._o._rule} needs the gradients of two losses: end the closure with return task_loss, distillation_loss")
+
+    def _differentiate(self, roots: Sequence[tuple[Any, Optional[torch.Tensor]]], create_graph: bool = False) -> Gradients:
+        """Returns the gradients of some tensors, each with its weights, without touching the parameters' grad."""
+        roots = [(y, weights) for y, weights in roots if getattr(y, "requires_grad", False)]
+        trained = [p for p in self._parameters if p.requires_grad]
+        if not roots:
+            return [None] * len(self._parameters)
+        outputs, weights = zip(*roots)
+        found = iter(torch.autograd.grad(outputs, trained, weights, retain_graph=True, create_graph=create_graph, allow_unused=True))
+        return [next(found) if p.requires_grad else None for p in self._parameters]
+
+    def _mean(self, gradients: Gradients) -> Gradients:
+        """Averages over the process group, which DistributedDataParallel does only in backward()."""
+        site = self._o._site
+        if site.size == 1:
+            return gradients
+        dense = [torch.zeros_like(p) if g is None else g.contiguous() for p, g in zip(self._parameters, gradients)]
+        for g in dense:
+            torch.distributed.all_reduce(real(g), group=site.group)
+        return [g / site.size for g in dense]
+
+    def _hessian_times(self) -> Gradients:
+        """Returns the product of the Hessian and the vector that the worker has written."""
+        o = self._o
+        if self._slopes is None:
+            self._slopes = self._differentiate(self._roots, create_graph=True)
+        vector = [torch.zeros_like(p) for p in self._parameters]
+        if o.session is not None:
+            for v, x in zip(vector, (x for x, trained in zip(o._at(o.session._views(0)), o._trained) if trained)):
+                set_value(v, x)
+        o._site.share([real(v) for v in vector])
+        return self._mean(self._differentiate(list(zip(self._slopes, vector))))
+
+    def _sampled_loss(self, seed: int) -> torch.Tensor:
+        """Returns the mean cross-entropy of the logits with labels that are sampled from them."""
+        outputs = self._outputs if self._second is None else [self._second]
+        outputs = [x for x in outputs if isinstance(x, torch.Tensor) and x.requires_grad]
+        if not outputs or any(x.dim() == 0 or x.shape[-1] < 2 for x in outputs):
+            raise Invalid(f"the rule {self._o._rule} samples labels from the model's logits, and the closure has computed none: "
+                          "end it with return loss, logits, with two or more classes in the last dimension")
+        logits = torch.cat([x.reshape(-1, x.shape[-1]) for x in outputs]).float()
+        uniform = torch.rand(len(logits), 1, generator=torch.Generator().manual_seed(seed + self._o._site.me)).to(logits.device)
+        labels = (logits.detach().softmax(1).cumsum(1) < uniform).sum(1).clamp(max=logits.shape[1] - 1)
+        return torch.nn.functional.cross_entropy(logits, labels)
+
+    def _over_all_examples(self) -> tuple[Any, Gradients]:
+        if self._full is not None:
+            return self._run(self._full)
+        full = self._o._full_pass
+        if full is None:
+            raise Invalid(f"the rule {self._o._rule} needs the gradient over all examples of a rank: call step() after each batch of opt.loader(dataset), "
+                          "or pass a closure for them as opt.step(closure, full=…)")
+        return torch.tensor(full.loss), full.gradients

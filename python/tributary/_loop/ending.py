@@ -1,0 +1,30 @@
+"""Ends a job, or a step of it, without further gradients from this process."""
+
+from typing import Any, Iterable
+
+from ..errors import Done, Stopped
+
+
+def pass_ranks(session: Any, step: int, ranks: Iterable[int]) -> None:
+    """Lets a step commit without some ranks of the work that was pulled last. They keep their place in the data."""
+    for rank in ranks:
+        session.push(rank, null=True, state=session.state(rank, step))
+
+
+def finish(session: Any, step: int) -> None:
+    """Finishes the job at a step, and waits for its end. It returns earlier if a rollback has taken the job back before that step.
+
+    A job whose steps do not wait for this process may have passed the step. It then finishes as soon as it can.
+    """
+    try:
+        while True:
+            last = session._finish(step)
+            work = session.pull()
+            if work.step < step:
+                return
+            if work.step < last:
+                pass_ranks(session, work.step, work.ranks)
+    except Stopped:
+        raise
+    except Done:
+        return

@@ -1,0 +1,161 @@
+"""`Optimizer.epochs`: passes over a data set that begin and end at fixed steps of the job."""
+
+from typing import Any, Iterator, Optional
+
+import numpy as np
+
+from .._base.arguments import launcher_ranks, whole_number
+from ..batches import Loader, Position, has_index, refuse_order, shuffled
+from ..errors import Invalid
+
+
+def epoch_steps(dataset: Any, batch_size: int = 32, ranks: Optional[int] = None, *, accumulate: int = 1, drop_last: bool = False) -> int:
+    """Returns the steps of one epoch of `Optimizer.epochs` over a data set, or over so many examples.
+
+    `ranks` defaults to the launcher's, as in a new job. Each process of a process group counts as a rank here.
+    """
+    n = dataset if isinstance(dataset, int) else len(dataset)
+    per_step = whole_number("batch_size", batch_size) * whole_number("accumulate", accumulate)
+    per_step *= launcher_ranks() if ranks is None else whole_number("ranks", ranks)
+    steps = n // per_step if drop_last else -(-n // per_step)
+    if not steps:
+        advice = "leave out drop_last, or lower batch_size" if n else "check the data"
+        raise Invalid(f"a data set of {n} examples has no step of {per_step} examples: {advice}")
+    return steps
+
+
+class Epochs(Loader):
+    """Iterates over (epoch, batches). The job's step alone decides the epoch, and the batches within it."""
+
+    def __init__(self, optimizer: Any, dataset: Any, batch_size: int, accumulate: int, drop_last: bool, seed: int, options: dict) -> None:
+        if not has_index(dataset):
+            raise TypeError(f"epochs() wants a data set with a length and an index, not a {type(dataset).__name__}: "
+                            "pass the data set itself, or read a stream with opt.loader")
+        self._shuffle = options.pop("shuffle", True)
+        refuse_order(options, "epochs")
+        self.steps = epoch_steps(dataset, batch_size, optimizer.ranks * optimizer._site.size, accumulate=accumulate, drop_last=drop_last)
+        super().__init__(optimizer, dataset, batch_size, seed, options, accumulate)
+        self.ends = 0  # how often the loop has completed the body of an epoch
+        self._origin, self._first = 0, 0  # the step at which this data set began, and the number of the epoch there
+        self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
+        self._leads: Optional[bool] = None  # whether this process led in its last unit
+        self._fetcher: list = []  # is shared by all epochs, so that loader processes live on
+        # The last step shares what is left among its batches. If they would have under two examples, the step before takes part.
+        self._batches = optimizer.ranks * optimizer._site.size * accumulate
+        left = len(dataset) - (self.steps - 1) * self._batches * batch_size
+        short = self.steps > 1 and self._batches > 1 and left < 2 * self._batches
+        self._shared = 0 if left >= self._batches * batch_size else 2 if short else 1
+
+    def epoch_of(self, step: int) -> int:
+        """Returns the epoch that a step belongs to."""
+        return 0 if step < self._origin else self._first + (step - self._origin) // self.steps
+
+    def position(self) -> Position:
+        o = self.optimizer
+        notes, shape = o._notes.due(o), [len(self.dataset), self.size, self.steps]
+        entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0})
+        if entry["shape"] != shape:  # other data begin with a whole epoch
+            begun = -(-(o._due.step - entry["origin"]) // entry["shape"][-1])
+            entry.update(shape=shape, origin=o._due.step, first=entry["first"] + begun)
+        self._origin, self._first = entry["origin"], entry["first"]
+        return Position(self._origin, self.every)
+
+    def _slice(self, rank: int, step: int, k: int, process: int) -> tuple[int, int]:
+        """Returns the part of the epoch's order that a batch has. It lies past the end if no example is left for the batch."""
+        at = (step - self._origin) % self.steps
+        i = at * self._batches + (k * self.optimizer.ranks + rank) * self.site.size + process
+        whole = (self.steps - self._shared) * self._batches
+        if i < whole:
+            return i * self.size, (i + 1) * self.size
+        start, parts = whole * self.size, self._shared * self._batches
+        left = max(parts, len(self.dataset) - start)
+        return start + (i - whole) * left // parts, start + (i - whole + 1) * left // parts
+
+    def indices(self, rank: int, step: int, k: int, position: Optional[Position] = None) -> list[int]:
+        lap, k = divmod(k, self.every)
+        epoch, n = self.epoch_of(step), len(self.dataset)
+        if self._shuffled[0] != epoch:
+            self._shuffled = epoch, shuffled(self.seed, epoch, n) if self._shuffle else np.arange(n)
+        order = shuffled(self.seed + lap * 1_000_003, epoch, n) if lap else self._shuffled[1]
+        return order.take(range(*self._slice(rank, step, k, self.site.me)), mode="wrap").tolist()
+
+    def begin_unit(self) -> None:
+        """Weighs the rank by its examples in the steps whose batches are not whole."""
+        o, n = self.optimizer, len(self.dataset)
+        rank, step = o._left[0], o._due.step
+        self._note_lead(step)
+        if o.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
+            parts = (self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size))
+            o._examples = sum(end - start for start, end in parts if start < n)
+
+    def _note_lead(self, step: int) -> None:
+        """Says what a process lacks that takes the lead from another one."""
+        o, led, self._leads = self.optimizer, self._leads, self.optimizer.leads
+        if led or not o.leads or not step:
+            return
+        if led is not None:
+            o._once("job %r: this process leads from step %d on, without the variables that the last one changed under if opt.leads, "
+                    "such as a best metric: keep them in a file, or compute them in every process", o.job, step)
+        if (step - self._origin) % self.steps == 0 and not o._notes.extended_at(step):
+            o._once("job %r: the code after the batches of epoch %d, such as its validation, may not have run in a leading process, "
+                    "and is not repeated", o.job, self.epoch_of(step) - 1)
+
+    def due_epoch(self) -> Optional[int]:
+        """Returns the epoch of the work that is due, or None if the job has ended."""
+        if self.optimizer.ended:
+            return None
+        self.position()
+        return self.epoch_of(self.optimizer._due.step)
+
+    def batches_left(self) -> int:
+        """Returns the batches that this process has until the end of the due epoch, if no rank moves."""
+        o = self.optimizer
+        later = min(self.steps - (o._due.step - self._origin) % self.steps, o.steps - o._due.step) - 1
+        ranks = len(o._due.ranks)
+        phases = o._phases if ranks > 1 else 1  # with one rank, step() runs all phases
+        return (len(o._left) + (max(0, phases - 1 - o._due.phase) + later * phases) * ranks) * self.every
+
+    def __iter__(self) -> Iterator[tuple[int, "Epoch"]]:
+        o = self.optimizer
+        epoch = self.due_epoch()
+        if epoch is not None:
+            self._warn_of_length()
+        while epoch is not None:
+            turn = o._turn
+            yield epoch, Epoch(self, epoch)
+            before, epoch, self.ends = epoch, self.due_epoch(), self.ends + 1
+            if epoch == before and o._turn == turn:
+                raise Invalid(f"job {o.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with its steps: "
+                              "call opt.step() for its batches, or end the job with opt.stop()")
+            if epoch == before:
+                o._once("job %r: the loop left epoch %d before its end, so the epoch continues: "
+                        "shorten epochs with torch.utils.data.Subset, or end the job with opt.stop()", o.job, epoch)
+        self._fetcher.clear()
+        self.end()
+
+    def _warn_of_length(self) -> None:
+        o = self.optimizer
+        whole, rest = divmod(o.steps - self._origin, self.steps)
+        if rest and o.leads:
+            o._once("job %r ends after %d of the %d steps of epoch %d: for whole epochs pass steps=%d, which tributary.epoch_steps(…) helps to compute",
+                    o.job, rest, self.steps, self._first + whole, self._origin + (whole + 1) * self.steps)
+
+
+class Epoch:
+    """The batches of one epoch that are due in this process. `dataset` and `batch_size` are as in a DataLoader."""
+
+    def __init__(self, epochs: Epochs, number: int) -> None:
+        self.dataset, self.batch_size = epochs.dataset, epochs.size
+        self._epochs, self._number, self._length = epochs, number, epochs.batches_left()
+
+    def __len__(self) -> int:
+        return self._length
+
+    def _lasts(self) -> bool:
+        return self._epochs.due_epoch() == self._number
+
+    def __iter__(self) -> Iterator:
+        if not self._lasts() and not self._epochs.optimizer._stopping:
+            o = self._epochs.optimizer
+            o._once("job %r: epoch %d is over, so a second pass over its batches is empty: to evaluate, use a DataLoader", o.job, self._number)
+        return self._epochs.batches(self._lasts, self._epochs._fetcher)

@@ -1,0 +1,1 @@
+"""`tributary.loss`, which offers the losses of the Go registry as torch modules."""

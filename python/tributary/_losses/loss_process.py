@@ -1,0 +1,116 @@
+"""The child process `worker loss`, which evaluates the formulas of `tributary.loss` (docs/reference/python-losses.md, "Protocol").
+
+Every request is complete, so one child serves all losses and threads of a process, and a child that has died is simply replaced.
+"""
+
+import atexit
+import json
+import os
+import socket
+import subprocess
+import threading
+from typing import Any, Optional, Sequence
+
+import numpy as np
+
+from ..errors import Invalid, Lost, TributaryError
+from ..worker import program
+
+MAX_NUMBERS = 1 << 27  # in one request; the same as in cmd/internal/losses/serve.go
+
+Matrices = Sequence[tuple[str, np.ndarray]]
+
+
+class _Child:
+    def __init__(self) -> None:
+        self.path = program()
+        self.socket, theirs = socket.socketpair()
+        try:
+            # The child has its own session, because Ctrl-C is for this process to handle.
+            self.process = subprocess.Popen([self.path, "loss"], stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.PIPE, start_new_session=True)
+        except OSError as e:
+            self.socket.close()
+            raise TributaryError(f"cannot run {self.path}: {e}; is it the program for this machine?") from None
+        finally:
+            theirs.close()
+
+    def exchange(self, request: bytes) -> tuple[dict, Matrices]:
+        self.socket.sendall(request)
+        received = bytearray()
+        while b"\n" not in received:
+            received += self._receive()
+        start = received.index(b"\n") + 1
+        reply = json.loads(received[:start])
+        del received[:start]
+        columns = reply.get("columns", [])
+        sizes = [c["rows"] * c["cols"] for c in columns]
+        while len(received) < 8 * sum(sizes):
+            received += self._receive()
+        parts = np.split(np.frombuffer(received, "<f8").copy(), np.cumsum(sizes)) if columns else []
+        return reply, [(c["name"], x.reshape(c["rows"], c["cols"])) for c, x in zip(columns, parts)]
+
+    def _receive(self) -> bytes:
+        data = self.socket.recv(1 << 18)
+        if not data:
+            raise ConnectionError("the child closed its socket")
+        return data
+
+    def end(self) -> str:
+        """Ends the child, and returns the first line that it wrote to standard error."""
+        self.socket.close()
+        self.process.kill()
+        return self.process.communicate()[1].decode(errors="replace").strip().partition("\n")[0]
+
+
+_lock = threading.Lock()
+_child: Optional[_Child] = None
+
+
+def _end_child() -> str:
+    global _child
+    child, _child = _child, None
+    return child.end() if child else ""
+
+
+def _forget_after_fork() -> None:
+    """Gives a forked process its own child. Its copy of the socket would keep the parent's child alive."""
+    global _child, _lock
+    if _child is not None:
+        _child.socket.close()
+        _child.process.returncode = 0  # It is not this process's child, so there is nothing to wait for.
+        if _child.process.stderr:
+            _child.process.stderr.close()
+    _child, _lock = None, threading.Lock()
+
+
+atexit.register(_end_child)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_after_fork)
+
+
+def ask(op: str, settings: dict, columns: Matrices = (), by: Sequence[str] = (), along: Matrices = ()) -> tuple[dict[str, Any], Matrices]:
+    """Sends a request, and returns the reply and its columns."""
+    global _child
+    numbers = sum(x.size for _, x in (*columns, *along))
+    if numbers > MAX_NUMBERS:
+        raise Invalid(f"{settings['rule']}: the batch has {numbers} numbers: want at most {MAX_NUMBERS}; pass log-probabilities or a smaller batch")
+    shapes = {key: [{"name": name, "rows": x.shape[0], "cols": x.shape[1]} for name, x in part] for key, part in (("columns", columns), ("along", along))}
+    line = json.dumps({"op": op, **settings, **shapes, "by": list(by)}).encode() + b"\n"
+    request = b"".join([line, *(x.astype("<f8", copy=False).tobytes() for _, x in (*columns, *along))])
+    with _lock:
+        for _ in range(2):
+            child = _child = _child or _Child()
+            try:
+                reply, results = child.exchange(request)
+                break
+            except ConnectionError:
+                said = _end_child()
+            except BaseException:  # After Ctrl-C the socket may hold a part of a request or a reply.
+                _end_child()
+                raise
+        else:
+            raise Lost(f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): upgrade it if it is older than this package, "
+                       "or try a smaller batch")
+    if "error" in reply:
+        raise Invalid("; ".join(reply["error"].splitlines()))
+    return reply, results

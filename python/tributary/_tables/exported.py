@@ -1,0 +1,91 @@
+"""Reads the file that `tributary model` exports, in the safetensors format, without loading it into memory."""
+
+import json
+import math
+import mmap
+import os
+from typing import Optional, Union
+
+import numpy as np
+import torch
+
+from ..errors import Invalid
+
+Path = Union[str, os.PathLike]
+DTYPES: dict[str, np.dtype] = {"F32": np.dtype("<f4"), "I64": np.dtype("<i8"), "F16": np.dtype("<f2"), "BF16": np.dtype("<i2")}
+MAX_HEADER = 100 << 20  # bytes, as in the safetensors library
+
+
+class ModelFile:
+    """The metadata of a file, and its tensors of the types in DTYPES by name. The operating system reads their pages when they are used."""
+
+    def __init__(self, file: Path) -> None:
+        self.path = os.path.abspath(file)
+        with open(file, "rb") as f:
+            self.identity = self.identify(os.fstat(f.fileno()))
+            try:
+                size = int.from_bytes(f.read(8), "little")
+                if size > MAX_HEADER:
+                    raise ValueError("it has no header")
+                header = json.loads(f.read(size))
+                data = _map(f.fileno())
+                self.meta: dict[str, str] = dict(header.pop("__metadata__", None) or {})
+                self.tensors = {name: _tensor(data, 8 + size, entry) for name, entry in header.items() if entry.get("dtype") in DTYPES}
+            except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
+                raise Invalid(f"{file} is truncated or not a safetensors file: export it with tributary model JOB -o FILE.safetensors") from None
+
+    @staticmethod
+    def identify(stat: os.stat_result) -> tuple:
+        """Returns a value that changes when the file is written or replaced."""
+        return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns
+
+
+def map_tensors(file: Path) -> dict[str, torch.Tensor]:
+    """Returns the tensors of a `ModelFile`."""
+    return ModelFile(file).tensors
+
+
+def _map(fd: int) -> mmap.mmap:
+    """Maps a file so that a write to a tensor changes only this process's copy, if the system grants that much memory."""
+    try:
+        return mmap.mmap(fd, 0, access=mmap.ACCESS_COPY)
+    except OSError:
+        return mmap.mmap(fd, 0, access=mmap.ACCESS_READ)
+
+
+def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
+    dtype, count, (begin, end) = DTYPES[entry["dtype"]], math.prod(entry["shape"]), entry["data_offsets"]
+    if begin < 0 or end - begin != count * dtype.itemsize:
+        raise ValueError("a tensor's shape does not fit its bytes")
+    array = np.frombuffer(data, dtype, count, start + begin).reshape(entry["shape"])
+    tensor = torch.from_numpy(array if array.flags.aligned else array.copy())
+    return tensor.view(torch.bfloat16) if entry["dtype"] == "BF16" else tensor  # numpy lacks this type
+
+
+def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
+    """Returns the names of the tables among exported tensors."""
+    return [name[:-4] for name, t in tensors.items() if name.endswith(".ids") and t.dtype == torch.int64 and name[:-4] + ".rows" in tensors]
+
+
+class StoredRows:
+    """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
+
+    origin: Optional[tuple] = None  # see row_files.original
+
+    def __init__(self, name: str, ids: torch.Tensor, rows: torch.Tensor) -> None:
+        if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
+            raise Invalid(f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape {tuple(rows.shape)}: "
+                          "want int64 ids and one row for each, as tributary model exports them")
+        self.name, self.ids, self.rows = name, ids.cpu().contiguous(), rows.detach().cpu()
+        if (self.ids[1:] <= self.ids[:-1]).any():
+            self.ids, order = self.ids.sort()
+            self.rows = self.rows[order]
+            for twice in self.ids[1:][self.ids[1:] == self.ids[:-1]][:1].tolist():
+                raise Invalid(f"table {name!r} has several rows for the id {twice}: want one row for each id")
+
+    def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
+        """Returns the rows of the ids, with zeros for an id that has none."""
+        if not len(self.ids):
+            return self.rows.new_zeros(ids.shape[0], self.rows.shape[1])
+        at = torch.searchsorted(self.ids, ids).clamp_(max=len(self.ids) - 1)
+        return self.rows[at].masked_fill_((self.ids[at] != ids)[:, None], 0)

@@ -1,0 +1,72 @@
+"""Passes ids and rows to the worker process and back, through this process's memory file (docs/protocol.md, "An attached process")."""
+
+import contextlib
+import os
+from typing import Any, Mapping
+
+import numpy as np
+
+from ..errors import Invalid, TributaryError
+from ..worker import Worker
+
+
+class RowsGone(TributaryError):
+    """The servers no longer have the rows of the version that a lookup asked for."""
+
+
+def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: Any) -> np.ndarray:
+    """Returns the rows of the ids, using the memory from byte `at` on."""
+    ids = _integers(table, ids)
+    rows = np.empty((*ids.shape, dim), np.float32)
+    if not ids.size:
+        return rows
+    _settle(worker)
+    at_rows = _write(worker, at, ids)
+    answer = worker.ask("lookup", at=at, tables=[{"table": table, "dim": dim, "count": ids.size}], **fields)
+    if "error" in answer:
+        raise RowsGone(answer["error"])
+    view, done = memoryview(rows).cast("B"), 0
+    while done < len(view):
+        done += os.preadv(worker.memory, [view[done:done + (1 << 30)]], at_rows + done)
+    return rows
+
+
+def write_gradients(worker: Worker, at: int, dims: Mapping[str, int], embeddings: Mapping[str, tuple]) -> dict:
+    """Writes the ids and gradients of each table from byte `at` on, and returns the fields of the push that describe them."""
+    _settle(worker)
+    tables, end = [], at
+    for table, (ids, grads) in embeddings.items():
+        ids, grads, dim = _integers(table, ids), np.asarray(grads, np.float32), dim_of(table, dims)
+        if grads.shape != (*ids.shape, dim):
+            raise Invalid(f"table {table!r} got gradients of shape {grads.shape}: want {(*ids.shape, dim)}, a row for each id")
+        if ids.size:
+            end = _write(worker, _write(worker, end, ids), grads)
+            tables.append({"table": table, "dim": dim, "count": ids.size})
+    return {"at": at, "tables": tables}
+
+
+def dim_of(table: str, dims: Mapping[str, int]) -> int:
+    """Returns the length of a table's rows."""
+    if table not in dims:
+        raise Invalid(f"the job has no table {table!r}; its tables are: {', '.join(dims) or 'none'}")
+    return dims[table]
+
+
+def _integers(table: str, ids: Any) -> np.ndarray:
+    array = np.asarray(ids)
+    if array.dtype.kind not in "iu" and array.size:
+        raise Invalid(f"table {table!r} got {array.dtype} values as ids: want integers of up to 64 bits")
+    return array.astype(np.int64, copy=False)
+
+
+def _settle(worker: Worker) -> None:
+    """Waits for requests that were given up, by Ctrl-C for example, since they may still use the memory."""
+    worker.check()
+    if worker.owed:
+        with contextlib.suppress(TributaryError):  # the next request reports what still holds
+            worker.receive()
+
+
+def _write(worker: Worker, at: int, array: np.ndarray) -> int:
+    """Writes an array to the memory and returns the offset after it."""
+    return at + worker.write_at(at, np.ascontiguousarray(array))

@@ -1,0 +1,175 @@
+"""Keeps the learning-rate schedulers of a training loop at the job's step."""
+
+import copy
+import gc
+import inspect
+import warnings
+from typing import Any, NamedTuple, Optional, Sequence
+
+from torch.optim import lr_scheduler
+
+from .._base.arguments import plain
+
+
+def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
+    """Returns the torch schedulers of some parameter groups, without those inside of others. With `metric` it returns those that
+    follow a metric instead.
+
+    An optimizer does not know its schedulers, so this searches the objects of the process.
+    """
+    if not metric and not any("initial_lr" in g for g in groups):  # every other scheduler adds this key
+        return []
+    base: Any = lr_scheduler.ReduceLROnPlateau if metric else getattr(lr_scheduler, "LRScheduler", lr_scheduler._LRScheduler)
+    ours = {id(g) for g in groups}
+    if metric and not any(issubclass(type(s), base) for s in gc.get_objects()):  # saves the collection
+        return []
+    gc.collect()  # a scheduler that was replaced must not be found
+    every = [s for s in gc.get_objects() if issubclass(type(s), base)]
+    found = [s for s in every if any(id(g) in ours for g in getattr(getattr(s, "optimizer", None), "param_groups", ()))]
+    inner = {id(part) for s in found for part in _parts(s)[1:]}
+    return [s for s in found if id(s) not in inner and needs_metric(s) == metric]
+
+
+def needs_metric(scheduler: Any) -> bool:
+    """Whether a scheduler follows a metric, as ReduceLROnPlateau does, and not the step."""
+    return "metrics" in inspect.signature(scheduler.step).parameters
+
+
+def _parts(scheduler: Any) -> list[Any]:
+    """Returns a scheduler and, for SequentialLR and ChainedScheduler, all inside of it."""
+    return [scheduler, *(part for inner in getattr(scheduler, "_schedulers", ()) for part in _parts(inner))]
+
+
+class _Saved(NamedTuple):
+    step: int
+    fields: list[dict]
+    rates: list
+
+
+class Schedulers:
+    """Schedulers that the loop steps after every optimizer step.
+
+    The loop's count is not the job's: a process starts in the middle of a job, runs one iteration for each of its ranks, or goes
+    back to a checkpoint. So before each update the schedulers are moved to the job's step.
+    """
+
+    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
+        """The schedulers' present state is that for the job's `step`."""
+        self._schedulers, self._groups, self._step = schedulers, groups, step
+        self._parts = [part for s in schedulers for part in _parts(s)]
+        self._first = self._recent = self._save()
+        self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
+        self._calls = 0
+
+    def follow(self, step: int, again: bool) -> bool:
+        """Gives the groups the rates of a step; `again` says that the step will be asked for once more. Returns False, and
+        must not be called any more, if the loop has not stepped each scheduler once since the last call."""
+        self._calls += 1
+        if self._expected is not None:
+            if self._counts() != self._expected:
+                if self._calls == 2 and self._step != self._first.step:  # the first call counted epochs as steps
+                    self._restore(self._first)
+                return False
+            self._step += 1
+        if self._step > step:
+            self._restore(self._recent if self._recent.step <= step else self._first)
+        if self._step < step:
+            advance(self._schedulers, step - self._step)
+            self._step = step
+        if again:
+            self._recent = self._save()
+        self._expected = [count + 1 for count in self._counts()]
+        return True
+
+    def _counts(self) -> list:
+        return [next(part.last_epoch for part in _parts(s) if hasattr(part, "last_epoch")) for s in self._schedulers]
+
+    def _save(self) -> _Saved:
+        return _Saved(self._step, [_copied(vars(part)) for part in self._parts], [copy.deepcopy(g["lr"]) for g in self._groups])
+
+    def _restore(self, saved: _Saved) -> None:
+        self._step = saved.step
+        for part, fields in zip(self._parts, saved.fields):
+            vars(part).update(_copied(fields))
+        for g, lr in zip(self._groups, saved.rates):
+            g["lr"] = copy.deepcopy(lr)
+
+
+def advance(schedulers: Sequence[Any], steps: int) -> None:
+    """Steps schedulers without their optimizer."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # they warn that the optimizer has not stepped
+        for _ in range(steps):
+            for s in schedulers:
+                s.step()
+
+
+def _copied(fields: dict) -> dict:
+    return {k: list(v) if isinstance(v, list) else v for k, v in fields.items()}
+
+
+class EpochSchedulers(Schedulers):
+    """Schedulers in a loop over `Optimizer.epochs`, each of which the loop steps after every optimizer step or after every epoch.
+
+    Which of the two it does shows in the loop's first iteration. `per_epoch` has the answer by class name, for other processes.
+    """
+
+    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int, epochs: Any, per_epoch: Optional[dict]) -> None:
+        super().__init__(schedulers, groups, step)
+        self._epochs, self._ends = epochs, epochs.ends
+        self._names = [type(s).__name__ for s in schedulers]
+        self._kinds = [per_epoch[name] for name in self._names] if per_epoch and set(self._names) <= set(per_epoch) else None
+
+    @property
+    def per_epoch(self) -> Optional[dict]:
+        """Whether each class of scheduler is stepped per epoch, or None if that is unknown or differs within a class."""
+        pairs = sorted(set(zip(self._names, self._kinds or ())))
+        return dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else None
+
+    def must_watch(self, step: int) -> bool:
+        """Whether the loop has to show in one iteration how it steps its schedulers, before they can be moved to a step."""
+        return self._kinds is None and self._expected is None and step != self._step
+
+    def follow(self, step: int, again: bool) -> bool:
+        step, epoch_of = self._step if self.must_watch(step) else step, self._epochs.epoch_of
+        ends, self._ends = self._epochs.ends - self._ends, self._epochs.ends
+        if self._expected is not None:
+            moved = [now - before for now, before in zip(self._counts(), self._expected)]
+            if self._kinds is None and not ends:
+                self._kinds = [count == 0 for count in moved]
+            if moved != [ends if per_epoch else 1 for per_epoch in self._kinds or [False] * len(moved)]:
+                return False
+            if step > self._step and ends == epoch_of(self._step + 1) - epoch_of(self._step):
+                self._step += 1
+            else:
+                self._restore(self._recent)
+        if self._step > step:
+            self._restore(self._first)
+        by_epoch = [s for s, per_epoch in zip(self._schedulers, self._kinds or ()) if per_epoch]
+        for passed in range(self._step, step):
+            advance([s for s in self._schedulers if s not in by_epoch], 1)
+            advance(by_epoch, epoch_of(passed + 1) - epoch_of(passed))
+        self._step = step
+        self._recent, self._expected = self._save(), self._counts()
+        return True
+
+
+class Plateaus:
+    """Schedulers that follow a metric. Their state cannot be computed again, so it travels with the ranks."""
+
+    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict]) -> None:
+        self._schedulers, self._groups = schedulers, groups
+
+    def save(self) -> dict:
+        """Returns the schedulers' numbers and the learning rates."""
+        fields = [{k: plain(v) for k, v in vars(s).items() if k in ("best", "num_bad_epochs", "cooldown_counter", "last_epoch")} for s in self._schedulers]
+        return {"fields": fields, "rates": [float(g["lr"]) for g in self._groups]}
+
+    def catch_up(self, saved: Optional[dict]) -> None:
+        """Continues from what `save` returned in another process, if that had seen more metrics."""
+        if saved is None or all(fields["last_epoch"] <= s.last_epoch for s, fields in zip(self._schedulers, saved["fields"])):
+            return
+        for s, fields in zip(self._schedulers, saved["fields"]):
+            vars(s).update(fields)
+        for g, lr in zip(self._groups, saved["rates"]):
+            g["lr"] = lr

@@ -1,0 +1,138 @@
+"""Translates torch's optimizers into the job's rules: class, hyper-parameters and state."""
+
+import copy
+import dataclasses
+import inspect
+from typing import Any
+
+import numpy as np
+import torch
+
+from .._base.arguments import IGNORED, plain
+from .._loop.sharded import wholes
+from ..errors import Invalid
+from ..model import first_value
+
+
+@dataclasses.dataclass(frozen=True)
+class Translation:
+    """How a class of optimizers becomes a rule."""
+
+    rule: str
+    hyper: tuple[str, ...]  # the options that the rule has, too
+    slots: dict[str, str]  # the rule's slot for each key of the optimizer's state
+    only: dict[str, Any] = dataclasses.field(default_factory=dict)  # options of which the rule supports one value
+
+
+ADAM = ("lr", "betas", "eps", "weight_decay")
+MOMENTS = {"exp_avg": "m", "exp_avg_sq": "v"}
+OFF = {"maximize": False, "differentiable": False, "decoupled_weight_decay": False}
+
+TRANSLATIONS = {
+    "torch.SGD": Translation("sgd", ("lr", "momentum", "dampening", "weight_decay", "nesterov", "maximize"), {"momentum_buffer": "u"}),
+    "torch.Adam": Translation("adam", ADAM, {**MOMENTS, "max_exp_avg_sq": "vm"}),
+    "torch.AdamW": Translation("adamw", (*ADAM, "amsgrad"), {**MOMENTS, "max_exp_avg_sq": "vm"}, {"decoupled_weight_decay": True}),
+    "torch.Adamax": Translation("adamax", ADAM, {"exp_avg": "m", "exp_inf": "u"}),
+    "torch.NAdam": Translation("nadam", (*ADAM, "momentum_decay"), {**MOMENTS, "mu_product": "pi"}),
+    "torch.RAdam": Translation("radam", (*ADAM, "decoupled_weight_decay"), MOMENTS),
+    "torch.SparseAdam": Translation("adam_lazy", ("lr", "betas", "eps"), MOMENTS),
+    "torch.Adadelta": Translation("adadelta", ("lr", "rho", "eps", "weight_decay"), {"square_avg": "v", "acc_delta": "u"}),
+    "torch.Adagrad": Translation("adagrad", ("lr", "lr_decay", "weight_decay", "initial_accumulator_value", "eps"), {"sum": "s"}),
+    "torch.RMSprop": Translation("rmsprop", ("lr", "alpha", "eps", "weight_decay", "momentum", "centered"),
+                                 {"square_avg": "v", "grad_avg": "m", "momentum_buffer": "u"}),
+    "torch.Adafactor": Translation("torch_adafactor", ("lr", "beta2_decay", "eps", "d", "weight_decay"), {"row_var": "r", "col_var": "v", "variance": "v"}),
+    "torch.Muon": Translation("muon", ("lr", "momentum", "weight_decay", "nesterov", "match_rms_adamw"), {"momentum_buffer": "m"},
+                              {"ns_steps": 5, "ns_coefficients": (3.4445, -4.7750, 2.0315), "eps": 1e-7}),
+    "transformers.Adafactor": Translation(
+        "adafactor", ("lr", "eps2", "clip_threshold", "decay_rate", "beta1", "weight_decay", "scale_parameter", "relative_step", "warmup_init"),
+        {**MOMENTS, "exp_avg_sq_row": "r", "exp_avg_sq_col": "v"}),
+}
+DERIVED = ("step", "RMS")  # keys of an optimizer's state that are no slots
+
+
+def class_name(optimizer: Any) -> str:
+    """Returns the key in TRANSLATIONS of the class whose step() the optimizer runs."""
+    if not isinstance(optimizer, torch.optim.Optimizer):
+        raise TypeError(f"wrap() got a {type(optimizer).__name__}: want a torch optimizer or a list of them, as in wrap(model, torch.optim.AdamW(…))")
+    for cls in type(optimizer).__mro__:
+        name = f"{cls.__module__.partition('.')[0]}.{cls.__name__}"
+        if name in TRANSLATIONS and inspect.unwrap(getattr(cls, "step")) is inspect.unwrap(type(optimizer).step):
+            if name == "torch.NAdam" and torch.__version__.startswith("1."):
+                raise Invalid("NAdam of torch 1 has a wrong factor, which the servers do not copy: "
+                              "upgrade to torch 2, or use tributary.Optimizer(…, rule=\"nadam\")")
+            return name
+    known = ", ".join(n.removeprefix("torch.") for n in TRANSLATIONS)
+    raise Invalid(f"the servers cannot compute the step of {type(optimizer).__module__}.{type(optimizer).__name__}: wrap() takes {known}; "
+                  "other rules are in tributary.Optimizer(…, rule=…), and tributary.DiLoCo runs any optimizer")
+
+
+def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False) -> tuple[Translation, dict]:
+    """Returns the translation of a parameter group and its hyper-parameters. It refuses options that the rule computes differently.
+    With `peak`, the base rate under OneCycleLR is its highest rate, and not its first."""
+    name = class_name(optimizer)
+    options = {k: plain(group[k]) for k in optimizer.defaults if k in group and k not in IGNORED}
+    options["lr"] = plain(group.get("initial_lr", group["lr"]))  # a scheduler may have changed lr
+    if peak and "max_lr" in group:
+        options["lr"] = plain(group["max_lr"])
+    if name == "torch.Adam" and options.get("decoupled_weight_decay"):
+        name = "torch.AdamW"
+    translation = TRANSLATIONS[name]
+    if name == "torch.SparseAdam" and any(p.numel() for p in group["params"] if p.requires_grad):
+        raise Invalid("SparseAdam trains only the servers' tables: replace its torch.nn.Embedding(n, dim, sparse=True) with tributary.Embedding(dim)")
+    if name == "torch.Adam" and options.pop("amsgrad"):
+        translation = dataclasses.replace(translation, rule="amsgrad")
+    elif name == "torch.Adafactor" and options["eps"][0] is None:
+        options["eps"] = (torch.finfo(torch.float32).eps, options["eps"][1])  # the servers compute in float32
+    elif name == "torch.Muon":
+        options["match_rms_adamw"] = options.pop("adjust_lr_fn") == "match_rms_adamw"
+    elif name == "transformers.Adafactor":
+        options.update(eps2=options.pop("eps"), beta1=options["beta1"] or 0.0, lr=options["lr"] or 0.0)
+    only = {**OFF, **translation.only}
+    for key, value in options.items():
+        if key not in translation.hyper and (key not in only or not np.array_equal(value, only[key])):
+            advice = f"use {key}={only[key]!r}" if key in only else "use tributary.Optimizer(…, rule=…)"
+            raise Invalid(f"{type(optimizer).__name__} has {key}={value!r}, which the servers' rule {translation.rule} does not compute: {advice}")
+    return translation, {k: options[k] for k in translation.hyper if k in options}
+
+
+class TensorState:
+    """The state of torch optimizers, with which a new job begins."""
+
+    def __init__(self) -> None:
+        self._values: list[tuple[str, str, torch.Tensor]] = []
+        self._steps: dict[int, str] = {}  # a tensor for each count of updates
+
+    def add(self, name: str, state: dict, translation: Translation) -> None:
+        """Adds the state of a tensor. One that has had no update begins as the rule says."""
+        if "step" in state:
+            if not int(state["step"]):
+                return
+            self._steps[int(state["step"])] = name
+        for key, value in state.items():
+            if key in DERIVED or value is None:
+                continue
+            if key not in translation.slots:
+                raise Invalid(f"the optimizer's state has {key} for {name}, which the rule {translation.rule} lacks: it is the state of another optimizer")
+            self._values.append((name, translation.slots[key], torch.as_tensor(value)))
+
+    @property
+    def updates(self) -> int:
+        """The updates that the state has seen; the most, if tensors differ. SGD and Muon do not count theirs."""
+        return max(self._steps, default=int(bool(self._values)))
+
+    def uneven(self) -> str:
+        """Names two tensors that have seen different numbers of updates, or returns ""."""
+        if len(self._steps) < 2:
+            return ""
+        least, most = min(self._steps), max(self._steps)
+        return f"{self._steps[least]} has had {least} updates and {self._steps[most]} {most}"
+
+    def gathered(self, site: Any) -> "TensorState":
+        """Returns a copy that has whole tensors in the first process of the site."""
+        other = copy.copy(self)
+        other._values = [(*key, x) for key, x in wholes(site, {(name, slot): x for name, slot, x in self._values}).items()]
+        return other
+
+    def slots(self, shapes: dict[str, tuple]) -> list[tuple[str, str, np.ndarray]]:
+        """Returns (tensor, slot, values) for each array of the state."""
+        return [(name, slot, np.ascontiguousarray(first_value(value)).reshape(-1)) for name, slot, value in self._values]

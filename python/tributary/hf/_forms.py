@@ -1,0 +1,235 @@
+"""The forms in which tributary.hf.Trainer takes part in a job: synchronous steps, DiLoCo, and DiLoCo with fragments."""
+
+import abc
+import contextlib
+import itertools
+from typing import Any, ContextManager, Iterator, Optional
+
+import torch
+
+from .. import batches
+from .._frameworks.sampled import Sampled
+from .._wrap.schedulers import Schedulers
+from .._wrap.wrapping import wrap
+from ..diloco import DiLoCo
+from ..errors import Invalid
+
+
+class Form(abc.ABC):
+    """What the training loop needs from a job. Steps are optimizer steps, counted from the job's beginning."""
+
+    optimizer: Any  # the one that the Trainer and its callbacks see
+    job: Any  # has ended, record and close
+
+    @property
+    @abc.abstractmethod
+    def step(self) -> int:
+        """The steps before the next one of this process."""
+
+    @property
+    @abc.abstractmethod
+    def has_first_rank(self) -> bool:
+        """Whether this process serves rank 0."""
+
+    @property
+    @abc.abstractmethod
+    def at_last_rank(self) -> bool:
+        """Whether the next step is that of the last of this process's ranks."""
+
+    @abc.abstractmethod
+    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+        """Returns the batches of this process's ranks, of which each step takes `accumulated`."""
+
+    @abc.abstractmethod
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        """As `loader`, with the batches of the trainer's own sampler. The job began at the trainer's step `first`."""
+
+    @abc.abstractmethod
+    def stop(self) -> None:
+        """Finishes the job early, for all processes."""
+
+    @abc.abstractmethod
+    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+        """Makes a step from the gradients in the model."""
+
+    def backward(self, final: bool, weight: float) -> ContextManager[None]:
+        """Returns the context of a backward pass. `final` says that its gradients go to `update` unchanged."""
+        return contextlib.nullcontext()
+
+
+class Synchronous(Form):
+    """The servers aggregate and clip the gradients, and run the optimizer."""
+
+    def __init__(self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict) -> None:
+        self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
+
+    @property
+    def step(self) -> int:
+        return self.job.version if self.job.ended else self.job._due.step
+
+    @property
+    def has_first_rank(self) -> bool:
+        return 0 in self.job._due.ranks
+
+    @property
+    def at_last_rank(self) -> bool:
+        return len(self.job._left) == 1
+
+    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+        self.job._follows = self.job._loads = True
+        return _rank_batches(self.job, dataset, size, accumulated, seed, options)
+
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        return _sampled_batches(self, self.job, data, first, seed, 1)
+
+    def stop(self) -> None:
+        self.job.stop()
+
+    def backward(self, final: bool, weight: float) -> ContextManager[None]:
+        self.job.record(examples=weight)
+        return self.job._overlap.promised() if final else self.job.no_sync()
+
+    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+        if scaler is None:
+            self.job.step(loss=loss, examples=weight)
+        else:
+            scaler.step(self.job, loss=loss, examples=weight)
+            scaler.update()
+
+
+class Local(Form):
+    """DiLoCo: every process clips its own gradients and runs the optimizer."""
+
+    def __init__(self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, scheduler: Any, clip: Optional[float], options: dict) -> None:
+        self.optimizer, self._clip = optimizer, clip
+        self._schedulers = Schedulers([scheduler], optimizer.param_groups)
+        self.job = DiLoCo(model, optimizer, **options)
+
+    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+        self._schedulers.follow(self.step, again=self._begins_repeated_round())
+        self.job.record(loss=loss)
+        if scaler is not None:
+            scaler.unscale_(self.optimizer)
+        if self._clip:
+            torch.nn.utils.clip_grad_norm_([p for g in self.optimizer.param_groups for p in g["params"]], self._clip)
+        if scaler is None:
+            self.optimizer.step()
+        else:
+            scaler.step(self.optimizer)
+            scaler.update()
+
+    def _begins_repeated_round(self) -> bool:
+        return False
+
+
+class Rounds(Local):
+    """DiLoCo in synchronous rounds of the whole model."""
+
+    @property
+    def step(self) -> int:
+        outer = self.job.outer
+        return outer.version * self.job.every if outer.ended else outer._due.step * self.job.every + self.job._done
+
+    @property
+    def has_first_rank(self) -> bool:
+        return 0 in self.job.outer._due.ranks
+
+    @property
+    def at_last_rank(self) -> bool:
+        return len(self.job.outer._left) == 1
+
+    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+        self.job.outer._loads = True
+        return _rank_batches(self.job.outer, dataset, size, accumulated * self.job.every, seed, options)
+
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        return _sampled_batches(self, self.job.outer, data, first, seed, self.job.every)
+
+    def stop(self) -> None:
+        self.job.outer.stop()
+
+    def _begins_repeated_round(self) -> bool:
+        return self.job._done == 0
+
+
+class Fragments(Local):
+    """DiLoCo with fragments. A learner counts its own steps, and skips ahead where the job is further."""
+
+    _steps = 0
+
+    @property
+    def step(self) -> int:
+        total = self.job.steps * self.job.every
+        closed = self.job.progress * total
+        return round(closed) if self.job.ended else min(max(self._steps, int(closed)), total - 1)
+
+    @property
+    def has_first_rank(self) -> bool:
+        return any(rank == 0 for rank, _ in self.job.streams)
+
+    @property
+    def at_last_rank(self) -> bool:
+        return True
+
+    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+        return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
+
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        raise Invalid("learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: leave out fragments")
+
+    def stop(self) -> None:
+        if self.job._session is not None:  # The learners go on until every fragment has had its round.
+            self.job._session._finish(0)
+
+    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+        step = self.step
+        super().update(loss, weight, scaler)
+        self._steps = step + 1
+
+    def _begins_repeated_round(self) -> bool:
+        return self._steps + 1 >= self.job.steps * self.job.every  # the last step repeats until the job ends
+
+
+def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed: int, every: int) -> Iterator:
+    optimizer._loads, optimizer._common.mine["the digest of the sampler's order"] = True, data.digest()
+    while True:
+        rank, step = optimizer.unit[0], first + form.step
+        for k in range(data.count(step)):
+            batch = data.fetch(rank, step, k, list(optimizer._due.ranks), every)
+            optimizer.seed_unit(seed)
+            yield batch
+
+
+def _rank_batches(optimizer: Any, dataset: Any, size: int, per_unit: int, seed: int, options: dict) -> Iterator:
+    if isinstance(dataset, torch.utils.data.IterableDataset):
+        return iter(batches.loader(optimizer, lambda rank, ranks: Stream(dataset, size, options["collate_fn"], rank, ranks), size, seed, {}))
+    return iter(batches.loader(optimizer, dataset, size, seed, options, every=per_unit))
+
+
+class Stream:
+    """One rank's batches of an iterable data set: every `ranks`-th. A process that takes the rank over reads up to its position."""
+
+    def __init__(self, dataset: Any, size: int, collate: Any, rank: int, ranks: int) -> None:
+        self._dataset, self._size, self._collate, self._rank, self._ranks = dataset, size, collate, rank, ranks
+        self._epoch, self._position = 0, 0
+
+    def __iter__(self) -> Iterator:
+        if hasattr(self._dataset, "set_epoch"):
+            self._dataset.set_epoch(self._epoch)
+        examples, whole = iter(self._dataset), self._size * self._ranks
+        for position in itertools.count():
+            of_all_ranks = list(itertools.islice(examples, whole))
+            if len(of_all_ranks) < whole:
+                break
+            if position >= self._position:
+                self._position = position + 1
+                yield self._collate(of_all_ranks[self._rank * self._size:(self._rank + 1) * self._size])
+        self._epoch, self._position = self._epoch + 1, 0
+
+    def state_dict(self) -> dict:
+        """Returns the position, which travels with the rank."""
+        return {"epoch": self._epoch, "position": self._position}
+
+    def load_state_dict(self, state: dict) -> None:
+        """Continues at a position."""
+        self._epoch, self._position = state["epoch"], state["position"]
