@@ -96,11 +96,25 @@ var (
 	pythonValue = regexp.MustCompile(`\{[\w.\[\]()' +*-]+(![rs])?(:[^{}]*)?\}`)
 )
 
-// pythonStrings calls add for each string literal that is no docstring.
+// pythonStrings calls add for each string that is no docstring. Like Python, it joins adjacent literals.
 func pythonStrings(source string, add func(line int, text string)) {
-	for _, at := range pythonToken.FindAllStringIndex(source, -1) {
-		if text := source[at[0]:at[1]]; text[0] != '#' && !strings.HasPrefix(text, `"""`) {
-			add(1+strings.Count(source[:at[0]], "\n"), pythonValue.ReplaceAllString(text[1:len(text)-1], "%s"))
-		}
+	var joined string
+	var start, end int
+	flush := func() {
+		add(1+strings.Count(source[:start], "\n"), pythonValue.ReplaceAllString(joined, "%s"))
+		joined = ""
 	}
+	for _, at := range pythonToken.FindAllStringIndex(source, -1) {
+		text := source[at[0]:at[1]]
+		if text[0] == '#' || strings.HasPrefix(text, `"""`) {
+			continue
+		}
+		if gap := strings.TrimSpace(source[end:at[0]]); gap != "" && gap != "f" {
+			flush()
+			start = at[0]
+		}
+		joined += text[1 : len(text)-1]
+		end = at[1]
+	}
+	flush()
 }
