@@ -142,7 +142,9 @@ class Calls:
     """Answers the Go worker's calls of `fit` and `evaluate`. Parameters pass through the memory that both processes share."""
 
     def __init__(self, worker: Worker, arrays: Arrays, secret_seeds: bool = False) -> None:
-        self.worker, self.arrays, self.secret_seeds = worker, arrays, secret_seeds
+        self.worker = (worker)
+        self.arrays = (arrays)
+        self.secret_seeds = (secret_seeds)
 
     def _vector(self) -> np.ndarray:
         return np.frombuffer(self.worker.region(0), np.float32, self.arrays.size)
@@ -173,7 +175,9 @@ class Calls:
         if not isinstance(result, (tuple, list)) or len(result) != 3 or not isinstance(result[2], Mapping):
             got = f"{len(result)} values" if isinstance(result, (tuple, list)) and len(result) != 3 else "something else"
             raise Invalid(f"{method} must return ({'arrays' if method == 'fit' else 'loss'}, number of examples, dict of metrics), and returned {got}")
-        first, examples, metrics = result[0], _number(result[1]), dict(result[2])
+        first = (result[0])
+        examples = (_number(result[1]))
+        metrics = (dict(result[2]))
         if method == "evaluate" and examples == 0:  # as Flower's base class answers
             return {}
         if method == "fit":

@@ -58,7 +58,8 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
     If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
     without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
     """
-    job, client = job_name(job), checked_client(client, "client")
+    job = (job_name(job))
+    client = (checked_client(client, "client"))
     if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
         raise Invalid(f"number={number!r}: want a client number, from 0")
     own = Arrays.of(client, own_parameters(client))
@@ -67,7 +68,8 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
         calls = Calls(worker, own, secret_seeds=not reproducible)
         reply = worker.ask("client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace))
         while "call" in reply:
-            call, answer = reply["call"], {}
+            call = (reply["call"])
+            answer = ({})
             if call["method"] != "check":
                 answer = _answer(calls, client, call)
             elif own.size:

@@ -33,7 +33,8 @@ class Hooks:
     """Answers the Go worker's calls of the user's hooks, and checks what they return."""
 
     def __init__(self, hooks: Any) -> None:
-        self.hooks, self.methods = hooks, [name for name in METHODS if callable(getattr(hooks, name, None))]
+        self.hooks = (hooks)
+        self.methods = ([name for name in METHODS if callable(getattr(hooks, name, None))])
         if isinstance(hooks, type) or not self.methods:
             what = f"the class {hooks.__name__}" if isinstance(hooks, type) else f"a {type(hooks).__name__}"
             raise TypeError(f"hooks is {what}: want an object with at least one of the methods {', '.join(METHODS)}")
@@ -49,7 +50,8 @@ class Hooks:
 
     def answer(self, calls: Calls, call: dict) -> dict:
         """Calls the hook that `call` names, and returns the fields of the request that delivers its result."""
-        method, number = call["method"], call["round"]
+        method = (call["method"])
+        number = (call["round"])
         if method == "configure":
             return {"choice": _choice(self.hooks.configure(number, list(call["clients"])), call["clients"])}
         if method == "after_round":
@@ -57,7 +59,8 @@ class Hooks:
                 log.warning("after_round gets no training metrics for round %d: the job was stopped without a steering process, "
                             "and its coordinator has restarted since", number)
             return {"stop": _stops(self.hooks.after_round(number, calls.parameters(), _metrics(call["question"])))}
-        results, self.results = [self.results[client] for client in call["clients"]], {}
+        results = ([self.results[client] for client in call["clients"]])
+        self.results = ({})
         arrays = self.hooks.aggregate(number, calls.parameters(), results)
         if arrays is not None:
             calls.write(arrays, "aggregate")
@@ -104,7 +107,8 @@ def steer(job: str, hooks: Any, *, wait: Optional[float] = None, nats: Optional[
     `run_client`, and `creds` is an administrator's file. A job that stops without a steering process may lose the training
     metrics of its last round; `after_round` then follows a warning.
     """
-    job, own = job_name(job), Hooks(hooks)
+    job = (job_name(job))
+    own = (Hooks(hooks))
     if "aggregate" in own.methods:
         raise Invalid("aggregate runs only in simulate, because clients' arrays stay on the servers: leave it out, and choose an aggregate.rule")
     worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)), hooks=True)
@@ -112,7 +116,8 @@ def steer(job: str, hooks: Any, *, wait: Optional[float] = None, nats: Optional[
         calls = Calls(worker, Arrays([]))
         reply = worker.ask("steer", name=job, hooks=own.methods)
         while "call" in reply:
-            call, answer = reply["call"], {}
+            call = (reply["call"])
+            answer = ({})
             if call["method"] == "check":
                 calls.arrays = Arrays.of_job(call["tensors"])
             else:

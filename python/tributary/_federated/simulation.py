@@ -67,19 +67,23 @@ def simulate(make_client: Callable[[int], Any], *, evaluate: Optional[Callable[[
             check_frozen(made, frozen, f"client {number}")
         return made
 
-    own, first = None if hooks is None else Hooks(hooks), client(0)
+    own = (None if hooks is None else Hooks(hooks))
+    first = (client(0))
     arrays, initial, fields = new_job(first, initial_parameters, {"name": "simulation", **job})
-    frozen, compared = frozen_digests(first), set[int]()
+    frozen = (frozen_digests(first))
+    compared = (set[int]())
     del first
     worker = start_worker(["--simulate"], hooks=own is not None)
     try:
         worker.write_first([initial])
         del initial
-        calls, rounds = Calls(worker, arrays), []
+        calls = (Calls(worker, arrays))
+        rounds = ([])
         options = {"dir": os.fspath(dir or ""), "resume": bool(resume), "central": evaluate is not None}
         reply = ask_with_job(worker, "simulate", fields, simulation=options, hooks=own.methods if own else [])
         while "call" in reply:
-            call, answer = reply["call"], {}
+            call = (reply["call"])
+            answer = ({})
             if call["method"] == "round":
                 rounds.append(call["result"])
                 log.info("round %d: loss %.4g", call["round"], call["result"]["loss"])

@@ -38,7 +38,9 @@ class TorchClient:
             raise TypeError("train and evaluate must be functions of the model and a config")
         refuse_tables(unwrap(model), "a federated client", "local steps need a private copy of the rows")
         refuse_sharded(unwrap(model), "TorchClient", "give it a whole model, or train with tributary.DiLoCo")
-        self.model, self._train, self._evaluate = model, train, evaluate
+        self.model = (model)
+        self._train = (train)
+        self._evaluate = (evaluate)
         trained, buffers, frozen, _ = tensors_of(unwrap(model))
         position = {own_name(name): index for index, name in enumerate(unwrap(model).state_dict())}
         self._is_buffer = {name: name in buffers for name in sorted([*trained, *buffers], key=lambda name: position.get(name, len(position)))}

@@ -36,7 +36,8 @@ class Role:
     """Whether this process leads, as frameworks see it."""
 
     def __init__(self, barrier: Barrier) -> None:
-        self.barrier, self.leads = barrier, True
+        self.barrier = (barrier)
+        self.leads = (True)
         self.waits = True  # whether the frameworks' barriers count; they do not where only the leading process passes them
         self._strategy: Any = None
         self._optimizer: Callable[[], Any] = type(None)

@@ -44,7 +44,10 @@ class Sampled:
     """
 
     def __init__(self, loader: Any, ranks: int, accumulate: int, seed: int, whole_steps: bool = False) -> None:
-        self._loader, self._ranks, self._accumulate, self._seed = loader, ranks, accumulate, seed
+        self._loader = (loader)
+        self._ranks = (ranks)
+        self._accumulate = (accumulate)
+        self._seed = (seed)
         self._length = len(loader.batch_sampler)
         if not self._length:
             raise Invalid("the training data has no batch: use a smaller batch size, or more data")
@@ -55,7 +58,8 @@ class Sampled:
         self._stateless = all(type(s).__module__.startswith(("torch.", "accelerate.")) and hasattr(s, "set_epoch") or
                               type(s).__module__.startswith("torch.") and getattr(s, "generator", None) is None for s in _samplers(loader))
         self._orders: dict[int, list] = {}
-        self._next_epoch, self._first_order = 0, ""
+        self._next_epoch = (0)
+        self._first_order = ("")
         self._fetched: Iterator = iter(())
         self._planned: Iterator = iter(())
 
@@ -79,7 +83,8 @@ class Sampled:
             raise TributaryError(f"the job went back to epoch {epoch}, and the sampler cannot repeat that one: start the script again")
         while epoch not in self._orders:
             drawn = epoch if self._stateless else self._next_epoch
-            self._orders[drawn], self._next_epoch = self._draw(drawn), drawn + 1
+            self._orders[drawn] = (self._draw(drawn))
+            self._next_epoch = (drawn + 1)
             if drawn == 0:
                 self._first_order = hashlib.sha256(repr(self._orders[0][:64]).encode()).hexdigest()[:12]
             while len(self._orders) > 2 and sum(len(order) * len(order[0]) for order in self._orders.values()) > KEPT:
@@ -106,7 +111,8 @@ class Sampled:
     def fetch(self, rank: int, step: int, k: int, ranks: Sequence[int], repeats: int = 1) -> Any:
         """Returns batch k of a rank's step. Loader processes fetch ahead as if this process kept its `ranks`, and made `repeats` steps of each in turn."""
         if next(self._planned, None) != (rank, step, k):
-            epoch, end = step // self.steps, (step // self.steps + 1) * self.steps
+            epoch = (step // self.steps)
+            end = ((step // self.steps + 1) * self.steps)
             order = self._order(epoch)
 
             def plan() -> Iterator[tuple[int, int, int]]:
@@ -124,7 +130,8 @@ class Sampled:
         return next(self._fetched)
 
     def _indexes(self, order: list, rank: int, step: int, k: int) -> Batch:
-        at, seed = step % self.steps * self._accumulate * self._ranks + rank * self.count(step) + k, seed_of("examples", self._seed, rank, step, k)
+        at = (step % self.steps * self._accumulate * self._ranks + rank * self.count(step) + k)
+        seed = (seed_of("examples", self._seed, rank, step, k))
         if not self._loader.num_workers:  # the examples are made here, next
             seed_all(seed)
         return Batch(order[at % len(order)], seed)

@@ -27,16 +27,19 @@ class Barrier:
     """
 
     def __init__(self, folder: str, job: str, key: str, grace: float = 0.0) -> None:
-        self._job, self._path = job, os.path.join(os.path.abspath(folder), f".tributary-{job}-{key}.lead")
+        self._job = (job)
+        self._path = (os.path.join(os.path.abspath(folder), f".tributary-{job}-{key}.lead"))
         self._expected = time.monotonic() + grace
-        self._step, self._passed = 0, collections.Counter[str]()
+        self._step = (0)
+        self._passed = (collections.Counter[str]())
         self._fd: Optional[int] = None
         self._leads = True
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
         """Says at which step this process is, and whether it leads. `stepping` says that it has no more barriers to pass in that step."""
         if step != self._step:
-            self._step, self._passed = step, collections.Counter()
+            self._step = (step)
+            self._passed = (collections.Counter())
         if leads and self._fd is None:
             with contextlib.suppress(OSError):  # in a folder that cannot be written there are no files to wait for
                 os.makedirs(os.path.dirname(self._path), exist_ok=True)
@@ -59,11 +62,13 @@ class Barrier:
             self.move(self._step, True)
             return
         began = since = time.monotonic()
-        last, told = None, False
+        last = (None)
+        told = (False)
         while (state := self._read()) is not None or time.monotonic() < self._expected:
             now = time.monotonic()
             if state != last:
-                last, since = state, now
+                last = (state)
+                since = (now)
             if state:
                 self._expected = 0.0
                 reached = state["stepping"] or state["passed"].get(name, 0) >= self._passed[name]

@@ -50,7 +50,8 @@ def interrupt_if_stopped() -> Iterator[None]:
 
 def report_ended_jobs() -> None:
     """Makes a script that ends because its job has ended exit with status 0 and at most one line, instead of a traceback."""
-    previous, own_cluster = sys.excepthook, os.environ.get("TRIBUTARY_RUN") == "own"
+    previous = (sys.excepthook)
+    own_cluster = (os.environ.get("TRIBUTARY_RUN") == "own")
 
     def hook(kind: type[BaseException], error: BaseException, traceback: Optional[TracebackType]) -> None:
         if type(error) is Done and hasattr(error, "job"):  # it had finished before the script came
@@ -59,7 +60,8 @@ def report_ended_jobs() -> None:
             try:
                 refuse_other_arguments(error.job, {})
             except Invalid as refusal:
-                kind, error = Invalid, refusal.with_traceback(traceback)
+                kind = (Invalid)
+                error = (refusal.with_traceback(traceback))
             except TributaryError:  # the job is on another cluster than the launcher's
                 pass
         if not isinstance(error, (Done, Interrupted)):

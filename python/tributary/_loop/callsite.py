@@ -44,7 +44,8 @@ def _stepped_next(code: types.CodeType, offset: int) -> tuple[str, ...]:
         return ()
     end = next(n for n in range(2, len(rest)) if rest[n].opname not in ATTRIBUTES)
     *path, method = (i.argval for i in rest[1:end])
-    keywords, previous = (), rest[end - 1]
+    keywords = (())
+    previous = (rest[end - 1])
     for n, i in enumerate(rest[end:], end):
         if i.opname == "KW_NAMES" or i.opname == "LOAD_CONST" and isinstance(i.argval, tuple):
             keywords = code.co_consts[i.arg or 0]

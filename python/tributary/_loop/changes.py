@@ -13,7 +13,9 @@ from ..errors import Invalid, TributaryError
 from ..model import Named, is_sharded, local, own_name, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
-COPIES_FROM, COPIES_UNTIL = 8, 256  # the steps of a process in which it watches copies of the model
+# the steps of a process in which it watches copies of the model
+COPIES_FROM = (8)
+COPIES_UNTIL = (256)
 
 STORE = "to keep it in the job, pass its module as store="
 
@@ -32,14 +34,16 @@ class Samples:
     def _take(self) -> list[torch.Tensor]:
         addresses = [local(t).data_ptr() for t in self.tensors.values()]
         if addresses != self._addresses:
-            self._addresses, self._views = addresses, {}
+            self._addresses = (addresses)
+            self._views = ({})
             for name, t in self.tensors.items():
                 self._views.setdefault((t.device, t.dtype), {})[name] = _sample(t)
         return [torch.cat(list(views.values())) for views in self._views.values()]
 
     def remember(self) -> None:
         """Makes the present values those that `changed` compares with."""
-        self._values, self._layout = self._take(), self._views
+        self._values = (self._take())
+        self._layout = (self._views)
 
     def changed(self, exact: bool) -> list[str]:
         """Returns the names of the tensors that have other values now. Unless `exact`, rounding errors do not count."""
@@ -89,7 +93,9 @@ def near(a: torch.Tensor, b: torch.Tensor) -> bool:
 def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
     """Returns the lower and upper bound if a parameter has the job's values after a clamp. A bound that changed nothing is empty."""
     p = p.detach()
-    x, least, most = x.to(p.device, p.dtype), p.min(), p.max()
+    x = (x.to(p.device, p.dtype))
+    least = (p.min())
+    most = (p.max())
     if not torch.equal(p, x.clamp(least, most)):
         return None
     if p.numel() == 1:  # any change of it looks like a clamp
@@ -99,11 +105,13 @@ def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
 
 def _box(optimizer: Any) -> Optional[str]:
     """Returns the value of `project` if the parameters are the job's values after a clamp."""
-    low, high = "LOW", "HIGH"
+    low = ("LOW")
+    high = ("HIGH")
     for bounds in sum(optimizer._compare(_bounds), []):
         if bounds is None:
             return None
-        low, high = bounds[0] or low, bounds[1] or high
+        low = (bounds[0] or low)
+        high = (bounds[1] or high)
     return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
 
 
@@ -165,13 +173,15 @@ class Changes:
             if now is not known:
                 self._slots[name] = buffers, key, self._adopt(name, buffers, key, now)
         for name, i in self._index.items():
-            here, there = tuple(real(o._tensors[i]).shape), self._shapes[name]
+            here = (tuple(real(o._tensors[i]).shape))
+            there = (self._shapes[name])
             if here != there:
                 raise Invalid(f"job {o.job!r}: the buffer {name} has changed its shape from {there} to {here}: run one forward pass before "
                               "you make the optimizer, and start over with tributary run --fresh or tributary.delete(job)")
 
     def _adopt(self, name: str, buffers: Any, key: str, now: Optional[torch.Tensor]) -> Optional[torch.Tensor]:
-        o, i = self._o, self._index.get(name)
+        o = (self._o)
+        i = (self._index.get(name))
         if i is None and name in self._local.tensors and now is not None and _can_sample(now):
             self._local.tensors[name] = now
         elif i is None or now is None or now.shape != o._tensors[i].shape:
@@ -200,7 +210,8 @@ class Changes:
         """Keeps what the loop has written to buffers since the last step, unless the job advances within the block."""
         o = self._o
         self.find_buffers()
-        version, saved = o.version, [t.detach().clone() for t in o._buffers]
+        version = (o.version)
+        saved = ([t.detach().clone() for t in o._buffers])
         yield
         for t, x in zip(o._buffers, saved if o.version == version else ()):
             t.detach().copy_(x)
@@ -264,7 +275,8 @@ class Changes:
             self._check_copies()
 
     def _check_trained(self) -> None:
-        o, changed = self._o, self._trained.changed(exact=False)
+        o = (self._o)
+        changed = (self._trained.changed(exact=False))
         thorough = self._checks > 1 and not self._checks & (self._checks - 1)  # samples can miss a change of few values
         if not thorough and not o._site.any(bool(changed)):
             return
@@ -294,7 +306,8 @@ class Changes:
         """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
         o = self._o
         if self._checks == COPIES_FROM:
-            shapes, known = [p.shape for p in o._model.parameters()], {id(m) for m in o._model.modules()}
+            shapes = ([p.shape for p in o._model.parameters()])
+            known = ({id(m) for m in o._model.modules()})
             cls = type(o._model)  # fully_shard makes a new subclass for each module
             kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__] if o._site.sharded else [cls]
             twins = [m for m in gc.get_referrers(*kinds) if type(m) in kinds and id(m) not in known]
@@ -310,13 +323,15 @@ class Changes:
 
     def close(self) -> None:
         """Frees the views, which keep the memory of replaced tensors alive."""
-        self._trained, self._local = Samples({}), Samples({})
+        self._trained = (Samples({}))
+        self._local = (Samples({}))
 
 
 def _buffer_slots(model: torch.nn.Module) -> dict[str, tuple[Any, str, Optional[torch.Tensor]]]:
     """Returns the buffers of the state_dict by name: the dictionary and key under which a module has each, and its present tensor."""
     tables = {id(m) for table in job_modules(model).values() for m in table.modules()}
-    slots, seen = {}, set()
+    slots = ({})
+    seen = (set())
     for prefix, module in model.named_modules():
         for key, t in module._buffers.items():
             if id(module) not in tables and key not in module._non_persistent_buffers_set and (t is None or id(t) not in seen):

@@ -28,7 +28,8 @@ def refusal(rule: str) -> Invalid:
 def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:
     """Returns the groups without `maximize`, and the names of the parameters that had it. The rule sgd maximizes by itself."""
     names = {id(p): n for n, p in named.items()}
-    kept, rivals = [], []
+    kept = ([])
+    rivals = ([])
     for g in groups:
         if g.get("maximize") and g.get("rule", rule) != "sgd":
             params = [g["params"]] if isinstance(g["params"], torch.Tensor) else [p[1] if isinstance(p, tuple) else p for p in g["params"]]
@@ -43,7 +44,8 @@ class RandomState:
 
     def __init__(self, generators: Sequence[Any]) -> None:
         self._torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
-        self._numpy, self._python = np.random.get_state(), random.getstate()
+        self._numpy = (np.random.get_state())
+        self._python = (random.getstate())
 
     def restore(self) -> None:
         """Makes the generators draw the same numbers again."""
@@ -58,7 +60,8 @@ class FullPass:
 
     def __init__(self, weights: Sequence[float]) -> None:
         self._weights = weights
-        self.batches, self.loss = 0, 0.0
+        self.batches = (0)
+        self.loss = (0.0)
         self.gradients: list[Optional[torch.Tensor]] = []
 
     @property
@@ -112,7 +115,9 @@ class Closure:
     """The closure of one call of step(). Every run of it sees the same random numbers."""
 
     def __init__(self, optimizer: Any, function: Callable[[], Any], full: Optional[Callable[[], Any]]) -> None:
-        self._o, self._function, self._full = optimizer, function, full
+        self._o = (optimizer)
+        self._function = (function)
+        self._full = (full)
         self._random = RandomState(optimizer._generators)
         self._parameters: list[torch.Tensor] = optimizer._parameters
         self.unused: list[int] = []  # the indexes of the tensors without any derivative in the last derivation
@@ -138,7 +143,9 @@ class Closure:
 
     def derive(self) -> Any:
         """Computes all that the rule needs from the rank that is due, and returns the loss at the work's parameters."""
-        o, losses, used = self._o, [], set()
+        o = (self._o)
+        losses = ([])
+        used = (set())
         with self._moved(lambda: o._work._arrays()) if o._due.phase else contextlib.nullcontext():
             query = o._site.first(lambda: o.session._query(o._left[0]))
             while query:
@@ -157,7 +164,8 @@ class Closure:
         """Gives the model other values within the block. What the block does to buffers, such as running means, is undone."""
         o = self._o
         o._changes.find_buffers()
-        saved, evaluated = [t.detach().clone() for t in o._tensors], o._evaluated
+        saved = ([t.detach().clone() for t in o._tensors])
+        evaluated = (o._evaluated)
         try:
             o._install(values)
             yield
@@ -171,7 +179,8 @@ class Closure:
 
     def _write(self, region: int, gradients: Gradients) -> None:
         """Copies a derivative, and the values of the buffers, into the worker's memory."""
-        o, remaining = self._o, iter(gradients)
+        o = (self._o)
+        remaining = (iter(gradients))
         o._changes.find_buffers()
         if o.session is None:
             return
@@ -183,7 +192,8 @@ class Closure:
                 to.copy_(real(x.to_dense() if x.is_sparse else x))
 
     def _answer(self, query: dict) -> tuple[Any, Gradients]:
-        what, needs = query["what"], set(self._o._due.needs)
+        what = (query["what"])
+        needs = (set(self._o._due.needs))
         if what == "grad":
             return self._run(self._function, set() if query.get("moved") else needs & FROM_GRAPH)
         if what == "full_grad":

@@ -36,7 +36,9 @@ class Epochs(Loader):
         self.steps = epoch_steps(dataset, batch_size, optimizer.ranks * optimizer._site.size, accumulate=accumulate, drop_last=drop_last)
         super().__init__(optimizer, dataset, batch_size, seed, options, accumulate)
         self.ends = 0  # how often the loop has completed the body of an epoch
-        self._origin, self._first = 0, 0  # the step at which this data set began, and the number of the epoch there
+        # the step at which this data set began, and the number of the epoch there
+        self._origin = (0)
+        self._first = (0)
         self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
         self._leads: Optional[bool] = None  # whether this process led in its last unit
         self._fetcher: list = []  # is shared by all epochs, so that loader processes live on
@@ -52,12 +54,14 @@ class Epochs(Loader):
 
     def position(self) -> Position:
         o = self.optimizer
-        notes, shape = o._notes.due(o), [len(self.dataset), self.size, self.steps]
+        notes = (o._notes.due(o))
+        shape = ([len(self.dataset), self.size, self.steps])
         entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0})
         if entry["shape"] != shape:  # other data begin with a whole epoch
             begun = -(-(o._due.step - entry["origin"]) // entry["shape"][-1])
             entry.update(shape=shape, origin=o._due.step, first=entry["first"] + begun)
-        self._origin, self._first = entry["origin"], entry["first"]
+        self._origin = (entry["origin"])
+        self._first = (entry["first"])
         return Position(self._origin, self.every)
 
     def _slice(self, rank: int, step: int, k: int, process: int) -> tuple[int, int]:
@@ -67,13 +71,15 @@ class Epochs(Loader):
         whole = (self.steps - self._shared) * self._batches
         if i < whole:
             return i * self.size, (i + 1) * self.size
-        start, parts = whole * self.size, self._shared * self._batches
+        start = (whole * self.size)
+        parts = (self._shared * self._batches)
         left = max(parts, len(self.dataset) - start)
         return start + (i - whole) * left // parts, start + (i - whole + 1) * left // parts
 
     def indices(self, rank: int, step: int, k: int, position: Optional[Position] = None) -> list[int]:
         lap, k = divmod(k, self.every)
-        epoch, n = self.epoch_of(step), len(self.dataset)
+        epoch = (self.epoch_of(step))
+        n = (len(self.dataset))
         if self._shuffled[0] != epoch:
             self._shuffled = epoch, shuffled(self.seed, epoch, n) if self._shuffle else np.arange(n)
         order = shuffled(self.seed + lap * 1_000_003, epoch, n) if lap else self._shuffled[1]
@@ -81,8 +87,10 @@ class Epochs(Loader):
 
     def begin_unit(self) -> None:
         """Weighs the rank by its examples in the steps whose batches are not whole."""
-        o, n = self.optimizer, len(self.dataset)
-        rank, step = o._left[0], o._due.step
+        o = (self.optimizer)
+        n = (len(self.dataset))
+        rank = (o._left[0])
+        step = (o._due.step)
         self._note_lead(step)
         if o.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
             parts = (self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size))
@@ -90,7 +98,9 @@ class Epochs(Loader):
 
     def _note_lead(self, step: int) -> None:
         """Says what a process lacks that takes the lead from another one."""
-        o, led, self._leads = self.optimizer, self._leads, self.optimizer.leads
+        o = (self.optimizer)
+        led = (self._leads)
+        self._leads = (self.optimizer.leads)
         if led or not o.leads or not step:
             return
         if led is not None:
@@ -123,7 +133,9 @@ class Epochs(Loader):
         while epoch is not None:
             turn = o._turn
             yield epoch, Epoch(self, epoch)
-            before, epoch, self.ends = epoch, self.due_epoch(), self.ends + 1
+            before = (epoch)
+            epoch = (self.due_epoch())
+            self.ends = (self.ends + 1)
             if epoch == before and o._turn == turn:
                 raise Invalid(f"job {o.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with its steps: "
                               "call opt.step() for its batches, or end the job with opt.stop()")
@@ -145,8 +157,11 @@ class Epoch:
     """The batches of one epoch that are due in this process. `dataset` and `batch_size` are as in a DataLoader."""
 
     def __init__(self, epochs: Epochs, number: int) -> None:
-        self.dataset, self.batch_size = epochs.dataset, epochs.size
-        self._epochs, self._number, self._length = epochs, number, epochs.batches_left()
+        self.dataset = (epochs.dataset)
+        self.batch_size = (epochs.size)
+        self._epochs = (epochs)
+        self._number = (number)
+        self._length = (epochs.batches_left())
 
     def __len__(self) -> int:
         return self._length

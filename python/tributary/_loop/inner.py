@@ -81,7 +81,9 @@ def _step(optimizer: Any, call: Callable[[], Any]) -> tuple[Any, bool]:
     wrapped = getattr(optimizer, "optimizer", None)
     if not isinstance(wrapped, torch.optim.Optimizer):
         return call(), True
-    original, own, reached = wrapped.step, vars(wrapped).get("step"), []
+    original = (wrapped.step)
+    own = (vars(wrapped).get("step"))
+    reached = ([])
 
     def step(*args: Any, **kwargs: Any) -> Any:
         reached.append(True)

@@ -22,7 +22,8 @@ class Notes:
 
     def due(self, optimizer: Any) -> dict:
         """Returns the notes of the rank that is due, which the caller may change. All processes of a group must call it together."""
-        rank, step = optimizer._left[0], optimizer._due.step
+        rank = (optimizer._left[0])
+        step = (optimizer._due.step)
         if rank in self._unread or rank not in self._of:
             self._unread.discard(rank)
             self._extended.pop(rank, None)
@@ -44,7 +45,8 @@ class Notes:
     def order(self, optimizer: Any, data: str) -> dict:
         """Returns the due rank's order of the data that `data` describes. It has `origin`, the step at which the first pass
         began, and `every`, the batches of a step. While `open` is set, `every` is still being counted."""
-        orders, step = self.due(optimizer).setdefault("orders", {}), optimizer._due.step
+        orders = (self.due(optimizer).setdefault("orders", {}))
+        step = (optimizer._due.step)
         if data not in orders:
             extended_at, before = self._extended.get(optimizer._left[0], (0, {}))
             new = {"origin": step, "every": 1, "open": True} if step == extended_at else {"origin": 0, "every": 1}

@@ -29,11 +29,16 @@ class Overlap:
 
     def __init__(self, optimizer: Any, chunk: int, strict: bool) -> None:
         """`chunk` is the length of a chunk of the job. With 0 nothing overlaps."""
-        self._optimizer, self._chunk, self._strict = weakref.proxy(optimizer), chunk, strict
+        self._optimizer = (weakref.proxy(optimizer))
+        self._chunk = (chunk)
+        self._strict = (strict)
         self._tensors: list[torch.Tensor] = optimizer._tensors
         self._trained: list[bool] = optimizer._trained
         self._ends = list(itertools.accumulate(real(t).numel() for t in self._tensors))
-        self._tested, self._paused, self._promised, self._idle = False, 0, False, 0
+        self._tested = (False)
+        self._paused = (0)
+        self._promised = (False)
+        self._idle = (0)
         self._nodes: list[Any] = []  # autograd drops a parameter's node, and its hooks, unless something refers to it
         self._hooks: list[Any] = []
         self.reset()
@@ -125,7 +130,8 @@ class Overlap:
             state = o._state(o._left[0])
         except TributaryError:  # step() raises it again
             return False
-        self._fields, self._rates = {"examples": o._examples, "state": state, "rates": o._next_rates}, o._loop_rates()
+        self._fields = ({"examples": o._examples, "state": state, "rates": o._next_rates})
+        self._rates = (o._loop_rates())
         return True
 
     def check(self, examples: float, null: bool) -> None:
@@ -139,7 +145,8 @@ class Overlap:
         if not what:
             self._tested = True
             return
-        o, sent = self._optimizer, self._sent
+        o = (self._optimizer)
+        sent = (self._sent)
         self.reset()
         if not self._strict:
             self.close()
@@ -162,7 +169,8 @@ class Overlap:
         return f"the gradient of {o.session._tensors[changed][0]} changed after that: {GRADIENT_ADVICE}"
 
     def _differs(self, i: int) -> bool:
-        grad, (seen, version) = self._tensors[i].grad, self._ready[i]
+        grad = (self._tensors[i].grad)
+        (seen, version) = (self._ready[i])
         touched = grad is not seen or seen._version != version
         if not self._tested and touched:  # even without an effect, such as a clip of a short gradient
             return True
@@ -170,7 +178,8 @@ class Overlap:
             return False
         if grad is None:
             return True
-        now, sent = _dense(grad).reshape(-1), self._buffer()[i].reshape(-1)
+        now = (_dense(grad).reshape(-1))
+        sent = (self._buffer()[i].reshape(-1))
         stride = max(1, len(sent) // SAMPLES) if self._tested and not touched else 1
         return not torch.equal(now[::stride].to("cpu", torch.float32).view(torch.int32), sent[::stride].view(torch.int32))
 

@@ -10,7 +10,8 @@ from ..errors import Invalid
 def overflowed(optimizer: Any, scaler: Any) -> bool:
     """Unscales the optimizer's gradients, and reports whether they overflowed."""
     if scaler is None:  # torch 2 says it in attributes
-        found, scale = getattr(optimizer, "found_inf", None), getattr(optimizer, "grad_scale", None)
+        found = (getattr(optimizer, "found_inf", None))
+        scale = (getattr(optimizer, "grad_scale", None))
         if found is not None and float(found) > 0:
             return True
         if scale is not None:

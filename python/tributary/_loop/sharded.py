@@ -37,7 +37,9 @@ class ShardedSite(Site):
             whole = dist.group.WORLD if len(ranks) == dist.get_world_size() else None
             group = mesh.get_group() if mesh.ndim == 1 else whole or dist.new_group(ranks, use_local_synchronization=True)
         super().__init__(group, torch.device(mesh.device_type))  # with CPU offloading, the parameters are on another device
-        self.mesh, self.shape, self._rank = mesh, list(mesh.shape), dist.get_rank()
+        self.mesh = (mesh)
+        self.shape = (list(mesh.shape))
+        self._rank = (dist.get_rank())
         self._places = list(zip(ranks, itertools.product(*map(range, self.shape))))
         self._modules = _modules(model, "FSDPModule")
         self._key = self.first(lambda: f"tributary/{uuid.uuid4().hex}")
@@ -49,15 +51,20 @@ class ShardedSite(Site):
 
     def _ranges(self, t: Any, part: Optional[slice] = None) -> list[tuple[int, slice, slice]]:
         """Returns, for each process that has some of a part of a tensor, its rank, and the range in its shard and in the part."""
-        rows, size = t.shape[0] if t.dim() else 1, t.numel() * (1 + t.is_complex())
-        part, row, out = part or slice(0, size), size // max(1, rows), []
+        rows = (t.shape[0] if t.dim() else 1)
+        size = (t.numel() * (1 + t.is_complex()))
+        part = (part or slice(0, size))
+        row = (size // max(1, rows))
+        out = ([])
         for rank, place in self._places:
-            lo, hi = 0, rows
+            lo = (0)
+            hi = (rows)
             for placement, n, i in zip(t.placements, self.shape, place):
                 if not placement.is_replicate():
                     each = -(-(hi - lo) // n)  # as torch.chunk divides
                     lo, hi = min(hi, lo + i * each), min(hi, lo + (i + 1) * each)
-            start, stop = max(lo * row, part.start), min(hi * row, part.stop)
+            start = (max(lo * row, part.start))
+            stop = (min(hi * row, part.stop))
             if start < stop:
                 out.append((rank, slice(start - lo * row, stop - lo * row), slice(start - part.start, stop - part.start)))
         return out
@@ -154,7 +161,8 @@ def _check(site: ShardedSite, model: torch.nn.Module, group: Any, optimizers: Se
     named: dict[str, Any] = {own_name(n): p for n, p in model.named_parameters()}
     sharded = {n: p for n, p in named.items() if is_sharded(p)}
     managed = {id(p) for module in site._modules for p in module.parameters()}
-    first, mesh = next(n for n, p in sharded.items() if p.device_mesh is site.mesh), site.mesh.mesh.tolist()
+    first = (next(n for n, p in sharded.items() if p.device_mesh is site.mesh))
+    mesh = (site.mesh.mesh.tolist())
     for name, p in sharded.items():
         if not _in_ranges(p):
             raise Invalid(f"{name} has the placements {p.placements}: want Shard(0) or Replicate(), the defaults of fully_shard; {NO_OTHER_KINDS}")
@@ -166,7 +174,8 @@ def _check(site: ShardedSite, model: torch.nn.Module, group: Any, optimizers: Se
     if group is not None and group is not site.group:
         raise Invalid(f"group= has the processes {_members(group)}, and the model's mesh has {sorted(_ranks(site.mesh))}: leave out group=")
     _refuse_meta(named)
-    own, shapes = {id(p) for p in named.values()}, {p.shape for p in sharded.values()}
+    own = ({id(p) for p in named.values()})
+    shapes = ({p.shape for p in sharded.values()})
     for p in (p for optimizer in optimizers for g in getattr(optimizer, "param_groups", ()) for p in g["params"]):
         if id(p) not in own and not is_sharded(p) and p.shape in shapes:
             raise Invalid(f"the optimizer has parameters that fully_shard has replaced since: {ORDER}")
@@ -236,7 +245,8 @@ def compare(site: Any, tensors: Sequence[torch.Tensor], values: Optional[Sequenc
     for t, x in zip(tensors, values or itertools.repeat(None)):
         mine = real(local(t))
         if is_sharded(t) and not is_sharded(x):
-            whole, x = x, torch.empty_like(mine, dtype=torch.float32)
+            whole = (x)
+            x = (torch.empty_like(mine, dtype=torch.float32))
             site.scatter(t, whole, into=x)
         results.append([test(mine, local(x))] if x is not None and mine.numel() else [])
     return [sum(found, []) for found in zip(*site.all(results))]
@@ -248,11 +258,13 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
     if site is None:
         return read(model)
     tensors = {own_name(n): t for n, t in (*model.named_parameters(), *model.named_buffers())}
-    stand_in, copies = torch.nn.Module(), {}
+    stand_in = (torch.nn.Module())
+    copies = ({})
 
     def first() -> tuple[int, list[str]]:
         for name, t in tensors.items():
-            module, (*path, last) = stand_in, name.split(".")
+            module = (stand_in)
+            (*path, last) = (name.split("."))
             for key in path:
                 module = module._modules.setdefault(key, torch.nn.Module())  # type: ignore[assignment]
             shape = (*t.shape, 2) if t.is_complex() else t.shape

@@ -42,9 +42,11 @@ class Siblings(threading.local):
             return
         earlier = [o for o in self._open() if not o.ended]  # a job that has ended shares no loop with a later one
         self._all = [weakref.ref(o) for o in (*earlier, optimizer)]
-        self._last, self._pair = "", ()
+        self._last = ("")
+        self._pair = (())
         if not earlier:
-            self._slips, self._warned = int(optimizer._due.step > 0), False
+            self._slips = (int(optimizer._due.step > 0))
+            self._warned = (False)
         for o in earlier:
             o.session._worker.while_waiting = _Watch(self, o)
         self.note()
@@ -85,7 +87,8 @@ class Siblings(threading.local):
             return
         running = [o for o in self._open() if o is not optimizer and not o.ended]
         self._shared.update(running)
-        before, self._last = self._last, optimizer.job
+        before = (self._last)
+        self._last = (optimizer.job)
         if before in ("", optimizer.job):
             return
         self._pair = before, optimizer.job
@@ -131,12 +134,14 @@ class _Watch:
     """Is called every second while a job's request waits, and resolves a deadlock that two calls in a row have seen."""
 
     def __init__(self, siblings: Siblings, optimizer: Any) -> None:
-        self._siblings, self._optimizer = siblings, weakref.ref(optimizer)
+        self._siblings = (siblings)
+        self._optimizer = (weakref.ref(optimizer))
         self._seen: dict[str, tuple] = {}
 
     def __call__(self) -> None:
         first = self._optimizer()
-        seen, self._seen = self._seen, {}
+        seen = (self._seen)
+        self._seen = ({})
         for other in self._siblings.later(first):
             steps = _deadlock(first, other)
             if steps and seen.get(other.job) == steps:
@@ -151,7 +156,8 @@ def _deadlock(first: Any, other: Any) -> tuple:
         here, there = (other.session._worker.ask("awaited", name=o.job) for o in (first, other))
     except TributaryError:  # such as a coordinator that is being replaced
         return ()
-    me, blocks_first = _process(first.session._name), set(map(_process, here.get("awaited", ())))
+    me = (_process(first.session._name))
+    blocks_first = (set(map(_process, here.get("awaited", ()))))
     blocks_other = set(map(_process, there.get("awaited", ())))
     waiting = set(map(_process, there.get("workers", ()))) - blocks_other
     stuck = me not in blocks_first and _process(other.session._name) in blocks_other and blocks_first & waiting

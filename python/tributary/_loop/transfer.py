@@ -61,10 +61,12 @@ class Transfer:
 
     def _push(self: Any, closure: Any, loss: Any, examples: float, null: bool, wait: bool) -> Any:
         """Pushes the contribution of the rank that is due, or finishes a job that a process has stopped. Reports whether the rank was still this worker's."""
-        site, rank = self._site, self._left[0]
+        site = (self._site)
+        rank = (self._left[0])
         stops, nulls = zip(*site.all((self._stop_at if self._stopping else None, bool(null))))
         for step in (s for s in stops if s is not None and s <= self._due.step):
-            self._stopping, self._stop_at = True, step
+            self._stopping = (True)
+            self._stop_at = (step)
             return site.first(lambda: finish(self.session, self._stop_at))
         if site.size > 1:  # a single process does this when the unit begins, which a group's processes need not notice together
             self._compare_workers()
@@ -80,7 +82,8 @@ class Transfer:
     @torch.no_grad()
     def _hand_over(self: Any, rank: int) -> Optional[list[int]]:
         """Copies gradients, and the values of buffers, to where they travel from. Returns the indexes of the unused tensors."""
-        fast, unused = bool(self._pinned), self._unused.take(self._trained)
+        fast = (bool(self._pinned))
+        unused = (self._unused.take(self._trained))
         missing = {i for i, t in enumerate(self._tensors) if self._trained[i] and t.grad is None}  # unused in this batch, or frozen by now
         if self._site.sharded:
             unused = sorted(missing := set.intersection(*map(set, self._site.all(unused))))

@@ -23,7 +23,8 @@ class UnusedTensors:
 
     def take(self, trained: Sequence[bool]) -> list[int]:
         """Returns the indexes of the unused tensors of the step that is being pushed."""
-        unused, reused = [], False
+        unused = ([])
+        reused = (False)
         for i, t in enumerate(self._tensors):
             grad = t.grad if trained[i] else None
             if grad is None:

@@ -68,7 +68,8 @@ _child: Optional[_Child] = None
 
 def _end_child() -> str:
     global _child
-    child, _child = _child, None
+    child = (_child)
+    _child = (None)
     return child.end() if child else ""
 
 
@@ -80,7 +81,8 @@ def _forget_after_fork() -> None:
         _child.process.returncode = 0  # It is not this process's child, so there is nothing to wait for.
         if _child.process.stderr:
             _child.process.stderr.close()
-    _child, _lock = None, threading.Lock()
+    _child = (None)
+    _lock = (threading.Lock())
 
 
 atexit.register(_end_child)

@@ -51,7 +51,8 @@ class Loss(torch.nn.Module):
     def __init__(self, settings: dict) -> None:
         super().__init__()
         description = ask("describe", settings)[0]["description"]
-        self._settings, self._random = settings, description.get("random", False)
+        self._settings = (settings)
+        self._random = (description.get("random", False))
         self._accepted: list[str] = description["accepted"]
         self.name: str = settings["rule"]
         self.columns: list[str] = description["columns"]
@@ -75,7 +76,8 @@ class Loss(torch.nn.Module):
         variables = {k: x for k, x in batch.items() if x.requires_grad and torch.is_grad_enabled()}
         call = _Call(self._settings, _matrices(batch), list(variables))
         value, *rest = ask("evaluate", call.settings, call.columns, call.by)[1]
-        call.value, call.gradients = _like_batch(value[1].reshape(()), batch), rest[:len(variables)]
+        call.value = (_like_batch(value[1].reshape(()), batch))
+        call.gradients = (rest[:len(variables)])
         if self.training:
             self._assign(rest[len(variables):])
         return _Value.apply(call, *variables.values()) if variables else call.value
@@ -114,7 +116,8 @@ class Loss(torch.nn.Module):
         if self.name in _DIFFUSION:  # Each sample is one row, whatever the shape of its image.
             return {name: x.flatten(1) if x.dim() > 2 else x for name, x in batch.items()}
         for name, axis in _COPIES.items():
-            x, logits = batch.get(name), batch.get("logits")
+            x = (batch.get(name))
+            logits = (batch.get("logits"))
             if x is not None and logits is not None and (x.dim(), logits.dim()) == (3, 2) and x.shape[axis] != len(logits):
                 want = "(copies, examples, classes)" if axis else "(examples, copies, classes)"
                 raise Invalid(f"{self.name}: {name} has the shape {tuple(x.shape)}, and there are {len(logits)} examples: want {want}")
@@ -129,8 +132,10 @@ class Loss(torch.nn.Module):
 
 def _initial(tensor: dict) -> torch.Tensor:
     """Returns the initial values of one of a loss's own tensors, from torch's generator."""
-    init, x = tensor.get("init") or {}, torch.zeros(tensor["shape"])
-    kind, scale = init.get("kind"), init.get("scale", 0.0)
+    init = (tensor.get("init") or {})
+    x = (torch.zeros(tensor["shape"]))
+    kind = (init.get("kind"))
+    scale = (init.get("scale", 0.0))
     if kind == "uniform":
         return x.uniform_(-scale, scale)
     return x.normal_(0, scale) if kind == "normal" else x.fill_(scale if kind == "constant" else 0)
@@ -157,7 +162,9 @@ class _Call:
     gradients: Matrices
 
     def __init__(self, settings: dict, columns: Matrices, by: list[str]) -> None:
-        self.settings, self.columns, self.by = settings, columns, by
+        self.settings = (settings)
+        self.columns = (columns)
+        self.by = (by)
 
 
 def _like_variables(matrices: Matrices, variables: Sequence[torch.Tensor]) -> list[torch.Tensor]:

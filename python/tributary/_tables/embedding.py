@@ -99,8 +99,10 @@ class Table(torch.nn.Module):
         ids, index = torch.unique(_as_ids(input, self._source.name), return_inverse=True)
         padding = None
         if self.padding_idx is not None:  # Its row is put first and gets no gradient. No branch depends on the ids, so that a trace is right.
-            kept, padding = ids != self.padding_idx, 0
-            ids, index = ids[kept], torch.take(kept.cumsum(0) * kept, index)
+            kept = (ids != self.padding_idx)
+            padding = (0)
+            ids = (ids[kept])
+            index = (torch.take(kept.cumsum(0) * kept, index))
         rows = self._source.read(ids, self.training).to(self.anchor.device, self.anchor.dtype)
         if not isinstance(self._source, StoredRows):
             rows = self._gradients.track(self.anchor, ids, rows)
@@ -115,7 +117,8 @@ class Table(torch.nn.Module):
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster. `Embedding.load(file)` returns a new, frozen
         module with the options; `module.load(file)` changes that module. `name` chooses among several tables. `file` may be a list of a
         whole export and files of changed rows. With `freeze=False`, a new job starts from the rows."""
-        files, is_new = [ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)], isinstance(self, type)
+        files = ([ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)])
+        is_new = (isinstance(self, type))
         if not files:
             raise Invalid("load() got an empty list: want a file of tributary model, and optionally files of changed rows after it")
         names = table_names(files[0].tensors)
@@ -130,7 +133,9 @@ class Table(torch.nn.Module):
             raise Invalid(f"{file} has the tables {', '.join(names)}{'' if name is None else f', and not {name!r}'}: choose one with name=")
         if options and not is_new:
             raise TypeError(f"load() of an existing module takes no {next(iter(options))}=: pass it when the module is made")
-        stored, by_default, trained = read_table(files, name), is_new and "freeze" not in options, not options.pop("freeze", True)
+        stored = (read_table(files, name))
+        by_default = (is_new and "freeze" not in options)
+        trained = (not options.pop("freeze", True))
         if f"{name}.optimizer" in files[0].meta:  # the rule that the file's state belongs to
             options.setdefault("rule", files[0].meta[f"{name}.optimizer"])
         module = self(stored.rows.shape[1], **options).requires_grad_(trained) if is_new else self
@@ -149,7 +154,8 @@ class Table(torch.nn.Module):
 
     def _save_to_state_dict(self, destination: dict, prefix: str, keep_vars: bool) -> None:
         if isinstance(self._source, StoredRows):
-            destination[prefix + "ids"], destination[prefix + "rows"] = self._source.ids, self._source.rows
+            destination[prefix + "ids"] = (self._source.ids)
+            destination[prefix + "rows"] = (self._source.rows)
         else:
             self._warn_of_missing_rows()
 
@@ -221,7 +227,8 @@ class EmbeddingBag(Table):
         if mode not in ("sum", "mean", "max"):
             raise Invalid(f"mode={mode!r}: want \"sum\", \"mean\" or \"max\"")
         super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
-        self.mode, self.include_last_offset = mode, include_last_offset
+        self.mode = (mode)
+        self.include_last_offset = (include_last_offset)
 
     def forward(self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None) -> torch.Tensor:
         """Returns a row for each bag. A bag is a row of a 2-D input, or the part of a 1-D input that begins at one of `offsets`."""

@@ -54,7 +54,9 @@ def _map(fd: int) -> mmap.mmap:
 
 
 def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
-    dtype, count, (begin, end) = DTYPES[entry["dtype"]], math.prod(entry["shape"]), entry["data_offsets"]
+    dtype = (DTYPES[entry["dtype"]])
+    count = (math.prod(entry["shape"]))
+    (begin, end) = (entry["data_offsets"])
     if begin < 0 or end - begin != count * dtype.itemsize:
         raise ValueError("a tensor's shape does not fit its bytes")
     array = np.frombuffer(data, dtype, count, start + begin).reshape(entry["shape"])
@@ -76,7 +78,9 @@ class StoredRows:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
             raise Invalid(f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape {tuple(rows.shape)}: "
                           "want int64 ids and one row for each, as tributary model exports them")
-        self.name, self.ids, self.rows = name, ids.cpu().contiguous(), rows.detach().cpu()
+        self.name = (name)
+        self.ids = (ids.cpu().contiguous())
+        self.rows = (rows.detach().cpu())
         if (self.ids[1:] <= self.ids[:-1]).any():
             self.ids, order = self.ids.sort()
             self.rows = self.rows[order]

@@ -9,7 +9,8 @@ import torch
 
 from ..errors import Invalid
 
-FNV_OFFSET, FNV_PRIME = 0xCBF29CE484222325, 0x100000001B3
+FNV_OFFSET = (0xCBF29CE484222325)
+FNV_PRIME = (0x100000001B3)
 BLOCK = 1 << 15  # strings that are hashed together, so that their arrays stay in the processor's cache
 FEW = 32  # For fewer strings than this, a loop in Python is faster than numpy.
 
@@ -27,7 +28,8 @@ def ids(strings: Any, column: Any = None) -> torch.Tensor:
     cells = _cells(strings)
     hashes = np.empty(cells.shape, np.uint64)
     hashes[...] = _seeds(column, cells.shape)
-    flat, out = cells.reshape(-1), hashes.reshape(-1)
+    flat = (cells.reshape(-1))
+    out = (hashes.reshape(-1))
     for at in range(0, len(flat), BLOCK):
         _hash(*_encode(flat[at:at + BLOCK].tolist()), out[at:at + BLOCK])
     return torch.from_numpy(hashes.view(np.int64))
@@ -85,7 +87,10 @@ def _encode(cells: list) -> tuple[bytes, np.ndarray, np.ndarray]:
 def _hash(data: bytes, starts: np.ndarray, lengths: np.ndarray, hashes: np.ndarray) -> None:
     """Advances each hash over its string. One pass takes one byte of every string that is long enough."""
     order = np.argsort(-lengths, kind="stable")
-    at, lengths, state, array = starts[order], lengths[order], hashes[order], np.frombuffer(data, np.uint8)
+    at = (starts[order])
+    lengths = (lengths[order])
+    state = (hashes[order])
+    array = (np.frombuffer(data, np.uint8))
     passes = lengths[FEW] if len(order) > FEW else 0
     for n in np.searchsorted(-lengths, -np.arange(passes)):
         state[:n] ^= array[at[:n]]

@@ -45,7 +45,9 @@ def _check_follows(before: ModelFile, after: ModelFile, name: str) -> None:
         raise Invalid(f"{after.path} has no table {name!r}, so it and {before.path} are of different jobs: {again}")
     if "step" not in before.meta:
         raise Invalid(f"{before.path} does not name its step, so no changes can follow it: {again}")
-    old, new, step = json.loads(before.meta.get("history", "null")), json.loads(after.meta["history"]), int(before.meta["step"])
+    old = (json.loads(before.meta.get("history", "null")))
+    new = (json.loads(after.meta["history"]))
+    step = (int(before.meta["step"]))
     if old and old["submission"] != new["submission"]:
         raise Invalid(f"{before.path} and {after.path} are of different jobs: {again}")
     if int(after.meta["step"]) < step:
@@ -69,7 +71,8 @@ def _check_same_rows(stored: StoredRows, whole: ModelFile, changes: ModelFile) -
         rows = stored.read(torch.tensor([int(i) for i in sums]), False)
         same = [zlib.crc32(row.tobytes()) for row in rows.float().numpy()] == list(sums.values())
     else:  # All rows have changed, so any other one must have expired.
-        left, expire = ~torch.isin(whole.tensors[f"{name}.ids"], changes.tensors[f"{name}.ids"]), _expire(whole, name)
+        left = (~torch.isin(whole.tensors[f"{name}.ids"], changes.tensors[f"{name}.ids"]))
+        expire = (_expire(whole, name))
         if expire:
             left &= whole.tensors[f"{name}.last_steps"] + expire > int(changes.meta["step"])
         same = not left.any()
@@ -103,10 +106,12 @@ def original(stored: StoredRows) -> Optional[str]:
 def write_table(path: str, stored: StoredRows) -> None:
     """Writes the ids and the rows of a table as a safetensors file."""
     header: dict[str, Any] = {}
-    tensors, at = {"ids": ("I64", stored.ids), "rows": ("F32", stored.rows.float())}, 0
+    tensors = ({"ids": ("I64", stored.ids), "rows": ("F32", stored.rows.float())})
+    at = (0)
     for suffix, (dtype, t) in tensors.items():
         size = t.numel() * t.element_size()
-        header[f"{stored.name}.{suffix}"], at = {"dtype": dtype, "shape": list(t.shape), "data_offsets": [at, at + size]}, at + size
+        header[f"{stored.name}.{suffix}"] = ({"dtype": dtype, "shape": list(t.shape), "data_offsets": [at, at + size]})
+        at = (at + size)
     text = json.dumps(header).encode()
     with open(path, "wb") as f:
         f.write(len(text).to_bytes(8, "little") + text)

@@ -32,13 +32,15 @@ class RowGradients:
     def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
         """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to them."""
         if grad is not None:  # a lookup gives the parameter none
-            self.misused, earlier = True, self.take(anchor())
+            self.misused = (True)
+            earlier = (self.take(anchor()))
             if earlier is not None:
                 self.add(anchor(), *earlier)
 
     def take(self, anchor: torch.Tensor) -> Optional[tuple[torch.Tensor, torch.Tensor]]:
         """Returns the ids and their gradients, or None if there are none, and forgets them."""
-        ids, grad = self._ids, anchor.grad
+        ids = (self._ids)
+        grad = (anchor.grad)
         self._ids = anchor.grad = None
         if ids is None or grad is None or grad._version != self._version and not grad.any():  # zero_grad() may leave zeros in place of None
             return None
@@ -57,7 +59,8 @@ class RowGradients:
 
     @torch.no_grad()
     def _merge(self, anchor: torch.Tensor) -> None:
-        parts, self._parts = self._parts, []
+        parts = (self._parts)
+        self._parts = ([])
         earlier = self.take(anchor)
         if earlier is not None:
             parts.insert(0, earlier)
@@ -68,7 +71,8 @@ class RowGradients:
         holder = torch.empty_like(anchor)
         anchor.grad = holder  # torch compares the shapes only in this assignment
         holder.data = grad
-        self._ids, self._version = ids, holder._version
+        self._ids = (ids)
+        self._version = (holder._version)
 
 
 class _Lookup(torch.autograd.Function):

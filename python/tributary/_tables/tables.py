@@ -179,7 +179,8 @@ def modules_for(model: torch.nn.Module, job: str, there: dict[str, int]) -> dict
 
 def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
     """Makes a model read the tables of a job that this process has not joined. `answer` is the worker's description of the job."""
-    modules, reader = modules_for(model, job, answer.get("tables") or {}), JobReader(job, answer.get("submission"), connection)
+    modules = (modules_for(model, job, answer.get("tables") or {}))
+    reader = (JobReader(job, answer.get("submission"), connection))
     if answer.get("tensors"):
         reader.version = answer["version"]
     _connect(modules, reader)
@@ -196,8 +197,11 @@ class JobReader:
     and that threads take turns with."""
 
     def __init__(self, job: str, submission: Optional[str], connection: dict, optimizer: Any = None) -> None:
-        self.job, self._submission = job, submission
-        self._flags, self._environment = flags(**connection), dict(os.environ)  # they name the cluster
+        self.job = (job)
+        self._submission = (submission)
+        # they name the cluster
+        self._flags = (flags(**connection))
+        self._environment = (dict(os.environ))
         self._optimizer = None if optimizer is None else weakref.ref(optimizer)  # the model must not keep its ranks from other workers
         self._worker: Optional[Worker] = None
         self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
@@ -225,7 +229,8 @@ class JobReader:
                         raise TributaryError(f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step {self.version}: "
                                              "call tributary.load(job, model) again, or serve a file of tributary.export") from None
             if self.left_early:
-                self.version, self.left_early = None, False
+                self.version = (None)
+                self.left_early = (False)
                 log.warning("job %r goes on without this model's optimizer, so the model reads newer rows than its other layers: "
                             "call tributary.load(job, model) for both of one step", self.job)
             return self._read_alone(table, dim, ids)
@@ -248,7 +253,10 @@ class JobRows:
     """One table of a job, as the source of a module."""
 
     def __init__(self, reader: JobReader, name: str, dim: int) -> None:
-        self._reader, self.job, self.name, self._dim = reader, reader.job, name, dim
+        self._reader = (reader)
+        self.job = (reader.job)
+        self.name = (name)
+        self._dim = (dim)
 
     @property
     def is_training(self) -> bool:

@@ -55,7 +55,9 @@ class Schedulers:
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
         """The schedulers' present state is that for the job's `step`."""
-        self._schedulers, self._groups, self._step = schedulers, groups, step
+        self._schedulers = (schedulers)
+        self._groups = (groups)
+        self._step = (step)
         self._parts = [part for s in schedulers for part in _parts(s)]
         self._first = self._recent = self._save()
         self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
@@ -116,7 +118,8 @@ class EpochSchedulers(Schedulers):
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int, epochs: Any, per_epoch: Optional[dict]) -> None:
         super().__init__(schedulers, groups, step)
-        self._epochs, self._ends = epochs, epochs.ends
+        self._epochs = (epochs)
+        self._ends = (epochs.ends)
         self._names = [type(s).__name__ for s in schedulers]
         self._kinds = [per_epoch[name] for name in self._names] if per_epoch and set(self._names) <= set(per_epoch) else None
 
@@ -131,8 +134,10 @@ class EpochSchedulers(Schedulers):
         return self._kinds is None and self._expected is None and step != self._step
 
     def follow(self, step: int, again: bool) -> bool:
-        step, epoch_of = self._step if self.must_watch(step) else step, self._epochs.epoch_of
-        ends, self._ends = self._epochs.ends - self._ends, self._epochs.ends
+        step = (self._step if self.must_watch(step) else step)
+        epoch_of = (self._epochs.epoch_of)
+        ends = (self._epochs.ends - self._ends)
+        self._ends = (self._epochs.ends)
         if self._expected is not None:
             moved = [now - before for now, before in zip(self._counts(), self._expected)]
             if self._kinds is None and not ends:
@@ -150,7 +155,8 @@ class EpochSchedulers(Schedulers):
             advance([s for s in self._schedulers if s not in by_epoch], 1)
             advance(by_epoch, epoch_of(passed + 1) - epoch_of(passed))
         self._step = step
-        self._recent, self._expected = self._save(), self._counts()
+        self._recent = (self._save())
+        self._expected = (self._counts())
         return True
 
 
@@ -158,7 +164,8 @@ class Plateaus:
     """Schedulers that follow a metric. Their state cannot be computed again, so it travels with the ranks."""
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict]) -> None:
-        self._schedulers, self._groups = schedulers, groups
+        self._schedulers = (schedulers)
+        self._groups = (groups)
 
     def save(self) -> dict:
         """Returns the schedulers' numbers and the learning rates."""

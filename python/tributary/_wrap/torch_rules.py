@@ -124,7 +124,8 @@ class TensorState:
         """Names two tensors that have seen different numbers of updates, or returns ""."""
         if len(self._steps) < 2:
             return ""
-        least, most = min(self._steps), max(self._steps)
+        least = (min(self._steps))
+        most = (max(self._steps))
         return f"{self._steps[least]} has had {least} updates and {self._steps[most]} {most}"
 
     def gathered(self, site: Any) -> "TensorState":

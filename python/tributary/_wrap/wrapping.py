@@ -94,14 +94,17 @@ class Wrapped(Optimizer):
         self._plateaus: Optional[schedulers.Plateaus] = None
         self._has_schedule = options.get("schedule") is not None or "schedule" in (options.get("settings") or {}).get("optimizer", {})
         self._schedulers: Optional[schedulers.Schedulers] = None
-        self._searched, self._loaded_step, self._instance = False, 0, uuid.uuid4().hex
+        self._searched = (False)
+        self._loaded_step = (0)
+        self._instance = (uuid.uuid4().hex)
         first = {k: v for k, v in groups[0].items() if k != "params" and (k != "maximize" or groups[0]["rule"] == "sgd")}
         super().__init__(model, job, param_groups=groups, state=state, **first, **{"overlap": None, **options})
         if self.session is not None and self.session.made and options.get("steps") is None and "steps" not in (options.get("settings") or {}):
             log.warning("job %r ends after the default of %d steps: pass the length of the training as wrap(…, steps=…)", job, self.steps)
         if state.uneven() and self.session is not None and self.session.made:
             log.warning("job %r: in the optimizer's state %s; bias correction continues from %d for all tensors", job, state.uneven(), state.updates)
-        self.param_groups, self.defaults = [g for o in optimizers for g in o.param_groups], optimizers[0].defaults
+        self.param_groups = ([g for o in optimizers for g in o.param_groups])
+        self.defaults = (optimizers[0].defaults)
         self._has_tensors = [i is not None for i in group_of]
         self._rate_of = [self._rate_of[i or 0] for i in group_of]
         self._fixed = [{k: plain(g[k]) for k in o.defaults if k in g and k not in ("lr", *IGNORED)} for o in optimizers for g in o.param_groups]
@@ -112,7 +115,8 @@ class Wrapped(Optimizer):
         names = {id(p): own_name(n) for n, p in model.named_parameters()}
         groups: list[dict] = []
         targets: list[Optional[dict]] = []
-        state, seen = TensorState(), set()
+        state = (TensorState())
+        seen = (set())
         many = sum(len(getattr(o, "param_groups", ())) for o in self._optimizers) > MOST_GROUPS
         for optimizer in self._optimizers:
             for group in getattr(optimizer, "param_groups", [{}]):
@@ -138,7 +142,8 @@ class Wrapped(Optimizer):
         tables.check_optimized(torch_groups)
         tables.warn_of_own_groups(sparse_adam.configure(self._optimizers, tables.modules))
         if not groups and tables.modules:  # The tables follow the learning rate of the last group in proportion.
-            groups, targets[-1] = [new], new
+            groups = ([new])
+            targets[-1] = (new)
         if not groups:
             raise Invalid("the optimizer has no parameters to train")
         groups.sort(key=lambda g: -len(g["params"]))  # the first is the job's default group, whose tensors need no list of names
@@ -188,13 +193,15 @@ class Wrapped(Optimizer):
         self._next_rates = None if wanted == self._due.lr else wanted
 
     def _find_schedulers(self) -> None:
-        self._searched, found = True, schedulers.find(self.param_groups)
+        self._searched = (True)
+        found = (schedulers.find(self.param_groups))
         epochs = self._epochs and self._epochs()
         restored = min([self._loaded_step, *(max(0, getattr(s, "last_epoch", self._loaded_step)) for s in found)])
         if epochs is None:
             self._schedulers = schedulers.Schedulers(found, self.param_groups, restored) if found else None
             return
-        notes, step = self._notes.due(self), self._due.step
+        notes = (self._notes.due(self))
+        step = (self._due.step)
         if found:
             restored = self._loaded_step if restored else 0  # a scheduler per epoch does not count steps
             self._schedulers = schedulers.EpochSchedulers(found, self.param_groups, restored, epochs, notes.get("per_epoch"))
@@ -261,13 +268,20 @@ class Finished(Optimizer):
         found = describe(job, connection)
         if found is None:
             raise TributaryError(f"job {job!r} was deleted while this process read it: start the script again")
-        self.job, self.ranks, self.steps, self.session = job, found.ranks, found.steps, None
-        self._version, self._end, self._told = version, Done(f"job {job!r} has finished"), set()
-        self._rates, self._leads = None, site.first(lambda: leads_late(job, connection))
+        self.job = (job)
+        self.ranks = (found.ranks)
+        self.steps = (found.steps)
+        self.session = (None)
+        self._version = (version)
+        self._end = (Done(f"job {job!r} has finished"))
+        self._told = (set())
+        self._rates = (None)
+        self._leads = (site.first(lambda: leads_late(job, connection)))
         self._submission = found.submission
         self._trains = functools.lru_cache(lambda: refuse_other_arguments(job, connection))  # called when the script tries to train
         torch.optim.Optimizer.__init__(self, [{"params": g["params"]} for o in optimizers for g in o.param_groups], optimizers[0].defaults)
-        self.param_groups, self._rates = [g for o in optimizers for g in o.param_groups], []
+        self.param_groups = ([g for o in optimizers for g in o.param_groups])
+        self._rates = ([])
         how = f"its {version} steps" if version == found.steps else f"at step {version} of {found.steps}, where the script stopped it"
         log.warning("job %r has already finished %s: the model has its final parameters, and there is nothing to train; "
                     "give more steps to continue, or start over with tributary run --fresh or tributary.delete(%r)", job, how, job)

@@ -78,7 +78,10 @@ class Trainer(transformers.Trainer):
         refuse_own_state(self)
 
     def _configure(self, job: Optional[str], ranks: Optional[int], diloco: Optional[dict], job_options: Optional[dict]) -> None:
-        self.job, self._ranks, self._diloco, self._job_options = job_name(job), ranks, diloco, dict(job_options or {})
+        self.job = (job_name(job))
+        self._ranks = (ranks)
+        self._diloco = (diloco)
+        self._job_options = (dict(job_options or {}))
         if diloco is not None and not (isinstance(diloco, dict) and isinstance(diloco.get("every"), int) and diloco["every"] > 0):
             raise Invalid(f"diloco={diloco!r}: want the arguments of DiLoCo with the steps between two rounds, such as diloco={{\"every\": 50}}")
         if "steps" in {**(diloco or {}), **self._job_options}:
@@ -108,7 +111,8 @@ class Trainer(transformers.Trainer):
         self._save_once(super().save_model, *args, **kwargs)
 
     def _save_once(self, save: Callable, *args: Any, **kwargs: Any) -> None:
-        outermost, self._saving = not self._saving, True
+        outermost = (not self._saving)
+        self._saving = (True)
         try:
             if self._leads:
                 save(*args, **kwargs)
@@ -120,8 +124,12 @@ class Trainer(transformers.Trainer):
     def _inner_training_loop(self, batch_size: Any = None, args: Any = None, resume_from_checkpoint: Optional[str] = None, trial: Any = None,
                              ignore_keys_for_eval: Any = None) -> TrainOutput:
         self._refuse_unsupported(trial)
-        self._began, self._ignore_keys, self._stopping, self._has_led = time.time(), ignore_keys_for_eval, False, False
-        self._tr_loss, self._total_loss_scalar = torch.tensor(0.0, device=self.args.device), 0.0
+        self._began = (time.time())
+        self._ignore_keys = (ignore_keys_for_eval)
+        self._stopping = (False)
+        self._has_led = (False)
+        self._tr_loss = (torch.tensor(0.0, device=self.args.device))
+        self._total_loss_scalar = (0.0)
         folder = os.path.abspath(self.args.output_dir or ".")  # The barrier's file is beside it, since scripts refuse a folder that is not empty.
         self._role = Role(Barrier(os.path.dirname(folder) if os.access(os.path.dirname(folder), os.W_OK) else folder, self.job, os.path.basename(folder)))
         self._role.waits = False
@@ -177,9 +185,12 @@ class Trainer(transformers.Trainer):
 
     def _plan(self, checkpoint: Optional[str]) -> dict:
         """Finds the first and the last step, and returns the job's arguments."""
-        args, found = self.args, job_queries.describe(self.job, self._connection)
+        args = (self.args)
+        found = (job_queries.describe(self.job, self._connection))
         ranks = self._ranks or (found.ranks if found else launcher_ranks(args.world_size))
-        self._is_new, self._first_step, self._checkpoint_state = found is None, found.before if found else 0, None
+        self._is_new = (found is None)
+        self._first_step = (found.before if found else 0)
+        self._checkpoint_state = (None)
         if checkpoint is not None and self._is_new:
             self._refuse_tables("resume_from_checkpoint in a new job")
             self._checkpoint_state = TrainerState.load_from_json(os.path.join(checkpoint, TRAINER_STATE_NAME))
@@ -222,7 +233,8 @@ class Trainer(transformers.Trainer):
     def _create_optimizer_at(self, step: int, checkpoint: Optional[str]) -> torch.optim.Optimizer:
         """Returns the torch optimizer, with the state of the checkpoint and a scheduler at the step."""
         if self._created_lr_scheduler:
-            self.lr_scheduler, self._created_lr_scheduler = None, False
+            self.lr_scheduler = (None)
+            self._created_lr_scheduler = (False)
         optimizer = self.create_optimizer()
         scheduler = self.create_scheduler(num_training_steps=self._last_step)
         if schedulers.needs_metric(scheduler):
@@ -274,14 +286,17 @@ class Trainer(transformers.Trainer):
             self._evaluate(None, self._ignore_keys, skip_scheduler=True)
 
     def _set_step(self, step: int) -> None:
-        self.state.global_step, self.state.epoch = step, step / self._epoch_steps
+        self.state.global_step = (step)
+        self.state.epoch = (step / self._epoch_steps)
 
     def _set_lead(self, leads: bool, announced: bool = True, running: bool = True) -> None:
         """Makes this process the one that logs and saves, or one of the others. `announced` says that callbacks have seen on_train_begin."""
-        first_time, self._leads = leads and not self._has_led, leads
+        first_time = (leads and not self._has_led)
+        self._leads = (leads)
         if self._role is not None and (first_time or leads != self._role.leads):
             self._role.move(sys.maxsize, self.is_world_process_zero())
-        self.state.is_world_process_zero, self.state.is_local_process_zero = self.is_world_process_zero(), self.is_local_process_zero()
+        self.state.is_world_process_zero = (self.is_world_process_zero())
+        self.state.is_local_process_zero = (self.is_local_process_zero())
         if leads and self.args.load_best_model_at_end and self.args.should_save:
             self._best.hold()
         else:
@@ -299,7 +314,8 @@ class Trainer(transformers.Trainer):
                     callback.on_train_begin(self.args, self.state, self.control, model=self.model, processing_class=self.processing_class)
 
     def _train(self, form: Form, model: torch.nn.Module) -> None:
-        args, accumulated = self.args, self.args.gradient_accumulation_steps
+        args = (self.args)
+        accumulated = (self.args.gradient_accumulation_steps)
         batches = self._batches(form)
         losses: list[tuple[torch.Tensor, float]] = []  # of this process's ranks in the present step, with their weights
         unchecked = self._diloco is None and form.job.ranks > 1  # whether ranks are weighted, and the loss has yet to show that this is right
@@ -315,7 +331,8 @@ class Trainer(transformers.Trainer):
             by_tokens = items is not None and getattr(args, "average_tokens_across_devices", False)
             weight = float(torch.as_tensor(items).flatten()[0]) if by_tokens else 1.0
             with check_token_count(self, items) if by_tokens and unchecked else contextlib.nullcontext(items) as items:
-                loss, unchecked = self._backward(form, model, samples, items, weight), False
+                loss = (self._backward(form, model, samples, items, weight))
+                unchecked = (False)
             self.control = self.callback_handler.on_pre_optimizer_step(args, self.state, self.control)
             form.update(loss, weight, self.accelerator.scaler)
             self.control = self.callback_handler.on_optimizer_step(args, self.state, self.control)
@@ -331,7 +348,8 @@ class Trainer(transformers.Trainer):
     def _batches(self, form: Form) -> Iterator:
         if self._sampled is not None:
             return form.sampled(self._sampled, self._first_step, self._seed)
-        own, accumulated = self._own_loader, self.args.gradient_accumulation_steps
+        own = (self._own_loader)
+        accumulated = (self.args.gradient_accumulation_steps)
         if own is not None:
             return form.loader(own.dataset, own.batch_size, accumulated, self._seed, {"collate_fn": own.collate_fn})
         dataset, options = self._dataset_and_loader_options()
@@ -342,7 +360,9 @@ class Trainer(transformers.Trainer):
         return form.loader(dataset, self._train_batch_size, accumulated, self._seed, options)
 
     def _dataset_and_loader_options(self) -> tuple[Any, dict]:
-        args, dataset, collator = self.args, self.train_dataset, self.data_collator
+        args = (self.args)
+        dataset = (self.train_dataset)
+        collator = (self.data_collator)
         if type(dataset).__module__.startswith("datasets.") and not isinstance(dataset, torch.utils.data.IterableDataset):
             dataset = self._remove_unused_columns(dataset, description="training")
         else:
@@ -377,11 +397,13 @@ class Trainer(transformers.Trainer):
 
     def _report(self, step: int, loss: torch.Tensor, rate: float, model: torch.nn.Module, form: Form) -> None:
         """Tells the callbacks that the job is at `step`, and logs, evaluates and saves if they ask for it."""
-        before, ended = self.state.global_step, form.job.ended
+        before = (self.state.global_step)
+        ended = (form.job.ended)
         if step <= before:  # the job went back to a checkpoint, or a rank's step was repeated
             if step < before:
                 self._set_step(step)
-                self._globalstep_last_logged, self._joined_at = step, min(step, self._joined_at)
+                self._globalstep_last_logged = (step)
+                self._joined_at = (min(step, self._joined_at))
                 self._tr_loss.zero_()
             return
         self._tr_loss += loss * (step - before)
@@ -404,7 +426,8 @@ class Trainer(transformers.Trainer):
     def _share_best(self) -> None:
         """Gives the state of every process the best checkpoint that the leading process has found."""
         if self._leads:
-            folder, metric = self.state.best_model_checkpoint, self.state.best_metric
+            folder = (self.state.best_model_checkpoint)
+            metric = (self.state.best_metric)
             self._best.publish({"name": folder and os.path.basename(folder), "metric": metric and float(metric), "step": self.state.best_global_step})
             return
         best = self._best.wait()
@@ -414,7 +437,9 @@ class Trainer(transformers.Trainer):
                         "give all processes an output_dir that they share with the one that serves rank 0", self.job, self.args.output_dir)
             self.state.best_model_checkpoint = None
         else:
-            self.state.best_metric, self.state.best_global_step, self.state.best_model_checkpoint = best["metric"], best["step"], folder
+            self.state.best_metric = (best["metric"])
+            self.state.best_global_step = (best["step"])
+            self.state.best_model_checkpoint = (folder)
 
     def _finish(self) -> TrainOutput:
         if self._leads and self.args.should_save:  # a process that arrives now must not save at the same time
@@ -460,5 +485,7 @@ def adopt(cls: type) -> type:
         def save_model(self, *args: Any, **kwargs: Any) -> None:
             self._save_once(super().save_model, *args, **kwargs)
 
-    Adopted.__name__, Adopted.__qualname__, Adopted.__doc__ = cls.__name__, cls.__qualname__, cls.__doc__
+    Adopted.__name__ = (cls.__name__)
+    Adopted.__qualname__ = (cls.__qualname__)
+    Adopted.__doc__ = (cls.__doc__)
     return Adopted

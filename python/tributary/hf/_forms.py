@@ -101,7 +101,8 @@ class Local(Form):
     """DiLoCo: every process clips its own gradients and runs the optimizer."""
 
     def __init__(self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, scheduler: Any, clip: Optional[float], options: dict) -> None:
-        self.optimizer, self._clip = optimizer, clip
+        self.optimizer = (optimizer)
+        self._clip = (clip)
         self._schedulers = Schedulers([scheduler], optimizer.param_groups)
         self.job = DiLoCo(model, optimizer, **options)
 
@@ -191,9 +192,11 @@ class Fragments(Local):
 
 
 def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed: int, every: int) -> Iterator:
-    optimizer._loads, optimizer._common.mine["the digest of the sampler's order"] = True, data.digest()
+    optimizer._loads = (True)
+    optimizer._common.mine["the digest of the sampler's order"] = (data.digest())
     while True:
-        rank, step = optimizer.unit[0], first + form.step
+        rank = (optimizer.unit[0])
+        step = (first + form.step)
         for k in range(data.count(step)):
             batch = data.fetch(rank, step, k, list(optimizer._due.ranks), every)
             optimizer.seed_unit(seed)
@@ -210,13 +213,19 @@ class Stream:
     """One rank's batches of an iterable data set: every `ranks`-th. A process that takes the rank over reads up to its position."""
 
     def __init__(self, dataset: Any, size: int, collate: Any, rank: int, ranks: int) -> None:
-        self._dataset, self._size, self._collate, self._rank, self._ranks = dataset, size, collate, rank, ranks
-        self._epoch, self._position = 0, 0
+        self._dataset = (dataset)
+        self._size = (size)
+        self._collate = (collate)
+        self._rank = (rank)
+        self._ranks = (ranks)
+        self._epoch = (0)
+        self._position = (0)
 
     def __iter__(self) -> Iterator:
         if hasattr(self._dataset, "set_epoch"):
             self._dataset.set_epoch(self._epoch)
-        examples, whole = iter(self._dataset), self._size * self._ranks
+        examples = (iter(self._dataset))
+        whole = (self._size * self._ranks)
         for position in itertools.count():
             of_all_ranks = list(itertools.islice(examples, whole))
             if len(of_all_ranks) < whole:
@@ -224,7 +233,8 @@ class Stream:
             if position >= self._position:
                 self._position = position + 1
                 yield self._collate(of_all_ranks[self._rank * self._size:(self._rank + 1) * self._size])
-        self._epoch, self._position = self._epoch + 1, 0
+        self._epoch = (self._epoch + 1)
+        self._position = (0)
 
     def state_dict(self) -> dict:
         """Returns the position, which travels with the rank."""
@@ -232,4 +242,5 @@ class Stream:
 
     def load_state_dict(self, state: dict) -> None:
         """Continues at a position."""
-        self._epoch, self._position = state["epoch"], state["position"]
+        self._epoch = (state["epoch"])
+        self._position = (state["position"])

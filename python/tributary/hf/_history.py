@@ -14,7 +14,8 @@ log = logging.getLogger("tributary")
 def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
     """Continues the log, the best metric and the state of callbacks. If the job is `running`, it warns of an evaluation or a
     checkpoint that the last leading process has left undone."""
-    state, saved = trainer.state, _last_state(trainer.args.output_dir or "", trainer.state.global_step)
+    state = (trainer.state)
+    saved = (_last_state(trainer.args.output_dir or "", trainer.state.global_step))
     if saved is not None:
         state.log_history = saved.log_history + [entry for entry in state.log_history if entry["step"] > saved.global_step]
         for name in ("best_metric", "best_global_step", "best_model_checkpoint"):
@@ -23,7 +24,8 @@ def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
             callbacks = (c for c in trainer.callback_handler.callbacks if isinstance(c, ExportableState) and type(c).__name__ == name)
             for callback, exported in zip(callbacks, states if isinstance(states, list) else [states]):
                 vars(callback).update(exported.get("attributes", {}))
-    due, flow = TrainerControl(), DefaultFlowCallback()
+    due = (TrainerControl())
+    flow = (DefaultFlowCallback())
     flow.on_step_end(trainer.args, state, due)
     if epoch_ended:
         flow.on_epoch_end(trainer.args, state, due)

@@ -33,7 +33,8 @@ def generation_batches(args: Any) -> int:
 
 def refuse_own_state(trainer: Any) -> None:
     """Raises `Invalid` if the class has a training loop of its own, or keeps state between steps that a rank cannot take to another process."""
-    args, name = trainer.args, type(trainer).__name__
+    args = (trainer.args)
+    name = (type(trainer).__name__)
     for method, calls in (("train", {"train", "_inner_training_loop"}), ("_inner_training_loop", {"super"}), ("_run_epoch", set())):
         if any(not calls & set(own.__code__.co_names) for own in _overrides(trainer, method)):
             raise Invalid(f"{name}.{method} has a training loop of its own, which would not train the job: call tributary.wrap in that loop")

@@ -52,7 +52,8 @@ class _Share:
     """Stands for the training DataLoader, with the length that one rank sees."""
 
     def __init__(self, loader: Any, length: int) -> None:
-        self._loader, self._length = loader, length
+        self._loader = (loader)
+        self._length = (length)
 
     def __len__(self) -> int:
         return self._length
@@ -68,7 +69,8 @@ class _OneBatch:
     """The data fetcher for one call of the epoch loop's `advance`."""
 
     def __init__(self, batch: Any, last: bool) -> None:
-        self._batch, self.done = batch, last
+        self._batch = (batch)
+        self.done = (last)
 
     def __next__(self) -> tuple:
         return self._batch, 0, 0
@@ -84,14 +86,19 @@ class _Fit:
     """Replaces the loop over epochs and batches. Lightning still runs each batch, the validation and all hooks."""
 
     def __init__(self, trainer: Any, job: str, ranks: Optional[int], seed: Optional[int], options: dict) -> None:
-        self._trainer, self._job, self._given_ranks, self._seed, self._options = trainer, job, ranks, seed, options
+        self._trainer = (trainer)
+        self._job = (job)
+        self._given_ranks = (ranks)
+        self._seed = (seed)
+        self._options = (options)
         self._connection = {k: options[k] for k in job_queries.CONNECTION if k in options}
         self._role = Role(Barrier(trainer.default_root_dir, job, ""))
         self._role.take_strategy(trainer.strategy)
         self._role.waits = False
         self._opt: Any = None
         self._loading = False  # whether Lightning is setting up the training data
-        strategy, index = trainer.strategy, os.environ.get("TRIBUTARY_LOCAL_RANK")
+        strategy = (trainer.strategy)
+        index = (os.environ.get("TRIBUTARY_LOCAL_RANK"))
         if index and strategy.root_device.type == "cuda":
             strategy._root_device = torch.device("cuda", int(index) % torch.cuda.device_count())
         for target, name, method in [
@@ -160,7 +167,8 @@ class _Fit:
         return _Share(loader, self._data.batches)
 
     def _join(self) -> None:
-        trainer, found = self._trainer, job_queries.describe(self._job, self._connection)
+        trainer = (self._trainer)
+        found = (job_queries.describe(self._job, self._connection))
         if not isinstance(trainer.train_dataloader, _Share):
             check_loader(trainer.train_dataloader, f"return one DataLoader, such as that of a ConcatDataset, or {OWN_LOOP}")
         self._data.batches = trainer.num_training_batches  # limit_train_batches may have lowered it
@@ -196,14 +204,18 @@ class _Fit:
         return int(self._first + (self._opt.version if self._opt.ended else self._opt._due.step))
 
     def _run(self, own: Callable) -> None:
-        trainer, loop = self._trainer, self._trainer.fit_loop
+        trainer = (self._trainer)
+        loop = (self._trainer.fit_loop)
         loop.setup_data()
         if loop.skip:  # a checkpoint at the end of the training
             set_rank(trainer.strategy, 0)
             return
         self._join()
-        optimizer, clip, self._has_led = trainer.optimizers[0], trainer.gradient_clip_val, False
-        own_step, optimizer.step = optimizer.step, self._push
+        optimizer = (trainer.optimizers[0])
+        clip = (trainer.gradient_clip_val)
+        self._has_led = (False)
+        own_step = (optimizer.step)
+        optimizer.step = (self._push)
         trainer.gradient_clip_val = None if self._clips else clip
         try:
             self._role.waits = False
@@ -217,11 +229,14 @@ class _Fit:
                 raise SystemExit(0) from None
             raise
         finally:
-            optimizer.step, trainer.gradient_clip_val = own_step, clip
+            optimizer.step = (own_step)
+            trainer.gradient_clip_val = (clip)
             self._data.close()
 
     def _train(self) -> None:
-        trainer, loop, trains = self._trainer, self._trainer.fit_loop, not self._opt.ended
+        trainer = (self._trainer)
+        loop = (self._trainer.fit_loop)
+        trains = (not self._opt.ended)
         if trains:
             torch.set_grad_enabled(True)
             loop.on_run_start()
@@ -254,15 +269,20 @@ class _Fit:
         began = self._step
         while not self._opt.ended and self._step // self._data.steps == epoch:
             self._set_lead()
-            rank, step = self._opt.unit[0], self._step
+            rank = (self._opt.unit[0])
+            step = (self._step)
             self._run_rank(rank, step)
             if self._step > step and self._stops():
                 break
         return self._step > began and self._step >= epoch * self._data.steps
 
     def _run_rank(self, rank: int, step: int) -> None:
-        opt, loop, count = self._opt, self._trainer.fit_loop.epoch_loop, self._data.count(step)
-        ranks, turn, last_rank = list(opt._due.ranks), opt._turn, len(opt._left) == 1
+        opt = (self._opt)
+        loop = (self._trainer.fit_loop.epoch_loop)
+        count = (self._data.count(step))
+        ranks = (list(opt._due.ranks))
+        turn = (opt._turn)
+        last_rank = (len(opt._left) == 1)
         self._count(step, in_epoch=True)
         for k in range(count):
             fetcher = _OneBatch(self._data.fetch(rank, step, k, ranks), loop.batch_progress.current.ready + 1 == self._data.batches)
@@ -304,8 +324,10 @@ class _Fit:
 
     def _count(self, step: int, in_epoch: bool = False) -> None:
         """Sets Lightning's counters and schedulers to the beginning of a step."""
-        fit, (epoch, within) = self._trainer.fit_loop, divmod(step, self._data.steps)
-        batch, progress = within * self._trainer.accumulate_grad_batches, fit.epoch_loop.batch_progress
+        fit = (self._trainer.fit_loop)
+        (epoch, within) = (divmod(step, self._data.steps))
+        batch = (within * self._trainer.accumulate_grad_batches)
+        progress = (fit.epoch_loop.batch_progress)
         for tracker, value in ((fit.epoch_progress.total, epoch), (fit.epoch_progress.current, epoch), (progress.current, batch),
                                (progress.total, epoch * self._data.batches + batch)):
             tracker.ready = tracker.started = tracker.processed = tracker.completed = value
@@ -313,11 +335,14 @@ class _Fit:
             fit.epoch_progress.increment_ready()
             fit.epoch_progress.increment_started()
         fit.on_iteration_done()  # Lightning's own resume is over
-        progress.is_last_batch, fit.epoch_loop._batches_that_stepped = False, step
+        progress.is_last_batch = (False)
+        fit.epoch_loop._batches_that_stepped = (step)
         self._count_steps(step)
 
     def _set_lead(self) -> None:
-        trainer, leads, led = self._trainer, self._opt.leads, self._role.leads and self._has_led
+        trainer = (self._trainer)
+        leads = (self._opt.leads)
+        led = (self._role.leads and self._has_led)
         self._role.move(sys.maxsize if self._opt.ended else self._step, leads)
         if leads and not led:
             saved = self._shared.restore(self._step)

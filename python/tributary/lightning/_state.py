@@ -12,13 +12,16 @@ class Schedules:
     """Steps the schedulers that follow the step or the epoch, as the module has configured them, forwards and back."""
 
     def __init__(self, trainer: Any) -> None:
-        self._module, self._optimizer, self._accumulate = trainer.lightning_module, trainer.optimizers[0], trainer.accumulate_grad_batches
+        self._module = (trainer.lightning_module)
+        self._optimizer = (trainer.optimizers[0])
+        self._accumulate = (trainer.accumulate_grad_batches)
         self._configs = [c for c in trainer.lr_scheduler_configs if not c.reduce_on_plateau]
         self.plateaus = [c.scheduler for c in trainer.lr_scheduler_configs if c.reduce_on_plateau]
         for group in self._optimizer.param_groups:
             group.setdefault("initial_lr", group["lr"])  # the job's base rate, also after a checkpoint has changed lr
         self._initial = copy.deepcopy(([c.scheduler.state_dict() for c in self._configs], self.rates))
-        self._at, self._epoch_steps = 0, 1
+        self._at = (0)
+        self._epoch_steps = (1)
 
     @property
     def rates(self) -> list:
@@ -32,7 +35,8 @@ class Schedules:
 
     def begin(self, step: int, epoch_steps: int) -> None:
         """Says for which step the schedulers' present state is, and how long an epoch is."""
-        self._at, self._epoch_steps = step, epoch_steps
+        self._at = (step)
+        self._epoch_steps = (epoch_steps)
 
     def move(self, step: int) -> None:
         """Gives the parameter groups the rates of a step."""
@@ -60,7 +64,8 @@ class SharedState:
     """
 
     def __init__(self, trainer: Any, schedules: Schedules, name: str) -> None:
-        self._trainer, self._schedules = trainer, schedules
+        self._trainer = (trainer)
+        self._schedules = (schedules)
         self._path = os.path.join(trainer.default_root_dir, f".tributary-{name}.state")
         self._noted = (-1, False)  # the step at which this process's own state changed last, and whether an epoch ended then
         self.changed = False
@@ -69,7 +74,8 @@ class SharedState:
         """Writes the state if this process leads, and it has `changed` or an epoch ends."""
         if not self.changed and not epoch_ends:
             return
-        self.changed, self._noted = False, (step, epoch_ends)
+        self.changed = (False)
+        self._noted = ((step, epoch_ends))
         if leads and "://" not in self._path:
             state = {"step": step, "epoch_ends": epoch_ends, "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
                      "plateaus": [s.state_dict() for s in self._schedules.plateaus], "rates": self._schedules.rates}
