@@ -28,7 +28,10 @@ def _table() -> dict[str, Any]:
             continue
         table = toml.loads((HERE / "pyproject.toml").read_text(encoding="utf-8"))["project"]
         for key in table.keys() - _HEADERS.keys() - _OTHER_KEYS:
-            sys.exit(f"tributary: pyproject.toml has project.{key}, which {__file__} does not write into the package: add it there")
+            sys.exit(
+                f"tributary: pyproject.toml has project.{key}, which {__file__} does not write into the package: "
+                "add it there"
+            )
         return table
     sys.exit("tributary: this Python cannot read pyproject.toml: run pip install tomli, or use Python 3.11 or later")
 
@@ -43,7 +46,9 @@ def core_metadata(version: str) -> str:
     lines += [f"Project-URL: {label}, {url}" for label, url in table.get("urls", {}).items()]
     for extra, requirements in table["optional-dependencies"].items():
         lines += [f"Provides-Extra: {extra}", *(f'Requires-Dist: {r}; extra == "{extra}"' for r in requirements)]
-    return "\n".join([*lines, "Description-Content-Type: text/markdown", "", (HERE / table["readme"]).read_text(encoding="utf-8")])
+    return "\n".join(
+        [*lines, "Description-Content-Type: text/markdown", "", (HERE / table["readme"]).read_text(encoding="utf-8")]
+    )
 
 
 def package_files() -> list[pathlib.Path]:

@@ -15,9 +15,21 @@ PACKAGE = pathlib.Path(__file__).resolve().parent / "tributary"
 PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
 
 # Classes that users get from a function or another module, as (module, name, name on the page).
-OTHERS = [("hf", "Trainer", "tributary.hf.Trainer"), ("learner", "Learner", "Learner"), ("session", "Work", "Work"), ("follower", "Follower", "Follower")]
-OTHERS += [("hf", "adopt", "tributary.hf.adopt"), ("lightning", "adopt", "tributary.lightning.adopt"), ("_losses.losses", "Loss", "Loss")]
-OTHERS += [("columns", f, f"tributary.columns.{f}") for f in ("classes", "token_logp", "answers", "pairs", "groups", "rollout", "minibatch")]
+OTHERS = [
+    ("hf", "Trainer", "tributary.hf.Trainer"),
+    ("learner", "Learner", "Learner"),
+    ("session", "Work", "Work"),
+    ("follower", "Follower", "Follower"),
+]
+OTHERS += [
+    ("hf", "adopt", "tributary.hf.adopt"),
+    ("lightning", "adopt", "tributary.lightning.adopt"),
+    ("_losses.losses", "Loss", "Loss"),
+]
+OTHERS += [
+    ("columns", f, f"tributary.columns.{f}")
+    for f in ("classes", "token_logp", "answers", "pairs", "groups", "rollout", "minibatch")
+]
 
 Definition = Union[ast.FunctionDef, ast.ClassDef]
 
@@ -68,7 +80,10 @@ def section(title: str, node: Definition) -> str:
 
 
 def page() -> str:
-    public = [(module, name, f"tributary.{name}") for name, module in sorted(tributary._MODULES.items(), key=lambda item: item[0].lower())]
+    public = [
+        (module, name, f"tributary.{name}")
+        for name, module in sorted(tributary._MODULES.items(), key=lambda item: item[0].lower())
+    ]
     text = "# Python reference\n\nThe public names of the package, from its docstrings. "
     text += "[Install](../install.md) and [PyTorch](../pytorch.md) show how to use them.\n"
     text += "".join(section(title, definition(module, name)) for module, name, title in public + OTHERS)

@@ -25,12 +25,21 @@ WORKERS, WARM_UP = 4, 2  # WARM_UP rounds are not timed
 
 
 def cpu_seconds(cluster: Cluster) -> float:
-    stats = [pathlib.Path(f"/proc/{p.pid}/stat").read_text().rpartition(")")[2].split() for p in cluster.processes.values()]
+    stats = [
+        pathlib.Path(f"/proc/{p.pid}/stat").read_text().rpartition(")")[2].split() for p in cluster.processes.values()
+    ]
     return sum(int(fields[11]) + int(fields[12]) for fields in stats) / os.sysconf("SC_CLK_TCK")
 
 
 def peak_megabytes(cluster: Cluster) -> float:
-    return sum(int(pathlib.Path(f"/proc/{p.pid}/status").read_text().split("VmHWM:")[1].split()[0]) for p in cluster.processes.values()) * 1024 / 1e6
+    return (
+        sum(
+            int(pathlib.Path(f"/proc/{p.pid}/status").read_text().split("VmHWM:")[1].split()[0])
+            for p in cluster.processes.values()
+        )
+        * 1024
+        / 1e6
+    )
 
 
 class IdleClient:
@@ -61,8 +70,17 @@ def through_broker(federated: bool, size: int, rounds: int) -> tuple[float, floa
 
     def worker(_: int) -> None:
         gradient = {"w": np.full(size, 0.01, np.float32)}
-        with tributary.join("bench", {"w": np.zeros(size, np.float32)}, rule="sgd", lr=1.0, steps=steps, ranks=WORKERS, recompute=False, nats=cluster.nats,
-                            settings={"workers": WORKERS, "checkpoint": {"every": 1000}, "timeouts": {"worker": "1m"}}) as session:
+        with tributary.join(
+            "bench",
+            {"w": np.zeros(size, np.float32)},
+            rule="sgd",
+            lr=1.0,
+            steps=steps,
+            ranks=WORKERS,
+            recompute=False,
+            nats=cluster.nats,
+            settings={"workers": WORKERS, "checkpoint": {"every": 1000}, "timeouts": {"worker": "1m"}},
+        ) as session:
             try:
                 while True:
                     work = session.pull()
@@ -74,8 +92,13 @@ def through_broker(federated: bool, size: int, rounds: int) -> tuple[float, floa
 
     try:
         if federated:
-            tributary.submit("bench", IdleClient(size, on_round), nats=cluster.nats, checkpoint={"every": 1000},
-                             federated={"clients": WORKERS, "min_available_nodes": WORKERS, "rounds": steps})
+            tributary.submit(
+                "bench",
+                IdleClient(size, on_round),
+                nats=cluster.nats,
+                checkpoint={"every": 1000},
+                federated={"clients": WORKERS, "min_available_nodes": WORKERS, "rounds": steps},
+            )
         with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
             list(pool.map(client if federated else worker, range(WORKERS)))
     finally:
@@ -89,7 +112,10 @@ def bench_broker(turns: int, size: int, rounds: int) -> None:
     results = [(through_broker(True, size, rounds), through_broker(False, size, rounds)) for _ in range(turns)]
     for i, (what, unit) in enumerate((("CPU time per round", "s"), ("peak memory", "MB"))):
         clients, workers = (statistics.median(turn[kind][i] for turn in results) for kind in (0, 1))
-        print(f"{what} of broker and server: run_client {clients:.3g} {unit}, join {workers:.3g} {unit}, ratio {clients / workers:.2f}")
+        print(
+            f"{what} of broker and server: run_client {clients:.3g} {unit}, join {workers:.3g} {unit}, "
+            f"ratio {clients / workers:.2f}"
+        )
 
 
 def bench_simulate(turns: int, rounds: int, examples: int, batch: int) -> None:
@@ -98,7 +124,9 @@ def bench_simulate(turns: int, rounds: int, examples: int, batch: int) -> None:
     clients = 100
     torch.set_num_threads(1)
     x, y = torch.randn(clients, examples, 784), torch.randint(10, (clients, examples))
-    model = torch.nn.Sequential(torch.nn.Linear(784, 200), torch.nn.ReLU(), torch.nn.Linear(200, 200), torch.nn.ReLU(), torch.nn.Linear(200, 10))
+    model = torch.nn.Sequential(
+        torch.nn.Linear(784, 200), torch.nn.ReLU(), torch.nn.Linear(200, 200), torch.nn.ReLU(), torch.nn.Linear(200, 10)
+    )
 
     def make_client(number: int) -> Any:
         def train(model: torch.nn.Module, config: dict) -> dict:
@@ -120,7 +148,9 @@ def bench_simulate(turns: int, rounds: int, examples: int, batch: int) -> None:
 
     def simulate() -> None:
         with tempfile.TemporaryDirectory() as folder:
-            tributary.simulate(make_client, initial_parameters=initial, dir=folder, federated={"clients": clients, "rounds": rounds})
+            tributary.simulate(
+                make_client, initial_parameters=initial, dir=folder, federated={"clients": clients, "rounds": rounds}
+            )
 
     def seconds(run: Callable[[], None]) -> float:
         began = time.perf_counter()
@@ -130,8 +160,11 @@ def bench_simulate(turns: int, rounds: int, examples: int, batch: int) -> None:
     make_client(0).fit(initial, {"lr": 0.05})  # The first optimizer imports much of torch.
     times = [(seconds(simulate), seconds(loop)) for _ in range(turns)]
     simulated, plain = (statistics.median(turn[i] for turn in times) for i in (0, 1))
-    print(f"{rounds} rounds of {clients} clients with {examples} examples in batches of {batch}, {sum(a.size for a in initial)} parameters: "
-          f"simulate {simulated:.2f} s, plain loop {plain:.2f} s, ratio {simulated / plain:.2f}")
+    print(
+        f"{rounds} rounds of {clients} clients with {examples} examples in batches of {batch}, "
+        f"{sum(a.size for a in initial)} parameters: "
+        f"simulate {simulated:.2f} s, plain loop {plain:.2f} s, ratio {simulated / plain:.2f}"
+    )
 
 
 def main() -> None:

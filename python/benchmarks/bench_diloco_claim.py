@@ -26,7 +26,9 @@ def read_windows() -> torch.Tensor:
     """Returns the modules of Python's standard library as shuffled windows of characters. The model is too small to memorise them."""
     files = sorted(pathlib.Path(sysconfig.get_path("stdlib")).glob("*.py"))
     text = " ".join(" ".join(f.read_text(errors="ignore") for f in files).split()).encode("ascii", "ignore")
-    windows = (torch.frombuffer(bytearray(text), dtype=torch.uint8).clamp(32, 126) - 32).unfold(0, CONTEXT + 1, CONTEXT + 1)
+    windows = (torch.frombuffer(bytearray(text), dtype=torch.uint8).clamp(32, 126) - 32).unfold(
+        0, CONTEXT + 1, CONTEXT + 1
+    )
     return windows[torch.randperm(len(windows), generator=torch.Generator().manual_seed(0))]
 
 
@@ -48,7 +50,9 @@ def batches(size: int, steps: int, seed: int) -> Iterator[torch.Tensor]:
 def fit(model: GPT, inner: torch.optim.Optimizer, data: Iterable[torch.Tensor], steps: int, decay: bool = True) -> None:
     peak = inner.param_groups[0]["lr"]
     for step, text in enumerate(data):
-        inner.param_groups[0]["lr"] = peak * min(1, (step + 1) / WARM_UP) * ((1 + math.cos(math.pi * step / steps)) / 2 if decay else 1)
+        inner.param_groups[0]["lr"] = (
+            peak * min(1, (step + 1) / WARM_UP) * ((1 + math.cos(math.pi * step / steps)) / 2 if decay else 1)
+        )
         inner.zero_grad()
         model(text.long()).backward()
         inner.step()
@@ -58,12 +62,24 @@ def adamw(model: GPT, rate: float) -> torch.optim.Optimizer:
     return torch.optim.AdamW(model.parameters(), lr=rate, foreach=True)
 
 
-def learner(_: int, nats: str, weights: Weights, steps: int, inner_rate: float, every: int, outer_rate: float, seed: int) -> None:
+def learner(
+    _: int, nats: str, weights: Weights, steps: int, inner_rate: float, every: int, outer_rate: float, seed: int
+) -> None:
     model = load(weights)
     inner = adamw(model, inner_rate)
     settings = {"workers": LEARNERS, "timeouts": {"worker": "5m"}}
     with contextlib.suppress(tributary.Done):
-        sync = tributary.DiLoCo(model, inner, "bench", nats=nats, every=every, steps=steps // every, ranks=LEARNERS, lr=outer_rate, settings=settings)
+        sync = tributary.DiLoCo(
+            model,
+            inner,
+            "bench",
+            nats=nats,
+            every=every,
+            steps=steps // every,
+            ranks=LEARNERS,
+            lr=outer_rate,
+            settings=settings,
+        )
         fit(model, inner, sync.loader(TRAIN, batch_size=BATCH, seed=seed), steps)
         sync.close()
 
@@ -87,7 +103,9 @@ def main() -> None:
     args = parser.parse_args()
 
     model, began = GPT(WIDTH, args.seed), time.monotonic()
-    print(f"A GPT of {sum(p.numel() for p in model.parameters())} parameters, {TRAIN.numel()} characters of training text")
+    print(
+        f"A GPT of {sum(p.numel() for p in model.parameters())} parameters, {TRAIN.numel()} characters of training text"
+    )
     print("| run | validation loss | test loss | seconds |", flush=True)
     fit(model, adamw(model, 0.003), batches(BATCH, args.pretrain, args.seed), args.pretrain, decay=False)
     report("pretrained", model, began)

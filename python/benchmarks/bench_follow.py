@@ -1,7 +1,7 @@
 """Measures delta weight sync with real processes, on Linux, after `make build`:
 
-    PYTHONPATH=python python3 python/benchmarks/bench_follow.py sizes tinyshakespeare.txt    # needs transformers and pyarrow
-    PYTHONPATH=python python3 python/benchmarks/bench_follow.py link failures cpu
+PYTHONPATH=python python3 python/benchmarks/bench_follow.py sizes tinyshakespeare.txt    # needs transformers and pyarrow
+PYTHONPATH=python python3 python/benchmarks/bench_follow.py link failures cpu
 """
 
 import contextlib
@@ -42,9 +42,15 @@ def sizes(path: str, steps: int = 30, skipped: int = 10) -> None:
                     old = bits(sampler)
                     example.learn(opt, model, grpo, example.sample(sampler, text))
                     assert follower.update() and np.array_equal(now := bits(sampler), bits(model))
-                    rows.append((np.count_nonzero(old ^ now), follower.bytes, len(zstd.compress((old ^ now).tobytes()))))
+                    rows.append(
+                        (np.count_nonzero(old ^ now), follower.bytes, len(zstd.compress((old ^ now).tobytes())))
+                    )
             changed, ours, theirs = np.array(rows[skipped:], float).mean(0) / len(old)
-            print(f"rate {lr:g}: {changed:.1%} change; {ours:.4f} bytes per parameter and step, {ours / theirs:.2f} of XOR with zstd", flush=True)
+            print(
+                f"rate {lr:g}: {changed:.1%} change; {ours:.4f} bytes per parameter and step, "
+                f"{ours / theirs:.2f} of XOR with zstd",
+                flush=True,
+            )
 
 
 def bits(model: torch.nn.Module) -> np.ndarray:
@@ -62,10 +68,17 @@ def random_job(cluster: Any, name: str, n: int, lr: float, steps: int, **setting
             while True:
                 work, at = session.pull(), random.integers(n)
                 yield work.step
-                session.push(work.ranks[0], {"w": noise[at:at + n]})
+                session.push(work.ranks[0], {"w": noise[at : at + n]})
 
-    with tributary.join(name, {"w": 0.02 * random.standard_normal(n, np.float32)}, rule="adamw", lr=lr, steps=steps, nats=cluster.nats,
-                        settings={"checkpoint": {"every": 0}, **settings}) as session:
+    with tributary.join(
+        name,
+        {"w": 0.02 * random.standard_normal(n, np.float32)},
+        rule="adamw",
+        lr=lr,
+        steps=steps,
+        nats=cluster.nats,
+        settings={"checkpoint": {"every": 0}, **settings},
+    ) as session:
         yield train()
 
 
@@ -82,8 +95,14 @@ def link(steps: int = 80, seconds: float = 0.15) -> None:
                     time.sleep(0 if follower.update() else 0.01)
                 versions.add(follower.version)
 
-        with contextlib.closing(Cluster()) as cluster, contextlib.closing(Proxy(cluster.nats, 2 * PARAMETERS / 7 / seconds)) as proxy:
-            with random_job(cluster, name, PARAMETERS, 3e-6, steps, **settings) as job, mock.patch.dict(os.environ, TRIBUTARY_DIRECT="off"):
+        with (
+            contextlib.closing(Cluster()) as cluster,
+            contextlib.closing(Proxy(cluster.nats, 2 * PARAMETERS / 7 / seconds)) as proxy,
+        ):
+            with (
+                random_job(cluster, name, PARAMETERS, 3e-6, steps, **settings) as job,
+                mock.patch.dict(os.environ, TRIBUTARY_DIRECT="off"),
+            ):
                 thread, began = threading.Thread(target=watch), time.monotonic()
                 thread.start()
                 for step in job:
@@ -96,7 +115,9 @@ def failures() -> None:
     """Counts the bytes that a follower receives after SIGKILL of one of two servers, in models."""
     for name, replicas in {"failover": 2, "rollback": 1}.items():
         with contextlib.closing(Cluster(2)) as cluster:
-            with random_job(cluster, name, PARAMETERS, 3e-6, 40, publish=True, replicas=replicas, checkpoint={"every": 20}) as job:
+            with random_job(
+                cluster, name, PARAMETERS, 3e-6, 40, publish=True, replicas=replicas, checkpoint={"every": 20}
+            ) as job:
                 received: list[int] = []
                 with tributary.follow(None, name, nats=cluster.nats) as follower:
                     for step in job:
@@ -107,25 +128,41 @@ def failures() -> None:
                             if replicas == 1:
                                 cluster.serve("ps-2")
         after, usual = received[30:], statistics.median(received[20:30])
-        print(f"{name}: {sum(n for n in after if n > 1.5 * usual) / (2 * PARAMETERS):.2f} models besides the usual deltas", flush=True)
+        print(
+            f"{name}: {sum(n for n in after if n > 1.5 * usual) / (2 * PARAMETERS):.2f} models besides the usual "
+            "deltas",
+            flush=True,
+        )
 
 
 def cpu(n: int = 1 << 22, steps: int = 50, skipped: int = 20) -> None:
     """Compares a server's CPU time per step, with a follower of every step, with that of a job without publish. The runs are interleaved."""
     times: dict[tuple[float, bool], list[float]] = {(3e-6, False): [], (3e-6, True): [], (3e-4, True): []}
     for (lr, publish), runs in list(times.items()) * 5:
-        with contextlib.closing(Cluster()) as cluster, random_job(cluster, "cpu", n, lr, steps + 1, publish=publish) as job:
+        with (
+            contextlib.closing(Cluster()) as cluster,
+            random_job(cluster, "cpu", n, lr, steps + 1, publish=publish) as job,
+        ):
             follower, spent = tributary.follow(None, "cpu", nats=cluster.nats) if publish else None, []
             for _ in itertools.islice(job, steps + 1):  # The job does not reach its last checkpoint.
                 if follower:
                     follower.update()
-                spent.append(sum(int(f.read_text().split()[0]) for f in pathlib.Path(f"/proc/{cluster.processes['ps-1'].pid}/task").glob("*/schedstat")))
+                spent.append(
+                    sum(
+                        int(f.read_text().split()[0])
+                        for f in pathlib.Path(f"/proc/{cluster.processes['ps-1'].pid}/task").glob("*/schedstat")
+                    )
+                )
             if follower:
                 follower.close()
             runs.append((spent[steps] - spent[skipped]) / (steps - skipped) / 1e6)
     for (lr, publish), runs in times.items():
         ratios = sorted(a / b for a, b in zip(runs, times[3e-6, False]))
-        print(f"rate {lr:g}, publish {publish}: {statistics.median(runs):.1f} ms, ratio {ratios[2]:.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})", flush=True)
+        print(
+            f"rate {lr:g}, publish {publish}: {statistics.median(runs):.1f} ms, "
+            f"ratio {ratios[2]:.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})",
+            flush=True,
+        )
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Peak memory and step time of a Llama under FSDP2 in two processes: alone, as a DiLoCo learner, and with `wrap`. It needs Linux, torch 2 and transformers.
 
-    TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests python python/benchmarks/bench_fsdp.py
+TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests python python/benchmarks/bench_fsdp.py
 """
 
 import argparse
@@ -30,7 +30,16 @@ def train(me: int, kind: str, file: str, nats: str, steps: int) -> None:
     torch.set_num_threads(1)
     dist.init_process_group("gloo", f"file://{file}", world_size=2, rank=me)
     torch.manual_seed(0)
-    model = LlamaForCausalLM(LlamaConfig(vocab_size=6000, hidden_size=512, intermediate_size=1376, num_hidden_layers=6, num_attention_heads=8, use_cache=False))
+    model = LlamaForCausalLM(
+        LlamaConfig(
+            vocab_size=6000,
+            hidden_size=512,
+            intermediate_size=1376,
+            num_hidden_layers=6,
+            num_attention_heads=8,
+            use_cache=False,
+        )
+    )
     for layer in model.model.layers:
         fully_shard(layer)
     fully_shard(model)
@@ -39,7 +48,17 @@ def train(me: int, kind: str, file: str, nats: str, steps: int) -> None:
     batches: Any = data[me::2].split(1)
     session = None
     if kind == "learner":
-        sync: Any = tributary.DiLoCo(model, optimizer, "learner", every=EVERY, fragments=FRAGMENTS, steps=steps, ranks=1, encoding="int8", nats=nats)
+        sync: Any = tributary.DiLoCo(
+            model,
+            optimizer,
+            "learner",
+            every=EVERY,
+            fragments=FRAGMENTS,
+            steps=steps,
+            ranks=1,
+            encoding="int8",
+            nats=nats,
+        )
         batches, session = sync.loader(data, global_batch=2), sync._session
     elif kind == "wrap":
         optimizer = tributary.wrap(model, optimizer, "wrap", steps=steps + 1, ranks=1, nats=nats)
@@ -55,8 +74,13 @@ def train(me: int, kind: str, file: str, nats: str, steps: int) -> None:
     if session is not None:  # memory that the script shares with the Go worker counts once
         child = status(session._worker.process.pid)
         peak += child["VmHWM"] - min(own["RssShmem"], child["RssShmem"])
-    wall, cpu = ([b - a for a, b in zip(clock[WARM_UP - 1:], clock[WARM_UP:])] for clock in zip(*clocks))
-    figures = {"peak": peak, "parameters": sum(p.numel() for p in model.parameters()), "wall": statistics.mean(wall), "cpu": statistics.mean(cpu)}
+    wall, cpu = ([b - a for a, b in zip(clock[WARM_UP - 1 :], clock[WARM_UP:])] for clock in zip(*clocks))
+    figures = {
+        "peak": peak,
+        "parameters": sum(p.numel() for p in model.parameters()),
+        "wall": statistics.mean(wall),
+        "cpu": statistics.mean(cpu),
+    }
     pathlib.Path(f"{file}-{me}").write_text(json.dumps(figures))
     if kind != "alone":
         (sync if kind == "learner" else optimizer).close()
@@ -79,13 +103,25 @@ def main() -> None:
     os.environ["GLOO_SOCKET_IFNAME"] = "lo"
     alone, learner, wrap = runs = [measure(kind, steps) for kind in ("alone", "learner", "wrap")]
     n = alone[0]["parameters"]
-    print(f"{n / 1e6:.1f} M parameters, {steps} steps; the learner exchanges one of {FRAGMENTS} fragments every {EVERY // FRAGMENTS} steps")
+    print(
+        f"{n / 1e6:.1f} M parameters, {steps} steps; "
+        f"the learner exchanges one of {FRAGMENTS} fragments every {EVERY // FRAGMENTS} steps"
+    )
     for kind, (first, second) in zip(("FSDP2 alone", "learner", "wrap"), runs):
-        print(f"{kind:12} peaks {first['peak'] / 1e6:5.0f} and {second['peak'] / 1e6:5.0f} MB; mean step {first['wall']:.2f} s, "
-              f"{first['wall'] / alone[0]['wall']:.2f} of FSDP2 alone; CPU time of the two scripts {first['cpu']:.2f} and {second['cpu']:.2f} s")
+        print(
+            f"{kind:12} peaks {first['peak'] / 1e6:5.0f} and {second['peak'] / 1e6:5.0f} MB; "
+            f"mean step {first['wall']:.2f} s, {first['wall'] / alone[0]['wall']:.2f} of FSDP2 alone; "
+            f"CPU time of the two scripts {first['cpu']:.2f} and {second['cpu']:.2f} s"
+        )
     print(f"a learner's second process, against FSDP2 alone: {learner[1]['peak'] / alone[1]['peak']:.2f}  goal 1.05")
-    print(f"its first process and the Go worker, beyond FSDP2 alone: {(learner[0]['peak'] - alone[0]['peak']) / n:.1f} bytes per parameter  goal 28")
-    print(f"the same with wrap, beyond the second process: {(wrap[0]['peak'] - wrap[1]['peak']) / n:.1f} bytes per parameter  goal 26")
+    print(
+        "its first process and the Go worker, beyond FSDP2 alone: "
+        f"{(learner[0]['peak'] - alone[0]['peak']) / n:.1f} bytes per parameter  goal 28"
+    )
+    print(
+        "the same with wrap, beyond the second process: "
+        f"{(wrap[0]['peak'] - wrap[1]['peak']) / n:.1f} bytes per parameter  goal 26"
+    )
 
 
 if __name__ == "__main__":

@@ -18,8 +18,13 @@ def gpt2(layers: int) -> dict[str, np.ndarray]:
     width, rng = 768, np.random.default_rng(0)
     shapes: dict[str, tuple[int, ...]] = {"embed": (50257 * layers // 12, width)}
     for i in range(layers):
-        shapes |= {f"{i}.qkv": (3 * width, width), f"{i}.out": (width, width), f"{i}.up": (4 * width, width), f"{i}.down": (width, 4 * width),
-                   f"{i}.norm": (width,)}
+        shapes |= {
+            f"{i}.qkv": (3 * width, width),
+            f"{i}.out": (width, width),
+            f"{i}.up": (4 * width, width),
+            f"{i}.down": (width, 4 * width),
+            f"{i}.norm": (width,),
+        }
     return {name: 0.04 * (rng.random(shape, dtype=np.float32) - 0.5) for name, shape in shapes.items()}
 
 
@@ -33,7 +38,12 @@ def turn(tensors: dict[str, np.ndarray]) -> tuple[float, float, float, float]:
                 session.pull()
                 marks.append(time.perf_counter())
                 session.push(0, tensors)
-    return joined - began, marks[0] - began, marks[1] - began, statistics.median(b - a for a, b in zip(marks[2:], marks[3:]))
+    return (
+        joined - began,
+        marks[0] - began,
+        marks[1] - began,
+        statistics.median(b - a for a, b in zip(marks[2:], marks[3:])),
+    )
 
 
 def main() -> None:
@@ -47,9 +57,15 @@ def main() -> None:
     for _ in range(args.turns):
         joined, first, second, step = turn(tensors)
         ratios.append(first / step)
-        print(f"join returns after {joined:.2f} s, the first step begins after {first:.2f} s and ends after {second:.2f} s, "
-              f"a step takes {step:.3f} s", flush=True)
-    print(f"time to the first step / one step  {statistics.median(ratios):.1f}  ({min(ratios):.1f} to {max(ratios):.1f})  must ≤ 10")
+        print(
+            f"join returns after {joined:.2f} s, the first step begins after {first:.2f} s and ends after "
+            f"{second:.2f} s, a step takes {step:.3f} s",
+            flush=True,
+        )
+    print(
+        f"time to the first step / one step  {statistics.median(ratios):.1f}  ({min(ratios):.1f} to "
+        f"{max(ratios):.1f})  must ≤ 10"
+    )
 
 
 if __name__ == "__main__":

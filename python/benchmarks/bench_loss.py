@@ -36,7 +36,11 @@ def main() -> None:
     dpo = tributary.loss("dpo", beta=BETA)
 
     def ours(logp: torch.Tensor) -> torch.Tensor:
-        return dpo(tributary.columns.pairs(logp[:PAIRS], logp[PAIRS:], mask[:PAIRS], mask[PAIRS:], ref=(ref[:PAIRS], ref[PAIRS:])))
+        return dpo(
+            tributary.columns.pairs(
+                logp[:PAIRS], logp[PAIRS:], mask[:PAIRS], mask[PAIRS:], ref=(ref[:PAIRS], ref[PAIRS:])
+            )
+        )
 
     def plain(logp: torch.Tensor) -> torch.Tensor:
         gain = ((logp - ref) * mask).sum(1)
@@ -57,8 +61,13 @@ def main() -> None:
     (value_ours, grad_ours), (value_plain, grad_plain) = results[ours], results[plain]
     off = abs(value_ours - value_plain), ((grad_ours - grad_plain).norm() / grad_plain.norm()).item()
     with_ours, with_plain = (statistics.median(times[loss][1:]) for loss in (ours, plain))
-    print(f"{len(grad_plain) / 1e6:.1f} M parameters, {PAIRS} pairs of {TOKENS} tokens, torch {torch.__version__}, medians of {turns} steps")
-    print(f"tributary.loss {1e3 * with_ours:.1f} ms, torch {1e3 * with_plain:.1f} ms, ratio {with_ours / with_plain:.3f}")
+    print(
+        f"{len(grad_plain) / 1e6:.1f} M parameters, {PAIRS} pairs of {TOKENS} tokens, torch {torch.__version__}, "
+        f"medians of {turns} steps"
+    )
+    print(
+        f"tributary.loss {1e3 * with_ours:.1f} ms, torch {1e3 * with_plain:.1f} ms, ratio {with_ours / with_plain:.3f}"
+    )
     print(f"the losses differ by {off[0]:.1e}, and the gradients by {off[1]:.1e} of their norm")
     if max(off) > 1e-5:
         raise SystemExit("the results differ by more than 1e-5")

@@ -47,7 +47,11 @@ def measure(kind: str, direct: str, n: int) -> None:
     model.weight.grad = torch.full_like(model.weight, 1e-3)
     before = status(os.getpid())["VmRSS"]
     with contextlib.closing(Cluster(1, f"--capacity={max(CAPACITY * n, 16 * n + 200_000_000)}")) as cluster:
-        options: dict[str, Any] = {"steps": STEPS + 1, "nats": cluster.nats, "settings": {"checkpoint": {"every": 2, "keep": 1}}}
+        options: dict[str, Any] = {
+            "steps": STEPS + 1,
+            "nats": cluster.nats,
+            "settings": {"checkpoint": {"every": 2, "keep": 1}},
+        }
         if kind == "Session":
             weights, gradients = model.weight.detach().numpy(), {"w": model.weight.grad.numpy()}
             session = tributary.join("memory", {"w": weights}, rule="adamw", **options)
@@ -62,16 +66,23 @@ def measure(kind: str, direct: str, n: int) -> None:
             def step() -> None:
                 _ = optimizer.unit
                 optimizer.step()
+
         with session:
             for _ in range(STEPS):
                 step()
             worker, server = worker_bytes(session, before), status(cluster.processes["ps-1"].pid)["VmHWM"]
             explanation = cluster.ps("explain", "memory")
             step()
-    for who, peak, pattern in (("worker", worker, "{} for a worker"), ("server", server, "the job takes (?:about|up to) {}")):
+    for who, peak, pattern in (
+        ("worker", worker, "{} for a worker"),
+        ("server", server, "the job takes (?:about|up to) {}"),
+    ):
         said = estimate(explanation, pattern)
-        print(f"{f'{kind}, {direct}: {who}':28}{peak / n:6.1f} bytes per parameter; explain {said / n:5.1f}, "
-              f"ratio {said / peak:.2f}  must be 0.85 to 1.15", flush=True)
+        print(
+            f"{f'{kind}, {direct}: {who}':28}{peak / n:6.1f} bytes per parameter; explain {said / n:5.1f}, "
+            f"ratio {said / peak:.2f}  must be 0.85 to 1.15",
+            flush=True,
+        )
 
 
 def main() -> None:

@@ -63,8 +63,13 @@ def main() -> None:
                 if turn > 0:  # the first step allocates
                     ratios.append(ours / theirs)
                     print(f"server {ours:.2f} s, torch {theirs:.2f} s", flush=True)
-            print(f"peak of the server: {peak_bytes(server) / sum(g.size for g in gradients.values()):.0f} bytes per parameter")
-    print(f"CPU time of a step, server / torch  {statistics.median(ratios):.2f}  ({min(ratios):.2f} to {max(ratios):.2f})")
+            print(
+                f"peak of the server: {peak_bytes(server) / sum(g.size for g in gradients.values()):.0f} bytes per "
+                "parameter"
+            )
+    print(
+        f"CPU time of a step, server / torch  {statistics.median(ratios):.2f}  ({min(ratios):.2f} to {max(ratios):.2f})"
+    )
 
 
 if __name__ == "__main__":

@@ -34,12 +34,17 @@ class GPT(torch.nn.Module):
         torch.manual_seed(0)
         self.tokens, self.positions = torch.nn.Embedding(VOCABULARY, WIDTH), torch.nn.Embedding(CONTEXT, WIDTH)
         self.blocks = torch.nn.ModuleList(
-            torch.nn.TransformerEncoderLayer(WIDTH, 6, 4 * WIDTH, dropout=0.0, batch_first=True, norm_first=True) for _ in range(LAYERS))
+            torch.nn.TransformerEncoderLayer(WIDTH, 6, 4 * WIDTH, dropout=0.0, batch_first=True, norm_first=True)
+            for _ in range(LAYERS)
+        )
         self.head = torch.nn.Linear(WIDTH, VOCABULARY)
 
     def forward(self, text: torch.Tensor) -> torch.Tensor:
         """Returns the loss of predicting each next token."""
-        x, future = self.tokens(text[:, :-1]) + self.positions.weight, torch.ones(CONTEXT, CONTEXT, dtype=torch.bool).triu(1)
+        x, future = (
+            self.tokens(text[:, :-1]) + self.positions.weight,
+            torch.ones(CONTEXT, CONTEXT, dtype=torch.bool).triu(1),
+        )
         for block in self.blocks:
             x = block(x, future)
         return torch.nn.functional.cross_entropy(self.head(x).flatten(0, 1), text[:, 1:].flatten())
@@ -69,12 +74,14 @@ def step_seconds(model: Any, optimizer: Any, steps: int, seed: Callable[[int], i
         optimizer.zero_grad(set_to_none=True)
         model(batch(seed(step))).backward()
         optimizer.step()
-    return statistics.median(b - a for a, b in zip(marks[WARMUP:], marks[WARMUP + 1:]))
+    return statistics.median(b - a for a, b in zip(marks[WARMUP:], marks[WARMUP + 1 :]))
 
 
 def work(side: int, turns: int, steps: int) -> None:
     """Runs one of the two workers, and prints its step times as JSON."""
-    torch.distributed.init_process_group("gloo", f"tcp://{ADDRESSES[0]}:29500", datetime.timedelta(minutes=5), world_size=2, rank=side)
+    torch.distributed.init_process_group(
+        "gloo", f"tcp://{ADDRESSES[0]}:29500", datetime.timedelta(minutes=5), world_size=2, rank=side
+    )
     times: dict[str, list[float]] = {v: [] for v in VARIANTS}
     for turn in range(turns):
         for i, variant in enumerate(VARIANTS):
@@ -82,11 +89,21 @@ def work(side: int, turns: int, steps: int) -> None:
             torch.distributed.barrier()
             if variant == "DDP":  # small buckets overlap best on this link
                 ddp = torch.nn.parallel.DistributedDataParallel(model, bucket_cap_mb=1, gradient_as_bucket_view=True)
-                times[variant].append(step_seconds(ddp, torch.optim.AdamW(model.parameters()), steps, lambda step: 2 * step + side))
+                times[variant].append(
+                    step_seconds(ddp, torch.optim.AdamW(model.parameters()), steps, lambda step: 2 * step + side)
+                )
                 continue
             settings = {"workers": 2, "servers": 2, "checkpoint": {"every": 0}, "timeouts": {"worker": "30s"}}
-            with contextlib.closing(tributary.Optimizer(model, f"gpt-{turn}-{i}", steps=WARMUP + steps + 1, ranks=2, overlap=variant == "overlap",
-                                                        settings=settings)) as opt:
+            with contextlib.closing(
+                tributary.Optimizer(
+                    model,
+                    f"gpt-{turn}-{i}",
+                    steps=WARMUP + steps + 1,
+                    ranks=2,
+                    overlap=variant == "overlap",
+                    settings=settings,
+                )
+            ) as opt:
                 times[variant].append(step_seconds(model, opt, steps, lambda step: 2 * step + opt.unit[0]))
     print(json.dumps(times))
 
@@ -95,7 +112,10 @@ def measure(turns: int, steps: int) -> None:
     """Builds the network and the cluster inside a new network namespace, and prints the figures."""
     model = GPT()
     size, backward = 4 * sum(p.numel() for p in model.parameters()), backward_seconds(model)
-    print(f"{size / 4e6:.1f} M parameters, backward pass {backward:.3f} s, link {8 * size / backward / 1e6:.0f} Mbit/s", flush=True)
+    print(
+        f"{size / 4e6:.1f} M parameters, backward pass {backward:.3f} s, link {8 * size / backward / 1e6:.0f} Mbit/s",
+        flush=True,
+    )
     ps = os.environ.get("TRIBUTARY_PS", "ps")
     os.environ.update(TRIBUTARY_NATS=f"nats://{ADDRESSES[0]}:4222", TRIBUTARY_TOKEN=TOKEN, GLOO_SOCKET_IFNAME="link0")
     with contextlib.ExitStack() as stack:
@@ -111,21 +131,57 @@ def measure(turns: int, steps: int) -> None:
         enter: tuple[list[str], ...] = ([], ["nsenter", "--target", str(holder.pid), "--net"])
         subprocess.run(f"ip link add link0 type veth peer name link0 netns {holder.pid}".split(), check=True)
         for prefix, address in zip(enter, ADDRESSES):
-            for line in ("ip link set lo up", f"ip address add {address}/24 dev link0", "ip link set link0 up",
-                         f"tc qdisc add dev link0 root tbf rate {int(8 * size / backward)}bit burst 256kb latency 50ms"):
+            for line in (
+                "ip link set lo up",
+                f"ip address add {address}/24 dev link0",
+                "ip link set link0 up",
+                f"tc qdisc add dev link0 root tbf rate {int(8 * size / backward)}bit burst 256kb latency 50ms",
+            ):
                 subprocess.run([*prefix, *line.split()], check=True)
-        start(ps, "broker", "--host", ADDRESSES[0], "--dir", f"{folder}/broker", "--log-level=error", stderr=subprocess.DEVNULL)
+        start(
+            ps,
+            "broker",
+            "--host",
+            ADDRESSES[0],
+            "--dir",
+            f"{folder}/broker",
+            "--log-level=error",
+            stderr=subprocess.DEVNULL,
+        )
         workers = []
         for side, prefix in enumerate(enter):
-            start(*prefix, ps, "serve", "--name", f"ps-{side}", "--dir", f"{folder}/{side}", "--direct-at", f"{ADDRESSES[side]}:7000",
-                  stderr=subprocess.DEVNULL)
-            workers.append(start(*prefix, sys.executable, __file__, f"--side={side}", f"--turns={turns}", f"--steps={steps}", stdout=subprocess.PIPE))
+            start(
+                *prefix,
+                ps,
+                "serve",
+                "--name",
+                f"ps-{side}",
+                "--dir",
+                f"{folder}/{side}",
+                "--direct-at",
+                f"{ADDRESSES[side]}:7000",
+                stderr=subprocess.DEVNULL,
+            )
+            workers.append(
+                start(
+                    *prefix,
+                    sys.executable,
+                    __file__,
+                    f"--side={side}",
+                    f"--turns={turns}",
+                    f"--steps={steps}",
+                    stdout=subprocess.PIPE,
+                )
+            )
         times = [json.loads(w.communicate()[0]) for w in workers][0]
     for variant in VARIANTS:
         print(f"{variant:24}{statistics.median(times[variant]):7.3f} s per step")
     for variant, goal in (("no overlap", 0.8), ("DDP", 1.05)):
         ratios = [a / b for a, b in zip(times["overlap"], times[variant])]
-        print(f"overlap / {variant:14}{statistics.median(ratios):7.3f}  ({min(ratios):.3f} to {max(ratios):.3f})  must ≤ {goal}")
+        print(
+            f"overlap / {variant:14}{statistics.median(ratios):7.3f}  ({min(ratios):.3f} to {max(ratios):.3f})  must "
+            f"≤ {goal}"
+        )
 
 
 def main() -> None:

@@ -46,7 +46,15 @@ def torchrun_command() -> list[str]:
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
         port = s.getsockname()[1]
-    return ["-m", "torch.distributed.run", f"--nproc_per_node={PROCESSES}", "--master_addr=127.0.0.1", f"--master_port={port}", "train.py", "ddp"]
+    return [
+        "-m",
+        "torch.distributed.run",
+        f"--nproc_per_node={PROCESSES}",
+        "--master_addr=127.0.0.1",
+        f"--master_port={port}",
+        "train.py",
+        "ddp",
+    ]
 
 
 def seconds_to_first_step(arguments: list[str]) -> float:
@@ -54,7 +62,9 @@ def seconds_to_first_step(arguments: list[str]) -> float:
     with tempfile.TemporaryDirectory() as folder:
         pathlib.Path(folder, "train.py").write_text(SCRIPT)
         begin, output = time.perf_counter(), ""
-        with subprocess.Popen([sys.executable, *arguments], cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as launcher:
+        with subprocess.Popen(
+            [sys.executable, *arguments], cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        ) as launcher:
             for line in launcher.stdout or ():
                 output += line
                 if output.count("first step\n") == PROCESSES:
@@ -68,7 +78,10 @@ def seconds_to_first_step(arguments: list[str]) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=5, help="runs of each launcher that are counted")
-    turns = [(seconds_to_first_step(tributary_command()), seconds_to_first_step(torchrun_command())) for _ in range(parser.parse_args().turns + 1)]
+    turns = [
+        (seconds_to_first_step(tributary_command()), seconds_to_first_step(torchrun_command()))
+        for _ in range(parser.parse_args().turns + 1)
+    ]
     medians = []
     for name, times in zip(("tributary run", "torchrun with DDP"), zip(*turns[1:])):
         medians.append(statistics.median(times))

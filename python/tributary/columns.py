@@ -9,22 +9,29 @@ from .errors import Invalid
 Columns = dict[str, Any]
 
 # Columns of losses over answers that have a row for each token. All others have one for each answer or pair.
-PER_TOKEN = frozenset("logp ref old initial sampler logits ref_logits token token_reward turn step_reward step_label segment_advantage "
-                      "value old_value next_value q target_q".split())
+PER_TOKEN = frozenset(
+    "logp ref old initial sampler logits ref_logits token token_reward turn step_reward step_label segment_advantage "
+    "value old_value next_value q target_q".split()
+)
 
 
 def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100, **columns: torch.Tensor) -> Columns:
     """Returns the columns for logits of shape (…, classes) and labels of shape (…), without the examples whose label is `ignore_index`.
     Further columns, such as `weights`, begin with the shape of the labels."""
     keep = labels != ignore_index
-    return {name: _select(name, x, keep, "labels") for name, x in {"logits": logits, "labels": labels, **columns}.items()}
+    return {
+        name: _select(name, x, keep, "labels") for name, x in {"logits": logits, "labels": labels, **columns}.items()
+    }
 
 
 def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
     """Returns the log-probability of each token, in float32 or better. For a causal language model, pass `logits[:, :-1]` and `input_ids[:, 1:]`.
     Negative tokens count as padding and get 0."""
     if logits.shape[:-1] != tokens.shape:
-        raise Invalid(f"logits have the shape {tuple(logits.shape)} and tokens {tuple(tokens.shape)}: want one row of logits for each token")
+        raise Invalid(
+            f"logits have the shape {tuple(logits.shape)} and tokens {tuple(tokens.shape)}: "
+            "want one row of logits for each token"
+        )
     logp = logits.log_softmax(-1, dtype=torch.promote_types(logits.dtype, torch.float32))
     return logp.gather(-1, tokens.clamp(min=0).unsqueeze(-1)).squeeze(-1).masked_fill(tokens < 0, 0)
 
@@ -35,34 +42,61 @@ def answers(mask: torch.Tensor, **columns: Any) -> Columns:
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
     keep = mask.bool()
-    out = {name: _select(name, x, keep, "the mask") if name in PER_TOKEN else x for name, x in columns.items() if x is not None}
+    out = {
+        name: _select(name, x, keep, "the mask") if name in PER_TOKEN else x
+        for name, x in columns.items()
+        if x is not None
+    }
     return {**out, "answer": keep.nonzero()[:, 0], "len": keep.sum(1)}
 
 
-def pairs(chosen: torch.Tensor, rejected: torch.Tensor, chosen_mask: torch.Tensor, rejected_mask: torch.Tensor, **columns: Any) -> Columns:
+def pairs(
+    chosen: torch.Tensor, rejected: torch.Tensor, chosen_mask: torch.Tensor, rejected_mask: torch.Tensor, **columns: Any
+) -> Columns:
     """Returns the columns for preference pairs, from the log-probabilities of the tokens of both answers and their masks, of shape (pairs, tokens).
     A further column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A column of pairs is one tensor."""
     n = len(chosen_mask)
     if len(rejected_mask) != n:
-        raise Invalid(f"there are {n} chosen answers and {len(rejected_mask)} rejected ones: want one of each for every pair")
-    both = {name: x for name, x in {"logp": (chosen, rejected), **columns}.items() if isinstance(x, tuple) or name in PER_TOKEN and x is not None}
+        raise Invalid(
+            f"there are {n} chosen answers and {len(rejected_mask)} rejected ones: want one of each for every pair"
+        )
+    both = {
+        name: x
+        for name, x in {"logp": (chosen, rejected), **columns}.items()
+        if isinstance(x, tuple) or name in PER_TOKEN and x is not None
+    }
     for name, x in both.items():
         if not isinstance(x, tuple) or len(x) != 2:
             raise Invalid(f"{name} belongs to both answers of a pair: want a tuple, {name}=(of_chosen, of_rejected)")
-    first, second = (answers(mask, **{name: x[side] for name, x in both.items()}) for side, mask in enumerate((chosen_mask, rejected_mask)))
+    first, second = (
+        answers(mask, **{name: x[side] for name, x in both.items()})
+        for side, mask in enumerate((chosen_mask, rejected_mask))
+    )
     second["answer"] = second["answer"] + n
     joined = {name: torch.cat([torch.as_tensor(x), torch.as_tensor(second[name])]) for name, x in first.items()}
     return {**columns, **joined, "chosen": torch.arange(n), "rejected": torch.arange(n, 2 * n)}
 
 
-def groups(logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: Optional[torch.Tensor] = None, **columns: Any) -> Columns:
+def groups(
+    logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: Optional[torch.Tensor] = None, **columns: Any
+) -> Columns:
     """Returns the columns for groups of sampled answers. `rewards` has the shape (prompts, answers per prompt). `logp` and `mask` have the shape
     (answers, tokens), with the answers to one prompt in consecutive rows. `old` are the log-probabilities at sampling, by default those of `logp`."""
     rewards = torch.as_tensor(rewards)
     if rewards.dim() != 2 or rewards.numel() != len(mask):
-        raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (prompts, answers per prompt) for the {len(mask)} answers of the mask")
+        raise Invalid(
+            f"rewards have the shape {tuple(rewards.shape)}: "
+            f"want (prompts, answers per prompt) for the {len(mask)} answers of the mask"
+        )
     group = torch.arange(len(rewards)).repeat_interleave(rewards.shape[1])
-    return answers(mask, logp=logp, old=(logp if old is None else old).detach(), reward=rewards.detach().flatten(), group=group, **columns)
+    return answers(
+        mask,
+        logp=logp,
+        old=(logp if old is None else old).detach(),
+        reward=rewards.detach().flatten(),
+        group=group,
+        **columns,
+    )
 
 
 def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
@@ -72,18 +106,27 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
         raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (steps, environments)")
     for name, x in columns.items():
         _check_shape(name, x, rewards, "rewards")
-    return {**{name: x.detach().transpose(0, 1).flatten(0, 1) for name, x in {"rewards": rewards, **columns}.items()}, "episode_steps": len(rewards)}
+    return {
+        **{name: x.detach().transpose(0, 1).flatten(0, 1) for name, x in {"rewards": rewards, **columns}.items()},
+        "episode_steps": len(rewards),
+    }
 
 
 def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
     """Returns some rows of a prepared rollout. It leaves out `values`, which must come from the critic's current parameters.
     Losses that take `episode_steps` need whole sequences, in order, and that number again."""
-    return {name: x[rows] for name, x in prepared.items() if isinstance(x, torch.Tensor) and x.dim() > 0 and name != "values"}
+    return {
+        name: x[rows]
+        for name, x in prepared.items()
+        if isinstance(x, torch.Tensor) and x.dim() > 0 and name != "values"
+    }
 
 
 def _check_shape(name: str, x: torch.Tensor, like: torch.Tensor, what: str) -> None:
-    if x.shape[:like.dim()] != like.shape:
-        raise Invalid(f"{name} has the shape {tuple(x.shape)}: want it to begin with the shape of {what}, {tuple(like.shape)}")
+    if x.shape[: like.dim()] != like.shape:
+        raise Invalid(
+            f"{name} has the shape {tuple(x.shape)}: want it to begin with the shape of {what}, {tuple(like.shape)}"
+        )
 
 
 def _select(name: str, x: torch.Tensor, keep: torch.Tensor, what: str) -> torch.Tensor:

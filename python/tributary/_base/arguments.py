@@ -19,9 +19,11 @@ def job_name(job: Optional[str]) -> str:
     """Returns the name that the script gave, or else the one that `tributary run` gave."""
     name = os.environ.get("TRIBUTARY_JOB") if job is None else job
     if not name and job is None:
-        raise Invalid("the job has no name: pass job=\"my-model\", set TRIBUTARY_JOB, or start the script with tributary run")
+        raise Invalid(
+            'the job has no name: pass job="my-model", set TRIBUTARY_JOB, or start the script with tributary run'
+        )
     if not isinstance(name, str):
-        raise TypeError(f"job is a {type(name).__name__}: want the job's name, such as \"my-model\"")
+        raise TypeError(f'job is a {type(name).__name__}: want the job\'s name, such as "my-model"')
     return name
 
 
@@ -67,7 +69,11 @@ def plain(value: Any) -> Any:
 
 def without_ignored(options: dict, rule: str) -> dict:
     """Returns the options of a torch optimizer or parameter group without those that change nothing for `rule`."""
-    kept = {k: v for k, v in options.items() if k not in IGNORED and (k not in IGNORED_WHEN_OFF or v or (k, rule) == ("maximize", "sgd"))}
+    kept = {
+        k: v
+        for k, v in options.items()
+        if k not in IGNORED and (k not in IGNORED_WHEN_OFF or v or (k, rule) == ("maximize", "sgd"))
+    }
     if rule in ("adam", "adamw") and kept.get("decoupled_weight_decay") == (rule == "adamw"):
         del kept["decoupled_weight_decay"]
     return kept
@@ -75,6 +81,7 @@ def without_ignored(options: dict, rule: str) -> dict:
 
 def with_base_rates(optimizer: dict) -> dict:
     """Returns a job's section optimizer in which `lr` has moved into `base_hyper` for the rules that wrap a base rule."""
+
     def moved(part: dict, inherited: dict) -> dict:
         hyper = dict(part.get("hyper") or {})
         if part.get("rule", optimizer.get("rule")) not in WITH_BASE or "lr" not in {**inherited, **hyper}:
@@ -86,7 +93,12 @@ def with_base_rates(optimizer: dict) -> dict:
     out = moved(optimizer, {})
     if out.get("groups"):
         own = optimizer.get("hyper") or {}
-        out = {**out, "groups": [moved(g, own if g.get("rule", out.get("rule")) == out.get("rule") else {}) for g in out["groups"]]}
+        out = {
+            **out,
+            "groups": [
+                moved(g, own if g.get("rule", out.get("rule")) == out.get("rule") else {}) for g in out["groups"]
+            ],
+        }
     return out
 
 

@@ -19,8 +19,8 @@ SIGNATURES = {
 def write(to: Any, grads: Any) -> None:
     """Copies arrays, by name or in a tree, into the memory in which they travel."""
     if not isinstance(to, dict) or not all(isinstance(x, np.ndarray) for x in to.values()):
-        to = (flatten(to))
-        grads = (flatten(grads))
+        to = flatten(to)
+        grads = flatten(grads)
     if not hasattr(grads, "items"):
         raise TypeError(f"the gradient is a {type(grads).__name__}: want arrays by name, such as {{'w': g}}")
     if set(grads) != set(to):
@@ -45,8 +45,8 @@ def derive(session: Any, rank: int, functions: Mapping[str, Optional[Callable]])
             arguments.append(session._views(0, writable=False))
         elif what == "hess_grad":
             arguments.append(np.random.default_rng(query.get("seed", 0)))
-        result = (function(*arguments))
-        out = (session._views(query["out"]))
+        result = function(*arguments)
+        out = session._views(query["out"])
         if isinstance(result, tuple) and not (isinstance(out, tuple) and flatten(result).keys() == flatten(out).keys()):
             losses.append(float(result[0]))
             result = result[1]

@@ -2,7 +2,9 @@
 
 import re
 
-COMMANDS = "broker|serve|submit|status|stop|resume|restore|delete|model|rules|explain|jobs|nodes|drain|up|run|keys|doctor"
+COMMANDS = (
+    "broker|serve|submit|status|stop|resume|restore|delete|model|rules|explain|jobs|nodes|drain|up|run|keys|doctor"
+)
 # The names of arguments that set a field of the job.
 ARGUMENTS = (
     (r"optimizer\.groups\[\d+\]\.(?:hyper\.)?(\w+)(?:\.norm)?", r"\1 in param_groups"),
@@ -23,8 +25,30 @@ LEARNER_ARGUMENTS = (
 )
 # A line about a field begins with its path.
 FIELD = re.compile(r"^([a-z_]+(?:\.\w+|\[\d+\])*)(?=: | is .* there and )", re.M)
-SETTINGS = ("staleness", "pinned", "on_loss", "on_bad", "closing", "checkpoint", "encoding", "aggregate", "timeouts", "chunk", "chunks", "shards",
-            "servers", "workers", "window", "memory_budget", "level", "seed", "optimizer", "estimate", "embedding_memory", "publish")
+SETTINGS = (
+    "staleness",
+    "pinned",
+    "on_loss",
+    "on_bad",
+    "closing",
+    "checkpoint",
+    "encoding",
+    "aggregate",
+    "timeouts",
+    "chunk",
+    "chunks",
+    "shards",
+    "servers",
+    "workers",
+    "window",
+    "memory_budget",
+    "level",
+    "seed",
+    "optimizer",
+    "estimate",
+    "embedding_memory",
+    "publish",
+)
 ADVICE = {
     "with on_bad: null in the job": 'with on_bad: null in the job (settings={"on_bad": "null"})',
     "make the job with optimizer.shadow": 'make the job with optimizer.shadow (settings={"optimizer": {"shadow": …}})',
@@ -46,10 +70,14 @@ def in_python_terms(text: str, learner: bool = False, job_fields: bool = False) 
     `job_fields` says that the caller's keywords are the job's fields, which then keep their names."""
     text = re.sub(rf"(?<![\w./-])ps ({COMMANDS})\b", r"tributary \1", text)
     # Flags that follow a command belong to it.
-    text = re.sub(r"(tributary [^;,\n]*)|(?<![^\s(])--(nats|join|token|creds|ca)(?![\w-])", lambda m: m[1] or f"{m[2]}=", text)
+    text = re.sub(
+        r"(tributary [^;,\n]*)|(?<![^\s(])--(nats|join|token|creds|ca)(?![\w-])", lambda m: m[1] or f"{m[2]}=", text
+    )
     if job_fields:
         return text.replace("or replace it", "or pass replace=True")
-    text = re.sub(r"(--set embedding_memory=(\w+)`).*", r'\1, or start the script with settings={"embedding_memory": "\2"}', text)
+    text = re.sub(
+        r"(--set embedding_memory=(\w+)`).*", r'\1, or start the script with settings={"embedding_memory": "\2"}', text
+    )
     for advice, longer in ADVICE.items():
         text = text.replace(advice, longer)
     return FIELD.sub(lambda m: _argument(m[1], learner), text)

@@ -46,7 +46,10 @@ def flatten(tree: Any) -> dict[str, Any]:
     named: dict[str, Any] = {}
     for name, leaf in _leaves(tree, ()):
         if not name or not (hasattr(leaf, "shape") or isinstance(leaf, (numbers.Number, list, tuple))):
-            raise TypeError(f"{name or 'the tree'} is a {type(leaf).__name__}: want arrays in dictionaries, lists and tuples, as jax.tree.leaves returns them")
+            raise TypeError(
+                f"{name or 'the tree'} is a {type(leaf).__name__}: "
+                "want arrays in dictionaries, lists and tuples, as jax.tree.leaves returns them"
+            )
         if name in named:
             raise Invalid(f"two arrays of the tree have the name {name}: rename the key that has a dot")
         named[name] = leaf

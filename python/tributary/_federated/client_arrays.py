@@ -39,8 +39,11 @@ def as_arrays(values: Any, source: str) -> list[np.ndarray]:
     for index, value in enumerate(values):
         try:
             array = np.asarray(value)
-        except (TypeError, ValueError, RuntimeError) as e:  # such as a torch tensor on a GPU, or one that requires a gradient
-            raise Invalid(f"{source} gave a {type(value).__name__} as array {index}: want a numpy array ({e})") from None
+        # such as a torch tensor on a GPU, or one that requires a gradient
+        except (TypeError, ValueError, RuntimeError) as e:
+            raise Invalid(
+                f"{source} gave a {type(value).__name__} as array {index}: want a numpy array ({e})"
+            ) from None
         if array.dtype.kind not in "fiub":
             raise Invalid(f"{source} gave array {index} with dtype {array.dtype}: want floats, integers or booleans")
         arrays.append(array)
@@ -65,18 +68,36 @@ class Arrays:
         named: Optional[dict[str, bool]] = getattr(client, "_is_buffer", None)
         if named is None or len(named) != len(values):
             named = {str(index): False for index in range(len(values))}
-        return cls([Array(name, x.shape, x.dtype, buffer or x.dtype.kind != "f") for (name, buffer), x in zip(named.items(), values)])
+        return cls(
+            [
+                Array(name, x.shape, x.dtype, buffer or x.dtype.kind != "f")
+                for (name, buffer), x in zip(named.items(), values)
+            ]
+        )
 
     @classmethod
     def of_job(cls, tensors: Sequence[dict]) -> "Arrays":
         """Describes a job's tensors for a client that has no parameters of its own to show their dtypes."""
         integers = [bool(t.get("buffer")) and t["name"].isdecimal() for t in tensors]
-        return cls([Array(t["name"], tuple(t["shape"] or ()), np.dtype(np.int64 if whole else np.float32), bool(t.get("buffer")))
-                    for t, whole in zip(tensors, integers)])
+        return cls(
+            [
+                Array(
+                    t["name"],
+                    tuple(t["shape"] or ()),
+                    np.dtype(np.int64 if whole else np.float32),
+                    bool(t.get("buffer")),
+                )
+                for t, whole in zip(tensors, integers)
+            ]
+        )
 
     def tensors(self) -> list[dict]:
         """Returns the job's field model.tensors."""
-        return [{"name": a.name, "shape": list(a.shape), **({"buffer": True} if a.buffer else {})} for a in self.arrays if a.size]
+        return [
+            {"name": a.name, "shape": list(a.shape), **({"buffer": True} if a.buffer else {})}
+            for a in self.arrays
+            if a.size
+        ]
 
     def check_job(self, tensors: Sequence[dict], job: str) -> None:
         """Raises `Invalid` unless the arrays have the shapes of a job's tensors."""
@@ -84,13 +105,19 @@ class Arrays:
         _check_shapes(own, [tuple(t["shape"] or ()) for t in tensors], "get_parameters", f"job {job!r}")
         for a, tensor in zip([a for a in self.arrays if a.size], tensors):
             if a.name != tensor["name"] and not a.name.isdecimal() and not tensor["name"].isdecimal():
-                raise Invalid(f"the model has {a.name} where job {job!r} has {tensor['name']}: all clients need the model that the job began with")
+                raise Invalid(
+                    f"the model has {a.name} where job {job!r} has {tensor['name']}: "
+                    "all clients need the model that the job began with"
+                )
 
     def check_names(self, client: Any, source: str) -> None:
         """Raises `Invalid` if a `TorchClient` has other layers than those that the arrays are named after."""
         for a, name in zip(self.arrays, getattr(client, "_is_buffer", ())):
             if a.name != name and not a.name.isdecimal():
-                raise Invalid(f"{source} has {name} where the job has {a.name}: all clients need the model that the job began with")
+                raise Invalid(
+                    f"{source} has {name} where the job has {a.name}: "
+                    "all clients need the model that the job began with"
+                )
 
     def read(self, vector: np.ndarray) -> list[np.ndarray]:
         """Returns copies of the arrays in `vector`, each with its own dtype."""
@@ -102,21 +129,30 @@ class Arrays:
 
     def write(self, values: Sequence[np.ndarray], vector: np.ndarray, source: str) -> None:
         """Copies `values` into `vector` after checking their shapes. Raises `BadUpdate` if a value is not finite."""
-        _check_shapes([(index, x.shape) for index, x in enumerate(values)], [a.shape for a in self.arrays], source, "the job")
+        _check_shapes(
+            [(index, x.shape) for index, x in enumerate(values)], [a.shape for a in self.arrays], source, "the job"
+        )
         with np.errstate(over="ignore"):
             for x, start, end in zip(values, self.offsets, self.offsets[1:]):
                 np.copyto(vector[start:end].reshape(x.shape), x, casting="unsafe")
         for a, x, start, end in zip(self.arrays, values, self.offsets, self.offsets[1:]):
             if x.dtype.kind in "iu" and a.name not in self.rounded and _is_rounded(x, vector[start:end]):
                 self.rounded.add(a.name)
-                log.warning("array %s from %s has integers that float32 cannot hold, and they are rounded: keep such values at the client, "
-                            "or pass them in federated.config", a.name, source)
+                log.warning(
+                    "array %s from %s has integers that float32 cannot hold, and they are rounded: "
+                    "keep such values at the client, or pass them in federated.config",
+                    a.name,
+                    source,
+                )
         finite = np.isfinite(vector)
         if not finite.all():
             first = int(finite.argmin())
             index = int(np.searchsorted(self.offsets, first, side="right")) - 1
             name = "" if self.arrays[index].name.isdecimal() else f" ({self.arrays[index].name})"
-            raise BadUpdate(f"{source} returned {vector[first]} in array {index}{name}: check the client's data, or lower its learning rate")
+            raise BadUpdate(
+                f"{source} returned {vector[first]} in array {index}{name}: "
+                "check the client's data, or lower its learning rate"
+            )
 
 
 def _is_rounded(integers: np.ndarray, floats: np.ndarray) -> bool:
@@ -136,8 +172,11 @@ def check_frozen(client: Any, wanted: Optional[Mapping[str, str]], source: str) 
         return
     name = min(name for name in {*own, *wanted} if own.get(name) != wanted.get(name))
     how = "is missing" if name not in own else "is extra" if name not in wanted else "has other values"
-    raise Invalid(f"the frozen parameter {name} of {source} {how} compared with the model that the job began with: frozen layers are "
-                  "not sent, so load the same weights at every client, or call torch.manual_seed with one value before building the model")
+    raise Invalid(
+        f"the frozen parameter {name} of {source} {how} compared with the model that the job began with: "
+        "frozen layers are not sent, so load the same weights at every client, "
+        "or call torch.manual_seed with one value before building the model"
+    )
 
 
 def _check_shapes(given: Sequence[tuple[int, tuple]], wanted: Sequence[tuple], source: str, owner: str) -> None:
@@ -146,7 +185,9 @@ def _check_shapes(given: Sequence[tuple[int, tuple]], wanted: Sequence[tuple], s
     for (index, shape), want in zip(given, wanted):
         if shape != want:
             also = "" if len(given) == len(wanted) else f"; {counts}"
-            raise Invalid(f"array {index} from {source} has shape {shape}, and in {owner} it has shape {want}{also}: {advice}")
+            raise Invalid(
+                f"array {index} from {source} has shape {shape}, and in {owner} it has shape {want}{also}: {advice}"
+            )
     if len(given) > len(wanted):
         raise Invalid(f"{counts}; array {given[len(wanted)][0]} of shape {given[len(wanted)][1]} is extra: {advice}")
     if len(given) < len(wanted):

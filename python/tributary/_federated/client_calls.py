@@ -20,7 +20,8 @@ log = logging.getLogger("tributary")
 
 FIRST_PROTOCOL = 5  # the first version of the Go worker that serves federated clients
 HOOKS_PROTOCOL = 7  # the first one that calls hooks
-BUILT_IN_FIELDS = ("holdout", "partition", "local.epochs", "local.batch", "local.momentum", "local.stragglers")  # of the section federated
+# of the section federated
+BUILT_IN_FIELDS = ("holdout", "partition", "local.epochs", "local.batch", "local.momentum", "local.stragglers")
 
 
 def checked_client(client: Any, source: str) -> Any:
@@ -28,7 +29,10 @@ def checked_client(client: Any, source: str) -> Any:
     client = getattr(client, "numpy_client", client)
     if isinstance(client, type) or not callable(getattr(client, "fit", None)):
         what = f"the class {client.__name__}" if isinstance(client, type) else f"a {type(client).__name__}"
-        raise TypeError(f"{source} is {what}: want an object with get_parameters and fit, such as tributary.TorchClient(model, train)")
+        raise TypeError(
+            f"{source} is {what}: want an object with get_parameters and fit, such as tributary.TorchClient(model, "
+            "train)"
+        )
     return client
 
 
@@ -43,19 +47,32 @@ def new_job(client: Any, initial_parameters: Optional[Sequence[Any]], fields: di
     values = own_parameters(client) if initial_parameters is None else as_arrays(initial_parameters, source)
     arrays = Arrays.of(client, values)
     if not arrays.size:
-        raise Invalid("the job has no initial parameters: implement get_parameters in the client, or pass initial_parameters=[…]")
+        raise Invalid(
+            "the job has no initial parameters: implement get_parameters in the client, or pass initial_parameters=[…]"
+        )
     vector = np.empty(arrays.size, np.float32)
     arrays.write(values, vector, source)
     fields = plain(fields)
     model = fields.get("model", {})
     if not isinstance(model, dict) or set(model) - {"init"}:
-        raise Invalid("model: the clients define the model: leave it out, or set only model={\"init\": FILE}")
+        raise Invalid('model: the clients define the model: leave it out, or set only model={"init": FILE}')
     if fields.get("data", {"name": "local"}) != {"name": "local"}:
         raise Invalid("data: the clients read their own data: leave it out")
     for path in BUILT_IN_FIELDS:
         if _has_field(fields, f"federated.{path}"):
-            raise Invalid(f"federated.{path}: only built-in models follow it: pass settings for your own code in federated.config")
-    return arrays, vector, {"federated": {}, **fields, "model": {**model, "kind": "tensors", "tensors": arrays.tensors()}, "data": {"name": "local"}}
+            raise Invalid(
+                f"federated.{path}: only built-in models follow it: pass settings for your own code in federated.config"
+            )
+    return (
+        arrays,
+        vector,
+        {
+            "federated": {},
+            **fields,
+            "model": {**model, "kind": "tensors", "tensors": arrays.tensors()},
+            "data": {"name": "local"},
+        },
+    )
 
 
 def _has_field(fields: Any, path: str) -> bool:
@@ -142,9 +159,9 @@ class Calls:
     """Answers the Go worker's calls of `fit` and `evaluate`. Parameters pass through the memory that both processes share."""
 
     def __init__(self, worker: Worker, arrays: Arrays, secret_seeds: bool = False) -> None:
-        self.worker = (worker)
-        self.arrays = (arrays)
-        self.secret_seeds = (secret_seeds)
+        self.worker = worker
+        self.arrays = arrays
+        self.secret_seeds = secret_seeds
 
     def _vector(self) -> np.ndarray:
         return np.frombuffer(self.worker.region(0), np.float32, self.arrays.size)
@@ -173,17 +190,25 @@ class Calls:
         """Checks the result of `invoke` and returns the fields of the request that delivers it."""
         method = call["method"]
         if not isinstance(result, (tuple, list)) or len(result) != 3 or not isinstance(result[2], Mapping):
-            got = f"{len(result)} values" if isinstance(result, (tuple, list)) and len(result) != 3 else "something else"
-            raise Invalid(f"{method} must return ({'arrays' if method == 'fit' else 'loss'}, number of examples, dict of metrics), and returned {got}")
-        first = (result[0])
-        examples = (_number(result[1]))
-        metrics = (dict(result[2]))
+            got = (
+                f"{len(result)} values" if isinstance(result, (tuple, list)) and len(result) != 3 else "something else"
+            )
+            raise Invalid(
+                f"{method} must return ({'arrays' if method == 'fit' else 'loss'}, number of examples, "
+                f"dict of metrics), and returned {got}"
+            )
+        first = result[0]
+        examples = _number(result[1])
+        metrics = dict(result[2])
         if method == "evaluate" and examples == 0:  # as Flower's base class answers
             return {}
         if method == "fit":
             self.write(first, "fit")
         if examples is None or not examples >= 1 or not examples.is_integer():
-            raise BadUpdate(f"{method} returned {result[1]!r:.40} as its number of examples: want a whole number of 1 or more", "no examples")
+            raise BadUpdate(
+                f"{method} returned {result[1]!r:.40} as its number of examples: want a whole number of 1 or more",
+                "no examples",
+            )
         reported = metrics.pop("loss", metrics.get("train_loss"))
         loss = _number(reported if method == "fit" else first)
         if loss is None and method == "evaluate":

@@ -15,8 +15,18 @@ from .client_calls import Calls, ask_with_job, checked_client, new_job, own_para
 log = logging.getLogger("tributary")
 
 
-def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]] = None, nats: Optional[str] = None, join: Optional[str] = None,
-           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None, **fields: Any) -> bool:
+def submit(
+    job: str,
+    client: Any,
+    *,
+    initial_parameters: Optional[Sequence[Any]] = None,
+    nats: Optional[str] = None,
+    join: Optional[str] = None,
+    token: Optional[str] = None,
+    creds: Optional[str] = None,
+    ca: Optional[str] = None,
+    **fields: Any,
+) -> bool:
     """Creates a federated job for `run_client`, and returns whether it is new. Other keywords are job fields, as in `simulate`.
 
     The job starts from `initial_parameters`, or else from `get_parameters` of `client`, which is not trained here. Submitting
@@ -27,7 +37,10 @@ def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]]
     if fields.setdefault("name", job) != job:
         raise Invalid(f"name: the first argument already names the job {job!r}: leave it out")
     if "hooks" in fields:
-        raise Invalid('hooks: servers run no code of yours: add "steered": True to federated, and run tributary.steer(job, hooks) beside the job')
+        raise Invalid(
+            'hooks: servers run no code of yours: add "steered": '
+            "True to federated, and run tributary.steer(job, hooks) beside the job"
+        )
     client = checked_client(client, "client")
     _, initial, fields = new_job(client, initial_parameters, fields)
     worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca))
@@ -41,9 +54,21 @@ def submit(job: str, client: Any, *, initial_parameters: Optional[Sequence[Any]]
     return created
 
 
-def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Optional[int] = None, replace: bool = False,
-               reproducible: bool = False, wait: Optional[float] = None, nats: Optional[str] = None, join: Optional[str] = None,
-               token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> list[np.ndarray]:
+def run_client(
+    job: str,
+    client: Any,
+    *,
+    name: Optional[str] = None,
+    number: Optional[int] = None,
+    replace: bool = False,
+    reproducible: bool = False,
+    wait: Optional[float] = None,
+    nats: Optional[str] = None,
+    join: Optional[str] = None,
+    token: Optional[str] = None,
+    creds: Optional[str] = None,
+    ca: Optional[str] = None,
+) -> list[np.ndarray]:
     """Takes part in a federated job until it has finished, and returns the final arrays.
 
     `client` is a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. `name` identifies this site
@@ -58,18 +83,20 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
     If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
     without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
     """
-    job = (job_name(job))
-    client = (checked_client(client, "client"))
+    job = job_name(job)
+    client = checked_client(client, "client")
     if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
         raise Invalid(f"number={number!r}: want a client number, from 0")
     own = Arrays.of(client, own_parameters(client))
     worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)))
     try:
         calls = Calls(worker, own, secret_seeds=not reproducible)
-        reply = worker.ask("client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace))
+        reply = worker.ask(
+            "client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace)
+        )
         while "call" in reply:
-            call = (reply["call"])
-            answer = ({})
+            call = reply["call"]
+            answer = {}
             if call["method"] != "check":
                 answer = _answer(calls, client, call)
             elif own.size:
@@ -85,7 +112,10 @@ def run_client(job: str, client: Any, *, name: Optional[str] = None, number: Opt
 
 def _answer(calls: Calls, client: Any, call: dict) -> dict:
     """Returns the client's answer to a call. Of a failure, only the kind leaves this process: messages may quote data."""
-    failure = f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this client"
+    failure = (
+        f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this "
+        "client"
+    )
     try:
         result = calls.invoke(client, call)
     except Invalid:

@@ -33,34 +33,43 @@ class Hooks:
     """Answers the Go worker's calls of the user's hooks, and checks what they return."""
 
     def __init__(self, hooks: Any) -> None:
-        self.hooks = (hooks)
-        self.methods = ([name for name in METHODS if callable(getattr(hooks, name, None))])
+        self.hooks = hooks
+        self.methods = [name for name in METHODS if callable(getattr(hooks, name, None))]
         if isinstance(hooks, type) or not self.methods:
             what = f"the class {hooks.__name__}" if isinstance(hooks, type) else f"a {type(hooks).__name__}"
             raise TypeError(f"hooks is {what}: want an object with at least one of the methods {', '.join(METHODS)}")
         for missing in sorted(set(METHODS) - set(self.methods)):  # a typo, or Flower's configure_fit and aggregate_fit
-            for name in difflib.get_close_matches(missing, [n for n in dir(hooks) if n[0] != "_" and callable(getattr(type(hooks), n, None))], 1, 0.8):
-                log.warning("hooks has the method %s, which tributary does not call: the hook is named %s", name, missing)
+            for name in difflib.get_close_matches(
+                missing, [n for n in dir(hooks) if n[0] != "_" and callable(getattr(type(hooks), n, None))], 1, 0.8
+            ):
+                log.warning(
+                    "hooks has the method %s, which tributary does not call: the hook is named %s", name, missing
+                )
         self.results: dict[int, ClientResult] = {}
 
     def keep(self, number: int, result: Any) -> None:
         """Keeps a valid result of `fit` for `aggregate`. The arrays are copied, because clients may share one model."""
         if "aggregate" in self.methods:
-            self.results[number] = ClientResult(number, [x.copy() for x in as_arrays(result[0], "fit")], int(result[1]), dict(result[2]))
+            self.results[number] = ClientResult(
+                number, [x.copy() for x in as_arrays(result[0], "fit")], int(result[1]), dict(result[2])
+            )
 
     def answer(self, calls: Calls, call: dict) -> dict:
         """Calls the hook that `call` names, and returns the fields of the request that delivers its result."""
-        method = (call["method"])
-        number = (call["round"])
+        method = call["method"]
+        number = call["round"]
         if method == "configure":
             return {"choice": _choice(self.hooks.configure(number, list(call["clients"])), call["clients"])}
         if method == "after_round":
             if call["question"].get("lost"):
-                log.warning("after_round gets no training metrics for round %d: the job was stopped without a steering process, "
-                            "and its coordinator has restarted since", number)
+                log.warning(
+                    "after_round gets no training metrics for round %d: "
+                    "the job was stopped without a steering process, and its coordinator has restarted since",
+                    number,
+                )
             return {"stop": _stops(self.hooks.after_round(number, calls.parameters(), _metrics(call["question"])))}
-        results = ([self.results[client] for client in call["clients"]])
-        self.results = ({})
+        results = [self.results[client] for client in call["clients"]]
+        self.results = {}
         arrays = self.hooks.aggregate(number, calls.parameters(), results)
         if arrays is not None:
             calls.write(arrays, "aggregate")
@@ -71,7 +80,9 @@ def _choice(chosen: Any, clients: list[int]) -> Optional[dict]:
     if chosen is None:
         return None
     if not isinstance(chosen, Mapping) or not all(isinstance(config, Mapping) for config in chosen.values()):
-        raise Invalid(f"configure returned {chosen!r:.60}: want a dict from client numbers to dicts, such as {{0: {{}}}}, or None")
+        raise Invalid(
+            f"configure returned {chosen!r:.60}: want a dict from client numbers to dicts, such as {{0: {{}}}}, or None"
+        )
     known = set(clients)
     for number in chosen:
         if not isinstance(number, numbers.Integral) or int(number) not in known:
@@ -83,7 +94,12 @@ def _choice(chosen: Any, clients: list[int]) -> Optional[dict]:
 
 def _metrics(question: dict) -> dict[int, dict]:
     def flat(answer: dict) -> dict:
-        return {**answer.get("metrics", {}), **answer.get("lists", {}), "examples": int(answer["examples"]), "loss": answer["loss"]}
+        return {
+            **answer.get("metrics", {}),
+            **answer.get("lists", {}),
+            "examples": int(answer["examples"]),
+            "loss": answer["loss"],
+        }
 
     metrics = {int(number): flat(answer) for number, answer in question.get("fit", {}).items()}
     for number, answer in question.get("evaluation", {}).items():
@@ -97,8 +113,17 @@ def _stops(result: Any) -> bool:
     return bool(result and result["stop"])
 
 
-def steer(job: str, hooks: Any, *, wait: Optional[float] = None, nats: Optional[str] = None, join: Optional[str] = None,
-          token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> list[np.ndarray]:
+def steer(
+    job: str,
+    hooks: Any,
+    *,
+    wait: Optional[float] = None,
+    nats: Optional[str] = None,
+    join: Optional[str] = None,
+    token: Optional[str] = None,
+    creds: Optional[str] = None,
+    ca: Optional[str] = None,
+) -> list[np.ndarray]:
     """Runs `hooks` for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
 
     The job must have `federated.steered`, and opens a round only after the answer about the last. `hooks` has `configure`
@@ -107,17 +132,22 @@ def steer(job: str, hooks: Any, *, wait: Optional[float] = None, nats: Optional[
     `run_client`, and `creds` is an administrator's file. A job that stops without a steering process may lose the training
     metrics of its last round; `after_round` then follows a warning.
     """
-    job = (job_name(job))
-    own = (Hooks(hooks))
+    job = job_name(job)
+    own = Hooks(hooks)
     if "aggregate" in own.methods:
-        raise Invalid("aggregate runs only in simulate, because clients' arrays stay on the servers: leave it out, and choose an aggregate.rule")
-    worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)), hooks=True)
+        raise Invalid(
+            "aggregate runs only in simulate, because clients' arrays stay on the servers: "
+            "leave it out, and choose an aggregate.rule"
+        )
+    worker = start_worker(
+        flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)), hooks=True
+    )
     try:
         calls = Calls(worker, Arrays([]))
         reply = worker.ask("steer", name=job, hooks=own.methods)
         while "call" in reply:
-            call = (reply["call"])
-            answer = ({})
+            call = reply["call"]
+            answer = {}
             if call["method"] == "check":
                 calls.arrays = Arrays.of_job(call["tensors"])
             else:

@@ -29,9 +29,16 @@ class SimulationResult:
     dir: str
 
 
-def simulate(make_client: Callable[[int], Any], *, evaluate: Optional[Callable[[int, list[np.ndarray]], Any]] = None,
-             initial_parameters: Optional[Sequence[Any]] = None, dir: Union[str, os.PathLike, None] = None, resume: bool = False,
-             hooks: Any = None, **job: Any) -> SimulationResult:
+def simulate(
+    make_client: Callable[[int], Any],
+    *,
+    evaluate: Optional[Callable[[int, list[np.ndarray]], Any]] = None,
+    initial_parameters: Optional[Sequence[Any]] = None,
+    dir: Union[str, os.PathLike, None] = None,
+    resume: bool = False,
+    hooks: Any = None,
+    **job: Any,
+) -> SimulationResult:
     """Runs a federated job in this process and returns a `SimulationResult`. Other keywords are job fields (docs/federated.md).
 
     `make_client(number)` returns a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. It is called
@@ -52,7 +59,10 @@ def simulate(make_client: Callable[[int], Any], *, evaluate: Optional[Callable[[
     run in `dir` continues.
     """
     if not callable(make_client):
-        raise TypeError(f"make_client is a {type(make_client).__name__}: want a function that returns the client with a given number")
+        raise TypeError(
+            f"make_client is a {type(make_client).__name__}: "
+            "want a function that returns the client with a given number"
+        )
     if evaluate is not None and not callable(evaluate):
         raise TypeError(f"evaluate is a {type(evaluate).__name__}: want a function of the round and the arrays")
 
@@ -67,23 +77,23 @@ def simulate(make_client: Callable[[int], Any], *, evaluate: Optional[Callable[[
             check_frozen(made, frozen, f"client {number}")
         return made
 
-    own = (None if hooks is None else Hooks(hooks))
-    first = (client(0))
+    own = None if hooks is None else Hooks(hooks)
+    first = client(0)
     arrays, initial, fields = new_job(first, initial_parameters, {"name": "simulation", **job})
-    frozen = (frozen_digests(first))
-    compared = (set[int]())
+    frozen = frozen_digests(first)
+    compared = set[int]()
     del first
     worker = start_worker(["--simulate"], hooks=own is not None)
     try:
         worker.write_first([initial])
         del initial
-        calls = (Calls(worker, arrays))
-        rounds = ([])
+        calls = Calls(worker, arrays)
+        rounds = []
         options = {"dir": os.fspath(dir or ""), "resume": bool(resume), "central": evaluate is not None}
         reply = ask_with_job(worker, "simulate", fields, simulation=options, hooks=own.methods if own else [])
         while "call" in reply:
-            call = (reply["call"])
-            answer = ({})
+            call = reply["call"]
+            answer = {}
             if call["method"] == "round":
                 rounds.append(call["result"])
                 log.info("round %d: loss %.4g", call["round"], call["result"]["loss"])

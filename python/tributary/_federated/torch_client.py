@@ -38,17 +38,22 @@ class TorchClient:
             raise TypeError("train and evaluate must be functions of the model and a config")
         refuse_tables(unwrap(model), "a federated client", "local steps need a private copy of the rows")
         refuse_sharded(unwrap(model), "TorchClient", "give it a whole model, or train with tributary.DiLoCo")
-        self.model = (model)
-        self._train = (train)
-        self._evaluate = (evaluate)
+        self.model = model
+        self._train = train
+        self._evaluate = evaluate
         trained, buffers, frozen, _ = tensors_of(unwrap(model))
         position = {own_name(name): index for index, name in enumerate(unwrap(model).state_dict())}
-        self._is_buffer = {name: name in buffers for name in sorted([*trained, *buffers], key=lambda name: position.get(name, len(position)))}
+        self._is_buffer = {
+            name: name in buffers
+            for name in sorted([*trained, *buffers], key=lambda name: position.get(name, len(position)))
+        }
         self._frozen = list(frozen)
 
     def _frozen_digests(self) -> dict[str, str]:
         named = {own_name(name): t for name, t in unwrap(self.model).named_parameters()}
-        values = ((name, np.ascontiguousarray(first_value(named[name]))) for name in self._frozen if not named[name].is_meta)
+        values = (
+            (name, np.ascontiguousarray(first_value(named[name]))) for name in self._frozen if not named[name].is_meta
+        )
         return {name: hashlib.sha256(x.reshape(-1).data).hexdigest()[:16] for name, x in values}
 
     def _tensors(self) -> list[torch.Tensor]:
@@ -60,18 +65,25 @@ class TorchClient:
     def get_parameters(self, config: Optional[dict] = None) -> list[np.ndarray]:
         """Returns copies of the model's arrays. bfloat16, which numpy lacks, becomes float32."""
         tensors = [real(t.detach()) for t in self._tensors()]
-        return [t.to("cpu", torch.float32 if t.dtype == torch.bfloat16 else t.dtype, copy=True).numpy() for t in tensors]
+        return [
+            t.to("cpu", torch.float32 if t.dtype == torch.bfloat16 else t.dtype, copy=True).numpy() for t in tensors
+        ]
 
     def set_parameters(self, parameters: Sequence[np.ndarray]) -> None:
         """Copies arrays, such as the result of a job, into the model."""
         tensors = self._tensors()
         if len(parameters) != len(tensors):
-            raise Invalid(f"got {len(parameters)} arrays, and the model has {len(tensors)}: all clients need the model that the job began with")
+            raise Invalid(
+                f"got {len(parameters)} arrays, and the model has {len(tensors)}: "
+                "all clients need the model that the job began with"
+            )
         with torch.no_grad():
             for index, (name, t, x) in enumerate(zip(self._is_buffer, tensors, parameters)):
                 if np.shape(x) != real(t).shape:
-                    raise Invalid(f"array {index} ({name}) has shape {np.shape(x)}, and in the model it has shape {tuple(real(t).shape)}: "
-                                  "all clients need the model that the job began with")
+                    raise Invalid(
+                        f"array {index} ({name}) has shape {np.shape(x)}, and in the model it has shape "
+                        f"{tuple(real(t).shape)}: all clients need the model that the job began with"
+                    )
                 set_value(t, torch.from_numpy(np.require(x, np.float32, ("C", "W"))))
 
     def fit(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[list[np.ndarray], int, dict]:
@@ -98,7 +110,10 @@ class TorchClient:
             seed_all(config["seed"], own)
         result = loop(self.model, config)
         if not isinstance(result, Mapping) or any(key not in result for key in keys):
-            raise Invalid(f'{name} returned {result!r:.60}: want a dict with {" and ".join(keys)}, such as {{"examples": len(data), "loss": loss}}')
+            raise Invalid(
+                f'{name} returned {result!r:.60}: want a dict with {" and ".join(keys)}, such as {{"examples": '
+                'len(data), "loss": loss}'
+            )
         return dict(result)
 
 
@@ -107,9 +122,10 @@ def _seed_secretly(own: Sequence[Any]) -> None:
     for generator in own:
         generator.manual_seed(secrets.randbits(63))
     words = np.frombuffer(secrets.token_bytes(4 * 624), np.uint32)
-    # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 624 words of 64 bits follow a header of 24 bytes.
+    # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 624 words of 64 bits follow a header of 24
+    # bytes.
     state = torch.get_rng_state()
-    state.numpy()[24:24 + 8 * 624].view(np.uint64)[:] = words
+    state.numpy()[24 : 24 + 8 * 624].view(np.uint64)[:] = words
     torch.set_rng_state(state)
     np.random.seed(np.frombuffer(secrets.token_bytes(32), np.uint32))
     random.seed(secrets.randbits(256))

@@ -21,14 +21,22 @@ def lead(optimizer: Any, framework: Any, folder: Path = ".") -> None:
     so processes of other machines wait if they share it. Every process calls `lead` with the result of `wrap`, right after it.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
-        raise TypeError(f"lead() got a {type(optimizer).__name__}: want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)")
-    role = Role(Barrier(str(folder), optimizer.job, getattr(optimizer.session or optimizer, "_submission", ""), ARRIVAL))
+        raise TypeError(
+            f"lead() got a {type(optimizer).__name__}: "
+            "want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)"
+        )
+    role = Role(
+        Barrier(str(folder), optimizer.job, getattr(optimizer.session or optimizer, "_submission", ""), ARRIVAL)
+    )
     if hasattr(framework, "wait_for_everyone"):
         role.take_accelerate()
     elif hasattr(framework, "strategy") and hasattr(framework, "barrier"):
         role.take_strategy(framework.strategy)
     else:
-        raise TypeError(f"lead() got a {type(framework).__name__}: want an Accelerator or a Fabric; a Trainer goes to tributary.hf or tributary.lightning")
+        raise TypeError(
+            f"lead() got a {type(framework).__name__}: want an Accelerator or a Fabric; "
+            "a Trainer goes to tributary.hf or tributary.lightning"
+        )
     role.follow(optimizer)
 
 
@@ -36,9 +44,10 @@ class Role:
     """Whether this process leads, as frameworks see it."""
 
     def __init__(self, barrier: Barrier) -> None:
-        self.barrier = (barrier)
-        self.leads = (True)
-        self.waits = True  # whether the frameworks' barriers count; they do not where only the leading process passes them
+        self.barrier = barrier
+        self.leads = True
+        # whether the frameworks' barriers count; they do not where only the leading process passes them
+        self.waits = True
         self._strategy: Any = None
         self._optimizer: Callable[[], Any] = type(None)
 
@@ -68,10 +77,15 @@ class Role:
     def take_strategy(self, strategy: Any) -> None:
         """Takes the rank and the barrier of a strategy of Lightning's Fabric or Trainer."""
         if not any(cls.__name__ == "SingleDeviceStrategy" for cls in type(strategy).__mro__):
-            raise Invalid(f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy")
+            raise Invalid(
+                f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy"
+            )
         self._strategy = strategy
-        strategy.__class__ = type(type(strategy).__name__, (type(strategy),), {
-            "is_global_zero": property(lambda _: self.leads), "barrier": lambda _, name=None, **__: self.wait(name)})
+        strategy.__class__ = type(
+            type(strategy).__name__,
+            (type(strategy),),
+            {"is_global_zero": property(lambda _: self.leads), "barrier": lambda _, name=None, **__: self.wait(name)},
+        )
 
     def take_accelerate(self) -> None:
         """Takes the main process and the barrier of Accelerate, whose state is one for the whole process."""
@@ -108,6 +122,7 @@ def _patch_accelerate() -> None:
         def decorate(self: Any, function: Callable) -> Callable:
             decorated = own(self, function)
             return functools.wraps(function)(lambda *args, **kwargs: decorated(*args, **kwargs) if leads() else None)
+
         return decorate
 
     def wait_for_everyone(self: Any, own: Callable = state.wait_for_everyone) -> None:

@@ -17,7 +17,9 @@ KEPT = 2_000_000  # indexes of earlier epochs that stay in memory, for a rollbac
 
 def check_loader(loader: Any, way: str) -> None:
     """Raises `Invalid`, with `way` as the advice, unless the loader's batches can be listed without reading them."""
-    if not isinstance(loader, torch.utils.data.DataLoader) or type(loader).__iter__.__module__.partition(".")[0] not in ("torch", "accelerate"):
+    if not isinstance(loader, torch.utils.data.DataLoader) or type(loader).__iter__.__module__.partition(".")[
+        0
+    ] not in ("torch", "accelerate"):
         lacks = f"is a {type(loader).__name__}, and not one plain DataLoader"
     elif isinstance(loader.dataset, torch.utils.data.IterableDataset):
         lacks = "is an IterableDataset"
@@ -33,7 +35,11 @@ def _samplers(loader: Any) -> Iterator[Any]:
     sampler = loader.batch_sampler
     while sampler is not None:
         yield sampler
-        sampler = getattr(sampler, "batch_sampler", None) if hasattr(sampler, "batch_sampler") else getattr(sampler, "sampler", None)
+        sampler = (
+            getattr(sampler, "batch_sampler", None)
+            if hasattr(sampler, "batch_sampler")
+            else getattr(sampler, "sampler", None)
+        )
 
 
 class Sampled:
@@ -44,10 +50,10 @@ class Sampled:
     """
 
     def __init__(self, loader: Any, ranks: int, accumulate: int, seed: int, whole_steps: bool = False) -> None:
-        self._loader = (loader)
-        self._ranks = (ranks)
-        self._accumulate = (accumulate)
-        self._seed = (seed)
+        self._loader = loader
+        self._ranks = ranks
+        self._accumulate = accumulate
+        self._seed = seed
         self._length = len(loader.batch_sampler)
         if not self._length:
             raise Invalid("the training data has no batch: use a smaller batch size, or more data")
@@ -55,11 +61,16 @@ class Sampled:
         if whole_steps:
             self.batches += -self.batches % accumulate
         # Any other sampler may have state, so its epochs are drawn in order.
-        self._stateless = all(type(s).__module__.startswith(("torch.", "accelerate.")) and hasattr(s, "set_epoch") or
-                              type(s).__module__.startswith("torch.") and getattr(s, "generator", None) is None for s in _samplers(loader))
+        self._stateless = all(
+            type(s).__module__.startswith(("torch.", "accelerate."))
+            and hasattr(s, "set_epoch")
+            or type(s).__module__.startswith("torch.")
+            and getattr(s, "generator", None) is None
+            for s in _samplers(loader)
+        )
         self._orders: dict[int, list] = {}
-        self._next_epoch = (0)
-        self._first_order = ("")
+        self._next_epoch = 0
+        self._first_order = ""
         self._fetched: Iterator = iter(())
         self._planned: Iterator = iter(())
 
@@ -80,11 +91,13 @@ class Sampled:
 
     def _order(self, epoch: int) -> list:
         if epoch < self._next_epoch and epoch not in self._orders and not self._stateless:
-            raise TributaryError(f"the job went back to epoch {epoch}, and the sampler cannot repeat that one: start the script again")
+            raise TributaryError(
+                f"the job went back to epoch {epoch}, and the sampler cannot repeat that one: start the script again"
+            )
         while epoch not in self._orders:
             drawn = epoch if self._stateless else self._next_epoch
-            self._orders[drawn] = (self._draw(drawn))
-            self._next_epoch = (drawn + 1)
+            self._orders[drawn] = self._draw(drawn)
+            self._next_epoch = drawn + 1
             if drawn == 0:
                 self._first_order = hashlib.sha256(repr(self._orders[0][:64]).encode()).hexdigest()[:12]
             while len(self._orders) > 2 and sum(len(order) * len(order[0]) for order in self._orders.values()) > KEPT:
@@ -105,20 +118,29 @@ class Sampled:
             np.random.set_state(states[1])
             torch.set_rng_state(states[2])
         if not order:
-            raise Invalid(f"the sampler of the training data yields no batch in epoch {epoch}: it must begin again whenever it is iterated")
+            raise Invalid(
+                f"the sampler of the training data yields no batch in epoch {epoch}: "
+                "it must begin again whenever it is iterated"
+            )
         return order
 
     def fetch(self, rank: int, step: int, k: int, ranks: Sequence[int], repeats: int = 1) -> Any:
         """Returns batch k of a rank's step. Loader processes fetch ahead as if this process kept its `ranks`, and made `repeats` steps of each in turn."""
         if next(self._planned, None) != (rank, step, k):
-            epoch = (step // self.steps)
-            end = ((step // self.steps + 1) * self.steps)
+            epoch = step // self.steps
+            end = (step // self.steps + 1) * self.steps
             order = self._order(epoch)
 
             def plan() -> Iterator[tuple[int, int, int]]:
                 starts = range(step - step % repeats, end, repeats)
-                every = ((r, s, i) for start in starts for r in ranks for s in range(start, start + repeats) if s // self.steps == epoch
-                         for i in range(self.count(s)))
+                every = (
+                    (r, s, i)
+                    for start in starts
+                    for r in ranks
+                    for s in range(start, start + repeats)
+                    if s // self.steps == epoch
+                    for i in range(self.count(s))
+                )
                 return itertools.dropwhile(lambda batch: batch != (rank, step, k), every)
 
             options = {name: getattr(self._loader, name) for name in LOADER_OPTIONS}
@@ -130,8 +152,8 @@ class Sampled:
         return next(self._fetched)
 
     def _indexes(self, order: list, rank: int, step: int, k: int) -> Batch:
-        at = (step % self.steps * self._accumulate * self._ranks + rank * self.count(step) + k)
-        seed = (seed_of("examples", self._seed, rank, step, k))
+        at = step % self.steps * self._accumulate * self._ranks + rank * self.count(step) + k
+        seed = seed_of("examples", self._seed, rank, step, k)
         if not self._loader.num_workers:  # the examples are made here, next
             seed_all(seed)
         return Batch(order[at % len(order)], seed)

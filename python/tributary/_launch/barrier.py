@@ -14,7 +14,8 @@ from typing import Optional
 log = logging.getLogger("tributary")
 
 POLL = 0.02  # seconds
-STALLED = 5.0  # seconds after which a leading process that stays in step() must be waiting for this one, as after a rollback
+# seconds after which a leading process that stays in step() must be waiting for this one, as after a rollback
+STALLED = 5.0
 NOTICE = 60.0  # seconds of waiting that are logged
 
 
@@ -27,19 +28,19 @@ class Barrier:
     """
 
     def __init__(self, folder: str, job: str, key: str, grace: float = 0.0) -> None:
-        self._job = (job)
-        self._path = (os.path.join(os.path.abspath(folder), f".tributary-{job}-{key}.lead"))
+        self._job = job
+        self._path = os.path.join(os.path.abspath(folder), f".tributary-{job}-{key}.lead")
         self._expected = time.monotonic() + grace
-        self._step = (0)
-        self._passed = (collections.Counter[str]())
+        self._step = 0
+        self._passed = collections.Counter[str]()
         self._fd: Optional[int] = None
         self._leads = True
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
         """Says at which step this process is, and whether it leads. `stepping` says that it has no more barriers to pass in that step."""
         if step != self._step:
-            self._step = (step)
-            self._passed = (collections.Counter())
+            self._step = step
+            self._passed = collections.Counter()
         if leads and self._fd is None:
             with contextlib.suppress(OSError):  # in a folder that cannot be written there are no files to wait for
                 os.makedirs(os.path.dirname(self._path), exist_ok=True)
@@ -62,13 +63,13 @@ class Barrier:
             self.move(self._step, True)
             return
         began = since = time.monotonic()
-        last = (None)
-        told = (False)
+        last = None
+        told = False
         while (state := self._read()) is not None or time.monotonic() < self._expected:
             now = time.monotonic()
             if state != last:
-                last = (state)
-                since = (now)
+                last = state
+                since = now
             if state:
                 self._expected = 0.0
                 reached = state["stepping"] or state["passed"].get(name, 0) >= self._passed[name]
@@ -87,7 +88,8 @@ class Barrier:
                     fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                     return None
                 except OSError as e:
-                    return json.loads(file.readline()) if e.errno in (errno.EACCES, errno.EAGAIN) else None  # some file systems have no locks
+                    # some file systems have no locks
+                    return json.loads(file.readline()) if e.errno in (errno.EACCES, errno.EAGAIN) else None
         except OSError:
             return None
         except ValueError:

@@ -11,7 +11,8 @@ from ..worker import Worker, flags
 
 log = logging.getLogger("tributary")
 
-SECRET = re.compile(r"^(-*(?:[\w.-]*[_.-])?(?:token|secret|password|key)[= ]).*", re.I | re.S)  # an option whose value must not be stored
+# an option whose value must not be stored
+SECRET = re.compile(r"^(-*(?:[\w.-]*[_.-])?(?:token|secret|password|key)[= ]).*", re.I | re.S)
 MOST = 1000  # options that are stored
 SHOWN = 3  # options that a message names
 
@@ -73,11 +74,16 @@ def refuse_other_arguments(job: str, connection: dict) -> None:
     finally:
         worker.close()
     if answer.get("denied"):
-        log.warning("job %r may have finished with other arguments than this run has, and a worker's credentials cannot read them: "
-                    "to compare them, run the script with an administrator's file", job)
+        log.warning(
+            "job %r may have finished with other arguments than this run has, and a worker's credentials cannot read "
+            "them: to compare them, run the script with an administrator's file",
+            job,
+        )
     difference = _difference(answer.get("arguments"), _options(launch["arguments"]))
     if difference:
         other = "--job NAME" if job == os.environ.get("TRIBUTARY_JOB") else "another job name in the script"
         anew = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
-        raise Invalid(f"job {job!r} finished with other arguments, so nothing would be trained: use {other} for a new experiment, "
-                      f"{anew}or tributary run --accept-result to take the old model; {difference}")
+        raise Invalid(
+            f"job {job!r} finished with other arguments, so nothing would be trained: use {other} for a new "
+            f"experiment, {anew}or tributary run --accept-result to take the old model; {difference}"
+        )

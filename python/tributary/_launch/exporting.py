@@ -11,18 +11,35 @@ from ..worker import flags
 from .launch import server_program
 
 
-def export(file: Union[str, os.PathLike], job: Optional[str] = None, *, nats: Optional[str] = None, join: Optional[str] = None,
-           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None, since: Optional[int] = None, state: bool = False) -> int:
+def export(
+    file: Union[str, os.PathLike],
+    job: Optional[str] = None,
+    *,
+    nats: Optional[str] = None,
+    join: Optional[str] = None,
+    token: Optional[str] = None,
+    creds: Optional[str] = None,
+    ca: Optional[str] = None,
+    since: Optional[int] = None,
+    state: bool = False,
+) -> int:
     """Writes the model in a job's latest checkpoint to a safetensors file, with the rows of its embedding tables, and returns its step.
 
     The job may be running. `since` keeps only the rows that have changed after that step, and `state` adds the optimizer's state.
     It runs `tributary model`, for scripts whose cluster ends with them, as under `tributary run` and `local`. `job` defaults to
     TRIBUTARY_JOB; the other arguments name the cluster, as for `Optimizer`. `creds` must be an administrator's file.
     """
-    command = ["tributary", "model", *flags(out=os.path.abspath(file), nats=nats, join=join, token=token, creds=creds, ca=ca), job_name(job)]
+    command = [
+        "tributary",
+        "model",
+        *flags(out=os.path.abspath(file), nats=nats, join=join, token=token, creds=creds, ca=ca),
+        job_name(job),
+    ]
     command += ["--json", *([] if since is None else [f"--since={since}"]), *(["--state"] if state else [])]
     run = subprocess.run(command, executable=server_program(), stdin=subprocess.DEVNULL, capture_output=True, text=True)
     if run.returncode:
         said = run.stderr.strip().rpartition("\n")[2].removeprefix("tributary: ")
-        raise TributaryError(f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {run.returncode}'}")
+        raise TributaryError(
+            f"cannot export job {job_name(job)!r}: {said or f'tributary model ended with code {run.returncode}'}"
+        )
     return int(json.loads(run.stdout)["step"])

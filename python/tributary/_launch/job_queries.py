@@ -22,7 +22,13 @@ def describe(job: str, connection: dict) -> Optional[Description]:
     answer = _ask("describe", job, connection)
     if "steps" not in answer:
         return None
-    return Description(answer["steps"], answer["count"], answer.get("before", 0), answer.get("base_lr", 0.0), answer.get("submission", ""))
+    return Description(
+        answer["steps"],
+        answer["count"],
+        answer.get("before", 0),
+        answer.get("base_lr", 0.0),
+        answer.get("submission", ""),
+    )
 
 
 def stop(job: str, connection: dict) -> None:

@@ -27,13 +27,31 @@ def members() -> list[Any]:
 
 def say_resumed(job: str, step: int, steps: int) -> None:
     """Logs that the parameters are those of an existing job. It is a warning, since Python shows nothing lower by default."""
-    advice = "use tributary run --fresh" if os.environ.get("TRIBUTARY_RUN") == "own" else f"call tributary.delete({job!r}) first"
-    log.warning("job %r exists: resuming at step %d of %d with its parameters; to start over, %s. "
-                "The script's own variables, such as a best metric, are reset unless it loads them from a file", job, step, steps, advice)
+    advice = (
+        "use tributary run --fresh"
+        if os.environ.get("TRIBUTARY_RUN") == "own"
+        else f"call tributary.delete({job!r}) first"
+    )
+    log.warning(
+        "job %r exists: resuming at step %d of %d with its parameters; to start over, %s. "
+        "The script's own variables, such as a best metric, are reset unless it loads them from a file",
+        job,
+        step,
+        steps,
+        advice,
+    )
 
 
-def delete(job: Optional[str] = None, *, force: bool = False, nats: Optional[str] = None, join: Optional[str] = None,
-           token: Optional[str] = None, creds: Optional[str] = None, ca: Optional[str] = None) -> bool:
+def delete(
+    job: Optional[str] = None,
+    *,
+    force: bool = False,
+    nats: Optional[str] = None,
+    join: Optional[str] = None,
+    token: Optional[str] = None,
+    creds: Optional[str] = None,
+    ca: Optional[str] = None,
+) -> bool:
     """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
 
     Returns whether the job existed. This thread's optimizers of the job are closed first. While

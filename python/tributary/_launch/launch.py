@@ -15,18 +15,27 @@ from ..errors import Done, Invalid, Stopped, TributaryError
 log = logging.getLogger("tributary")
 
 # The variables that name a cluster or give access to it.
-_ACCESS = [prefix + name for prefix in ("TRIBUTARY_", "PS_") for name in ("NATS", "JOIN", "TOKEN", "GOSSIP_KEY", "CREDS", "NKEY", "CA", "HOST", "PORT")]
+_ACCESS = [
+    prefix + name
+    for prefix in ("TRIBUTARY_", "PS_")
+    for name in ("NATS", "JOIN", "TOKEN", "GOSSIP_KEY", "CREDS", "NKEY", "CA", "HOST", "PORT")
+]
 
 
 def server_program() -> str:
     """Returns the path of the Go program with the server and all commands: TRIBUTARY_PS, or the package's own."""
     if os.name == "nt":
-        raise TributaryError("Windows is not supported, Linux and macOS are: run this in the Windows Subsystem for Linux")
+        raise TributaryError(
+            "Windows is not supported, Linux and macOS are: run this in the Windows Subsystem for Linux"
+        )
     own = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bin", "tributary")
     if os.environ.get("TRIBUTARY_PS"):
         return os.path.abspath(os.environ["TRIBUTARY_PS"])
     if not os.path.exists(own):
-        raise TributaryError("this copy of the package has no server: install the wheel, or set TRIBUTARY_PS to bin/tributary of a clone (make build)")
+        raise TributaryError(
+            "this copy of the package has no server: "
+            "install the wheel, or set TRIBUTARY_PS to bin/tributary of a clone (make build)"
+        )
     return own
 
 
@@ -50,8 +59,8 @@ def interrupt_if_stopped() -> Iterator[None]:
 
 def report_ended_jobs() -> None:
     """Makes a script that ends because its job has ended exit with status 0 and at most one line, instead of a traceback."""
-    previous = (sys.excepthook)
-    own_cluster = (os.environ.get("TRIBUTARY_RUN") == "own")
+    previous = sys.excepthook
+    own_cluster = os.environ.get("TRIBUTARY_RUN") == "own"
 
     def hook(kind: type[BaseException], error: BaseException, traceback: Optional[TracebackType]) -> None:
         if type(error) is Done and hasattr(error, "job"):  # it had finished before the script came
@@ -60,17 +69,24 @@ def report_ended_jobs() -> None:
             try:
                 refuse_other_arguments(error.job, {})
             except Invalid as refusal:
-                kind = (Invalid)
-                error = (refusal.with_traceback(traceback))
+                kind = Invalid
+                error = refusal.with_traceback(traceback)
             except TributaryError:  # the job is on another cluster than the launcher's
                 pass
         if not isinstance(error, (Done, Interrupted)):
             previous(kind, error, traceback)
             return
         if isinstance(error, (Stopped, Interrupted)):  # the launcher reports the jobs of its own cluster
-            line = "" if own_cluster else f"{error}; resume it with the command that started its cluster, or with tributary resume"
+            line = (
+                ""
+                if own_cluster
+                else f"{error}; resume it with the command that started its cluster, or with tributary resume"
+            )
         elif own_cluster:  # which ends with the run, so the advice to fetch the model from it is dropped
-            line = f"{str(error).partition('; its parameters')[0]}; more steps make it longer, and tributary run --fresh starts over"
+            line = (
+                f"{str(error).partition('; its parameters')[0]}; "
+                "more steps make it longer, and tributary run --fresh starts over"
+            )
         else:
             line = str(error)
         if line and os.environ.get("TRIBUTARY_LOCAL_RANK", "0") == "0":
@@ -81,7 +97,14 @@ def report_ended_jobs() -> None:
 
 
 @contextlib.contextmanager
-def local(dir: Union[str, os.PathLike, None] = None, *, job: str = "local", ranks: int = 1, fresh: bool = False, web: bool = False) -> Iterator[str]:
+def local(
+    dir: Union[str, os.PathLike, None] = None,
+    *,
+    job: str = "local",
+    ranks: int = 1,
+    fresh: bool = False,
+    web: bool = False,
+) -> Iterator[str]:
     """Runs a broker and a parameter server on this machine for the `with` block, and returns the broker's address.
 
     Jobs in the block use this cluster, and so do processes that the block starts. `job` and `ranks` are the defaults of new jobs.
@@ -94,11 +117,22 @@ def local(dir: Union[str, os.PathLike, None] = None, *, job: str = "local", rank
     if ranks < 1:
         raise ValueError(f"ranks={ranks}: want 1 or more")
     with contextlib.ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tributary-")) if dir is None else os.fspath(dir)
+        folder = (
+            stack.enter_context(tempfile.TemporaryDirectory(prefix="tributary-")) if dir is None else os.fspath(dir)
+        )
         stack.enter_context(_variables(dict.fromkeys(_ACCESS)))
         flags = worker.flags(dir=folder, job=job, fresh=fresh and "true", web=web and "true")
         address, _, creds = stack.enter_context(_cluster(flags, keep=dir is not None)).partition(" ")
-        stack.enter_context(_variables({"TRIBUTARY_NATS": address, "TRIBUTARY_CREDS": creds or None, "TRIBUTARY_JOB": job, "TRIBUTARY_RANKS": str(ranks)}))
+        stack.enter_context(
+            _variables(
+                {
+                    "TRIBUTARY_NATS": address,
+                    "TRIBUTARY_CREDS": creds or None,
+                    "TRIBUTARY_JOB": job,
+                    "TRIBUTARY_RANKS": str(ranks),
+                }
+            )
+        )
         earlier = set(worker._live)
         try:
             yield address
@@ -110,6 +144,7 @@ def local(dir: Union[str, os.PathLike, None] = None, *, job: str = "local", rank
 @contextlib.contextmanager
 def _variables(values: dict[str, Optional[str]]) -> Iterator[None]:
     """Sets environment variables for a block. None removes a variable."""
+
     def assign(variables: dict[str, Optional[str]]) -> None:
         for name, value in variables.items():
             if value is None:
@@ -133,9 +168,15 @@ def _cluster(flags: list[str], keep: bool) -> Iterator[str]:
     """
     program = server_program()
     try:
-        child = subprocess.Popen(["tributary", "run", "--until-eof", *flags], executable=program, text=True,
-                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                 start_new_session=True)  # interrupting a cell must not end the cluster
+        child = subprocess.Popen(
+            ["tributary", "run", "--until-eof", *flags],
+            executable=program,
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            start_new_session=True,
+        )  # interrupting a cell must not end the cluster
     except OSError as e:
         raise TributaryError(f"cannot run {program}: {e.strerror}; is it the program for this machine?") from None
     with child:
@@ -146,7 +187,9 @@ def _cluster(flags: list[str], keep: bool) -> Iterator[str]:
             child.kill()
             raise
         if not address:
-            raise TributaryError(f"the local cluster did not start: {child.stderr.read().strip().removeprefix('tributary: ')}")
+            raise TributaryError(
+                f"the local cluster did not start: {child.stderr.read().strip().removeprefix('tributary: ')}"
+            )
         listener = threading.Thread(target=_log_lines, args=(child.stderr,), daemon=True)
         listener.start()
         try:

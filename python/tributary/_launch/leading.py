@@ -11,7 +11,12 @@ _INDEXES = ("TRIBUTARY_LOCAL_RANK", "RANK", "SLURM_PROCID")  # the variables in 
 
 def keep_lead(job: str, connection: dict) -> bool:
     """Takes the lead of a finished job on this machine until the process ends. Reports whether no other process has it."""
-    cluster = connection.get("nats") or connection.get("join") or os.environ.get("TRIBUTARY_NATS") or os.environ.get("TRIBUTARY_JOIN")
+    cluster = (
+        connection.get("nats")
+        or connection.get("join")
+        or os.environ.get("TRIBUTARY_NATS")
+        or os.environ.get("TRIBUTARY_JOIN")
+    )
     try:
         fcntl.lockf(_locks(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, zlib.crc32(f"{cluster} {job}".encode()))
     except OSError as e:
@@ -29,4 +34,8 @@ def leads_late(job: str, connection: dict) -> bool:
 @functools.lru_cache(maxsize=None)
 def _locks() -> int:
     """Returns an empty file in which each job has one byte to lock."""
-    return os.open(os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}.lock"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    return os.open(
+        os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}.lock"),
+        os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW,
+        0o600,
+    )

@@ -23,12 +23,18 @@ CALLS = ("CALL", "CALL_KW", "CALL_METHOD", "CALL_FUNCTION", "CALL_FUNCTION_KW")
 
 def step_follows(optimizer: Any, thread: int) -> bool:
     """Reports whether the thread is in a backward() whose next statement is the optimizer's `step()` or `step(loss=…)`."""
-    frame: Optional[types.FrameType] = sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
+    frame: Optional[types.FrameType] = (
+        sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
+    )
     while frame is not None and frame.f_code is not getattr(torch.Tensor.backward, "__code__", None):
         frame = frame.f_back
     caller = frame and frame.f_back
     path = caller and _stepped_next(caller.f_code, caller.f_lasti)
-    if not caller or not path or any(f is not None and RETRIES.intersection(f.f_code.co_names) for f in (caller, caller.f_back)):
+    if (
+        not caller
+        or not path
+        or any(f is not None and RETRIES.intersection(f.f_code.co_names) for f in (caller, caller.f_back))
+    ):
         return False
     found = caller.f_locals.get(path[0], caller.f_globals.get(path[0]))
     for name in path[1:]:
@@ -44,8 +50,8 @@ def _stepped_next(code: types.CodeType, offset: int) -> tuple[str, ...]:
         return ()
     end = next(n for n in range(2, len(rest)) if rest[n].opname not in ATTRIBUTES)
     *path, method = (i.argval for i in rest[1:end])
-    keywords = (())
-    previous = (rest[end - 1])
+    keywords = ()
+    previous = rest[end - 1]
     for n, i in enumerate(rest[end:], end):
         if i.opname == "KW_NAMES" or i.opname == "LOAD_CONST" and isinstance(i.argval, tuple):
             keywords = code.co_consts[i.arg or 0]

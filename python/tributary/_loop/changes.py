@@ -14,12 +14,13 @@ from ..model import Named, is_sharded, local, own_name, real
 
 SAMPLES = 64  # values of each tensor that are compared in every step
 # the steps of a process in which it watches copies of the model
-COPIES_FROM = (8)
-COPIES_UNTIL = (256)
+COPIES_FROM = 8
+COPIES_UNTIL = 256
 
 STORE = "to keep it in the job, pass its module as store="
 
-followed: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()  # models that followers update, and fill again after a restart
+# models that followers update, and fill again after a restart
+followed: "weakref.WeakSet[torch.nn.Module]" = weakref.WeakSet()
 
 
 class Samples:
@@ -28,31 +29,42 @@ class Samples:
     def __init__(self, tensors: Named) -> None:
         self.tensors = tensors
         self._addresses: list[int] = []
-        self._views: dict[tuple, dict[str, torch.Tensor]] = {}  # by device and type, so that one call copies all of them
+        # by device and type, so that one call copies all of them
+        self._views: dict[tuple, dict[str, torch.Tensor]] = {}
         self.remember()
 
     def _take(self) -> list[torch.Tensor]:
         addresses = [local(t).data_ptr() for t in self.tensors.values()]
         if addresses != self._addresses:
-            self._addresses = (addresses)
-            self._views = ({})
+            self._addresses = addresses
+            self._views = {}
             for name, t in self.tensors.items():
                 self._views.setdefault((t.device, t.dtype), {})[name] = _sample(t)
         return [torch.cat(list(views.values())) for views in self._views.values()]
 
     def remember(self) -> None:
         """Makes the present values those that `changed` compares with."""
-        self._values = (self._take())
-        self._layout = (self._views)
+        self._values = self._take()
+        self._layout = self._views
 
     def changed(self, exact: bool) -> list[str]:
         """Returns the names of the tensors that have other values now. Unless `exact`, rounding errors do not count."""
         now = self._take()
-        if len(now) == len(self._values) and all(a.dtype == b.dtype and a.device == b.device and torch.equal(a, b) for a, b in zip(now, self._values)):
+        if len(now) == len(self._values) and all(
+            a.dtype == b.dtype and a.device == b.device and torch.equal(a, b) for a, b in zip(now, self._values)
+        ):
             return []
-        before = {name: x for views, values in zip(self._layout.values(), self._values)
-                  for name, x in zip(views, values.split([len(v) for v in views.values()]))}
-        return [name for views in self._views.values() for name, x in views.items() if name in before and _differs(x, before[name], exact)]
+        before = {
+            name: x
+            for views, values in zip(self._layout.values(), self._values)
+            for name, x in zip(views, values.split([len(v) for v in views.values()]))
+        }
+        return [
+            name
+            for views in self._views.values()
+            for name, x in views.items()
+            if name in before and _differs(x, before[name], exact)
+        ]
 
 
 def _sample(t: torch.Tensor) -> torch.Tensor:
@@ -61,12 +73,17 @@ def _sample(t: torch.Tensor) -> torch.Tensor:
     t = t.permute(sorted(range(t.dim()), key=t.stride, reverse=True))
     while not t.is_contiguous() and t.dim() > 1:
         t = t[0]
-    return (t if t.dim() == 1 else t.view(-1))[::t.numel() // SAMPLES | 1]
+    return (t if t.dim() == 1 else t.view(-1))[:: t.numel() // SAMPLES | 1]
 
 
 def _can_sample(t: torch.Tensor) -> bool:
     t = local(t)
-    plain = type(t) in (torch.Tensor, torch.nn.Parameter) and t.layout == torch.strided and not t.is_quantized and not t.is_meta
+    plain = (
+        type(t) in (torch.Tensor, torch.nn.Parameter)
+        and t.layout == torch.strided
+        and not t.is_quantized
+        and not t.is_meta
+    )
     return plain and (t.element_size() > 1 or not t.is_floating_point())  # torch cannot compare float8
 
 
@@ -93,9 +110,9 @@ def near(a: torch.Tensor, b: torch.Tensor) -> bool:
 def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
     """Returns the lower and upper bound if a parameter has the job's values after a clamp. A bound that changed nothing is empty."""
     p = p.detach()
-    x = (x.to(p.device, p.dtype))
-    least = (p.min())
-    most = (p.max())
+    x = x.to(p.device, p.dtype)
+    least = p.min()
+    most = p.max()
     if not torch.equal(p, x.clamp(least, most)):
         return None
     if p.numel() == 1:  # any change of it looks like a clamp
@@ -105,13 +122,13 @@ def _bounds(p: torch.Tensor, x: torch.Tensor) -> Optional[list[str]]:
 
 def _box(optimizer: Any) -> Optional[str]:
     """Returns the value of `project` if the parameters are the job's values after a clamp."""
-    low = ("LOW")
-    high = ("HIGH")
+    low = "LOW"
+    high = "HIGH"
     for bounds in sum(optimizer._compare(_bounds), []):
         if bounds is None:
             return None
-        low = (bounds[0] or low)
-        high = (bounds[1] or high)
+        low = bounds[0] or low
+        high = bounds[1] or high
     return None if (low, high) == ("LOW", "HIGH") else f"box {low} {high}"
 
 
@@ -123,9 +140,14 @@ def stored_tensors(model: torch.nn.Module, store: Any) -> Named:
         if not isinstance(part, (torch.nn.Module, torch.Tensor)):
             raise Invalid(f"store= has a {type(part).__name__}: want modules or tensors of the model")
         saved = part.state_dict(keep_vars=True).values() if isinstance(part, torch.nn.Module) else [part]
-        for t in (t for t in saved if isinstance(t, torch.Tensor) and t.numel() and (is_sharded(t) or torch.isfinite(t).all())):
+        for t in (
+            t for t in saved if isinstance(t, torch.Tensor) and t.numel() and (is_sharded(t) or torch.isfinite(t).all())
+        ):
             if id(t) not in names:
-                raise Invalid("store= has a tensor that is not the model's: pass a module that has both, such as torch.nn.ModuleList([model, ema])")
+                raise Invalid(
+                    "store= has a tensor that is not the model's: "
+                    "pass a module that has both, such as torch.nn.ModuleList([model, ema])"
+                )
             out[names[id(t)]] = t
     return out
 
@@ -147,7 +169,9 @@ class Changes:
         own.update({name: t for name, t in kept.items() if isinstance(t, torch.nn.Parameter)})
         watches = optimizer._checks_changes
         self._local = Samples({name: t for name, t in own.items() if _can_sample(t) and optimizer._runs_backward})
-        self._trained = Samples({name: p for name, p in zip(self._names, optimizer._parameters) if _can_sample(p) and watches})
+        self._trained = Samples(
+            {name: p for name, p in zip(self._names, optimizer._parameters) if _can_sample(p) and watches}
+        )
         self._renormalizes = any(getattr(m, "max_norm", None) is not None for m in model.modules())
         self._versions: list[int] = []
         self._buffer_versions: list[int] = []
@@ -173,15 +197,18 @@ class Changes:
             if now is not known:
                 self._slots[name] = buffers, key, self._adopt(name, buffers, key, now)
         for name, i in self._index.items():
-            here = (tuple(real(o._tensors[i]).shape))
-            there = (self._shapes[name])
+            here = tuple(real(o._tensors[i]).shape)
+            there = self._shapes[name]
             if here != there:
-                raise Invalid(f"job {o.job!r}: the buffer {name} has changed its shape from {there} to {here}: run one forward pass before "
-                              "you make the optimizer, and start over with tributary run --fresh or tributary.delete(job)")
+                raise Invalid(
+                    f"job {o.job!r}: the buffer {name} has changed its shape from {there} to {here}: "
+                    "run one forward pass before you make the optimizer, "
+                    "and start over with tributary run --fresh or tributary.delete(job)"
+                )
 
     def _adopt(self, name: str, buffers: Any, key: str, now: Optional[torch.Tensor]) -> Optional[torch.Tensor]:
-        o = (self._o)
-        i = (self._index.get(name))
+        o = self._o
+        i = self._index.get(name)
         if i is None and name in self._local.tensors and now is not None and _can_sample(now):
             self._local.tensors[name] = now
         elif i is None or now is None or now.shape != o._tensors[i].shape:
@@ -194,8 +221,13 @@ class Changes:
 
     def _warn_of_buffer(self, name: str) -> None:
         if self._o._runs_backward:
-            self._o._once("job %r does not store what the loop writes to the buffer %s, so a restart resets it: give the buffer its shape and finite values "
-                          "before you make the optimizer, as one forward pass may do, or register it with persistent=False", self._o.job, name)
+            self._o._once(
+                "job %r does not store what the loop writes to the buffer %s, so a restart resets it: "
+                "give the buffer its shape and finite values before you make the optimizer, "
+                "as one forward pass may do, or register it with persistent=False",
+                self._o.job,
+                name,
+            )
 
     @torch.no_grad()
     def reset_buffers(self) -> None:
@@ -210,8 +242,8 @@ class Changes:
         """Keeps what the loop has written to buffers since the last step, unless the job advances within the block."""
         o = self._o
         self.find_buffers()
-        version = (o.version)
-        saved = ([t.detach().clone() for t in o._buffers])
+        version = o.version
+        saved = [t.detach().clone() for t in o._buffers]
         yield
         for t, x in zip(o._buffers, saved if o.version == version else ()):
             t.detach().copy_(x)
@@ -223,10 +255,12 @@ class Changes:
         self.find_buffers()
         versions = [t._version for t in o._buffers]
         if self._begun_with is None:
-            changed = versions != self._buffer_versions  # then any may have changed: torch does not count all writes of batch norm
+            # then any may have changed: torch does not count all writes of batch norm
+            changed = versions != self._buffer_versions
             self._begun_with = {i: o._tensors[i].clone() for i in (self._index.values() if changed else self.stored)}
             return
-        if o._site.size == 1 and o._installed is not None and (o._due.step, o._due.phase) == (0, 0):  # the code after step() has run before any update
+        # the code after step() has run before any update
+        if o._site.size == 1 and o._installed is not None and (o._due.step, o._due.phase) == (0, 0):
             o._install(o._work._arrays)
         elif o._site.size == 1 and versions != self._buffer_versions:
             self.reset_buffers()
@@ -239,15 +273,24 @@ class Changes:
         the model has run, and may have changed some of them itself."""
         o = self._o
         written = [p._version != v for p, v in zip(o._parameters, self._versions)]
-        if not o._site.any(any(written) and (not late or all(written) and not self._renormalizes)) or all(map(all, o._compare(near))):
+        if not o._site.any(any(written) and (not late or all(written) and not self._renormalizes)) or all(
+            map(all, o._compare(near))
+        ):
             return
         box = _box(o)
         if o._due.step == 0 and not o._pushed and not (box and late):
             o._begun = None  # a notebook's cell that is run again hears it again
-            raise TributaryError(f"job {o.job!r} began with the values that the model had when the optimizer was made, and they were changed since: "
-                                 "load weights first, then make the optimizer, with another job name or after tributary.delete(job)")
+            raise TributaryError(
+                f"job {o.job!r} began with the values that the model had when the optimizer was made, "
+                "and they were changed since: load weights first, then make the optimizer, "
+                "with another job name or after tributary.delete(job)"
+            )
         if not box:
-            o._once("job %r: the parameters are the servers', and what was loaded into the model or changed there since the last step is dropped", o.job)
+            o._once(
+                "job %r: the parameters are the servers', "
+                "and what was loaded into the model or changed there since the last step is dropped",
+                o.job,
+            )
         elif o._due.step or late:
             self._warn_of_clamp(box)
         if o._site.size == 1:
@@ -259,8 +302,13 @@ class Changes:
 
     def _warn_of_clamp(self, box: str) -> None:
         self._trained = Samples({})
-        self._o._once("job %r: the loop clamps the parameters, which does not change them on the servers: for that, start a new job "
-                      "with settings={\"optimizer\": {\"project\": \"%s\"}}", self._o.job, box)
+        self._o._once(
+            "job %r: the loop clamps the parameters, which does not change them on the servers: "
+            "for that, start a new job "
+            'with settings={"optimizer": {"project": "%s"}}',
+            self._o.job,
+            box,
+        )
 
     @torch.no_grad()
     def check(self) -> None:
@@ -275,8 +323,8 @@ class Changes:
             self._check_copies()
 
     def _check_trained(self) -> None:
-        o = (self._o)
-        changed = (self._trained.changed(exact=False))
+        o = self._o
+        changed = self._trained.changed(exact=False)
         thorough = self._checks > 1 and not self._checks & (self._checks - 1)  # samples can miss a change of few values
         if not thorough and not o._site.any(bool(changed)):
             return
@@ -287,8 +335,13 @@ class Changes:
             self._warn_of_clamp(box)
         elif changed:
             self._trained = Samples({})
-            o._once("job %r: the loop or the model writes to the parameter %s, and the next update from the servers drops that: compute the changed "
-                    "weight in forward(), as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project", o.job, changed[0])
+            o._once(
+                "job %r: the loop or the model writes to the parameter %s, "
+                "and the next update from the servers drops that: compute the changed weight in forward(), "
+                "as torch.nn.utils.parametrize does, or constrain it with the job's optimizer.project",
+                o.job,
+                changed[0],
+            )
 
     def _check_local(self) -> None:
         changed = self._local.changed(exact=True)
@@ -300,41 +353,69 @@ class Changes:
         if name in self._slots:
             self._warn_of_buffer(name)
         elif name:
-            self._o._once("job %r: the loop changes %s, which the job does not train, so a restart resets it: %s", self._o.job, name, STORE)
+            self._o._once(
+                "job %r: the loop changes %s, which the job does not train, so a restart resets it: %s",
+                self._o.job,
+                name,
+                STORE,
+            )
 
     def _check_copies(self) -> None:
         """Looks for a moving average outside of the model: a module of its class that changes without gradients."""
         o = self._o
         if self._checks == COPIES_FROM:
-            shapes = ([p.shape for p in o._model.parameters()])
-            known = ({id(m) for m in o._model.modules()})
+            shapes = [p.shape for p in o._model.parameters()]
+            known = {id(m) for m in o._model.modules()}
             cls = type(o._model)  # fully_shard makes a new subclass for each module
-            kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__] if o._site.sharded else [cls]
+            kinds = (
+                [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__]
+                if o._site.sharded
+                else [cls]
+            )
             twins = [m for m in gc.get_referrers(*kinds) if type(m) in kinds and id(m) not in known]
-            firsts = [list(m.parameters())[0] for m in twins if shapes and "_modules" in vars(m) and [p.shape for p in m.parameters()] == shapes]
-            self._copies = [(weakref.ref(p), _sample(p).clone()) for p in firsts if _can_sample(p) and is_sharded(p) == o._site.sharded]  # not gathered copies
+            firsts = [
+                list(m.parameters())[0]
+                for m in twins
+                if shapes and "_modules" in vars(m) and [p.shape for p in m.parameters()] == shapes
+            ]
+            # not gathered copies
+            self._copies = [
+                (weakref.ref(p), _sample(p).clone())
+                for p in firsts
+                if _can_sample(p) and is_sharded(p) == o._site.sharded
+            ]
         for ref, before in self._copies:
             p = ref()
             if p is not None and p.grad is None and _differs(_sample(p), before, exact=True):
                 self._copies = [copy for copy in self._copies if copy[0] is not ref]
-                if id(p) not in _trained_in_jobs() and not any(p is q for model in followed for q in model.parameters()):
-                    o._once("job %r: the loop changes a copy of the model, such as a moving average, and a restart resets it: to keep it in the job, "
-                            "pass torch.nn.ModuleList([model, copy]) as the model, and store=copy", o.job)
+                if id(p) not in _trained_in_jobs() and not any(
+                    p is q for model in followed for q in model.parameters()
+                ):
+                    o._once(
+                        "job %r: the loop changes a copy of the model, such as a moving average, "
+                        "and a restart resets it: to keep it in the job, pass torch.nn.ModuleList([model, "
+                        "copy]) as the model, and store=copy",
+                        o.job,
+                    )
 
     def close(self) -> None:
         """Frees the views, which keep the memory of replaced tensors alive."""
-        self._trained = (Samples({}))
-        self._local = (Samples({}))
+        self._trained = Samples({})
+        self._local = Samples({})
 
 
 def _buffer_slots(model: torch.nn.Module) -> dict[str, tuple[Any, str, Optional[torch.Tensor]]]:
     """Returns the buffers of the state_dict by name: the dictionary and key under which a module has each, and its present tensor."""
     tables = {id(m) for table in job_modules(model).values() for m in table.modules()}
-    slots = ({})
-    seen = (set())
+    slots = {}
+    seen = set()
     for prefix, module in model.named_modules():
         for key, t in module._buffers.items():
-            if id(module) not in tables and key not in module._non_persistent_buffers_set and (t is None or id(t) not in seen):
+            if (
+                id(module) not in tables
+                and key not in module._non_persistent_buffers_set
+                and (t is None or id(t) not in seen)
+            ):
                 seen.add(id(t))
                 slots[own_name(f"{prefix}.{key}" if prefix else key)] = module._buffers, key, t
     return slots

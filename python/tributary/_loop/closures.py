@@ -20,19 +20,25 @@ FROM_GRAPH = {"hvp", "grad_kd", "hess_grad"}  # the queries that are answered fr
 
 def refusal(rule: str) -> Invalid:
     """Returns the error for a step without a closure."""
-    return Invalid(f"the rule {rule} computes the loss of a batch more than once, so step() needs a closure:\n"
-                   "    def closure(): opt.zero_grad(); loss = loss_fn(model(x), y); loss.backward(); return loss\n"
-                   "    opt.step(closure)")
+    return Invalid(
+        f"the rule {rule} computes the loss of a batch more than once, so step() needs a closure:\n"
+        "    def closure(): opt.zero_grad(); loss = loss_fn(model(x), y); loss.backward(); return loss\n"
+        "    opt.step(closure)"
+    )
 
 
 def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:
     """Returns the groups without `maximize`, and the names of the parameters that had it. The rule sgd maximizes by itself."""
     names = {id(p): n for n, p in named.items()}
-    kept = ([])
-    rivals = ([])
+    kept = []
+    rivals = []
     for g in groups:
         if g.get("maximize") and g.get("rule", rule) != "sgd":
-            params = [g["params"]] if isinstance(g["params"], torch.Tensor) else [p[1] if isinstance(p, tuple) else p for p in g["params"]]
+            params = (
+                [g["params"]]
+                if isinstance(g["params"], torch.Tensor)
+                else [p[1] if isinstance(p, tuple) else p for p in g["params"]]
+            )
             rivals += [names[id(p)] for p in params if id(p) in names]
             g = {**g, "params": params, "maximize": False}
         kept.append(g)
@@ -44,8 +50,8 @@ class RandomState:
 
     def __init__(self, generators: Sequence[Any]) -> None:
         self._torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
-        self._numpy = (np.random.get_state())
-        self._python = (random.getstate())
+        self._numpy = np.random.get_state()
+        self._python = random.getstate()
 
     def restore(self) -> None:
         """Makes the generators draw the same numbers again."""
@@ -60,8 +66,8 @@ class FullPass:
 
     def __init__(self, weights: Sequence[float]) -> None:
         self._weights = weights
-        self.batches = (0)
-        self.loss = (0.0)
+        self.batches = 0
+        self.loss = 0.0
         self.gradients: list[Optional[torch.Tensor]] = []
 
     @property
@@ -115,9 +121,9 @@ class Closure:
     """The closure of one call of step(). Every run of it sees the same random numbers."""
 
     def __init__(self, optimizer: Any, function: Callable[[], Any], full: Optional[Callable[[], Any]]) -> None:
-        self._o = (optimizer)
-        self._function = (function)
-        self._full = (full)
+        self._o = optimizer
+        self._function = function
+        self._full = full
         self._random = RandomState(optimizer._generators)
         self._parameters: list[torch.Tensor] = optimizer._parameters
         self.unused: list[int] = []  # the indexes of the tensors without any derivative in the last derivation
@@ -143,13 +149,17 @@ class Closure:
 
     def derive(self) -> Any:
         """Computes all that the rule needs from the rank that is due, and returns the loss at the work's parameters."""
-        o = (self._o)
-        losses = ([])
-        used = (set())
+        o = self._o
+        losses = []
+        used = set()
         with self._moved(lambda: o._work._arrays()) if o._due.phase else contextlib.nullcontext():
             query = o._site.first(lambda: o.session._query(o._left[0]))
             while query:
-                with self._moved(lambda: o.session._views(query["params"])) if query.get("moved") else contextlib.nullcontext():
+                with (
+                    self._moved(lambda: o.session._views(query["params"]))
+                    if query.get("moved")
+                    else contextlib.nullcontext()
+                ):
                     loss, gradients = self._answer(query)
                     self._write(query["out"], gradients)
                 losses.append(loss)
@@ -164,8 +174,8 @@ class Closure:
         """Gives the model other values within the block. What the block does to buffers, such as running means, is undone."""
         o = self._o
         o._changes.find_buffers()
-        saved = ([t.detach().clone() for t in o._tensors])
-        evaluated = (o._evaluated)
+        saved = [t.detach().clone() for t in o._tensors]
+        evaluated = o._evaluated
         try:
             o._install(values)
             yield
@@ -179,8 +189,8 @@ class Closure:
 
     def _write(self, region: int, gradients: Gradients) -> None:
         """Copies a derivative, and the values of the buffers, into the worker's memory."""
-        o = (self._o)
-        remaining = (iter(gradients))
+        o = self._o
+        remaining = iter(gradients)
         o._changes.find_buffers()
         if o.session is None:
             return
@@ -192,8 +202,8 @@ class Closure:
                 to.copy_(real(x.to_dense() if x.is_sparse else x))
 
     def _answer(self, query: dict) -> tuple[Any, Gradients]:
-        what = (query["what"])
-        needs = (set(self._o._due.needs))
+        what = query["what"]
+        needs = set(self._o._due.needs)
         if what == "grad":
             return self._run(self._function, set() if query.get("moved") else needs & FROM_GRAPH)
         if what == "full_grad":
@@ -216,7 +226,11 @@ class Closure:
             if "hvp" in needs:
                 stack.enter_context(_differentiable_attention())
             if "hess_grad" in needs:
-                stack.callback(self._o._model.register_forward_hook(lambda module, inputs, output: self._outputs.append(_logits(output))).remove)
+                stack.callback(
+                    self._o._model.register_forward_hook(
+                        lambda module, inputs, output: self._outputs.append(_logits(output))
+                    ).remove
+                )
             if needs:
                 stack.enter_context(keeper)
             loss = function()
@@ -227,23 +241,34 @@ class Closure:
                 return loss.detach(), self._mean(self._differentiate([(loss, None)]))
             if all(p.grad is None for p in self._parameters):
                 if not getattr(loss, "requires_grad", False):
-                    raise Invalid("the closure left no gradients: run the model in it, call loss.backward() and return the loss")
+                    raise Invalid(
+                        "the closure left no gradients: run the model in it, call loss.backward() and return the loss"
+                    )
                 loss.backward()
         self._roots = keeper.roots or [(loss, None)]
         return loss.detach() if isinstance(loss, torch.Tensor) else loss, [p.grad for p in self._parameters]
 
     def _check_two_losses(self, task: Any) -> None:
         if not all(isinstance(x, torch.Tensor) and x.numel() == 1 for x in (task, self._second)):
-            raise Invalid(f"the rule {self._o._rule} needs the gradients of two losses: end the closure with return task_loss, distillation_loss")
+            raise Invalid(
+                f"the rule {self._o._rule} needs the gradients of two losses: "
+                "end the closure with return task_loss, distillation_loss"
+            )
 
-    def _differentiate(self, roots: Sequence[tuple[Any, Optional[torch.Tensor]]], create_graph: bool = False) -> Gradients:
+    def _differentiate(
+        self, roots: Sequence[tuple[Any, Optional[torch.Tensor]]], create_graph: bool = False
+    ) -> Gradients:
         """Returns the gradients of some tensors, each with its weights, without touching the parameters' grad."""
         roots = [(y, weights) for y, weights in roots if getattr(y, "requires_grad", False)]
         trained = [p for p in self._parameters if p.requires_grad]
         if not roots:
             return [None] * len(self._parameters)
         outputs, weights = zip(*roots)
-        found = iter(torch.autograd.grad(outputs, trained, weights, retain_graph=True, create_graph=create_graph, allow_unused=True))
+        found = iter(
+            torch.autograd.grad(
+                outputs, trained, weights, retain_graph=True, create_graph=create_graph, allow_unused=True
+            )
+        )
         return [next(found) if p.requires_grad else None for p in self._parameters]
 
     def _mean(self, gradients: Gradients) -> Gradients:
@@ -273,10 +298,14 @@ class Closure:
         outputs = self._outputs if self._second is None else [self._second]
         outputs = [x for x in outputs if isinstance(x, torch.Tensor) and x.requires_grad]
         if not outputs or any(x.dim() == 0 or x.shape[-1] < 2 for x in outputs):
-            raise Invalid(f"the rule {self._o._rule} samples labels from the model's logits, and the closure has computed none: "
-                          "end it with return loss, logits, with two or more classes in the last dimension")
+            raise Invalid(
+                f"the rule {self._o._rule} samples labels from the model's logits, and the closure has computed none: "
+                "end it with return loss, logits, with two or more classes in the last dimension"
+            )
         logits = torch.cat([x.reshape(-1, x.shape[-1]) for x in outputs]).float()
-        uniform = torch.rand(len(logits), 1, generator=torch.Generator().manual_seed(seed + self._o._site.me)).to(logits.device)
+        uniform = torch.rand(len(logits), 1, generator=torch.Generator().manual_seed(seed + self._o._site.me)).to(
+            logits.device
+        )
         labels = (logits.detach().softmax(1).cumsum(1) < uniform).sum(1).clamp(max=logits.shape[1] - 1)
         return torch.nn.functional.cross_entropy(logits, labels)
 
@@ -285,6 +314,8 @@ class Closure:
             return self._run(self._full)
         full = self._o._full_pass
         if full is None:
-            raise Invalid(f"the rule {self._o._rule} needs the gradient over all examples of a rank: call step() after each batch of opt.loader(dataset), "
-                          "or pass a closure for them as opt.step(closure, full=…)")
+            raise Invalid(
+                f"the rule {self._o._rule} needs the gradient over all examples of a rank: call step() after each "
+                "batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
+            )
         return torch.tensor(full.loss), full.gradients

@@ -9,7 +9,9 @@ from ..batches import Loader, Position, has_index, refuse_order, shuffled
 from ..errors import Invalid
 
 
-def epoch_steps(dataset: Any, batch_size: int = 32, ranks: Optional[int] = None, *, accumulate: int = 1, drop_last: bool = False) -> int:
+def epoch_steps(
+    dataset: Any, batch_size: int = 32, ranks: Optional[int] = None, *, accumulate: int = 1, drop_last: bool = False
+) -> int:
     """Returns the steps of one epoch of `Optimizer.epochs` over a data set, or over so many examples.
 
     `ranks` defaults to the launcher's, as in a new job. Each process of a process group counts as a rank here.
@@ -27,22 +29,29 @@ def epoch_steps(dataset: Any, batch_size: int = 32, ranks: Optional[int] = None,
 class Epochs(Loader):
     """Iterates over (epoch, batches). The job's step alone decides the epoch, and the batches within it."""
 
-    def __init__(self, optimizer: Any, dataset: Any, batch_size: int, accumulate: int, drop_last: bool, seed: int, options: dict) -> None:
+    def __init__(
+        self, optimizer: Any, dataset: Any, batch_size: int, accumulate: int, drop_last: bool, seed: int, options: dict
+    ) -> None:
         if not has_index(dataset):
-            raise TypeError(f"epochs() wants a data set with a length and an index, not a {type(dataset).__name__}: "
-                            "pass the data set itself, or read a stream with opt.loader")
+            raise TypeError(
+                f"epochs() wants a data set with a length and an index, not a {type(dataset).__name__}: "
+                "pass the data set itself, or read a stream with opt.loader"
+            )
         self._shuffle = options.pop("shuffle", True)
         refuse_order(options, "epochs")
-        self.steps = epoch_steps(dataset, batch_size, optimizer.ranks * optimizer._site.size, accumulate=accumulate, drop_last=drop_last)
+        self.steps = epoch_steps(
+            dataset, batch_size, optimizer.ranks * optimizer._site.size, accumulate=accumulate, drop_last=drop_last
+        )
         super().__init__(optimizer, dataset, batch_size, seed, options, accumulate)
         self.ends = 0  # how often the loop has completed the body of an epoch
         # the step at which this data set began, and the number of the epoch there
-        self._origin = (0)
-        self._first = (0)
+        self._origin = 0
+        self._first = 0
         self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
         self._leads: Optional[bool] = None  # whether this process led in its last unit
         self._fetcher: list = []  # is shared by all epochs, so that loader processes live on
-        # The last step shares what is left among its batches. If they would have under two examples, the step before takes part.
+        # The last step shares what is left among its batches. If they would have under two examples, the step before
+        # takes part.
         self._batches = optimizer.ranks * optimizer._site.size * accumulate
         left = len(dataset) - (self.steps - 1) * self._batches * batch_size
         short = self.steps > 1 and self._batches > 1 and left < 2 * self._batches
@@ -54,14 +63,14 @@ class Epochs(Loader):
 
     def position(self) -> Position:
         o = self.optimizer
-        notes = (o._notes.due(o))
-        shape = ([len(self.dataset), self.size, self.steps])
+        notes = o._notes.due(o)
+        shape = [len(self.dataset), self.size, self.steps]
         entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0})
         if entry["shape"] != shape:  # other data begin with a whole epoch
             begun = -(-(o._due.step - entry["origin"]) // entry["shape"][-1])
             entry.update(shape=shape, origin=o._due.step, first=entry["first"] + begun)
-        self._origin = (entry["origin"])
-        self._first = (entry["first"])
+        self._origin = entry["origin"]
+        self._first = entry["first"]
         return Position(self._origin, self.every)
 
     def _slice(self, rank: int, step: int, k: int, process: int) -> tuple[int, int]:
@@ -71,15 +80,15 @@ class Epochs(Loader):
         whole = (self.steps - self._shared) * self._batches
         if i < whole:
             return i * self.size, (i + 1) * self.size
-        start = (whole * self.size)
-        parts = (self._shared * self._batches)
+        start = whole * self.size
+        parts = self._shared * self._batches
         left = max(parts, len(self.dataset) - start)
         return start + (i - whole) * left // parts, start + (i - whole + 1) * left // parts
 
     def indices(self, rank: int, step: int, k: int, position: Optional[Position] = None) -> list[int]:
         lap, k = divmod(k, self.every)
-        epoch = (self.epoch_of(step))
-        n = (len(self.dataset))
+        epoch = self.epoch_of(step)
+        n = len(self.dataset)
         if self._shuffled[0] != epoch:
             self._shuffled = epoch, shuffled(self.seed, epoch, n) if self._shuffle else np.arange(n)
         order = shuffled(self.seed + lap * 1_000_003, epoch, n) if lap else self._shuffled[1]
@@ -87,28 +96,38 @@ class Epochs(Loader):
 
     def begin_unit(self) -> None:
         """Weighs the rank by its examples in the steps whose batches are not whole."""
-        o = (self.optimizer)
-        n = (len(self.dataset))
-        rank = (o._left[0])
-        step = (o._due.step)
+        o = self.optimizer
+        n = len(self.dataset)
+        rank = o._left[0]
+        step = o._due.step
         self._note_lead(step)
         if o.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
-            parts = (self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size))
+            parts = (
+                self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size)
+            )
             o._examples = sum(end - start for start, end in parts if start < n)
 
     def _note_lead(self, step: int) -> None:
         """Says what a process lacks that takes the lead from another one."""
-        o = (self.optimizer)
-        led = (self._leads)
-        self._leads = (self.optimizer.leads)
+        o = self.optimizer
+        led = self._leads
+        self._leads = self.optimizer.leads
         if led or not o.leads or not step:
             return
         if led is not None:
-            o._once("job %r: this process leads from step %d on, without the variables that the last one changed under if opt.leads, "
-                    "such as a best metric: keep them in a file, or compute them in every process", o.job, step)
+            o._once(
+                "job %r: this process leads from step %d on, without the variables that the last one changed under "
+                "if opt.leads, such as a best metric: keep them in a file, or compute them in every process",
+                o.job,
+                step,
+            )
         if (step - self._origin) % self.steps == 0 and not o._notes.extended_at(step):
-            o._once("job %r: the code after the batches of epoch %d, such as its validation, may not have run in a leading process, "
-                    "and is not repeated", o.job, self.epoch_of(step) - 1)
+            o._once(
+                "job %r: the code after the batches of epoch %d, such as its validation, "
+                "may not have run in a leading process, and is not repeated",
+                o.job,
+                self.epoch_of(step) - 1,
+            )
 
     def due_epoch(self) -> Optional[int]:
         """Returns the epoch of the work that is due, or None if the job has ended."""
@@ -133,15 +152,21 @@ class Epochs(Loader):
         while epoch is not None:
             turn = o._turn
             yield epoch, Epoch(self, epoch)
-            before = (epoch)
-            epoch = (self.due_epoch())
-            self.ends = (self.ends + 1)
+            before = epoch
+            epoch = self.due_epoch()
+            self.ends = self.ends + 1
             if epoch == before and o._turn == turn:
-                raise Invalid(f"job {o.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with its steps: "
-                              "call opt.step() for its batches, or end the job with opt.stop()")
+                raise Invalid(
+                    f"job {o.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with its steps: "
+                    "call opt.step() for its batches, or end the job with opt.stop()"
+                )
             if epoch == before:
-                o._once("job %r: the loop left epoch %d before its end, so the epoch continues: "
-                        "shorten epochs with torch.utils.data.Subset, or end the job with opt.stop()", o.job, epoch)
+                o._once(
+                    "job %r: the loop left epoch %d before its end, so the epoch continues: "
+                    "shorten epochs with torch.utils.data.Subset, or end the job with opt.stop()",
+                    o.job,
+                    epoch,
+                )
         self._fetcher.clear()
         self.end()
 
@@ -149,19 +174,26 @@ class Epochs(Loader):
         o = self.optimizer
         whole, rest = divmod(o.steps - self._origin, self.steps)
         if rest and o.leads:
-            o._once("job %r ends after %d of the %d steps of epoch %d: for whole epochs pass steps=%d, which tributary.epoch_steps(…) helps to compute",
-                    o.job, rest, self.steps, self._first + whole, self._origin + (whole + 1) * self.steps)
+            o._once(
+                "job %r ends after %d of the %d steps of epoch %d: "
+                "for whole epochs pass steps=%d, which tributary.epoch_steps(…) helps to compute",
+                o.job,
+                rest,
+                self.steps,
+                self._first + whole,
+                self._origin + (whole + 1) * self.steps,
+            )
 
 
 class Epoch:
     """The batches of one epoch that are due in this process. `dataset` and `batch_size` are as in a DataLoader."""
 
     def __init__(self, epochs: Epochs, number: int) -> None:
-        self.dataset = (epochs.dataset)
-        self.batch_size = (epochs.size)
-        self._epochs = (epochs)
-        self._number = (number)
-        self._length = (epochs.batches_left())
+        self.dataset = epochs.dataset
+        self.batch_size = epochs.size
+        self._epochs = epochs
+        self._number = number
+        self._length = epochs.batches_left()
 
     def __len__(self) -> int:
         return self._length
@@ -172,5 +204,9 @@ class Epoch:
     def __iter__(self) -> Iterator:
         if not self._lasts() and not self._epochs.optimizer._stopping:
             o = self._epochs.optimizer
-            o._once("job %r: epoch %d is over, so a second pass over its batches is empty: to evaluate, use a DataLoader", o.job, self._number)
+            o._once(
+                "job %r: epoch %d is over, so a second pass over its batches is empty: to evaluate, use a DataLoader",
+                o.job,
+                self._number,
+            )
         return self._epochs.batches(self._lasts, self._epochs._fetcher)

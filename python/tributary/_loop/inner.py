@@ -7,7 +7,19 @@ from typing import Any, Callable, Iterable, Optional
 import torch
 
 # Keys of a parameter group that torch's optimizers and schedulers set. An optimizer may keep state under other keys.
-HYPER_PARAMETERS = {"lr", "betas", "momentum", "eps", "weight_decay", "initial_lr", "max_lr", "min_lr", "max_momentum", "base_momentum", "swa_lr"}
+HYPER_PARAMETERS = {
+    "lr",
+    "betas",
+    "momentum",
+    "eps",
+    "weight_decay",
+    "initial_lr",
+    "max_lr",
+    "min_lr",
+    "max_momentum",
+    "base_momentum",
+    "swa_lr",
+}
 
 
 class InnerOptimizers:
@@ -17,14 +29,19 @@ class InnerOptimizers:
     def __init__(self, inner: Any, parameters: Iterable[torch.Tensor]) -> None:
         self.optimizers = optimizers_of(inner)
         if not self.optimizers or not all(hasattr(o, "param_groups") and hasattr(o, "step") for o in self.optimizers):
-            raise TypeError(f"inner is a {type(inner).__name__}: want a torch optimizer or a list of them, as in DiLoCo(model, inner, job, …)")
+            raise TypeError(
+                f"inner is a {type(inner).__name__}: want a torch optimizer or a list of them, as in DiLoCo(model, "
+                "inner, job, …)"
+            )
         if len({id(o) for o in self.optimizers}) < len(self.optimizers):
             raise ValueError("inner has the same optimizer twice: list each one once")
         trained = {id(p) for p in parameters}
         for o in self.optimizers:
             if trained.isdisjoint(id(p) for g in o.param_groups for p in g["params"]):
-                raise ValueError("the inner optimizer has none of the model's parameters, so its steps would not reach the job: "
-                                 "make it from model.parameters()")
+                raise ValueError(
+                    "the inner optimizer has none of the model's parameters, so its steps would not reach the job: "
+                    "make it from model.parameters()"
+                )
         self._originals: list[Callable] = []
         self._stepped: set[int] = set()  # the optimizers that have stepped in the present inner step
 
@@ -34,9 +51,16 @@ class InnerOptimizers:
             if hasattr(o.step, "tributary_owner"):
                 o.step.tributary_owner.close()
 
-    def hook(self, owner: Any, before: Callable[[], None], after: Callable[[], None], skipped: Callable[[], None] = lambda: None) -> None:
+    def hook(
+        self,
+        owner: Any,
+        before: Callable[[], None],
+        after: Callable[[], None],
+        skipped: Callable[[], None] = lambda: None,
+    ) -> None:
         """Calls before() ahead of every step(), after() when an inner step is complete, and
         skipped() when a framework has left all parameters as they were."""
+
         def hooked(index: int, original: Callable) -> Callable:
             def step(optimizer: Any, *args: Any, **kwargs: Any) -> Any:
                 if not self._originals:  # a scheduler has kept this function after unhook()
@@ -81,9 +105,9 @@ def _step(optimizer: Any, call: Callable[[], Any]) -> tuple[Any, bool]:
     wrapped = getattr(optimizer, "optimizer", None)
     if not isinstance(wrapped, torch.optim.Optimizer):
         return call(), True
-    original = (wrapped.step)
-    own = (vars(wrapped).get("step"))
-    reached = ([])
+    original = wrapped.step
+    own = vars(wrapped).get("step")
+    reached = []
 
     def step(*args: Any, **kwargs: Any) -> Any:
         reached.append(True)
@@ -106,8 +130,10 @@ def optimizers_of(inner: Any) -> list:
 def load_state(optimizer: Any, state: dict) -> None:
     """Loads an optimizer's saved state, and keeps the hyper-parameters that the script gave it."""
     hyper = HYPER_PARAMETERS | _constructor_arguments(optimizer)
-    groups = [{**now, **{k: v for k, v in saved.items() if k == "params" or k not in hyper}}
-              for now, saved in zip(optimizer.param_groups, state["param_groups"])]
+    groups = [
+        {**now, **{k: v for k, v in saved.items() if k == "params" or k not in hyper}}
+        for now, saved in zip(optimizer.param_groups, state["param_groups"])
+    ]
     optimizer.load_state_dict({**state, "param_groups": groups})
     for group in optimizer.param_groups:
         for p in group["params"] if group.get("amsgrad") else ():
@@ -119,5 +145,9 @@ def load_state(optimizer: Any, state: dict) -> None:
 def _constructor_arguments(optimizer: Optional[Any]) -> set[str]:
     if optimizer is None:
         return set()
-    own = {name for cls in type(optimizer).__mro__[:-1] for name in inspect.signature(vars(cls).get("__init__", lambda: None)).parameters}
+    own = {
+        name
+        for cls in type(optimizer).__mro__[:-1]
+        for name in inspect.signature(vars(cls).get("__init__", lambda: None)).parameters
+    }
     return own | _constructor_arguments(getattr(optimizer, "optimizer", None))

@@ -14,7 +14,8 @@ class Notes:
     def __init__(self) -> None:
         self._of: dict[int, dict] = {}
         self._unread: set[int] = set()
-        self._extended: dict[int, tuple[int, dict]] = {}  # by rank: the step at which the job was extended, and the orders before it
+        # by rank: the step at which the job was extended, and the orders before it
+        self._extended: dict[int, tuple[int, dict]] = {}
 
     def expire(self, ranks: Iterable[int]) -> None:
         """Marks ranks whose previous step this process has not computed."""
@@ -22,8 +23,8 @@ class Notes:
 
     def due(self, optimizer: Any) -> dict:
         """Returns the notes of the rank that is due, which the caller may change. All processes of a group must call it together."""
-        rank = (optimizer._left[0])
-        step = (optimizer._due.step)
+        rank = optimizer._left[0]
+        step = optimizer._due.step
         if rank in self._unread or rank not in self._of:
             self._unread.discard(rank)
             self._extended.pop(rank, None)
@@ -33,8 +34,14 @@ class Notes:
                 self._extended[rank] = step, notes.pop("orders", {})
             size = optimizer._site.size
             if notes.get("processes", size) != size:
-                optimizer._once("job %r: a group of %d processes continues rank %d from one of %d, and a rank's batch depends on the group's size: "
-                                "use groups of one size", optimizer.job, size, rank, notes["processes"])
+                optimizer._once(
+                    "job %r: a group of %d processes continues rank %d from one of %d, "
+                    "and a rank's batch depends on the group's size: use groups of one size",
+                    optimizer.job,
+                    size,
+                    rank,
+                    notes["processes"],
+                )
             notes.update(steps=optimizer.steps, processes=size)
         return self._of[rank]
 
@@ -45,8 +52,8 @@ class Notes:
     def order(self, optimizer: Any, data: str) -> dict:
         """Returns the due rank's order of the data that `data` describes. It has `origin`, the step at which the first pass
         began, and `every`, the batches of a step. While `open` is set, `every` is still being counted."""
-        orders = (self.due(optimizer).setdefault("orders", {}))
-        step = (optimizer._due.step)
+        orders = self.due(optimizer).setdefault("orders", {})
+        step = optimizer._due.step
         if data not in orders:
             extended_at, before = self._extended.get(optimizer._left[0], (0, {}))
             new = {"origin": step, "every": 1, "open": True} if step == extended_at else {"origin": 0, "every": 1}

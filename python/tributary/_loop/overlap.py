@@ -15,8 +15,10 @@ from .callsite import step_follows
 SAMPLES = 16  # values of each tensor that step() compares, to notice changes through .data, which torch does not count
 PATIENCE = 3  # steps without a safe backward pass, after which the hooks are removed
 
-GRADIENT_ADVICE = ("clip with clip= in place of clip_grad_norm_, run all backward passes but the last one inside opt.no_sync(), "
-                   "and pass overlap=False with a GradScaler")
+GRADIENT_ADVICE = (
+    "clip with clip= in place of clip_grad_norm_, run all backward passes but the last one inside opt.no_sync(), "
+    "and pass overlap=False with a GradScaler"
+)
 
 
 class Overlap:
@@ -29,16 +31,16 @@ class Overlap:
 
     def __init__(self, optimizer: Any, chunk: int, strict: bool) -> None:
         """`chunk` is the length of a chunk of the job. With 0 nothing overlaps."""
-        self._optimizer = (weakref.proxy(optimizer))
-        self._chunk = (chunk)
-        self._strict = (strict)
+        self._optimizer = weakref.proxy(optimizer)
+        self._chunk = chunk
+        self._strict = strict
         self._tensors: list[torch.Tensor] = optimizer._tensors
         self._trained: list[bool] = optimizer._trained
         self._ends = list(itertools.accumulate(real(t).numel() for t in self._tensors))
-        self._tested = (False)
-        self._paused = (0)
-        self._promised = (False)
-        self._idle = (0)
+        self._tested = False
+        self._paused = 0
+        self._promised = False
+        self._idle = 0
         self._nodes: list[Any] = []  # autograd drops a parameter's node, and its hooks, unless something refers to it
         self._hooks: list[Any] = []
         self.reset()
@@ -130,8 +132,8 @@ class Overlap:
             state = o._state(o._left[0])
         except TributaryError:  # step() raises it again
             return False
-        self._fields = ({"examples": o._examples, "state": state, "rates": o._next_rates})
-        self._rates = (o._loop_rates())
+        self._fields = {"examples": o._examples, "state": state, "rates": o._next_rates}
+        self._rates = o._loop_rates()
         return True
 
     def check(self, examples: float, null: bool) -> None:
@@ -145,8 +147,8 @@ class Overlap:
         if not what:
             self._tested = True
             return
-        o = (self._optimizer)
-        sent = (self._sent)
+        o = self._optimizer
+        sent = self._sent
         self.reset()
         if not self._strict:
             self.close()
@@ -160,7 +162,10 @@ class Overlap:
         assert self._fields is not None
         o = self._optimizer
         if examples != self._fields["examples"]:
-            return f"step() has examples={examples}, which backward() did not know: call opt.record(examples=…) before backward()"
+            return (
+                f"step() has examples={examples}, which backward() did not know: "
+                "call opt.record(examples=…) before backward()"
+            )
         if self._rates_changed:
             return "the learning rate changed between backward() and step(): step the scheduler after opt.step()"
         changed = next((i for i in self._ready if null or self._differs(i)), None)
@@ -169,8 +174,8 @@ class Overlap:
         return f"the gradient of {o.session._tensors[changed][0]} changed after that: {GRADIENT_ADVICE}"
 
     def _differs(self, i: int) -> bool:
-        grad = (self._tensors[i].grad)
-        (seen, version) = (self._ready[i])
+        grad = self._tensors[i].grad
+        (seen, version) = self._ready[i]
         touched = grad is not seen or seen._version != version
         if not self._tested and touched:  # even without an effect, such as a clip of a short gradient
             return True
@@ -178,10 +183,12 @@ class Overlap:
             return False
         if grad is None:
             return True
-        now = (_dense(grad).reshape(-1))
-        sent = (self._buffer()[i].reshape(-1))
+        now = _dense(grad).reshape(-1)
+        sent = self._buffer()[i].reshape(-1)
         stride = max(1, len(sent) // SAMPLES) if self._tested and not touched else 1
-        return not torch.equal(now[::stride].to("cpu", torch.float32).view(torch.int32), sent[::stride].view(torch.int32))
+        return not torch.equal(
+            now[::stride].to("cpu", torch.float32).view(torch.int32), sent[::stride].view(torch.int32)
+        )
 
 
 def _dense(grad: torch.Tensor) -> torch.Tensor:

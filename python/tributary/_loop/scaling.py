@@ -10,8 +10,8 @@ from ..errors import Invalid
 def overflowed(optimizer: Any, scaler: Any) -> bool:
     """Unscales the optimizer's gradients, and reports whether they overflowed."""
     if scaler is None:  # torch 2 says it in attributes
-        found = (getattr(optimizer, "found_inf", None))
-        scale = (getattr(optimizer, "grad_scale", None))
+        found = getattr(optimizer, "found_inf", None)
+        scale = getattr(optimizer, "grad_scale", None)
         if found is not None and float(found) > 0:
             return True
         if scale is not None:
@@ -33,7 +33,12 @@ def refuse_closure(optimizer: Any, scaler: Any) -> None:
     if scaler is None:
         unscaled = getattr(optimizer, "grad_scale", None) is None
     else:
-        unscaled = getattr(getattr(scaler, "_per_optimizer_states", {}).get(id(optimizer), {}).get("stage"), "name", "") == "UNSCALED"
+        unscaled = (
+            getattr(getattr(scaler, "_per_optimizer_states", {}).get(id(optimizer), {}).get("stage"), "name", "")
+            == "UNSCALED"
+        )
     if optimizer._needs_closure or unscaled:
-        raise Invalid("a GradScaler cannot unscale the gradients of a closure: call opt.step(closure) without the scaler, "
-                      "under torch.autocast with bfloat16, which needs none")
+        raise Invalid(
+            "a GradScaler cannot unscale the gradients of a closure: call opt.step(closure) without the scaler, "
+            "under torch.autocast with bfloat16, which needs none"
+        )

@@ -35,11 +35,14 @@ class ShardedSite(Site):
         ranks = _ranks(mesh)
         if _members(group) != sorted(ranks):
             whole = dist.group.WORLD if len(ranks) == dist.get_world_size() else None
-            group = mesh.get_group() if mesh.ndim == 1 else whole or dist.new_group(ranks, use_local_synchronization=True)
-        super().__init__(group, torch.device(mesh.device_type))  # with CPU offloading, the parameters are on another device
-        self.mesh = (mesh)
-        self.shape = (list(mesh.shape))
-        self._rank = (dist.get_rank())
+            group = (
+                mesh.get_group() if mesh.ndim == 1 else whole or dist.new_group(ranks, use_local_synchronization=True)
+            )
+        # with CPU offloading, the parameters are on another device
+        super().__init__(group, torch.device(mesh.device_type))
+        self.mesh = mesh
+        self.shape = list(mesh.shape)
+        self._rank = dist.get_rank()
         self._places = list(zip(ranks, itertools.product(*map(range, self.shape))))
         self._modules = _modules(model, "FSDPModule")
         self._key = self.first(lambda: f"tributary/{uuid.uuid4().hex}")
@@ -51,22 +54,24 @@ class ShardedSite(Site):
 
     def _ranges(self, t: Any, part: Optional[slice] = None) -> list[tuple[int, slice, slice]]:
         """Returns, for each process that has some of a part of a tensor, its rank, and the range in its shard and in the part."""
-        rows = (t.shape[0] if t.dim() else 1)
-        size = (t.numel() * (1 + t.is_complex()))
-        part = (part or slice(0, size))
-        row = (size // max(1, rows))
-        out = ([])
+        rows = t.shape[0] if t.dim() else 1
+        size = t.numel() * (1 + t.is_complex())
+        part = part or slice(0, size)
+        row = size // max(1, rows)
+        out = []
         for rank, place in self._places:
-            lo = (0)
-            hi = (rows)
+            lo = 0
+            hi = rows
             for placement, n, i in zip(t.placements, self.shape, place):
                 if not placement.is_replicate():
                     each = -(-(hi - lo) // n)  # as torch.chunk divides
                     lo, hi = min(hi, lo + i * each), min(hi, lo + (i + 1) * each)
-            start = (max(lo * row, part.start))
-            stop = (min(hi * row, part.stop))
+            start = max(lo * row, part.start)
+            stop = min(hi * row, part.stop)
             if start < stop:
-                out.append((rank, slice(start - lo * row, stop - lo * row), slice(start - part.start, stop - part.start)))
+                out.append(
+                    (rank, slice(start - lo * row, stop - lo * row), slice(start - part.start, stop - part.start))
+                )
         return out
 
     def _sources(self, t: Any, part: Optional[slice] = None) -> Iterable[tuple[int, slice, slice]]:
@@ -77,7 +82,11 @@ class ShardedSite(Site):
         dist.send(x.to(self.device, torch.float32), rank, self.group)
 
     def _receive(self, to: torch.Tensor, rank: int) -> None:
-        x = to if (to.dtype, to.device.type) == (torch.float32, self.device.type) else torch.empty(len(to), dtype=torch.float32, device=self.device)
+        x = (
+            to
+            if (to.dtype, to.device.type) == (torch.float32, self.device.type)
+            else torch.empty(len(to), dtype=torch.float32, device=self.device)
+        )
         dist.recv(x, rank, self.group)
         if x is not to:
             set_value(to, x.cpu() if to.dtype == torch.float64 or not to.is_floating_point() else x)
@@ -111,7 +120,7 @@ class ShardedSite(Site):
         out = torch.zeros(-(-t.numel() * (1 + t.is_complex()) // stride), dtype=torch.float64, device=self.device)
         for rank, _, there in self._sources(t):
             if rank == self._rank:
-                out[-(-there.start // stride):-(-there.stop // stride)] = flat[-there.start % stride::stride]
+                out[-(-there.start // stride) : -(-there.stop // stride)] = flat[-there.start % stride :: stride]
         dist.all_reduce(out.view(torch.int64), group=self.group)  # a sum of floats would lose the sign of a zero
         return out
 
@@ -145,7 +154,10 @@ def site_of(model: Any, group: Any = None, optimizers: Sequence[Any] = ()) -> An
 def sharded_site(model: torch.nn.Module, group: Any = None, optimizers: Sequence[Any] = ()) -> Optional[ShardedSite]:
     """As `site_of`, but returns None for a model that is not sharded."""
     if _modules(model, "FullyShardedDataParallel"):
-        raise Invalid("FSDP1 (FullyShardedDataParallel) is not supported, because it flattens the model's tensors: use torch.distributed.fsdp.fully_shard")
+        raise Invalid(
+            "FSDP1 (FullyShardedDataParallel) is not supported, because it flattens the model's tensors: "
+            "use torch.distributed.fsdp.fully_shard"
+        )
     for module in _modules(model, "FSDPModule"):
         module.reshard()  # or the module would list its gathered parameters
     meshes = [getattr(p, "device_mesh") for p in model.parameters() if is_sharded(p)]
@@ -161,21 +173,33 @@ def _check(site: ShardedSite, model: torch.nn.Module, group: Any, optimizers: Se
     named: dict[str, Any] = {own_name(n): p for n, p in model.named_parameters()}
     sharded = {n: p for n, p in named.items() if is_sharded(p)}
     managed = {id(p) for module in site._modules for p in module.parameters()}
-    first = (next(n for n, p in sharded.items() if p.device_mesh is site.mesh))
-    mesh = (site.mesh.mesh.tolist())
+    first = next(n for n, p in sharded.items() if p.device_mesh is site.mesh)
+    mesh = site.mesh.mesh.tolist()
     for name, p in sharded.items():
         if not _in_ranges(p):
-            raise Invalid(f"{name} has the placements {p.placements}: want Shard(0) or Replicate(), the defaults of fully_shard; {NO_OTHER_KINDS}")
+            raise Invalid(
+                f"{name} has the placements {p.placements}: "
+                f"want Shard(0) or Replicate(), the defaults of fully_shard; {NO_OTHER_KINDS}"
+            )
         if p.device_mesh.mesh.tolist() != mesh:
-            raise Invalid(f"{name} has the placements {p.placements} on the mesh {p.device_mesh.mesh.tolist()}, and {first} is on the mesh {mesh}: "
-                          "want Shard(0) or Replicate() on one mesh, so give every call of fully_shard the same mesh=")
+            raise Invalid(
+                f"{name} has the placements {p.placements} on the mesh {p.device_mesh.mesh.tolist()}, "
+                f"and {first} is on the mesh {mesh}: want Shard(0) or Replicate() on one mesh, "
+                "so give every call of fully_shard the same mesh="
+            )
         if id(p) not in managed:
-            raise Invalid(f"{name} is a DTensor outside of the modules under fully_shard: pass the module that fully_shard got last; {NO_OTHER_KINDS}")
+            raise Invalid(
+                f"{name} is a DTensor outside of the modules under fully_shard: "
+                f"pass the module that fully_shard got last; {NO_OTHER_KINDS}"
+            )
     if group is not None and group is not site.group:
-        raise Invalid(f"group= has the processes {_members(group)}, and the model's mesh has {sorted(_ranks(site.mesh))}: leave out group=")
+        raise Invalid(
+            f"group= has the processes {_members(group)}, and the model's mesh has {sorted(_ranks(site.mesh))}: "
+            "leave out group="
+        )
     _refuse_meta(named)
-    own = ({id(p) for p in named.values()})
-    shapes = ({p.shape for p in sharded.values()})
+    own = {id(p) for p in named.values()}
+    shapes = {p.shape for p in sharded.values()}
     for p in (p for optimizer in optimizers for g in getattr(optimizer, "param_groups", ()) for p in g["params"]):
         if id(p) not in own and not is_sharded(p) and p.shape in shapes:
             raise Invalid(f"the optimizer has parameters that fully_shard has replaced since: {ORDER}")
@@ -183,7 +207,9 @@ def _check(site: ShardedSite, model: torch.nn.Module, group: Any, optimizers: Se
 
 def _refuse_meta(named: Named) -> None:
     for name in (n for n, p in named.items() if p.is_meta):
-        raise Invalid(f"{name} is still on the meta device: call model.to_empty(device=…) and initialize the parameters first")
+        raise Invalid(
+            f"{name} is still on the meta device: call model.to_empty(device=…) and initialize the parameters first"
+        )
 
 
 def refuse_sharded(model: torch.nn.Module, what: str, advice: str) -> None:
@@ -203,24 +229,37 @@ def before_step(site: Any) -> None:
     site.reshard()
     frame: Any = sys._getframe(1) if site.sharded else None
     while frame is not None:  # a scaler leaves no mark on an inner optimizer
-        if frame.f_globals.get("__name__", "").endswith("grad_scaler") and getattr(frame.f_locals.get("self"), "_enabled", False):
-            raise Invalid("GradScaler is not supported under fully_shard: use MixedPrecisionPolicy(param_dtype=torch.bfloat16), which needs no scaler")
+        if frame.f_globals.get("__name__", "").endswith("grad_scaler") and getattr(
+            frame.f_locals.get("self"), "_enabled", False
+        ):
+            raise Invalid(
+                "GradScaler is not supported under fully_shard: "
+                "use MixedPrecisionPolicy(param_dtype=torch.bfloat16), which needs no scaler"
+            )
         frame = frame.f_back
 
 
 def unsharded_warning(site: Any, named: Named) -> str:
     """Returns a warning if FSDP does not average the gradient of one of the trained parameters, or else ""."""
     name = next((n for n, p in named.items() if not is_sharded(p)), None) if site.sharded and site.size > 1 else None
-    return "" if name is None else (f"{name} is not sharded, so the job learns it from the group's first process alone: "
-                                    "apply fully_shard to the whole model too, or average its gradient in the loop")
+    return (
+        ""
+        if name is None
+        else (
+            f"{name} is not sharded, so the job learns it from the group's first process alone: "
+            "apply fully_shard to the whole model too, or average its gradient in the loop"
+        )
+    )
 
 
 def wholes(site: Any, tensors: dict) -> dict:
     """Returns the tensors with whole copies in place of the sharded ones. The copies are on the CPU, and empty except in the first process."""
-    out = {key: t.full_tensor() if is_sharded(t) and not _in_ranges(t) else t for key, t in tensors.items()}  # such as Adafactor's row sums
+    # such as Adafactor's row sums
+    out = {key: t.full_tensor() if is_sharded(t) and not _in_ranges(t) else t for key, t in tensors.items()}
     shapes = {key: (*t.shape, 2) if t.is_complex() else t.shape for key, t in out.items() if is_sharded(t)}
     sizes = [math.prod(shape) if site.me == 0 else 0 for shape in shapes.values()]
-    memory = torch.empty(sum(sizes), dtype=torch.float32, device="cpu")  # one block, which goes back to the system when it is freed
+    # one block, which goes back to the system when it is freed
+    memory = torch.empty(sum(sizes), dtype=torch.float32, device="cpu")
     for (key, shape), to in zip(shapes.items(), memory.split(sizes) if sizes else ()):
         site.gather(out[key], to)
         out[key] = to.view(shape) if site.me == 0 else to
@@ -238,15 +277,20 @@ def put(site: Any, tensors: Sequence[torch.Tensor], values: Optional[Sequence[to
     site.share([real(t) for t in tensors if not is_sharded(t)])
 
 
-def compare(site: Any, tensors: Sequence[torch.Tensor], values: Optional[Sequence[torch.Tensor]], test: Callable[[Any, Any], Any]) -> list[list]:
+def compare(
+    site: Any,
+    tensors: Sequence[torch.Tensor],
+    values: Optional[Sequence[torch.Tensor]],
+    test: Callable[[Any, Any], Any],
+) -> list[list]:
     """Lets each process call test() with its shard of a tensor and of the values. Returns the results of all processes for each tensor.
     The values are sharded like the tensors, or are whole in the first process."""
     results = []
     for t, x in zip(tensors, values or itertools.repeat(None)):
         mine = real(local(t))
         if is_sharded(t) and not is_sharded(x):
-            whole = (x)
-            x = (torch.empty_like(mine, dtype=torch.float32))
+            whole = x
+            x = torch.empty_like(mine, dtype=torch.float32)
             site.scatter(t, whole, into=x)
         results.append([test(mine, local(x))] if x is not None and mine.numel() else [])
     return [sum(found, []) for found in zip(*site.all(results))]
@@ -258,17 +302,18 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
     if site is None:
         return read(model)
     tensors = {own_name(n): t for n, t in (*model.named_parameters(), *model.named_buffers())}
-    stand_in = (torch.nn.Module())
-    copies = ({})
+    stand_in = torch.nn.Module()
+    copies = {}
 
     def first() -> tuple[int, list[str]]:
         for name, t in tensors.items():
-            module = (stand_in)
-            (*path, last) = (name.split("."))
+            module = stand_in
+            (*path, last) = name.split(".")
             for key in path:
                 module = module._modules.setdefault(key, torch.nn.Module())  # type: ignore[assignment]
             shape = (*t.shape, 2) if t.is_complex() else t.shape
-            module._buffers[last] = copies[name] = torch.empty(shape, dtype=torch.float32, device="cpu")  # it takes no memory unless it is written
+            # it takes no memory unless it is written
+            module._buffers[last] = copies[name] = torch.empty(shape, dtype=torch.float32, device="cpu")
         return read(stand_in), [name for name, x in copies.items() if x._version]
 
     step, written = site.first(first)

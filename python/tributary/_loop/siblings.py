@@ -16,8 +16,10 @@ from .ending import pass_ranks
 
 log = logging.getLogger("tributary")
 
-EXACT = ("For a result that depends on neither restarts nor the number of processes, use one job, whose networks can take turns by opt.version % 2: "
-         "tributary.wrap(torch.nn.ModuleList([a, b]), [opt_a, opt_b])")
+EXACT = (
+    "For a result that depends on neither restarts nor the number of processes, use one job, "
+    "whose networks can take turns by opt.version % 2: tributary.wrap(torch.nn.ModuleList([a, b]), [opt_a, opt_b])"
+)
 
 
 class Siblings(threading.local):
@@ -27,7 +29,8 @@ class Siblings(threading.local):
         self._all: list[weakref.ref] = []
         self._last = ""  # the job that was stepped last
         self._pair: tuple = ()  # two jobs that were stepped one after the other since the last one joined
-        self._shared: weakref.WeakSet = weakref.WeakSet()  # the optimizers that were running while another one was stepped
+        # the optimizers that were running while another one was stepped
+        self._shared: weakref.WeakSet = weakref.WeakSet()
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
         self._warned = False
         self._recalled: weakref.WeakSet = weakref.WeakSet()  # the optimizers whose notes have been read
@@ -42,11 +45,11 @@ class Siblings(threading.local):
             return
         earlier = [o for o in self._open() if not o.ended]  # a job that has ended shares no loop with a later one
         self._all = [weakref.ref(o) for o in (*earlier, optimizer)]
-        self._last = ("")
-        self._pair = (())
+        self._last = ""
+        self._pair = ()
         if not earlier:
-            self._slips = (int(optimizer._due.step > 0))
-            self._warned = (False)
+            self._slips = int(optimizer._due.step > 0)
+            self._warned = False
         for o in earlier:
             o.session._worker.while_waiting = _Watch(self, o)
         self.note()
@@ -54,7 +57,7 @@ class Siblings(threading.local):
     def later(self, optimizer: Any) -> list[Any]:
         """Returns the optimizers of running jobs that joined after this one."""
         found = self._open()
-        return [o for o in found[found.index(optimizer) + 1:] if not o.ended] if optimizer in found else []
+        return [o for o in found[found.index(optimizer) + 1 :] if not o.ended] if optimizer in found else []
 
     def pulled(self, step: int, gained: list[int]) -> None:
         """Takes note of the ranks that a job has given to this process."""
@@ -66,7 +69,8 @@ class Siblings(threading.local):
         """Stores with the ranks that are due whether their jobs share a loop, and how many iterations they may have lost."""
         running = [o for o in self._open() if not o.ended] if len(self._all) > 1 else []
         for o in running:
-            if o._left and o._checks_changes and o._overlap._fields is None:  # else the notes have left with the start of the gradient
+            # else the notes have left with the start of the gradient
+            if o._left and o._checks_changes and o._overlap._fields is None:
                 notes = self._recall(o)
                 notes.pop("slips", None)
                 if o in self._shared and len(running) > 1:
@@ -87,8 +91,8 @@ class Siblings(threading.local):
             return
         running = [o for o in self._open() if o is not optimizer and not o.ended]
         self._shared.update(running)
-        before = (self._last)
-        self._last = (optimizer.job)
+        before = self._last
+        self._last = optimizer.job
         if before in ("", optimizer.job):
             return
         self._pair = before, optimizer.job
@@ -98,14 +102,22 @@ class Siblings(threading.local):
     def _warn(self) -> None:
         if self._pair and not self._warned:
             self._warned = True
-            log.warning("jobs %r and %r share a loop. After a restart, or with several ranks in a process, a gradient of one may see the other's weights "
-                        "a step early or late. %s", *self._pair, EXACT)
+            log.warning(
+                "jobs %r and %r share a loop. After a restart, or with several ranks in a process, "
+                "a gradient of one may see the other's weights a step early or late. %s",
+                *self._pair,
+                EXACT,
+            )
 
     def give_way(self, optimizer: Any) -> None:
         """Lets a job's step commit without this process, and keeps the model as it is, since a backward pass may be pending."""
         self._slips += 1
-        optimizer._once("job %r: step %d goes on without this process, because another process waits for it there while this one waits in another job",
-                        optimizer.job, optimizer._due.step)
+        optimizer._once(
+            "job %r: step %d goes on without this process, "
+            "because another process waits for it there while this one waits in another job",
+            optimizer.job,
+            optimizer._due.step,
+        )
         try:
             pass_ranks(optimizer.session, optimizer._due.step, optimizer._left)
             optimizer._expect(optimizer._next_work())
@@ -123,7 +135,11 @@ class Siblings(threading.local):
         for o in (o for o in found if not o.ended and (o._checks_changes or not late)):
             shared = "slips" in self._recall(o) if late else o in self._shared and o._pushed
             if shared and o.steps - o._due.step <= self._slips:
-                log.warning("job %r fell behind the other job of its loop in a restart, and skips its last %d steps", o.job, o.steps - o._due.step)
+                log.warning(
+                    "job %r fell behind the other job of its loop in a restart, and skips its last %d steps",
+                    o.job,
+                    o.steps - o._due.step,
+                )
                 while not o.ended:
                     with contextlib.suppress(Done):
                         pass_ranks(o.session, o._due.step, o._left)
@@ -134,14 +150,14 @@ class _Watch:
     """Is called every second while a job's request waits, and resolves a deadlock that two calls in a row have seen."""
 
     def __init__(self, siblings: Siblings, optimizer: Any) -> None:
-        self._siblings = (siblings)
-        self._optimizer = (weakref.ref(optimizer))
+        self._siblings = siblings
+        self._optimizer = weakref.ref(optimizer)
         self._seen: dict[str, tuple] = {}
 
     def __call__(self) -> None:
         first = self._optimizer()
-        seen = (self._seen)
-        self._seen = ({})
+        seen = self._seen
+        self._seen = {}
         for other in self._siblings.later(first):
             steps = _deadlock(first, other)
             if steps and seen.get(other.job) == steps:
@@ -156,8 +172,8 @@ def _deadlock(first: Any, other: Any) -> tuple:
         here, there = (other.session._worker.ask("awaited", name=o.job) for o in (first, other))
     except TributaryError:  # such as a coordinator that is being replaced
         return ()
-    me = (_process(first.session._name))
-    blocks_first = (set(map(_process, here.get("awaited", ()))))
+    me = _process(first.session._name)
+    blocks_first = set(map(_process, here.get("awaited", ())))
     blocks_other = set(map(_process, there.get("awaited", ())))
     waiting = set(map(_process, there.get("workers", ()))) - blocks_other
     stuck = me not in blocks_first and _process(other.session._name) in blocks_other and blocks_first & waiting

@@ -61,35 +61,57 @@ class Transfer:
 
     def _push(self: Any, closure: Any, loss: Any, examples: float, null: bool, wait: bool) -> Any:
         """Pushes the contribution of the rank that is due, or finishes a job that a process has stopped. Reports whether the rank was still this worker's."""
-        site = (self._site)
-        rank = (self._left[0])
+        site = self._site
+        rank = self._left[0]
         stops, nulls = zip(*site.all((self._stop_at if self._stopping else None, bool(null))))
         for step in (s for s in stops if s is not None and s <= self._due.step):
-            self._stopping = (True)
-            self._stop_at = (step)
+            self._stopping = True
+            self._stop_at = step
             return site.first(lambda: finish(self.session, self._stop_at))
-        if site.size > 1:  # a single process does this when the unit begins, which a group's processes need not notice together
+        # a single process does this when the unit begins, which a group's processes need not notice together
+        if site.size > 1:
             self._compare_workers()
             if self._checks_changes:
                 self._changes.undo_load(late=True)
         self._changes.check()
         null = nulls[0]
         unused = None if null else closure.unused if self._needs_closure else self._hand_over(rank)
-        return site.first(lambda: self.session.push(
-            rank, loss=0.0 if null or loss is None else float(plain(loss)), examples=examples, null=null, state=self._state(rank),
-            pull=wait and len(self._left) == 1, unused=unused, rates=self._next_rates, embeddings=self._tables.take()))
+        return site.first(
+            lambda: self.session.push(
+                rank,
+                loss=0.0 if null or loss is None else float(plain(loss)),
+                examples=examples,
+                null=null,
+                state=self._state(rank),
+                pull=wait and len(self._left) == 1,
+                unused=unused,
+                rates=self._next_rates,
+                embeddings=self._tables.take(),
+            )
+        )
 
     @torch.no_grad()
     def _hand_over(self: Any, rank: int) -> Optional[list[int]]:
         """Copies gradients, and the values of buffers, to where they travel from. Returns the indexes of the unused tensors."""
-        fast = (bool(self._pinned))
-        unused = (self._unused.take(self._trained))
-        missing = {i for i, t in enumerate(self._tensors) if self._trained[i] and t.grad is None}  # unused in this batch, or frozen by now
+        fast = bool(self._pinned)
+        unused = self._unused.take(self._trained)
+        # unused in this batch, or frozen by now
+        missing = {i for i, t in enumerate(self._tensors) if self._trained[i] and t.grad is None}
         if self._site.sharded:
             unused = sorted(missing := set.intersection(*map(set, self._site.all(unused))))
-        views = itertools.repeat(None) if self.session is None else self._at(self.session.gradient(rank), read_only=False)
+        views = (
+            itertools.repeat(None) if self.session is None else self._at(self.session.gradient(rank), read_only=False)
+        )
         for i, (to, t) in itertools.islice(enumerate(zip(views, self._tensors)), self._overlap.copied, None):
-            x = None if i in missing else t if not self._trained[i] else torch.zeros_like(t) if t.grad is None else t.grad
+            x = (
+                None
+                if i in missing
+                else t
+                if not self._trained[i]
+                else torch.zeros_like(t)
+                if t.grad is None
+                else t.grad
+            )
             if is_sharded(x):
                 self._site.gather(x, to)
             elif to is not None and x is None:
@@ -105,7 +127,12 @@ class Transfer:
         if 0 not in self._due.ranks and self._due.step % EVERY == 1:
             text = self._site.first(lambda: self._common.differs(self.session, self._due.step))
             if text:
-                self._once("job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere", self.job, text)
+                self._once(
+                    "job %r: this process differs from the one with rank 0: %s; "
+                    "want the same script and data everywhere",
+                    self.job,
+                    text,
+                )
 
     @torch.no_grad()
     def _compare_start(self: Any) -> None:
@@ -118,16 +145,20 @@ class Transfer:
             return
         alone = launcher_workers(self._site.size) == 1  # else another process of this launch may just have made the job
         if not same and alone or self._given not in (0, self.session.before):
-            self._once("job %r was made before, and starts from its own %s, not from those given here: to train from these, "
-                       "choose another job name, or call tributary.delete(job) first%s",
-                       self.job, "optimizer state and parameters" if same else "parameters",
-                       ", and give every worker the same seed or weights" if self.session._waits_for_others else "")
+            self._once(
+                "job %r was made before, and starts from its own %s, not from those given here: to train from these, "
+                "choose another job name, or call tributary.delete(job) first%s",
+                self.job,
+                "optimizer state and parameters" if same else "parameters",
+                ", and give every worker the same seed or weights" if self.session._waits_for_others else "",
+            )
 
     @contextlib.contextmanager
     def _with_shadow(self: Any) -> Iterator[None]:
         """Gives the model the values of the job's shadow within the block."""
         self._changes.find_buffers()
-        data = [t if is_sharded(t) else t.data for t in self._tensors]  # autograd counts neither changes of these nor those of shards
+        # autograd counts neither changes of these nor those of shards
+        data = [t if is_sharded(t) else t.data for t in self._tensors]
         saved = [local(t).clone() for t in data]
         values: list = []
 

@@ -23,8 +23,8 @@ class UnusedTensors:
 
     def take(self, trained: Sequence[bool]) -> list[int]:
         """Returns the indexes of the unused tensors of the step that is being pushed."""
-        unused = ([])
-        reused = (False)
+        unused = []
+        reused = False
         for i, t in enumerate(self._tensors):
             grad = t.grad if trained[i] else None
             if grad is None:
@@ -33,7 +33,10 @@ class UnusedTensors:
             elif self._hooks:
                 if getattr(grad, "tributary_pushed", False):
                     reused = True
-                    if i not in self._computed and not (grad.coalesce().values() if grad.is_sparse else local(grad)).any():
+                    if (
+                        i not in self._computed
+                        and not (grad.coalesce().values() if grad.is_sparse else local(grad)).any()
+                    ):
                         unused.append(i)
                 setattr(grad, "tributary_pushed", True)
         self._computed.clear()
@@ -49,7 +52,8 @@ class UnusedTensors:
 
 
 def _register(t: torch.Tensor, hook: Any) -> Any:
-    return t.register_post_accumulate_grad_hook(hook) if is_sharded(t) else t.register_hook(hook)  # FSDP calls no other hooks
+    # FSDP calls no other hooks
+    return t.register_post_accumulate_grad_hook(hook) if is_sharded(t) else t.register_hook(hook)
 
 
 def _hook(computed: set[int], i: int) -> object:

@@ -27,7 +27,13 @@ class _Child:
         self.socket, theirs = socket.socketpair()
         try:
             # The child has its own session, because Ctrl-C is for this process to handle.
-            self.process = subprocess.Popen([self.path, "loss"], stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.PIPE, start_new_session=True)
+            self.process = subprocess.Popen(
+                [self.path, "loss"],
+                stdin=theirs.fileno(),
+                stdout=theirs.fileno(),
+                stderr=subprocess.PIPE,
+                start_new_session=True,
+            )
         except OSError as e:
             self.socket.close()
             raise TributaryError(f"cannot run {self.path}: {e}; is it the program for this machine?") from None
@@ -68,8 +74,8 @@ _child: Optional[_Child] = None
 
 def _end_child() -> str:
     global _child
-    child = (_child)
-    _child = (None)
+    child = _child
+    _child = None
     return child.end() if child else ""
 
 
@@ -81,8 +87,8 @@ def _forget_after_fork() -> None:
         _child.process.returncode = 0  # It is not this process's child, so there is nothing to wait for.
         if _child.process.stderr:
             _child.process.stderr.close()
-    _child = (None)
-    _lock = (threading.Lock())
+    _child = None
+    _lock = threading.Lock()
 
 
 atexit.register(_end_child)
@@ -90,13 +96,21 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_forget_after_fork)
 
 
-def ask(op: str, settings: dict, columns: Matrices = (), by: Sequence[str] = (), along: Matrices = ()) -> tuple[dict[str, Any], Matrices]:
+def ask(
+    op: str, settings: dict, columns: Matrices = (), by: Sequence[str] = (), along: Matrices = ()
+) -> tuple[dict[str, Any], Matrices]:
     """Sends a request, and returns the reply and its columns."""
     global _child
     numbers = sum(x.size for _, x in (*columns, *along))
     if numbers > MAX_NUMBERS:
-        raise Invalid(f"{settings['rule']}: the batch has {numbers} numbers: want at most {MAX_NUMBERS}; pass log-probabilities or a smaller batch")
-    shapes = {key: [{"name": name, "rows": x.shape[0], "cols": x.shape[1]} for name, x in part] for key, part in (("columns", columns), ("along", along))}
+        raise Invalid(
+            f"{settings['rule']}: the batch has {numbers} numbers: want at most {MAX_NUMBERS}; "
+            "pass log-probabilities or a smaller batch"
+        )
+    shapes = {
+        key: [{"name": name, "rows": x.shape[0], "cols": x.shape[1]} for name, x in part]
+        for key, part in (("columns", columns), ("along", along))
+    }
     line = json.dumps({"op": op, **settings, **shapes, "by": list(by)}).encode() + b"\n"
     request = b"".join([line, *(x.astype("<f8", copy=False).tobytes() for _, x in (*columns, *along))])
     with _lock:
@@ -111,8 +125,10 @@ def ask(op: str, settings: dict, columns: Matrices = (), by: Sequence[str] = (),
                 _end_child()
                 raise
         else:
-            raise Lost(f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): upgrade it if it is older than this package, "
-                       "or try a smaller batch")
+            raise Lost(
+                f"{child.path} loss ended without an answer ({said or 'it wrote nothing'}): "
+                "upgrade it if it is older than this package, or try a smaller batch"
+            )
     if "error" in reply:
         raise Invalid("; ".join(reply["error"].splitlines()))
     return reply, results

@@ -12,10 +12,13 @@ from ..errors import Invalid
 from .loss_process import Matrices, ask
 
 _DIFFUSION = ("cfg_diffusion", "seppo", "smpo_diffusion", "step_spo")
-_COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}  # columns with several copies of each example, and their axis of examples
+# columns with several copies of each example, and their axis of examples
+_COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}
 
 
-def loss(name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any) -> "Loss":
+def loss(
+    name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any
+) -> "Loss":
     """Returns a loss of `tributary rules --objective` as a torch module, with the given hyperparameters. It needs no cluster and no job.
 
         simpo = tributary.loss("simpo", beta=2)
@@ -26,9 +29,16 @@ def loss(name: str, *, classes: Optional[int] = None, inputs: Optional[int] = No
     docs/reference/python-losses.md describes the columns.
     """
     if not isinstance(name, str):
-        raise TypeError(f"name is a {type(name).__name__}: want the name of a loss, such as \"dpo\"")
-    settings = plain({"rule": name, "hyper": {k.removesuffix("_"): v for k, v in hyper.items()}, "classes": classes or 0, "inputs": inputs or 0,
-                      "continuous": bool(continuous)})
+        raise TypeError(f'name is a {type(name).__name__}: want the name of a loss, such as "dpo"')
+    settings = plain(
+        {
+            "rule": name,
+            "hyper": {k.removesuffix("_"): v for k, v in hyper.items()},
+            "classes": classes or 0,
+            "inputs": inputs or 0,
+            "continuous": bool(continuous),
+        }
+    )
     for key in ("classes", "inputs"):
         if type(settings[key]) is not int or abs(settings[key]) >= 2**31:
             raise Invalid(f"{name}: {key}={settings[key]!r}: want a whole number")
@@ -36,7 +46,9 @@ def loss(name: str, *, classes: Optional[int] = None, inputs: Optional[int] = No
         try:
             json.dumps(value, allow_nan=False)
         except (TypeError, ValueError):
-            raise Invalid(f"{name}: {key}={value!r}: want a finite number, a word, a truth value or a list of numbers") from None
+            raise Invalid(
+                f"{name}: {key}={value!r}: want a finite number, a word, a truth value or a list of numbers"
+            ) from None
     return Loss(settings)
 
 
@@ -51,8 +63,8 @@ class Loss(torch.nn.Module):
     def __init__(self, settings: dict) -> None:
         super().__init__()
         description = ask("describe", settings)[0]["description"]
-        self._settings = (settings)
-        self._random = (description.get("random", False))
+        self._settings = settings
+        self._random = description.get("random", False)
         self._accepted: list[str] = description["accepted"]
         self.name: str = settings["rule"]
         self.columns: list[str] = description["columns"]
@@ -76,10 +88,10 @@ class Loss(torch.nn.Module):
         variables = {k: x for k, x in batch.items() if x.requires_grad and torch.is_grad_enabled()}
         call = _Call(self._settings, _matrices(batch), list(variables))
         value, *rest = ask("evaluate", call.settings, call.columns, call.by)[1]
-        call.value = (_like_batch(value[1].reshape(()), batch))
-        call.gradients = (rest[:len(variables)])
+        call.value = _like_batch(value[1].reshape(()), batch)
+        call.gradients = rest[: len(variables)]
         if self.training:
-            self._assign(rest[len(variables):])
+            self._assign(rest[len(variables) :])
         return _Value.apply(call, *variables.values()) if variables else call.value
 
     def prepare(self, rollout: Mapping[str, Any], **columns: Any) -> dict[str, Any]:
@@ -104,7 +116,10 @@ class Loss(torch.nn.Module):
         elif len(args) <= 2 and (not args or "logits" in self._accepted and "chosen" not in self._accepted):
             given = {**dict(zip(("logits", "actions" if "actions" in self.columns else "labels"), args)), **columns}
         else:
-            raise TypeError(f"{self.name} takes the columns {', '.join(self.columns)}: pass them as keywords, or a dictionary from tributary.columns")
+            raise TypeError(
+                f"{self.name} takes the columns {', '.join(self.columns)}: "
+                "pass them as keywords, or a dictionary from tributary.columns"
+            )
         batch = {name: getattr(self, attribute) for name, attribute in self._own.items()}
         for name, x in given.items():
             if x is None:
@@ -112,15 +127,25 @@ class Loss(torch.nn.Module):
             try:
                 batch[name] = x if isinstance(x, torch.Tensor) else torch.tensor(np.asarray(x))
             except (TypeError, ValueError, RuntimeError):
-                raise Invalid(f"{self.name}: {name} is a {type(x).__name__} that is not an array of numbers: want a tensor") from None
+                raise Invalid(
+                    f"{self.name}: {name} is a {type(x).__name__} that is not an array of numbers: want a tensor"
+                ) from None
         if self.name in _DIFFUSION:  # Each sample is one row, whatever the shape of its image.
             return {name: x.flatten(1) if x.dim() > 2 else x for name, x in batch.items()}
         for name, axis in _COPIES.items():
-            x = (batch.get(name))
-            logits = (batch.get("logits"))
-            if x is not None and logits is not None and (x.dim(), logits.dim()) == (3, 2) and x.shape[axis] != len(logits):
+            x = batch.get(name)
+            logits = batch.get("logits")
+            if (
+                x is not None
+                and logits is not None
+                and (x.dim(), logits.dim()) == (3, 2)
+                and x.shape[axis] != len(logits)
+            ):
                 want = "(copies, examples, classes)" if axis else "(examples, copies, classes)"
-                raise Invalid(f"{self.name}: {name} has the shape {tuple(x.shape)}, and there are {len(logits)} examples: want {want}")
+                raise Invalid(
+                    f"{self.name}: {name} has the shape {tuple(x.shape)}, and there are {len(logits)} examples: "
+                    f"want {want}"
+                )
         return batch
 
     @torch.no_grad()
@@ -132,10 +157,10 @@ class Loss(torch.nn.Module):
 
 def _initial(tensor: dict) -> torch.Tensor:
     """Returns the initial values of one of a loss's own tensors, from torch's generator."""
-    init = (tensor.get("init") or {})
-    x = (torch.zeros(tensor["shape"]))
-    kind = (init.get("kind"))
-    scale = (init.get("scale", 0.0))
+    init = tensor.get("init") or {}
+    x = torch.zeros(tensor["shape"])
+    kind = init.get("kind")
+    scale = init.get("scale", 0.0)
     if kind == "uniform":
         return x.uniform_(-scale, scale)
     return x.normal_(0, scale) if kind == "normal" else x.fill_(scale if kind == "constant" else 0)
@@ -144,7 +169,10 @@ def _initial(tensor: dict) -> torch.Tensor:
 def _matrices(batch: Mapping[str, torch.Tensor]) -> Matrices:
     """Copies tensors to float64 matrices. A vector becomes a column, and the leading dimensions of a larger tensor become rows."""
     arrays = {name: x.detach().cpu().to(torch.float64, copy=True).numpy() for name, x in batch.items()}
-    return [(name, x.reshape(x.size, 1) if x.ndim < 2 else x.reshape(int(np.prod(x.shape[:-1])), x.shape[-1])) for name, x in arrays.items()]
+    return [
+        (name, x.reshape(x.size, 1) if x.ndim < 2 else x.reshape(int(np.prod(x.shape[:-1])), x.shape[-1]))
+        for name, x in arrays.items()
+    ]
 
 
 def _like_batch(x: np.ndarray, batch: Mapping[str, torch.Tensor]) -> torch.Tensor:
@@ -152,7 +180,11 @@ def _like_batch(x: np.ndarray, batch: Mapping[str, torch.Tensor]) -> torch.Tenso
     floats = [t for t in batch.values() if t.is_floating_point() and t.dim() > 0]
     floats = [t for t in floats if t.requires_grad] or floats
     device = next((t.device for t in floats if t.device.type != "cpu"), torch.device("cpu"))
-    return torch.from_numpy(x).to(torch.float64 if any(t.dtype == torch.float64 for t in floats) else torch.float32).to(device)
+    return (
+        torch.from_numpy(x)
+        .to(torch.float64 if any(t.dtype == torch.float64 for t in floats) else torch.float32)
+        .to(device)
+    )
 
 
 class _Call:
@@ -162,15 +194,17 @@ class _Call:
     gradients: Matrices
 
     def __init__(self, settings: dict, columns: Matrices, by: list[str]) -> None:
-        self.settings = (settings)
-        self.columns = (columns)
-        self.by = (by)
+        self.settings = settings
+        self.columns = columns
+        self.by = by
 
 
 def _like_variables(matrices: Matrices, variables: Sequence[torch.Tensor]) -> list[torch.Tensor]:
     """Returns derivatives in the shapes of their variables. They keep at least float32 until autograd has scaled them, or float16 would underflow."""
-    return [torch.from_numpy(g).reshape(x.shape).to(torch.promote_types(x.dtype, torch.float32), copy=True).to(x.device)
-            for (_, g), x in zip(matrices, variables)]
+    return [
+        torch.from_numpy(g).reshape(x.shape).to(torch.promote_types(x.dtype, torch.float32), copy=True).to(x.device)
+        for (_, g), x in zip(matrices, variables)
+    ]
 
 
 class _Value(torch.autograd.Function):

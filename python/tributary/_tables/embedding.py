@@ -26,7 +26,7 @@ TORCH_OPTIONS = {
     "sparse": "gradients are always sparse",
     "max_norm": "normalize the module's output instead",
     "norm_type": "normalize the module's output instead",
-    "scale_grad_by_freq": "rule=\"adagrad\" adapts each row's rate to its frequency",
+    "scale_grad_by_freq": 'rule="adagrad" adapts each row\'s rate to its frequency',
     "device": "move the model with to()",
     "dtype": "convert the model with to()",
 }
@@ -56,11 +56,15 @@ _Init = TypeVar("_Init", bound=Callable[..., None])
 
 def _refuses_vocabulary_size(init: _Init) -> _Init:
     """Explains a call with the two sizes of torch's modules, for which Python would only count the arguments."""
+
     @functools.wraps(init)
     def checked(self: Any, *sizes: Any, **options: Any) -> None:
         dims = len(sizes) + ("dim" in options)
         if dims > 1 or dims == 0 and options.keys() & {"num_embeddings", "embedding_dim"}:
-            raise TypeError(f"a table has no vocabulary size, only the length of a row: write tributary.{type(self).__name__}(dim=16)")
+            raise TypeError(
+                "a table has no vocabulary size, only the length of a row: "
+                f"write tributary.{type(self).__name__}(dim=16)"
+            )
         init(self, *sizes, **options)
 
     return cast(_Init, checked)
@@ -71,7 +75,16 @@ class Table(torch.nn.Module):
 
     _frozen_by_default = False  # whether load() froze the module without being asked, and no job has said so yet
 
-    def __init__(self, dim: int, rule: str, init: Optional[dict], expire: int, padding_idx: Optional[int], hyper: dict, admit: float = 1) -> None:
+    def __init__(
+        self,
+        dim: int,
+        rule: str,
+        init: Optional[dict],
+        expire: int,
+        padding_idx: Optional[int],
+        hyper: dict,
+        admit: float = 1,
+    ) -> None:
         super().__init__()
         for option in hyper.keys() & TORCH_OPTIONS.keys():
             raise TypeError(f"tributary.{type(self).__name__} takes no {option}=: {TORCH_OPTIONS[option]}")
@@ -80,10 +93,12 @@ class Table(torch.nn.Module):
         self.dim = self.embedding_dim = int(dim)
         self.padding_idx = padding_idx
         given = {"dim": dim, "rule": rule, "hyper": hyper, "init": init, "expire": expire}
-        self._description = plain({field: value for field, value in given.items() if value})  # the table's entry in the job file
+        # the table's entry in the job file
+        self._description = plain({field: value for field, value in given.items() if value})
         if admit != 1:
             self._description["admit"] = plain(admit)
-        self.anchor = torch.nn.Parameter(torch.empty(0, self.dim))  # It has the module's dtype, device and gradients, but no values.
+        # It has the module's dtype, device and gradients, but no values.
+        self.anchor = torch.nn.Parameter(torch.empty(0, self.dim))
         self._gradients = RowGradients()
         self._source: Optional[Source] = None
         self._warned_of_state = False
@@ -94,15 +109,18 @@ class Table(torch.nn.Module):
     def _lookup(self, input: Any) -> tuple[torch.Tensor, torch.Tensor, Optional[int]]:
         """Returns the rows of the distinct ids, the index of each input's row among them, and that of the padding's row."""
         if self._source is None:
-            raise TributaryError(f"this {type(self).__name__} has no rows yet: pass its model to tributary.Optimizer or wrap before the forward pass, "
-                                 "or read trained rows with tributary.load(job, model) or Embedding.load(file)")
+            raise TributaryError(
+                f"this {type(self).__name__} has no rows yet: pass its model to tributary.Optimizer or wrap before "
+                "the forward pass, or read trained rows with tributary.load(job, model) or Embedding.load(file)"
+            )
         ids, index = torch.unique(_as_ids(input, self._source.name), return_inverse=True)
         padding = None
-        if self.padding_idx is not None:  # Its row is put first and gets no gradient. No branch depends on the ids, so that a trace is right.
-            kept = (ids != self.padding_idx)
-            padding = (0)
-            ids = (ids[kept])
-            index = (torch.take(kept.cumsum(0) * kept, index))
+        # Its row is put first and gets no gradient. No branch depends on the ids, so that a trace is right.
+        if self.padding_idx is not None:
+            kept = ids != self.padding_idx
+            padding = 0
+            ids = ids[kept]
+            index = torch.take(kept.cumsum(0) * kept, index)
         rows = self._source.read(ids, self.training).to(self.anchor.device, self.anchor.dtype)
         if not isinstance(self._source, StoredRows):
             rows = self._gradients.track(self.anchor, ids, rows)
@@ -110,32 +128,46 @@ class Table(torch.nn.Module):
 
     def _uncompiled_lookup(self) -> Callable:
         compiler = getattr(torch, "compiler", None)
-        return compiler.disable(self._lookup) if compiler and hasattr(compiler, "is_compiling") and compiler.is_compiling() else self._lookup
+        return (
+            compiler.disable(self._lookup)
+            if compiler and hasattr(compiler, "is_compiling") and compiler.is_compiling()
+            else self._lookup
+        )
 
     @_class_or_instance_method
     def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster. `Embedding.load(file)` returns a new, frozen
         module with the options; `module.load(file)` changes that module. `name` chooses among several tables. `file` may be a list of a
         whole export and files of changed rows. With `freeze=False`, a new job starts from the rows."""
-        files = ([ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)])
-        is_new = (isinstance(self, type))
+        files = [ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)]
+        is_new = isinstance(self, type)
         if not files:
-            raise Invalid("load() got an empty list: want a file of tributary model, and optionally files of changed rows after it")
+            raise Invalid(
+                "load() got an empty list: want a file of tributary model, "
+                "and optionally files of changed rows after it"
+            )
         names = table_names(files[0].tensors)
         if name is None and not is_new and self._source is not None and self._source.name in names:
             name = self._source.name
         if name is None and len(names) == 1:
             name = names[0]
         if not names:
-            raise Invalid(f"{file} has no embedding table: export a job that has one with tributary model JOB -o FILE.safetensors, "
-                          "or write NAME.ids as int64 and NAME.rows as float32")
+            raise Invalid(
+                f"{file} has no embedding table: export a job that has one with tributary model JOB -o "
+                "FILE.safetensors, or write NAME.ids as int64 and NAME.rows as float32"
+            )
         if name not in names:
-            raise Invalid(f"{file} has the tables {', '.join(names)}{'' if name is None else f', and not {name!r}'}: choose one with name=")
+            raise Invalid(
+                f"{file} has the tables {', '.join(names)}{'' if name is None else f', and not {name!r}'}: "
+                "choose one with name="
+            )
         if options and not is_new:
-            raise TypeError(f"load() of an existing module takes no {next(iter(options))}=: pass it when the module is made")
-        stored = (read_table(files, name))
-        by_default = (is_new and "freeze" not in options)
-        trained = (not options.pop("freeze", True))
+            raise TypeError(
+                f"load() of an existing module takes no {next(iter(options))}=: pass it when the module is made"
+            )
+        stored = read_table(files, name)
+        by_default = is_new and "freeze" not in options
+        trained = not options.pop("freeze", True)
         if f"{name}.optimizer" in files[0].meta:  # the rule that the file's state belongs to
             options.setdefault("rule", files[0].meta[f"{name}.optimizer"])
         module = self(stored.rows.shape[1], **options).requires_grad_(trained) if is_new else self
@@ -145,47 +177,76 @@ class Table(torch.nn.Module):
 
     def _serve(self, stored: StoredRows) -> None:
         if stored.rows.shape[1] != self.dim:
-            raise Invalid(f"the saved table {stored.name!r} has dim {stored.rows.shape[1]}, and this module has dim {self.dim}: "
-                          "want the model that the job trained")
+            raise Invalid(
+                f"the saved table {stored.name!r} has dim {stored.rows.shape[1]}, and this module has dim {self.dim}: "
+                "want the model that the job trained"
+            )
         if getattr(self._source, "is_training", False):
-            raise TributaryError(f"table {stored.name!r} is being trained by a job, and only a new job can start from rows: "
-                                 "load them before the optimizer is made")
+            raise TributaryError(
+                f"table {stored.name!r} is being trained by a job, and only a new job can start from rows: "
+                "load them before the optimizer is made"
+            )
         self._source = stored
 
     def _save_to_state_dict(self, destination: dict, prefix: str, keep_vars: bool) -> None:
         if isinstance(self._source, StoredRows):
-            destination[prefix + "ids"] = (self._source.ids)
-            destination[prefix + "rows"] = (self._source.rows)
+            destination[prefix + "ids"] = self._source.ids
+            destination[prefix + "rows"] = self._source.rows
         else:
             self._warn_of_missing_rows()
 
-    def _load_from_state_dict(self, state_dict: dict, prefix: str, local_metadata: dict, strict: bool, missing_keys: list, unexpected_keys: list,
-                              error_msgs: list) -> None:
+    def _load_from_state_dict(
+        self,
+        state_dict: dict,
+        prefix: str,
+        local_metadata: dict,
+        strict: bool,
+        missing_keys: list,
+        unexpected_keys: list,
+        error_msgs: list,
+    ) -> None:
         own = [prefix + "ids", prefix + "rows"]
         if prefix + "since" in state_dict:
-            raise Invalid(f"the state_dict has only the changed rows of table {prefix[:-1]!r}: call the module's load([whole, changes]) with the files")
+            raise Invalid(
+                f"the state_dict has only the changed rows of table {prefix[:-1]!r}: "
+                "call the module's load([whole, changes]) with the files"
+            )
         if all(key in state_dict for key in own):
             self._serve(StoredRows(prefix[:-1], *(state_dict[key] for key in own)))
             own += [key for key in state_dict if key.startswith((prefix + "last_steps", prefix + "optimizer."))]
         else:
             own = []
-            if getattr(self._source, "job", None) is None:  # torch does not tell a module whether the load is strict, and the rows may follow
-                log.warning("the state_dict has no rows for table %r, which %s: load the tensors that tributary.export writes, "
-                            "or call the module's load(file)", prefix[:-1] or ROOT_NAME, "stays empty" if self._source is None else "keeps its old rows")
+            # torch does not tell a module whether the load is strict, and the rows may follow
+            if getattr(self._source, "job", None) is None:
+                log.warning(
+                    "the state_dict has no rows for table %r, which %s: load the tensors that tributary.export writes, "
+                    "or call the module's load(file)",
+                    prefix[:-1] or ROOT_NAME,
+                    "stays empty" if self._source is None else "keeps its old rows",
+                )
         unexpected_keys.extend(key for key in state_dict if key.startswith(prefix) and key not in own)
 
     def _warn_of_missing_rows(self) -> None:
         job = getattr(self._source, "job", None)
         if job is not None and self._source is not None and not self._warned_of_state:
             self._warned_of_state = True
-            log.warning("job %r: the rows of table %r stay on the servers, and are not in a state_dict() or a copy of the model: "
-                        "save them with tributary.export(file, %r)", job, self._source.name, job)
+            log.warning(
+                "job %r: the rows of table %r stay on the servers, "
+                "and are not in a state_dict() or a copy of the model: save them with tributary.export(file, %r)",
+                job,
+                self._source.name,
+                job,
+            )
 
     def __getstate__(self) -> dict:
         """A copy has no connection to the job."""
         self._warn_of_missing_rows()
         state = {key: value for key, value in vars(self).items() if key != "_compiled_call_impl"}
-        return {**state, "_gradients": RowGradients(), "_source": self._source if isinstance(self._source, StoredRows) else None}
+        return {
+            **state,
+            "_gradients": RowGradients(),
+            "_source": self._source if isinstance(self._source, StoredRows) else None,
+        }
 
 
 class Embedding(Table):
@@ -205,8 +266,17 @@ class Embedding(Table):
     """
 
     @_refuses_vocabulary_size
-    def __init__(self, dim: int, *, rule: str = "adagrad", init: Optional[dict] = None, expire: int = 0, padding_idx: Optional[int] = None,
-                 admit: float = 1, **hyper: Any) -> None:
+    def __init__(
+        self,
+        dim: int,
+        *,
+        rule: str = "adagrad",
+        init: Optional[dict] = None,
+        expire: int = 0,
+        padding_idx: Optional[int] = None,
+        admit: float = 1,
+        **hyper: Any,
+    ) -> None:
         super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
 
     def forward(self, input: Any) -> torch.Tensor:
@@ -222,20 +292,40 @@ class EmbeddingBag(Table):
     """
 
     @_refuses_vocabulary_size
-    def __init__(self, dim: int, *, mode: str = "mean", include_last_offset: bool = False, rule: str = "adagrad", init: Optional[dict] = None,
-                 expire: int = 0, padding_idx: Optional[int] = None, admit: float = 1, **hyper: Any) -> None:
+    def __init__(
+        self,
+        dim: int,
+        *,
+        mode: str = "mean",
+        include_last_offset: bool = False,
+        rule: str = "adagrad",
+        init: Optional[dict] = None,
+        expire: int = 0,
+        padding_idx: Optional[int] = None,
+        admit: float = 1,
+        **hyper: Any,
+    ) -> None:
         if mode not in ("sum", "mean", "max"):
-            raise Invalid(f"mode={mode!r}: want \"sum\", \"mean\" or \"max\"")
+            raise Invalid(f'mode={mode!r}: want "sum", "mean" or "max"')
         super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
-        self.mode = (mode)
-        self.include_last_offset = (include_last_offset)
+        self.mode = mode
+        self.include_last_offset = include_last_offset
 
-    def forward(self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None) -> torch.Tensor:
+    def forward(
+        self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None
+    ) -> torch.Tensor:
         """Returns a row for each bag. A bag is a row of a 2-D input, or the part of a 1-D input that begins at one of `offsets`."""
         rows, index, padding = self._uncompiled_lookup()(input)
         offsets = None if offsets is None else torch.as_tensor(offsets, dtype=torch.int64, device=index.device)
-        return F.embedding_bag(index, rows, offsets, mode=self.mode, per_sample_weights=per_sample_weights,
-                               include_last_offset=self.include_last_offset, padding_idx=padding)
+        return F.embedding_bag(
+            index,
+            rows,
+            offsets,
+            mode=self.mode,
+            per_sample_weights=per_sample_weights,
+            include_last_offset=self.include_last_offset,
+            padding_idx=padding,
+        )
 
 
 def _as_ids(input: Any, table: str) -> torch.Tensor:
@@ -249,4 +339,7 @@ def _as_ids(input: Any, table: str) -> torch.Tensor:
         given = f"{input.dtype} values"
     else:
         return input.to("cpu", torch.int64)
-    raise Invalid(f"table {table!r} got {given} as ids: want integers of up to 64 bits; tributary.ids(strings) makes them from strings")
+    raise Invalid(
+        f"table {table!r} got {given} as ids: want integers of up to 64 bits; "
+        "tributary.ids(strings) makes them from strings"
+    )

@@ -12,7 +12,12 @@ import torch
 from ..errors import Invalid
 
 Path = Union[str, os.PathLike]
-DTYPES: dict[str, np.dtype] = {"F32": np.dtype("<f4"), "I64": np.dtype("<i8"), "F16": np.dtype("<f2"), "BF16": np.dtype("<i2")}
+DTYPES: dict[str, np.dtype] = {
+    "F32": np.dtype("<f4"),
+    "I64": np.dtype("<i8"),
+    "F16": np.dtype("<f2"),
+    "BF16": np.dtype("<i2"),
+}
 MAX_HEADER = 100 << 20  # bytes, as in the safetensors library
 
 
@@ -30,9 +35,16 @@ class ModelFile:
                 header = json.loads(f.read(size))
                 data = _map(f.fileno())
                 self.meta: dict[str, str] = dict(header.pop("__metadata__", None) or {})
-                self.tensors = {name: _tensor(data, 8 + size, entry) for name, entry in header.items() if entry.get("dtype") in DTYPES}
+                self.tensors = {
+                    name: _tensor(data, 8 + size, entry)
+                    for name, entry in header.items()
+                    if entry.get("dtype") in DTYPES
+                }
             except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
-                raise Invalid(f"{file} is truncated or not a safetensors file: export it with tributary model JOB -o FILE.safetensors") from None
+                raise Invalid(
+                    f"{file} is truncated or not a safetensors file: "
+                    "export it with tributary model JOB -o FILE.safetensors"
+                ) from None
 
     @staticmethod
     def identify(stat: os.stat_result) -> tuple:
@@ -54,9 +66,9 @@ def _map(fd: int) -> mmap.mmap:
 
 
 def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
-    dtype = (DTYPES[entry["dtype"]])
-    count = (math.prod(entry["shape"]))
-    (begin, end) = (entry["data_offsets"])
+    dtype = DTYPES[entry["dtype"]]
+    count = math.prod(entry["shape"])
+    (begin, end) = entry["data_offsets"]
     if begin < 0 or end - begin != count * dtype.itemsize:
         raise ValueError("a tensor's shape does not fit its bytes")
     array = np.frombuffer(data, dtype, count, start + begin).reshape(entry["shape"])
@@ -66,7 +78,11 @@ def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
 
 def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
     """Returns the names of the tables among exported tensors."""
-    return [name[:-4] for name, t in tensors.items() if name.endswith(".ids") and t.dtype == torch.int64 and name[:-4] + ".rows" in tensors]
+    return [
+        name[:-4]
+        for name, t in tensors.items()
+        if name.endswith(".ids") and t.dtype == torch.int64 and name[:-4] + ".rows" in tensors
+    ]
 
 
 class StoredRows:
@@ -76,11 +92,13 @@ class StoredRows:
 
     def __init__(self, name: str, ids: torch.Tensor, rows: torch.Tensor) -> None:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
-            raise Invalid(f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape {tuple(rows.shape)}: "
-                          "want int64 ids and one row for each, as tributary model exports them")
-        self.name = (name)
-        self.ids = (ids.cpu().contiguous())
-        self.rows = (rows.detach().cpu())
+            raise Invalid(
+                f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape "
+                f"{tuple(rows.shape)}: want int64 ids and one row for each, as tributary model exports them"
+            )
+        self.name = name
+        self.ids = ids.cpu().contiguous()
+        self.rows = rows.detach().cpu()
         if (self.ids[1:] <= self.ids[:-1]).any():
             self.ids, order = self.ids.sort()
             self.rows = self.rows[order]

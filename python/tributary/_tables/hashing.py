@@ -9,8 +9,8 @@ import torch
 
 from ..errors import Invalid
 
-FNV_OFFSET = (0xCBF29CE484222325)
-FNV_PRIME = (0x100000001B3)
+FNV_OFFSET = 0xCBF29CE484222325
+FNV_PRIME = 0x100000001B3
 BLOCK = 1 << 15  # strings that are hashed together, so that their arrays stay in the processor's cache
 FEW = 32  # For fewer strings than this, a loop in Python is faster than numpy.
 
@@ -28,17 +28,18 @@ def ids(strings: Any, column: Any = None) -> torch.Tensor:
     cells = _cells(strings)
     hashes = np.empty(cells.shape, np.uint64)
     hashes[...] = _seeds(column, cells.shape)
-    flat = (cells.reshape(-1))
-    out = (hashes.reshape(-1))
+    flat = cells.reshape(-1)
+    out = hashes.reshape(-1)
     for at in range(0, len(flat), BLOCK):
-        _hash(*_encode(flat[at:at + BLOCK].tolist()), out[at:at + BLOCK])
+        _hash(*_encode(flat[at : at + BLOCK].tolist()), out[at : at + BLOCK])
     return torch.from_numpy(hashes.view(np.int64))
 
 
 def _cells(strings: Any) -> np.ndarray:
     if isinstance(strings, (np.ndarray, torch.Tensor)):
         return np.asarray(strings)
-    if hasattr(strings, "to_numpy") and hasattr(strings, "iloc"):  # pandas would otherwise round integers that stand beside floats or NA
+    # pandas would otherwise round integers that stand beside floats or NA
+    if hasattr(strings, "to_numpy") and hasattr(strings, "iloc"):
         return strings.astype(object).to_numpy()
     return np.asarray(strings, dtype=object)
 
@@ -49,7 +50,10 @@ def _seeds(column: Any, shape: tuple) -> Any:
         return np.uint64(FNV_OFFSET)
     names = np.asarray(column, dtype=object)
     if names.ndim and names.shape != shape[-1:]:
-        raise Invalid(f"column= has {names.size} names, and the strings have shape {shape}: want one name, or one for each position of the last axis")
+        raise Invalid(
+            f"column= has {names.size} names, and the strings have shape {shape}: "
+            "want one name, or one for each position of the last axis"
+        )
     return np.array([_fnv(FNV_OFFSET, _bytes(name) + b"=") for name in names.flat], np.uint64).reshape(names.shape)
 
 
@@ -64,11 +68,17 @@ def _bytes(cell: Any) -> bytes:
         if cell != cell:
             return b""
         if not float(cell).is_integer() or abs(float(cell)) > 2**53:
-            raise Invalid(f"ids() got the float {cell}, which is not an exact integer: read the column as text (dtype=str), or put measurements into buckets")
+            raise Invalid(
+                f"ids() got the float {cell}, which is not an exact integer: "
+                "read the column as text (dtype=str), or put measurements into buckets"
+            )
         return b"%d" % cell
     if isinstance(cell, (int, numbers.Integral, np.bool_)):
         return str(cell).encode()
-    raise Invalid(f"ids() got a {type(cell).__name__}: want strings or integers, in lists of equal length; flatten other lists, and give EmbeddingBag offsets")
+    raise Invalid(
+        f"ids() got a {type(cell).__name__}: want strings or integers, in lists of equal length; "
+        "flatten other lists, and give EmbeddingBag offsets"
+    )
 
 
 def _encode(cells: list) -> tuple[bytes, np.ndarray, np.ndarray]:
@@ -87,17 +97,17 @@ def _encode(cells: list) -> tuple[bytes, np.ndarray, np.ndarray]:
 def _hash(data: bytes, starts: np.ndarray, lengths: np.ndarray, hashes: np.ndarray) -> None:
     """Advances each hash over its string. One pass takes one byte of every string that is long enough."""
     order = np.argsort(-lengths, kind="stable")
-    at = (starts[order])
-    lengths = (lengths[order])
-    state = (hashes[order])
-    array = (np.frombuffer(data, np.uint8))
+    at = starts[order]
+    lengths = lengths[order]
+    state = hashes[order]
+    array = np.frombuffer(data, np.uint8)
     passes = lengths[FEW] if len(order) > FEW else 0
     for n in np.searchsorted(-lengths, -np.arange(passes)):
         state[:n] ^= array[at[:n]]
         state[:n] *= np.uint64(FNV_PRIME)
         at[:n] += 1
     for i, rest in enumerate(lengths[:FEW] - passes):
-        state[i] = _fnv(int(state[i]), data[at[i]:at[i] + rest])
+        state[i] = _fnv(int(state[i]), data[at[i] : at[i] + rest])
     hashes[order] = state
 
 

@@ -15,7 +15,10 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     """Returns the named table as it is in the last file. The first file is a whole export, and the others hold changes."""
     whole, *changes = files
     if "since" in whole.meta:
-        raise Invalid(f"{whole.path} has only the rows that changed after step {whole.meta['since']}: put a whole export first, as in load([whole, changes])")
+        raise Invalid(
+            f"{whole.path} has only the rows that changed after step {whole.meta['since']}: "
+            "put a whole export first, as in load([whole, changes])"
+        )
     stored = StoredRows(name, whole.tensors[f"{name}.ids"], whole.tensors[f"{name}.rows"])
     if not changes:
         stored.origin = (whole.path, whole.identity, _edits(stored))
@@ -28,7 +31,9 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     kept[:-1] = ids[:-1] != ids[1:]  # Of the rows of one id, the last one is the latest.
     expire = _expire(whole, name)
     if expire:
-        kept &= torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order] + expire > int(files[-1].meta["step"])
+        kept &= torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order] + expire > int(
+            files[-1].meta["step"]
+        )
     return StoredRows(name, ids[kept], torch.cat([f.tensors[f"{name}.rows"] for f in files])[order[kept]])
 
 
@@ -40,23 +45,34 @@ def _check_follows(before: ModelFile, after: ModelFile, name: str) -> None:
     """Raises `Invalid` unless `after` has all rows that have changed since `before`."""
     again = "start again from a whole export"
     if "since" not in after.meta:
-        raise Invalid(f"{after.path} is a whole export, not a file of tributary model --since: put it first, and leave out the files before it")
+        raise Invalid(
+            f"{after.path} is a whole export, not a file of tributary model --since: "
+            "put it first, and leave out the files before it"
+        )
     if f"{name}.ids" not in after.tensors:
         raise Invalid(f"{after.path} has no table {name!r}, so it and {before.path} are of different jobs: {again}")
     if "step" not in before.meta:
         raise Invalid(f"{before.path} does not name its step, so no changes can follow it: {again}")
-    old = (json.loads(before.meta.get("history", "null")))
-    new = (json.loads(after.meta["history"]))
-    step = (int(before.meta["step"]))
+    old = json.loads(before.meta.get("history", "null"))
+    new = json.loads(after.meta["history"])
+    step = int(before.meta["step"])
     if old and old["submission"] != new["submission"]:
         raise Invalid(f"{before.path} and {after.path} are of different jobs: {again}")
     if int(after.meta["step"]) < step:
-        raise Invalid(f"{after.path} is of step {after.meta['step']}, and {before.path} of the later step {step}: give the files in the order of their steps")
+        raise Invalid(
+            f"{after.path} is of step {after.meta['step']}, and {before.path} of the later step {step}: "
+            "give the files in the order of their steps"
+        )
     if int(after.meta["since"]) > step:
-        raise Invalid(f"the changes of steps {step} to {after.meta['since']} are missing between {before.path} and {after.path}: "
-                      f"add their file, or export with --since {step}")
+        raise Invalid(
+            f"the changes of steps {step} to {after.meta['since']} are missing between {before.path} and {after.path}: "
+            f"add their file, or export with --since {step}"
+        )
     if _may_be_abandoned(step, old and old["generation"], new):
-        raise Invalid(f"the job has gone back from step {step} of {before.path} to an earlier checkpoint: start again from a later whole export")
+        raise Invalid(
+            f"the job has gone back from step {step} of {before.path} to an earlier checkpoint: "
+            "start again from a later whole export"
+        )
     if _expire(before, name) != _expire(after, name):
         raise Invalid(f"the expire of table {name!r} changed between {before.path} and {after.path}: {again}")
 
@@ -71,13 +87,16 @@ def _check_same_rows(stored: StoredRows, whole: ModelFile, changes: ModelFile) -
         rows = stored.read(torch.tensor([int(i) for i in sums]), False)
         same = [zlib.crc32(row.tobytes()) for row in rows.float().numpy()] == list(sums.values())
     else:  # All rows have changed, so any other one must have expired.
-        left = (~torch.isin(whole.tensors[f"{name}.ids"], changes.tensors[f"{name}.ids"]))
-        expire = (_expire(whole, name))
+        left = ~torch.isin(whole.tensors[f"{name}.ids"], changes.tensors[f"{name}.ids"])
+        expire = _expire(whole, name)
         if expire:
             left &= whole.tensors[f"{name}.last_steps"] + expire > int(changes.meta["step"])
         same = not left.any()
     if not same or stored.rows.shape[1] != changes.tensors[f"{name}.rows"].shape[1]:
-        raise Invalid(f"{whole.path} and {changes.path} are of different jobs, or table {name!r} was edited: start again from a whole export")
+        raise Invalid(
+            f"{whole.path} and {changes.path} are of different jobs, or table {name!r} was edited: "
+            "start again from a whole export"
+        )
 
 
 def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bool:
@@ -99,19 +118,24 @@ def original(stored: StoredRows) -> Optional[str]:
     if stored.origin is None:
         return None
     path, identity, edits = stored.origin
-    same = edits is not None and edits == _edits(stored) and os.path.exists(path) and ModelFile.identify(os.stat(path)) == identity
+    same = (
+        edits is not None
+        and edits == _edits(stored)
+        and os.path.exists(path)
+        and ModelFile.identify(os.stat(path)) == identity
+    )
     return path if same else None
 
 
 def write_table(path: str, stored: StoredRows) -> None:
     """Writes the ids and the rows of a table as a safetensors file."""
     header: dict[str, Any] = {}
-    tensors = ({"ids": ("I64", stored.ids), "rows": ("F32", stored.rows.float())})
-    at = (0)
+    tensors = {"ids": ("I64", stored.ids), "rows": ("F32", stored.rows.float())}
+    at = 0
     for suffix, (dtype, t) in tensors.items():
         size = t.numel() * t.element_size()
-        header[f"{stored.name}.{suffix}"] = ({"dtype": dtype, "shape": list(t.shape), "data_offsets": [at, at + size]})
-        at = (at + size)
+        header[f"{stored.name}.{suffix}"] = {"dtype": dtype, "shape": list(t.shape), "data_offsets": [at, at + size]}
+        at = at + size
     text = json.dumps(header).encode()
     with open(path, "wb") as f:
         f.write(len(text).to_bytes(8, "little") + text)

@@ -32,17 +32,18 @@ class RowGradients:
     def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
         """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to them."""
         if grad is not None:  # a lookup gives the parameter none
-            self.misused = (True)
-            earlier = (self.take(anchor()))
+            self.misused = True
+            earlier = self.take(anchor())
             if earlier is not None:
                 self.add(anchor(), *earlier)
 
     def take(self, anchor: torch.Tensor) -> Optional[tuple[torch.Tensor, torch.Tensor]]:
         """Returns the ids and their gradients, or None if there are none, and forgets them."""
-        ids = (self._ids)
-        grad = (anchor.grad)
+        ids = self._ids
+        grad = anchor.grad
         self._ids = anchor.grad = None
-        if ids is None or grad is None or grad._version != self._version and not grad.any():  # zero_grad() may leave zeros in place of None
+        # zero_grad() may leave zeros in place of None
+        if ids is None or grad is None or grad._version != self._version and not grad.any():
             return None
         return ids, grad
 
@@ -59,25 +60,29 @@ class RowGradients:
 
     @torch.no_grad()
     def _merge(self, anchor: torch.Tensor) -> None:
-        parts = (self._parts)
-        self._parts = ([])
+        parts = self._parts
+        self._parts = []
         earlier = self.take(anchor)
         if earlier is not None:
             parts.insert(0, earlier)
         ids, grad = parts[0]
         if len(parts) > 1:
             ids, index = torch.unique(torch.cat([part[0] for part in parts]), return_inverse=True)
-            grad = grad.new_zeros(len(ids), grad.shape[1]).index_add_(0, index.to(grad.device), torch.cat([part[1] for part in parts]))
+            grad = grad.new_zeros(len(ids), grad.shape[1]).index_add_(
+                0, index.to(grad.device), torch.cat([part[1] for part in parts])
+            )
         holder = torch.empty_like(anchor)
         anchor.grad = holder  # torch compares the shapes only in this assignment
         holder.data = grad
-        self._ids = (ids)
-        self._version = (holder._version)
+        self._ids = ids
+        self._version = holder._version
 
 
 class _Lookup(torch.autograd.Function):
     @staticmethod
-    def forward(ctx: Any, anchor: torch.Tensor, gradients: RowGradients, ids: torch.Tensor, rows: list[torch.Tensor]) -> torch.Tensor:
+    def forward(
+        ctx: Any, anchor: torch.Tensor, gradients: RowGradients, ids: torch.Tensor, rows: list[torch.Tensor]
+    ) -> torch.Tensor:
         ctx.lookup = gradients, anchor, ids
         return rows[0]  # torch would make a view of a tensor that is an argument itself
 

@@ -25,24 +25,26 @@ def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: An
     answer = worker.ask("lookup", at=at, tables=[{"table": table, "dim": dim, "count": ids.size}], **fields)
     if "error" in answer:
         raise RowsGone(answer["error"])
-    view = (memoryview(rows).cast("B"))
-    done = (0)
+    view = memoryview(rows).cast("B")
+    done = 0
     while done < len(view):
-        done += os.preadv(worker.memory, [view[done:done + (1 << 30)]], at_rows + done)
+        done += os.preadv(worker.memory, [view[done : done + (1 << 30)]], at_rows + done)
     return rows
 
 
 def write_gradients(worker: Worker, at: int, dims: Mapping[str, int], embeddings: Mapping[str, tuple]) -> dict:
     """Writes the ids and gradients of each table from byte `at` on, and returns the fields of the push that describe them."""
     _settle(worker)
-    tables = ([])
-    end = (at)
+    tables = []
+    end = at
     for table, (ids, grads) in embeddings.items():
-        ids = (_integers(table, ids))
-        grads = (np.asarray(grads, np.float32))
-        dim = (dim_of(table, dims))
+        ids = _integers(table, ids)
+        grads = np.asarray(grads, np.float32)
+        dim = dim_of(table, dims)
         if grads.shape != (*ids.shape, dim):
-            raise Invalid(f"table {table!r} got gradients of shape {grads.shape}: want {(*ids.shape, dim)}, a row for each id")
+            raise Invalid(
+                f"table {table!r} got gradients of shape {grads.shape}: want {(*ids.shape, dim)}, a row for each id"
+            )
         if ids.size:
             end = _write(worker, _write(worker, end, ids), grads)
             tables.append({"table": table, "dim": dim, "count": ids.size})

@@ -11,17 +11,33 @@ from .embedding import Table
 
 
 def _groups(optimizers: Iterable[Any], module: Table) -> Iterator[dict]:
-    return (g for o in optimizers if isinstance(o, torch.optim.SparseAdam) for g in o.param_groups if any(p is module.anchor for p in g["params"]))
+    return (
+        g
+        for o in optimizers
+        if isinstance(o, torch.optim.SparseAdam)
+        for g in o.param_groups
+        if any(p is module.anchor for p in g["params"])
+    )
 
 
 def configure(optimizers: Iterable[Any], modules: dict[str, Table]) -> list[dict]:
     """Changes the descriptions of the modules that a SparseAdam has, and returns the parameter groups of the other optimizers."""
     for name, module in modules.items():
         for group in _groups(optimizers, module):
-            hyper = plain({"lr": group.get("max_lr", group.get("initial_lr", group["lr"])), "betas": tuple(group["betas"]), "eps": group["eps"]})
+            hyper = plain(
+                {
+                    "lr": group.get("max_lr", group.get("initial_lr", group["lr"])),
+                    "betas": tuple(group["betas"]),
+                    "eps": group["eps"],
+                }
+            )
             own = module._description.get("hyper", {})
-            if module._description["rule"] not in ("adagrad", "adam_lazy") or {**hyper, **own} != hyper:  # adagrad is the default
-                raise Invalid(f"table {name!r} has a rule of its own and is in a SparseAdam: leave out the module's rule= and hyper-parameters")
+            # adagrad is the default
+            if module._description["rule"] not in ("adagrad", "adam_lazy") or {**hyper, **own} != hyper:
+                raise Invalid(
+                    f"table {name!r} has a rule of its own and is in a SparseAdam: "
+                    "leave out the module's rule= and hyper-parameters"
+                )
             module._description.update(rule="adam_lazy", hyper=hyper)
     return [g for o in optimizers if not isinstance(o, torch.optim.SparseAdam) for g in o.param_groups]
 
@@ -31,6 +47,8 @@ def strays(optimizer: Any, module: Table) -> bool:
     for group in _groups(getattr(optimizer, "_optimizers", ()), module):
         base = optimizer._due.lr[0]
         share = optimizer._next_rates[0] / base if optimizer._next_rates and base else 1.0
-        if optimizer._loop_rates() is not None and not math.isclose(float(group["lr"]), share * module._description["hyper"]["lr"], rel_tol=1e-3):
+        if optimizer._loop_rates() is not None and not math.isclose(
+            float(group["lr"]), share * module._description["hyper"]["lr"], rel_tol=1e-3
+        ):
             return True
     return False

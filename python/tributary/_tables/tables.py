@@ -26,20 +26,29 @@ log = logging.getLogger("tributary")
 
 def modules_of(model: torch.nn.Module) -> dict[str, Table]:
     """Returns the embedding modules of a model by the names of their tables. A module that occurs twice has its first name."""
-    return {".".join(part for part in name.split(".") if part != "_orig_mod") or ROOT_NAME: module
-            for name, module in model.named_modules() if isinstance(module, Table)}
+    return {
+        ".".join(part for part in name.split(".") if part != "_orig_mod") or ROOT_NAME: module
+        for name, module in model.named_modules()
+        if isinstance(module, Table)
+    }
 
 
 def job_modules(model: torch.nn.Module) -> dict[str, Table]:
     """Returns the modules that need a job's tables: all but the frozen ones that serve saved rows."""
-    return {name: m for name, m in modules_of(model).items() if not isinstance(m._source, StoredRows) or m.anchor.requires_grad}
+    return {
+        name: m
+        for name, m in modules_of(model).items()
+        if not isinstance(m._source, StoredRows) or m.anchor.requires_grad
+    }
 
 
 def refuse_tables(model: torch.nn.Module, what: str, why: str) -> None:
     """Raises `Invalid` if the model has a table, which `what` cannot train."""
     for name in job_modules(model):
-        raise Invalid(f"{what} cannot train the embedding table {name!r}, because {why}: "
-                      "use torch.nn.Embedding, or let each process train with tributary.Optimizer")
+        raise Invalid(
+            f"{what} cannot train the embedding table {name!r}, because {why}: "
+            "use torch.nn.Embedding, or let each process train with tributary.Optimizer"
+        )
 
 
 @contextlib.contextmanager
@@ -63,8 +72,11 @@ class Tables:
         for name, m in modules_of(model).items():
             if m._frozen_by_default and name not in self.modules:
                 m._frozen_by_default = False
-                log.warning("table %r is frozen, and the job does not train it: pass freeze=False to load() to start from its rows, "
-                            "or freeze=True to keep them without this warning", name)
+                log.warning(
+                    "table %r is frozen, and the job does not train it: pass freeze=False to load() to start from "
+                    "its rows, or freeze=True to keep them without this warning",
+                    name,
+                )
         self.anchors = [m.anchor for m in self.modules.values()]
         self._reader: Optional[JobReader] = None
         self._warned: set[tuple[str, str]] = set()
@@ -90,7 +102,9 @@ class Tables:
     def add_to(self, settings: dict, groups: list[dict]) -> None:
         """Adds the tables to the job's settings, and their anchors to torch's parameter groups, where zero_grad and GradScaler find them."""
         if "embeddings" in settings:
-            raise Invalid("settings has \"embeddings\", which come from the model: give it a tributary.Embedding for each table")
+            raise Invalid(
+                'settings has "embeddings", which come from the model: give it a tributary.Embedding for each table'
+            )
         if self.modules:
             settings["embeddings"] = {name: m._description for name, m in self.modules.items()}
             groups[0]["params"] = [*groups[0]["params"], *self.anchors]
@@ -100,20 +114,30 @@ class Tables:
         optimized = {id(p) for g in groups for p in g["params"]}
         for name, m in self.modules.items():
             if m.anchor.requires_grad and id(m.anchor) not in optimized:
-                raise Invalid(f"the optimizer lacks the parameter of table {name!r}, so zero_grad() would miss its rows: "
-                              "make the optimizer from all of model.parameters(), or freeze the module with requires_grad_(False)")
+                raise Invalid(
+                    f"the optimizer lacks the parameter of table {name!r}, so zero_grad() would miss its rows: "
+                    "make the optimizer from all of model.parameters(), or freeze the module with requires_grad_(False)"
+                )
 
     def warn_of_own_groups(self, groups: Iterable[dict]) -> None:
         """Warns of a parameter group that was made for a table, since the table's rule does not read it."""
         names = {id(m.anchor): name for name, m in self.modules.items()}
         for params in (g["params"] for g in groups):
             if params and all(id(p) in names for p in params):
-                log.warning("table %r has its own update rule, and ignores the settings of its parameter group: "
-                            "give them to the module, as in tributary.Embedding(dim, rule=\"adagrad\", lr=0.05)", names[id(params[0])])
+                log.warning(
+                    "table %r has its own update rule, and ignores the settings of its parameter group: "
+                    'give them to the module, as in tributary.Embedding(dim, rule="adagrad", lr=0.05)',
+                    names[id(params[0])],
+                )
 
     def follow_peak(self, optimizers: Iterable[Any], job: str, options: dict) -> bool:
         """Whether the tables have their own rates at the peak of a OneCycleLR. Jobs that were stored with its first rate as their base keep that."""
-        first = [float(g["initial_lr"]) for o in optimizers for g in getattr(o, "param_groups", ()) if "max_lr" in g and "initial_lr" in g]
+        first = [
+            float(g["initial_lr"])
+            for o in optimizers
+            for g in getattr(o, "param_groups", ())
+            if "max_lr" in g and "initial_lr" in g
+        ]
         if not self.modules or not first:
             return False
         found = describe(job, {k: options[k] for k in CONNECTION if k in options})
@@ -125,7 +149,12 @@ class Tables:
             self._scratch()
         for name, m in self.modules.items():
             if isinstance(m._source, JobRows) and m._source.job != optimizer.job:
-                log.warning("job %r has its own table %r: the rows of job %r are not copied into it", optimizer.job, name, m._source.job)
+                log.warning(
+                    "job %r has its own table %r: the rows of job %r are not copied into it",
+                    optimizer.job,
+                    name,
+                    m._source.job,
+                )
         self._reader = JobReader(optimizer.job, optimizer.session._submission, connection, optimizer)
         _connect(self.modules, self._reader)
 
@@ -141,7 +170,11 @@ class Tables:
         """Returns the ids and gradients of each table that has some, and forgets them."""
         self._warn_of_loop()
         taken = {name: m._gradients.take(m.anchor) for name, m in self.modules.items()}
-        return {name: (x[0].numpy(), x[1].detach().to("cpu", torch.float32).numpy()) for name, x in taken.items() if x is not None}
+        return {
+            name: (x[0].numpy(), x[1].detach().to("cpu", torch.float32).numpy())
+            for name, x in taken.items()
+            if x is not None
+        }
 
     def _warn_of_loop(self) -> None:
         """Warns of what the loop does that means something else for a table than for torch's modules."""
@@ -149,16 +182,31 @@ class Tables:
         base = optimizer._due.lr[0] if optimizer and optimizer._next_rates else 0
         for name, m in self.modules.items():
             if m._gradients.misused:
-                self._warn(name, "has no rows among parameters(), so a penalty over them misses it: give the module weight_decay=, or penalize its output")
+                self._warn(
+                    name,
+                    "has no rows among parameters(), so a penalty over them misses it: "
+                    "give the module weight_decay=, or penalize its output",
+                )
             if not m.anchor.requires_grad and m._description.get("expire"):
-                self._warn(name, "is frozen, and expire=%d still deletes each row that many steps after its last gradient: leave out expire=, "
-                           "or export the table and give Embedding.load(file) to a second job", m._description["expire"])
+                self._warn(
+                    name,
+                    "is frozen, and expire=%d still deletes each row that many steps after its last gradient: "
+                    "leave out expire=, or export the table and give Embedding.load(file) to a second job",
+                    m._description["expire"],
+                )
             if optimizer and sparse_adam.strays(optimizer, m):
-                self._warn(name, "follows the schedule of the other parameters in proportion, and not the rate of its SparseAdam: "
-                           "give both the same schedule, with one scheduler of the optimizer that wrap() returns")
+                self._warn(
+                    name,
+                    "follows the schedule of the other parameters in proportion, and not the rate of its SparseAdam: "
+                    "give both the same schedule, with one scheduler of the optimizer that wrap() returns",
+                )
             elif optimizer and base and optimizer._next_rates[0] > 1.001 * base:
-                self._warn(name, "follows the schedule in proportion, and now trains above its own lr, since the rate has risen above %g: "
-                           "give the optimizer the schedule's highest rate as lr, or lower the module's lr", base)
+                self._warn(
+                    name,
+                    "follows the schedule in proportion, and now trains above its own lr, since the rate has risen "
+                    "above %g: give the optimizer the schedule's highest rate as lr, or lower the module's lr",
+                    base,
+                )
 
     def _warn(self, name: str, text: str, *args: Any) -> None:
         if (name, text) not in self._warned:
@@ -173,14 +221,17 @@ def modules_for(model: torch.nn.Module, job: str, there: dict[str, int]) -> dict
     for name in {**there, **modules}:
         here = modules[name].dim if name in modules else "none"
         if there.get(name, "none") != here:
-            raise JobDiffers(f"table {name!r} has dim {there.get(name, 'none')} in job {job!r}, and {here} in this model: want the model that the job trains")
+            raise JobDiffers(
+                f"table {name!r} has dim {there.get(name, 'none')} in job {job!r}, and {here} in this model: "
+                "want the model that the job trains"
+            )
     return modules
 
 
 def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
     """Makes a model read the tables of a job that this process has not joined. `answer` is the worker's description of the job."""
-    modules = (modules_for(model, job, answer.get("tables") or {}))
-    reader = (JobReader(job, answer.get("submission"), connection))
+    modules = modules_for(model, job, answer.get("tables") or {})
+    reader = JobReader(job, answer.get("submission"), connection)
     if answer.get("tensors"):
         reader.version = answer["version"]
     _connect(modules, reader)
@@ -197,12 +248,13 @@ class JobReader:
     and that threads take turns with."""
 
     def __init__(self, job: str, submission: Optional[str], connection: dict, optimizer: Any = None) -> None:
-        self.job = (job)
-        self._submission = (submission)
+        self.job = job
+        self._submission = submission
         # they name the cluster
-        self._flags = (flags(**connection))
-        self._environment = (dict(os.environ))
-        self._optimizer = None if optimizer is None else weakref.ref(optimizer)  # the model must not keep its ranks from other workers
+        self._flags = flags(**connection)
+        self._environment = dict(os.environ)
+        # the model must not keep its ranks from other workers
+        self._optimizer = None if optimizer is None else weakref.ref(optimizer)
         self._worker: Optional[Worker] = None
         self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
         self.version: Optional[int] = None  # of the model's other parameters, once they no longer follow the job
@@ -226,13 +278,19 @@ class JobReader:
                     return self._read_alone(table, dim, ids)
                 except RowsGone:
                     if not self.left_early:
-                        raise TributaryError(f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step {self.version}: "
-                                             "call tributary.load(job, model) again, or serve a file of tributary.export") from None
+                        raise TributaryError(
+                            f"job {self.job!r} has continued, and its rows no longer fit this model's layers of step "
+                            f"{self.version}: call tributary.load(job, model) again, "
+                            "or serve a file of tributary.export"
+                        ) from None
             if self.left_early:
-                self.version = (None)
-                self.left_early = (False)
-                log.warning("job %r goes on without this model's optimizer, so the model reads newer rows than its other layers: "
-                            "call tributary.load(job, model) for both of one step", self.job)
+                self.version = None
+                self.left_early = False
+                log.warning(
+                    "job %r goes on without this model's optimizer, so the model reads newer rows than its other "
+                    "layers: call tributary.load(job, model) for both of one step",
+                    self.job,
+                )
             return self._read_alone(table, dim, ids)
 
     def _read_alone(self, table: str, dim: int, ids: np.ndarray) -> np.ndarray:
@@ -241,22 +299,26 @@ class JobReader:
             self._worker.greet()
         self._check_open(self._worker)
         self._worker.thread = threading.get_ident()
-        return lookup(self._worker, 0, table, dim, ids, eval=True, name=self.job, submission=self._submission, as_of=self.version)
+        return lookup(
+            self._worker, 0, table, dim, ids, eval=True, name=self.job, submission=self._submission, as_of=self.version
+        )
 
     def _check_open(self, worker: Worker) -> None:
         if worker.socket is None and worker.pid == os.getpid():
-            raise TributaryError(f"the rows of job {self.job!r} are on a cluster that has ended: evaluate inside the block of tributary.local(), "
-                                 "or call tributary.export(file) there and read the file with Embedding.load")
+            raise TributaryError(
+                f"the rows of job {self.job!r} are on a cluster that has ended: evaluate inside the block of "
+                "tributary.local(), or call tributary.export(file) there and read the file with Embedding.load"
+            )
 
 
 class JobRows:
     """One table of a job, as the source of a module."""
 
     def __init__(self, reader: JobReader, name: str, dim: int) -> None:
-        self._reader = (reader)
-        self.job = (reader.job)
-        self.name = (name)
-        self._dim = (dim)
+        self._reader = reader
+        self.job = reader.job
+        self.name = name
+        self._dim = dim
 
     @property
     def is_training(self) -> bool:
@@ -267,6 +329,8 @@ class JobRows:
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns a row for each of the ids."""
         if torch.jit.is_tracing():
-            raise TributaryError(f"a trace cannot read table {self.name!r} from the servers, and would keep this batch's rows for all inputs: "
-                                 "save the rows with tributary.export(file), and call the module's load(file) first")
+            raise TributaryError(
+                f"a trace cannot read table {self.name!r} from the servers, and would keep this batch's rows for all "
+                "inputs: save the rows with tributary.export(file), and call the module's load(file) first"
+            )
         return torch.from_numpy(self._reader.read(self.name, self._dim, ids.numpy(), training))

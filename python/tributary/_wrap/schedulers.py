@@ -19,7 +19,9 @@ def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
     """
     if not metric and not any("initial_lr" in g for g in groups):  # every other scheduler adds this key
         return []
-    base: Any = lr_scheduler.ReduceLROnPlateau if metric else getattr(lr_scheduler, "LRScheduler", lr_scheduler._LRScheduler)
+    base: Any = (
+        lr_scheduler.ReduceLROnPlateau if metric else getattr(lr_scheduler, "LRScheduler", lr_scheduler._LRScheduler)
+    )
     ours = {id(g) for g in groups}
     if metric and not any(issubclass(type(s), base) for s in gc.get_objects()):  # saves the collection
         return []
@@ -55,9 +57,9 @@ class Schedulers:
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
         """The schedulers' present state is that for the job's `step`."""
-        self._schedulers = (schedulers)
-        self._groups = (groups)
-        self._step = (step)
+        self._schedulers = schedulers
+        self._groups = groups
+        self._step = step
         self._parts = [part for s in schedulers for part in _parts(s)]
         self._first = self._recent = self._save()
         self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
@@ -87,7 +89,9 @@ class Schedulers:
         return [next(part.last_epoch for part in _parts(s) if hasattr(part, "last_epoch")) for s in self._schedulers]
 
     def _save(self) -> _Saved:
-        return _Saved(self._step, [_copied(vars(part)) for part in self._parts], [copy.deepcopy(g["lr"]) for g in self._groups])
+        return _Saved(
+            self._step, [_copied(vars(part)) for part in self._parts], [copy.deepcopy(g["lr"]) for g in self._groups]
+        )
 
     def _restore(self, saved: _Saved) -> None:
         self._step = saved.step
@@ -116,12 +120,16 @@ class EpochSchedulers(Schedulers):
     Which of the two it does shows in the loop's first iteration. `per_epoch` has the answer by class name, for other processes.
     """
 
-    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int, epochs: Any, per_epoch: Optional[dict]) -> None:
+    def __init__(
+        self, schedulers: Sequence[Any], groups: Sequence[dict], step: int, epochs: Any, per_epoch: Optional[dict]
+    ) -> None:
         super().__init__(schedulers, groups, step)
-        self._epochs = (epochs)
-        self._ends = (epochs.ends)
+        self._epochs = epochs
+        self._ends = epochs.ends
         self._names = [type(s).__name__ for s in schedulers]
-        self._kinds = [per_epoch[name] for name in self._names] if per_epoch and set(self._names) <= set(per_epoch) else None
+        self._kinds = (
+            [per_epoch[name] for name in self._names] if per_epoch and set(self._names) <= set(per_epoch) else None
+        )
 
     @property
     def per_epoch(self) -> Optional[dict]:
@@ -134,10 +142,10 @@ class EpochSchedulers(Schedulers):
         return self._kinds is None and self._expected is None and step != self._step
 
     def follow(self, step: int, again: bool) -> bool:
-        step = (self._step if self.must_watch(step) else step)
-        epoch_of = (self._epochs.epoch_of)
-        ends = (self._epochs.ends - self._ends)
-        self._ends = (self._epochs.ends)
+        step = self._step if self.must_watch(step) else step
+        epoch_of = self._epochs.epoch_of
+        ends = self._epochs.ends - self._ends
+        self._ends = self._epochs.ends
         if self._expected is not None:
             moved = [now - before for now, before in zip(self._counts(), self._expected)]
             if self._kinds is None and not ends:
@@ -155,8 +163,8 @@ class EpochSchedulers(Schedulers):
             advance([s for s in self._schedulers if s not in by_epoch], 1)
             advance(by_epoch, epoch_of(passed + 1) - epoch_of(passed))
         self._step = step
-        self._recent = (self._save())
-        self._expected = (self._counts())
+        self._recent = self._save()
+        self._expected = self._counts()
         return True
 
 
@@ -164,17 +172,26 @@ class Plateaus:
     """Schedulers that follow a metric. Their state cannot be computed again, so it travels with the ranks."""
 
     def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict]) -> None:
-        self._schedulers = (schedulers)
-        self._groups = (groups)
+        self._schedulers = schedulers
+        self._groups = groups
 
     def save(self) -> dict:
         """Returns the schedulers' numbers and the learning rates."""
-        fields = [{k: plain(v) for k, v in vars(s).items() if k in ("best", "num_bad_epochs", "cooldown_counter", "last_epoch")} for s in self._schedulers]
+        fields = [
+            {
+                k: plain(v)
+                for k, v in vars(s).items()
+                if k in ("best", "num_bad_epochs", "cooldown_counter", "last_epoch")
+            }
+            for s in self._schedulers
+        ]
         return {"fields": fields, "rates": [float(g["lr"]) for g in self._groups]}
 
     def catch_up(self, saved: Optional[dict]) -> None:
         """Continues from what `save` returned in another process, if that had seen more metrics."""
-        if saved is None or all(fields["last_epoch"] <= s.last_epoch for s, fields in zip(self._schedulers, saved["fields"])):
+        if saved is None or all(
+            fields["last_epoch"] <= s.last_epoch for s, fields in zip(self._schedulers, saved["fields"])
+        ):
             return
         for s, fields in zip(self._schedulers, saved["fields"]):
             vars(s).update(fields)

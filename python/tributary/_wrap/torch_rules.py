@@ -29,23 +29,54 @@ MOMENTS = {"exp_avg": "m", "exp_avg_sq": "v"}
 OFF = {"maximize": False, "differentiable": False, "decoupled_weight_decay": False}
 
 TRANSLATIONS = {
-    "torch.SGD": Translation("sgd", ("lr", "momentum", "dampening", "weight_decay", "nesterov", "maximize"), {"momentum_buffer": "u"}),
+    "torch.SGD": Translation(
+        "sgd", ("lr", "momentum", "dampening", "weight_decay", "nesterov", "maximize"), {"momentum_buffer": "u"}
+    ),
     "torch.Adam": Translation("adam", ADAM, {**MOMENTS, "max_exp_avg_sq": "vm"}),
-    "torch.AdamW": Translation("adamw", (*ADAM, "amsgrad"), {**MOMENTS, "max_exp_avg_sq": "vm"}, {"decoupled_weight_decay": True}),
+    "torch.AdamW": Translation(
+        "adamw", (*ADAM, "amsgrad"), {**MOMENTS, "max_exp_avg_sq": "vm"}, {"decoupled_weight_decay": True}
+    ),
     "torch.Adamax": Translation("adamax", ADAM, {"exp_avg": "m", "exp_inf": "u"}),
     "torch.NAdam": Translation("nadam", (*ADAM, "momentum_decay"), {**MOMENTS, "mu_product": "pi"}),
     "torch.RAdam": Translation("radam", (*ADAM, "decoupled_weight_decay"), MOMENTS),
     "torch.SparseAdam": Translation("adam_lazy", ("lr", "betas", "eps"), MOMENTS),
-    "torch.Adadelta": Translation("adadelta", ("lr", "rho", "eps", "weight_decay"), {"square_avg": "v", "acc_delta": "u"}),
-    "torch.Adagrad": Translation("adagrad", ("lr", "lr_decay", "weight_decay", "initial_accumulator_value", "eps"), {"sum": "s"}),
-    "torch.RMSprop": Translation("rmsprop", ("lr", "alpha", "eps", "weight_decay", "momentum", "centered"),
-                                 {"square_avg": "v", "grad_avg": "m", "momentum_buffer": "u"}),
-    "torch.Adafactor": Translation("torch_adafactor", ("lr", "beta2_decay", "eps", "d", "weight_decay"), {"row_var": "r", "col_var": "v", "variance": "v"}),
-    "torch.Muon": Translation("muon", ("lr", "momentum", "weight_decay", "nesterov", "match_rms_adamw"), {"momentum_buffer": "m"},
-                              {"ns_steps": 5, "ns_coefficients": (3.4445, -4.7750, 2.0315), "eps": 1e-7}),
+    "torch.Adadelta": Translation(
+        "adadelta", ("lr", "rho", "eps", "weight_decay"), {"square_avg": "v", "acc_delta": "u"}
+    ),
+    "torch.Adagrad": Translation(
+        "adagrad", ("lr", "lr_decay", "weight_decay", "initial_accumulator_value", "eps"), {"sum": "s"}
+    ),
+    "torch.RMSprop": Translation(
+        "rmsprop",
+        ("lr", "alpha", "eps", "weight_decay", "momentum", "centered"),
+        {"square_avg": "v", "grad_avg": "m", "momentum_buffer": "u"},
+    ),
+    "torch.Adafactor": Translation(
+        "torch_adafactor",
+        ("lr", "beta2_decay", "eps", "d", "weight_decay"),
+        {"row_var": "r", "col_var": "v", "variance": "v"},
+    ),
+    "torch.Muon": Translation(
+        "muon",
+        ("lr", "momentum", "weight_decay", "nesterov", "match_rms_adamw"),
+        {"momentum_buffer": "m"},
+        {"ns_steps": 5, "ns_coefficients": (3.4445, -4.7750, 2.0315), "eps": 1e-7},
+    ),
     "transformers.Adafactor": Translation(
-        "adafactor", ("lr", "eps2", "clip_threshold", "decay_rate", "beta1", "weight_decay", "scale_parameter", "relative_step", "warmup_init"),
-        {**MOMENTS, "exp_avg_sq_row": "r", "exp_avg_sq_col": "v"}),
+        "adafactor",
+        (
+            "lr",
+            "eps2",
+            "clip_threshold",
+            "decay_rate",
+            "beta1",
+            "weight_decay",
+            "scale_parameter",
+            "relative_step",
+            "warmup_init",
+        ),
+        {**MOMENTS, "exp_avg_sq_row": "r", "exp_avg_sq_col": "v"},
+    ),
 }
 DERIVED = ("step", "RMS")  # keys of an optimizer's state that are no slots
 
@@ -53,17 +84,24 @@ DERIVED = ("step", "RMS")  # keys of an optimizer's state that are no slots
 def class_name(optimizer: Any) -> str:
     """Returns the key in TRANSLATIONS of the class whose step() the optimizer runs."""
     if not isinstance(optimizer, torch.optim.Optimizer):
-        raise TypeError(f"wrap() got a {type(optimizer).__name__}: want a torch optimizer or a list of them, as in wrap(model, torch.optim.AdamW(…))")
+        raise TypeError(
+            f"wrap() got a {type(optimizer).__name__}: "
+            "want a torch optimizer or a list of them, as in wrap(model, torch.optim.AdamW(…))"
+        )
     for cls in type(optimizer).__mro__:
         name = f"{cls.__module__.partition('.')[0]}.{cls.__name__}"
         if name in TRANSLATIONS and inspect.unwrap(getattr(cls, "step")) is inspect.unwrap(type(optimizer).step):
             if name == "torch.NAdam" and torch.__version__.startswith("1."):
-                raise Invalid("NAdam of torch 1 has a wrong factor, which the servers do not copy: "
-                              "upgrade to torch 2, or use tributary.Optimizer(…, rule=\"nadam\")")
+                raise Invalid(
+                    "NAdam of torch 1 has a wrong factor, which the servers do not copy: "
+                    'upgrade to torch 2, or use tributary.Optimizer(…, rule="nadam")'
+                )
             return name
     known = ", ".join(n.removeprefix("torch.") for n in TRANSLATIONS)
-    raise Invalid(f"the servers cannot compute the step of {type(optimizer).__module__}.{type(optimizer).__name__}: wrap() takes {known}; "
-                  "other rules are in tributary.Optimizer(…, rule=…), and tributary.DiLoCo runs any optimizer")
+    raise Invalid(
+        f"the servers cannot compute the step of {type(optimizer).__module__}.{type(optimizer).__name__}: wrap() "
+        f"takes {known}; other rules are in tributary.Optimizer(…, rule=…), and tributary.DiLoCo runs any optimizer"
+    )
 
 
 def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False) -> tuple[Translation, dict]:
@@ -78,7 +116,10 @@ def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False)
         name = "torch.AdamW"
     translation = TRANSLATIONS[name]
     if name == "torch.SparseAdam" and any(p.numel() for p in group["params"] if p.requires_grad):
-        raise Invalid("SparseAdam trains only the servers' tables: replace its torch.nn.Embedding(n, dim, sparse=True) with tributary.Embedding(dim)")
+        raise Invalid(
+            "SparseAdam trains only the servers' tables: "
+            "replace its torch.nn.Embedding(n, dim, sparse=True) with tributary.Embedding(dim)"
+        )
     if name == "torch.Adam" and options.pop("amsgrad"):
         translation = dataclasses.replace(translation, rule="amsgrad")
     elif name == "torch.Adafactor" and options["eps"][0] is None:
@@ -91,7 +132,10 @@ def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False)
     for key, value in options.items():
         if key not in translation.hyper and (key not in only or not np.array_equal(value, only[key])):
             advice = f"use {key}={only[key]!r}" if key in only else "use tributary.Optimizer(…, rule=…)"
-            raise Invalid(f"{type(optimizer).__name__} has {key}={value!r}, which the servers' rule {translation.rule} does not compute: {advice}")
+            raise Invalid(
+                f"{type(optimizer).__name__} has {key}={value!r}, "
+                f"which the servers' rule {translation.rule} does not compute: {advice}"
+            )
     return translation, {k: options[k] for k in translation.hyper if k in options}
 
 
@@ -112,7 +156,10 @@ class TensorState:
             if key in DERIVED or value is None:
                 continue
             if key not in translation.slots:
-                raise Invalid(f"the optimizer's state has {key} for {name}, which the rule {translation.rule} lacks: it is the state of another optimizer")
+                raise Invalid(
+                    f"the optimizer's state has {key} for {name}, which the rule {translation.rule} lacks: "
+                    "it is the state of another optimizer"
+                )
             self._values.append((name, translation.slots[key], torch.as_tensor(value)))
 
     @property
@@ -124,16 +171,20 @@ class TensorState:
         """Names two tensors that have seen different numbers of updates, or returns ""."""
         if len(self._steps) < 2:
             return ""
-        least = (min(self._steps))
-        most = (max(self._steps))
+        least = min(self._steps)
+        most = max(self._steps)
         return f"{self._steps[least]} has had {least} updates and {self._steps[most]} {most}"
 
     def gathered(self, site: Any) -> "TensorState":
         """Returns a copy that has whole tensors in the first process of the site."""
         other = copy.copy(self)
-        other._values = [(*key, x) for key, x in wholes(site, {(name, slot): x for name, slot, x in self._values}).items()]
+        other._values = [
+            (*key, x) for key, x in wholes(site, {(name, slot): x for name, slot, x in self._values}).items()
+        ]
         return other
 
     def slots(self, shapes: dict[str, tuple]) -> list[tuple[str, str, np.ndarray]]:
         """Returns (tensor, slot, values) for each array of the state."""
-        return [(name, slot, np.ascontiguousarray(first_value(value)).reshape(-1)) for name, slot, value in self._values]
+        return [
+            (name, slot, np.ascontiguousarray(first_value(value)).reshape(-1)) for name, slot, value in self._values
+        ]

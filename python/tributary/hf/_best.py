@@ -14,8 +14,8 @@ class BestCheckpoint:
     for its last evaluation, but not for a process that was killed."""
 
     def __init__(self, folder: str, job: str, last_step: int) -> None:
-        self._path = (os.path.join(folder, FILE))
-        self._training = ([job, last_step])
+        self._path = os.path.join(folder, FILE)
+        self._training = [job, last_step]
         self._file: Optional[IO[str]] = None
 
     def hold(self) -> None:

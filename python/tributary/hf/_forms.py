@@ -60,7 +60,9 @@ class Form(abc.ABC):
 class Synchronous(Form):
     """The servers aggregate and clip the gradients, and run the optimizer."""
 
-    def __init__(self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict) -> None:
+    def __init__(
+        self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict
+    ) -> None:
         self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
 
     @property
@@ -100,9 +102,16 @@ class Synchronous(Form):
 class Local(Form):
     """DiLoCo: every process clips its own gradients and runs the optimizer."""
 
-    def __init__(self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, scheduler: Any, clip: Optional[float], options: dict) -> None:
-        self.optimizer = (optimizer)
-        self._clip = (clip)
+    def __init__(
+        self,
+        model: torch.nn.Module,
+        optimizer: torch.optim.Optimizer,
+        scheduler: Any,
+        clip: Optional[float],
+        options: dict,
+    ) -> None:
+        self.optimizer = optimizer
+        self._clip = clip
         self._schedulers = Schedulers([scheduler], optimizer.param_groups)
         self.job = DiLoCo(model, optimizer, **options)
 
@@ -176,7 +185,10 @@ class Fragments(Local):
         return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
 
     def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
-        raise Invalid("learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: leave out fragments")
+        raise Invalid(
+            "learners with fragments divide the data themselves, and cannot follow the trainer's own sampler: "
+            "leave out fragments"
+        )
 
     def stop(self) -> None:
         if self.job._session is not None:  # The learners go on until every fragment has had its round.
@@ -192,11 +204,11 @@ class Fragments(Local):
 
 
 def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed: int, every: int) -> Iterator:
-    optimizer._loads = (True)
-    optimizer._common.mine["the digest of the sampler's order"] = (data.digest())
+    optimizer._loads = True
+    optimizer._common.mine["the digest of the sampler's order"] = data.digest()
     while True:
-        rank = (optimizer.unit[0])
-        step = (first + form.step)
+        rank = optimizer.unit[0]
+        step = first + form.step
         for k in range(data.count(step)):
             batch = data.fetch(rank, step, k, list(optimizer._due.ranks), every)
             optimizer.seed_unit(seed)
@@ -205,7 +217,11 @@ def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed
 
 def _rank_batches(optimizer: Any, dataset: Any, size: int, per_unit: int, seed: int, options: dict) -> Iterator:
     if isinstance(dataset, torch.utils.data.IterableDataset):
-        return iter(batches.loader(optimizer, lambda rank, ranks: Stream(dataset, size, options["collate_fn"], rank, ranks), size, seed, {}))
+        return iter(
+            batches.loader(
+                optimizer, lambda rank, ranks: Stream(dataset, size, options["collate_fn"], rank, ranks), size, seed, {}
+            )
+        )
     return iter(batches.loader(optimizer, dataset, size, seed, options, every=per_unit))
 
 
@@ -213,28 +229,28 @@ class Stream:
     """One rank's batches of an iterable data set: every `ranks`-th. A process that takes the rank over reads up to its position."""
 
     def __init__(self, dataset: Any, size: int, collate: Any, rank: int, ranks: int) -> None:
-        self._dataset = (dataset)
-        self._size = (size)
-        self._collate = (collate)
-        self._rank = (rank)
-        self._ranks = (ranks)
-        self._epoch = (0)
-        self._position = (0)
+        self._dataset = dataset
+        self._size = size
+        self._collate = collate
+        self._rank = rank
+        self._ranks = ranks
+        self._epoch = 0
+        self._position = 0
 
     def __iter__(self) -> Iterator:
         if hasattr(self._dataset, "set_epoch"):
             self._dataset.set_epoch(self._epoch)
-        examples = (iter(self._dataset))
-        whole = (self._size * self._ranks)
+        examples = iter(self._dataset)
+        whole = self._size * self._ranks
         for position in itertools.count():
             of_all_ranks = list(itertools.islice(examples, whole))
             if len(of_all_ranks) < whole:
                 break
             if position >= self._position:
                 self._position = position + 1
-                yield self._collate(of_all_ranks[self._rank * self._size:(self._rank + 1) * self._size])
-        self._epoch = (self._epoch + 1)
-        self._position = (0)
+                yield self._collate(of_all_ranks[self._rank * self._size : (self._rank + 1) * self._size])
+        self._epoch = self._epoch + 1
+        self._position = 0
 
     def state_dict(self) -> dict:
         """Returns the position, which travels with the rank."""
@@ -242,5 +258,5 @@ class Stream:
 
     def load_state_dict(self, state: dict) -> None:
         """Continues at a position."""
-        self._epoch = (state["epoch"])
-        self._position = (state["position"])
+        self._epoch = state["epoch"]
+        self._position = state["position"]

@@ -14,24 +14,38 @@ log = logging.getLogger("tributary")
 def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
     """Continues the log, the best metric and the state of callbacks. If the job is `running`, it warns of an evaluation or a
     checkpoint that the last leading process has left undone."""
-    state = (trainer.state)
-    saved = (_last_state(trainer.args.output_dir or "", trainer.state.global_step))
+    state = trainer.state
+    saved = _last_state(trainer.args.output_dir or "", trainer.state.global_step)
     if saved is not None:
-        state.log_history = saved.log_history + [entry for entry in state.log_history if entry["step"] > saved.global_step]
+        state.log_history = saved.log_history + [
+            entry for entry in state.log_history if entry["step"] > saved.global_step
+        ]
         for name in ("best_metric", "best_global_step", "best_model_checkpoint"):
             setattr(state, name, getattr(saved, name))
         for name, states in (saved.stateful_callbacks or {}).items():  # type: ignore[union-attr]
-            callbacks = (c for c in trainer.callback_handler.callbacks if isinstance(c, ExportableState) and type(c).__name__ == name)
+            callbacks = (
+                c
+                for c in trainer.callback_handler.callbacks
+                if isinstance(c, ExportableState) and type(c).__name__ == name
+            )
             for callback, exported in zip(callbacks, states if isinstance(states, list) else [states]):
                 vars(callback).update(exported.get("attributes", {}))
-    due = (TrainerControl())
-    flow = (DefaultFlowCallback())
+    due = TrainerControl()
+    flow = DefaultFlowCallback()
     flow.on_step_end(trainer.args, state, due)
     if epoch_ended:
         flow.on_epoch_end(trainer.args, state, due)
-    if running and (due.should_evaluate or due.should_save) and (saved is None or saved.global_step < state.global_step):
-        log.warning("job %r: the last leading process may have ended before it had evaluated and saved step %d, and that is not repeated",
-                    trainer.job, state.global_step)
+    if (
+        running
+        and (due.should_evaluate or due.should_save)
+        and (saved is None or saved.global_step < state.global_step)
+    ):
+        log.warning(
+            "job %r: the last leading process may have ended before it had evaluated and saved step %d, "
+            "and that is not repeated",
+            trainer.job,
+            state.global_step,
+        )
 
 
 def _last_state(folder: str, until: int) -> Optional[TrainerState]:

@@ -16,13 +16,19 @@ log = logging.getLogger("tributary")
 def _overrides(trainer: Any, name: str) -> list[Any]:
     """Returns the versions of a method that the trainer's classes define, other than those of transformers.Trainer and this package."""
     classes = (cls for cls in type(trainer).__mro__ if cls is not transformers.Trainer and name in vars(cls))
-    return [method for method in (inspect.unwrap(vars(cls)[name]) for cls in classes) if not method.__module__.startswith("tributary.")]
+    return [
+        method
+        for method in (inspect.unwrap(vars(cls)[name]) for cls in classes)
+        if not method.__module__.startswith("tributary.")
+    ]
 
 
 def has_own_order(trainer: Any) -> bool:
     """Whether the trainer chooses its batches in another way than a shuffle of its data set."""
     methods = ("get_train_dataloader", "_get_train_sampler", "_get_dataloader")
-    shuffles = getattr(trainer.args, "train_sampling_strategy", "random") == "random" and not getattr(trainer.args, "group_by_length", False)
+    shuffles = getattr(trainer.args, "train_sampling_strategy", "random") == "random" and not getattr(
+        trainer.args, "group_by_length", False
+    )
     return not shuffles or any(_overrides(trainer, name) or name in vars(trainer) for name in methods)
 
 
@@ -33,23 +39,38 @@ def generation_batches(args: Any) -> int:
 
 def refuse_own_state(trainer: Any) -> None:
     """Raises `Invalid` if the class has a training loop of its own, or keeps state between steps that a rank cannot take to another process."""
-    args = (trainer.args)
-    name = (type(trainer).__name__)
-    for method, calls in (("train", {"train", "_inner_training_loop"}), ("_inner_training_loop", {"super"}), ("_run_epoch", set())):
+    args = trainer.args
+    name = type(trainer).__name__
+    for method, calls in (
+        ("train", {"train", "_inner_training_loop"}),
+        ("_inner_training_loop", {"super"}),
+        ("_run_epoch", set()),
+    ):
         if any(not calls & set(own.__code__.co_names) for own in _overrides(trainer, method)):
-            raise Invalid(f"{name}.{method} has a training loop of its own, which would not train the job: call tributary.wrap in that loop")
+            raise Invalid(
+                f"{name}.{method} has a training loop of its own, which would not train the job: "
+                "call tributary.wrap in that loop"
+            )
     if args.gradient_accumulation_steps % (generation_batches(args) or 1):
-        raise Invalid(f"{name} would keep completions for later steps, and they are lost when a rank moves to another process: "
-                      f"make gradient_accumulation_steps a multiple of steps_per_generation * num_iterations, which is {generation_batches(args)}")
+        raise Invalid(
+            f"{name} would keep completions for later steps, and they are lost when a rank moves to another process: "
+            "make gradient_accumulation_steps a multiple of steps_per_generation * num_iterations, "
+            f"which is {generation_batches(args)}"
+        )
     if getattr(args, "sync_ref_model", False):
-        raise Invalid("sync_ref_model moves a model that a restarted process would lose: leave it out, or write the loop with opt.shadow()")
+        raise Invalid(
+            "sync_ref_model moves a model that a restarted process would lose: "
+            "leave it out, or write the loop with opt.shadow()"
+        )
 
 
 @contextlib.contextmanager
 def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
     """Yields a stand-in for `num_items_in_batch`, and warns if the block computes nothing with it, as T5 does. Ranks are weighted by
     that count, which gives DDP's gradient only if the loss is divided by it."""
-    if not isinstance(items, torch.Tensor) or any(hasattr(m, "_orig_mod") or m._compiled_call_impl for m in trainer.model_wrapped.modules()):
+    if not isinstance(items, torch.Tensor) or any(
+        hasattr(m, "_orig_mod") or m._compiled_call_impl for m in trainer.model_wrapped.modules()
+    ):
         yield items  # A compiled model would be compiled once more for the stand-in.
         return
     calls = set()
@@ -65,13 +86,24 @@ def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
 
     yield items.as_subclass(Count)
     if calls <= {"to", "__get__"} and trainer.is_world_process_zero():
-        way = "pass average_tokens_across_devices=False" if trainer.compute_loss_func else "set model.accepts_loss_kwargs = False before you make the trainer"
-        log.warning("job %r: the loss ignores num_items_in_batch, by which the ranks are weighted, so the gradient differs from DDP's: %s", trainer.job, way)
+        way = (
+            "pass average_tokens_across_devices=False"
+            if trainer.compute_loss_func
+            else "set model.accepts_loss_kwargs = False before you make the trainer"
+        )
+        log.warning(
+            "job %r: the loss ignores num_items_in_batch, by which the ranks are weighted, "
+            "so the gradient differs from DDP's: %s",
+            trainer.job,
+            way,
+        )
 
 
 def trained_module(trainer: Any, optimizer: torch.optim.Optimizer) -> torch.nn.Module:
     """Returns the trainer's model. If the optimizer also trains other modules of the trainer, such as a loss, the result has them all."""
-    missing = {id(p) for g in optimizer.param_groups for p in g["params"] if p.requires_grad} - {id(p) for p in trainer.model.parameters()}
+    missing = {id(p) for g in optimizer.param_groups for p in g["params"] if p.requires_grad} - {
+        id(p) for p in trainer.model.parameters()
+    }
     others = {}
     for name, value in vars(trainer).items() if missing else ():
         for key, module in value.items() if isinstance(value, dict) else [("", value)]:

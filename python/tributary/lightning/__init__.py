@@ -30,7 +30,9 @@ ENDLESS = 10**9  # steps of a Trainer without a limit
 OWN_LOOP = "write the loop with Fabric, tributary.wrap and tributary.lead"
 
 
-def adopt(trainer: Any, job: Optional[str] = None, *, ranks: Optional[int] = None, seed: Optional[int] = None, **options: Any) -> Any:
+def adopt(
+    trainer: Any, job: Optional[str] = None, *, ranks: Optional[int] = None, seed: Optional[int] = None, **options: Any
+) -> Any:
     """Makes `fit` of a Lightning `Trainer` train a job together with the other processes, and returns the trainer.
 
     The optimizer, its schedulers, clipping, accumulation and the length are the Trainer's. Each rank takes its share of the batches
@@ -41,9 +43,14 @@ def adopt(trainer: Any, job: Optional[str] = None, *, ranks: Optional[int] = Non
     Other options are those of `wrap`.
     """
     if not hasattr(trainer, "fit_loop") or isinstance(trainer, type):
-        raise TypeError(f"adopt() got {trainer!r:.60}: want a Trainer of Lightning, as in tributary.lightning.adopt(Trainer(max_epochs=3))")
+        raise TypeError(
+            f"adopt() got {trainer!r:.60}: want a Trainer of Lightning, "
+            "as in tributary.lightning.adopt(Trainer(max_epochs=3))"
+        )
     for name in options.keys() & {"steps", "clip", "schedule", "group"}:
-        raise Invalid(f"adopt() takes no {name}=: the job's length, clipping and schedule are those of the Trainer and its module")
+        raise Invalid(
+            f"adopt() takes no {name}=: the job's length, clipping and schedule are those of the Trainer and its module"
+        )
     _Fit(trainer, job_name(job), ranks, seed, options)
     return trainer
 
@@ -52,8 +59,8 @@ class _Share:
     """Stands for the training DataLoader, with the length that one rank sees."""
 
     def __init__(self, loader: Any, length: int) -> None:
-        self._loader = (loader)
-        self._length = (length)
+        self._loader = loader
+        self._length = length
 
     def __len__(self) -> int:
         return self._length
@@ -69,8 +76,8 @@ class _OneBatch:
     """The data fetcher for one call of the epoch loop's `advance`."""
 
     def __init__(self, batch: Any, last: bool) -> None:
-        self._batch = (batch)
-        self.done = (last)
+        self._batch = batch
+        self.done = last
 
     def __next__(self) -> tuple:
         return self._batch, 0, 0
@@ -86,26 +93,29 @@ class _Fit:
     """Replaces the loop over epochs and batches. Lightning still runs each batch, the validation and all hooks."""
 
     def __init__(self, trainer: Any, job: str, ranks: Optional[int], seed: Optional[int], options: dict) -> None:
-        self._trainer = (trainer)
-        self._job = (job)
-        self._given_ranks = (ranks)
-        self._seed = (seed)
-        self._options = (options)
+        self._trainer = trainer
+        self._job = job
+        self._given_ranks = ranks
+        self._seed = seed
+        self._options = options
         self._connection = {k: options[k] for k in job_queries.CONNECTION if k in options}
         self._role = Role(Barrier(trainer.default_root_dir, job, ""))
         self._role.take_strategy(trainer.strategy)
         self._role.waits = False
         self._opt: Any = None
         self._loading = False  # whether Lightning is setting up the training data
-        strategy = (trainer.strategy)
-        index = (os.environ.get("TRIBUTARY_LOCAL_RANK"))
+        strategy = trainer.strategy
+        index = os.environ.get("TRIBUTARY_LOCAL_RANK")
         if index and strategy.root_device.type == "cuda":
             strategy._root_device = torch.device("cuda", int(index) % torch.cuda.device_count())
         for target, name, method in [
-            (strategy, "setup_environment", self._setup_environment), (strategy, "setup_optimizers", self._setup_optimizers),
-            (strategy, "process_dataloader", self._process_dataloader), (strategy, "optimizer_state", self._optimizer_state),
+            (strategy, "setup_environment", self._setup_environment),
+            (strategy, "setup_optimizers", self._setup_optimizers),
+            (strategy, "process_dataloader", self._process_dataloader),
+            (strategy, "optimizer_state", self._optimizer_state),
             (trainer._data_connector, "prepare_data", self._prepare_data),
-            (trainer.fit_loop, "setup_data", self._setup_data), (trainer.fit_loop, "run", self._run),
+            (trainer.fit_loop, "setup_data", self._setup_data),
+            (trainer.fit_loop, "run", self._run),
             (trainer.fit_loop.epoch_loop, "update_lr_schedulers", self._update_lr_schedulers),
         ]:
             _override(target, name, method)
@@ -116,7 +126,8 @@ class _Fit:
         own()
         if self._trainer.state.fn == "fit":
             self._refuse_unsupported()
-            set_rank(self._trainer.strategy, 1)  # Loggers must not each make a folder, while it is unknown which process leads.
+            # Loggers must not each make a folder, while it is unknown which process leads.
+            set_rank(self._trainer.strategy, 1)
 
     def _refuse_unsupported(self) -> None:
         trainer = self._trainer
@@ -124,12 +135,25 @@ class _Fit:
         unsupported = {
             "automatic_optimization=False": not trainer.lightning_module.automatic_optimization,
             "reload_dataloaders_every_n_epochs": trainer.reload_dataloaders_every_n_epochs,
-            **dict.fromkeys(callbacks & {"GradientAccumulationScheduler", "StochasticWeightAveraging", "WeightAveraging", "BaseFinetuning",
-                                         "BatchSizeFinder", "LearningRateFinder", "ModelPruning"}, True),
+            **dict.fromkeys(
+                callbacks
+                & {
+                    "GradientAccumulationScheduler",
+                    "StochasticWeightAveraging",
+                    "WeightAveraging",
+                    "BaseFinetuning",
+                    "BatchSizeFinder",
+                    "LearningRateFinder",
+                    "ModelPruning",
+                },
+                True,
+            ),
         }
         for name in (name for name, used in unsupported.items() if used):
-            raise Invalid(f"tributary.lightning does not support {name}, since a job has one optimizer, fixed tensors and fixed epochs: "
-                          f"leave it out, or {OWN_LOOP}")
+            raise Invalid(
+                f"tributary.lightning does not support {name}, since a job has one optimizer, "
+                f"fixed tensors and fixed epochs: leave it out, or {OWN_LOOP}"
+            )
 
     def _prepare_data(self, own: Callable) -> None:
         """Lets the processes take turns, so that the first one downloads and the others find the files."""
@@ -143,7 +167,9 @@ class _Fit:
     def _setup_optimizers(self, own: Callable, trainer: Any) -> None:
         own(trainer)
         if len(trainer.optimizers) != 1:
-            raise Invalid(f"configure_optimizers returned {len(trainer.optimizers)} optimizers: want one, or {OWN_LOOP}")
+            raise Invalid(
+                f"configure_optimizers returned {len(trainer.optimizers)} optimizers: want one, or {OWN_LOOP}"
+            )
         self._schedules = Schedules(trainer)
 
     def _setup_data(self, own: Callable) -> None:
@@ -153,7 +179,10 @@ class _Fit:
         finally:
             self._loading = False
         if "Iter" in type(self._trainer.fit_loop._data_fetcher).__name__:
-            raise Invalid("training_step takes dataloader_iter, and each rank gets single batches: let it take batch and batch_idx")
+            raise Invalid(
+                "training_step takes dataloader_iter, and each rank gets single batches: "
+                "let it take batch and batch_idx"
+            )
 
     def _process_dataloader(self, own: Callable, loader: Any) -> Any:
         if not self._loading:
@@ -167,10 +196,12 @@ class _Fit:
         return _Share(loader, self._data.batches)
 
     def _join(self) -> None:
-        trainer = (self._trainer)
-        found = (job_queries.describe(self._job, self._connection))
+        trainer = self._trainer
+        found = job_queries.describe(self._job, self._connection)
         if not isinstance(trainer.train_dataloader, _Share):
-            check_loader(trainer.train_dataloader, f"return one DataLoader, such as that of a ConcatDataset, or {OWN_LOOP}")
+            check_loader(
+                trainer.train_dataloader, f"return one DataLoader, such as that of a ConcatDataset, or {OWN_LOOP}"
+            )
         self._data.batches = trainer.num_training_batches  # limit_train_batches may have lowered it
         self._first = found.before if found else trainer.global_step
         last = int(min(trainer.estimated_stepping_batches, ENDLESS))
@@ -180,20 +211,28 @@ class _Fit:
             options["settings"] = {**settings, "optimizer": {**settings.get("optimizer", {}), "updates": self._first}}
         if not type(trainer.lightning_module).configure_gradient_clipping.__module__.endswith(".core.module"):
             if self._ranks > 1:
-                log.warning("job %r: configure_gradient_clipping sees the gradient of one rank, and not the mean of all: "
-                            "remove it and pass gradient_clip_val to the Trainer to clip as DDP does", self._job)
+                log.warning(
+                    "job %r: configure_gradient_clipping sees the gradient of one rank, and not the mean of all: "
+                    "remove it and pass gradient_clip_val to the Trainer to clip as DDP does",
+                    self._job,
+                )
         elif trainer.gradient_clip_val:
-            options["clip"] = {"value" if trainer.gradient_clip_algorithm == "value" else "norm": trainer.gradient_clip_val}
+            options["clip"] = {
+                "value" if trainer.gradient_clip_algorithm == "value" else "norm": trainer.gradient_clip_val
+            }
         self._clips = "clip" in options
         self._schedules.begin(trainer.global_step, self._data.steps)
         self._opt = wrap(trainer.lightning_module, trainer.optimizers[0], self._job, **options)
         submission = (self._opt.session or self._opt)._submission
-        self._role.barrier = Barrier(trainer.default_root_dir if "://" not in trainer.default_root_dir else ".", self._job, submission, ARRIVAL)
+        self._role.barrier = Barrier(
+            trainer.default_root_dir if "://" not in trainer.default_root_dir else ".", self._job, submission, ARRIVAL
+        )
         self._shared = SharedState(trainer, self._schedules, f"{self._job}-{submission}")
         if self._opt.ended:
             refuse_other_arguments(self._job, self._connection)
         else:
-            self._opt._searched = True  # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
+            # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
+            self._opt._searched = True
             self._opt._common.mine["the digest of the sampler's order"] = self._data.digest()
 
     # The loop.
@@ -204,18 +243,18 @@ class _Fit:
         return int(self._first + (self._opt.version if self._opt.ended else self._opt._due.step))
 
     def _run(self, own: Callable) -> None:
-        trainer = (self._trainer)
-        loop = (self._trainer.fit_loop)
+        trainer = self._trainer
+        loop = self._trainer.fit_loop
         loop.setup_data()
         if loop.skip:  # a checkpoint at the end of the training
             set_rank(trainer.strategy, 0)
             return
         self._join()
-        optimizer = (trainer.optimizers[0])
-        clip = (trainer.gradient_clip_val)
-        self._has_led = (False)
-        own_step = (optimizer.step)
-        optimizer.step = (self._push)
+        optimizer = trainer.optimizers[0]
+        clip = trainer.gradient_clip_val
+        self._has_led = False
+        own_step = optimizer.step
+        optimizer.step = self._push
         trainer.gradient_clip_val = None if self._clips else clip
         try:
             self._role.waits = False
@@ -229,14 +268,14 @@ class _Fit:
                 raise SystemExit(0) from None
             raise
         finally:
-            optimizer.step = (own_step)
-            trainer.gradient_clip_val = (clip)
+            optimizer.step = own_step
+            trainer.gradient_clip_val = clip
             self._data.close()
 
     def _train(self) -> None:
-        trainer = (self._trainer)
-        loop = (self._trainer.fit_loop)
-        trains = (not self._opt.ended)
+        trainer = self._trainer
+        loop = self._trainer.fit_loop
+        trains = not self._opt.ended
         if trains:
             torch.set_grad_enabled(True)
             loop.on_run_start()
@@ -269,28 +308,32 @@ class _Fit:
         began = self._step
         while not self._opt.ended and self._step // self._data.steps == epoch:
             self._set_lead()
-            rank = (self._opt.unit[0])
-            step = (self._step)
+            rank = self._opt.unit[0]
+            step = self._step
             self._run_rank(rank, step)
             if self._step > step and self._stops():
                 break
         return self._step > began and self._step >= epoch * self._data.steps
 
     def _run_rank(self, rank: int, step: int) -> None:
-        opt = (self._opt)
-        loop = (self._trainer.fit_loop.epoch_loop)
-        count = (self._data.count(step))
-        ranks = (list(opt._due.ranks))
-        turn = (opt._turn)
-        last_rank = (len(opt._left) == 1)
+        opt = self._opt
+        loop = self._trainer.fit_loop.epoch_loop
+        count = self._data.count(step)
+        ranks = list(opt._due.ranks)
+        turn = opt._turn
+        last_rank = len(opt._left) == 1
         self._count(step, in_epoch=True)
         for k in range(count):
-            fetcher = _OneBatch(self._data.fetch(rank, step, k, ranks), loop.batch_progress.current.ready + 1 == self._data.batches)
+            fetcher = _OneBatch(
+                self._data.fetch(rank, step, k, ranks), loop.batch_progress.current.ready + 1 == self._data.batches
+            )
             opt.seed_unit(self._seed)
             try:
                 loop.advance(fetcher)
             except StopIteration:
-                raise Invalid("on_train_batch_start returned -1, and all ranks have epochs of one length: use limit_train_batches") from None
+                raise Invalid(
+                    "on_train_batch_start returned -1, and all ranks have epochs of one length: use limit_train_batches"
+                ) from None
             if k == count - 1 and opt._turn == turn:  # a loss scaler or a module has skipped the step
                 self._push(skipped=True)
                 self._count_steps(self._step)
@@ -305,9 +348,16 @@ class _Fit:
         """Takes the place of the torch optimizer's step()."""
         loss = None if closure is None else closure()
         optimizer = self._trainer.optimizers[0]
-        skipped = skipped or bool(getattr(optimizer, "found_inf", 0)) or all(p.grad is None for g in optimizer.param_groups for p in g["params"])
+        skipped = (
+            skipped
+            or bool(getattr(optimizer, "found_inf", 0))
+            or all(p.grad is None for g in optimizer.param_groups for p in g["params"])
+        )
         self._role.move(self._step, self._role.leads, stepping=True)
-        self._opt.step(loss=None if loss is None else loss.detach() * self._trainer.accumulate_grad_batches, examples=0 if skipped else 1)
+        self._opt.step(
+            loss=None if loss is None else loss.detach() * self._trainer.accumulate_grad_batches,
+            examples=0 if skipped else 1,
+        )
         return loss
 
     def _update_lr_schedulers(self, own: Callable, interval: str, update_plateau_schedulers: bool) -> None:
@@ -324,31 +374,44 @@ class _Fit:
 
     def _count(self, step: int, in_epoch: bool = False) -> None:
         """Sets Lightning's counters and schedulers to the beginning of a step."""
-        fit = (self._trainer.fit_loop)
-        (epoch, within) = (divmod(step, self._data.steps))
-        batch = (within * self._trainer.accumulate_grad_batches)
-        progress = (fit.epoch_loop.batch_progress)
-        for tracker, value in ((fit.epoch_progress.total, epoch), (fit.epoch_progress.current, epoch), (progress.current, batch),
-                               (progress.total, epoch * self._data.batches + batch)):
+        fit = self._trainer.fit_loop
+        (epoch, within) = divmod(step, self._data.steps)
+        batch = within * self._trainer.accumulate_grad_batches
+        progress = fit.epoch_loop.batch_progress
+        for tracker, value in (
+            (fit.epoch_progress.total, epoch),
+            (fit.epoch_progress.current, epoch),
+            (progress.current, batch),
+            (progress.total, epoch * self._data.batches + batch),
+        ):
             tracker.ready = tracker.started = tracker.processed = tracker.completed = value
         if in_epoch:
             fit.epoch_progress.increment_ready()
             fit.epoch_progress.increment_started()
         fit.on_iteration_done()  # Lightning's own resume is over
-        progress.is_last_batch = (False)
-        fit.epoch_loop._batches_that_stepped = (step)
+        progress.is_last_batch = False
+        fit.epoch_loop._batches_that_stepped = step
         self._count_steps(step)
 
     def _set_lead(self) -> None:
-        trainer = (self._trainer)
-        leads = (self._opt.leads)
-        led = (self._role.leads and self._has_led)
+        trainer = self._trainer
+        leads = self._opt.leads
+        led = self._role.leads and self._has_led
         self._role.move(sys.maxsize if self._opt.ended else self._step, leads)
         if leads and not led:
             saved = self._shared.restore(self._step)
-            if self._first < self._step and self._step % self._data.steps == 0 and saved < (self._step, True) and not self._opt.ended:
-                log.warning("job %r: the last leading process may have ended before it had validated and saved epoch %d, and that is not repeated",
-                            self._job, self._step // self._data.steps - 1)
+            if (
+                self._first < self._step
+                and self._step % self._data.steps == 0
+                and saved < (self._step, True)
+                and not self._opt.ended
+            ):
+                log.warning(
+                    "job %r: the last leading process may have ended before it had validated and saved epoch %d, "
+                    "and that is not repeated",
+                    self._job,
+                    self._step // self._data.steps - 1,
+                )
             if not self._has_led and not self._opt.ended and getattr(trainer, "enable_autolog_hparams", True):
                 package = type(trainer.fit_loop).__module__.rpartition(".loops")[0]
                 importlib.import_module(f"{package}.loggers.utilities")._log_hyperparams(trainer)

@@ -12,16 +12,16 @@ class Schedules:
     """Steps the schedulers that follow the step or the epoch, as the module has configured them, forwards and back."""
 
     def __init__(self, trainer: Any) -> None:
-        self._module = (trainer.lightning_module)
-        self._optimizer = (trainer.optimizers[0])
-        self._accumulate = (trainer.accumulate_grad_batches)
+        self._module = trainer.lightning_module
+        self._optimizer = trainer.optimizers[0]
+        self._accumulate = trainer.accumulate_grad_batches
         self._configs = [c for c in trainer.lr_scheduler_configs if not c.reduce_on_plateau]
         self.plateaus = [c.scheduler for c in trainer.lr_scheduler_configs if c.reduce_on_plateau]
         for group in self._optimizer.param_groups:
             group.setdefault("initial_lr", group["lr"])  # the job's base rate, also after a checkpoint has changed lr
         self._initial = copy.deepcopy(([c.scheduler.state_dict() for c in self._configs], self.rates))
-        self._at = (0)
-        self._epoch_steps = (1)
+        self._at = 0
+        self._epoch_steps = 1
 
     @property
     def rates(self) -> list:
@@ -35,8 +35,8 @@ class Schedules:
 
     def begin(self, step: int, epoch_steps: int) -> None:
         """Says for which step the schedulers' present state is, and how long an epoch is."""
-        self._at = (step)
-        self._epoch_steps = (epoch_steps)
+        self._at = step
+        self._epoch_steps = epoch_steps
 
     def move(self, step: int) -> None:
         """Gives the parameter groups the rates of a step."""
@@ -48,7 +48,10 @@ class Schedules:
             self._at = 0
         for done in range(self._at + 1, step + 1) if self._configs else ():
             epoch, within = divmod(done - 1, self._epoch_steps)
-            counts = {"step": (within + 1) * self._accumulate, **({"epoch": epoch + 1} if within + 1 == self._epoch_steps else {})}
+            counts = {
+                "step": (within + 1) * self._accumulate,
+                **({"epoch": epoch + 1} if within + 1 == self._epoch_steps else {}),
+            }
             for config in self._configs:
                 if config.interval in counts and counts[config.interval] % config.frequency == 0:
                     with warnings.catch_warnings():
@@ -64,21 +67,27 @@ class SharedState:
     """
 
     def __init__(self, trainer: Any, schedules: Schedules, name: str) -> None:
-        self._trainer = (trainer)
-        self._schedules = (schedules)
+        self._trainer = trainer
+        self._schedules = schedules
         self._path = os.path.join(trainer.default_root_dir, f".tributary-{name}.state")
-        self._noted = (-1, False)  # the step at which this process's own state changed last, and whether an epoch ended then
+        # the step at which this process's own state changed last, and whether an epoch ended then
+        self._noted = (-1, False)
         self.changed = False
 
     def note(self, step: int, leads: bool, epoch_ends: bool = False) -> None:
         """Writes the state if this process leads, and it has `changed` or an epoch ends."""
         if not self.changed and not epoch_ends:
             return
-        self.changed = (False)
-        self._noted = ((step, epoch_ends))
+        self.changed = False
+        self._noted = (step, epoch_ends)
         if leads and "://" not in self._path:
-            state = {"step": step, "epoch_ends": epoch_ends, "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
-                     "plateaus": [s.state_dict() for s in self._schedules.plateaus], "rates": self._schedules.rates}
+            state = {
+                "step": step,
+                "epoch_ends": epoch_ends,
+                "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
+                "plateaus": [s.state_dict() for s in self._schedules.plateaus],
+                "rates": self._schedules.rates,
+            }
             os.makedirs(os.path.dirname(self._path), exist_ok=True)
             torch.save(state, f"{self._path}.{os.getpid()}")
             os.replace(f"{self._path}.{os.getpid()}", self._path)
@@ -107,6 +116,7 @@ class SharedState:
 
     def _read(self) -> Optional[dict]:
         try:
-            return dict(torch.load(self._path, map_location="cpu", weights_only=False))  # as Lightning reads its own checkpoints
+            # as Lightning reads its own checkpoints
+            return dict(torch.load(self._path, map_location="cpu", weights_only=False))
         except FileNotFoundError:
             return None
