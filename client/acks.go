@@ -150,6 +150,7 @@ func (s *Session) arrived(m *wire.Message) {
 		case c.state[ci] == unsent || c.sent[ci] >= m.Seq:
 		case m.Tail[at]&bit == 0:
 			s.resend(c, ci)
+			s.resendMean(c, ci, m.Seq)
 		case !s.plan.Streaming && c.state[ci] == inFlight:
 			s.mark(c, ci, safe) // the acknowledgement was lost, and with it the credit
 		}

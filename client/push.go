@@ -87,6 +87,8 @@ type contribution struct {
 	since   time.Duration
 	wait    time.Duration
 	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
+
+	separate bool // some of its own values were sent, so the other ranks of its bundle send theirs too
 }
 
 // Push accepts a contribution and returns the messages to send. The session owns c's slices until it calls c.Free, at

@@ -29,6 +29,8 @@ func (s *Session) Waiting(now time.Duration) string {
 		return "waiting for a round that asks a client of this worker"
 	case len(s.ranks) == 0 && (s.beatInc != s.inc || now-s.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
 		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
+	case len(s.ranks) == 0 && s.plan.Bundle > 1:
+		return fmt.Sprintf("waiting as a spare: each of the job's %d bundles has a worker", s.plan.Ranks/s.plan.Bundle)
 	case len(s.ranks) == 0:
 		return fmt.Sprintf("waiting for a rank to serve: all ranks are with other workers; ranks=%d is the limit, and a new job may have more", s.plan.Ranks)
 	}

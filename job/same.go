@@ -47,5 +47,8 @@ func (s *Spec) withDefaults() *Spec {
 	if !s.HasBackups() {
 		c.Replicas, c.Timeouts.Failover = 0, 0
 	}
+	if !s.HasBundles() {
+		c.Bundle = 0
+	}
 	return &c
 }

@@ -24,6 +24,7 @@ type Terms struct {
 	Layout      *layout.Layout
 	Shards      int
 	Ranks       int
+	Bundle      int     // if above 1, the mean is first taken within each bundle of this many consecutive ranks
 	Clients     int     // number of federated clients that rounds draw from; 0 if the job has no rounds
 	Tickets     int     // admission limit: ranks that push at a time; 0: all, and contributions stay staged until their step commits
 	MaxExamples float64 // limit on the examples of one contribution; 0 means none
@@ -59,6 +60,13 @@ type Terms struct {
 	tables          *[]table.Table // A pointer keeps the terms comparable, as they are in earlier releases.
 	EmbeddingMemory int64          // limit on the bytes of the rows of all tables together; 0 in a job without tables
 	RowLimit        RowLimit
+}
+
+// BundleOf returns the ranks of the bundle that rank belongs to.
+func (t *Terms) BundleOf(rank int) layout.Range {
+	size := max(1, t.Bundle)
+	first := rank - rank%size
+	return layout.Range{Lo: first, Hi: first + size}
 }
 
 // Tables returns the job's embedding tables in the order of their names. Every chunk owns a bucket of each.

@@ -19,9 +19,22 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	if !g.takes(m.Encoding, m.Role) {
 		return wire.ErrBadEncoding, fmt.Sprintf("%v is not the job's encoding", m.Encoding)
 	}
+	switch {
+	case m.Encoding == wire.BundleMean:
+		return g.checkValues(m, wire.F32)
+	case m.Encoding != wire.InBundle:
+		return g.checkValues(m, m.Encoding)
+	case len(m.Tail) != 0:
+		return wire.ErrBadShape, "a rank that is in the mean of its bundle must have no values"
+	}
+	return wire.OK, ""
+}
+
+// checkValues is the part of check that reads the payload of m, whose values have the given encoding.
+func (g *staging) checkValues(m *wire.Message, encoding wire.Encoding) (wire.Code, string) {
 	cr := g.cfg.Layout.Chunk(int(m.Chunk))
 	want := cr.Len()
-	if m.Encoding != wire.Rows && int(m.Count) != want {
+	if encoding != wire.Rows && int(m.Count) != want {
 		return wire.ErrBadShape, fmt.Sprintf("chunk %d: %d numbers, want %d", m.Chunk, m.Count, want)
 	}
 	crc, finite := m.Screen()
@@ -30,10 +43,10 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	}
 	i, err := -1, error(nil)
 	switch {
-	case m.Encoding == wire.Rows:
+	case encoding == wire.Rows:
 		i, err = checkRuns(m, want, wire.FirstNonFinite)
-	case !finite || !m.Encoding.Screened(m.Tail, want):
-		i, err = protocol.CheckPush(g.cfg.Layout, int(m.Chunk), m.Encoding, m.Tail)
+	case !finite || !encoding.Screened(m.Tail, want):
+		i, err = protocol.CheckPush(g.cfg.Layout, int(m.Chunk), encoding, m.Tail)
 	}
 	if err != nil {
 		return wire.ErrBadShape, fmt.Sprintf("chunk %d: %v", m.Chunk, err)
@@ -56,6 +69,8 @@ func (g *staging) takes(e wire.Encoding, r role.Role) bool {
 	switch {
 	case r == role.Residual:
 		return e == wire.F32
+	case e == wire.BundleMean, e == wire.InBundle:
+		return g.cfg.Bundle > 1
 	case e == wire.Rows:
 		return g.cfg.Rule.Spec().Runs && g.cfg.Push == wire.F32 && !g.cfg.Dense
 	}

@@ -65,7 +65,7 @@ func (d *sameData) observe(t uint64, chunks layout.Range) bool {
 				checksum, r.nonzero = checksum^rows.CRC, true
 			}
 			r.digest += (uint64(checksum) + 1) * (uint64(2*ci+1) * 0x9E3779B97F4A7C15) // a sum, since chunks come in any order
-			r.worker, r.present, r.nonzero = e.member.Worker, true, r.nonzero || d.nonzero(ci, e)
+			r.worker, r.present, r.nonzero = e.member.Worker, true, r.nonzero || d.nonzero(ci, d.in.valuesOf(ci, e))
 		}
 	}
 	if step.chunks += chunks.Len(); step.chunks < d.cfg.Chunks.Len() {

@@ -64,6 +64,9 @@ func (p *Pipeline) encodings() string {
 	if e.Pull != job.F32 {
 		s += ": rounded copies; servers keep, update and export float32"
 	}
+	if p.Spec.HasBundles() {
+		s += fmt.Sprintf("\na worker that serves a whole bundle of %d ranks pushes only their mean", p.Bundle)
+	}
 	if e.Feedback() {
 		s += fmt.Sprintf("\neach rank's residual, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))
 	}

@@ -72,6 +72,12 @@ func (m *Model) merged(in Staged, how layout.Merge, ci, ro int, r layout.Range, 
 // merge computes the result of merged from the staged contributions.
 func (m *Model) merge(in Staged, how layout.Merge, ci, ro int, r layout.Range, sc *Step) []float32 {
 	out := make([]float32, r.Len())
+	if m.cfg.Bundle > 1 {
+		for lo := 0; lo < len(out); lo += optim.SpanLen {
+			m.combineBundles(out[lo:min(lo+optim.SpanLen, len(out))], in.(StagedBundles), ci, ro, r.Lo+lo, sc)
+		}
+		return out
+	}
 	if m.agg.spec.Values {
 		m.agg.values = true
 		defer func() { m.agg.values = false }()

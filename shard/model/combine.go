@@ -19,6 +19,8 @@ type combiner struct {
 
 	values   bool        // the inputs are buffer values, not gradients
 	rows     [][]float32 // each rank's values for the current span
+	means    [][]float32 // each bundle's mean for the current span
+	divided  [][]float32 // memory for the means of bundles whose ranks were pushed separately
 	half     [][]uint16
 	span     aggregate.Span[float32]
 	old, new [][][]float32
@@ -107,6 +109,10 @@ func (m *Model) combine(g []float32, in Staged, ci, ro, lo, hi int, sc *Step, fi
 	}
 	if sum := in.Sum(ro, lo-m.lo, hi-m.lo); sum != nil {
 		vec.FromFixed(g, sum, sc.Agg.Coef[sc.Agg.M])
+		return
+	}
+	if m.cfg.Bundle > 1 {
+		m.combineBundles(g, in.(StagedBundles), ci, ro, lo, sc)
 		return
 	}
 	if !c.spec.Combines && !c.spec.Fixed {

@@ -22,6 +22,7 @@ type Config struct {
 	Seed     uint64
 	Secret   privacy.Key // of the noise in a private job
 	Ranks    int
+	Bundle   int           // see [protocol.Terms.Bundle]
 	Most     int           // maximum number of contributions per step; see [optim.Step.Share]
 	Sums     bool          // steps need sums over all shards
 	Push     wire.Encoding // encoding of staged contributions

@@ -14,7 +14,8 @@ type Step struct {
 	ready bool
 	lead  int // index of the role from which the weights are computed
 
-	unusedBits []byte // see [Directives]
+	unusedBits []byte            // see [Directives]
+	bundles    aggregate.Bundles // the weights in a job with bundles
 }
 
 // Scalars returns the scalars of step t, or nil if [Model.Begin] has not prepared them.
@@ -56,6 +57,9 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	push := (n-1)*uint64(len(m.spec.Phases)) + uint64(phase) + 1 // the aggregation counts every phase as a step
 	sc.Agg.Layout = m.lay
 	sc.Agg.Begin(m.agg.spec, m.cfg.Seed, push, contributions, m.agg.state)
+	if m.cfg.Bundle > 1 {
+		sc.bundles.Weigh(m.agg.spec.By, m.cfg.Bundle, contributions)
+	}
 	if m.agg.spec.Streams() {
 		err := m.Solve(sc)
 		m.Solved(sc)

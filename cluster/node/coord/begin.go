@@ -26,7 +26,7 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("no worker came within %v", c.cfg.StartTimeout)}
 	}
 	if c.led.View == 0 {
-		ranks, out := Assign(make([]ledger.Member, c.cfg.Ranks), alive, c.cfg.OnLoss, c.cfg.Needed...)
+		ranks, out := c.assign(make([]ledger.Member, c.cfg.Ranks), alive)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
 	return c.beginFirst(now)

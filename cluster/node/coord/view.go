@@ -25,7 +25,7 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 		c.viewed = c.moves
 		return nil
 	}
-	ranks, out := Assign(c.led.Ranks, alive, c.cfg.OnLoss, c.cfg.Needed...)
+	ranks, out := c.assign(c.led.Ranks, alive)
 	if len(alive) == 0 || slices.Equal(ranks, c.led.Ranks) && slices.Equal(out, c.led.Out) {
 		c.viewed = c.moves
 		return nil

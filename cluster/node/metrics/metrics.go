@@ -51,7 +51,8 @@ type Recorder struct {
 	loss      float64
 	known     []measure.Measure  // the job's evaluation metrics
 	newest    map[string]float64 // their latest values, by name
-	pushed    float64            // bytes of a step's contributions
+	pushed    float64            // bytes of one contribution
+	bundle    int                // ranks per bundle
 	handed    float64            // bytes of all parameters, as sent to a worker
 	ranks     int
 	stride    uint64 // rounds per step in a decentralized job, and 1 in other jobs
@@ -78,7 +79,8 @@ func New(p *protocol.Plan, dir string, log *slog.Logger) *Recorder {
 	m := &Recorder{log: log, start: time.Now(), Source: rand.Uint64(), hist: &watch.History{}, dir: dir,
 		ranks: p.Ranks, stride: max(1, p.Stride), federated: p.Federated, draws: p.Clients > 0, known: slices.Clone(p.Measures), newest: map[string]float64{}}
 	m.losing.MayRise, m.registered = p.LossMayRise, p.HasRegisteredClients()
-	m.pushed, m.handed = float64(p.PushBytes)*float64(p.Ranks), float64(p.PullBytes)
+	m.pushed, m.handed = float64(p.PushBytes), float64(p.PullBytes)
+	m.bundle = max(1, p.Bundle)
 	m.last.Job, m.last.State, m.last.Steps = p.Job, watch.Waiting, p.Steps*m.stride
 	return m
 }
@@ -261,18 +263,27 @@ func (m *Recorder) Progress(timeline, step uint64, state watch.State) {
 	}
 }
 
+// uploads returns the number of gradients that a step uploads: one for each whole bundle, and one for each other rank.
+func (m *Recorder) uploads(s *watch.Status) int {
+	n := m.ranks
+	for _, w := range s.Workers { // The ranks that a worker has of divided bundles are fewer than a bundle.
+		n -= len(w.Ranks) / m.bundle * (m.bundle - 1)
+	}
+	return n
+}
+
 // SetStatus adds the recorder's measurements, such as rates and losses, to the coordinator's status s, and saves the
 // result for [Recorder.Status].
 func (m *Recorder) SetStatus(s watch.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.StepsPerSec, s.Made = m.now.rate, m.now.made
-	// Each step uploads one gradient per rank and downloads the parameters once per worker.
+	// Each step downloads the parameters once per worker.
 	pulling := s.Live()
 	if m.registered { // Clients pull only when they are invited.
 		pulling = min(pulling, m.ranks)
 	}
-	s.MBPerSec = s.StepsPerSec / float64(m.stride) * (m.pushed + m.handed*float64(pulling)) / 1e6
+	s.MBPerSec = s.StepsPerSec / float64(m.stride) * (m.pushed*float64(m.uploads(&s)) + m.handed*float64(pulling)) / 1e6
 	s.Loss, s.Measures, s.Dir = m.loss, m.measuredLocked(), m.dir
 	s.Accuracy, _ = measure.Find(s.Measures, measure.Accuracy.Name)
 	if s.BadLoss = m.losing.Bad(); s.Ended() {

@@ -230,9 +230,11 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
 		hint(x.Hint, "")
 	}
-	if x, warns := s.EmbeddingsVerdict(); warns && x.Text != v.Text {
-		fmt.Fprintf(w, "trouble\t%s\n", x.Text)
-		hint(x.Hint, x.Command)
+	for _, verdict := range []func() (watch.Verdict, bool){s.EmbeddingsVerdict, s.UnevenVerdict} {
+		if x, warns := verdict(); warns && x.Text != v.Text {
+			fmt.Fprintf(w, "trouble\t%s\n", x.Text)
+			hint(x.Hint, x.Command)
+		}
 	}
 }
 

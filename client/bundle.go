@@ -1,0 +1,124 @@
+package client
+
+import (
+	"slices"
+
+	"tributary/aggregate"
+	"tributary/comm/wire"
+	"tributary/internal/vec"
+)
+
+// In a job with bundles, a worker that computes a step of all ranks of a bundle sends their mean in place of their
+// values. Every rank keeps its own contribution, with its headers, acknowledgements and retries. The choice is made for
+// each chunk as it is sent, so the remaining ranks continue separately when one moves to another worker.
+
+// bundle holds the contributions of one bundle to one step, in rank order and without null ones.
+type bundle []*contribution
+
+// carrier returns the contribution whose pushes carry the mean. Applications compute it last, so the mean can be sent
+// during its backward pass.
+func (b bundle) carrier() *contribution { return b[len(b)-1] }
+
+// bundleOf returns the contributions that are pushed as one mean with c, or nil if c is pushed separately. pending is
+// true, and the bundle nil, if the application has yet to compute some of them.
+func (s *Session) bundleOf(c *contribution) (b bundle, pending bool) {
+	if s.plan.Bundle <= 1 || c.Null || c.separate {
+		return nil, false
+	}
+	ranks := s.plan.BundleOf(c.Rank)
+	b = make(bundle, ranks.Len())
+	for _, x := range s.flight {
+		if x.Step == c.Step && ranks.Lo <= x.Rank && x.Rank < ranks.Hi {
+			b[x.Rank-ranks.Lo] = x
+		}
+	}
+	for i, x := range b {
+		switch r := s.ranks[ranks.Lo+i]; {
+		case x == nil && r != nil && r.next <= c.Step:
+			pending = true
+		case x == nil || x.separate:
+			return nil, false
+		}
+	}
+	if pending {
+		return nil, true
+	}
+	return slices.DeleteFunc(b, func(x *contribution) bool { return x.Null }), false
+}
+
+// maySendInBundle reports whether chunk ci of c, a member of b, can be sent. The mean needs the final values of all
+// members. Headers follow the mean, because a shard reports a header without its mean as missing.
+func (s *Session) maySendInBundle(b bundle, c *contribution, ci int) bool {
+	if c != b.carrier() {
+		return b.carrier().state[ci] != unsent
+	}
+	return !slices.ContainsFunc(b, func(x *contribution) bool { return !s.maySend(x, ci) })
+}
+
+// bundlePayload returns the payload for c's i-th role in the push with header h, and completes the header. c is a
+// member of b. If a value is not finite, the ranks are pushed separately, so that the shard names the right one.
+func (s *Session) bundlePayload(b bundle, c *contribution, i int, h *wire.Header) []byte {
+	chunk := s.plan.Layout.Chunk(int(h.Chunk))
+	own := wire.Bytes32(c.tensors[i][chunk.Lo:chunk.Hi])
+	checksum, finite := vec.Screen(0, own, false)
+	if finite && c != b.carrier() {
+		h.Encoding, h.Count, h.Source = wire.InBundle, 0, checksum
+		return nil
+	}
+	if finite {
+		if mean := s.meanPayload(b, i, int(h.Chunk)); mean != nil {
+			h.Encoding, h.Source = wire.BundleMean, checksum
+			return mean
+		}
+	}
+	c.separate = true
+	return own
+}
+
+// meanPayload returns the mean of chunk ci of the i-th role of b, or nil if it is not finite. The carrier keeps it like
+// a compressed payload, until the chunk is applied.
+func (s *Session) meanPayload(b bundle, i, ci int) []byte {
+	carrier, l := b.carrier(), s.plan.Layout
+	if carrier.bytes == nil {
+		carrier.bytes = make([][]byte, len(carrier.roles)*l.Chunks())
+	}
+	payload := &carrier.bytes[i*l.Chunks()+ci]
+	if *payload == nil {
+		size := wire.F32.Bytes(l.Chunk(ci).Len(), nil)
+		mean := wire.ViewFloat32s(slices.Grow(s.sparePayload(), size)[:size])
+		s.takeMean(mean, b, i, ci)
+		if wire.FirstNonFinite(mean) < 0 {
+			*payload = wire.Bytes32(mean)
+		}
+	}
+	return *payload
+}
+
+// takeMean writes the mean of chunk ci of the i-th role of b to mean.
+func (s *Session) takeMean(mean []float32, b bundle, i, ci int) {
+	metas := make([]aggregate.Meta, len(b))
+	for j, x := range b {
+		metas[j] = aggregate.Meta{Rank: x.Rank, Examples: x.Examples}
+	}
+	var weights aggregate.Bundles
+	weights.Weigh(s.plan.WeighBy, s.plan.Bundle, metas)
+	l := s.plan.Layout
+	at := l.Chunk(ci).Lo
+	rows := make([][]float32, len(b))
+	for _, block := range l.Blocks(nil, ci) {
+		for j, x := range b {
+			rows[j] = x.tensors[i][block.Lo:block.Hi]
+		}
+		aggregate.BundleMean(&l.Tensors[block.Tensor], &weights.Within[0], rows, mean[block.Lo-at:block.Hi-at])
+	}
+}
+
+// resendMean schedules chunk ci of the mean of c's bundle to be sent again, after the reply to probe seq has reported
+// c's chunk as missing. The carrier's own probe does not reveal a lost mean if the shard holds that rank's values from
+// an earlier worker.
+func (s *Session) resendMean(c *contribution, ci int, seq uint64) {
+	b, _ := s.bundleOf(c)
+	if b != nil && b.carrier().state[ci] != unsent && b.carrier().sent[ci] < seq {
+		s.resend(b.carrier(), ci)
+	}
+}

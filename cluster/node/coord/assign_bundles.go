@@ -1,0 +1,75 @@
+package coord
+
+import (
+	"slices"
+
+	"tributary/ledger"
+	"tributary/protocol"
+)
+
+// assign returns the job's next rank assignment after prev; see [Assign].
+func (c *Coordinator) assign(prev, alive []ledger.Member) (ranks []ledger.Member, out []bool) {
+	if c.cfg.Bundle > 1 {
+		return assignBundles(prev, alive, c.cfg.OnLoss, c.cfg.Bundle), nil
+	}
+	return Assign(prev, alive, c.cfg.OnLoss, c.cfg.Needed...)
+}
+
+// assignBundles is [Assign] for a job whose ranks form bundles of the given size. It deals whole bundles as long as no
+// worker gets more than an even share of the ranks, and divides the bundles that are left over. Workers beyond the
+// number of bundles stay spares, because dividing a bundle for them would multiply its traffic.
+func assignBundles(prev, alive []ledger.Member, policy protocol.OnLoss, size int) []ledger.Member {
+	live := make(map[string]ledger.Member, len(alive))
+	for _, m := range alive {
+		live[m.Worker] = m
+	}
+	ranks := slices.Clone(prev)
+	absent := false
+	for r, m := range prev {
+		if newest, ok := live[m.Worker]; ok {
+			ranks[r] = newest
+		} else if m.Worker != "" {
+			absent = true
+		}
+	}
+	if len(alive) == 0 || absent && policy == protocol.Wait {
+		return ranks
+	}
+	share := (len(ranks) + len(alive) - 1) / len(alive)
+	quota := max(1, share/size)
+	bundles, owners := keptFirst(ranks, live, size, quota)
+	whole := min(len(bundles), quota*len(alive))
+	owners, _ = Assign(owners[:whole], alive, protocol.Reassign)
+	for i, owner := range owners {
+		for r := range bundles[i] {
+			bundles[i][r] = owner
+		}
+	}
+	// If bundles are left over, all workers have their quota, so dealing the remaining ranks evenly balances the loads.
+	divided, _ := Assign(slices.Concat(bundles[whole:]...), alive, protocol.Reassign)
+	for i, bundle := range bundles[whole:] {
+		copy(bundle, divided[i*size:])
+	}
+	return ranks
+}
+
+// keptFirst cuts ranks into bundles, which share its memory. It first lists the bundles that a live worker serves as a
+// whole, up to quota for each worker. owners has that worker for each of them, and is empty for the other bundles.
+func keptFirst(ranks []ledger.Member, live map[string]ledger.Member, size, quota int) (
+	bundles [][]ledger.Member, owners []ledger.Member,
+) {
+	var others [][]ledger.Member
+	kept := map[ledger.Member]int{}
+	for bundle := range slices.Chunk(ranks, size) {
+		owner, alive := live[bundle[0].Worker]
+		divided := slices.ContainsFunc(bundle, func(m ledger.Member) bool { return m != owner })
+		if !alive || divided || kept[owner] == quota {
+			others = append(others, bundle)
+			continue
+		}
+		kept[owner]++
+		bundles = append(bundles, bundle)
+		owners = append(owners, owner)
+	}
+	return append(bundles, others...), append(owners, make([]ledger.Member, len(others))...)
+}

@@ -1,0 +1,30 @@
+package faults
+
+import (
+	"tributary/aggregate"
+	"tributary/job"
+	"tributary/round"
+)
+
+// firstSeedWithBundles is the first seed whose job may have bundles. Tests depend on the exact runs of lower seeds.
+const firstSeedWithBundles = 1000
+
+// drawBundles gives bundles to some of the plans whose steps include every rank. The undisturbed run has one worker,
+// which takes all means within bundles, so it also checks the means that shards take of divided bundles.
+func (p *Plan) drawBundles(d *dice) {
+	if p.Seed < firstSeedWithBundles || p.Closing.Who != round.Everybody || !d.chance(0.5) {
+		return
+	}
+	if p.Sparse || p.hasTables() || p.Aggregate.Name() != "mean" || p.Aggregate.Clip > 0 {
+		return
+	}
+	p.Bundle = d.pick(2, 3)
+	p.Ranks = p.Bundle * d.pick(max(2, p.Workers), 4)
+	p.Push = job.F32
+	if d.chance(0.2) {
+		p.Aggregate = aggregate.Config{Rule: "mean", By: aggregate.ByUniform}
+	}
+	if p.Faults.WorkerCrash == 0 && d.chance(0.5) {
+		p.Faults.WorkerCrash = d.seconds(1, 4)
+	}
+}

@@ -1,0 +1,19 @@
+package faults
+
+import "testing"
+
+// Jobs with bundles give the results of their undisturbed runs. FAULT_SEEDS chooses the number of runs.
+func TestBundles(t *testing.T) {
+	for seed, left := uint64(firstSeedWithBundles), number(t, "FAULT_SEEDS", 10); left > 0; seed++ {
+		if seed > 1_000_000 {
+			t.Fatal("too few plans have bundles")
+		}
+		if NewPlan(seed).Bundle == 0 {
+			continue
+		}
+		left--
+		if r := Run(seed, nil); !r.OK {
+			t.Errorf("seed %d: %s\n\t%s", seed, r.Plan, r.Fault)
+		}
+	}
+}
