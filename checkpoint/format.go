@@ -25,6 +25,7 @@ import (
 const (
 	format       = 1
 	withAhead    = 3 // the manifest's format if a chunk is ahead of the checkpoint, which older programs would misread
+	withUneven   = 4 // the same if a rank is behind the checkpoint
 	mark         = "TRIBSECT"
 	sealMagic    = "TRIBCUT"
 	sealLen      = len(sealMagic) + 1 + 4 // the same in later formats
@@ -168,7 +169,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if m.Format < 1 {
 		return nil, fmt.Errorf("%w: the manifest names no format", ErrCorrupt)
 	}
-	return &m, checkFormat(m.Format, withAhead)
+	return &m, checkFormat(m.Format, withUneven)
 }
 
 // guard calls f and converts panics to errors: those of bbolt, and faults on mapped pages that the disk cannot read.

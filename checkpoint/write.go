@@ -161,6 +161,9 @@ func (w *pageWriter) transact(sections []snapshot.Section, last bool) error {
 			if w.m.Sections = append(w.m.Sections, entry(s, v[len(mark):])); s.Name == snapshot.Ahead {
 				w.m.Format = withAhead
 			}
+			if s.Name == snapshot.Applied && ledger.RankStepsOf(w.m.Step, s.F64).Behind > 0 {
+				w.m.Format = withUneven
+			}
 		}
 		if !last {
 			return nil

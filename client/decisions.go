@@ -39,10 +39,10 @@ func (s *Session) decided(d *ledger.Decision) {
 	switch d.Kind {
 	case ledger.Begin:
 		if d.Timeline > 1 && s.worked { // a worker that computed nothing lost nothing
-			s.rewound, s.rewoundTo = true, d.Step
+			s.rewound, s.rewoundTo = true, s.led.Slowest(s.led.Base)
 			s.stats.Rewinds++
 		}
-		s.restart(d.Step)
+		s.restart(s.led.Slowest(s.led.Base))
 	case ledger.View, ledger.Open:
 		s.applyAssignment()
 	case ledger.Count:
@@ -66,13 +66,22 @@ func (s *Session) decided(d *ledger.Decision) {
 	}
 }
 
+// pushesAreIn reports whether checkpoint id holds all pushes of this session that were applied and not rolled back.
+func (s *Session) pushesAreIn(id ledger.CheckpointID) bool {
+	if s.pushedTo <= s.led.Slowest(id) {
+		return true
+	}
+	// An uneven checkpoint ends its timeline, and holds every push that was applied in it.
+	return s.pushedTo <= id.Step && (id.Timeline == s.pushedIn || id == s.savedIn)
+}
+
 // restart discards all state of the previous timeline after a rollback to step base.
 func (s *Session) restart(base uint64) {
-	if s.pushedTo > base {
+	if !s.pushesAreIn(s.led.Base) {
 		s.discardErr = s.back(base)
 	}
 	s.settle(func(c *contribution) (bool, error) {
-		if c.Step < base && !(s.async() && s.led.InPlace >= c.timeline) { // Otherwise its rank may have skipped the step.
+		if c.Step < base {
 			return true, nil
 		}
 		return false, s.back(base)
@@ -91,7 +100,8 @@ func (s *Session) restart(base uint64) {
 	if s.lookup != nil {
 		s.lookup.requests = nil
 	}
-	s.pushedTo = min(s.pushedTo, base) // the job may go back further
+	s.pushedTo = min(s.pushedTo, s.led.Base.Step) // the job may go back further
+	s.pushedIn, s.savedIn = s.led.Timeline, s.led.Base
 	s.seq++
 	s.lastPush = s.seq
 	s.applyAssignment()

@@ -22,7 +22,7 @@ func (f *fetcher) version() uint64 {
 	if f.paused.Timeline > 0 {
 		return f.paused.Step
 	}
-	return f.led.Newest().Step
+	return f.led.SavedSteps()
 }
 
 // atPause reports whether the job is at the version that [Reader.FetchPaused] asked for.

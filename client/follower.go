@@ -271,7 +271,7 @@ func (f *Follower) Result(now time.Duration) (p Published, done bool, err error)
 	case !u.aiming && len(f.ready) == len(f.held) && led.N >= u.known:
 		p = Published{Params: f.last.Params, Step: f.pipe.Progress(f.target), Timeline: f.timeline, Bytes: f.bytes}
 		p.Changed = p.Bytes > 0 || p.Step != f.last.Step
-		p.Ended = (led.Finished || led.AtStop() && !led.Moving) && p.Step >= f.pipe.Progress(led.Newest().Step)
+		p.Ended = (led.Finished || led.AtStop() && !led.Moving) && p.Step >= f.pipe.Progress(led.SavedSteps())
 		f.last, f.bytes = p, 0
 		return p, true, nil
 	case now-u.began >= slowAfter && u.received > 0:

@@ -7,6 +7,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/layout"
+	"tributary/ledger"
 	"tributary/optim"
 	"tributary/role"
 	"tributary/table"
@@ -158,6 +159,7 @@ func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, e
 	r.issued, r.own, r.next = false, prefix == allValues, c.Step+1
 	s.flight = append(s.flight, x)
 	s.pushedTo = max(s.pushedTo, c.Step+1)
+	s.pushedIn, s.savedIn = s.led.Timeline, ledger.CheckpointID{}
 	s.stats.Pushed++
 	s.seq++
 	s.lastPush = s.seq
@@ -195,7 +197,7 @@ func (s *Session) Unsendable(o *Out, why error) []Out {
 // checkpoint) or were discarded. The error reports a discarded one, once: it is a *Rewound, or ErrNotMine with the rank
 // and step.
 func (s *Session) Flushed() (bool, error) {
-	if len(s.flight) > 0 || s.discardErr == nil && s.plan != nil && s.plan.Durable && s.led.Newest().Step < s.pushedTo {
+	if len(s.flight) > 0 || s.discardErr == nil && s.plan != nil && s.plan.Durable && !s.pushesAreIn(s.led.Newest()) {
 		return false, nil
 	}
 	err := s.discardErr

@@ -130,9 +130,9 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 }
 
 // stopsBefore reports whether a decided stop keeps the job from taking a step that it has not taken yet. After a stop in
-// place, the ranks of an asynchronous job skip their remaining steps.
+// place, the slower ranks of an asynchronous job take their remaining steps only when it resumes.
 func (s *Session) stopsBefore(step uint64) bool {
-	return s.led.Stopped && step >= s.led.StopAt || s.led.StoppedInPlace() && s.async()
+	return s.led.Stopped && step >= s.led.StopAt || (s.led.StoppedInPlace() || s.led.AtStop()) && s.async()
 }
 
 // held returns the buffer of version v if the version is complete, and nil otherwise.

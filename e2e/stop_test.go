@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -82,29 +81,24 @@ func TestSubmitSavesStoppedJob(t *testing.T) {
 	}
 }
 
-// TestRepairReportsSkippedSteps: one rank of an asynchronous job makes all its steps, and the other hangs. The repair
-// after a failover then finishes the job, and the worker and all commands that show it say how many steps it lacks.
-func TestRepairReportsSkippedSteps(t *testing.T) {
-	long(t, "a repair waits 20 s for a worker that hangs")
+// TestStopSkipsNoStep: one rank of an asynchronous job makes all its steps, and the other makes none. The job keeps
+// both ranks' steps through a stop and a new number of shards, and finishes when the slow rank has caught up.
+func TestStopSkipsNoStep(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "name=j", "servers=3", "shards=3", "replicas=2", "staleness=-1", "workers=2", "ranks=2", "checkpoint.every=0", "timeouts.worker=1m"))
-	submit := r.command("submit", write(t, r.spec), "-o", filepath.Join(t.TempDir(), "model.safetensors"))
+	r := newRig(t, smallJob(t, "name=j", "servers=1", "shards=2", "staleness=-1", "workers=2", "ranks=2", "checkpoint.every=0", "timeouts.worker=1m"))
 	fast := r.worker("fast")
 	conn, err := comm.DialNATS(t.Context(), comm.Options{URL: r.url, Name: "slow", Wait: patience})
 	closed(t, err)
 	defer conn.Close()
 	slow, err := client.Join(t.Context(), client.Options{Conn: conn, Control: conn, Job: "j", Worker: "slow"})
 	closed(t, err)
-	defer slow.Close()
-	before := r.until("the fast rank has made its steps", func(s *watch.Status) bool { return s.Unsaved == 60 })
-	victim := before.Shards[slices.IndexFunc(before.Shards, func(x watch.Shard) bool { return x.Node != before.Coordinator })].Node
-	r.destroy(victim)
-	r.until("a failover", func(s *watch.Status) bool { return s.Failovers > 0 })
-	r.server(victim)
-	const want = "slower ranks skip up to 60 steps"
-	if out := submit.succeeds(); strings.Count(out, want) != 2 { // about the job, and about the file
-		t.Errorf("submit -o lacks %q:\n%s", want, out)
-	}
-	fast.says(want, patience)
-	r.ps(0, want, "status", "j")
+	r.until("the fast rank has made its steps", func(s *watch.Status) bool { return s.Unsaved == 60 })
+	r.ps(0, "is stopped at step 0", "stop", "j")
+	slow.Close()
+	fast.succeeds()
+	r.ps(0, "at step 0, with the fastest rank at step 60", "status", "j")
+	r.ps(0, "at step 0 saved", "backup", "j", "-o", filepath.Join(t.TempDir(), "j.tar"))
+	r.ps(0, "3 shards", "resume", "j", "--shards", "3")
+	r.worker("next").succeeds()
+	r.until("the job finishes", func(s *watch.Status) bool { return s.State == watch.Finished && s.Step == 60 })
 }

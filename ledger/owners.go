@@ -124,7 +124,7 @@ func (s *State) checkOwners() error {
 }
 
 // AtStop reports whether the job is stopped and has a checkpoint at its stop step.
-func (s *State) AtStop() bool { return s.Stopped && s.Newest().Step == s.StopAt }
+func (s *State) AtStop() bool { return s.Stopped && !s.CatchingUp && s.Newest().Step == s.StopAt }
 
 // StoppedInPlace reports whether the current timeline has had a stop in place, after which no shard takes a step.
 func (s *State) StoppedInPlace() bool { return s.Stopped && s.InPlace == s.Timeline && s.Timeline > 0 }

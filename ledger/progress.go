@@ -14,13 +14,16 @@ type Progress struct {
 	// rollback stay recorded in [State.Left].
 	Step       uint64
 	RestoredAt uint64 // see [State.RestoredAt]
+	Lag        uint64 // the number of steps that the slowest rank lacks in the checkpoint at Step
 }
 
 // Progress returns the latest decision number, timeline and checkpoint step of s.
 func (s *State) Progress() Progress {
 	p := Progress{Decision: s.N, Timeline: s.Timeline, RestoredAt: s.RestoredAt}
 	for _, id := range slices.Concat(s.Cuts, s.Left) {
-		p.Step = max(p.Step, id.Step)
+		if lag := id.Step - s.Slowest(id); id.Step > p.Step || id.Step == p.Step && lag < p.Lag {
+			p.Step, p.Lag = id.Step, lag
+		}
 	}
 	return p
 }
@@ -35,5 +38,6 @@ func (p Progress) Behind(stored Progress) bool {
 // Compare orders two states of one submission from old to new. Of two histories that have diverged, the
 // history with the higher checkpoint is the newer.
 func (p Progress) Compare(q Progress) int {
-	return cmp.Or(cmp.Compare(p.RestoredAt, q.RestoredAt), cmp.Compare(p.Step, q.Step), cmp.Compare(p.Decision, q.Decision))
+	return cmp.Or(cmp.Compare(p.RestoredAt, q.RestoredAt), cmp.Compare(p.Step, q.Step), cmp.Compare(q.Lag, p.Lag),
+		cmp.Compare(p.Decision, q.Decision))
 }

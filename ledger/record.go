@@ -20,10 +20,12 @@ type Record struct {
 	Last     *Decision // the latest decision; nil in a reply to a process that is catching up
 }
 
-// The versions of the format. [Record.Encode] writes the first one unless the record mentions backups.
+// The versions of the format. [Record.Encode] writes the lowest one that can hold the record.
 const (
-	firstFormat  = 1
-	recordFormat = 2
+	firstFormat   = 1
+	backupsFormat = 2
+	unevenFormat  = 3
+	recordFormat  = unevenFormat // the newest
 )
 
 // recordPrefix starts every encoded record and distinguishes it from an encoded decision. A decision starts with its
@@ -56,7 +58,10 @@ func (r *Record) Encode() []byte {
 	var all members
 	w := written{Format: firstFormat, State: &r.State, Ranks: all.places(r.Ranks), Expected: r.Expected}
 	if r.mentionsBackups() {
-		w.Format = recordFormat
+		w.Format = backupsFormat
+	}
+	if len(r.Uneven) > 0 || r.Last != nil && r.Last.Behind > 0 {
+		w.Format = unevenFormat
 	}
 	for _, c := range r.Counted {
 		w.Counted = append(w.Counted, all.place(c.By))

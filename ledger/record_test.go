@@ -66,7 +66,7 @@ func TestMost(t *testing.T) {
 }
 
 func TestDecodeRecordRefuses(t *testing.T) {
-	for _, text := range []string{"", "[]", `{"n":1}`, `{"record":3,"state":{"n":1}}`, `{"record":1}`,
+	for _, text := range []string{"", "[]", `{"n":1}`, `{"record":4,"state":{"n":1}}`, `{"record":1}`,
 		`{"record":1,"state":{"n":-1}}`, `{"record":1,"state":{"n":1},"ranks":[0]}`,
 		`{"record":1,"workers":["a"],"state":{"n":1}}`, `{"record":1,"workers":["a"],"incs":[1],"state":{"n":1,"since":[1]},"ranks":[1]}`,
 		`{"record":1,"state":{"n":1,"open":true}}`, `{"record":1,"state":{"n":1},"last":{"n":3}}`, `{"record":1,"state":{"n":1},"last":{"n":2,"kind":"open"}}`,

@@ -107,10 +107,10 @@ func (s *checkpoints) include(c *pendingCheckpoint, ci int) {
 }
 
 // saved reports whether the checkpoint at version v has already been begun in this timeline, or is the one that the
-// timeline started from.
+// timeline started from and lacks no step.
 func (s *checkpoints) saved(v uint64) bool {
 	return v <= s.begun || slices.Contains(s.led.Cuts, ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}) ||
-		v <= s.led.Base.Step && s.led.Base.Timeline != 0
+		v <= s.led.Base.Step && s.led.Base.Timeline != 0 && !s.led.CatchingUp
 }
 
 // checkFinite halts the job if the checkpoint sections of version v contain a NaN or an infinity.
@@ -125,9 +125,9 @@ func (s *checkpoints) finish(c *pendingCheckpoint) {
 	v, n := c.id.Step, len(c.rest)
 	c.rest = s.states.appendTo(s.model.AppendWhole(c.rest, v), v)
 	if x := s.closer.Counters(); x != nil {
-		c.rest = append(c.rest, snapshot.Section{Name: "applied", Range: s.model.Range(), F64: x})
+		c.rest = append(c.rest, snapshot.Section{Name: snapshot.Applied, Range: s.model.Range(), F64: x})
 	}
-	if s.checkFinite(v, c.rest[n:]); c.inPlace {
+	if s.checkFinite(v, c.rest[n:]); c.inPlace && s.traits.Lockstep {
 		s.finishInPlace(c)
 	}
 }
@@ -147,5 +147,7 @@ func (s *checkpoints) unrecorded() []ledger.CheckpointID {
 func (s *checkpoints) sendSaved(id ledger.CheckpointID) {
 	h := s.header(wire.Saved)
 	h.Timeline, h.Step = id.Timeline, id.Step
+	// Ranks are behind a checkpoint only after a stop in place, and then stay where they were saved.
+	wire.RankSteps(ledger.RankStepsOf(id.Step, s.closer.Counters())).Put(&h)
 	s.toCoord(h, nil)
 }

@@ -211,7 +211,7 @@ func TestRestoreLacks(t *testing.T) {
 			names[p.Name] = true
 		}
 		for lacking := range names {
-			if strings.HasPrefix(lacking, "rank/") || strings.HasPrefix(lacking, "residual/") || strings.HasPrefix(lacking, "params-") {
+			if strings.HasPrefix(lacking, "rank") || strings.HasPrefix(lacking, "residual/") || strings.HasPrefix(lacking, "params-") {
 				continue // a job goes on without
 			}
 			second := newStory(t, cfg, 1)

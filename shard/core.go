@@ -49,7 +49,7 @@ func (c *core) limit() uint64 {
 	if c.led.Stopped {
 		lim = min(lim, c.led.StopAt)
 	}
-	if c.led.Halted || c.led.Finished || c.led.StoppedInPlace() {
+	if c.led.Halted || c.led.Finished || c.led.StoppedInPlace() || c.led.AtStop() && !c.traits.Lockstep {
 		lim = 0
 	}
 	return lim

@@ -7,9 +7,7 @@ import (
 	"strings"
 
 	"tributary/comm/wire"
-	"tributary/layout"
 	"tributary/ledger"
-	"tributary/round"
 	"tributary/snapshot"
 )
 
@@ -17,8 +15,8 @@ import (
 //
 //   - In a synchronous job the checkpoint has the step of the slowest chunk. It also holds the versions of the chunks that
 //     are ahead, so that workers can complete their steps after a resume, with a bitwise identical result.
-//   - In an asynchronous job it has the step of the fastest rank. The steps that other ranks lack count as null
-//     contributions.
+//   - In an asynchronous job it has the step of the fastest rank. It holds each rank's own step, from which that rank
+//     continues after a resume (see [ledger.Uneven]).
 
 // captureInPlace begins the checkpoint of a stop in place, unless the shard has one of that step. No chunk changes
 // after such a stop.
@@ -28,15 +26,8 @@ func (s *Shard) captureInPlace() {
 	}
 	q, v := s.checkpoints, s.led.StopAt
 	q.pending = slices.DeleteFunc(q.pending, func(c *pendingCheckpoint) bool { return c.id.Step > v })
-	if q.find(v) >= 0 || q.saving[ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}] || v <= s.led.Newest().Step {
+	if q.find(v) >= 0 || q.saving[ledger.CheckpointID{Timeline: s.led.Timeline, Step: v}] || !s.led.Supersedes(v) {
 		return
-	}
-	if s.cfg.Closing.Who == round.Each {
-		if s.tables != nil { // Earlier checkpoints that still wait for the disk need the buckets as they are.
-			q.preserve(layout.Range{Hi: s.cfg.Chunks.Len()})
-		}
-		s.states.skipTo(v)
-		s.tables.skipTo(v * uint64(s.cfg.Ranks))
 	}
 	c := q.newPending(v)
 	c.inPlace, q.pending = true, append(q.pending, c)
@@ -57,14 +48,10 @@ func (s *checkpoints) versionsIn(c *pendingCheckpoint, ci int) (v, newest uint64
 // wholeUpdates returns the latest version up to v that is not between the phases of an update.
 func (c *core) wholeUpdates(v uint64) uint64 { return v - v%c.phases }
 
-// finishInPlace adjusts the state that belongs to no chunk, in a checkpoint of a stop in place.
+// finishInPlace adjusts the state that belongs to no chunk, in the checkpoint of a synchronous stop in place.
 func (s *checkpoints) finishInPlace(c *pendingCheckpoint) {
 	v := c.id.Step
 	lo, hi := s.closer.Steps()
-	if s.cfg.Closing.Who == round.Each { // The last section has the number of updates, and each rank's number of steps.
-		c.rest[len(c.rest)-1].F64 = append([]float64{float64(v) * float64(s.cfg.Ranks)}, slices.Repeat([]float64{float64(v)}, s.cfg.Ranks)...)
-		return
-	}
 	if lo > v { // The shard may no longer know these values for that version, and no chunk needs them.
 		c.rest = slices.DeleteFunc(c.rest, func(p snapshot.Section) bool { return strings.HasPrefix(p.Name, "model/") })
 	}
@@ -80,20 +67,34 @@ func (s *checkpoints) finishInPlace(c *pendingCheckpoint) {
 // laterState starts the name of a section with a rank's state some steps after the checkpoint, as in "rank+1/3".
 const laterState = "rank+"
 
-// skipTo gives every rank of an asynchronous job its present state at step v. A rank without a step has an empty one.
-func (s *states) skipTo(v uint64) {
-	for rank := 0; s.cfg.RankState && rank < s.cfg.Ranks; rank++ {
-		if s.keeper(rank) == s.cfg.ID {
-			s.byRank[stateKey{rank, v}] = append([]byte{}, s.byRank[stateKey{rank, s.closer.Due(0, rank)}]...)
+// earlierState is the kind of section that holds an asynchronous rank's state before its last push, as in "rank-1/3".
+// Another shard may lack that push, so that a worker must compute it again. Regular checkpoints have the section too,
+// because another shard may complete the same checkpoint with a stop in place.
+const earlierState = "rank-1"
+
+// appendRank appends the state of rank in the checkpoint at step v to parts.
+func (s *states) appendRank(parts []snapshot.Section, rank int, v uint64) []snapshot.Section {
+	if !s.traits.Lockstep {
+		v = s.closer.Due(0, rank)
+		if b, ok := s.byRank[stateKey{rank, v - 1}]; ok {
+			parts = append(parts, snapshot.Section{Name: fmt.Sprintf("%s/%d", earlierState, rank), Raw: b})
 		}
 	}
+	if b, ok := s.byRank[stateKey{rank, v}]; ok {
+		parts = append(parts, snapshot.Section{Name: fmt.Sprintf("rank/%d", rank), Raw: b})
+	}
+	return parts
 }
 
-// skipTo advances the buckets of all chunks to version v without changing a row.
-func (t *tables) skipTo(v uint64) {
-	for ci := 0; t != nil && ci < t.cfg.Chunks.Len(); ci++ {
-		for _, b := range t.Buckets(ci) {
-			b.SkipTo(v)
+// moveToOwnSteps moves the states of asynchronous ranks, which were loaded relative to the checkpoint's step, to the
+// steps at which those ranks stand.
+func (s *states) moveToOwnSteps() {
+	loaded := s.byRank
+	s.byRank = map[stateKey][]byte{}
+	for k, state := range loaded {
+		if k.rank < s.cfg.Ranks {
+			behind := s.led.Base.Step - s.closer.Due(0, k.rank)
+			s.byRank[stateKey{k.rank, k.step - behind}] = state
 		}
 	}
 }
@@ -172,10 +173,11 @@ func (s *Shard) keepState(m *wire.Message) {
 }
 
 // continueAhead handles the chunks that were restored ahead of their checkpoint. It skips the checkpoints that they have
-// passed, and adds them to the one that is due at their version.
+// passed, and adds them to the one that is due at their version. A checkpoint may also be due at once if only other
+// shards have ranks that must catch up.
 func (s *checkpoints) continueAhead() {
-	if _, hi := s.closer.Steps(); hi > s.led.Base.Step && !s.led.Stopped {
-		s.begun = hi - 1
+	if _, hi := s.closer.Steps(); hi > s.led.Base.Step && !s.led.Stopped || s.led.CatchingUp {
+		s.begun = max(hi, s.led.Base.Step) - 1
 		for ci := range s.cfg.Chunks.Len() {
 			s.capture(ci)
 		}

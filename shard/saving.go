@@ -262,7 +262,7 @@ func (s *Shard) CheckpointSaved(id ledger.CheckpointID, now time.Duration) []Out
 			c.pending = slices.Delete(c.pending, 0, 1)
 		}
 		c.unsaved, c.wary = unsaved{}, false
-		if id.Timeline == s.led.Timeline && id.Step > s.led.Newest().Step { // otherwise the write is already outdated
+		if id.Timeline == s.led.Timeline && s.led.Supersedes(id.Step) { // otherwise the write is already outdated
 			c.saving[id] = true
 			c.sendSaved(id)
 		}

@@ -235,8 +235,8 @@ func (s *states) dropFormer(reassigned func(rank int) bool) {
 // appendTo appends the rank states at version v, and all client states, to parts as checkpoint sections.
 func (s *states) appendTo(parts []snapshot.Section, v uint64) []snapshot.Section {
 	for rank := range s.cfg.Ranks {
-		if b, ok := s.byRank[stateKey{rank, v}]; ok && s.cfg.Clients == 0 {
-			parts = append(parts, snapshot.Section{Name: fmt.Sprintf("rank/%d", rank), Raw: b})
+		if s.cfg.Clients == 0 {
+			parts = s.appendRank(parts, rank, v)
 		}
 	}
 	for _, client := range slices.Sorted(maps.Keys(s.clients)) {

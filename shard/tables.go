@@ -181,10 +181,22 @@ func (t *tables) newRestorer() *model.TablesRestorer {
 		return nil
 	}
 	v := t.led.Base.Step
-	if !t.traits.Lockstep { // every step of every rank has made a version
-		v *= uint64(t.cfg.Ranks)
+	if !t.traits.Lockstep && v > 0 { // The number of updates is in the checkpoint's last section.
+		v = table.AnyVersion
 	}
 	return t.NewRestorer(v)
+}
+
+// checkVersions returns an error if a restored bucket does not have the version of its chunk.
+func (t *tables) checkVersions() error {
+	for ci := 0; t != nil && ci < t.cfg.Chunks.Len(); ci++ {
+		for _, b := range t.Buckets(ci) {
+			if want := t.closer.Version(ci); b.Version() != want {
+				return fmt.Errorf("the rows of chunk %d have version %d, want %d", t.cfg.Chunks.Lo+ci, b.Version(), want)
+			}
+		}
+	}
+	return nil
 }
 
 // sizes returns the size of the shard's part of each table.

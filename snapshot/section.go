@@ -7,6 +7,10 @@ import "tributary/layout"
 // by which the chunk is ahead, followed by the model-wide optimizer state at the chunk's version.
 const Ahead = "ahead"
 
+// Applied is the name of the section in which a shard of an asynchronous job saves its number of updates, followed by
+// each rank's number of steps.
+const Applied = "applied"
+
 // Section is a named piece of a checkpoint. Parameters and element-wise optimizer state are keyed by their global
 // parameter range, never by shard, so that a checkpoint can be restored onto any number of shards. Exactly one of F32,
 // F64 and Raw is set.

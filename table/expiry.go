@@ -59,6 +59,8 @@ func (b *Bucket) expire() {
 
 // SkipTo advances the bucket to version v without updates. Rows keep their ages, so none expires. Earlier versions can no
 // longer be read.
+//
+// Deprecated: jobs no longer skip versions.
 func (b *Bucket) SkipTo(v uint64) {
 	for at := b.ages.oldest; at != none && b.table.Expire > 0; at = b.rows.age(at).newer {
 		// An initial row counts as pushed at version 1 even while the bucket is at version 0.

@@ -21,6 +21,9 @@ type restoredList struct {
 	got    map[int]undo // by index; the pieces of list 0 go straight into the bucket and are empty here
 }
 
+// AnyVersion makes [Bucket.NewRestorer] take the version from the first section.
+const AnyVersion = ^uint64(0)
+
 // NewRestorer empties the bucket and begins to load it from its chunk's sections in a checkpoint of version v.
 func (b *Bucket) NewRestorer(v uint64) *Restorer {
 	b.Reset()
@@ -42,6 +45,9 @@ func (r *Restorer) add(at Place, raw []byte) error {
 	}
 	if r.lists == nil {
 		r.lists = make([]restoredList, p.Lists)
+	}
+	if r.version == AnyVersion {
+		r.version = p.Version
 	}
 	if p.Version != r.version || p.Lists != len(r.lists) {
 		return fmt.Errorf("%w %q: it has version %d and %d lists, want %d and %d", ErrSection, at, p.Version, p.Lists, r.version, len(r.lists))

@@ -41,7 +41,7 @@ func ResumeOn(ctx context.Context, nc *nats.Conn, rec *job.Record, shards int, f
 		case asked != nil && cut && (s.Timeline > asked.Timeline || from == "" && s.State == watch.Running) && s.State != watch.Stopped && s.State != watch.Halted:
 			return s, nil
 		case asked == nil || s.Coordinator != asked.Coordinator || s.Timeline > asked.Timeline:
-			if err := Command(ctx, nc, rec, what, args, nil); err != nil && (asked == nil || Unreached(err)) {
+			if err := Command(ctx, nc, rec, what, args, nil); err != nil && (asked == nil || !cut || Unreached(err)) {
 				return s, err
 			}
 			asked = &now

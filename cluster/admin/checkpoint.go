@@ -81,7 +81,7 @@ func (c *Checkpoint) Open(ctx context.Context, a authority.Authority) error {
 }
 
 // Step returns the step of the checkpoint, as users count it.
-func (c *Checkpoint) Step() uint64 { return c.Plan.Progress(c.State.Newest().Step) }
+func (c *Checkpoint) Step() uint64 { return c.Plan.Progress(c.State.SavedSteps()) }
 
 func (c *Checkpoint) open(ctx context.Context, a authority.Authority) (err error) {
 	limited, cancel := context.WithTimeout(ctx, max(c.Wait, 5*time.Second))

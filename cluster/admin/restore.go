@@ -142,7 +142,7 @@ func (r *Restoration) plan(orphans []Orphan, revision uint64) error {
 		return fmt.Errorf("%w: no live server has more of the job than its name; start %s again", restore.ErrIncomplete, rec.Coordinator)
 	}
 	r.Decided.Numerics = cmp.Or(r.Decided.Numerics, rec.Numerics)
-	r.Job, r.Step = rec, pipe.Progress(r.Decided.Base.Step)
+	r.Job, r.Step = rec, pipe.Progress(r.Decided.SavedSteps())
 	r.Reached = max(r.Reached, r.Step)
 	return nil
 }

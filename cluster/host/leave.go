@@ -57,7 +57,7 @@ func (h *Host) Holds() string {
 			continue // a restart does not wait for checkpoints of abandoned timelines
 		}
 		if roster.Listed(f.Cut, &h.led.State) && !roster.Pending(f.Cut, &h.led.State) && h.kept(f.Part) < max(1, min(roster.Copies, len(others))) {
-			return fmt.Sprintf("its checkpoint at step %d", h.cfg.Progress(f.Cut.Step))
+			return fmt.Sprintf("its checkpoint at step %d", h.cfg.Progress(h.led.Slowest(f.Cut)))
 		}
 	}
 	return ""

@@ -14,8 +14,10 @@ import (
 	"tributary/cluster/internal/ctl"
 	"tributary/cluster/internal/store"
 	"tributary/cluster/node/metrics"
+	"tributary/cluster/restore"
 	"tributary/comm"
 	"tributary/ledger"
+	"tributary/round"
 )
 
 // An orphan is a job's folder on this server for which the store has no job: the store was lost, it is
@@ -164,7 +166,17 @@ func (n *Node) orphan(l label) (ctl.Orphan, error) {
 		if f.Left && !slices.Contains(o.Decided.Cuts, f.Cut) { // the job may have returned to it
 			continue
 		}
-		o.Files = append(o.Files, ledger.Part{Cut: f.Cut, Shard: f.Shard})
+		part := ledger.Part{Cut: f.Cut, Shard: f.Shard}
+		if r.pipe.Closing.Who == round.Each && f.Cut.Step > 0 && !slices.Contains(o.Decided.Cuts, f.Cut) {
+			steps, err := f.RankSteps()
+			if err != nil {
+				continue // Without the ranks' steps, the job might finish although it lacks some.
+			}
+			if steps.Behind > 0 {
+				o.Uneven = append(o.Uneven, restore.UnevenFile{Part: part, Steps: steps})
+			}
+		}
+		o.Files = append(o.Files, part)
 		if t := f.Cut.Timeline; t > o.Decided.Timeline && f.Shard >= highest[t].Shard {
 			highest[t] = f
 		}

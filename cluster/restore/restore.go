@@ -23,6 +23,8 @@ type Holding struct {
 	Decided ledger.State `json:"decided"`
 	// Shardings are the numbers of shards in later timelines, as read from the server's checkpoint files.
 	Shardings []ledger.Sharding `json:"shardings,omitempty"`
+	// Uneven lists those of Files in which ranks are behind the checkpoint's step, unless Decided records them.
+	Uneven []UnevenFile `json:"uneven,omitempty"`
 	// Revision is the highest revision of the lost store that the server knows.
 	Revision uint64 `json:"revision,omitempty"`
 }
@@ -54,7 +56,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 	s := ledger.State{N: revision, RestoredAt: revision, View: revision, Timeline: f.timeline + skipped, Shardings: f.led.Shardings, Keep: t.Checkpoints,
 		Ranks: make([]ledger.Member, t.Ranks), Since: make([]uint64, t.Ranks),
 		Numerics: f.led.Numerics, NumericsFrom: f.led.NumericsFrom, Rollbacks: f.led.Rollbacks, Moves: f.led.Moves, Clients: f.led.Clients,
-		Failovers: f.led.Failovers, LastFailover: f.led.LastFailover}
+		Skipped: f.led.Skipped, Failovers: f.led.Failovers, LastFailover: f.led.LastFailover}
 	s.Study = f.led.Study
 	s.Study.Unanswered, s.Study.Ends = false, false // They may be about another step.
 	s.Cuts, s.Left = f.checkpoints()
@@ -63,7 +65,13 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		return nil, fmt.Errorf("%w: the one at step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, t.Progress(id.Step), f.lacks(id))
 	}
 	s.Base, s.Next = s.Newest(), s.Newest().Step
-	s.Finished, s.Spent = s.Base.Step == t.Steps || f.led.Final && s.Base.Step == f.led.StopAt, f.spent(all)
+	for _, id := range slices.Concat(s.Cuts, s.Left) {
+		if u := f.unevenness(id); u.Behind > 0 {
+			s.Uneven = append(s.Uneven, u)
+		}
+	}
+	s.Finished = s.SavedSteps() == t.Steps || f.led.Final && s.SavedSteps() == f.led.StopAt
+	s.Spent = f.spent(all)
 	if !s.Finished && (f.led.Halted || f.led.Stopped && !f.led.Moving) {
 		s.Stopped, s.StopAt, s.Reason = true, s.Base.Step, f.led.Reason
 	}
@@ -77,6 +85,7 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 type found struct {
 	*protocol.Terms
 	led                ledger.State // the newest state, with all shardings
+	all                []Holding
 	nodes              []string
 	holders            map[ledger.Part][]string
 	timeline, revision uint64 // the highest that any server knows
@@ -86,7 +95,7 @@ type found struct {
 }
 
 func survey(t *protocol.Terms, all []Holding) *found {
-	f := &found{Terms: t, holders: map[ledger.Part][]string{}}
+	f := &found{Terms: t, all: all, holders: map[ledger.Part][]string{}}
 	shards := map[uint64]int{}
 	for _, h := range all {
 		if h.Decided.Progress().Compare(f.led.Progress()) > 0 {
@@ -134,14 +143,15 @@ func (f *found) lacks(id ledger.CheckpointID) (shards []int) {
 func (f *found) checkpoints() (whole, left []ledger.CheckpointID) {
 	ids := slices.Clone(f.led.Cuts)
 	for p := range f.holders {
-		if id := p.Cut; id.Timeline > f.diverged || id.Timeline >= f.led.Timeline && id.Step > f.led.Newest().Step {
+		if id := p.Cut; id.Timeline > f.diverged || id.Timeline >= f.led.Timeline && f.led.Supersedes(id.Step) {
 			ids = append(ids, id) // it may have been recorded since
 		}
 	}
 	slices.SortFunc(ids, byAge)
 	left = slices.Clone(f.led.Left)
 	for _, id := range slices.Backward(slices.Compact(ids)) {
-		if f.lacks(id) == nil && id.Step <= f.Steps && (whole == nil || id.Step < whole[0].Step) {
+		precedes := whole == nil || id.Step < whole[0].Step || id.Step == whole[0].Step && f.unevenness(id).Behind > 0
+		if f.lacks(id) == nil && id.Step <= f.Steps && precedes {
 			whole = slices.Insert(whole, 0, id)
 		} else {
 			left = append(left, id)

@@ -137,7 +137,7 @@ func (r *Roster) Holders(p ledger.Part, led *ledger.State, now time.Duration) []
 // Pending reports whether checkpoint id may still be recorded: it is in the current timeline and newer than the latest
 // recorded checkpoint.
 func Pending(id ledger.CheckpointID, led *ledger.State) bool {
-	return id.Timeline == led.Timeline && id.Step > led.Newest().Step
+	return id.Timeline == led.Timeline && led.Supersedes(id.Step)
 }
 
 // Listed reports whether heartbeats list the files of checkpoint id, which they do for every checkpoint that the job

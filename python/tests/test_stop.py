@@ -116,7 +116,7 @@ class Stop(unittest.TestCase):
         train("whole")
         np.testing.assert_array_equal(self.export("sam", "weight"), self.export("whole", "weight"))
 
-    def test_asynchronous_ranks_skip(self):
+    def test_asynchronous_ranks_keep_their_steps(self):
         """One rank makes five steps and the other none. No row is lost or expires, and both ranks go on with their states."""
         settings = {"staleness": -1, "shards": 2, "rank_state": True, "embeddings": {"user": {"dim": 4, "expire": 7}}}
         with self.join("async", "sgd", ranks=2, recompute=False, settings=settings) as s:
@@ -124,17 +124,21 @@ class Stop(unittest.TestCase):
                 until(lambda: 0 in s.pull().ranks)
                 s.push(0, {"w": np.ones(SIZE, np.float32)}, state=b"%d" % step, embeddings={"user": ([step], np.ones((1, 4), np.float32))})
             s.flush()
-        said = self.cluster.ps("stop", "async")
-        self.assertIn("stopped at step 5 of 8", said)
-        for text in said, self.cluster.ps("status", "async"):
-            self.assertIn("skip up to 5 steps", text)
+        self.assertIn("stopped at step 0 of 8", self.cluster.ps("stop", "async"))
+        self.assertIn("fastest rank at step 5", self.cluster.ps("status", "async"))
         self.assertEqual(self.export("async", "user.ids").tolist(), list(range(5)))
         self.cluster.ps("resume", "async")
-        with self.assertLogs("tributary") as logs, self.join("async", "sgd", ranks=2, recompute=False, settings=settings) as s:
-            work = s.pull()
-            until(lambda: "skip up to 5 steps" in str(logs.output))
-            self.assertEqual((work.step, s.state(0, 5), s.state(1, 5) or None), (5, b"4", None))
+        trained = []
+        with self.join("async", "sgd", ranks=2, recompute=False, settings=settings) as s, contextlib.suppress(tributary.Done):
+            s.pull()
+            self.assertEqual(s.state(0, 5), b"4")
             self.assertTrue(s.lookup("user", list(range(5)), evaluate=True).all())
+            while True:
+                work = s.pull()
+                for rank in work.ranks:
+                    s.push(rank, {"w": np.ones(SIZE, np.float32)}, state=b"later")
+                    trained.append((rank, work.step))
+        self.assertEqual(sorted(trained), [(0, 5), (0, 6), (0, 7)] + [(1, step) for step in range(8)])
 
     def test_hanging_site(self):
         """A stop drops the round whose site hangs. The site is told to start again, and the job then ends as an undisturbed one."""

@@ -66,7 +66,7 @@ type Counts struct {
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`
 	Ahead          uint64 `json:"ahead"`         // chunks saved at a later version than their checkpoint's step
-	Skips          uint64 `json:"skips"`         // saves at an asynchronous job's stop, where slower ranks skip steps
+	Uneven         uint64 `json:"uneven"`        // saves at an asynchronous job's stop in place
 	StatesHanded   uint64 `json:"states_handed"` // ranks that moved to another worker with their state
 	Evaluated      uint64 `json:"evaluated"`     // reads of the parameters for evaluation
 	RowsRead       uint64 `json:"rows_read"`     // embedding rows that workers read and that were checked

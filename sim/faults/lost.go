@@ -7,6 +7,8 @@ import (
 	"tributary/checkpoint"
 	"tributary/cluster/restore"
 	"tributary/ledger"
+	"tributary/round"
+	"tributary/snapshot"
 )
 
 // loseStore replaces the store with an empty one. Servers keep running until they notice, some for longer than it takes
@@ -79,9 +81,16 @@ func (n *serverNode) holding() restore.Holding {
 	h, led := restore.Holding{Node: n.name, Decided: n.journal}, &n.w.auth.led
 	for _, folder := range []map[ledger.Part][]byte{n.disk, n.left} {
 		for p, b := range folder {
-			_, torn := checkpoint.Decode(b) // Skip half-written files: on a real disk they still have a temporary name.
+			sections, torn := checkpoint.Decode(b) // Skip half-written files: on a real disk they still have a temporary name.
 			if torn != nil && !n.w.audit.rotten[p.Cut] || n.disk[p] == nil && !slices.Contains(n.journal.Cuts, p.Cut) {
 				continue
+			}
+			if n.w.plan.Closing.Who == round.Each && p.Cut.Step > 0 && !slices.Contains(n.journal.Cuts, p.Cut) {
+				i := slices.IndexFunc(sections, func(s snapshot.Section) bool { return s.Name == snapshot.Applied })
+				if i < 0 {
+					continue
+				}
+				h.Uneven = append(h.Uneven, restore.UnevenFile{Part: p, Steps: ledger.RankStepsOf(p.Cut.Step, sections[i].F64)})
 			}
 			h.Files = append(h.Files, p)
 			if parts := led.Parts(p.Cut, n.w.plan.Shards); p.Shard == parts-1 {

@@ -67,6 +67,17 @@ func (a *audit) versionAt(step uint64) uint64 {
 	return step
 }
 
+// versionIn returns the version that a chunk's rows have in checkpoint id.
+func (a *audit) versionIn(id ledger.CheckpointID, chunk int) (v uint64) {
+	if a.w.plan.Closing.Who != round.Each {
+		return a.stepIn(id, chunk)
+	}
+	for rank := range a.w.pipe.Ranks {
+		v += a.rankStepIn(id, chunk, rank)
+	}
+	return v
+}
+
 // history returns the versions that a chunk's rows have had so far in the timeline of led.
 func (a *audit) history(led *ledger.State, chunk int) []plainBucket {
 	a.stops.bases[led.Timeline] = led.Base
@@ -85,20 +96,13 @@ func (a *audit) historyOf(timeline uint64, chunk int) []plainBucket {
 }
 
 // historyUpTo returns a copy of the versions of a chunk's rows up to the version in checkpoint id, or nil if the chunk
-// has not reached that version. Steps that asynchronous ranks skipped neither change a row nor count toward its expiry.
+// has not reached that version.
 func (a *audit) historyUpTo(id ledger.CheckpointID, chunk int) []plainBucket {
-	history, n := a.historyOf(id.Timeline, chunk), int(a.versionAt(a.stepIn(id, chunk)))+1
+	history, n := a.historyOf(id.Timeline, chunk), int(a.versionIn(id, chunk))+1
 	if len(history) >= n {
 		return slices.Clone(history[:n])
 	}
-	if !a.stops.skips[id] {
-		return nil
-	}
-	rows := plainBucket{}
-	for key, r := range history[len(history)-1] {
-		rows[key] = plainRow{r.values, min(r.last+uint64(n-len(history)), uint64(n-1))}
-	}
-	return slices.Concat(history, slices.Repeat([]plainBucket{rows}, n-len(history)))
+	return nil
 }
 
 // updateRows applies a shard's log entry to the audit's copy of a chunk's rows. Primary and backup both log each
@@ -110,7 +114,7 @@ func (a *audit) updateRows(led *ledger.State, e *shard.Entry, chunk int) {
 	}
 	history, v := a.history(led, chunk), e.Step
 	if e.Rank != round.All { // In an asynchronous job, each log entry creates a version.
-		v = a.versionAt(led.Base.Step) + e.N
+		v = a.versionIn(led.Base, chunk) + e.N
 	}
 	if v != uint64(len(history)-1) {
 		return
@@ -285,10 +289,10 @@ func (a *audit) stopsWhenFull(led *ledger.State, d *ledger.Decision) {
 		return
 	}
 	w.counts.TablesFull++
-	for v := a.versionAt(led.Base.Step); v <= a.versionAt(d.Step); v++ {
+	for v := a.versionAt(led.Slowest(led.Base)); v <= a.versionAt(d.Step); v++ {
 		for chunk := range w.layout.Chunks() {
 			bytes := int64(0)
-			if history := a.history(led, chunk); v < uint64(len(history)) && v >= a.versionAt(a.stepIn(led.Base, chunk)) {
+			if history := a.history(led, chunk); v < uint64(len(history)) && v >= a.versionIn(led.Base, chunk) {
 				for key := range history[v] {
 					bytes += w.pipe.Tables()[key.table].RowBytes()
 				}

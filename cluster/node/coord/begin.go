@@ -53,7 +53,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	}
 	if !ok {
 		last := c.led.Newest()
-		what, or := fmt.Sprintf("the last checkpoint, at step %d, is", c.cfg.Progress(last.Step)), ""
+		what, or := fmt.Sprintf("the last checkpoint, at step %d, is", c.userStep(last)), ""
 		if last == (ledger.CheckpointID{}) {
 			what = "the initial parameters are"
 		}
@@ -67,7 +67,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		return nil
 	}
 	d.Paused = (c.led.Stopped || c.stop.back) && !c.resume
-	if c.led.Final && from.Step != c.led.StopAt && !c.stop.back { // The workers repeat the lost steps, and ask again.
+	if c.led.Final && c.led.Slowest(from) != c.led.StopAt && !c.stop.back { // The workers repeat the lost steps, and ask again.
 		d.Paused = false
 	}
 	if d.Paused && c.moving() {
@@ -107,7 +107,7 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
 		c.from = nil
 	}
-	if c.reshard == len(d.Owners) {
+	if c.reshard == len(d.Owners) || c.led.Unevenness(c.led.Base).Split {
 		c.reshard = 0
 	}
 	c.mixed = mixture{}
@@ -132,10 +132,10 @@ func (c *Coordinator) forgetShards() {
 		if owner := c.servers.Get(c.owner(i)); owner != nil {
 			s.seen, s.present = owner.Heard, true
 		}
-		s.saved, s.staged = map[ledger.CheckpointID]bool{}, map[stagedAt]staged{}
+		s.saved, s.staged = map[ledger.CheckpointID]ledger.RankSteps{}, map[stagedAt]staged{}
 		s.promised, s.held, s.missing, s.since, s.disk, s.full = 0, false, nil, 0, "", ""
 		s.lag, s.promoted, s.running = backupLag{}, false, false
 		s.tables.Rows = nil
-		s.lo, s.hi, s.noise, s.tablesFull = c.led.Base.Step, c.led.Base.Step, 0, 0
+		s.lo, s.hi, s.noise, s.tablesFull = c.led.Slowest(c.led.Base), c.led.Base.Step, 0, 0
 	}
 }

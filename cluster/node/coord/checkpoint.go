@@ -18,12 +18,11 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	if d := c.dueFinish(); d != nil {
 		return d
 	}
-	newest := c.led.Newest()
 	var saved []ledger.CheckpointID
 	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
 	// recorded checkpoint, because its data may already be gone.
 	for id := range c.shards[0].saved {
-		if id.Timeline == c.led.Timeline && id.Step > newest.Step && (!c.led.Stopped || id.Step <= c.led.StopAt) && c.allSaved(id) && !c.clients.delaysCheckpoint(id.Step) {
+		if roster.Pending(id, &c.led.State) && (!c.led.Stopped || id.Step <= c.led.StopAt) && c.allSaved(id) && !c.clients.delaysCheckpoint(id.Step) {
 			saved = append(saved, id)
 		}
 	}
@@ -34,16 +33,31 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	for _, id := range saved {
 		if !c.cfg.Copies || c.everyPart(id, now, func(holders []string) bool { return len(holders) >= roster.Copies || c.noOther(holders[0], now) }) {
 			c.uncopied = 0
-			return &ledger.Decision{Kind: ledger.Checkpoint, Step: id.Step}
+			return c.checkpointDecision(id, false)
 		}
 	}
 	if c.uncopied == 0 {
 		c.uncopied = max(now, 1)
 	}
 	if last := saved[len(saved)-1]; now-c.uncopied > copyPatience && c.everyPart(last, now, func([]string) bool { return true }) {
-		return &ledger.Decision{Kind: ledger.Checkpoint, Step: last.Step, Single: true}
+		return c.checkpointDecision(last, true)
 	}
 	return nil
+}
+
+// checkpointDecision returns the decision that records checkpoint id, which all shards have saved.
+func (c *Coordinator) checkpointDecision(id ledger.CheckpointID, single bool) *ledger.Decision {
+	parts := make([]ledger.RankSteps, len(c.shards))
+	for k := range parts {
+		parts[k] = c.shards[k].saved[id]
+	}
+	u := ledger.CombineRankSteps(id, parts)
+	return &ledger.Decision{Kind: ledger.Checkpoint, Step: id.Step, Single: single, Behind: u.Behind, Split: u.Split}
+}
+
+// userStep returns the step of checkpoint id that users see: the number of updates of its slowest rank.
+func (c *Coordinator) userStep(id ledger.CheckpointID) uint64 {
+	return c.cfg.Progress(c.led.Slowest(id))
 }
 
 // copyPatience is how long a checkpoint waits for a second copy that no server is making.
@@ -89,7 +103,7 @@ func (c *Coordinator) oneCopy(now time.Duration) string {
 
 func (c *Coordinator) allSaved(id ledger.CheckpointID) bool {
 	for i := range c.shards {
-		if !c.shards[i].saved[id] {
+		if _, ok := c.shards[i].saved[id]; !ok {
 			return false
 		}
 	}
@@ -99,6 +113,6 @@ func (c *Coordinator) allSaved(id ledger.CheckpointID) bool {
 // applyCheckpoint forgets the shards' saved checkpoints up to the step of the one that d records.
 func (c *Coordinator) applyCheckpoint(d *ledger.Decision) {
 	for i := range c.shards {
-		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CheckpointID, _ bool) bool { return id.Step <= d.Step })
+		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CheckpointID, _ ledger.RankSteps) bool { return id.Step <= d.Step })
 	}
 }

@@ -44,7 +44,7 @@ func (c *Coordinator) learn(d *ledger.Decision) bool {
 	c.noteAuthor(d)
 	c.outs = append(c.outs, c.announcement(d))
 	if d.Kind != ledger.Open && d.Kind != ledger.Count && d.Kind != ledger.Close && (d.Kind != ledger.Steer || d.Ends) { // these occur in every step, and the journal has them
-		c.note("decision %d: %s%s", d.N, describe(d, c.cfg.Progress(d.Step)), lost)
+		c.note("decision %d: %s%s", d.N, describe(d, c.cfg.Progress(c.slowestAt(d))), lost)
 	}
 	return true
 }

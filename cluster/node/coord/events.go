@@ -17,7 +17,7 @@ func (c *Coordinator) emit(kind watch.EventKind, step uint64, format string, arg
 // emitEvents adds the events for decision d to the job's history. was is the state before d, and reached is the highest
 // step that any shard had reached.
 func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached uint64) {
-	switch d.Kind {
+	switch step := c.slowestAt(d); d.Kind {
 	case ledger.Begin:
 		c.emitBegin(d, was, reached)
 		c.emitShardMoves(d, was)
@@ -30,13 +30,9 @@ func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached 
 	case ledger.Register:
 		c.emit(watch.Registered, reached, "%s", describeRegisters(d))
 	case ledger.Checkpoint:
-		c.emit(watch.Checkpoint, d.Step, "checkpoint at step %d", c.cfg.Progress(d.Step))
+		c.emit(watch.Checkpoint, step, "checkpoint at step %d", c.cfg.Progress(step))
 	case ledger.Stop:
-		text := d.Reason
-		if d.Skips > 0 {
-			text += fmt.Sprintf("; ranks that are behind skip up to %d steps", d.Skips)
-		}
-		c.emit(watch.Stop, d.Step, "stops at step %d: %s", c.cfg.Progress(d.Step), text)
+		c.emit(watch.Stop, step, "stops at step %d: %s", c.cfg.Progress(step), d.Reason)
 	case ledger.Finish:
 		c.emit(watch.End, d.Step, "finished after %d steps", c.cfg.Progress(d.Step))
 	case ledger.Halt:
@@ -44,8 +40,22 @@ func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached 
 	}
 }
 
+// slowestAt returns the step that messages give for decision d, which has just been applied. If ranks are at different
+// steps, it is that of the slowest.
+func (c *Coordinator) slowestAt(d *ledger.Decision) uint64 {
+	switch {
+	case d.Kind == ledger.Begin:
+		return c.led.Slowest(c.led.Base)
+	case d.Kind == ledger.Checkpoint:
+		return c.led.SavedSteps()
+	case d.InPlace:
+		return min(d.Step, c.lowest())
+	}
+	return d.Step
+}
+
 func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached uint64) {
-	from := fmt.Sprintf("the checkpoint at step %d", c.cfg.Progress(d.Step))
+	from := fmt.Sprintf("the checkpoint at step %d", c.userStep(c.led.Base))
 	if d.CutTimeline == 0 {
 		from = "the start"
 	}
@@ -61,7 +71,7 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 		return // the job only moves, which is no rollback
 	}
 	if !d.Paused && was.Rests() {
-		c.emit(watch.Start, d.Step, "resumes from %s%s", from, c.numericsNote(was))
+		c.emit(watch.Start, c.slowestAt(d), "resumes from %s%s", from, c.numericsNote(was))
 		return
 	}
 	why := "back to " + from
@@ -88,7 +98,7 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 	if reached > d.Step {
 		why += fmt.Sprintf("; %d steps are repeated", c.cfg.Progress(reached-d.Step))
 	}
-	c.emit(watch.Rollback, d.Step, "%s%s", why, c.numericsNote(was))
+	c.emit(watch.Rollback, c.slowestAt(d), "%s%s", why, c.numericsNote(was))
 }
 
 // lostBothReplicas reports whether timeline d starts without both servers of a shard that had a backup in the state
@@ -107,7 +117,7 @@ func lostBothReplicas(d *ledger.Decision, was *ledger.State) bool {
 func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 	before := was.Or(c.cfg.Owners).Nodes()
 	if len(before) != len(d.Owners) {
-		c.emit(watch.Moved, d.Step, "the number of shards changed from %d to %d", len(before), len(d.Owners))
+		c.emit(watch.Moved, c.slowestAt(d), "the number of shards changed from %d to %d", len(before), len(d.Owners))
 		return
 	}
 	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
@@ -115,7 +125,7 @@ func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 		for _, k := range moved[m] {
 			c.shards[k].gone = false // do not report that its old server is back
 		}
-		c.emit(watch.Moved, d.Step, "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
+		c.emit(watch.Moved, c.slowestAt(d), "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
 	}
 }
 

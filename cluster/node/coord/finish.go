@@ -36,7 +36,7 @@ func (s *stopping) finishes() bool { return s.why == finishReason }
 
 // dueFinish returns the decision that finishes a job whose last checkpoint is recorded, or nil.
 func (c *Coordinator) dueFinish() *ledger.Decision {
-	if at := c.led.Newest().Step; at == c.cfg.Steps && at > 0 || c.led.Final && c.led.AtStop() {
+	if at := c.led.SavedSteps(); at == c.cfg.Steps && at > 0 || c.led.Final && c.led.AtStop() {
 		return &ledger.Decision{Kind: ledger.Finish, Step: at}
 	}
 	return nil

@@ -45,7 +45,7 @@ func (s *shardInfo) observeFull(step uint64) {
 
 // dueFullHalt returns the decision that halts a job which has stopped because its tables are full, or nil.
 func (c *Coordinator) dueFullHalt() *ledger.Decision {
-	if !c.led.Moving || !protocol.Full(&c.led.State) || c.led.StopAt >= c.cfg.Steps {
+	if !c.led.Moving || !protocol.Full(&c.led.State) || c.led.SavedSteps() >= c.cfg.Steps {
 		return nil
 	}
 	reason := c.led.Reason

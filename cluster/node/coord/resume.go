@@ -57,24 +57,28 @@ func (c *Coordinator) deferJoin(m *wire.Message, now time.Duration) {
 const FromStart = "start"
 
 // checkpointAt returns the newest checkpoint whose number of updates is from, or the initial state for [FromStart]. It
-// also finds checkpoints of abandoned timelines.
-func (c *Coordinator) checkpointAt(from string) (ledger.CheckpointID, bool) {
+// also finds checkpoints of abandoned timelines, and prefers one that has all ranks at that step.
+func (c *Coordinator) checkpointAt(from string) (found ledger.CheckpointID, ok bool) {
 	if from == FromStart {
 		return ledger.CheckpointID{}, true
 	}
 	for _, id := range slices.Backward(slices.Concat(c.led.Left, c.led.Cuts)) {
-		if fmt.Sprint(c.cfg.Progress(id.Step)) == from {
+		switch {
+		case fmt.Sprint(c.userStep(id)) != from && fmt.Sprint(c.cfg.Progress(id.Step)) != from: // as its files are named
+		case c.led.Slowest(id) == id.Step:
 			return id, true
+		case !ok:
+			found, ok = id, true
 		}
 	}
-	return ledger.CheckpointID{}, false
+	return found, ok
 }
 
 // choices returns the steps that the job can resume from, newest first and separated by "|", for use in messages.
 func (c *Coordinator) choices() string {
 	var steps []string
 	for _, id := range slices.Backward(slices.Concat(c.led.Left, c.led.Cuts)) {
-		if step := fmt.Sprint(c.cfg.Progress(id.Step)); c.damaged[id] == "" && !slices.Contains(steps, step) {
+		if step := fmt.Sprint(c.userStep(id)); c.damaged[id] == "" && !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
 	}

@@ -152,9 +152,14 @@ func (c *Coordinator) begin(from ledger.CheckpointID, now time.Duration) *ledger
 		return nil
 	}
 	d := &ledger.Decision{Kind: ledger.Begin, Timeline: c.led.Timeline + 1, CutTimeline: from.Timeline, Step: from.Step}
-	nodes, err := c.fitShards(cmp.Or(c.reshard, len(c.shards)), from, now)
+	shards := cmp.Or(c.reshard, len(c.shards))
+	split := c.led.Unevenness(from).Split
+	if split {
+		shards = c.led.Parts(from, c.cfg.Shards)
+	}
+	nodes, err := c.fitShards(shards, from, now)
 	if err != nil {
-		if len(unheard) > 0 || c.overfull() {
+		if len(unheard) > 0 || c.overfull() || split && shards != len(c.shards) {
 			return nil
 		}
 		nodes = c.placed.Nodes()

@@ -16,7 +16,7 @@ import (
 const (
 	// stopPatience is how long a stopping job waits for a step of workers that are alive.
 	stopPatience = 5 * time.Second
-	// longStopPatience replaces it if an asynchronous job would skip steps, and for a repair, which nobody waits for.
+	// longStopPatience replaces it for a repair, which nobody waits for.
 	longStopPatience = 20 * time.Second
 	// longestSettling bounds how long a new coordinator waits for heartbeats before it takes workers for absent. With the
 	// timeout of DiLoCo learners, that wait would take minutes.
@@ -38,7 +38,7 @@ func (c *Coordinator) stopInPlace(now time.Duration) {
 	case !s.givenUp || led.StoppedInPlace() || c.lowest() >= min(led.StopAt, c.cfg.Steps):
 		s.wanted = s.wanted && !led.Stopped
 	case !s.wanted || s.at != at:
-		s.wanted, s.why, s.move, s.at = true, led.Reason, led.Moving, at
+		s.wanted, s.why, s.move, s.at = true, led.Reason, led.Moving || c.finishesElsewhere(), at
 		s.hold.step = protocol.Latest // cancel any earlier promise for this step
 		for i := range c.shards {
 			c.shards[i].held = false
@@ -58,7 +58,7 @@ func (c *Coordinator) givesUp(now time.Duration) bool {
 		return false
 	}
 	patience := stopPatience
-	if c.cfg.Closing.Who == round.Each || c.repairing() {
+	if c.repairing() {
 		patience = longStopPatience
 	}
 	return now-max(c.stop.since, c.lastAdvance()) > patience
@@ -97,7 +97,15 @@ func (c *Coordinator) dueStopInPlace() *ledger.Decision {
 	if !held || c.stop.hold.step != at {
 		return nil
 	}
-	return &ledger.Decision{Kind: ledger.Stop, Step: at, Reason: c.led.Reason, Move: c.led.Moving, Final: c.led.Final, InPlace: true, Skips: at - lowest}
+	final := c.led.Final && lowest == at // A job does not finish while some ranks lack steps.
+	move := c.led.Moving || c.stop.move && !final
+	return &ledger.Decision{Kind: ledger.Stop, Step: at, Reason: c.led.Reason, Move: move, Final: final, InPlace: true}
+}
+
+// finishesElsewhere reports whether a server's exit interrupts an asynchronous job that a worker has asked to finish.
+// The job then moves, so that its slow ranks can make their steps.
+func (c *Coordinator) finishesElsewhere() bool {
+	return c.led.Final && c.cfg.Closing.Who == round.Each && !c.stop.asked && len(c.ownersThat(roster.Exits)) > 0
 }
 
 // cutsRoundsShort reports whether the open round of a job with fragments commits with the updates that it has, because
@@ -139,7 +147,7 @@ func (c *Coordinator) lowest() uint64 {
 	for i := range c.shards {
 		step = min(step, c.shards[i].lo)
 	}
-	return max(step, c.led.Newest().Step)
+	return max(step, c.led.SavedSteps())
 }
 
 // roundUp returns the first step from the given one on at which an update begins.

@@ -79,14 +79,14 @@ func TestStopWithoutWorkers(t *testing.T) {
 
 // Shards at different steps stop at the slowest one in a synchronous job, and at the fastest one in an asynchronous job.
 func TestStopInMidStep(t *testing.T) {
-	for who, want := range map[round.Who]ledger.Decision{round.Everybody: {Step: 12}, round.Each: {Step: 13, Skips: 1}} {
+	for who, want := range map[round.Who]ledger.Decision{round.Everybody: {Step: 12}, round.Each: {Step: 13}} {
 		o := running(t, func(c *Config) { c.Closing.Who = who })
 		o.saved(10)
 		o.leave("a", "b")
 		o.wait(longestGap, 12, 13)
 		o.requestStop(true)
 		o.wait(time.Minute, 12, 13) // The disk is slow.
-		if d := o.last(); d.Kind != ledger.Stop || !d.InPlace || d.Step != want.Step || d.Skips != want.Skips {
+		if d := o.last(); d.Kind != ledger.Stop || !d.InPlace || d.Step != want.Step || d.Skips != 0 {
 			t.Fatalf("mode %d: decided %+v, want a stop in place at step %d", who, d, want.Step)
 		}
 		if s := o.c.Status(o.now); s.Unsaved != 3 {
@@ -94,7 +94,7 @@ func TestStopInMidStep(t *testing.T) {
 		}
 		o.saved(want.Step)
 		o.is("stopped")
-		if s := o.c.Status(o.now); s.Step != want.Step || s.Unsaved != 0 || s.Rollbacks != 0 || s.Skipped != want.Skips {
+		if s := o.c.Status(o.now); s.Step != want.Step || s.Unsaved != 0 || s.Rollbacks != 0 || s.Skipped != 0 {
 			t.Errorf("mode %d: status %+v", who, s)
 		}
 	}
@@ -112,11 +112,11 @@ func TestStopWhileWorkersHang(t *testing.T) {
 		}
 	}
 	for step := range uint64(3) {
-		if wait(longStopPatience-2*time.Second, 13+step); o.last().InPlace {
-			t.Fatalf("ranks skip steps although they advance: %+v", o.last())
+		if wait(stopPatience-2*time.Second, 13+step); o.last().InPlace {
+			t.Fatalf("stopped in place although the ranks advance: %+v", o.last())
 		}
 	}
-	if wait(5*time.Second, 15); !o.last().InPlace || o.last().Step != 50 || o.last().Skips != 35 {
+	if wait(5*time.Second, 15); !o.last().InPlace || o.last().Step != 50 {
 		t.Errorf("decided %+v, want a stop in place at step 50", o.last())
 	}
 }

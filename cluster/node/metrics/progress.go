@@ -34,7 +34,7 @@ func ReadProgress(dir string) (p ledger.Progress) {
 		}
 		p.Decision, p.Timeline = max(p.Decision, rec.Last.N), max(p.Timeline, rec.Last.Timeline)
 		if rec.Last.Kind == ledger.Checkpoint {
-			p.Step = rec.Last.Step
+			p.Step, p.Lag = rec.Last.Step, min(rec.Last.Behind, rec.Last.Step)
 			break
 		}
 	}

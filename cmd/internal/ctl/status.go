@@ -122,9 +122,12 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 
 // printRecovery writes the rows on the latest checkpoint, and on what failures and upgrades have done to the job.
 func printRecovery(w io.Writer, s *watch.Status) {
-	if s.Checkpoint == 0 {
+	switch {
+	case s.CheckpointLead > 0:
+		fmt.Fprintf(w, "checkpoint\tat step %d, with the fastest rank at step %d\n", s.Checkpoint, s.Checkpoint+s.CheckpointLead)
+	case s.Checkpoint == 0:
 		fmt.Fprintln(w, "checkpoint\tnone yet")
-	} else {
+	default:
 		fmt.Fprintf(w, "checkpoint\tat step %d\n", s.Checkpoint)
 	}
 	if s.Copies != nil {

@@ -69,7 +69,11 @@ func Model(ctx context.Context, c *admin.Checkpoint, w io.Writer, o Options) (*W
 		tensors[len(tensors)-1].digested = true
 	}
 	if o.State {
-		tensors = append(tensors, s.state(meta)...)
+		updates, err := s.updates()
+		if err != nil {
+			return nil, err
+		}
+		tensors = append(tensors, s.state(meta, updates)...)
 	}
 	var described []checkpoint.Tensor
 	wide := func(t tensor) bool { return t.Type != "F32" } // 8-byte types go first, which keeps all tensors aligned.

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"io"
 	"strconv"
 
@@ -8,6 +9,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/layout"
 	"tributary/optim"
+	"tributary/snapshot"
 	"tributary/table"
 )
 
@@ -44,10 +46,22 @@ func smallStates(rule *optim.Spec, tensors []layout.Tensor) (all []smallState) {
 	return all
 }
 
+// updates returns the number of updates that the job has applied up to the checkpoint.
+func (s *sections) updates() (uint64, error) {
+	if len(s.byName[snapshot.Applied]) == 0 {
+		return s.c.Step() * s.updatesPerStep(), nil
+	}
+	x, err := s.get(snapshot.Applied, 0, nil) // The ranks of an asynchronous job may be at different steps.
+	if err != nil || len(x.F64) == 0 {
+		return 0, cmp.Or(err, s.lacks(snapshot.Applied, s.c.Record.Name))
+	}
+	return uint64(x.F64[0]), nil
+}
+
 // state returns the tensors with the optimizer's state for the dense parameters, and describes them in meta.
-func (s *sections) state(meta map[string]string) (all []tensor) {
+func (s *sections) state(meta map[string]string, updates uint64) (all []tensor) {
 	rule, tensors := s.c.Plan.Rule.Spec(), table.Unpadded(s.c.Plan.Layout.Tensors)
-	meta[metaRule], meta[metaUpdates] = rule.Name, strconv.FormatUint(s.c.Record.Spec.Optimizer.Updates+s.c.Step()*s.updatesPerStep(), 10)
+	meta[metaRule], meta[metaUpdates] = rule.Name, strconv.FormatUint(s.c.Record.Spec.Optimizer.Updates+updates, 10)
 	for i := range tensors {
 		t := &tensors[i]
 		if s.served(t) != paramsSection {

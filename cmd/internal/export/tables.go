@@ -37,10 +37,10 @@ func (s *sections) describeHistory(meta map[string]string) {
 	led := s.c.State
 	abandoned := [][2]uint64{}
 	for _, id := range led.Left {
-		abandoned = append(abandoned, [2]uint64{id.Timeline, id.Step})
+		abandoned = append(abandoned, [2]uint64{id.Timeline, led.Slowest(id)})
 	}
 	history, _ := json.Marshal(map[string]any{"submission": s.c.Record.SubmissionID(), "generation": led.Newest().Timeline, // Marshal cannot fail.
-		"resumed": [2]uint64{led.Timeline, led.Base.Step}, "abandoned": abandoned})
+		"resumed": [2]uint64{led.Timeline, led.Slowest(led.Base)}, "abandoned": abandoned})
 	meta["history"] = string(history)
 }
 

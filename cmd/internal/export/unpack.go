@@ -3,6 +3,7 @@ package export
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -32,6 +33,7 @@ type BackupReader struct {
 	Record     *job.Record
 	Plan       *plan.Pipeline
 	Checkpoint ledger.CheckpointID
+	Slowest    uint64 // the number of steps that every rank has made in Checkpoint
 
 	in      *countingReader
 	tar     *tar.Reader
@@ -84,7 +86,17 @@ func OpenBackup(r io.Reader, progress func(string)) (*BackupReader, error) {
 		return nil, b.bad(decisionsFile, err)
 	}
 	b.Checkpoint, b.parts = decided.Newest(), decided.Parts(decided.Newest(), b.Plan.Shards)
+	b.Slowest = decided.SavedSteps()
 	return b, nil
+}
+
+// NewerThan reports whether the backup has steps that a folder of the same job with the given progress lacks.
+func (b *BackupReader) NewerThan(folder ledger.Progress) bool {
+	if order := cmp.Or(cmp.Compare(b.Slowest, folder.Step-folder.Lag), cmp.Compare(b.Checkpoint.Step, folder.Step)); order != 0 {
+		return order > 0
+	}
+	// The ranks between the slowest and the fastest may have advanced in a later timeline.
+	return folder.Lag > 0 && b.Checkpoint.Timeline > folder.Timeline
 }
 
 func decodeLabel(text []byte) (rec *job.Record, format int, err error) {

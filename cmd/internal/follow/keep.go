@@ -137,12 +137,9 @@ func (j *keptJob) stuck() bool {
 	return w == nil || w.Kind != watch.ForBroker && w.Kind != watch.ForServer && (w.Kind != watch.ForCheckpoint || len(w.Names) > 0)
 }
 
-// report compares the job's states before and after the command, and prints how many steps lagging ranks had to skip.
+// report compares the job's states before and after the command.
 // If steps were lost in a rollback, it returns an error, or only prints the loss if forced is true.
 func (j *keptJob) report(after *ledger.State, forced bool) error {
-	if n := after.Skipped - j.before.Skipped; n > 0 {
-		fmt.Fprintf(cli.Out, "job %q has all applied gradients; ranks that were behind skip up to %d steps to reach the fastest one\n", j.rec.Name, n)
-	}
 	if after.Rollbacks <= j.before.Rollbacks {
 		return nil
 	}

@@ -73,14 +73,14 @@ func (l *launcher) unpackFrom(ctx context.Context, in io.Reader) error {
 	} else if err != nil {
 		return err
 	}
-	name, step := b.Record.Name, b.Plan.Progress(b.Checkpoint.Step)
+	name, step := b.Record.Name, b.Plan.Progress(b.Slowest)
 	l.backup.job = name
 	if own, err := export.JobIn(l.jobFolder(name)); err == nil && !l.cmd.Fresh {
 		if own.SubmissionID() != b.Record.SubmissionID() {
 			return fmt.Errorf("the folder has another job named %q than the backup: choose another --dir, or delete that job with --fresh", name)
 		}
-		if has := metrics.ReadProgress(l.jobFolder(name)).Step; has >= b.Checkpoint.Step {
-			l.out.say("the backup of job %q at step %d is not needed: the folder has step %d", name, step, b.Plan.Progress(has))
+		if has := metrics.ReadProgress(l.jobFolder(name)); !b.NewerThan(has) {
+			l.out.say("the backup of job %q at step %d is not needed: the folder has step %d", name, step, b.Plan.Progress(has.Step-has.Lag))
 			return nil
 		}
 	}

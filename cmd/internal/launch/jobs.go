@@ -49,7 +49,7 @@ func (l *launcher) jobs(ctx context.Context) ([]storedJob, error) {
 		if err != nil {
 			return nil, fmt.Errorf("job %q: %w", rec.Name, err)
 		}
-		jobs = append(jobs, storedJob{rec, *decided.Sum(), pipe.Progress(decided.Sum().Newest().Step)})
+		jobs = append(jobs, storedJob{rec, *decided.Sum(), pipe.Progress(decided.Sum().SavedSteps())})
 	}
 	return jobs, nil
 }

@@ -1,0 +1,33 @@
+package faults
+
+import (
+	"testing"
+
+	"tributary/internal/tier"
+	"tributary/round"
+)
+
+// Asynchronous jobs are stopped and moved many times while their workers are away. The audit allows no skipped step.
+func TestAsynchronousStops(t *testing.T) {
+	plans := 12
+	if tier.IsLong() {
+		plans = 150
+	}
+	var uneven uint64
+	for seed := uint64(1); plans > 0; seed++ {
+		p := NewPlan(seed)
+		if p.Closing.Who != round.Each || p.Operator.Commands == 0 {
+			continue
+		}
+		plans--
+		p.Operator.Commands = 6
+		r := run(p, nil)
+		if !r.OK {
+			t.Errorf("seed %d with 6 commands: %s", seed, r.Fault)
+		}
+		uneven += r.Counts.Uneven
+	}
+	if uneven == 0 {
+		t.Error("no job was stopped in place")
+	}
+}
