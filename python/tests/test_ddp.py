@@ -26,7 +26,7 @@ for job, options, size in ("rounds", {}, "batch_size"), ("fragments", {"fragment
         inner.zero_grad()
         torch.nn.functional.cross_entropy(model(inputs), labels).backward()
         inner.step()
-    assert sync.progress == 1 and getattr(sync, "outer", sync)._site.size == 2
+    assert sync.progress == 1 and (sync._loop.member.site if hasattr(sync, "outer") else sync._site).size == 2
 """
 
 

@@ -293,7 +293,7 @@ class Ending(Jobs):
                         self.turn(opt, model, x)
                     stops and opt.stop()
                     break
-                opt._leave()  # as when the process exits
+                opt._loop.leave()  # as when the process exits
             self.assert_warned(lines, *["left the loop at step 3 of 6"] * (not stops))
 
     def member(self, index, results):

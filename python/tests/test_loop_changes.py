@@ -143,7 +143,7 @@ class Changes(Jobs):
 
     def test_failed_optimizer_is_collected_quietly(self):
         """An exception from a destructor would be the last line of the script, in place of its own."""
-        with mock.patch.object(sys, "unraisablehook") as hook, mock.patch("tributary.torch.UnusedTensors", side_effect=MemoryError):
+        with mock.patch.object(sys, "unraisablehook") as hook, mock.patch("tributary._loop.tensors.UnusedTensors", side_effect=MemoryError):
             with self.assertRaises(MemoryError):
                 self.wrap(network(), steps=2)
             gc.collect()

@@ -394,7 +394,7 @@ print(t.flat(model).tolist()); opt.close()
         with self.assertRaisesRegex(ValueError, "at most 1048576 travel"):
             opt.session.push(opt.unit[0], null=True, state=b"x" * (1 << 20 | 1))
         with self.assertLogs("tributary", logging.WARNING) as logs:
-            opt._follows = False
+            opt._loop.follows = False
             sum(p.sum() for p in model.parameters()).backward()
             opt.step()
         self.assertIn("recompute=False", logs.output[0])

@@ -15,6 +15,7 @@ import tributary
 from cluster import Cluster, until
 from test_closures import flat
 from test_kills import Script
+from tributary._loop.description import Kind
 
 torch.set_num_threads(1)
 STEPS = 6
@@ -188,7 +189,7 @@ class Overlap(unittest.TestCase):
         self.addCleanup(new.close)
         self.assertEqual([n for n, _ in new.session._tensors][:len(names)], names[::-1])
         options = self.options(job="earlier")
-        with mock.patch.object(tributary.Optimizer, "_runs_backward", False):  # as earlier releases made their jobs
+        with mock.patch.object(tributary.Optimizer, "_kind", Kind(runs_backward=False)):  # as earlier releases made their jobs
             tributary.Optimizer(model, lr=0.01, **options).close()
         self.assertEqual(self.train(simple, overlap=True, job="earlier")[0], self.train(simple)[0])
 
@@ -203,7 +204,7 @@ class Overlap(unittest.TestCase):
             def die(grad):
                 if dies and opt.unit[1] >= 3:
                     opt.report("alive", 1)  # its answer follows the prefixes
-                    print("sent", opt._overlap._sent, file=log)
+                    print("sent", opt._loop.overlap._sent, file=log)
                     os.kill(opt.session._worker.process.pid, signal.SIGKILL)
                     os.kill(os.getpid(), signal.SIGKILL)
 

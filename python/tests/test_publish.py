@@ -230,7 +230,7 @@ class Reports(Case):
         opt, follower = self.train(model, "counted", lr=1e-3), self.follow(network(2), "counted")
         limit = follower.bytes
         self.assertEqual(logged(), 0)
-        with mock.patch.object(opt, "_once", wraps=opt._once) as warned:
+        with mock.patch.object(opt._loop.member, "warn", wraps=opt._warn) as warned:
             for _ in range(20):
                 step(opt, model)
                 follower.update()

@@ -202,7 +202,7 @@ class Kills(Workers):
         """The victim dies at step 2, when a part of its gradient has reached the first process."""
         model = shard(llama(attention_dropout=0.1))
         opt, moved = self.wrap(model, job, ranks=2, settings={"workers": workers}), []
-        gather = opt._site.gather
+        gather = opt._loop.member.site.gather
 
         def dies(*args):
             moved.append(opt._due.step)
@@ -210,7 +210,7 @@ class Kills(Workers):
                 os.kill(os.getpid(), signal.SIGKILL)
             gather(*args)
 
-        opt._site.gather = dies
+        opt._loop.member.site.gather = dies
         try:
             return train(model, opt, opt.loader(TOKENS, 2, seed=0))
         except RuntimeError:  # the victim is gone

@@ -1,4 +1,7 @@
-"""Functions that build the columns of `tributary.loss` from padded tensors. Gradients flow through them, and padding never reaches the loss."""
+"""Functions that build the columns of `tributary.loss` from padded tensors.
+
+Gradients flow through them, and padding never reaches the loss.
+"""
 
 from typing import Any, Mapping, Optional
 
@@ -16,8 +19,11 @@ PER_TOKEN = frozenset(
 
 
 def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for logits of shape (…, classes) and labels of shape (…), without the examples whose label is `ignore_index`.
-    Further columns, such as `weights`, begin with the shape of the labels."""
+    """Returns the columns for logits of shape (…, classes) and labels of shape (…), without the examples whose label is
+    `ignore_index`.
+
+    Further columns, such as `weights`, begin with the shape of the labels.
+    """
     keep = labels != ignore_index
     return {
         name: _select(name, x, keep, "labels") for name, x in {"logits": logits, "labels": labels, **columns}.items()
@@ -25,8 +31,11 @@ def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100
 
 
 def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
-    """Returns the log-probability of each token, in float32 or better. For a causal language model, pass `logits[:, :-1]` and `input_ids[:, 1:]`.
-    Negative tokens count as padding and get 0."""
+    """Returns the log-probability of each token, in float32 or better.
+
+    For a causal language model, pass `logits[:, :-1]` and `input_ids[:, 1:]`.
+    Negative tokens count as padding and get 0.
+    """
     if logits.shape[:-1] != tokens.shape:
         raise Invalid(
             f"logits have the shape {tuple(logits.shape)} and tokens {tuple(tokens.shape)}: "
@@ -37,8 +46,11 @@ def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
 
 
 def answers(mask: torch.Tensor, **columns: Any) -> Columns:
-    """Returns the columns for padded answers. `mask` has the shape (answers, tokens), and is true for the tokens of an answer and false for
-    its prompt and padding. Columns of tokens, such as `logp` and `ref`, begin with that shape. Other columns pass through."""
+    """Returns the columns for padded answers.
+
+    `mask` has the shape (answers, tokens), and is true for the tokens of an answer and false for its prompt and
+    padding. Columns of tokens, such as `logp` and `ref`, begin with that shape. Other columns pass through.
+    """
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
     keep = mask.bool()
@@ -53,8 +65,12 @@ def answers(mask: torch.Tensor, **columns: Any) -> Columns:
 def pairs(
     chosen: torch.Tensor, rejected: torch.Tensor, chosen_mask: torch.Tensor, rejected_mask: torch.Tensor, **columns: Any
 ) -> Columns:
-    """Returns the columns for preference pairs, from the log-probabilities of the tokens of both answers and their masks, of shape (pairs, tokens).
-    A further column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A column of pairs is one tensor."""
+    """Returns the columns for preference pairs, from the log-probabilities of the tokens of both answers and their
+    masks, of shape (pairs, tokens).
+
+    A further column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A column
+    of pairs is one tensor.
+    """
     n = len(chosen_mask)
     if len(rejected_mask) != n:
         raise Invalid(
@@ -63,7 +79,7 @@ def pairs(
     both = {
         name: x
         for name, x in {"logp": (chosen, rejected), **columns}.items()
-        if isinstance(x, tuple) or name in PER_TOKEN and x is not None
+        if isinstance(x, tuple) or (name in PER_TOKEN and x is not None)
     }
     for name, x in both.items():
         if not isinstance(x, tuple) or len(x) != 2:
@@ -80,8 +96,11 @@ def pairs(
 def groups(
     logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: Optional[torch.Tensor] = None, **columns: Any
 ) -> Columns:
-    """Returns the columns for groups of sampled answers. `rewards` has the shape (prompts, answers per prompt). `logp` and `mask` have the shape
-    (answers, tokens), with the answers to one prompt in consecutive rows. `old` are the log-probabilities at sampling, by default those of `logp`."""
+    """Returns the columns for groups of sampled answers.
+
+    `rewards` has the shape (prompts, answers per prompt). `logp` and `mask` have the shape (answers, tokens), with the
+    answers to one prompt in consecutive rows. `old` are the log-probabilities at sampling, by default those of `logp`.
+    """
     rewards = torch.as_tensor(rewards)
     if rewards.dim() != 2 or rewards.numel() != len(mask):
         raise Invalid(
@@ -100,8 +119,12 @@ def groups(
 
 
 def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for `Loss.prepare`, without gradients, from tensors that begin with the shape (steps, environments). PPO needs `values`,
-    `next_values`, `terminated`, `truncated` and `old_logp`. Where an episode ends, `next_values` is the value of its final observation."""
+    """Returns the columns for `Loss.prepare`, without gradients, from tensors that begin with the shape (steps,
+    environments).
+
+    PPO needs `values`, `next_values`, `terminated`, `truncated` and `old_logp`. Where an episode ends, `next_values` is
+    the value of its final observation.
+    """
     if rewards.dim() != 2:
         raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (steps, environments)")
     for name, x in columns.items():
@@ -113,8 +136,11 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
 
 def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
-    """Returns some rows of a prepared rollout. It leaves out `values`, which must come from the critic's current parameters.
-    Losses that take `episode_steps` need whole sequences, in order, and that number again."""
+    """Returns some rows of a prepared rollout.
+
+    It leaves out `values`, which must come from the critic's current parameters.
+    Losses that take `episode_steps` need whole sequences, in order, and that number again.
+    """
     return {
         name: x[rows]
         for name, x in prepared.items()

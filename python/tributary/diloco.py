@@ -1,17 +1,16 @@
 """Training by oneself, and meeting now and then."""
 
-import types
-
 import torch
 
 from ._base.arguments import plain, whole_number
 from ._launch.jobs import register
 from ._loop.inner import InnerOptimizers, optimizers_of
 from ._loop.sharded import before_step, sharded_site
+from ._loop.tensors import Round
 from ._tables.tables import refuse_tables
 from .batches import loader
 from .learner import Learner
-from .model import real, tensors_of, unwrap
+from .model import tensors_of, unwrap
 from .torch import OuterOptimizer
 
 
@@ -62,47 +61,45 @@ class DiLoCo:
         self._inner.close_previous()
         self.outer = OuterOptimizer(model, job, rule=rule, lr=lr, recompute=False, settings=settings, **options)
         self.every, self.overlap, self.mix = every, overlap, mix
-        self._done, self._ahead = 0, False  # steps of the round; whether the common parameters are yet to come
         self._losses = []  # recorded in the present round
-        self._start = [p.detach().clone() for p in self.outer._parameters]
-        self.outer._common_parameters = lambda: None if self._done or self._ahead else [real(s) for s in self._start]
+        self._loop = self.outer._loop
+        self._round = self._loop.tensors.round = Round([p.detach().clone() for p in self._loop.tensors.parameters])
         self._inner.hook(self, self._before_step, self._stepped)
         register(self, self.outer.job)
 
     def _before_step(self):
-        self.outer._check()
-        before_step(self.outer._site)
-        self.outer._begin(late=True)
+        self._loop.due.check_running()
+        before_step(self._loop.member.site)
+        self._loop.begin(late=True)
 
     def _stepped(self):
-        self._done += 1
-        if self._ahead and self._done == self.overlap:
+        self._round.done += 1
+        if self._round.ahead and self._round.done == self.overlap:
             self._arrive()
-        if self._done == self.every:
+        if self._round.done == self.every:
             self.synchronise()
 
     @torch.no_grad()
     def synchronise(self):
         """Ends the round of one rank; after the last one the parameters are the next round's."""
-        outer, parameters = self.outer, self.outer._parameters
-        last = len(outer._left) == 1
-        self._done, self._ahead = 0, last and self.overlap > 0 and outer._due.step + 1 < outer.steps
-        due, outer._installed = outer._due, None  # the model has no version's parameters
+        outer, parameters = self.outer, self._loop.tensors.parameters
+        last = len(self._loop.due.left) == 1
+        self._round.done, self._round.ahead = 0, last and self.overlap > 0 and self._loop.due.step + 1 < outer.steps
+        pulls, self._loop.tensors.installed = self._loop.due.pulls, None  # the model has no version's parameters
         kept = [p.grad for p in parameters]
-        for p, s in zip(parameters, self._start):
+        for p, s in zip(parameters, self._round.start):
             p.grad = s - p
         losses, self._losses = self._losses, []
         try:
-            outer.step(loss=sum(map(float, losses)) / len(losses) if losses else None, wait=not self._ahead)
+            outer.step(loss=sum(map(float, losses)) / len(losses) if losses else None, wait=not self._round.ahead)
         finally:
             for p, g in zip(parameters, kept):
                 p.grad = g
-        if self._ahead:  # what comes next, if nothing happens
-            outer._due = types.SimpleNamespace(**{**vars(outer._due), "step": outer._due.step + 1})
-            outer._left = list(outer._due.ranks)
+        if self._round.ahead:  # what comes next, if nothing happens
+            self._loop.due.assume_next_step()
             return
-        for p, s in zip(parameters, self._start):
-            if outer._due is not due or outer.ended:
+        for p, s in zip(parameters, self._round.start):
+            if self._loop.due.pulls != pulls or outer.ended:
                 s.copy_(p)
             else:
                 p.copy_(s)  # the next rank begins where this one did
@@ -111,11 +108,11 @@ class DiLoCo:
     @torch.no_grad()
     def _arrive(self):
         """Takes the common parameters in, in the middle of a round."""
-        parameters = self.outer._parameters
+        parameters = self._loop.tensors.parameters
         own = [p.detach().clone() for p in parameters]
-        self._ahead = False
-        self.outer._pull()
-        for p, s, x in zip(parameters, self._start, own):
+        self._round.ahead = False
+        self._loop.pull()
+        for p, s, x in zip(parameters, self._round.start, own):
             s.copy_(p)
             if not self.outer.ended:
                 p.lerp_(x, self.mix)
@@ -124,7 +121,7 @@ class DiLoCo:
         """Batches for this worker, until the job has ended; see `Optimizer.loader`."""
         if "global_batch" in options:
             raise TypeError("global_batch= needs DiLoCo(…, fragments=): without them say batch_size=, the examples of one rank")
-        self.outer._loads = True
+        self._loop.loads = True
         return loader(self.outer, dataset, batch_size, seed, options, every=self.every * whole_number("accumulate", accumulate))
 
     def record(self, loss=None, tokens=None):
@@ -139,7 +136,7 @@ class DiLoCo:
         several ranks goes through the same values for each of them."""
         if self.ended:
             return self.outer.version / self.outer.steps
-        return (self.outer._due.step + self._done / self.every) / self.outer.steps
+        return (self._loop.due.step + self._round.done / self.every) / self.outer.steps
 
     @property
     def ended(self):

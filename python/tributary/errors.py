@@ -37,12 +37,13 @@ class OtherFile(Invalid):
     """A learner's file belongs to another job."""
 
 
-def too_late(job, end):
-    """The error for who comes to a job that has ended."""
+def too_late(job, end, loaded=None):
+    """The error for who comes to a job that has ended. `loaded` is the final version, if the model has all of it."""
     more = f"to continue it tributary resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"
     error = type(end)(f"job {job!r} ended before this process came ({end}); its parameters: tributary model {job}; "
                       f"{more}, to train again another name or tributary.delete({job!r})")
     error.job = job
+    error.loaded = loaded
     return error
 
 

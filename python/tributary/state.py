@@ -41,11 +41,11 @@ def with_server_state(o: Any, out: dict) -> dict:
         values: dict[str, Sequence[torch.Tensor]] = {}
         for name in o.session.slots:
             arrays, updates = o.session.slot(name)
-            values[name] = [torch.from_numpy(x.copy()) for x, trained in zip(arrays.values(), o._trained) if trained]
+            values[name] = [torch.from_numpy(x.copy()) for x, trained in zip(arrays.values(), o._loop.tensors.trained) if trained]
     except TributaryError as e:  # trainers save now and then, and must not end by it
-        o._once("job %r: state_dict() is without optimizer state, which stays on the servers: %s", o.job, e)
+        o._warn("job %r: state_dict() is without optimizer state, which stays on the servers: %s", o.job, e)
         return {**out, "missing": str(e)}
-    of = entries(values, o._parameters, o.session.before + updates)
+    of = entries(values, o._loop.tensors.parameters, o.session.before + updates)
     out["state"] = {i: of[id(p)] for i, p in enumerate(p for g in o.param_groups for p in g["params"]) if id(p) in of}
     return out
 

@@ -4,6 +4,7 @@ from typing import Any, Callable, Optional
 
 import torch
 
+from ._loop.description import Kind
 from ._loop.sharded import refuse_sharded
 from ._tables.tables import refuse_tables
 from .errors import TributaryError
@@ -26,7 +27,7 @@ class ZerothOrder(Optimizer):
     Other options are those of `Optimizer`, without `group`.
     """
 
-    _runs_backward = False
+    _kind = Kind(runs_backward=False)
 
     def __init__(self, model: torch.nn.Module, job: Optional[str] = None, *, directions: int = 1, mu: float = 1e-3, draw: str = "signs",
                  rule: str = "sgd", settings: Optional[dict] = None, **options: Any) -> None:
@@ -49,12 +50,12 @@ class ZerothOrder(Optimizer):
             raise TributaryError("step() needs a function that returns the loss, and no backward(): opt.step(lambda: loss_fn(model(x), y))")
         if examples == 0:
             return None
-        draws = [(g, g.get_state()) for g in self._generators if hasattr(g, "get_state")]
+        draws = [(g, g.get_state()) for g in self._loop.generators if hasattr(g, "get_state")]
         forward = closure
         losses: list[float] = []
 
-        def loss_at(params: dict) -> float:
-            self._install(lambda: params)
+        def loss_at(params: Any) -> float:
+            self._loop.tensors.install(lambda: params)
             for generator, state in draws:  # the same dropout at every point
                 generator.set_state(state)
             try:
@@ -69,12 +70,12 @@ class ZerothOrder(Optimizer):
             return losses[-1]
 
         try:
-            self.session.estimate(self._left[0], loss_at)
+            self.session.estimate(self._due.rank, loss_at)
         finally:
             self.train()
         self._varied = self._varied or len(set(losses)) > 1
         if not self._varied:
-            self._once("job %r: the loss is the same at all points of a step, so nothing is learnt: run the model inside the function given to step(), or raise mu", self.job)
+            self._warn("job %r: the loss is the same at all points of a step, so nothing is learnt: run the model inside the function given to step(), or raise mu", self.job)
         return torch.tensor(sum(losses) / len(losses))
 
     def _hand_over(self, rank: int) -> None:

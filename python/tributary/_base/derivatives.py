@@ -32,7 +32,10 @@ def write(to: Any, grads: Any) -> None:
 
 
 def derive(session: Any, rank: int, functions: Mapping[str, Optional[Callable]]) -> Optional[float]:
-    """Computes all that the rule needs from a rank. Returns the first loss that a function has returned, if there is one."""
+    """Computes all that the rule needs from a rank.
+
+    Returns the first loss that a function has returned, if there is one.
+    """
     losses = []
     query = session._query(rank)
     while query:

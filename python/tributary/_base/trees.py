@@ -1,4 +1,7 @@
-"""Nested dictionaries, lists and tuples of arrays, as JAX and Keras keep parameters. An array's name is its path, joined by dots."""
+"""Nested dictionaries, lists and tuples of arrays, as JAX and Keras keep parameters.
+
+An array's name is its path, joined by dots.
+"""
 
 import numbers
 from collections.abc import Mapping
@@ -13,7 +16,7 @@ def is_nested(tensors: Any) -> bool:
     """Whether the value is a tree, and not arrays by name. Under a name, a list that numpy can stack is one array."""
     if not hasattr(tensors, "items"):
         return isinstance(tensors, (list, tuple))
-    return any(isinstance(x, Mapping) or isinstance(x, (list, tuple)) and not _stacks(x) for _, x in tensors.items())
+    return any(isinstance(x, Mapping) or (isinstance(x, (list, tuple)) and not _stacks(x)) for _, x in tensors.items())
 
 
 def _stacks(values: Any) -> bool:

@@ -166,7 +166,9 @@ def frozen_digests(client: Any) -> Optional[dict[str, str]]:
 
 
 def check_frozen(client: Any, wanted: Optional[Mapping[str, str]], source: str) -> None:
-    """Raises `Invalid` if a client's frozen parameters differ from those that the job began with, as far as both are known."""
+    """Raises `Invalid` if a client's frozen parameters differ from those that the job began with, as far as both are
+    known.
+    """
     own = None if wanted is None else frozen_digests(client)
     if own is None or wanted is None or own == wanted:
         return

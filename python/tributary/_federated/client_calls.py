@@ -119,7 +119,9 @@ def check_plain(value: Any, path: str) -> None:
     elif isinstance(value, (list, tuple)):
         for index, inner in enumerate(value):
             check_plain(inner, f"{path}[{index}]")
-    elif not isinstance(value, (str, int, float, type(None))) or isinstance(value, float) and not math.isfinite(value):
+    elif not isinstance(value, (str, int, float, type(None))) or (
+        isinstance(value, float) and not math.isfinite(value)
+    ):
         raise Invalid(f"{path}: got {value!r:.60}, want a finite number, a string, a boolean, a list or a dict")
 
 
@@ -146,17 +148,23 @@ def list_metrics(metrics: Mapping[Any, Any]) -> dict[str, list[float]]:
 
 
 def _number(value: Any) -> Optional[float]:
-    if getattr(value, "ndim", None) == 0 or hasattr(value, "numel") and value.numel() == 1:
+    if getattr(value, "ndim", None) == 0 or (hasattr(value, "numel") and value.numel() == 1):
         value = value.item()
     return float(value) if isinstance(value, numbers.Real) else None
 
 
 class SecretSeed(int):
-    """A seed that nobody else knows. Its 31 bits could be searched, so `TorchClient` draws whole generator states in its place."""
+    """A seed that nobody else knows.
+
+    Its 31 bits could be searched, so `TorchClient` draws whole generator states in its place.
+    """
 
 
 class Calls:
-    """Answers the Go worker's calls of `fit` and `evaluate`. Parameters pass through the memory that both processes share."""
+    """Answers the Go worker's calls of `fit` and `evaluate`.
+
+    Parameters pass through the memory that both processes share.
+    """
 
     def __init__(self, worker: Worker, arrays: Arrays, secret_seeds: bool = False) -> None:
         self.worker = worker

@@ -27,11 +27,13 @@ def submit(
     ca: Optional[str] = None,
     **fields: Any,
 ) -> bool:
-    """Creates a federated job for `run_client`, and returns whether it is new. Other keywords are job fields, as in `simulate`.
+    """Creates a federated job for `run_client`, and returns whether it is new.
 
-    The job starts from `initial_parameters`, or else from `get_parameters` of `client`, which is not trained here. Submitting
-    the same job again changes nothing; a different job of that name raises `JobDiffers`. `nats`, `join`, `token`, `creds` and
-    `ca` name the cluster, as for `Optimizer`.
+    Other keywords are job fields, as in `simulate`.
+
+    The job starts from `initial_parameters`, or else from `get_parameters` of `client`, which is not trained here.
+    Submitting the same job again changes nothing; a different job of that name raises `JobDiffers`. `nats`, `join`,
+    `token`, `creds` and `ca` name the cluster, as for `Optimizer`.
     """
     job = job_name(job)
     if fields.setdefault("name", job) != job:
@@ -72,13 +74,13 @@ def run_client(
     """Takes part in a federated job until it has finished, and returns the final arrays.
 
     `client` is a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. `name` identifies this site
-    across restarts; it defaults to the name in the file `creds`. A new name gets the next free client number, or `number`.
-    `replace=True` takes over from a process with the same name, such as one on a machine that has just failed.
-    If the job is stopped early, a warning is logged and its latest arrays are returned. `wait` is the number of seconds to wait
-    for a broker and for the job to be submitted, by default 30; `math.inf` sets no limit.
+    across restarts; it defaults to the name in the file `creds`. A new name gets the next free client number, or
+    `number`. `replace=True` takes over from a process with the same name, such as one on a machine that has just
+    failed. If the job is stopped early, a warning is logged and its latest arrays are returned. `wait` is the number of
+    seconds to wait for a broker and for the job to be submitted, by default 30; `math.inf` sets no limit.
 
-    `config["seed"]` is a secret that never leaves this process, so that nobody can subtract the noise that the client adds.
-    With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
+    `config["seed"]` is a secret that never leaves this process, so that nobody can subtract the noise that the client
+    adds. With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
 
     If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
     without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
@@ -111,7 +113,10 @@ def run_client(
 
 
 def _answer(calls: Calls, client: Any, call: dict) -> dict:
-    """Returns the client's answer to a call. Of a failure, only the kind leaves this process: messages may quote data."""
+    """Returns the client's answer to a call.
+
+    Of a failure, only the kind leaves this process: messages may quote data.
+    """
     failure = (
         f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this "
         "client"

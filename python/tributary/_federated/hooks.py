@@ -126,11 +126,11 @@ def steer(
 ) -> list[np.ndarray]:
     """Runs `hooks` for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
 
-    The job must have `federated.steered`, and opens a round only after the answer about the last. `hooks` has `configure`
-    or `after_round`, as in `simulate`; `clients` lists the connected ones. After an exception or a kill the job waits, and
-    a new process is asked the open question again. Rounds that a rollback undoes are asked again too. `wait` is as in
-    `run_client`, and `creds` is an administrator's file. A job that stops without a steering process may lose the training
-    metrics of its last round; `after_round` then follows a warning.
+    The job must have `federated.steered`, and opens a round only after the answer about the last. `hooks` has
+    `configure` or `after_round`, as in `simulate`; `clients` lists the connected ones. After an exception or a kill the
+    job waits, and a new process is asked the open question again. Rounds that a rollback undoes are asked again too.
+    `wait` is as in `run_client`, and `creds` is an administrator's file. A job that stops without a steering process
+    may lose the training metrics of its last round; `after_round` then follows a warning.
     """
     job = job_name(job)
     own = Hooks(hooks)

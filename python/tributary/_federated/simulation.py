@@ -19,8 +19,8 @@ log = logging.getLogger("tributary")
 class SimulationResult:
     """What `simulate` returns.
 
-    `arrays` are the final parameters, and `digest` is their digest, as `tributary model` prints it. `rounds` has a dict for
-    each round, as in rounds.jsonl. `dir` is the run's folder.
+    `arrays` are the final parameters, and `digest` is their digest, as `tributary model` prints it. `rounds` has a dict
+    for each round, as in rounds.jsonl. `dir` is the run's folder.
     """
 
     arrays: list[np.ndarray] = dataclasses.field(repr=False)
@@ -39,24 +39,29 @@ def simulate(
     hooks: Any = None,
     **job: Any,
 ) -> SimulationResult:
-    """Runs a federated job in this process and returns a `SimulationResult`. Other keywords are job fields (docs/federated.md).
+    """Runs a federated job in this process and returns a `SimulationResult`.
 
-    `make_client(number)` returns a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. It is called
-    in this thread whenever that client trains or evaluates, and the client is dropped afterward. The job starts from
-    `initial_parameters`, or else from `get_parameters` of client 0. An exception in a client ends the simulation, as does an
-    answer with NaN or without examples.
+    Other keywords are job fields (docs/federated.md).
 
-    `evaluate(round, arrays)` evaluates the model centrally. It returns a loss, a dict of metrics, both as a pair, or None.
-    `hooks` is a strategy of your own, an object with any of these methods:
+    `make_client(number)` returns a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. It is
+    called in this thread whenever that client trains or evaluates, and the client is dropped afterward. The job starts
+    from `initial_parameters`, or else from `get_parameters` of client 0. An exception in a client ends the simulation,
+    as does an answer with NaN or without examples.
 
-    * `configure(round, clients)` returns `{number: config}`: who trains, with which further keys. None leaves it to the job.
-    * `aggregate(round, arrays, results)` returns new arrays in place of the built-in aggregate, or None. Each result has
+    `evaluate(round, arrays)` evaluates the model centrally. It returns a loss, a dict of metrics, both as a pair, or
+    None. `hooks` is a strategy of your own, an object with any of these methods:
+
+    * `configure(round, clients)` returns `{number: config}`: who trains, with which further keys. None leaves it to the
+        job.
+    * `aggregate(round, arrays, results)` returns new arrays in place of the built-in aggregate, or None. Each result
+        has
       `number`, `arrays`, `examples` and `metrics`. The job's optimizer applies the difference from `arrays`.
-    * `after_round(round, arrays, metrics)` may return `{"stop": True}`. `metrics` has a dict for each client number: `examples`,
+    * `after_round(round, arrays, metrics)` may return `{"stop": True}`. `metrics` has a dict for each client number:
+        `examples`,
       `loss` and the metrics of `fit` if the client trained, and the same under `evaluation` if it evaluated.
 
-    The run is written to `dir`, by default runs/NAME-TIME, which `tributary web` shows. With `resume=True` an interrupted
-    run in `dir` continues.
+    The run is written to `dir`, by default runs/NAME-TIME, which `tributary web` shows. With `resume=True` an
+    interrupted run in `dir` continues.
     """
     if not callable(make_client):
         raise TypeError(

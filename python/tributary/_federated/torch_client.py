@@ -22,13 +22,13 @@ class TorchClient:
     """A client for `simulate`, `submit` and `run_client`, with the methods of Flower's `NumPyClient`.
 
     `train(model, config)` trains the model in place. It returns a dict with `examples`, which weights the client, and
-    optionally `loss` and other metrics. `evaluate(model, config)` returns such a dict, with `loss`. Before each call the
-    model gets the job's parameters and its training or evaluation mode, and torch, numpy and `random` are seeded with
-    `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term with
-    `config["proximal_mu"]`.
+    optionally `loss` and other metrics. `evaluate(model, config)` returns such a dict, with `loss`. Before each call
+    the model gets the job's parameters and its training or evaluation mode, and torch, numpy and `random` are seeded
+    with `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term
+    with `config["proximal_mu"]`.
 
-    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here, and
-    a client whose frozen parameters differ from those of the job's first model is refused.
+    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here,
+    and a client whose frozen parameters differ from those of the job's first model is refused.
     """
 
     def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
@@ -93,7 +93,10 @@ class TorchClient:
         return self.get_parameters(), metrics.pop("examples"), metrics
 
     def evaluate(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[float, int, dict]:
-        """Runs `evaluate`, and returns the loss, the number of examples and the metrics. Without that function there are no examples."""
+        """Runs `evaluate`, and returns the loss, the number of examples and the metrics.
+
+        Without that function there are no examples.
+        """
         if self._evaluate is None:
             return 0.0, 0, {}
         self.model.eval()

@@ -9,25 +9,26 @@ from typing import Any, Callable, Optional
 from .._launch.barrier import Barrier
 from .._tables.exported import Path
 from ..errors import Invalid
+from ..torch import Optimizer
 
 ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later than this one
 
 
-def lead(optimizer: Any, framework: Any, folder: Path = ".") -> None:
-    """Makes `optimizer.leads` decide which process is the main one of an `accelerate.Accelerator` or a `lightning.Fabric`.
+def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
+    """Makes `optimizer.leads` decide which process is the main one of an `accelerate.Accelerator` or a
+    `lightning.Fabric`.
 
-    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow it. In the other processes,
-    `wait_for_everyone()` and `barrier()` return when the leading process has reached them. They learn that from a hidden file in `folder`,
-    so processes of other machines wait if they share it. Every process calls `lead` with the result of `wrap`, right after it.
+    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow it. In the
+    other processes, `wait_for_everyone()` and `barrier()` return when the leading process has reached them. They learn
+    that from a hidden file in `folder`, so processes of other machines wait if they share it. Every process calls
+    `lead` with the result of `wrap`, right after it.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
         raise TypeError(
             f"lead() got a {type(optimizer).__name__}: "
             "want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)"
         )
-    role = Role(
-        Barrier(str(folder), optimizer.job, getattr(optimizer.session or optimizer, "_submission", ""), ARRIVAL)
-    )
+    role = Role(Barrier(str(folder), optimizer.job, optimizer._submission, ARRIVAL))
     if hasattr(framework, "wait_for_everyone"):
         role.take_accelerate()
     elif hasattr(framework, "strategy") and hasattr(framework, "barrier"):
@@ -49,14 +50,21 @@ class Role:
         # whether the frameworks' barriers count; they do not where only the leading process passes them
         self.waits = True
         self._strategy: Any = None
-        self._optimizer: Callable[[], Any] = type(None)
+        self._optimizer: Callable[[], Optional[Optimizer]] = type(None)
 
-    def follow(self, optimizer: Any) -> None:
+    def follow(self, optimizer: Optimizer) -> None:
         """Keeps the role that of an optimizer, whose hooks keep this object alive."""
-        optimizer.register_step_pre_hook(lambda opt, *_: self.move(_step_of(opt), opt.leads, stepping=not opt.ended))
-        optimizer.register_step_post_hook(lambda opt, *_: self.move(_step_of(opt), opt.leads))
-        self.move(_step_of(optimizer), optimizer.leads)
         self._optimizer = weakref.ref(optimizer)
+        optimizer.register_step_pre_hook(lambda *_: self._catch_up(stepping=True))
+        optimizer.register_step_post_hook(lambda *_: self._catch_up())
+        self._catch_up()
+
+    def _catch_up(self, stepping: bool = False) -> None:
+        """Moves to the step of the optimizer that this object follows, if there is one."""
+        optimizer = self._optimizer()
+        if optimizer is not None:
+            due = optimizer._due
+            self.move(sys.maxsize if due.ended else due.step, optimizer.leads, stepping and not due.ended)
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
         """As `Barrier.move`."""
@@ -67,10 +75,8 @@ class Role:
             set_rank(self._strategy, int(not leads))
 
     def wait(self, name: Optional[str] = None) -> None:
-        """A framework's barrier."""
-        optimizer = self._optimizer()
-        if optimizer is not None:  # stop() ends the job without a step
-            self.move(_step_of(optimizer), optimizer.leads)
+        """Stands in for a barrier of the framework: waits until the leading process has reached the same call."""
+        self._catch_up()  # stop() ends the job without a step.
         if self.waits:
             self.barrier.wait(name or "")
 
@@ -92,10 +98,6 @@ class Role:
         global _accelerate
         _accelerate = weakref.ref(self)
         _patch_accelerate()
-
-
-def _step_of(optimizer: Any) -> int:
-    return sys.maxsize if optimizer.ended else optimizer._due.step
 
 
 def set_rank(strategy: Any, rank: int) -> None:

@@ -45,8 +45,9 @@ def _samplers(loader: Any) -> Iterator[Any]:
 class Sampled:
     """The batches of each rank and step. They are the same in every process, and after a restart.
 
-    A step takes the sampler's next `ranks * accumulate` batches. As under DDP, an epoch that does not divide evenly ends with some of
-    its first batches, and its last step may accumulate fewer; with `whole_steps` that step is filled up too.
+    A step takes the sampler's next `ranks * accumulate` batches. As under DDP, an epoch that does not divide evenly
+    ends with some of its first batches, and its last step may accumulate fewer; with `whole_steps` that step is filled
+    up too.
     """
 
     def __init__(self, loader: Any, ranks: int, accumulate: int, seed: int, whole_steps: bool = False) -> None:
@@ -62,10 +63,8 @@ class Sampled:
             self.batches += -self.batches % accumulate
         # Any other sampler may have state, so its epochs are drawn in order.
         self._stateless = all(
-            type(s).__module__.startswith(("torch.", "accelerate."))
-            and hasattr(s, "set_epoch")
-            or type(s).__module__.startswith("torch.")
-            and getattr(s, "generator", None) is None
+            (type(s).__module__.startswith(("torch.", "accelerate.")) and hasattr(s, "set_epoch"))
+            or (type(s).__module__.startswith("torch.") and getattr(s, "generator", None) is None)
             for s in _samplers(loader)
         )
         self._orders: dict[int, list] = {}
@@ -125,7 +124,10 @@ class Sampled:
         return order
 
     def fetch(self, rank: int, step: int, k: int, ranks: Sequence[int], repeats: int = 1) -> Any:
-        """Returns batch k of a rank's step. Loader processes fetch ahead as if this process kept its `ranks`, and made `repeats` steps of each in turn."""
+        """Returns batch k of a rank's step.
+
+        Loader processes fetch ahead as if this process kept its `ranks`, and made `repeats` steps of each in turn.
+        """
         if next(self._planned, None) != (rank, step, k):
             epoch = step // self.steps
             end = (step // self.steps + 1) * self.steps

@@ -1,4 +1,6 @@
-"""A barrier at which the other processes of a job wait for the one that leads, so that they find the files that it has written."""
+"""A barrier at which the other processes of a job wait for the one that leads, so that they find the files that it has
+written.
+"""
 
 import collections
 import contextlib
@@ -20,11 +22,14 @@ NOTICE = 60.0  # seconds of waiting that are logged
 
 
 class Barrier:
-    """Processes come and go, and run different numbers of iterations, so they cannot be counted. The leading process instead
-    writes its step and the barriers that it has passed in that step to a file, which it keeps locked. The others wait until it
-    has come as far as they have, or has ended. A process that does not share the folder finds no lock and does not wait.
+    """Processes come and go, and run different numbers of iterations, so they cannot be counted.
 
-    `key` tells the file from those of other jobs of that name. `grace` is the time in seconds that the leading process may take to appear.
+    The leading process instead writes its step and the barriers that it has passed in that step to a file, which it
+    keeps locked. The others wait until it has come as far as they have, or has ended. A process that does not share the
+    folder finds no lock and does not wait.
+
+    `key` tells the file from those of other jobs of that name. `grace` is the time in seconds that the leading process
+    may take to appear.
     """
 
     def __init__(self, folder: str, job: str, key: str, grace: float = 0.0) -> None:
@@ -37,7 +42,10 @@ class Barrier:
         self._leads = True
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
-        """Says at which step this process is, and whether it leads. `stepping` says that it has no more barriers to pass in that step."""
+        """Says at which step this process is, and whether it leads.
+
+        `stepping` says that it has no more barriers to pass in that step.
+        """
         if step != self._step:
             self._step = step
             self._passed = collections.Counter()
@@ -73,7 +81,7 @@ class Barrier:
             if state:
                 self._expected = 0.0
                 reached = state["stepping"] or state["passed"].get(name, 0) >= self._passed[name]
-                if (state["step"], reached) >= (self._step, True) or state["stepping"] and now - since > STALLED:
+                if (state["step"], reached) >= (self._step, True) or (state["stepping"] and now - since > STALLED):
                     return
             if now - began > NOTICE and not told:
                 told = True

@@ -1,4 +1,6 @@
-"""Keeps a second experiment from taking the first one's job as its own: the job stores the arguments that `tributary run` gave the script."""
+"""Keeps a second experiment from taking the first one's job as its own: the job stores the arguments that `tributary
+run` gave the script.
+"""
 
 import json
 import logging
@@ -23,7 +25,9 @@ def _launch() -> Optional[dict]:
 
 
 def _options(words: list[str]) -> list[str]:
-    """Joins each option with the values that follow it, so that `--lr=1` and `--lr 1` are equal and the order of options does not count."""
+    """Joins each option with the values that follow it, so that `--lr=1` and `--lr 1` are equal and the order of
+    options does not count.
+    """
     options: list[str] = []
     for word in words:
         if re.match(r"--?[^\W\d]", word):

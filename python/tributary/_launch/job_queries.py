@@ -17,6 +17,11 @@ class Description(NamedTuple):
     submission: str  # which tells it from other jobs of its name
 
 
+def connection_of(options: dict) -> dict:
+    """Returns those of the keyword arguments that name a cluster."""
+    return {name: options[name] for name in CONNECTION if name in options}
+
+
 def describe(job: str, connection: dict) -> Optional[Description]:
     """Returns the size of a job, or None if there is no such job."""
     answer = _ask("describe", job, connection)

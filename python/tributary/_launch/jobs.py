@@ -26,7 +26,10 @@ def members() -> list[Any]:
 
 
 def say_resumed(job: str, step: int, steps: int) -> None:
-    """Logs that the parameters are those of an existing job. It is a warning, since Python shows nothing lower by default."""
+    """Logs that the parameters are those of an existing job.
+
+    It is a warning, since Python shows nothing lower by default.
+    """
     advice = (
         "use tributary run --fresh"
         if os.environ.get("TRIBUTARY_RUN") == "own"

@@ -47,7 +47,8 @@ class Interrupted(KeyboardInterrupt):
 def interrupt_if_stopped() -> Iterator[None]:
     """Under `tributary run`, turns `Stopped` into `Interrupted`.
 
-    The code after the training loop would otherwise save unfinished parameters as the result, or begin the next job with them.
+    The code after the training loop would otherwise save unfinished parameters as the result, or begin the next job
+    with them.
     """
     try:
         yield
@@ -58,7 +59,9 @@ def interrupt_if_stopped() -> Iterator[None]:
 
 
 def report_ended_jobs() -> None:
-    """Makes a script that ends because its job has ended exit with status 0 and at most one line, instead of a traceback."""
+    """Makes a script that ends because its job has ended exit with status 0 and at most one line, instead of a
+    traceback.
+    """
     previous = sys.excepthook
     own_cluster = os.environ.get("TRIBUTARY_RUN") == "own"
 
@@ -107,10 +110,12 @@ def local(
 ) -> Iterator[str]:
     """Runs a broker and a parameter server on this machine for the `with` block, and returns the broker's address.
 
-    Jobs in the block use this cluster, and so do processes that the block starts. `job` and `ranks` are the defaults of new jobs.
+    Jobs in the block use this cluster, and so do processes that the block starts. `job` and `ranks` are the defaults of
+    new jobs.
 
-    Without `dir`, the jobs are deleted at the end of the block. With it, they stop at a checkpoint in that folder, and the next
-    block resumes them unless `fresh` is true. The folder may be that of a `tributary run`. `web` serves a live page.
+    Without `dir`, the jobs are deleted at the end of the block. With it, they stop at a checkpoint in that folder, and
+    the next block resumes them unless `fresh` is true. The folder may be that of a `tributary run`. `web` serves a live
+    page.
     """
     from .. import worker
 
@@ -162,7 +167,8 @@ def _variables(values: dict[str, Optional[str]]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _cluster(flags: list[str], keep: bool) -> Iterator[str]:
-    """Runs `tributary run` without a script and returns the broker's address, followed by a credentials file if the folder has keys.
+    """Runs `tributary run` without a script and returns the broker's address, followed by a credentials file if the
+    folder has keys.
 
     The child also ends when this process is killed.
     """

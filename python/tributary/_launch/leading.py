@@ -10,7 +10,10 @@ _INDEXES = ("TRIBUTARY_LOCAL_RANK", "RANK", "SLURM_PROCID")  # the variables in 
 
 
 def keep_lead(job: str, connection: dict) -> bool:
-    """Takes the lead of a finished job on this machine until the process ends. Reports whether no other process has it."""
+    """Takes the lead of a finished job on this machine until the process ends.
+
+    Reports whether no other process has it.
+    """
     cluster = (
         connection.get("nats")
         or connection.get("join")
@@ -25,8 +28,11 @@ def keep_lead(job: str, connection: dict) -> bool:
 
 
 def leads_late(job: str, connection: dict) -> bool:
-    """Reports whether this process leads a job that had finished before it came. The launcher's first process does, unless
-    the process that led the last step still runs."""
+    """Reports whether this process leads a job that had finished before it came.
+
+    The launcher's first process does, unless
+    the process that led the last step still runs.
+    """
     index = next((os.environ[name] for name in _INDEXES if os.environ.get(name)), "0")
     return index == "0" and keep_lead(job, connection)
 

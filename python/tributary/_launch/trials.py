@@ -4,7 +4,9 @@ from typing import Optional, SupportsFloat
 
 
 def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
-    """Reports a trial's result to `tributary tune`. `score` stands for the searched measure, unless that is given by name.
+    """Reports a trial's result to `tributary tune`.
+
+    `score` stands for the searched measure, unless that is given by name.
 
     The last report of each measure counts, and wins over other output. Outside a search the call only prints a line.
     """

@@ -53,10 +53,10 @@ def _stepped_next(code: types.CodeType, offset: int) -> tuple[str, ...]:
     keywords = ()
     previous = rest[end - 1]
     for n, i in enumerate(rest[end:], end):
-        if i.opname == "KW_NAMES" or i.opname == "LOAD_CONST" and isinstance(i.argval, tuple):
+        if i.opname == "KW_NAMES" or (i.opname == "LOAD_CONST" and isinstance(i.argval, tuple)):
             keywords = code.co_consts[i.arg or 0]
         elif i.opname in CALLS and not (previous.opname in ATTRIBUTES and previous.argval in HARMLESS_METHODS):
-            plain = i.arg == 0 or i.arg == 1 and keywords == ("loss",)
+            plain = i.arg == 0 or (i.arg == 1 and keywords == ("loss",))
             return tuple(path) if plain and method == "step" and rest[n + 1].opname == "POP_TOP" else ()
         elif i.opname not in (*VARIABLES, *ATTRIBUTES, *CALLS):
             break

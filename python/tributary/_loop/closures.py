@@ -4,14 +4,19 @@ The worker process knows the rule. It asks for one derivative after the other, a
 """
 
 import contextlib
+import functools
 import random
-from typing import Any, Callable, Iterator, Optional, Sequence
+from typing import AbstractSet, Any, Callable, ContextManager, Optional, Sequence, SupportsFloat
 
 import numpy as np
 import torch
 
 from ..errors import Invalid
-from ..model import real, set_value
+from ..model import real
+from ..session import Views
+from ..site import Alone
+from .member import Member
+from .tensors import ModelTensors
 
 Gradients = Sequence[Optional[torch.Tensor]]  # one for each trained parameter; None if it is unused
 
@@ -27,28 +32,10 @@ def refusal(rule: str) -> Invalid:
     )
 
 
-def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:
-    """Returns the groups without `maximize`, and the names of the parameters that had it. The rule sgd maximizes by itself."""
-    names = {id(p): n for n, p in named.items()}
-    kept = []
-    rivals = []
-    for g in groups:
-        if g.get("maximize") and g.get("rule", rule) != "sgd":
-            params = (
-                [g["params"]]
-                if isinstance(g["params"], torch.Tensor)
-                else [p[1] if isinstance(p, tuple) else p for p in g["params"]]
-            )
-            rivals += [names[id(p)] for p in params if id(p) in names]
-            g = {**g, "params": params, "maximize": False}
-        kept.append(g)
-    return kept, rivals
-
-
 class RandomState:
     """The state of the random number generators of torch, numpy and Python at one moment."""
 
-    def __init__(self, generators: Sequence[Any]) -> None:
+    def __init__(self, generators: Sequence[torch.Generator]) -> None:
         self._torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
         self._numpy = np.random.get_state()
         self._python = random.getstate()
@@ -75,7 +62,7 @@ class FullPass:
         """Whether all batches were added."""
         return self.batches == len(self._weights)
 
-    def add(self, loss: Any, gradients: Gradients) -> None:
+    def add(self, loss: Optional[SupportsFloat], gradients: Gradients) -> None:
         """Adds the next batch."""
         weight = self._weights[self.batches]
         self.batches += 1
@@ -93,7 +80,9 @@ class _KeepGraph(torch.overrides.TorchFunctionMode):
         super().__init__()
         self.roots: list[tuple[torch.Tensor, Optional[torch.Tensor]]] = []
 
-    def __torch_function__(self, func: Callable, types: Any, args: Sequence = (), kwargs: Optional[dict] = None) -> Any:
+    def __torch_function__(
+        self, func: Callable, types: object, args: Sequence = (), kwargs: Optional[dict] = None
+    ) -> Any:
         kwargs = kwargs or {}
         if func is torch.Tensor.backward:
             kwargs = {**kwargs, "retain_graph": True}
@@ -101,7 +90,7 @@ class _KeepGraph(torch.overrides.TorchFunctionMode):
         return func(*args, **kwargs)
 
 
-def _differentiable_attention() -> Any:
+def _differentiable_attention() -> ContextManager:
     """Returns a context in which attention uses the kernel that has a second derivative."""
     try:
         from torch.nn import attention
@@ -110,7 +99,7 @@ def _differentiable_attention() -> Any:
     return attention.sdpa_kernel(attention.SDPBackend.MATH)
 
 
-def _logits(output: Any) -> Any:
+def _logits(output: object) -> Any:
     """Returns the tensor in a model's output that holds the scores of the classes."""
     if hasattr(output, "logits"):
         return output.logits
@@ -120,12 +109,23 @@ def _logits(output: Any) -> Any:
 class Closure:
     """The closure of one call of step(). Every run of it sees the same random numbers."""
 
-    def __init__(self, optimizer: Any, function: Callable[[], Any], full: Optional[Callable[[], Any]]) -> None:
-        self._o = optimizer
+    def __init__(
+        self,
+        member: Member,
+        tensors: ModelTensors,
+        generators: Sequence[torch.Generator],
+        function: Callable[[], Any],
+        full: Optional[Callable[[], Any]],
+        full_pass: Optional[FullPass],
+    ) -> None:
+        """The gradient over all examples comes from the closure `full`, or else from the loader's `full_pass`."""
+        self._member = member
+        self._tensors = tensors
+        self._parameters = tensors.parameters
         self._function = function
         self._full = full
-        self._random = RandomState(optimizer._generators)
-        self._parameters: list[torch.Tensor] = optimizer._parameters
+        self._full_pass = full_pass
+        self._random = RandomState(generators)
         self.unused: list[int] = []  # the indexes of the tensors without any derivative in the last derivation
         self._forget()
 
@@ -148,62 +148,33 @@ class Closure:
         return loss
 
     def derive(self) -> Any:
-        """Computes all that the rule needs from the rank that is due, and returns the loss at the work's parameters."""
-        o = self._o
+        """Computes all that the rule needs from the due rank, and returns the loss at the work's parameters."""
+        member = self._member
+        tensors = self._tensors
         losses = []
         used = set()
-        with self._moved(lambda: o._work._arrays()) if o._due.phase else contextlib.nullcontext():
-            query = o._site.first(lambda: o.session._query(o._left[0]))
+        with self._moved_if(member.due.phase > 0, member.work_values):
+            query = self._next_query(member.due.rank)
             while query:
-                with (
-                    self._moved(lambda: o.session._views(query["params"]))
-                    if query.get("moved")
-                    else contextlib.nullcontext()
-                ):
+                with self._moved_if(query.get("moved", False), functools.partial(member.region, query["params"])):
                     loss, gradients = self._answer(query)
-                    self._write(query["out"], gradients)
+                    tensors.write_derivative(query["out"], gradients)
                 losses.append(loss)
                 used |= {id(p) for p, g in zip(self._parameters, gradients) if g is not None}
-                query = o._site.first(lambda: o.session._query())
+                query = self._next_query()
             self._forget()
-        self.unused = [i for i, t in enumerate(o._tensors) if o._trained[i] and id(t) not in used]
+        self.unused = [i for i, t in enumerate(tensors.all) if tensors.trained[i] and id(t) not in used]
         return losses[0]
 
-    @contextlib.contextmanager
-    def _moved(self, values: Callable[[], dict]) -> Iterator[None]:
-        """Gives the model other values within the block. What the block does to buffers, such as running means, is undone."""
-        o = self._o
-        o._changes.find_buffers()
-        saved = [t.detach().clone() for t in o._tensors]
-        evaluated = o._evaluated
-        try:
-            o._install(values)
-            yield
-        finally:
-            o._changes.find_buffers()
-            for t, x in zip(o._tensors, saved):
-                t.copy_(x)
-            torch.clear_autocast_cache()
-            o._changes.installed()
-            o._evaluated = evaluated
+    def _next_query(self, rank: Optional[int] = None) -> Optional[dict]:
+        return self._member.ask(lambda session: session._query(rank))
 
-    def _write(self, region: int, gradients: Gradients) -> None:
-        """Copies a derivative, and the values of the buffers, into the worker's memory."""
-        o = self._o
-        remaining = iter(gradients)
-        o._changes.find_buffers()
-        if o.session is None:
-            return
-        for to, t, trained in zip(o._at(o.session._views(region), read_only=False), o._tensors, o._trained):
-            x = next(remaining) if trained else t
-            if x is None:
-                to.zero_()
-            else:
-                to.copy_(real(x.to_dense() if x.is_sparse else x))
+    def _moved_if(self, moved: bool, fetch: Callable[[], Views]) -> ContextManager[None]:
+        return self._tensors.moved(fetch) if moved else contextlib.nullcontext()
 
     def _answer(self, query: dict) -> tuple[Any, Gradients]:
         what = query["what"]
-        needs = set(self._o._due.needs)
+        needs = set(self._member.due.needs)
         if what == "grad":
             return self._run(self._function, set() if query.get("moved") else needs & FROM_GRAPH)
         if what == "full_grad":
@@ -214,7 +185,7 @@ class Closure:
             loss = self._second if what == "grad_kd" else self._sampled_loss(query.get("seed", 0))
             return None, self._mean(self._differentiate([(loss, None)]))
 
-    def _run(self, function: Callable[[], Any], needs: Any = frozenset()) -> tuple[Any, Gradients]:
+    def _run(self, function: Callable[[], Any], needs: AbstractSet[str] = frozenset()) -> tuple[Any, Gradients]:
         """Runs a closure, and returns its loss and gradients. It keeps the graph if `needs` has further queries."""
         self._forget()
         self._random.restore()
@@ -226,11 +197,8 @@ class Closure:
             if "hvp" in needs:
                 stack.enter_context(_differentiable_attention())
             if "hess_grad" in needs:
-                stack.callback(
-                    self._o._model.register_forward_hook(
-                        lambda module, inputs, output: self._outputs.append(_logits(output))
-                    ).remove
-                )
+                hook = self._tensors.model.register_forward_hook(self._keep_logits)
+                stack.callback(hook.remove)
             if needs:
                 stack.enter_context(keeper)
             loss = function()
@@ -248,10 +216,13 @@ class Closure:
         self._roots = keeper.roots or [(loss, None)]
         return loss.detach() if isinstance(loss, torch.Tensor) else loss, [p.grad for p in self._parameters]
 
-    def _check_two_losses(self, task: Any) -> None:
+    def _keep_logits(self, module: torch.nn.Module, inputs: object, output: object) -> None:
+        self._outputs.append(_logits(output))
+
+    def _check_two_losses(self, task: object) -> None:
         if not all(isinstance(x, torch.Tensor) and x.numel() == 1 for x in (task, self._second)):
             raise Invalid(
-                f"the rule {self._o._rule} needs the gradients of two losses: "
+                f"the rule {self._member.rule} needs the gradients of two losses: "
                 "end the closure with return task_loss, distillation_loss"
             )
 
@@ -273,8 +244,8 @@ class Closure:
 
     def _mean(self, gradients: Gradients) -> Gradients:
         """Averages over the process group, which DistributedDataParallel does only in backward()."""
-        site = self._o._site
-        if site.size == 1:
+        site = self._member.site
+        if isinstance(site, Alone) or site.size == 1:
             return gradients
         dense = [torch.zeros_like(p) if g is None else g.contiguous() for p, g in zip(self._parameters, gradients)]
         for g in dense:
@@ -283,14 +254,9 @@ class Closure:
 
     def _hessian_times(self) -> Gradients:
         """Returns the product of the Hessian and the vector that the worker has written."""
-        o = self._o
         if self._slopes is None:
             self._slopes = self._differentiate(self._roots, create_graph=True)
-        vector = [torch.zeros_like(p) for p in self._parameters]
-        if o.session is not None:
-            for v, x in zip(vector, (x for x, trained in zip(o._at(o.session._views(0)), o._trained) if trained)):
-                set_value(v, x)
-        o._site.share([real(v) for v in vector])
+        vector = self._tensors.read_vector(0)
         return self._mean(self._differentiate(list(zip(self._slopes, vector))))
 
     def _sampled_loss(self, seed: int) -> torch.Tensor:
@@ -299,23 +265,22 @@ class Closure:
         outputs = [x for x in outputs if isinstance(x, torch.Tensor) and x.requires_grad]
         if not outputs or any(x.dim() == 0 or x.shape[-1] < 2 for x in outputs):
             raise Invalid(
-                f"the rule {self._o._rule} samples labels from the model's logits, and the closure has computed none: "
-                "end it with return loss, logits, with two or more classes in the last dimension"
+                f"the rule {self._member.rule} samples labels from the model's logits, and the closure has computed "
+                "none: end it with return loss, logits, with two or more classes in the last dimension"
             )
         logits = torch.cat([x.reshape(-1, x.shape[-1]) for x in outputs]).float()
-        uniform = torch.rand(len(logits), 1, generator=torch.Generator().manual_seed(seed + self._o._site.me)).to(
-            logits.device
-        )
+        generator = torch.Generator().manual_seed(seed + self._member.site.me)
+        uniform = torch.rand(len(logits), 1, generator=generator).to(logits.device)
         labels = (logits.detach().softmax(1).cumsum(1) < uniform).sum(1).clamp(max=logits.shape[1] - 1)
         return torch.nn.functional.cross_entropy(logits, labels)
 
     def _over_all_examples(self) -> tuple[Any, Gradients]:
         if self._full is not None:
             return self._run(self._full)
-        full = self._o._full_pass
+        full = self._full_pass
         if full is None:
             raise Invalid(
-                f"the rule {self._o._rule} needs the gradient over all examples of a rank: call step() after each "
+                f"the rule {self._member.rule} needs the gradient over all examples of a rank: call step() after each "
                 "batch of opt.loader(dataset), or pass a closure for them as opt.step(closure, full=…)"
             )
         return torch.tensor(full.loss), full.gradients

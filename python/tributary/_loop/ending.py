@@ -1,18 +1,21 @@
 """Ends a job, or a step of it, without further gradients from this process."""
 
-from typing import Any, Iterable
+from typing import Iterable
 
 from ..errors import Done, Stopped
+from ..session import Session
 
 
-def pass_ranks(session: Any, step: int, ranks: Iterable[int]) -> None:
+def pass_ranks(session: Session, step: int, ranks: Iterable[int]) -> None:
     """Lets a step commit without some ranks of the work that was pulled last. They keep their place in the data."""
     for rank in ranks:
         session.push(rank, null=True, state=session.state(rank, step))
 
 
-def finish(session: Any, step: int) -> None:
-    """Finishes the job at a step, and waits for its end. It returns earlier if a rollback has taken the job back before that step.
+def finish(session: Session, step: int) -> None:
+    """Finishes the job at a step, and waits for its end.
+
+    It returns earlier if a rollback has taken the job back before that step.
 
     A job whose steps do not wait for this process may have passed the step. It then finishes as soon as it can.
     """

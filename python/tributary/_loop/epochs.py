@@ -1,6 +1,6 @@
 """`Optimizer.epochs`: passes over a data set that begin and end at fixed steps of the job."""
 
-from typing import Any, Iterator, Optional
+from typing import TYPE_CHECKING, Iterator, Optional, Sized, Union
 
 import numpy as np
 
@@ -8,9 +8,17 @@ from .._base.arguments import launcher_ranks, whole_number
 from ..batches import Loader, Position, has_index, refuse_order, shuffled
 from ..errors import Invalid
 
+if TYPE_CHECKING:
+    from ..torch import Optimizer
+
 
 def epoch_steps(
-    dataset: Any, batch_size: int = 32, ranks: Optional[int] = None, *, accumulate: int = 1, drop_last: bool = False
+    dataset: Union[Sized, int],
+    batch_size: int = 32,
+    ranks: Optional[int] = None,
+    *,
+    accumulate: int = 1,
+    drop_last: bool = False,
 ) -> int:
     """Returns the steps of one epoch of `Optimizer.epochs` over a data set, or over so many examples.
 
@@ -30,7 +38,14 @@ class Epochs(Loader):
     """Iterates over (epoch, batches). The job's step alone decides the epoch, and the batches within it."""
 
     def __init__(
-        self, optimizer: Any, dataset: Any, batch_size: int, accumulate: int, drop_last: bool, seed: int, options: dict
+        self,
+        optimizer: "Optimizer",
+        dataset: Sized,
+        batch_size: int,
+        accumulate: int,
+        drop_last: bool,
+        seed: int,
+        options: dict,
     ) -> None:
         if not has_index(dataset):
             raise TypeError(
@@ -39,20 +54,20 @@ class Epochs(Loader):
             )
         self._shuffle = options.pop("shuffle", True)
         refuse_order(options, "epochs")
-        self.steps = epoch_steps(
-            dataset, batch_size, optimizer.ranks * optimizer._site.size, accumulate=accumulate, drop_last=drop_last
-        )
+        self._member = member = optimizer._loop.member
+        self._due = member.due
+        processes = member.ranks * member.site.size
+        self.steps = epoch_steps(dataset, batch_size, processes, accumulate=accumulate, drop_last=drop_last)
         super().__init__(optimizer, dataset, batch_size, seed, options, accumulate)
         self.ends = 0  # how often the loop has completed the body of an epoch
-        # the step at which this data set began, and the number of the epoch there
-        self._origin = 0
-        self._first = 0
+        self._origin = 0  # the step at which this data set began
+        self._first = 0  # the number of the epoch at that step
         self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
         self._leads: Optional[bool] = None  # whether this process led in its last unit
         self._fetcher: list = []  # is shared by all epochs, so that loader processes live on
         # The last step shares what is left among its batches. If they would have under two examples, the step before
         # takes part.
-        self._batches = optimizer.ranks * optimizer._site.size * accumulate
+        self._batches = processes * accumulate
         left = len(dataset) - (self.steps - 1) * self._batches * batch_size
         short = self.steps > 1 and self._batches > 1 and left < 2 * self._batches
         self._shared = 0 if left >= self._batches * batch_size else 2 if short else 1
@@ -62,21 +77,23 @@ class Epochs(Loader):
         return 0 if step < self._origin else self._first + (step - self._origin) // self.steps
 
     def position(self) -> Position:
-        o = self.optimizer
-        notes = o._notes.due(o)
+        notes = self._loop.notes.of_rank()
         shape = [len(self.dataset), self.size, self.steps]
         entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0})
         if entry["shape"] != shape:  # other data begin with a whole epoch
-            begun = -(-(o._due.step - entry["origin"]) // entry["shape"][-1])
-            entry.update(shape=shape, origin=o._due.step, first=entry["first"] + begun)
+            begun = -(-(self._due.step - entry["origin"]) // entry["shape"][-1])
+            entry.update(shape=shape, origin=self._due.step, first=entry["first"] + begun)
         self._origin = entry["origin"]
         self._first = entry["first"]
         return Position(self._origin, self.every)
 
     def _slice(self, rank: int, step: int, k: int, process: int) -> tuple[int, int]:
-        """Returns the part of the epoch's order that a batch has. It lies past the end if no example is left for the batch."""
+        """Returns the part of the epoch's order that a batch has.
+
+        It lies past the end if no example is left for the batch.
+        """
         at = (step - self._origin) % self.steps
-        i = at * self._batches + (k * self.optimizer.ranks + rank) * self.site.size + process
+        i = at * self._batches + (k * self._member.ranks + rank) * self.site.size + process
         whole = (self.steps - self._shared) * self._batches
         if i < whole:
             return i * self.size, (i + 1) * self.size
@@ -96,88 +113,93 @@ class Epochs(Loader):
 
     def begin_unit(self) -> None:
         """Weighs the rank by its examples in the steps whose batches are not whole."""
-        o = self.optimizer
         n = len(self.dataset)
-        rank = o._left[0]
-        step = o._due.step
+        rank = self._due.rank
+        step = self._due.step
         self._note_lead(step)
-        if o.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
+        if self._member.ranks > 1 and (step - self._origin) % self.steps >= self.steps - self._shared:
             parts = (
                 self._slice(rank, step, k, process) for k in range(self.every) for process in range(self.site.size)
             )
-            o._examples = sum(end - start for start, end in parts if start < n)
+            self._due.examples = sum(end - start for start, end in parts if start < n)
 
     def _note_lead(self, step: int) -> None:
         """Says what a process lacks that takes the lead from another one."""
-        o = self.optimizer
         led = self._leads
-        self._leads = self.optimizer.leads
-        if led or not o.leads or not step:
+        self._leads = self._member.leads
+        if led or not self._member.leads or not step:
             return
         if led is not None:
-            o._once(
+            self._member.warn(
                 "job %r: this process leads from step %d on, without the variables that the last one changed under "
                 "if opt.leads, such as a best metric: keep them in a file, or compute them in every process",
-                o.job,
+                self._member.job,
                 step,
             )
-        if (step - self._origin) % self.steps == 0 and not o._notes.extended_at(step):
-            o._once(
+        if (step - self._origin) % self.steps == 0 and not self._loop.notes.extended_at(step):
+            self._member.warn(
                 "job %r: the code after the batches of epoch %d, such as its validation, "
                 "may not have run in a leading process, and is not repeated",
-                o.job,
+                self._member.job,
                 self.epoch_of(step) - 1,
             )
 
     def due_epoch(self) -> Optional[int]:
         """Returns the epoch of the work that is due, or None if the job has ended."""
-        if self.optimizer.ended:
+        if self._due.ended:
             return None
         self.position()
-        return self.epoch_of(self.optimizer._due.step)
+        return self.epoch_of(self._due.step)
 
     def batches_left(self) -> int:
         """Returns the batches that this process has until the end of the due epoch, if no rank moves."""
-        o = self.optimizer
-        later = min(self.steps - (o._due.step - self._origin) % self.steps, o.steps - o._due.step) - 1
-        ranks = len(o._due.ranks)
-        phases = o._phases if ranks > 1 else 1  # with one rank, step() runs all phases
-        return (len(o._left) + (max(0, phases - 1 - o._due.phase) + later * phases) * ranks) * self.every
+        later = min(self.steps - (self._due.step - self._origin) % self.steps, self._member.steps - self._due.step) - 1
+        ranks = len(self._due.ranks)
+        phases = self._member.phases if ranks > 1 else 1  # with one rank, step() runs all phases
+        return (len(self._due.left) + (max(0, phases - 1 - self._due.phase) + later * phases) * ranks) * self.every
+
+    def batches_of(self, epoch: int) -> Iterator:
+        """Returns the batches that are due while the job is in an epoch."""
+        if self.due_epoch() != epoch and self._due.stop_at is None:
+            self._member.warn(
+                "job %r: epoch %d is over, so a second pass over its batches is empty: to evaluate, use a DataLoader",
+                self._member.job,
+                epoch,
+            )
+        return self.batches(lambda: self.due_epoch() == epoch, self._fetcher)
 
     def __iter__(self) -> Iterator[tuple[int, "Epoch"]]:
-        o = self.optimizer
         epoch = self.due_epoch()
         if epoch is not None:
             self._warn_of_length()
         while epoch is not None:
-            turn = o._turn
+            turn = self._due.turn
             yield epoch, Epoch(self, epoch)
             before = epoch
             epoch = self.due_epoch()
-            self.ends = self.ends + 1
-            if epoch == before and o._turn == turn:
+            self.ends += 1
+            if epoch == before and self._due.turn == turn:
                 raise Invalid(
-                    f"job {o.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with its steps: "
-                    "call opt.step() for its batches, or end the job with opt.stop()"
+                    f"job {self._member.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with "
+                    "its steps: call opt.step() for its batches, or end the job with opt.stop()"
                 )
             if epoch == before:
-                o._once(
+                self._member.warn(
                     "job %r: the loop left epoch %d before its end, so the epoch continues: "
                     "shorten epochs with torch.utils.data.Subset, or end the job with opt.stop()",
-                    o.job,
+                    self._member.job,
                     epoch,
                 )
         self._fetcher.clear()
         self.end()
 
     def _warn_of_length(self) -> None:
-        o = self.optimizer
-        whole, rest = divmod(o.steps - self._origin, self.steps)
-        if rest and o.leads:
-            o._once(
+        whole, rest = divmod(self._member.steps - self._origin, self.steps)
+        if rest and self._member.leads:
+            self._member.warn(
                 "job %r ends after %d of the %d steps of epoch %d: "
                 "for whole epochs pass steps=%d, which tributary.epoch_steps(…) helps to compute",
-                o.job,
+                self._member.job,
                 rest,
                 self.steps,
                 self._first + whole,
@@ -198,15 +220,5 @@ class Epoch:
     def __len__(self) -> int:
         return self._length
 
-    def _lasts(self) -> bool:
-        return self._epochs.due_epoch() == self._number
-
     def __iter__(self) -> Iterator:
-        if not self._lasts() and not self._epochs.optimizer._stopping:
-            o = self._epochs.optimizer
-            o._once(
-                "job %r: epoch %d is over, so a second pass over its batches is empty: to evaluate, use a DataLoader",
-                o.job,
-                self._number,
-            )
-        return self._epochs.batches(self._lasts, self._epochs._fetcher)
+        return self._epochs.batches_of(self._number)

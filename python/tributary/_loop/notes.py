@@ -1,8 +1,10 @@
 """What loaders and schedulers store with each rank, so that any process can continue the rank."""
 
-from typing import Any, Iterable, Optional
+from typing import Any, Callable, Iterable, Optional
 
-from ..ranks import load
+from ..ranks import EVERY, Common, load
+from ..session import Session
+from .member import Member
 
 
 class Notes:
@@ -11,63 +13,87 @@ class Notes:
     A rank has no notes at step 0, or if an earlier release has made its steps.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, member: Member, common: dict[str, Any]) -> None:
+        """`common` has the values that should be the same in all processes, by the words that a warning uses."""
+        self._member = member
+        self._due = member.due
+        self.common = Common(common)
+        self.place: Optional[Callable[[int], object]] = None  # returns a rank's place in a stream of data
         self._of: dict[int, dict] = {}
         self._unread: set[int] = set()
-        # by rank: the step at which the job was extended, and the orders before it
+        # For each rank, this has the step at which the job was extended, and the orders before it.
         self._extended: dict[int, tuple[int, dict]] = {}
 
     def expire(self, ranks: Iterable[int]) -> None:
         """Marks ranks whose previous step this process has not computed."""
         self._unread.update(ranks)
 
-    def due(self, optimizer: Any) -> dict:
-        """Returns the notes of the rank that is due, which the caller may change. All processes of a group must call it together."""
-        rank = optimizer._left[0]
-        step = optimizer._due.step
+    def of_rank(self) -> dict:
+        """Returns the notes of the rank that is due, which the caller may change.
+
+        All processes of a group must call it together.
+        """
+        rank = self._due.rank
+        step = self._due.step
         if rank in self._unread or rank not in self._of:
             self._unread.discard(rank)
             self._extended.pop(rank, None)
-            stored = optimizer._site.first(lambda: _read(optimizer.session, rank, step)) if step else {}
+            stored = self._member.ask(lambda session: _read(session, rank, step)) if step else {}
             notes = self._of[rank] = self._of.get(rank, {}) if stored is None else stored
-            if notes.get("steps", optimizer.steps) != optimizer.steps:
+            if notes.get("steps", self._member.steps) != self._member.steps:
                 self._extended[rank] = step, notes.pop("orders", {})
-            size = optimizer._site.size
+            size = self._member.site.size
             if notes.get("processes", size) != size:
-                optimizer._once(
+                self._member.warn(
                     "job %r: a group of %d processes continues rank %d from one of %d, "
                     "and a rank's batch depends on the group's size: use groups of one size",
-                    optimizer.job,
+                    self._member.job,
                     size,
                     rank,
                     notes["processes"],
                 )
-            notes.update(steps=optimizer.steps, processes=size)
+            notes.update(steps=self._member.steps, processes=size)
         return self._of[rank]
 
     def extended_at(self, step: int) -> bool:
         """Reports whether the job had finished at a step, and was then given more steps."""
         return any(at == step for at, _ in self._extended.values())
 
-    def order(self, optimizer: Any, data: str) -> dict:
-        """Returns the due rank's order of the data that `data` describes. It has `origin`, the step at which the first pass
-        began, and `every`, the batches of a step. While `open` is set, `every` is still being counted."""
-        orders = self.due(optimizer).setdefault("orders", {})
-        step = optimizer._due.step
+    def order(self, data: str) -> dict:
+        """Returns the due rank's order of the data that `data` describes.
+
+        It has `origin`, the step at which the first pass
+        began, and `every`, the batches of a step. While `open` is set, `every` is still being counted.
+        """
+        orders = self.of_rank().setdefault("orders", {})
+        step = self._due.step
         if data not in orders:
-            extended_at, before = self._extended.get(optimizer._left[0], (0, {}))
+            extended_at, before = self._extended.get(self._due.rank, (0, {}))
             new = {"origin": step, "every": 1, "open": True} if step == extended_at else {"origin": 0, "every": 1}
             orders[data] = before.get(data, new)
         if orders[data]["origin"] != step:
             orders[data].pop("open", None)
         return orders[data]
 
-    def pack(self, rank: int) -> Optional[dict]:
-        """Returns what the rank's push carries."""
-        return self._of.get(rank)
+    def pack(self) -> Optional[bytes]:
+        """Returns the state that the due rank's push carries."""
+        rank = self._due.rank
+        return self.common.pack(rank, self._due.step, self.place(rank) if self.place else None, self._of.get(rank))
+
+    def compare_workers(self) -> None:
+        """Warns now and then if this worker has other data, frozen layers or processes than the one with rank 0."""
+        if 0 in self._due.ranks or self._due.step % EVERY != 1:
+            return
+        difference = self._member.ask(lambda session: self.common.differs(session, self._due.step))
+        if difference:
+            self._member.warn(
+                "job %r: this process differs from the one with rank 0: %s; want the same script and data everywhere",
+                self._member.job,
+                difference,
+            )
 
 
-def _read(session: Any, rank: int, step: int) -> Optional[dict]:
+def _read(session: Session, rank: int, step: int) -> Optional[dict]:
     data = session.state(rank, step)
     state = load(data) if data else None
     return state.get("notes") if isinstance(state, dict) and "tributary.common" in state else None

@@ -4,13 +4,19 @@ import contextlib
 import functools
 import itertools
 import weakref
-from typing import Any, Iterator, Optional
+from typing import Any, Callable, Iterator, Optional
 
 import torch
 
 from ..errors import Invalid, TributaryError
 from ..model import real
+from ..site import Alone
 from .callsite import step_follows
+from .member import Member
+from .notes import Notes
+from .rates import Rates
+from .tensors import ModelTensors
+from .transfer import dense
 
 SAMPLES = 16  # values of each tensor that step() compares, to notice changes through .data, which torch does not count
 PATIENCE = 3  # steps without a safe backward pass, after which the hooks are removed
@@ -22,36 +28,59 @@ GRADIENT_ADVICE = (
 
 
 class Overlap:
-    """Copies each gradient to the worker when autograd has finished it, and lets the worker send those at the start of the layout.
+    """Copies each gradient to the worker when autograd has finished it, and lets the worker send those at the start of
+    the layout.
 
-    Servers apply what they receive, so a gradient must not change between its hook and step(). If `strict`, the user has promised that.
-    Otherwise a backward pass sends only if the package can tell that it is so. The first such pass of a process is a trial that sends
-    nothing: the mistakes that a loop makes in every step then cost the job nothing.
+    Servers apply what they receive, so a gradient must not change between its hook and step(). If `strict`, the user
+    has promised that. Otherwise a backward pass sends only if the package can tell that it is so. The first such pass
+    of a process is a trial that sends nothing: the mistakes that a loop makes in every step then cost the job nothing.
     """
 
-    def __init__(self, optimizer: Any, chunk: int, strict: bool) -> None:
-        """`chunk` is the length of a chunk of the job. With 0 nothing overlaps."""
-        self._optimizer = weakref.proxy(optimizer)
-        self._chunk = chunk
-        self._strict = strict
-        self._tensors: list[torch.Tensor] = optimizer._tensors
-        self._trained: list[bool] = optimizer._trained
-        self._ends = list(itertools.accumulate(real(t).numel() for t in self._tensors))
+    def __init__(self, member: Member, tensors: ModelTensors, notes: Notes, rates: Rates) -> None:
+        self._member = member
+        self._due = member.due
+        self._tensors = tensors
+        self._notes = notes
+        self._rates = rates
+        self._optimizer: Callable[[], Optional[torch.optim.Optimizer]] = lambda: None
+        self._chunk = 0  # the length of a chunk, if the job can take the start of a gradient early
+        self._strict = False
+        self._ends = list(itertools.accumulate(real(t).numel() for t in self._tensors.all))
         self._tested = False
         self._paused = 0
         self._promised = False
         self._idle = 0
         self._nodes: list[Any] = []  # autograd drops a parameter's node, and its hooks, unless something refers to it
-        self._hooks: list[Any] = []
+        self._hooks: list[torch.utils.hooks.RemovableHandle] = []
         self.reset()
-        if chunk and (strict or self._ends[-1] > 2 * chunk):
+
+    def start(self, optimizer: torch.optim.Optimizer, strict: bool) -> None:
+        """Registers the hooks, if the job allows overlap and the model is large enough to gain from it."""
+        member = self._member
+        self._optimizer = weakref.ref(optimizer)
+        self._strict = strict
+        if isinstance(member.site, Alone) and member.kind.runs_backward:
+            self._chunk = member.own_session._prefix
+        if self._chunk and (strict or self._ends[-1] > 2 * self._chunk):
             self._register()
+        elif strict:
+            member.warn(
+                "job %r: overlap=True has no effect, and gradients leave in step(): "
+                "it needs a synchronous job with the mean of recomputable gradients, a rule with one gradient, "
+                "no embedding tables and no process group",
+                member.job,
+            )
+
+    @property
+    def begun(self) -> bool:
+        """Whether a backward pass of the present unit has fixed the weight, the notes and the rates of its push."""
+        return self._fields is not None
 
     def _register(self) -> None:
         me = weakref.ref(self)
         with torch.enable_grad():
-            for i, t in enumerate(self._tensors):
-                if self._trained[i]:
+            for i, t in enumerate(self._tensors.all):
+                if self._tensors.trained[i]:
                     self._nodes.append(t.view_as(t).grad_fn.next_functions[0][0])  # type: ignore[union-attr]
                     self._hooks.append(self._nodes[-1].register_hook(functools.partial(_hook, me, i)))
 
@@ -68,12 +97,15 @@ class Overlap:
         self._sent = 0  # chunks that the worker may send
         self._ready: dict[int, tuple[torch.Tensor, int]] = {}  # finished gradients with their versions, by index
         self._fields: Optional[dict] = None  # what travels with the gradient; None until a backward pass overlaps
-        self._rates: Any = None
+        self._rates_seen: Optional[list[float]] = None
         self._repeated = self._rates_changed = False
 
     def note_rates(self) -> bool:
-        """Notes whether the loop has changed its learning rates since backward(). Reports whether the hooks have fixed the rates of the push."""
-        self._rates_changed = self._fields is not None and self._rates != self._optimizer._loop_rates()
+        """Notes whether the loop has changed its learning rates since backward().
+
+        Reports whether the hooks have fixed the rates of the push.
+        """
+        self._rates_changed = self._fields is not None and self._rates_seen != self._rates.of_loop()
         return self._fields is not None and self._tested
 
     @contextlib.contextmanager
@@ -96,48 +128,46 @@ class Overlap:
 
     def finished(self, i: int) -> None:
         """Takes note that autograd has accumulated the gradient of tensor i."""
-        grad = self._tensors[i].grad
-        if self._paused or grad is None or self._fields is None and not self._begin():
+        grad = self._tensors.all[i].grad
+        if self._paused or grad is None or (self._fields is None and not self._begin()):
             return
         self._repeated = self._repeated or i in self._ready
         if self._repeated:
             return
         self._ready[i] = grad, grad._version
-        o = self._optimizer
         with torch.no_grad():
             while self.copied in self._ready:
-                self._buffer()[self.copied].copy_(_dense(self._ready[self.copied][0]))
+                self._tensors.write_gradient(self._due.rank, self.copied, self._ready[self.copied][0])
                 self.copied += 1
         ready = self._ends[self.copied - 1] if self.copied else 0
         if self._tested and ready // self._chunk > self._sent:
-            o.session._push_prefix(o._left[0], ready, **(self._fields or {}))
+            self._member.own_session._push_prefix(self._due.rank, ready, **(self._fields or {}))
             self._sent = ready // self._chunk
-
-    def _buffer(self) -> list[torch.Tensor]:
-        o = self._optimizer
-        return o._at(o.session.gradient(o._left[0]), read_only=False)
 
     def _begin(self) -> bool:
         """Reports whether the running backward pass may overlap, and fixes what travels with its gradients."""
-        o = self._optimizer
-        if o.ended or not o._left or o._examples == 0:
+        optimizer = self._optimizer()
+        if optimizer is None or self._due.ended or not self._due.left or self._due.examples == 0:
             return False
-        if not (self._strict or self._promised or step_follows(o._itself(), o.session._worker.thread)):
+        if not (self._strict or self._promised or step_follows(optimizer, self._member.worker.thread)):
             return False
-        if not self._strict and (getattr(o, "_optimizer_step_pre_hooks", None) or _global_pre_hooks()):
+        if not self._strict and (getattr(optimizer, "_optimizer_step_pre_hooks", None) or _global_pre_hooks()):
             return False
         try:
             if self._tested:
-                o._fix_rates()
-            state = o._state(o._left[0])
+                self._rates.fix()
+            state = self._notes.pack()
         except TributaryError:  # step() raises it again
             return False
-        self._fields = {"examples": o._examples, "state": state, "rates": o._next_rates}
-        self._rates = o._loop_rates()
+        self._fields = {"examples": self._due.examples, "state": state, "rates": self._rates.for_push}
+        self._rates_seen = self._rates.of_loop()
         return True
 
     def check(self, examples: float, null: bool) -> None:
-        """Makes sure that step() has the gradients that the hooks saw. If they are others and have left, it halts the job."""
+        """Makes sure that step() has the gradients that the hooks saw.
+
+        If they are others and have left, it halts the job.
+        """
         if self._fields is None:
             self._idle += 1
             if self._idle == PATIENCE and not self._strict and not self._tested:
@@ -147,20 +177,18 @@ class Overlap:
         if not what:
             self._tested = True
             return
-        o = self._optimizer
         sent = self._sent
         self.reset()
         if not self._strict:
             self.close()
         if sent:
-            o.session._revoke(o._left[0], what)
+            self._member.own_session._revoke(self._due.rank, what)
         if self._strict:
-            raise Invalid(f"job {o.job!r} sends gradients during backward() with overlap=True, and {what}")
+            raise Invalid(f"job {self._member.job!r} sends gradients during backward() with overlap=True, and {what}")
 
     def _change(self, examples: float, null: bool) -> str:
         """Describes what has changed since the hooks ran, and what to do about it. Returns "" if nothing has."""
         assert self._fields is not None
-        o = self._optimizer
         if examples != self._fields["examples"]:
             return (
                 f"step() has examples={examples}, which backward() did not know: "
@@ -171,35 +199,31 @@ class Overlap:
         changed = next((i for i in self._ready if null or self._differs(i)), None)
         if changed is None:
             return ""
-        return f"the gradient of {o.session._tensors[changed][0]} changed after that: {GRADIENT_ADVICE}"
+        return f"the gradient of {self._member.names[changed]} changed after that: {GRADIENT_ADVICE}"
 
     def _differs(self, i: int) -> bool:
-        grad = self._tensors[i].grad
-        (seen, version) = self._ready[i]
+        grad = self._tensors.all[i].grad
+        seen, version = self._ready[i]
         touched = grad is not seen or seen._version != version
         if not self._tested and touched:  # even without an effect, such as a clip of a short gradient
             return True
-        if i >= self.copied or self._tested and not touched and not self._strict:
+        if i >= self.copied or (self._tested and not touched and not self._strict):
             return False
         if grad is None:
             return True
-        now = _dense(grad).reshape(-1)
-        sent = self._buffer()[i].reshape(-1)
+        now = dense(grad).reshape(-1)
+        sent = self._tensors.written_gradient(self._due.rank, i).reshape(-1)
         stride = max(1, len(sent) // SAMPLES) if self._tested and not touched else 1
         return not torch.equal(
             now[::stride].to("cpu", torch.float32).view(torch.int32), sent[::stride].view(torch.int32)
         )
 
 
-def _dense(grad: torch.Tensor) -> torch.Tensor:
-    return real(grad.to_dense() if grad.is_sparse else grad)
-
-
-def _global_pre_hooks() -> Any:
+def _global_pre_hooks() -> Optional[dict]:
     return torch.optim.Optimizer.__init__.__globals__.get("_global_optimizer_pre_hooks")
 
 
-def _hook(overlap: "weakref.ref[Overlap]", i: int, results: Any, incoming: tuple) -> None:
+def _hook(overlap: "weakref.ref[Overlap]", i: int, results: tuple, incoming: tuple) -> None:
     alive = overlap()
     if alive is not None and incoming[0] is not None:
         alive.finished(i)

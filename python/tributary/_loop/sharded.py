@@ -1,8 +1,10 @@
 """Models that `fully_shard` (FSDP2) has divided among the processes of a group.
 
-The job has whole tensors. A shard is one range of the flattened tensor, and travels between its process and the group's first one.
-All processes of the group must call these functions together, and never within `Site.first`.
+The job has whole tensors. A shard is one range of the flattened tensor, and travels between its process and the group's
+first one. All processes of the group must call these functions together, and never within `Site.first`.
 """
+
+from __future__ import annotations
 
 import contextlib
 import datetime
@@ -10,7 +12,7 @@ import itertools
 import math
 import sys
 import uuid
-from typing import Any, Callable, Iterable, Optional, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Optional, Sequence, Union
 
 import torch
 import torch.distributed as dist
@@ -20,10 +22,15 @@ from ..errors import Invalid
 from ..model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
 from ..site import Alone, Site
 
+if TYPE_CHECKING:
+    from torch.distributed.device_mesh import DeviceMesh
+
 PATIENCE = 60  # seconds for which a process that leaves waits for the others of its group
 
 ORDER = "call fully_shard first, then make the optimizer from model.parameters()"
 NO_OTHER_KINDS = "tensor, pipeline and expert parallelism are not supported"
+
+AnySite = Union[Site, Alone]
 
 
 class ShardedSite(Site):
@@ -31,7 +38,7 @@ class ShardedSite(Site):
 
     sharded = True
 
-    def __init__(self, model: torch.nn.Module, mesh: Any, group: Any) -> None:
+    def __init__(self, model: torch.nn.Module, mesh: DeviceMesh, group: Optional[dist.ProcessGroup]) -> None:
         ranks = _ranks(mesh)
         if _members(group) != sorted(ranks):
             whole = dist.group.WORLD if len(ranks) == dist.get_world_size() else None
@@ -44,16 +51,21 @@ class ShardedSite(Site):
         self.shape = list(mesh.shape)
         self._rank = dist.get_rank()
         self._places = list(zip(ranks, itertools.product(*map(range, self.shape))))
-        self._modules = _modules(model, "FSDPModule")
+        self.modules = _modules(model, "FSDPModule")
         self._key = self.first(lambda: f"tributary/{uuid.uuid4().hex}")
 
     def reshard(self) -> None:
-        """Drops the gathered parameters that a forward pass without backward() has left. The next pass would use them."""
-        for module in self._modules:
+        """Drops the gathered parameters that a forward pass without backward() has left.
+
+        The next pass would use them.
+        """
+        for module in self.modules:
             module.reshard()
 
     def _ranges(self, t: Any, part: Optional[slice] = None) -> list[tuple[int, slice, slice]]:
-        """Returns, for each process that has some of a part of a tensor, its rank, and the range in its shard and in the part."""
+        """Returns, for each process that has some of a part of a tensor, its rank, and the range in its shard and in
+        the part.
+        """
         rows = t.shape[0] if t.dim() else 1
         size = t.numel() * (1 + t.is_complex())
         part = part or slice(0, size)
@@ -125,8 +137,11 @@ class ShardedSite(Site):
         return out
 
     def all_leave(self, willing: bool) -> bool:
-        """Reports whether all processes are ready to leave together. They meet in the group's store, because a collective would wait
-        for ever for a process that has failed, or be taken for a part of its forward pass."""
+        """Reports whether all processes are ready to leave together.
+
+        They meet in the group's store, because a collective would wait
+        for ever for a process that has failed, or be taken for a part of its forward pass.
+        """
         with contextlib.suppress(RuntimeError):  # the process with the store has ended
             if not dist.is_initialized():
                 return False
@@ -140,8 +155,19 @@ class ShardedSite(Site):
         return False
 
 
-def site_of(model: Any, group: Any = None, optimizers: Sequence[Any] = ()) -> Any:
-    """Returns the processes that are one worker with this one. It refuses a model that they cannot train with the optimizers."""
+def as_sharded(site: AnySite) -> ShardedSite:
+    """Returns the site of a sharded tensor, with its exact type."""
+    assert isinstance(site, ShardedSite)
+    return site
+
+
+def site_of(
+    model: torch.nn.Module, group: Optional[dist.ProcessGroup] = None, optimizers: Sequence[torch.optim.Optimizer] = ()
+) -> AnySite:
+    """Returns the processes that are one worker with this one.
+
+    It refuses a model that they cannot train with the optimizers.
+    """
     site = sharded_site(unwrap(model), group, optimizers)
     if site is not None:
         return site
@@ -151,7 +177,9 @@ def site_of(model: Any, group: Any = None, optimizers: Sequence[Any] = ()) -> An
     return Alone() if group is None else Site(group, next((p.device for p in trained.values()), torch.device("cpu")))
 
 
-def sharded_site(model: torch.nn.Module, group: Any = None, optimizers: Sequence[Any] = ()) -> Optional[ShardedSite]:
+def sharded_site(
+    model: torch.nn.Module, group: Optional[dist.ProcessGroup] = None, optimizers: Sequence[torch.optim.Optimizer] = ()
+) -> Optional[ShardedSite]:
     """As `site_of`, but returns None for a model that is not sharded."""
     if _modules(model, "FullyShardedDataParallel"):
         raise Invalid(
@@ -168,11 +196,16 @@ def sharded_site(model: torch.nn.Module, group: Any = None, optimizers: Sequence
     return site
 
 
-def _check(site: ShardedSite, model: torch.nn.Module, group: Any, optimizers: Sequence[Any]) -> None:
+def _check(
+    site: ShardedSite,
+    model: torch.nn.Module,
+    group: Optional[dist.ProcessGroup],
+    optimizers: Sequence[torch.optim.Optimizer],
+) -> None:
     refuse_tables(model, "a model under fully_shard", "only one of its processes is connected to the job")
     named: dict[str, Any] = {own_name(n): p for n, p in model.named_parameters()}
     sharded = {n: p for n, p in named.items() if is_sharded(p)}
-    managed = {id(p) for module in site._modules for p in module.parameters()}
+    managed = {id(p) for module in site.modules for p in module.parameters()}
     first = next(n for n, p in sharded.items() if p.device_mesh is site.mesh)
     mesh = site.mesh.mesh.tolist()
     for name, p in sharded.items():
@@ -218,20 +251,19 @@ def refuse_sharded(model: torch.nn.Module, what: str, advice: str) -> None:
         raise Invalid(f"{what} does not support a model under fully_shard or FSDP1: {advice}")
 
 
-def refuse_later_sharding(model: torch.nn.Module, site: Any) -> None:
+def refuse_later_sharding(model: torch.nn.Module, site: AnySite) -> None:
     """Raises `Invalid` if fully_shard has replaced parameters since the site was made. It needs no other process."""
-    if len(_modules(model, "FSDPModule")) > len(getattr(site, "_modules", ())):
+    if len(_modules(model, "FSDPModule")) > len(getattr(site, "modules", ())):
         raise Invalid(f"fully_shard has replaced the parameters since the job was joined: {ORDER}")
 
 
-def before_step(site: Any) -> None:
+def before_step(site: AnySite) -> None:
     """Prepares a sharded model for an optimizer's step, and refuses one that a GradScaler makes."""
     site.reshard()
     frame: Any = sys._getframe(1) if site.sharded else None
     while frame is not None:  # a scaler leaves no mark on an inner optimizer
-        if frame.f_globals.get("__name__", "").endswith("grad_scaler") and getattr(
-            frame.f_locals.get("self"), "_enabled", False
-        ):
+        in_scaler = frame.f_globals.get("__name__", "").endswith("grad_scaler")
+        if in_scaler and getattr(frame.f_locals.get("self"), "_enabled", False):
             raise Invalid(
                 "GradScaler is not supported under fully_shard: "
                 "use MixedPrecisionPolicy(param_dtype=torch.bfloat16), which needs no scaler"
@@ -239,66 +271,73 @@ def before_step(site: Any) -> None:
         frame = frame.f_back
 
 
-def unsharded_warning(site: Any, named: Named) -> str:
+def unsharded_warning(site: AnySite, named: Named) -> str:
     """Returns a warning if FSDP does not average the gradient of one of the trained parameters, or else ""."""
     name = next((n for n, p in named.items() if not is_sharded(p)), None) if site.sharded and site.size > 1 else None
+    if name is None:
+        return ""
     return (
-        ""
-        if name is None
-        else (
-            f"{name} is not sharded, so the job learns it from the group's first process alone: "
-            "apply fully_shard to the whole model too, or average its gradient in the loop"
-        )
+        f"{name} is not sharded, so the job learns it from the group's first process alone: "
+        "apply fully_shard to the whole model too, or average its gradient in the loop"
     )
 
 
-def wholes(site: Any, tensors: dict) -> dict:
-    """Returns the tensors with whole copies in place of the sharded ones. The copies are on the CPU, and empty except in the first process."""
-    # such as Adafactor's row sums
+def wholes(site: AnySite, tensors: dict) -> dict:
+    """Returns the tensors with whole copies in place of the sharded ones.
+
+    The copies are on the CPU, and empty except in the first process.
+    """
+    # Torch gathers the tensors whose shards are no ranges, such as Adafactor's row sums.
     out = {key: t.full_tensor() if is_sharded(t) and not _in_ranges(t) else t for key, t in tensors.items()}
     shapes = {key: (*t.shape, 2) if t.is_complex() else t.shape for key, t in out.items() if is_sharded(t)}
     sizes = [math.prod(shape) if site.me == 0 else 0 for shape in shapes.values()]
-    # one block, which goes back to the system when it is freed
+    # One large block goes back to the system when it is freed.
     memory = torch.empty(sum(sizes), dtype=torch.float32, device="cpu")
     for (key, shape), to in zip(shapes.items(), memory.split(sizes) if sizes else ()):
-        site.gather(out[key], to)
+        as_sharded(site).gather(out[key], to)
         out[key] = to.view(shape) if site.me == 0 else to
     return out
 
 
-def put(site: Any, tensors: Sequence[torch.Tensor], values: Optional[Sequence[torch.Tensor]]) -> None:
+def put(site: AnySite, tensors: Sequence[torch.Tensor], values: Optional[Sequence[torch.Tensor]]) -> None:
     """Copies the first process's float32 values into the tensors of all processes."""
     site.reshard()
     for t, x in zip(tensors, values or itertools.repeat(None)):
         if is_sharded(t):
-            site.scatter(t, x)
+            as_sharded(site).scatter(t, x)
         elif x is not None:
             set_value(t, x)
     site.share([real(t) for t in tensors if not is_sharded(t)])
 
 
 def compare(
-    site: Any,
+    site: AnySite,
     tensors: Sequence[torch.Tensor],
     values: Optional[Sequence[torch.Tensor]],
     test: Callable[[Any, Any], Any],
 ) -> list[list]:
-    """Lets each process call test() with its shard of a tensor and of the values. Returns the results of all processes for each tensor.
-    The values are sharded like the tensors, or are whole in the first process."""
+    """Lets each process call test() with its shard of a tensor and of the values.
+
+    Returns the results of all processes for each tensor.
+    The values are sharded like the tensors, or are whole in the first process.
+    """
     results = []
     for t, x in zip(tensors, values or itertools.repeat(None)):
         mine = real(local(t))
         if is_sharded(t) and not is_sharded(x):
             whole = x
             x = torch.empty_like(mine, dtype=torch.float32)
-            site.scatter(t, whole, into=x)
+            as_sharded(site).scatter(t, whole, into=x)
         results.append([test(mine, local(x))] if x is not None and mine.numel() else [])
     return [sum(found, []) for found in zip(*site.all(results))]
 
 
 @torch.no_grad()
 def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[torch.nn.Module], int]) -> int:
-    """Returns read(model), which writes whole tensors. For a sharded model the first process reads into a stand-in on the CPU, and sends the shards."""
+    """Returns read(model), which writes whole tensors.
+
+    For a sharded model the first process reads into a stand-in on the CPU, and sends the shards.
+    """
     if site is None:
         return read(model)
     tensors = {own_name(n): t for n, t in (*model.named_parameters(), *model.named_buffers())}
@@ -308,7 +347,7 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
     def first() -> tuple[int, list[str]]:
         for name, t in tensors.items():
             module = stand_in
-            (*path, last) = name.split(".")
+            *path, last = name.split(".")
             for key in path:
                 module = module._modules.setdefault(key, torch.nn.Module())  # type: ignore[assignment]
             shape = (*t.shape, 2) if t.is_complex() else t.shape
@@ -323,7 +362,7 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
 
 def _in_ranges(t: Any) -> bool:
     """Whether each shard of the tensor is one range of it."""
-    return all(p.is_replicate() or type(p).__name__ == "Shard" and p.dim == 0 for p in t.placements)
+    return all(p.is_replicate() or (type(p).__name__ == "Shard" and p.dim == 0) for p in t.placements)
 
 
 def _modules(model: torch.nn.Module, *classes: str) -> list[Any]:
@@ -333,10 +372,10 @@ def _modules(model: torch.nn.Module, *classes: str) -> list[Any]:
     return [m for m in model.modules() if any(cls.__name__ in classes for cls in type(m).__mro__)]
 
 
-def _ranks(mesh: Any) -> list[int]:
+def _ranks(mesh: DeviceMesh) -> list[int]:
     return mesh.mesh.flatten().tolist()
 
 
-def _members(group: Any) -> list[int]:
+def _members(group: Optional[dist.ProcessGroup]) -> list[int]:
     """Returns the global ranks of a process group. A process that is not in it knows none."""
     return sorted(dist.get_process_group_ranks(group)) if isinstance(group, dist.ProcessGroup) else []

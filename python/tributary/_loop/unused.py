@@ -11,8 +11,8 @@ from ..model import is_sharded, local
 class UnusedTensors:
     """A parameter is unused if its grad is None, or holds only the zeros that zero_grad() left there.
 
-    Whether a process has such zeros depends on the ranks and steps that it computed before, and the job's result must not.
-    Hooks tell them from a computed gradient of zero. They are removed if the loop sets gradients to None.
+    Whether a process has such zeros depends on the ranks and steps that it computed before, and the job's result must
+    not. Hooks tell them from a computed gradient of zero. They are removed if the loop sets gradients to None.
     """
 
     def __init__(self, tensors: Sequence[torch.Tensor]) -> None:

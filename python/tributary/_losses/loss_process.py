@@ -1,6 +1,8 @@
-"""The child process `worker loss`, which evaluates the formulas of `tributary.loss` (docs/reference/python-losses.md, "Protocol").
+"""The child process `worker loss`, which evaluates the formulas of `tributary.loss` (docs/reference/python-losses.md,
+"Protocol").
 
-Every request is complete, so one child serves all losses and threads of a process, and a child that has died is simply replaced.
+Every request is complete, so one child serves all losses and threads of a process, and a child that has died is simply
+replaced.
 """
 
 import atexit

@@ -19,14 +19,16 @@ _COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}
 def loss(
     name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any
 ) -> "Loss":
-    """Returns a loss of `tributary rules --objective` as a torch module, with the given hyperparameters. It needs no cluster and no job.
+    """Returns a loss of `tributary rules --objective` as a torch module, with the given hyperparameters.
+
+    It needs no cluster and no job.
 
         simpo = tributary.loss("simpo", beta=2)
         simpo(tributary.columns.pairs(chosen_logp, rejected_logp, chosen_mask, rejected_mask)).backward()
 
-    Write `lambda_` for `lambda`. A loss with tensors of its own may ask for `classes`, the number of classes or actions, and for `inputs`,
-    the width of its features. With `continuous`, the logits of a policy are the means and then the log standard deviations of a Gaussian.
-    docs/reference/python-losses.md describes the columns.
+    Write `lambda_` for `lambda`. A loss with tensors of its own may ask for `classes`, the number of classes or
+    actions, and for `inputs`, the width of its features. With `continuous`, the logits of a policy are the means and
+    then the log standard deviations of a Gaussian. docs/reference/python-losses.md describes the columns.
     """
     if not isinstance(name, str):
         raise TypeError(f'name is a {type(name).__name__}: want the name of a loss, such as "dpo"')
@@ -53,11 +55,14 @@ def loss(
 
 
 class Loss(torch.nn.Module):
-    """What `tributary.loss` returns. Call it with logits and labels, with a dictionary of columns from `tributary.columns`, with columns
-    as keywords, or with a mixture: `loss(logits, labels, weights=w)`. The result has first and second derivatives by every column.
+    """What `tributary.loss` returns.
 
-    `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. `shadow` is the job's `optimizer.shadow` that keeps
-    the loss's reference model, or None. If the loss has parameters or buffers, make it a part of the model before you make the optimizer.
+    Call it with logits and labels, with a dictionary of columns from `tributary.columns`, with columns as keywords, or
+    with a mixture: `loss(logits, labels, weights=w)`. The result has first and second derivatives by every column.
+
+    `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. `shadow` is the job's
+    `optimizer.shadow` that keeps the loss's reference model, or None. If the loss has parameters or buffers, make it a
+    part of the model before you make the optimizer.
     """
 
     def __init__(self, settings: dict) -> None:
@@ -95,25 +100,33 @@ class Loss(torch.nn.Module):
         return _Value.apply(call, *variables.values()) if variables else call.value
 
     def prepare(self, rollout: Mapping[str, Any], **columns: Any) -> dict[str, Any]:
-        """Returns the columns of `tributary.columns.rollout` with those that the loss computes once per rollout, such as GAE advantages and returns."""
+        """Returns the columns of `tributary.columns.rollout` with those that the loss computes once per rollout, such
+        as GAE advantages and returns.
+        """
         batch = self._batch((rollout,), columns)
         prepared = ask("prepare", self._settings, _matrices(batch))[1]
         return {**rollout, **columns, **{name: _like_batch(x[:, 0], batch) for name, x in prepared}}
 
     def predict(self, logits: Optional[torch.Tensor] = None, **columns: Any) -> torch.Tensor:
-        """Returns the logits to predict or act with, without a gradient. They differ from the model's if the loss calibrates them or has heads."""
+        """Returns the logits to predict or act with, without a gradient.
+
+        They differ from the model's if the loss calibrates them or has heads.
+        """
         batch = self._batch((), {"logits": logits, **columns})
         return _like_batch(ask("predict", self._settings, _matrices(batch))[1][0][1], batch)
 
     def initialize(self, *args: Any, **columns: Any) -> None:
-        """Sets the loss's own tensors from a first batch, as built-in jobs do for `legendretron` and `meco`. Call it before you make the optimizer."""
+        """Sets the loss's own tensors from a first batch, as built-in jobs do for `legendretron` and `meco`.
+
+        Call it before you make the optimizer.
+        """
         self._assign(ask("initialize", self._settings, _matrices(self._batch(args, columns)))[1])
 
     def _batch(self, args: Sequence[Any], columns: Mapping[str, Any]) -> dict[str, torch.Tensor]:
         """Returns the loss's own tensors and the given columns, without those that are None."""
         if len(args) == 1 and isinstance(args[0], Mapping):
             given = {**args[0], **columns}
-        elif len(args) <= 2 and (not args or "logits" in self._accepted and "chosen" not in self._accepted):
+        elif len(args) <= 2 and (not args or ("logits" in self._accepted and "chosen" not in self._accepted)):
             given = {**dict(zip(("logits", "actions" if "actions" in self.columns else "labels"), args)), **columns}
         else:
             raise TypeError(
@@ -167,7 +180,10 @@ def _initial(tensor: dict) -> torch.Tensor:
 
 
 def _matrices(batch: Mapping[str, torch.Tensor]) -> Matrices:
-    """Copies tensors to float64 matrices. A vector becomes a column, and the leading dimensions of a larger tensor become rows."""
+    """Copies tensors to float64 matrices.
+
+    A vector becomes a column, and the leading dimensions of a larger tensor become rows.
+    """
     arrays = {name: x.detach().cpu().to(torch.float64, copy=True).numpy() for name, x in batch.items()}
     return [
         (name, x.reshape(x.size, 1) if x.ndim < 2 else x.reshape(int(np.prod(x.shape[:-1])), x.shape[-1]))
@@ -200,7 +216,10 @@ class _Call:
 
 
 def _like_variables(matrices: Matrices, variables: Sequence[torch.Tensor]) -> list[torch.Tensor]:
-    """Returns derivatives in the shapes of their variables. They keep at least float32 until autograd has scaled them, or float16 would underflow."""
+    """Returns derivatives in the shapes of their variables.
+
+    They keep at least float32 until autograd has scaled them, or float16 would underflow.
+    """
     return [
         torch.from_numpy(g).reshape(x.shape).to(torch.promote_types(x.dtype, torch.float32), copy=True).to(x.device)
         for (_, g), x in zip(matrices, variables)
@@ -222,7 +241,10 @@ class _Value(torch.autograd.Function):
 
 
 class _Gradients(torch.autograd.Function):
-    """The gradients of a call, as a function of its variables. Its derivative serves `create_graph=True` and second-order update rules."""
+    """The gradients of a call, as a function of its variables.
+
+    Its derivative serves `create_graph=True` and second-order update rules.
+    """
 
     @staticmethod
     def forward(ctx: Any, call: _Call, *variables: torch.Tensor) -> tuple:

@@ -60,7 +60,7 @@ def _refuses_vocabulary_size(init: _Init) -> _Init:
     @functools.wraps(init)
     def checked(self: Any, *sizes: Any, **options: Any) -> None:
         dims = len(sizes) + ("dim" in options)
-        if dims > 1 or dims == 0 and options.keys() & {"num_embeddings", "embedding_dim"}:
+        if dims > 1 or (dims == 0 and options.keys() & {"num_embeddings", "embedding_dim"}):
             raise TypeError(
                 "a table has no vocabulary size, only the length of a row: "
                 f"write tributary.{type(self).__name__}(dim=16)"
@@ -107,7 +107,9 @@ class Table(torch.nn.Module):
         return ", ".join(f"{field}={value!r}" for field, value in self._description.items())
 
     def _lookup(self, input: Any) -> tuple[torch.Tensor, torch.Tensor, Optional[int]]:
-        """Returns the rows of the distinct ids, the index of each input's row among them, and that of the padding's row."""
+        """Returns the rows of the distinct ids, the index of each input's row among them, and that of the padding's
+        row.
+        """
         if self._source is None:
             raise TributaryError(
                 f"this {type(self).__name__} has no rows yet: pass its model to tributary.Optimizer or wrap before "
@@ -136,9 +138,12 @@ class Table(torch.nn.Module):
 
     @_class_or_instance_method
     def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:
-        """Serves a table from a file of `tributary model`, which is mapped and needs no cluster. `Embedding.load(file)` returns a new, frozen
-        module with the options; `module.load(file)` changes that module. `name` chooses among several tables. `file` may be a list of a
-        whole export and files of changed rows. With `freeze=False`, a new job starts from the rows."""
+        """Serves a table from a file of `tributary model`, which is mapped and needs no cluster.
+
+        `Embedding.load(file)` returns a new, frozen module with the options; `module.load(file)` changes that module.
+        `name` chooses among several tables. `file` may be a list of a whole export and files of changed rows. With
+        `freeze=False`, a new job starts from the rows.
+        """
         files = [ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)]
         is_new = isinstance(self, type)
         if not files:
@@ -252,17 +257,20 @@ class Table(torch.nn.Module):
 class Embedding(Table):
     """Like `torch.nn.Embedding`, for any int64 id and with its rows on the servers (docs/embeddings.md).
 
-    `tributary.Optimizer` and `wrap` find the module in the model, and name its table as they name parameters. Each call makes one
-    lookup of its distinct ids. An id without a row reads as its initial value in training, and as zeros after `eval()`.
+    `tributary.Optimizer` and `wrap` find the module in the model, and name its table as they name parameters. Each call
+    makes one lookup of its distinct ids. An id without a row reads as its initial value in training, and as zeros after
+    `eval()`.
 
-    `rule` is `adagrad`, `adam_lazy`, `ftrl` or `sgd`, and other names are its hyper-parameters, such as `lr`. `init` defaults to
-    `{"kind": "normal", "scale": 0.01}`. A row is deleted `expire` steps after its last gradient; 0 means never. The id `padding_idx`
-    reads as zeros and never gets a row. `admit` is the probability that a gradient creates a missing row, so that rare ids seldom get one.
+    `rule` is `adagrad`, `adam_lazy`, `ftrl` or `sgd`, and other names are its hyper-parameters, such as `lr`. `init`
+    defaults to `{"kind": "normal", "scale": 0.01}`. A row is deleted `expire` steps after its last gradient; 0 means
+    never. The id `padding_idx` reads as zeros and never gets a row. `admit` is the probability that a gradient creates
+    a missing row, so that rare ids seldom get one.
 
-    `Embedding.load(file, name=None)` returns a frozen module that serves a table from a file of `tributary model`, which is mapped and needs no
-    cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with the file's tensors for a whole model. The file may
-    be a list: a whole export, followed by exports with `since`. A new job starts from the rows of a module that is not frozen, such as that of
-    `Embedding.load(file, name, freeze=False)`. A job warns of a loaded module that is frozen without `freeze=True`.
+    `Embedding.load(file, name=None)` returns a frozen module that serves a table from a file of `tributary model`,
+    which is mapped and needs no cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with
+    the file's tensors for a whole model. The file may be a list: a whole export, followed by exports with `since`. A
+    new job starts from the rows of a module that is not frozen, such as that of `Embedding.load(file, name,
+    freeze=False)`. A job warns of a loaded module that is frozen without `freeze=True`.
     """
 
     @_refuses_vocabulary_size
@@ -286,7 +294,9 @@ class Embedding(Table):
 
 
 class EmbeddingBag(Table):
-    """Like `torch.nn.EmbeddingBag`: the `sum`, `mean` or `max` of the rows of each bag of ids. `padding_idx` does not count in a bag.
+    """Like `torch.nn.EmbeddingBag`: the `sum`, `mean` or `max` of the rows of each bag of ids.
+
+    `padding_idx` does not count in a bag.
 
     Other options, and `load`, are those of `Embedding`.
     """
@@ -314,7 +324,10 @@ class EmbeddingBag(Table):
     def forward(
         self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None
     ) -> torch.Tensor:
-        """Returns a row for each bag. A bag is a row of a 2-D input, or the part of a 1-D input that begins at one of `offsets`."""
+        """Returns a row for each bag.
+
+        A bag is a row of a 2-D input, or the part of a 1-D input that begins at one of `offsets`.
+        """
         rows, index, padding = self._uncompiled_lookup()(input)
         offsets = None if offsets is None else torch.as_tensor(offsets, dtype=torch.int64, device=index.device)
         return F.embedding_bag(

@@ -22,7 +22,10 @@ MAX_HEADER = 100 << 20  # bytes, as in the safetensors library
 
 
 class ModelFile:
-    """The metadata of a file, and its tensors of the types in DTYPES by name. The operating system reads their pages when they are used."""
+    """The metadata of a file, and its tensors of the types in DTYPES by name.
+
+    The operating system reads their pages when they are used.
+    """
 
     def __init__(self, file: Path) -> None:
         self.path = os.path.abspath(file)
@@ -68,7 +71,7 @@ def _map(fd: int) -> mmap.mmap:
 def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
     dtype = DTYPES[entry["dtype"]]
     count = math.prod(entry["shape"])
-    (begin, end) = entry["data_offsets"]
+    begin, end = entry["data_offsets"]
     if begin < 0 or end - begin != count * dtype.itemsize:
         raise ValueError("a tensor's shape does not fit its bytes")
     array = np.frombuffer(data, dtype, count, start + begin).reshape(entry["shape"])

@@ -12,7 +12,10 @@ from .exported import ModelFile, StoredRows
 
 
 def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
-    """Returns the named table as it is in the last file. The first file is a whole export, and the others hold changes."""
+    """Returns the named table as it is in the last file.
+
+    The first file is a whole export, and the others hold changes.
+    """
     whole, *changes = files
     if "since" in whole.meta:
         raise Invalid(
@@ -103,7 +106,7 @@ def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bo
     """Whether a rollback may have undone a file's step. A whole export does not name its generation."""
     resumed_in, resumed_at = history["resumed"]
     if generation is not None:
-        return [generation, step] in history["abandoned"] or generation < resumed_in and resumed_at < step
+        return [generation, step] in history["abandoned"] or (generation < resumed_in and resumed_at < step)
     steps = [s for _, s in history["abandoned"]]
     return bool(steps) and min(resumed_at + 1, *steps) <= step <= max(steps)
 

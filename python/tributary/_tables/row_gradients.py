@@ -10,8 +10,8 @@ import torch
 class RowGradients:
     """Keeps the gradients in the `grad` of the module's empty parameter, with one row for each of `ids`.
 
-    Everything in torch that works on the gradients of parameters then includes the rows: `zero_grad` of the model and of the
-    optimizer, `GradScaler` and `clip_grad_norm_`.
+    Everything in torch that works on the gradients of parameters then includes the rows: `zero_grad` of the model and
+    of the optimizer, `GradScaler` and `clip_grad_norm_`.
     """
 
     _hooked = 0  # the id of the parameter that has the hook
@@ -30,7 +30,9 @@ class RowGradients:
         return _Lookup.apply(anchor, self, ids, [rows])
 
     def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
-        """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to them."""
+        """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to
+        them.
+        """
         if grad is not None:  # a lookup gives the parameter none
             self.misused = True
             earlier = self.take(anchor())
@@ -43,12 +45,14 @@ class RowGradients:
         grad = anchor.grad
         self._ids = anchor.grad = None
         # zero_grad() may leave zeros in place of None
-        if ids is None or grad is None or grad._version != self._version and not grad.any():
+        if ids is None or grad is None or (grad._version != self._version and not grad.any()):
             return None
         return ids, grad
 
     def add(self, anchor: torch.Tensor, ids: torch.Tensor, grad: torch.Tensor) -> None:
-        """Adds the gradient of one lookup when the backward pass has succeeded, so that all of its lookups are merged at once."""
+        """Adds the gradient of one lookup when the backward pass has succeeded, so that all of its lookups are merged
+        at once.
+        """
         at_end = torch.autograd.Variable._execution_engine.queue_callback
 
         def collect() -> None:

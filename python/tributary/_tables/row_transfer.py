@@ -1,4 +1,6 @@
-"""Passes ids and rows to the worker process and back, through this process's memory file (docs/protocol.md, "An attached process")."""
+"""Passes ids and rows to the worker process and back, through this process's memory file (docs/protocol.md, "An
+attached process").
+"""
 
 import contextlib
 import os
@@ -33,7 +35,9 @@ def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: An
 
 
 def write_gradients(worker: Worker, at: int, dims: Mapping[str, int], embeddings: Mapping[str, tuple]) -> dict:
-    """Writes the ids and gradients of each table from byte `at` on, and returns the fields of the push that describe them."""
+    """Writes the ids and gradients of each table from byte `at` on, and returns the fields of the push that describe
+    them.
+    """
     _settle(worker)
     tables = []
     end = at

@@ -1,7 +1,7 @@
 """Gives embedding tables the rule and the hyper-parameters of the `torch.optim.SparseAdam` that has their modules."""
 
 import math
-from typing import Any, Iterable, Iterator
+from typing import Iterable, Iterator
 
 import torch
 
@@ -10,7 +10,7 @@ from ..errors import Invalid
 from .embedding import Table
 
 
-def _groups(optimizers: Iterable[Any], module: Table) -> Iterator[dict]:
+def _groups(optimizers: Iterable[torch.optim.Optimizer], module: Table) -> Iterator[dict]:
     return (
         g
         for o in optimizers
@@ -20,8 +20,10 @@ def _groups(optimizers: Iterable[Any], module: Table) -> Iterator[dict]:
     )
 
 
-def configure(optimizers: Iterable[Any], modules: dict[str, Table]) -> list[dict]:
-    """Changes the descriptions of the modules that a SparseAdam has, and returns the parameter groups of the other optimizers."""
+def configure(optimizers: Iterable[torch.optim.Optimizer], modules: dict[str, Table]) -> list[dict]:
+    """Changes the descriptions of the modules that a SparseAdam has, and returns the parameter groups of the other
+    optimizers.
+    """
     for name, module in modules.items():
         for group in _groups(optimizers, module):
             hyper = plain(
@@ -42,13 +44,7 @@ def configure(optimizers: Iterable[Any], modules: dict[str, Table]) -> list[dict
     return [g for o in optimizers if not isinstance(o, torch.optim.SparseAdam) for g in o.param_groups]
 
 
-def strays(optimizer: Any, module: Table) -> bool:
-    """Whether the rate of the module's SparseAdam differs from the one at which the servers train the table in the next step."""
-    for group in _groups(getattr(optimizer, "_optimizers", ()), module):
-        base = optimizer._due.lr[0]
-        share = optimizer._next_rates[0] / base if optimizer._next_rates and base else 1.0
-        if optimizer._loop_rates() is not None and not math.isclose(
-            float(group["lr"]), share * module._description["hyper"]["lr"], rel_tol=1e-3
-        ):
-            return True
-    return False
+def strays(optimizers: Iterable[torch.optim.Optimizer], module: Table, share: float) -> bool:
+    """Reports whether the module's SparseAdam has another rate than the servers, which use `share` of the table's."""
+    rates = (float(group["lr"]) for group in _groups(optimizers, module))
+    return any(not math.isclose(rate, share * module._description["hyper"]["lr"], rel_tol=1e-3) for rate in rates)

@@ -1,5 +1,7 @@
 """Connects the embedding modules of a model to the tables of a job."""
 
+from __future__ import annotations
+
 import contextlib
 import logging
 import os
@@ -7,12 +9,12 @@ import shutil
 import tempfile
 import threading
 import weakref
-from typing import Any, Iterable, Iterator, Optional
+from typing import TYPE_CHECKING, Iterable, Iterator, Optional
 
 import numpy as np
 import torch
 
-from .._launch.job_queries import CONNECTION, describe
+from .._launch.job_queries import connection_of, describe
 from ..errors import Invalid, JobDiffers, TributaryError
 from ..worker import Worker, flags
 from . import sparse_adam
@@ -21,11 +23,18 @@ from .exported import StoredRows
 from .row_files import original, write_table
 from .row_transfer import RowsGone, lookup
 
+if TYPE_CHECKING:
+    from .._loop.due import Due
+    from .._loop.member import Member
+
 log = logging.getLogger("tributary")
 
 
 def modules_of(model: torch.nn.Module) -> dict[str, Table]:
-    """Returns the embedding modules of a model by the names of their tables. A module that occurs twice has its first name."""
+    """Returns the embedding modules of a model by the names of their tables.
+
+    A module that occurs twice has its first name.
+    """
     return {
         ".".join(part for part in name.split(".") if part != "_orig_mod") or ROOT_NAME: module
         for name, module in model.named_modules()
@@ -100,7 +109,9 @@ class Tables:
         return {"initial_rows": sources} if sources else {}
 
     def add_to(self, settings: dict, groups: list[dict]) -> None:
-        """Adds the tables to the job's settings, and their anchors to torch's parameter groups, where zero_grad and GradScaler find them."""
+        """Adds the tables to the job's settings, and their anchors to torch's parameter groups, where zero_grad and
+        GradScaler find them.
+        """
         if "embeddings" in settings:
             raise Invalid(
                 'settings has "embeddings", which come from the model: give it a tributary.Embedding for each table'
@@ -130,8 +141,11 @@ class Tables:
                     names[id(params[0])],
                 )
 
-    def follow_peak(self, optimizers: Iterable[Any], job: str, options: dict) -> bool:
-        """Whether the tables have their own rates at the peak of a OneCycleLR. Jobs that were stored with its first rate as their base keep that."""
+    def follow_peak(self, optimizers: Iterable[torch.optim.Optimizer], job: str, options: dict) -> bool:
+        """Whether the tables have their own rates at the peak of a OneCycleLR.
+
+        Jobs that were stored with its first rate as their base keep that.
+        """
         first = [
             float(g["initial_lr"])
             for o in optimizers
@@ -140,31 +154,31 @@ class Tables:
         ]
         if not self.modules or not first:
             return False
-        found = describe(job, {k: options[k] for k in CONNECTION if k in options})
+        found = describe(job, connection_of(options))
         return found is None or found.base_rate not in first
 
-    def connect(self, optimizer: Any, connection: dict) -> None:
+    def connect(self, member: Member) -> None:
         """Makes the modules read through the optimizer's session."""
         if self._scratch is not None:
             self._scratch()
         for name, m in self.modules.items():
-            if isinstance(m._source, JobRows) and m._source.job != optimizer.job:
+            if isinstance(m._source, JobRows) and m._source.job != member.job:
                 log.warning(
                     "job %r has its own table %r: the rows of job %r are not copied into it",
-                    optimizer.job,
+                    member.job,
                     name,
                     m._source.job,
                 )
-        self._reader = JobReader(optimizer.job, optimizer.session._submission, connection, optimizer)
+        self._reader = JobReader(member.job, member.submission, member.connection, member)
         _connect(self.modules, self._reader)
 
-    def leave(self, optimizer: Any) -> None:
+    def leave(self, due: Due) -> None:
         """Notes the version at which the model's other parameters stay when the optimizer leaves the job."""
-        if self._reader is None or not optimizer._parameters:
+        if self._reader is None:
             return
-        self._reader.left_early = not optimizer.ended
-        if optimizer.ended or optimizer.version == optimizer._due.step:
-            self._reader.version = optimizer.version
+        self._reader.left_early = not due.ended
+        if due.ended or due.version == due.step:
+            self._reader.version = due.version
 
     def take(self) -> dict[str, tuple[np.ndarray, np.ndarray]]:
         """Returns the ids and gradients of each table that has some, and forgets them."""
@@ -178,8 +192,6 @@ class Tables:
 
     def _warn_of_loop(self) -> None:
         """Warns of what the loop does that means something else for a table than for torch's modules."""
-        optimizer = self._reader.optimizer() if self.modules and self._reader else None
-        base = optimizer._due.lr[0] if optimizer and optimizer._next_rates else 0
         for name, m in self.modules.items():
             if m._gradients.misused:
                 self._warn(
@@ -194,13 +206,17 @@ class Tables:
                     "leave out expire=, or export the table and give Embedding.load(file) to a second job",
                     m._description["expire"],
                 )
-            if optimizer and sparse_adam.strays(optimizer, m):
+
+    def warn_of_rate(self, optimizers: Iterable[torch.optim.Optimizer], base: float, rate: float) -> None:
+        """Warns if the loop's learning rate, in place of the job's `base`, gives a table an unexpected rate."""
+        for name, m in self.modules.items():
+            if sparse_adam.strays(optimizers, m, rate / base if base else 1.0):
                 self._warn(
                     name,
                     "follows the schedule of the other parameters in proportion, and not the rate of its SparseAdam: "
                     "give both the same schedule, with one scheduler of the optimizer that wrap() returns",
                 )
-            elif optimizer and base and optimizer._next_rates[0] > 1.001 * base:
+            elif base and rate > 1.001 * base:
                 self._warn(
                     name,
                     "follows the schedule in proportion, and now trains above its own lr, since the rate has risen "
@@ -208,7 +224,7 @@ class Tables:
                     base,
                 )
 
-    def _warn(self, name: str, text: str, *args: Any) -> None:
+    def _warn(self, name: str, text: str, *args: object) -> None:
         if (name, text) not in self._warned:
             self._warned.add((name, text))
             log.warning("table %r " + text, name, *args)
@@ -229,7 +245,10 @@ def modules_for(model: torch.nn.Module, job: str, there: dict[str, int]) -> dict
 
 
 def connect_reader(model: torch.nn.Module, job: str, answer: dict, connection: dict) -> None:
-    """Makes a model read the tables of a job that this process has not joined. `answer` is the worker's description of the job."""
+    """Makes a model read the tables of a job that this process has not joined.
+
+    `answer` is the worker's description of the job.
+    """
     modules = modules_for(model, job, answer.get("tables") or {})
     reader = JobReader(job, answer.get("submission"), connection)
     if answer.get("tensors"):
@@ -244,34 +263,36 @@ def _connect(modules: dict[str, Table], reader: "JobReader") -> None:
 
 
 class JobReader:
-    """Reads rows through an optimizer's session. Once the optimizer is closed or gone, it starts a worker process that only reads,
-    and that threads take turns with."""
+    """Reads rows through an optimizer's session.
 
-    def __init__(self, job: str, submission: Optional[str], connection: dict, optimizer: Any = None) -> None:
+    Once the optimizer is closed or gone, it starts a worker process that only reads,
+    and that threads take turns with.
+    """
+
+    def __init__(self, job: str, submission: Optional[str], connection: dict, member: Optional[Member] = None) -> None:
         self.job = job
         self._submission = submission
-        # they name the cluster
         self._flags = flags(**connection)
-        self._environment = dict(os.environ)
-        # the model must not keep its ranks from other workers
-        self._optimizer = None if optimizer is None else weakref.ref(optimizer)
+        self._environment = dict(os.environ)  # It may name the cluster.
+        # The reference is weak, because the model must not keep the ranks from other workers.
+        self._member = None if member is None else weakref.ref(member)
         self._worker: Optional[Worker] = None
         self._locks: dict[int, threading.Lock] = {}  # by process, since a fork may copy a lock that is held
         self.version: Optional[int] = None  # of the model's other parameters, once they no longer follow the job
         self.left_early = False  # whether the optimizer left before the job's end, until a warning has said so
 
-    def optimizer(self) -> Any:
-        """Returns the optimizer while it is a member of the job, and None otherwise."""
-        optimizer = None if self._optimizer is None else self._optimizer()
-        return None if optimizer is None or optimizer._closed else optimizer
+    def member(self) -> Optional[Member]:
+        """Returns the optimizer's membership in the job while it lasts, and None otherwise."""
+        member = None if self._member is None else self._member()
+        return None if member is None or member.closed else member
 
     def read(self, table: str, dim: int, ids: np.ndarray, training: bool) -> np.ndarray:
         """Returns the rows of the ids. Without a step to compute, they are those of evaluation."""
-        optimizer = self.optimizer()
-        if optimizer is not None:
-            self._check_open(optimizer.session._worker)
-            if not optimizer.ended or optimizer.session._worker.thread == threading.get_ident():
-                return optimizer.session.lookup(table, ids, evaluate=not training or optimizer.ended)
+        member = self.member()
+        if member is not None:
+            self._check_open(member.worker)
+            if not member.due.ended or member.worker.thread == threading.get_ident():
+                return member.own_session.lookup(table, ids, evaluate=not training or member.due.ended)
         with self._locks.setdefault(os.getpid(), threading.Lock()):
             if self.version is not None:
                 try:
@@ -323,8 +344,8 @@ class JobRows:
     @property
     def is_training(self) -> bool:
         """Whether this process still pushes gradients to the table."""
-        optimizer = self._reader.optimizer()
-        return optimizer is not None and not optimizer.ended
+        member = self._reader.member()
+        return member is not None and not member.due.ended
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns a row for each of the ids."""

@@ -1,18 +1,22 @@
 """Keeps the learning-rate schedulers of a training loop at the job's step."""
 
+import contextlib
 import copy
 import gc
 import inspect
 import warnings
-from typing import Any, NamedTuple, Optional, Sequence
+from typing import Any, Callable, Iterator, NamedTuple, Optional, Sequence
 
 from torch.optim import lr_scheduler
 
 from .._base.arguments import plain
+from .._loop.rates import EpochClock
 
 
 def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
-    """Returns the torch schedulers of some parameter groups, without those inside of others. With `metric` it returns those that
+    """Returns the torch schedulers of some parameter groups, without those inside of others.
+
+    With `metric` it returns those that
     follow a metric instead.
 
     An optimizer does not know its schedulers, so this searches the objects of the process.
@@ -48,26 +52,72 @@ class _Saved(NamedTuple):
     rates: list
 
 
-class Schedulers:
-    """Schedulers that the loop steps after every optimizer step.
+class SchedulerReplay:
+    """Moves schedulers to any step: forwards by stepping them, and backwards by replaying from a saved state.
 
-    The loop's count is not the job's: a process starts in the middle of a job, runs one iteration for each of its ranks, or goes
-    back to a checkpoint. So before each update the schedulers are moved to the job's step.
+    A subclass says in `_pass` which schedulers a step advances.
     """
 
-    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
-        """The schedulers' present state is that for the job's `step`."""
+    def __init__(self, schedulers: Sequence[Any], groups: Callable[[], Sequence[dict]], step: int = 0) -> None:
+        """The schedulers' present state is that for the job's `step`. groups() returns their parameter groups."""
         self._schedulers = schedulers
         self._groups = groups
         self._step = step
         self._parts = [part for s in schedulers for part in _parts(s)]
         self._first = self._recent = self._save()
+
+    def move(self, step: int) -> None:
+        """Gives the parameter groups the learning rates of a step."""
+        if not self._schedulers or step == self._step:
+            return
+        if step < self._step:
+            self._restore(self._recent if self._recent.step <= step else self._first)
+        if step > self._step:
+            with _without_warnings():
+                for passed in range(self._step, step):
+                    self._pass(passed)
+            self._step = step
+
+    def _pass(self, step: int) -> None:
+        """Steps the schedulers as the loop does after an optimizer step."""
+        for scheduler in self._schedulers:
+            scheduler.step()
+
+    def _save(self) -> _Saved:
+        return _Saved(self._step, self._get_states(), [copy.deepcopy(g["lr"]) for g in self._groups()])
+
+    def _restore(self, saved: _Saved) -> None:
+        self._step = saved.step
+        self._set_states(saved.fields)
+        for g, lr in zip(self._groups(), saved.rates):
+            g["lr"] = copy.deepcopy(lr)
+
+    def _get_states(self) -> list[dict]:
+        return [_copied(vars(part)) for part in self._parts]
+
+    def _set_states(self, states: list[dict]) -> None:
+        for part, fields in zip(self._parts, states):
+            vars(part).update(_copied(fields))
+
+
+class Schedulers(SchedulerReplay):
+    """Schedulers that the loop steps after every optimizer step.
+
+    The loop's count is not the job's: a process starts in the middle of a job, runs one iteration for each of its
+    ranks, or goes back to a checkpoint. So before each update the schedulers are moved to the job's step.
+    """
+
+    def __init__(self, schedulers: Sequence[Any], groups: Sequence[dict], step: int = 0) -> None:
+        super().__init__(schedulers, lambda: groups, step)
         self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
         self._calls = 0
 
     def follow(self, step: int, again: bool) -> bool:
-        """Gives the groups the rates of a step; `again` says that the step will be asked for once more. Returns False, and
-        must not be called any more, if the loop has not stepped each scheduler once since the last call."""
+        """Gives the groups the rates of a step; `again` says that the step will be asked for once more.
+
+        Returns False, and
+        must not be called any more, if the loop has not stepped each scheduler once since the last call.
+        """
         self._calls += 1
         if self._expected is not None:
             if self._counts() != self._expected:
@@ -75,11 +125,7 @@ class Schedulers:
                     self._restore(self._first)
                 return False
             self._step += 1
-        if self._step > step:
-            self._restore(self._recent if self._recent.step <= step else self._first)
-        if self._step < step:
-            advance(self._schedulers, step - self._step)
-            self._step = step
+        self.move(step)
         if again:
             self._recent = self._save()
         self._expected = [count + 1 for count in self._counts()]
@@ -88,26 +134,21 @@ class Schedulers:
     def _counts(self) -> list:
         return [next(part.last_epoch for part in _parts(s) if hasattr(part, "last_epoch")) for s in self._schedulers]
 
-    def _save(self) -> _Saved:
-        return _Saved(
-            self._step, [_copied(vars(part)) for part in self._parts], [copy.deepcopy(g["lr"]) for g in self._groups]
-        )
-
-    def _restore(self, saved: _Saved) -> None:
-        self._step = saved.step
-        for part, fields in zip(self._parts, saved.fields):
-            vars(part).update(_copied(fields))
-        for g, lr in zip(self._groups, saved.rates):
-            g["lr"] = copy.deepcopy(lr)
-
 
 def advance(schedulers: Sequence[Any], steps: int) -> None:
     """Steps schedulers without their optimizer."""
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # they warn that the optimizer has not stepped
+    with _without_warnings():
         for _ in range(steps):
             for s in schedulers:
                 s.step()
+
+
+@contextlib.contextmanager
+def _without_warnings() -> Iterator[None]:
+    """Keeps schedulers from warning that their optimizer has not stepped."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        yield
 
 
 def _copied(fields: dict) -> dict:
@@ -115,13 +156,20 @@ def _copied(fields: dict) -> dict:
 
 
 class EpochSchedulers(Schedulers):
-    """Schedulers in a loop over `Optimizer.epochs`, each of which the loop steps after every optimizer step or after every epoch.
+    """Schedulers in a loop over `Optimizer.epochs`, each of which the loop steps after every optimizer step or after
+    every epoch.
 
-    Which of the two it does shows in the loop's first iteration. `per_epoch` has the answer by class name, for other processes.
+    Which of the two it does shows in the loop's first iteration. `per_epoch` has the answer by class name, for other
+    processes.
     """
 
     def __init__(
-        self, schedulers: Sequence[Any], groups: Sequence[dict], step: int, epochs: Any, per_epoch: Optional[dict]
+        self,
+        schedulers: Sequence[Any],
+        groups: Sequence[dict],
+        step: int,
+        epochs: EpochClock,
+        per_epoch: Optional[dict],
     ) -> None:
         super().__init__(schedulers, groups, step)
         self._epochs = epochs
@@ -138,7 +186,9 @@ class EpochSchedulers(Schedulers):
         return dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else None
 
     def must_watch(self, step: int) -> bool:
-        """Whether the loop has to show in one iteration how it steps its schedulers, before they can be moved to a step."""
+        """Whether the loop has to show in one iteration how it steps its schedulers, before they can be moved to a
+        step.
+        """
         return self._kinds is None and self._expected is None and step != self._step
 
     def follow(self, step: int, again: bool) -> bool:
@@ -156,16 +206,18 @@ class EpochSchedulers(Schedulers):
                 self._step += 1
             else:
                 self._restore(self._recent)
-        if self._step > step:
-            self._restore(self._first)
-        by_epoch = [s for s, per_epoch in zip(self._schedulers, self._kinds or ()) if per_epoch]
-        for passed in range(self._step, step):
-            advance([s for s in self._schedulers if s not in by_epoch], 1)
-            advance(by_epoch, epoch_of(passed + 1) - epoch_of(passed))
-        self._step = step
+        self.move(step)
+        self._step = step  # A rollback may go back further than the first saved state.
         self._recent = self._save()
         self._expected = self._counts()
         return True
+
+    def _pass(self, step: int) -> None:
+        by_epoch = [s for s, per_epoch in zip(self._schedulers, self._kinds or ()) if per_epoch]
+        by_step = [s for s in self._schedulers if s not in by_epoch]
+        ends = self._epochs.epoch_of(step + 1) - self._epochs.epoch_of(step)
+        for scheduler in by_step + by_epoch * ends:
+            scheduler.step()
 
 
 class Plateaus:

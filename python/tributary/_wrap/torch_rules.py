@@ -105,8 +105,11 @@ def class_name(optimizer: Any) -> str:
 
 
 def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False) -> tuple[Translation, dict]:
-    """Returns the translation of a parameter group and its hyper-parameters. It refuses options that the rule computes differently.
-    With `peak`, the base rate under OneCycleLR is its highest rate, and not its first."""
+    """Returns the translation of a parameter group and its hyper-parameters.
+
+    It refuses options that the rule computes differently.
+    With `peak`, the base rate under OneCycleLR is its highest rate, and not its first.
+    """
     name = class_name(optimizer)
     options = {k: plain(group[k]) for k in optimizer.defaults if k in group and k not in IGNORED}
     options["lr"] = plain(group.get("initial_lr", group["lr"]))  # a scheduler may have changed lr

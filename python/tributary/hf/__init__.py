@@ -1,4 +1,6 @@
-"""Hugging Face's Trainer on a job: `from tributary.hf import Trainer` is the only change to a script, or `adopt` for a subclass."""
+"""Hugging Face's Trainer on a job: `from tributary.hf import Trainer` is the only change to a script, or `adopt` for a
+subclass.
+"""
 
 import contextlib
 import fcntl
@@ -38,7 +40,10 @@ _claimed: set[str] = set()  # the output folders that this process has locked
 
 
 def _claim(folder: Any) -> bool:
-    """Locks an output folder until this process ends, and reports whether no other process had it. A finished job has no rank 0 to decide by."""
+    """Locks an output folder until this process ends, and reports whether no other process had it.
+
+    A finished job has no rank 0 to decide by.
+    """
     folder = os.path.realpath(folder)
     if folder not in _claimed:
         os.makedirs(folder, exist_ok=True)
@@ -55,12 +60,14 @@ def _claim(folder: Any) -> bool:
 class Trainer(transformers.Trainer):
     """A `transformers.Trainer` whose processes train one job together.
 
-    The optimizer, its schedule, `max_grad_norm`, accumulation and the length come from `TrainingArguments`. Each rank takes the
-    batches that one process of DDP would take. The process that serves rank 0 logs, evaluates and saves. A restarted process
-    continues at the job's step, and `resume_from_checkpoint` starts a new job from a checkpoint folder.
+    The optimizer, its schedule, `max_grad_norm`, accumulation and the length come from `TrainingArguments`. Each rank
+    takes the batches that one process of DDP would take. The process that serves rank 0 logs, evaluates and saves. A
+    restarted process continues at the job's step, and `resume_from_checkpoint` starts a new job from a checkpoint
+    folder.
 
-    `job` and `ranks` default to those of `tributary run`. `diloco` has the arguments of `DiLoCo`, such as `{"every": 50}`: the
-    optimizer then runs in each process. `job_options` are further arguments of `wrap` or `DiLoCo`, such as `nats` or `settings`.
+    `job` and `ranks` default to those of `tributary run`. `diloco` has the arguments of `DiLoCo`, such as `{"every":
+    50}`: the optimizer then runs in each process. `job_options` are further arguments of `wrap` or `DiLoCo`, such as
+    `nats` or `settings`.
     """
 
     model: Any
@@ -105,7 +112,9 @@ class Trainer(transformers.Trainer):
         }
 
     def create_accelerator_and_postprocess(self) -> None:
-        """Gives each process of `tributary run` one GPU, where a plain Trainer would spread its batches over all of them."""
+        """Gives each process of `tributary run` one GPU, where a plain Trainer would spread its batches over all of
+        them.
+        """
         index = os.environ.get("TRIBUTARY_LOCAL_RANK")
         if index and self.args.n_gpu > 1:
             device = torch.device("cuda", int(index) % self.args.n_gpu)
@@ -123,7 +132,10 @@ class Trainer(transformers.Trainer):
         return self._leads and super().is_local_process_zero()
 
     def save_model(self, *args: Any, **kwargs: Any) -> None:
-        """Saves the model in the leading process. After the training, the others that share `output_dir` return when the files are there."""
+        """Saves the model in the leading process.
+
+        After the training, the others that share `output_dir` return when the files are there.
+        """
         self._save_once(super().save_model, *args, **kwargs)
 
     def _save_once(self, save: Callable, *args: Any, **kwargs: Any) -> None:
@@ -267,14 +279,15 @@ class Trainer(transformers.Trainer):
         return options
 
     def _sample(self, ranks: int) -> Optional[Sampled]:
-        """Returns the batches of the trainer's own sampler, or None if the job shuffles the data or reads them in their order."""
+        """Returns the batches of the trainer's own sampler, or None if the job shuffles the data or reads them in their
+        order.
+        """
         self._own_loader = self.callback_handler.train_dataloader = loader = (
             self.get_train_dataloader() if has_own_order(self) else None
         )
         online = generation_batches(self.args) > 0
-        if (
-            loader is None
-            or isinstance(getattr(loader, "dataset", None), torch.utils.data.IterableDataset)
+        if loader is None or (
+            isinstance(getattr(loader, "dataset", None), torch.utils.data.IterableDataset)
             and loader.batch_size
             and not online
         ):
@@ -314,7 +327,7 @@ class Trainer(transformers.Trainer):
         if self._diloco is None:
             form = Synchronous(self._trained, optimizer, clip, options)
             self._final_step = self._first_step + form.job.version
-            return None if form.job.ended else form
+            return None if form.ended else form
         try:
             return (Rounds if options.get("fragments") is None else Fragments)(
                 self._trained, optimizer, self.lr_scheduler, clip, options
@@ -362,7 +375,10 @@ class Trainer(transformers.Trainer):
         self.state.epoch = step / self._epoch_steps
 
     def _set_lead(self, leads: bool, announced: bool = True, running: bool = True) -> None:
-        """Makes this process the one that logs and saves, or one of the others. `announced` says that callbacks have seen on_train_begin."""
+        """Makes this process the one that logs and saves, or one of the others.
+
+        `announced` says that callbacks have seen on_train_begin.
+        """
         first_time = leads and not self._has_led
         self._leads = leads
         if self._role is not None and (first_time or leads != self._role.leads):
@@ -395,7 +411,7 @@ class Trainer(transformers.Trainer):
         # whether ranks are weighted, and the loss has yet to show that this is right
         unchecked = self._diloco is None and form.job.ranks > 1
         self.control = self.callback_handler.on_epoch_begin(args, self.state, self.control)
-        while not form.job.ended:
+        while not form.ended:
             self._set_lead(form.has_first_rank)
             reports = form.at_last_rank
             if not losses:
@@ -462,7 +478,9 @@ class Trainer(transformers.Trainer):
         return dataset, options
 
     def _overlaps(self) -> bool:
-        """Whether gradients may leave during the last backward pass of a step: the user says so, or no code of the user's can change them."""
+        """Whether gradients may leave during the last backward pass of a step: the user says so, or no code of the
+        user's can change them.
+        """
         if self._job_options.get("overlap") is not None:
             return bool(self._job_options["overlap"])
         default = transformers.TrainerCallback.on_pre_optimizer_step
@@ -492,7 +510,7 @@ class Trainer(transformers.Trainer):
     def _report(self, step: int, loss: torch.Tensor, rate: float, model: torch.nn.Module, form: Form) -> None:
         """Tells the callbacks that the job is at `step`, and logs, evaluates and saves if they ask for it."""
         before = self.state.global_step
-        ended = form.job.ended
+        ended = form.ended
         if step <= before:  # the job went back to a checkpoint, or a rank's step was repeated
             if step < before:
                 self._set_step(step)
@@ -504,7 +522,7 @@ class Trainer(transformers.Trainer):
         for passed in range(before + 1, step + 1):  # more than one if the job went on without this process
             self._set_step(passed)
             self.control = self.callback_handler.on_step_end(self.args, self.state, self.control)
-            if passed % self._epoch_steps == 0 or ended and passed == step:
+            if passed % self._epoch_steps == 0 or (ended and passed == step):
                 self.control = self.callback_handler.on_epoch_end(self.args, self.state, self.control)
                 if not ended or passed < step:
                     self.control = self.callback_handler.on_epoch_begin(self.args, self.state, self.control)
@@ -541,7 +559,7 @@ class Trainer(transformers.Trainer):
             return
         best = self._best.wait()
         folder = os.path.join(self.args.output_dir or "", best["name"]) if best and best["name"] else None
-        if best is None or folder and not os.path.isdir(folder):
+        if best is None or (folder and not os.path.isdir(folder)):
             log.warning(
                 "job %r: this process keeps the last weights despite load_best_model_at_end, since it finds no best "
                 "checkpoint in %s: give all processes an output_dir that they share with the one that serves rank 0",
@@ -582,10 +600,11 @@ class Trainer(transformers.Trainer):
 
 @functools.lru_cache(maxsize=None)
 def adopt(cls: type) -> type:
-    """Returns a version of a subclass of `transformers.Trainer` that trains a job, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
+    """Returns a version of a subclass of `transformers.Trainer` that trains a job, as in `SFTTrainer =
+    tributary.hf.adopt(SFTTrainer)`.
 
-    The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of DDP. It also
-    takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.
+    The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of
+    DDP. It also takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.
     """
     if not (isinstance(cls, type) and issubclass(cls, transformers.Trainer)):
         raise TypeError(

@@ -10,8 +10,11 @@ FILE = "_best_checkpoint.json"  # push_to_hub skips names that begin with an und
 
 
 class BestCheckpoint:
-    """A file in the output folder. The leading process keeps it locked until it has written the result, so the others wait
-    for its last evaluation, but not for a process that was killed."""
+    """A file in the output folder.
+
+    The leading process keeps it locked until it has written the result, so the others wait
+    for its last evaluation, but not for a process that was killed.
+    """
 
     def __init__(self, folder: str, job: str, last_step: int) -> None:
         self._path = os.path.join(folder, FILE)

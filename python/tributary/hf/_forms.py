@@ -2,24 +2,33 @@
 
 import abc
 import contextlib
+import functools
 import itertools
-from typing import Any, ContextManager, Iterator, Optional
+from typing import Any, Callable, ContextManager, Iterable, Iterator, Optional
 
 import torch
 
 from .. import batches
 from .._frameworks.sampled import Sampled
+from .._loop.loop import Loop
+from .._loop.tensors import Round
 from .._wrap.schedulers import Schedulers
 from .._wrap.wrapping import wrap
 from ..diloco import DiLoCo
 from ..errors import Invalid
+from ..torch import Optimizer
 
 
 class Form(abc.ABC):
     """What the training loop needs from a job. Steps are optimizer steps, counted from the job's beginning."""
 
     optimizer: Any  # the one that the Trainer and its callbacks see
-    job: Any  # has ended, record and close
+    job: Any  # the Optimizer, DiLoCo or Learner
+
+    @property
+    def ended(self) -> bool:
+        """Whether the job has made all its steps, or was stopped."""
+        return self.job.ended
 
     @property
     @abc.abstractmethod
@@ -37,7 +46,9 @@ class Form(abc.ABC):
         """Whether the next step is that of the last of this process's ranks."""
 
     @abc.abstractmethod
-    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+    def loader(
+        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+    ) -> Iterator:
         """Returns the batches of this process's ranks, of which each step takes `accumulated`."""
 
     @abc.abstractmethod
@@ -49,7 +60,7 @@ class Form(abc.ABC):
         """Finishes the job early, for all processes."""
 
     @abc.abstractmethod
-    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
         """Makes a step from the gradients in the model."""
 
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
@@ -57,41 +68,73 @@ class Form(abc.ABC):
         return contextlib.nullcontext()
 
 
-class Synchronous(Form):
+class Ranked(Form):
+    """A form in which an `Optimizer` deals out the ranks, and the process computes them in turn."""
+
+    def _follow(self, outer: Optimizer, every: int) -> None:
+        """Takes the ranks from `outer`. One step of its job is `every` steps of the trainer."""
+        self._outer = outer
+        self._due = outer._due
+        self._every = every
+
+    @property
+    def ended(self) -> bool:
+        return self._due.ended
+
+    @property
+    def has_first_rank(self) -> bool:
+        return 0 in self._due.ranks
+
+    @property
+    def at_last_rank(self) -> bool:
+        return len(self._due.left) == 1
+
+    @property
+    def _loop(self) -> Loop:
+        return self._outer._loop
+
+    def loader(
+        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+    ) -> Iterator:
+        self._loop.follows = self._loop.loads = True
+        if isinstance(dataset, torch.utils.data.IterableDataset):
+            stream = functools.partial(Stream, dataset, size, options["collate_fn"])
+            return iter(batches.loader(self._outer, stream, size, seed, {}))
+        return iter(batches.loader(self._outer, dataset, size, seed, options, every=accumulated * self._every))
+
+    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
+        self._loop.loads = True
+        self._loop.notes.common.mine["the digest of the sampler's order"] = data.digest()
+        while True:
+            rank = self._outer.unit[0]
+            step = first + self.step
+            for k in range(data.count(step)):
+                batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
+                self._outer.seed_unit(seed)
+                yield batch
+
+    def stop(self) -> None:
+        self._outer.stop()
+
+
+class Synchronous(Ranked):
     """The servers aggregate and clip the gradients, and run the optimizer."""
 
     def __init__(
         self, model: torch.nn.Module, optimizer: torch.optim.Optimizer, clip: Optional[float], options: dict
     ) -> None:
         self.optimizer = self.job = wrap(model, optimizer, clip=clip, **options)
+        self._follow(self.job, 1)
 
     @property
     def step(self) -> int:
-        return self.job.version if self.job.ended else self.job._due.step
-
-    @property
-    def has_first_rank(self) -> bool:
-        return 0 in self.job._due.ranks
-
-    @property
-    def at_last_rank(self) -> bool:
-        return len(self.job._left) == 1
-
-    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
-        self.job._follows = self.job._loads = True
-        return _rank_batches(self.job, dataset, size, accumulated, seed, options)
-
-    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
-        return _sampled_batches(self, self.job, data, first, seed, 1)
-
-    def stop(self) -> None:
-        self.job.stop()
+        return self._due.steps_done
 
     def backward(self, final: bool, weight: float) -> ContextManager[None]:
         self.job.record(examples=weight)
-        return self.job._overlap.promised() if final else self.job.no_sync()
+        return self._loop.overlap.promised() if final else self.job.no_sync()
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
         if scaler is None:
             self.job.step(loss=loss, examples=weight)
         else:
@@ -115,7 +158,7 @@ class Local(Form):
         self._schedulers = Schedulers([scheduler], optimizer.param_groups)
         self.job = DiLoCo(model, optimizer, **options)
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
         self._schedulers.follow(self.step, again=self._begins_repeated_round())
         self.job.record(loss=loss)
         if scaler is not None:
@@ -132,34 +175,27 @@ class Local(Form):
         return False
 
 
-class Rounds(Local):
+class Rounds(Local, Ranked):
     """DiLoCo in synchronous rounds of the whole model."""
+
+    def __init__(
+        self,
+        model: torch.nn.Module,
+        optimizer: torch.optim.Optimizer,
+        scheduler: Any,
+        clip: Optional[float],
+        options: dict,
+    ) -> None:
+        super().__init__(model, optimizer, scheduler, clip, options)
+        self._follow(self.job.outer, self.job.every)
+        self._round: Round = self.job._round
 
     @property
     def step(self) -> int:
-        outer = self.job.outer
-        return outer.version * self.job.every if outer.ended else outer._due.step * self.job.every + self.job._done
-
-    @property
-    def has_first_rank(self) -> bool:
-        return 0 in self.job.outer._due.ranks
-
-    @property
-    def at_last_rank(self) -> bool:
-        return len(self.job.outer._left) == 1
-
-    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
-        self.job.outer._loads = True
-        return _rank_batches(self.job.outer, dataset, size, accumulated * self.job.every, seed, options)
-
-    def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
-        return _sampled_batches(self, self.job.outer, data, first, seed, self.job.every)
-
-    def stop(self) -> None:
-        self.job.outer.stop()
+        return self._due.steps_done * self._every + (0 if self.ended else self._round.done)
 
     def _begins_repeated_round(self) -> bool:
-        return self.job._done == 0
+        return self._round.done == 0
 
 
 class Fragments(Local):
@@ -181,7 +217,9 @@ class Fragments(Local):
     def at_last_rank(self) -> bool:
         return True
 
-    def loader(self, dataset: Any, size: int, accumulated: int, seed: int, options: dict) -> Iterator:
+    def loader(
+        self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
+    ) -> Iterator:
         return self.job.loader(dataset, global_batch=size * self.job._site.size * self.job.ranks, seed=seed, **options)
 
     def sampled(self, data: Sampled, first: int, seed: int) -> Iterator:
@@ -194,7 +232,7 @@ class Fragments(Local):
         if self.job._session is not None:  # The learners go on until every fragment has had its round.
             self.job._session._finish(0)
 
-    def update(self, loss: torch.Tensor, weight: float, scaler: Any) -> None:
+    def update(self, loss: torch.Tensor, weight: float, scaler: Optional[torch.amp.GradScaler]) -> None:
         step = self.step
         super().update(loss, weight, scaler)
         self._steps = step + 1
@@ -203,32 +241,13 @@ class Fragments(Local):
         return self._steps + 1 >= self.job.steps * self.job.every  # the last step repeats until the job ends
 
 
-def _sampled_batches(form: Form, optimizer: Any, data: Sampled, first: int, seed: int, every: int) -> Iterator:
-    optimizer._loads = True
-    optimizer._common.mine["the digest of the sampler's order"] = data.digest()
-    while True:
-        rank = optimizer.unit[0]
-        step = first + form.step
-        for k in range(data.count(step)):
-            batch = data.fetch(rank, step, k, list(optimizer._due.ranks), every)
-            optimizer.seed_unit(seed)
-            yield batch
-
-
-def _rank_batches(optimizer: Any, dataset: Any, size: int, per_unit: int, seed: int, options: dict) -> Iterator:
-    if isinstance(dataset, torch.utils.data.IterableDataset):
-        return iter(
-            batches.loader(
-                optimizer, lambda rank, ranks: Stream(dataset, size, options["collate_fn"], rank, ranks), size, seed, {}
-            )
-        )
-    return iter(batches.loader(optimizer, dataset, size, seed, options, every=per_unit))
-
-
 class Stream:
-    """One rank's batches of an iterable data set: every `ranks`-th. A process that takes the rank over reads up to its position."""
+    """One rank's batches of an iterable data set: every `ranks`-th.
 
-    def __init__(self, dataset: Any, size: int, collate: Any, rank: int, ranks: int) -> None:
+    A process that takes the rank over reads up to its position.
+    """
+
+    def __init__(self, dataset: Iterable, size: int, collate: Callable, rank: int, ranks: int) -> None:
         self._dataset = dataset
         self._size = size
         self._collate = collate
@@ -249,7 +268,7 @@ class Stream:
             if position >= self._position:
                 self._position = position + 1
                 yield self._collate(of_all_ranks[self._rank * self._size : (self._rank + 1) * self._size])
-        self._epoch = self._epoch + 1
+        self._epoch += 1
         self._position = 0
 
     def state_dict(self) -> dict:

@@ -12,8 +12,11 @@ log = logging.getLogger("tributary")
 
 
 def continue_history(trainer: Any, epoch_ended: bool, running: bool) -> None:
-    """Continues the log, the best metric and the state of callbacks. If the job is `running`, it warns of an evaluation or a
-    checkpoint that the last leading process has left undone."""
+    """Continues the log, the best metric and the state of callbacks.
+
+    If the job is `running`, it warns of an evaluation or a
+    checkpoint that the last leading process has left undone.
+    """
     state = trainer.state
     saved = _last_state(trainer.args.output_dir or "", trainer.state.global_step)
     if saved is not None:

@@ -1,4 +1,6 @@
-"""What tributary.hf has to know about subclasses of transformers.Trainer: their data, their own parameters, and what they cannot do in a job."""
+"""What tributary.hf has to know about subclasses of transformers.Trainer: their data, their own parameters, and what
+they cannot do in a job.
+"""
 
 import contextlib
 import inspect
@@ -14,7 +16,9 @@ log = logging.getLogger("tributary")
 
 
 def _overrides(trainer: Any, name: str) -> list[Any]:
-    """Returns the versions of a method that the trainer's classes define, other than those of transformers.Trainer and this package."""
+    """Returns the versions of a method that the trainer's classes define, other than those of transformers.Trainer and
+    this package.
+    """
     classes = (cls for cls in type(trainer).__mro__ if cls is not transformers.Trainer and name in vars(cls))
     return [
         method
@@ -33,12 +37,17 @@ def has_own_order(trainer: Any) -> bool:
 
 
 def generation_batches(args: Any) -> int:
-    """Returns the number of batches for which an online trainer, such as TRL's for GRPO, keeps its completions. It is 0 for other trainers."""
+    """Returns the number of batches for which an online trainer, such as TRL's for GRPO, keeps its completions.
+
+    It is 0 for other trainers.
+    """
     return int((getattr(args, "steps_per_generation", None) or 0) * getattr(args, "num_iterations", 1))
 
 
 def refuse_own_state(trainer: Any) -> None:
-    """Raises `Invalid` if the class has a training loop of its own, or keeps state between steps that a rank cannot take to another process."""
+    """Raises `Invalid` if the class has a training loop of its own, or keeps state between steps that a rank cannot
+    take to another process.
+    """
     args = trainer.args
     name = type(trainer).__name__
     for method, calls in (
@@ -66,8 +75,11 @@ def refuse_own_state(trainer: Any) -> None:
 
 @contextlib.contextmanager
 def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
-    """Yields a stand-in for `num_items_in_batch`, and warns if the block computes nothing with it, as T5 does. Ranks are weighted by
-    that count, which gives DDP's gradient only if the loss is divided by it."""
+    """Yields a stand-in for `num_items_in_batch`, and warns if the block computes nothing with it, as T5 does.
+
+    Ranks are weighted by
+    that count, which gives DDP's gradient only if the loss is divided by it.
+    """
     if not isinstance(items, torch.Tensor) or any(
         hasattr(m, "_orig_mod") or m._compiled_call_impl for m in trainer.model_wrapped.modules()
     ):
@@ -100,7 +112,10 @@ def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
 
 
 def trained_module(trainer: Any, optimizer: torch.optim.Optimizer) -> torch.nn.Module:
-    """Returns the trainer's model. If the optimizer also trains other modules of the trainer, such as a loss, the result has them all."""
+    """Returns the trainer's model.
+
+    If the optimizer also trains other modules of the trainer, such as a loss, the result has them all.
+    """
     missing = {id(p) for g in optimizer.param_groups for p in g["params"] if p.requires_grad} - {
         id(p) for p in trainer.model.parameters()
     }

@@ -35,12 +35,13 @@ def adopt(
 ) -> Any:
     """Makes `fit` of a Lightning `Trainer` train a job together with the other processes, and returns the trainer.
 
-    The optimizer, its schedulers, clipping, accumulation and the length are the Trainer's. Each rank takes its share of the batches
-    of the training `DataLoader`, as a process of DDP would. Every process validates; the leading one logs, saves checkpoints and
-    decides when to stop early. A restarted process continues at the job's step, and `ckpt_path` starts a new job from a checkpoint.
+    The optimizer, its schedulers, clipping, accumulation and the length are the Trainer's. Each rank takes its share of
+    the batches of the training `DataLoader`, as a process of DDP would. Every process validates; the leading one logs,
+    saves checkpoints and decides when to stop early. A restarted process continues at the job's step, and `ckpt_path`
+    starts a new job from a checkpoint.
 
-    `job` and `ranks` default to those of `tributary run`, and `seed`, for the order and for dropout, to that of `seed_everything`.
-    Other options are those of `wrap`.
+    `job` and `ranks` default to those of `tributary run`, and `seed`, for the order and for dropout, to that of
+    `seed_everything`. Other options are those of `wrap`.
     """
     if not hasattr(trainer, "fit_loop") or isinstance(trainer, type):
         raise TypeError(
@@ -98,11 +99,11 @@ class _Fit:
         self._given_ranks = ranks
         self._seed = seed
         self._options = options
-        self._connection = {k: options[k] for k in job_queries.CONNECTION if k in options}
+        self._connection = job_queries.connection_of(options)
         self._role = Role(Barrier(trainer.default_root_dir, job, ""))
         self._role.take_strategy(trainer.strategy)
         self._role.waits = False
-        self._opt: Any = None
+        self._joined = False
         self._loading = False  # whether Lightning is setting up the training data
         strategy = trainer.strategy
         index = os.environ.get("TRIBUTARY_LOCAL_RANK")
@@ -223,24 +224,27 @@ class _Fit:
         self._clips = "clip" in options
         self._schedules.begin(trainer.global_step, self._data.steps)
         self._opt = wrap(trainer.lightning_module, trainer.optimizers[0], self._job, **options)
-        submission = (self._opt.session or self._opt)._submission
+        self._due = self._opt._due
+        self._joined = True
+        submission = self._opt._submission
         self._role.barrier = Barrier(
             trainer.default_root_dir if "://" not in trainer.default_root_dir else ".", self._job, submission, ARRIVAL
         )
         self._shared = SharedState(trainer, self._schedules, f"{self._job}-{submission}")
-        if self._opt.ended:
+        if self._due.ended:
             refuse_other_arguments(self._job, self._connection)
         else:
+            loop = self._opt._loop
             # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
-            self._opt._searched = True
-            self._opt._common.mine["the digest of the sampler's order"] = self._data.digest()
+            loop.rates.finds_schedulers = False
+            loop.notes.common.mine["the digest of the sampler's order"] = self._data.digest()
 
     # The loop.
 
     @property
     def _step(self) -> int:
         """The job's step, counted as the Trainer's global step."""
-        return int(self._first + (self._opt.version if self._opt.ended else self._opt._due.step))
+        return self._first + self._due.steps_done
 
     def _run(self, own: Callable) -> None:
         trainer = self._trainer
@@ -275,11 +279,11 @@ class _Fit:
     def _train(self) -> None:
         trainer = self._trainer
         loop = self._trainer.fit_loop
-        trains = not self._opt.ended
+        trains = not self._due.ended
         if trains:
             torch.set_grad_enabled(True)
             loop.on_run_start()
-        while not self._opt.ended:
+        while not self._due.ended:
             epoch = self._step // self._data.steps
             self._count(self._step)
             loop.on_advance_start()
@@ -299,14 +303,20 @@ class _Fit:
             self._shared.restore(self._step)
 
     def _stops(self) -> bool:
-        """Reports whether the training ends early. Only the leading process decides that, since the others may see other metrics."""
+        """Reports whether the training ends early.
+
+        Only the leading process decides that, since the others may see other metrics.
+        """
         self._trainer.should_stop &= self._role.leads
         return bool(self._trainer.should_stop and self._trainer.fit_loop._can_stop_early)
 
     def _run_epoch(self, epoch: int) -> bool:
-        """Runs this process's ranks while the job is in an epoch. Reports whether the epoch has ended, and was not left by a rollback."""
+        """Runs this process's ranks while the job is in an epoch.
+
+        Reports whether the epoch has ended, and was not left by a rollback.
+        """
         began = self._step
-        while not self._opt.ended and self._step // self._data.steps == epoch:
+        while not self._due.ended and self._step // self._data.steps == epoch:
             self._set_lead()
             rank = self._opt.unit[0]
             step = self._step
@@ -319,9 +329,9 @@ class _Fit:
         opt = self._opt
         loop = self._trainer.fit_loop.epoch_loop
         count = self._data.count(step)
-        ranks = list(opt._due.ranks)
-        turn = opt._turn
-        last_rank = len(opt._left) == 1
+        ranks = list(self._due.ranks)
+        turn = self._due.turn
+        last_rank = len(self._due.left) == 1
         self._count(step, in_epoch=True)
         for k in range(count):
             fetcher = _OneBatch(
@@ -334,7 +344,7 @@ class _Fit:
                 raise Invalid(
                     "on_train_batch_start returned -1, and all ranks have epochs of one length: use limit_train_batches"
                 ) from None
-            if k == count - 1 and opt._turn == turn:  # a loss scaler or a module has skipped the step
+            if k == count - 1 and self._due.turn == turn:  # a loss scaler or a module has skipped the step
                 self._push(skipped=True)
                 self._count_steps(self._step)
             if last_rank and (k < count - 1 or self._step > step):
@@ -375,7 +385,7 @@ class _Fit:
     def _count(self, step: int, in_epoch: bool = False) -> None:
         """Sets Lightning's counters and schedulers to the beginning of a step."""
         fit = self._trainer.fit_loop
-        (epoch, within) = divmod(step, self._data.steps)
+        epoch, within = divmod(step, self._data.steps)
         batch = within * self._trainer.accumulate_grad_batches
         progress = fit.epoch_loop.batch_progress
         for tracker, value in (
@@ -397,14 +407,14 @@ class _Fit:
         trainer = self._trainer
         leads = self._opt.leads
         led = self._role.leads and self._has_led
-        self._role.move(sys.maxsize if self._opt.ended else self._step, leads)
+        self._role.move(sys.maxsize if self._due.ended else self._step, leads)
         if leads and not led:
             saved = self._shared.restore(self._step)
             if (
                 self._first < self._step
                 and self._step % self._data.steps == 0
                 and saved < (self._step, True)
-                and not self._opt.ended
+                and not self._due.ended
             ):
                 log.warning(
                     "job %r: the last leading process may have ended before it had validated and saved epoch %d, "
@@ -412,7 +422,7 @@ class _Fit:
                     self._job,
                     self._step // self._data.steps - 1,
                 )
-            if not self._has_led and not self._opt.ended and getattr(trainer, "enable_autolog_hparams", True):
+            if not self._has_led and not self._due.ended and getattr(trainer, "enable_autolog_hparams", True):
                 package = type(trainer.fit_loop).__module__.rpartition(".loops")[0]
                 importlib.import_module(f"{package}.loggers.utilities")._log_hyperparams(trainer)
             self._has_led = True
@@ -421,7 +431,7 @@ class _Fit:
 
     def _optimizer_state(self, own: Callable, optimizer: Any) -> dict:
         """Returns the servers' state for a checkpoint. Only the leading process writes one."""
-        if self._opt is None:
+        if not self._joined:
             return dict(own(optimizer))
         self._shared.changed = True
         return dict(self._opt.state_dict() if self._role.leads else own(optimizer))

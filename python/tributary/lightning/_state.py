@@ -1,14 +1,17 @@
-"""What a Lightning Trainer keeps besides the model, brought to the job's step: its schedulers and the state of its callbacks."""
+"""What a Lightning Trainer keeps besides the model, brought to the job's step: its schedulers and the state of its
+callbacks.
+"""
 
 import copy
 import os
-import warnings
 from typing import Any, Optional
 
 import torch
 
+from .._wrap.schedulers import SchedulerReplay
 
-class Schedules:
+
+class Schedules(SchedulerReplay):
     """Steps the schedulers that follow the step or the epoch, as the module has configured them, forwards and back."""
 
     def __init__(self, trainer: Any) -> None:
@@ -19,8 +22,8 @@ class Schedules:
         self.plateaus = [c.scheduler for c in trainer.lr_scheduler_configs if c.reduce_on_plateau]
         for group in self._optimizer.param_groups:
             group.setdefault("initial_lr", group["lr"])  # the job's base rate, also after a checkpoint has changed lr
-        self._initial = copy.deepcopy(([c.scheduler.state_dict() for c in self._configs], self.rates))
-        self._at = 0
+        # Loading a checkpoint replaces the optimizer's groups, so they are looked up each time.
+        super().__init__([c.scheduler for c in self._configs], lambda: self._optimizer.param_groups)
         self._epoch_steps = 1
 
     @property
@@ -35,35 +38,32 @@ class Schedules:
 
     def begin(self, step: int, epoch_steps: int) -> None:
         """Says for which step the schedulers' present state is, and how long an epoch is."""
-        self._at = step
+        self._step = step
         self._epoch_steps = epoch_steps
 
-    def move(self, step: int) -> None:
-        """Gives the parameter groups the rates of a step."""
-        if step < self._at and self._configs:
-            states, rates = copy.deepcopy(self._initial)
-            for config, state in zip(self._configs, states):
-                config.scheduler.load_state_dict(state)
-            self.set_rates(rates)
-            self._at = 0
-        for done in range(self._at + 1, step + 1) if self._configs else ():
-            epoch, within = divmod(done - 1, self._epoch_steps)
-            counts = {
-                "step": (within + 1) * self._accumulate,
-                **({"epoch": epoch + 1} if within + 1 == self._epoch_steps else {}),
-            }
-            for config in self._configs:
-                if config.interval in counts and counts[config.interval] % config.frequency == 0:
-                    with warnings.catch_warnings():
-                        warnings.simplefilter("ignore")  # they warn that the optimizer has not stepped
-                        self._module.lr_scheduler_step(config.scheduler, None)
-        self._at = step
+    def _pass(self, step: int) -> None:
+        epoch, within = divmod(step, self._epoch_steps)
+        counts = {"step": (within + 1) * self._accumulate}
+        if within + 1 == self._epoch_steps:
+            counts["epoch"] = epoch + 1
+        for config in self._configs:
+            if config.interval in counts and counts[config.interval] % config.frequency == 0:
+                self._module.lr_scheduler_step(config.scheduler, None)
+
+    def _get_states(self) -> list[dict]:
+        # Lightning accepts any object with state_dict() as a scheduler, so its attributes may not be its state.
+        return copy.deepcopy([scheduler.state_dict() for scheduler in self._schedulers])
+
+    def _set_states(self, states: list[dict]) -> None:
+        for scheduler, state in zip(self._schedulers, copy.deepcopy(states)):
+            scheduler.load_state_dict(state)
 
 
 class SharedState:
     """The state that follows metrics, which cannot be computed again: that of callbacks and of ReduceLROnPlateau.
 
-    The leading process writes it to a file in the Trainer's `default_root_dir`, for processes that restart or take over.
+    The leading process writes it to a file in the Trainer's `default_root_dir`, for processes that restart or take
+    over.
     """
 
     def __init__(self, trainer: Any, schedules: Schedules, name: str) -> None:
@@ -93,8 +93,11 @@ class SharedState:
             os.replace(f"{self._path}.{os.getpid()}", self._path)
 
     def restore(self, step: int) -> tuple[int, bool]:
-        """Takes the state from the file. If its own is newer, the process takes only the checkpoints, which it has not written.
-        Returns the file's step, and whether an epoch ended then."""
+        """Takes the state from the file.
+
+        If its own is newer, the process takes only the checkpoints, which it has not written.
+        Returns the file's step, and whether an epoch ended then.
+        """
         state = self._read()
         if state is None or state["step"] > step:
             return -1, False

@@ -1,0 +1,173 @@
+"""Computes the description of a job from the arguments of `Optimizer`, without a server."""
+
+import dataclasses
+import inspect
+from typing import Any, Callable, Iterable, NamedTuple, Optional, Protocol, Sequence, Union, runtime_checkable
+
+import torch
+
+from .._tables.tables import Tables
+from ..errors import Invalid
+from ..model import Named, groups_of, is_sharded, own_name
+from ..schedule import table
+from ..session import Session
+from ..state import Given
+from .sharded import AnySite
+
+SESSION = inspect.signature(Session).parameters  # All other options are hyper-parameters of the rule.
+
+Store = Union[torch.nn.Module, torch.Tensor, Iterable[Union[torch.nn.Module, torch.Tensor]], None]
+Schedule = Callable[[torch.optim.Optimizer], object]
+
+
+class Kind(NamedTuple):
+    """The ways in which the loops of `Optimizer`, `ZerothOrder` and `DiLoCo` differ."""
+
+    takes_closures: bool = True  # whether the loop can compute a batch again
+    runs_backward: bool = True  # whether the pushed gradients come from backward()
+    checks_changes: bool = True  # whether only the servers change the parameters
+
+
+@runtime_checkable
+class InitialState(Protocol):
+    """The optimizer state with which a new job begins."""
+
+    @property
+    def updates(self) -> int:
+        """The number of updates that the state has seen."""
+
+    def gathered(self, site: AnySite) -> "InitialState":
+        """Returns a copy that has whole tensors in the first process of the site."""
+
+    def slots(self, shapes: dict[str, tuple]) -> Union[dict, list]:
+        """Returns the argument `slots` of `Session`."""
+
+
+class TensorRoles(NamedTuple):
+    """The tensors of a model by name, divided by what the job does with them."""
+
+    trained: Named
+    buffers: Named  # The job averages their values over the ranks.
+    frozen: Named  # parameters that need no gradient
+    kept: Named  # all tensors that stay in this process, including the frozen ones
+    stored: Named = {}  # the buffers that come from store=
+
+    def storing(self, stored: Named) -> "TensorRoles":
+        """Returns the roles after some tensors have become buffers of the job."""
+
+        def others(tensors: Named) -> Named:
+            return {name: t for name, t in tensors.items() if name not in stored}
+
+        buffers = {**self.buffers, **stored}
+        return TensorRoles(others(self.trained), buffers, others(self.frozen), others(self.kept), stored)
+
+
+@dataclasses.dataclass(frozen=True)
+class JobDescription:
+    """Everything that a process needs to create a job, or to compare itself with an existing one."""
+
+    model: torch.nn.Module
+    tensors: TensorRoles
+    tables: Tables
+    options: dict[str, Any]  # the keyword arguments of `Session`
+    param_groups: list[dict]  # the groups as torch sees them
+    rate_of: list[int]  # for each of these groups, the index of its learning rate in the job
+    state: Optional[InitialState]
+
+    @property
+    def recomputes(self) -> bool:
+        """Whether the job relies on a repeated unit giving the same gradient."""
+        return bool(self.options["settings"].get("recompute", self.options.get("recompute", True)))
+
+
+def describe_job(
+    model: torch.nn.Module,
+    tensors: TensorRoles,
+    options: dict[str, Any],
+    *,
+    rule: str,
+    param_groups: Iterable[dict] = (),
+    schedule: Optional[Schedule] = None,
+    state: Union[dict, InitialState, None] = None,
+    settings: Optional[dict] = None,
+    store: Store = None,
+) -> JobDescription:
+    """Returns the job for the keywords of `Optimizer`. `options` has the hyper-parameters and the other keywords."""
+    tensors = tensors.storing(stored_tensors(model, store))
+    tables = Tables(model)
+    hyper = {k: v for k, v in options.items() if k not in SESSION}
+    groups = [_with_list(group) for group in param_groups]
+    tables.warn_of_own_groups(groups)
+    groups, rivals = split_players(tensors.trained, groups, rule)
+    groups, job_groups, default_hyper, rate_of = groups_of(tensors.trained, groups, rule, hyper)
+
+    settings = dict(settings or {})
+    tables.add_to(settings, groups)
+    options = {**options, **default_hyper, "rule": rule, "settings": settings}
+    if rivals:
+        options["maximize"] = rivals
+
+    optimizer: dict[str, Any] = {"groups": job_groups} if job_groups else {}
+    if schedule is not None:
+        rates, optimizer["schedule"] = table(schedule, groups, hyper, _count_updates(options))
+        for lr, i in zip(rates, rate_of):
+            (job_groups[i - 1]["hyper"] if i else options)["lr"] = lr
+    if state is not None and not isinstance(state, InitialState):
+        state = Given(state, groups, model, {id(p): name for name, p in tensors.trained.items()})
+    if state is not None and state.updates:
+        optimizer["updates"] = state.updates
+    if optimizer:
+        settings["optimizer"] = {**optimizer, **settings.get("optimizer", {})}
+    return JobDescription(model, tensors, tables, options, groups, rate_of, state)
+
+
+def _with_list(group: dict) -> dict:
+    """Returns a parameter group whose `params` is a list. Torch also accepts one tensor or a generator."""
+    params = group["params"]
+    return {**group, "params": [params] if isinstance(params, torch.Tensor) else list(params)}
+
+
+def _count_updates(options: dict[str, Any]) -> int:
+    """Returns the length of the job's schedule. In an asynchronous job, each rank's gradient is an update."""
+    if options.get("steps") is None:
+        raise ValueError("schedule= is run through when the job is made: say how far, Optimizer(…, steps=…)")
+    if options["settings"].get("staleness", 0) >= 0:
+        return options["steps"]
+    return options["steps"] * (options.get("ranks") or options["default_ranks"])
+
+
+def stored_tensors(model: torch.nn.Module, store: Store) -> Named:
+    """Returns the tensors of the model that `store` names: a module, a tensor, or a list of them."""
+    names = {id(t): own_name(n) for n, t in (*model.named_parameters(), *model.named_buffers())}
+    out: Named = {}
+    for part in [store] if isinstance(store, (torch.nn.Module, torch.Tensor)) else store or ():
+        if not isinstance(part, (torch.nn.Module, torch.Tensor)):
+            raise Invalid(f"store= has a {type(part).__name__}: want modules or tensors of the model")
+        saved = part.state_dict(keep_vars=True).values() if isinstance(part, torch.nn.Module) else [part]
+        for t in saved:
+            if not isinstance(t, torch.Tensor) or not t.numel() or not (is_sharded(t) or torch.isfinite(t).all()):
+                continue
+            if id(t) not in names:
+                raise Invalid(
+                    "store= has a tensor that is not the model's: "
+                    "pass a module that has both, such as torch.nn.ModuleList([model, ema])"
+                )
+            out[names[id(t)]] = t
+    return out
+
+
+def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:
+    """Returns the groups without `maximize`, and the names of the parameters that had it.
+
+    The rule sgd maximizes by itself.
+    """
+    names = {id(p): n for n, p in named.items()}
+    kept = []
+    rivals = []
+    for g in groups:
+        if g.get("maximize") and g.get("rule", rule) != "sgd":
+            params = [p[1] if isinstance(p, tuple) else p for p in _with_list(g)["params"]]
+            rivals += [names[id(p)] for p in params if id(p) in names]
+            g = {**g, "params": params, "maximize": False}
+        kept.append(g)
+    return kept, rivals

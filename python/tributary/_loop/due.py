@@ -1,0 +1,96 @@
+"""The work that a job expects from this process next."""
+
+import dataclasses
+from typing import NamedTuple, Optional, SupportsFloat
+
+from ..errors import Done
+
+
+class Assignment(NamedTuple):
+    """The answer to a pull without its tensors, as all processes of a group receive it. `Due` describes the fields."""
+
+    step: int
+    phase: int
+    version: int
+    ranks: list[int]
+    gained: list[int]
+    lr: list[float]
+    needs: list[str]
+    leads: bool
+
+
+@dataclasses.dataclass
+class Due:
+    """The position of this process in its job. All parts of an optimizer share one instance.
+
+    A unit is the gradient of one rank in one phase of one step. A process computes the units of its ranks in turn.
+    """
+
+    # The latest assignment.
+    step: int = 0
+    phase: int = 0  # Rules such as SAM have more than one phase per step.
+    version: int = 0  # the number of updates that the parameters have seen
+    ranks: list[int] = dataclasses.field(default_factory=list)  # all ranks of this process
+    gained: list[int] = dataclasses.field(default_factory=list)  # the ranks whose previous step it did not compute
+    lr: list[float] = dataclasses.field(default_factory=list)  # the learning rate of each group of the job
+    needs: list[str] = dataclasses.field(default_factory=list)  # the kinds of derivatives that the rule will ask for
+    leads: bool = False
+
+    # The progress of the loop.
+    pulls: int = 0  # the number of assignments so far
+    left: list[int] = dataclasses.field(default_factory=list)  # the ranks that have yet to be pushed
+    turn: int = 0  # increases whenever another unit is due
+    begun: Optional[int] = None  # the last turn that `Loop.begin` has prepared
+    stop_at: Optional[int] = None  # the step at which the script has called stop()
+    end: Optional[Done] = None  # the reason why nothing is due any more
+
+    # The present unit.
+    examples: float = 1  # its weight, as far as that is known before step()
+    loss: Optional[SupportsFloat] = None  # the loss that the script has passed to record()
+    rehearses: bool = False  # whether step() drops it, so that only the loop's code after step() has an effect
+
+    @property
+    def rank(self) -> int:
+        """The rank of the present unit."""
+        return self.left[0]
+
+    @property
+    def ended(self) -> bool:
+        """Whether the job has made all its steps, or was stopped."""
+        return self.end is not None
+
+    @property
+    def steps_done(self) -> int:
+        """The number of steps before the present one, or of all steps once the job has ended."""
+        return self.version if self.ended else self.step
+
+    def check_running(self) -> None:
+        """Raises `Done` or `Stopped` if the job has ended."""
+        if self.end is not None:
+            raise type(self.end)(f"{self.end}; end the loop with it: if opt.ended: break")
+
+    def assign(self, work: Assignment) -> None:
+        """Takes a new assignment. The turn goes on if the assignment has exactly the ranks that were left."""
+        if not self.pulls or (work.step, work.ranks) != (self.step, self.left):
+            self.turn += 1
+        self.pulls += 1
+        self.step, self.phase, self.version, self.ranks, self.gained, self.lr, self.needs, self.leads = work
+        self.left = list(work.ranks)
+
+    def next_rank(self) -> None:
+        """Ends the present unit after its push."""
+        self.left.pop(0)
+        self.examples = 1
+        self.turn += 1
+
+    def repeat(self) -> None:
+        """Makes the present unit due again after a rehearsal."""
+        self.rehearses = False
+        self.loss = None
+        self.examples = 1
+        self.turn += 1
+
+    def assume_next_step(self) -> None:
+        """Moves to the next step with the same ranks, before the job has assigned it."""
+        self.step += 1
+        self.left = list(self.ranks)

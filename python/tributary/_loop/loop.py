@@ -1,0 +1,322 @@
+"""Takes a training loop through the units of its job: pull, begin, push."""
+
+import sys
+from typing import Callable, Optional, SupportsFloat
+
+import torch
+
+from .._base.arguments import launcher_workers, plain
+from .._launch.leading import keep_lead
+from ..errors import Done, Invalid
+from ..seeds import Draws, generators, seed_all, seed_of
+from .changes import Changes
+from .closures import FullPass
+from .description import JobDescription
+from .due import Assignment
+from .ending import finish
+from .member import Member
+from .notes import Notes
+from .overlap import Overlap
+from .rates import Rates
+from .sharded import refuse_later_sharding
+from .siblings import siblings
+from .tensors import ModelTensors
+
+
+class Loop:
+    """Owns the parts of an `Optimizer`, and calls them in the order that a unit needs.
+
+    Loaders and the adapters of frameworks drive a job through this class. No part refers back to it, and none has a
+    strong reference to the optimizer: a script that drops its optimizer must give up its ranks at once.
+
+    Attributes:
+        follows: Whether the loop computes the unit that is due, or the job does not rely on that.
+        asks: Whether the loop has read `Optimizer.unit`.
+        loads: Whether the loop takes its batches from a loader of this package, and so ends with the job.
+        full_pass: The gradient over all examples of the rank, while a loader yields them.
+    """
+
+    def __init__(self, member: Member, description: JobDescription, notes: Notes, rates: Rates) -> None:
+        self.member = member
+        self.due = member.due
+        self.notes = notes
+        self.rates = rates
+        self.tables = description.tables
+        self.tensors = ModelTensors(member, description.model, description.tensors)
+        self.changes = Changes(member, self.tensors)
+        self.overlap = Overlap(member, self.tensors, notes, rates)
+        self.generators = generators({p.device for p in (*self.tensors.parameters, *self.tables.anchors)})
+        self.draws = Draws(self.generators[-1])
+        if not description.recomputes:
+            self.draws.seeded()
+        self.follows = not description.recomputes
+        self.asks = False
+        self.loads = False
+        self.full_pass: Optional[FullPass] = None
+        self._seeds_taken = 0  # by seed_next() in the present unit
+        self._given_updates = description.state.updates if description.state else 0
+
+    # Before the forward pass.
+
+    def pull(self) -> None:
+        """Waits for the next assignment or for the job's end, and puts the job's values into the model."""
+        try:
+            work = self.member.next_work()
+        except Done as end:
+            self._end(end)
+            return
+        if not self.due.pulls and work.step == 0 and not work.phase and 0 in work.ranks:
+            self._compare_start()
+        if work.version != self.tensors.installed:
+            self.tensors.install(self.member.work_values, stored=True)
+            # The parameters of a later phase are only for the closure.
+            self.tensors.installed = None if work.phase else work.version
+        elif self.tensors.buffer_indexes:
+            self.tensors.reset_buffers()
+        self.expect(work)
+
+    def expect(self, work: Assignment) -> None:
+        """Makes an assignment the one that is due, without changing the model."""
+        if work.step != self.due.step:
+            self.changes.new_step()
+        self.due.assign(work)
+        self.notes.expire(work.gained)
+        siblings.pulled(work.step, work.gained)
+        self.rates.show()
+
+    def _end(self, end: Done) -> None:
+        member = self.member
+        self.tensors.install(lambda: member.own_session.final(), stored=True)
+        self.due.version, self.due.leads = member.ask(lambda session: (session.version, session._leads))
+        self.due.end = end
+        if member.leads and member.session is not None:
+            keep_lead(member.job, member.connection)
+
+    @torch.no_grad()
+    def _compare_start(self) -> None:
+        """Warns if an earlier script made the job with other values, and took no step.
+
+        Only the process with rank 0 checks this. The others may differ just because they have no common seed.
+        """
+        member = self.member
+        if member.ask(lambda session: session.made):
+            return
+        same = self.tensors.match_work()
+        if member.session is None:
+            return
+        alone = launcher_workers(member.site.size) == 1  # Otherwise another process may just have made the job.
+        if (not same and alone) or self._given_updates not in (0, member.session.before):
+            member.warn(
+                "job %r was made before, and starts from its own %s, not from those given here: to train from these, "
+                "choose another job name, or call tributary.delete(job) first%s",
+                member.job,
+                "optimizer state and parameters" if same else "parameters",
+                ", and give every worker the same seed or weights" if member.session._waits_for_others else "",
+            )
+
+    def begin(self, late: bool = False) -> None:
+        """Prepares the model for the unit that is due. Further calls in the same unit do nothing.
+
+        `late` says that the gradients exist already, as in a loop that never asks what is due.
+        """
+        if self.due.begun == self.due.turn:
+            return
+        member = self.member
+        if not member.pushed:
+            refuse_later_sharding(self.tensors.model, member.site)
+        self.due.begun = self.due.turn
+        self._seeds_taken = 0
+        self.draws.begin()
+        if not late:  # A validation within the same autocast block has left copies that pass no gradient.
+            torch.clear_autocast_cache()
+        # A group checks in push(), which its processes reach together. DiLoCo has changed the parameters by then.
+        if member.site.size == 1 or not member.kind.checks_changes:
+            self.changes.undo_load(late)
+        if member.site.size == 1:
+            self.notes.compare_workers()
+        if not late and member.kind.checks_changes:
+            self.changes.begin()
+
+    def seed(self, seed: int, k: int, purpose: str = "unit") -> None:
+        """Seeds all generators for batch k of the unit, from the rank, the step and the process's place in its group."""
+        seed_all(seed_of(purpose, seed, self.due.rank, self.due.step, k, self.member.site.me), self.generators)
+        self.draws.seeded()
+
+    def seed_next(self, seed: int) -> None:
+        """Seeds all generators for the unit's next batch."""
+        self.seed(seed, self._seeds_taken)
+        self._seeds_taken += 1
+
+    # After the backward pass.
+
+    def gradients(self) -> list[torch.Tensor]:
+        """Returns the gradients of the parameters and of the tables' rows."""
+        return [p.grad for p in (*self.tensors.parameters, *self.tables.anchors) if p.grad is not None]
+
+    def warn_of_habits(self) -> None:
+        """Warns of things that the loop does which work with a torch optimizer, but not in a job."""
+        warn = self.member.warn
+        job = self.member.job
+        if self.tensors.evaluated and not self.tensors.match_work():
+            warn(
+                "job %r: step() after opt.eval() pushes a gradient at the evaluated weights, "
+                "not at the trained ones: call opt.train() before the forward pass",
+                job,
+            )
+        thawed = [n for n, p in self.tensors.frozen.items() if p.grad is not None]
+        if thawed:
+            warn(
+                "job %r: %s was frozen when the job was joined, and is not trained: "
+                "make another job for what comes after",
+                job,
+                thawed[0],
+            )
+        if not self.follows:
+            warn(
+                "job %r: this loop follows neither opt.loader nor opt.unit: "
+                "make the job with recompute=False, or who takes over its ranks computes other gradients",
+                job,
+            )
+        if self.rates.overwritten():
+            warn(
+                "job %r: the learning rate is the servers'; a scheduler of torch changes nothing: "
+                "make the job with Optimizer(…, schedule=lambda optimizer: …), which returns it",
+                job,
+            )
+        if self.draws.unseeded():
+            warn(
+                "job %r: this loop draws random numbers that depend on the process: "
+                "call opt.seed_unit() first, or who takes over its ranks computes other gradients",
+                job,
+            )
+
+    def push(
+        self,
+        write: Callable[[int], Optional[list[int]]],
+        loss: Optional[SupportsFloat],
+        examples: float,
+        null: bool,
+        wait: bool,
+    ) -> None:
+        """Pushes the unit that is due, and moves on to the next one.
+
+        Args:
+            write: Copies a rank's gradient to the worker, and returns the indexes of the unused tensors.
+            loss: The loss for the job's metrics.
+            examples: The weight of the unit.
+            null: Whether the step goes on without a gradient of this rank.
+            wait: Whether to pull after the last rank of this process.
+        """
+        self.overlap.check(examples, null)
+        stops, nulls = zip(*self.member.site.all((self.due.stop_at, bool(null))))
+        stop_at = next((step for step in stops if step is not None and step <= self.due.step), None)
+        if stop_at is None:
+            accepted = self._send(write, loss, examples, nulls[0], wait)
+        else:
+            self.due.stop_at = stop_at
+            self.member.ask(lambda session: finish(session, stop_at))
+            accepted = False
+        siblings.pushed(self)
+        self.member.pushed = True
+        self.overlap.reset()
+        self.due.next_rank()
+        if not accepted or not self.due.left:
+            if wait:
+                self.pull()
+        elif self.tensors.buffer_indexes:
+            self.tensors.reset_buffers()
+        siblings.note()
+
+    def _send(
+        self,
+        write: Callable[[int], Optional[list[int]]],
+        loss: Optional[SupportsFloat],
+        examples: float,
+        null: bool,
+        wait: bool,
+    ) -> bool:
+        """Sends the push, and reports whether the rank still belonged to this worker."""
+        if self.member.site.size > 1:  # A single process has checked this in begin().
+            self.notes.compare_workers()
+            if self.member.kind.checks_changes:
+                self.changes.undo_load(late=True)
+        self.changes.check()
+        unused = None if null else write(self.due.rank)
+        return self.member.ask(
+            lambda session: session.push(
+                self.due.rank,
+                loss=0.0 if null or loss is None else float(plain(loss)),
+                examples=examples,
+                null=null,
+                state=self.notes.pack(),
+                pull=wait and len(self.due.left) == 1,
+                unused=unused,
+                rates=self.rates.for_push,
+                embeddings=self.tables.take(),
+            )
+        )
+
+    def drop_unit(self) -> None:
+        """Forgets the gradients of a rehearsed unit, and makes it due again."""
+        self.tensors.take_unused()
+        self.tables.take()
+        self.overlap.reset()
+        self.tensors.reset_buffers()
+        self.changes.new_step()
+        self.due.repeat()
+
+    # The end.
+
+    def stop(self) -> None:
+        """Finishes the job at its present step. A group does that in its next push."""
+        if self.overlap.copied:
+            raise Invalid(f"job {self.member.job!r} has sent a part of this step's gradient: call stop() after step()")
+        self.overlap.close()
+        self.due.stop_at = self.due.step
+        if self.member.site.size == 1:
+            with self.tensors.keeping_buffers():
+                finish(self.member.own_session, self.due.stop_at)
+                self.pull()
+
+    def leave(self, closing: bool = False) -> None:
+        """Completes a pending stop(), or warns a script that leaves its loop while the job goes on."""
+        member = self.member
+        due = self.due
+        if self.tensors.parameters:
+            self.tables.leave(due)
+        if due.ended or member.closed:
+            return
+        if due.stop_at is not None and member.session is not None:
+            step = due.stop_at
+            due.stop_at = None
+            member.pushed = False
+            finish(member.session, step)
+        failed = sys.exc_info()[0] is not None or hasattr(sys, "last_type")
+        if not member.pushed or failed:
+            return
+        if not self.loads:
+            member.warn(
+                "job %r has made %d of %d steps, and this loop ends: start the script again to go on; "
+                "a loop lasts as long as the job with: while not opt.ended",
+                member.job,
+                due.step,
+                member.steps,
+            )
+        elif not closing and member.kind.checks_changes:
+            member.warn(
+                "job %r: this process left the loop at step %d of %d, and other processes or the next run train on: "
+                "to end the job early, call opt.stop() before break",
+                member.job,
+                due.step,
+                member.steps,
+            )
+
+    def close(self) -> None:
+        """Leaves the job, and removes all hooks from the model."""
+        self.leave(closing=True)
+        self.member.pushed = False
+        self.member.closed = True
+        self.tensors.close()
+        self.overlap.close()
+        if self.member.session is not None:
+            self.member.session.close()

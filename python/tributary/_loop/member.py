@@ -1,0 +1,116 @@
+"""The membership of a process, or of a process group, in a job."""
+
+from typing import Callable, Optional, TypeVar
+
+from .._base.once import WarnOnce
+from .._launch.job_queries import connection_of
+from ..model import Named, first_value, own_name
+from ..session import Session, Views
+from ..worker import Worker
+from .description import InitialState, JobDescription, Kind
+from .due import Assignment, Due
+from .sharded import AnySite, wholes
+
+T = TypeVar("T")
+
+
+class Member:
+    """Joins a job, and holds the session and the facts that the job has reported about itself.
+
+    Only the first process of a site has a session. The others learn its answers through `ask`, so all processes of a
+    group must call the constructor, `ask` and `next_work` together.
+    """
+
+    def __init__(
+        self, job: str, description: JobDescription, kind: Kind, site: AnySite, due: Due, warn: WarnOnce
+    ) -> None:
+        self.job = job
+        self.kind = kind
+        self.site = site
+        self.due = due
+        self.warn = warn
+        self.connection = connection_of(description.options)
+        self.session: Optional[Session] = None
+        self.submission = ""  # tells the job from others of its name; only the first process knows it
+        self.pushed = False  # whether this process has pushed a gradient
+        self.closed = False
+
+        trained = description.tensors.trained
+        if kind.runs_backward:  # As in DDP, the last parameter comes first, because its gradient is ready first.
+            trained = dict(reversed(trained.items()))
+        initial = wholes(site, {**trained, **description.tensors.buffers})
+        state = description.state.gathered(site) if description.state else None
+        facts = site.first(lambda: self._open(description, initial, state))
+        self.names: list[str] = facts["names"]  # of the job's tensors, in the order of its layout
+        self.ranks: int = facts["ranks"]
+        self.steps: int = facts["steps"]
+        self.rule: str = facts["rule"]
+        self.phases: int = facts["phases"]
+        self.needs_closure: bool = facts["derives"] or self.phases > 1
+
+    def _open(self, description: JobDescription, initial: Named, state: Optional[InitialState]) -> dict:
+        buffers = description.tensors.buffers
+        # Buffers are cloned, because torch cannot resize a tensor that numpy has seen.
+        values = {name: first_value(t.clone() if name in buffers else t) for name, t in initial.items()}
+        self.session = session = Session(
+            self.job,
+            values,
+            buffers=buffers,
+            slots=state.slots({name: x.shape for name, x in values.items()}) if state else None,
+            _open={
+                "frozen": len(description.tensors.kept),
+                "closures": self.kind.takes_closures and not self.site.sharded,
+                **description.tables.initial_rows(),
+            },
+            _group_size=self.site.size,
+            **description.options,
+        )
+        self.submission = session._submission
+        return {
+            "names": [own_name(name) for name, _ in session._tensors],
+            "ranks": session.ranks,
+            "steps": session.steps,
+            "rule": session.rule,
+            "phases": session.phases,
+            "derives": session._derives,
+        }
+
+    @property
+    def own_session(self) -> Session:
+        """The session, for code that runs only in the first process of a site."""
+        assert self.session is not None
+        return self.session
+
+    @property
+    def worker(self) -> Worker:
+        """The Go process behind `own_session`."""
+        return self.own_session._worker
+
+    @property
+    def leads(self) -> bool:
+        """Whether this process should validate, log and save; see `Optimizer.leads`."""
+        if self.site.sharded:
+            return self.due.leads
+        return self.session is not None and self.session._leads
+
+    def ask(self, request: Callable[[Session], T]) -> T:
+        """Makes a request in the first process, and returns its result in all. The result must have a form in JSON."""
+        return self.site.first(lambda: request(self.own_session))
+
+    def next_work(self) -> Assignment:
+        """Waits for the next assignment. Raises `Done` when the job has ended."""
+        return Assignment(*self.ask(self._pull))
+
+    def _pull(self, session: Session) -> Assignment:
+        self._work = work = session.pull()
+        return Assignment(
+            work.step, work.phase, work.version, work.ranks, work.gained, work.lr, work._needs, work._leads
+        )
+
+    def work_values(self) -> Views:
+        """Returns the parameters and buffers that came with the latest assignment, in the first process."""
+        return self._work._arrays()
+
+    def region(self, number: int) -> Views:
+        """Returns the arrays in a region of the shared memory that the worker has named, in the first process."""
+        return self.own_session._views(number)

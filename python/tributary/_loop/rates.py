@@ -1,0 +1,58 @@
+"""The learning rates of an optimizer whose job has its own schedule."""
+
+import weakref
+from typing import Callable, Optional, Protocol
+
+import torch
+
+from .member import Member
+
+
+class EpochClock(Protocol):
+    """What a scheduler needs to know about a loop over `Optimizer.epochs`."""
+
+    ends: int  # how often the loop has completed the body of an epoch
+
+    def epoch_of(self, step: int) -> int:
+        """Returns the epoch that a step belongs to."""
+
+
+class Rates:
+    """Shows the job's learning rates in `param_groups`. The subclass of `wrap` sends the loop's rates instead.
+
+    Attributes:
+        for_push: The rates that the next push carries in place of the job's, or None.
+        epochs: Returns the loop's epochs while it iterates over them. The reference is weak.
+        finds_schedulers: Whether the loop's schedulers have yet to be found. An adapter that moves them clears it.
+    """
+
+    def __init__(self, optimizer: torch.optim.Optimizer, member: Member, rate_of: list[int]) -> None:
+        """`rate_of` has the index of the job's learning rate for each of the optimizer's groups."""
+        self._optimizer: torch.optim.Optimizer = weakref.proxy(optimizer)
+        self._member = member
+        self._rate_of = rate_of
+        self._shown: list[float] = []
+        self.for_push: Optional[list[float]] = None
+        self.epochs: Callable[[], Optional[EpochClock]] = lambda: None
+        self.finds_schedulers = True
+
+    @property
+    def _groups(self) -> list[dict]:
+        return self._optimizer.param_groups
+
+    def show(self) -> None:
+        """Puts the rates of the step that is due into `param_groups`."""
+        self._shown = [self._member.due.lr[i] for i in self._rate_of]
+        for group, lr in zip(self._groups, self._shown):
+            group["lr"] = lr
+
+    def overwritten(self) -> bool:
+        """Reports whether the loop has put rates into `param_groups` that the job will not use."""
+        return [group["lr"] for group in self._groups] != self._shown
+
+    def fix(self) -> None:
+        """Decides `for_push`. It stays None for a job with its own schedule."""
+
+    def of_loop(self) -> Optional[list[float]]:
+        """Returns the rates that the loop has set, or None if the job has its own."""
+        return None

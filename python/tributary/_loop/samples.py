@@ -1,0 +1,93 @@
+"""Notices changes of tensors cheaply, by comparing a few of their values."""
+
+import torch
+
+from ..model import Named, local, real
+
+SAMPLES = 64  # values of each tensor that are compared in every step
+
+
+class Samples:
+    """A few values of each of some tensors. They also show writes through `.data`, which torch does not count."""
+
+    def __init__(self, tensors: Named) -> None:
+        self.tensors = {name: t for name, t in tensors.items() if can_sample(t)}
+        self._addresses: list[int] = []
+        # The views are grouped by device and type, so that one call copies a whole group.
+        self._views: dict[tuple, dict[str, torch.Tensor]] = {}
+        self.remember()
+
+    def _take(self) -> list[torch.Tensor]:
+        addresses = [local(t).data_ptr() for t in self.tensors.values()]
+        if addresses != self._addresses:
+            self._addresses = addresses
+            self._views = {}
+            for name, t in self.tensors.items():
+                self._views.setdefault((t.device, t.dtype), {})[name] = sample(t)
+        return [torch.cat(list(views.values())) for views in self._views.values()]
+
+    def remember(self) -> None:
+        """Makes the present values those that `changed` compares with."""
+        self._values = self._take()
+        self._layout = self._views
+
+    def changed(self, exact: bool) -> list[str]:
+        """Returns the names of the tensors that have other values now. Unless `exact`, rounding errors do not count."""
+        now = self._take()
+        if len(now) == len(self._values) and all(
+            a.dtype == b.dtype and a.device == b.device and torch.equal(a, b) for a, b in zip(now, self._values)
+        ):
+            return []
+        before = {
+            name: x
+            for views, values in zip(self._layout.values(), self._values)
+            for name, x in zip(views, values.split([len(v) for v in views.values()]))
+        }
+        return [
+            name
+            for views in self._views.values()
+            for name, x in views.items()
+            if name in before and differs(x, before[name], exact)
+        ]
+
+
+def sample(t: torch.Tensor) -> torch.Tensor:
+    """Returns a view of some values from all over the tensor, or over this process's shard."""
+    t = real(local(t).detach())
+    t = t.permute(sorted(range(t.dim()), key=t.stride, reverse=True))
+    while not t.is_contiguous() and t.dim() > 1:
+        t = t[0]
+    return (t if t.dim() == 1 else t.view(-1))[:: t.numel() // SAMPLES | 1]
+
+
+def can_sample(t: torch.Tensor) -> bool:
+    """Reports whether `sample` and `differs` work on this kind of tensor."""
+    t = local(t)
+    plain = (
+        type(t) in (torch.Tensor, torch.nn.Parameter)
+        and t.layout == torch.strided
+        and not t.is_quantized
+        and not t.is_meta
+    )
+    return plain and (t.element_size() > 1 or not t.is_floating_point())  # torch cannot compare float8
+
+
+def differs(now: torch.Tensor, before: torch.Tensor, exact: bool) -> bool:
+    """Reports whether values have changed. Unless `exact` is set, rounding errors do not count."""
+    if now.shape != before.shape:
+        return True
+    before = before.to(now.device, now.dtype)
+    if torch.equal(now, before):
+        return False
+    if not now.is_floating_point():
+        return True
+    if exact:
+        return not torch.allclose(now.double(), before.double(), 0, 0, equal_nan=True)
+    rounding = min(0.01, 64 * max(torch.finfo(now.dtype).eps, torch.finfo(torch.float32).eps))
+    return bool((now - before).abs().max() > rounding * before.abs().max())
+
+
+def near(a: torch.Tensor, b: torch.Tensor) -> bool:
+    """Whether parameters are the same but for rounding, as after a step there and back."""
+    b = b.to(a.device, a.dtype)
+    return bool(torch.norm(a - b) <= 0.01 * torch.norm(b))

@@ -1,0 +1,330 @@
+"""The parameters and buffers that a model shares with its job."""
+
+import contextlib
+import dataclasses
+from typing import Any, Callable, Iterator, Optional, Sequence
+
+import torch
+
+from .._tables.tables import job_modules
+from ..errors import Invalid
+from ..model import is_sharded, local, own_name, real, set_value
+from ..session import Views
+from .description import TensorRoles
+from .member import Member
+from .samples import Samples, can_sample, near
+from .sharded import compare, put
+from .transfer import Transfer, dense
+from .unused import UnusedTensors
+
+
+@dataclasses.dataclass
+class Round:
+    """A round of DiLoCo, during which an inner optimizer changes the parameters."""
+
+    start: list[torch.Tensor]  # the job's parameters when the round began
+    done: int = 0  # the inner steps so far
+    ahead: bool = False  # whether the round began before the job's parameters had arrived
+
+
+@dataclasses.dataclass
+class _Slot:
+    """The place where a module keeps a buffer, and the tensor that was last seen there."""
+
+    buffers: dict[str, Optional[torch.Tensor]]
+    key: str
+    known: Optional[torch.Tensor]
+
+
+class ModelTensors:
+    """Puts the job's values into the model, and takes gradients and buffers out of it.
+
+    All processes of a group must call the methods that copy or compare values together.
+
+    Attributes:
+        all: The job's tensors in the order of its layout. Indexes refer to this list.
+        trained: For each of them, whether it is a parameter and not a buffer.
+        stored: The indexes of the tensors of `store=`.
+        installed: The version of the parameters that the model has, or None if it has other values.
+        evaluated: Whether the model has the values that `Optimizer.eval` put there.
+        round: The present round, if DiLoCo trains the model.
+        trained_samples: Some values of the parameters, as this class wrote them last.
+        local_samples: Some values of the tensors that the job does not have.
+    """
+
+    def __init__(self, member: Member, model: torch.nn.Module, roles: TensorRoles) -> None:
+        self._member = member
+        self._site = member.site
+        self.model = model
+        self.frozen = roles.frozen
+        self.all = [roles.trained[n] if n in roles.trained else roles.buffers[n] for n in member.names]
+        self.trained = [n in roles.trained for n in member.names]
+        self.named_parameters = {n: roles.trained[n] for n in member.names if n in roles.trained}
+        self.parameters = list(self.named_parameters.values())
+        self.buffer_indexes = {n: i for i, n in enumerate(member.names) if not self.trained[i]}
+        self.stored = {self.buffer_indexes[n] for n in roles.stored}
+        self.installed: Optional[int] = None
+        self.evaluated = False
+        self.round: Optional[Round] = None
+
+        self._unused = UnusedTensors(self.all)
+        self._transfer = Transfer(member, self.parameters)
+        self._slots = _buffer_slots(model)
+        self._shapes = {n: tuple(real(self.all[i]).shape) for n, i in self.buffer_indexes.items()}
+        self._parameter_versions: list[int] = []
+        self._buffer_versions: list[int] = []
+
+        own = {n: s.known for n, s in self._slots.items() if n not in self.buffer_indexes and s.known is not None}
+        own.update({n: t for n, t in roles.kept.items() if isinstance(t, torch.nn.Parameter)})
+        self.local_samples = Samples(own if member.kind.runs_backward else {})
+        self.trained_samples = Samples(self.named_parameters if member.kind.checks_changes else {})
+
+    @property
+    def buffers(self) -> list[torch.Tensor]:
+        """The job's tensors that are not trained."""
+        return [self.all[i] for i in self.buffer_indexes.values()]
+
+    def close(self) -> None:
+        """Removes the hooks, and frees the samples, which keep the memory of replaced tensors alive."""
+        self.installed = None
+        self.trained_samples = Samples({})
+        self.local_samples = Samples({})
+        self._unused.close()
+        self._transfer.close()
+
+    # From the job to the model.
+
+    @torch.no_grad()
+    def install(self, fetch: Callable[[], Views], stored: bool = False) -> None:
+        """Puts the values that fetch() returns in the first process into the model.
+
+        The tensors of `store=` are ahead of the job's between two pushes, so they are replaced only if `stored` is set.
+        """
+        fetched: list[Views] = []
+        self._site.first(lambda: fetched.append(fetch()))
+        self.find_buffers()
+        chosen = [i for i in range(len(self.all)) if stored or i not in self.stored]
+        self._transfer.read(fetched[0] if fetched else None, self.all, chosen)
+        self._remember()
+        self.evaluated = False
+
+    @torch.no_grad()
+    def reset_buffers(self) -> None:
+        """Gives the next rank the buffers that this one began with."""
+        self.find_buffers()
+        views = self._member.work_values() if self._member.session else None
+        self._transfer.read(views, self.all, list(self.buffer_indexes.values()))
+        self._buffer_versions = _versions(self.buffers)
+
+    def restore(self) -> None:
+        """Undoes what the loop has written to the model of a single process."""
+        for p, x in zip(self.parameters, self._expected_parameters() or ()):
+            real(local(p)).copy_(local(x))
+        torch.clear_autocast_cache()
+        self.reset_buffers()
+        self._remember()
+
+    def read_vector(self, region: int) -> list[torch.Tensor]:
+        """Returns a tensor like each parameter, with the values in a region of the shared memory."""
+        vector = [torch.zeros_like(p) for p in self.parameters]
+        if self._member.session is not None:
+            for v, x in zip(vector, self._parameters_in(self._member.region(region))):
+                set_value(v, x)
+        self._site.share([real(v) for v in vector])
+        return vector
+
+    @contextlib.contextmanager
+    def moved(self, fetch: Callable[[], Views]) -> Iterator[None]:
+        """Gives the model other values within the block, and undoes what the block does to buffers."""
+        self.find_buffers()
+        saved = [t.detach().clone() for t in self.all]
+        evaluated = self.evaluated
+        try:
+            self.install(fetch)
+            yield
+        finally:
+            self.find_buffers()
+            for t, x in zip(self.all, saved):
+                t.copy_(x)
+            torch.clear_autocast_cache()
+            self._remember()
+            self.evaluated = evaluated
+
+    @contextlib.contextmanager
+    def shadow(self) -> Iterator[None]:
+        """Gives the model the values of the job's shadow within the block."""
+        self.find_buffers()
+        # A backward pass may be pending. Autograd counts neither writes to .data nor writes to shards.
+        data = [t if is_sharded(t) else t.data for t in self.all]
+        saved = [local(t).clone() for t in data]
+        values: list[torch.Tensor] = []
+
+        def fetch() -> int:
+            values.extend(map(torch.from_numpy, self._member.own_session.shadow().values()))
+            return len(values)
+
+        found = self._site.first(fetch)
+        try:
+            with torch.no_grad():
+                put(self._site, data[:found], values)
+                yield
+        finally:
+            self._site.reshard()
+            for t, x in zip(data, saved):
+                local(t).copy_(x)
+            torch.clear_autocast_cache()
+
+    @contextlib.contextmanager
+    def keeping_buffers(self) -> Iterator[None]:
+        """Keeps what the loop has written to buffers since the last step, unless the job advances within the block."""
+        self.find_buffers()
+        version = self._member.due.version
+        saved = [t.detach().clone() for t in self.buffers]
+        yield
+        if self._member.due.version == version:
+            for t, x in zip(self.buffers, saved):
+                t.detach().copy_(x)
+
+    # From the model to the job.
+
+    def take_unused(self) -> list[int]:
+        """Returns the indexes of the parameters for which the unit that is ending has no gradient."""
+        return self._unused.take(self.trained)
+
+    @torch.no_grad()
+    def write_gradients(self, rank: int, start: int) -> list[int]:
+        """Copies gradients and buffers from index `start` on to the worker, and returns the unused indexes."""
+        unused = self.take_unused()
+        if self._site.sharded:
+            missing = set.intersection(*map(set, self._site.all(unused)))
+            unused = sorted(missing)
+        else:
+            missing = {i for i in unused if self.all[i].grad is None}
+        session = self._member.session
+        values = (None if i in missing else self._outgoing(i) for i in range(start, len(self.all)))
+        self._transfer.write(session.gradient(rank) if session else None, values, start)
+        return unused
+
+    def _outgoing(self, i: int) -> torch.Tensor:
+        t = self.all[i]
+        if not self.trained[i]:
+            return t
+        return torch.zeros_like(t) if t.grad is None else t.grad  # Another process may have a shard of the gradient.
+
+    def write_gradient(self, rank: int, i: int, grad: torch.Tensor) -> None:
+        """Copies one finished gradient to the worker during the backward pass of a single process."""
+        self.written_gradient(rank, i).copy_(dense(grad))
+
+    def written_gradient(self, rank: int, i: int) -> torch.Tensor:
+        """Returns the worker's copy of one gradient."""
+        return self._transfer.as_tensors(self._member.own_session.gradient(rank), read_only=False)[i]
+
+    def write_derivative(self, region: int, gradients: Sequence[Optional[torch.Tensor]]) -> None:
+        """Copies a derivative by each parameter, and the values of the buffers, to a region of the shared memory."""
+        self.find_buffers()
+        if self._member.session is not None:
+            remaining = iter(gradients)
+            values = (next(remaining) if trained else t for t, trained in zip(self.all, self.trained))
+            self._transfer.write(self._member.region(region), values)
+
+    # Comparisons with the job's values.
+
+    def _remember(self) -> None:
+        """Records the state in which this class has left the model, so that the loop's own writes show."""
+        self._parameter_versions = _versions(self.parameters)
+        self._buffer_versions = _versions(self.buffers)
+        self.trained_samples.remember()
+
+    def parameters_written(self) -> list[bool]:
+        """Returns for each parameter whether torch has counted a write to it since it got the job's values."""
+        return [now != before for now, before in zip(_versions(self.parameters), self._parameter_versions)]
+
+    def buffers_written(self) -> bool:
+        """Reports whether torch has counted a write to a buffer since it got the job's values."""
+        return _versions(self.buffers) != self._buffer_versions
+
+    def compare(self, test: Callable[[torch.Tensor, torch.Tensor], Any]) -> list[list]:
+        """Calls test() with each parameter and the value that it should have, and returns the results of all processes.
+
+        The list is empty if these values are unknown.
+        """
+        expected = self._expected_parameters()
+        return compare(self._site, self.parameters, expected, test) if self._site.any(bool(expected)) else []
+
+    def match_work(self) -> bool:
+        """Reports whether the model has the parameters at which gradients are due."""
+        return all(map(all, compare(self._site, self.parameters, self._work_parameters(), near)))
+
+    def _expected_parameters(self) -> Optional[list[torch.Tensor]]:
+        if self.round is not None:
+            return None if self.round.done or self.round.ahead else [real(x) for x in self.round.start]
+        return None if self.installed is None or self._member.due.phase else self._work_parameters()
+
+    def _work_parameters(self) -> Optional[list[torch.Tensor]]:
+        return self._parameters_in(self._member.work_values()) if self._member.session else None
+
+    def _parameters_in(self, views: Views) -> list[torch.Tensor]:
+        return [x for x, trained in zip(self._transfer.as_tensors(views), self.trained) if trained]
+
+    # Buffers that the model replaces.
+
+    def is_buffer(self, name: str) -> bool:
+        """Reports whether the model's state_dict has a buffer of this name, which the job may lack."""
+        return name in self._slots
+
+    def find_buffers(self) -> None:
+        """Follows the buffers to which the model has assigned new tensors."""
+        for name, slot in self._slots.items():
+            now = slot.buffers[slot.key] if slot.key in slot.buffers else None  # TorchScript's mapping has no get().
+            if now is not slot.known:
+                self._adopt(name, slot, now)
+        for name, i in self.buffer_indexes.items():
+            here = tuple(real(self.all[i]).shape)
+            there = self._shapes[name]
+            if here != there:
+                raise Invalid(
+                    f"job {self._member.job!r}: the buffer {name} has changed its shape from {there} to {here}: "
+                    "run one forward pass before you make the optimizer, "
+                    "and start over with tributary run --fresh or tributary.delete(job)"
+                )
+
+    def _adopt(self, name: str, slot: _Slot, now: Optional[torch.Tensor]) -> None:
+        slot.known = now
+        i = self.buffer_indexes.get(name)
+        if i is None and name in self.local_samples.tensors and now is not None and can_sample(now):
+            self.local_samples.tensors[name] = now
+        elif i is None or now is None or now.shape != self.all[i].shape:
+            self.warn_of_buffer(name)
+        else:  # The new tensor is copied, because it may have a graph or share its memory with the data.
+            self.all[i] = slot.buffers[slot.key] = slot.known = now.detach().clone()
+            self._buffer_versions = []
+
+    def warn_of_buffer(self, name: str) -> None:
+        """Warns that the loop changes a buffer in a way that the job cannot store."""
+        if self._member.kind.runs_backward:
+            self._member.warn(
+                "job %r does not store what the loop writes to the buffer %s, so a restart resets it: "
+                "give the buffer its shape and finite values before you make the optimizer, "
+                "as one forward pass may do, or register it with persistent=False",
+                self._member.job,
+                name,
+            )
+
+
+def _versions(tensors: Sequence[torch.Tensor]) -> list[int]:
+    """Returns torch's count of the writes to each tensor."""
+    return [t._version for t in tensors]
+
+
+def _buffer_slots(model: torch.nn.Module) -> dict[str, _Slot]:
+    """Returns the slots of the buffers in the model's state_dict, by name."""
+    tables = {id(m) for table in job_modules(model).values() for m in table.modules()}
+    slots = {}
+    seen = set()
+    for prefix, module in model.named_modules():
+        buffers = {} if id(module) in tables else module._buffers
+        for key, t in buffers.items():
+            if key not in module._non_persistent_buffers_set and (t is None or id(t) not in seen):
+                seen.add(id(t))
+                slots[own_name(f"{prefix}.{key}" if prefix else key)] = _Slot(buffers, key, t)
+    return slots

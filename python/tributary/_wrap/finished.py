@@ -1,0 +1,146 @@
+"""The optimizer that `wrap` returns for a job that has already finished."""
+
+import contextlib
+import functools
+import logging
+from typing import Any, Callable, ContextManager, Iterator, Optional, Sequence, SupportsFloat
+
+import torch
+
+from .._launch.experiments import refuse_other_arguments
+from .._launch.job_queries import describe
+from .._launch.leading import leads_late
+from .._loop.sharded import AnySite
+from .._loop.siblings import siblings
+from ..batches import UntilEnd
+from ..errors import Done, TributaryError
+from ..torch import Optimizer
+
+log = logging.getLogger("tributary")
+
+
+class Finished(Optimizer):
+    """What `wrap` returns for a job that has finished: an optimizer with nothing left to do."""
+
+    def __init__(
+        self,
+        model: torch.nn.Module,
+        optimizers: Sequence[torch.optim.Optimizer],
+        job: str,
+        connection: dict,
+        version: int,
+        site: AnySite,
+    ) -> None:
+        """The model has the job's final parameters, which have seen `version` updates."""
+        super().__init__(model, job)
+        found = describe(job, connection)
+        if found is None:
+            raise TributaryError(f"job {job!r} was deleted while this process read it: start the script again")
+        self.ranks = found.ranks
+        self.steps = found.steps
+        self.param_groups = [g for o in optimizers for g in o.param_groups]
+        self.defaults = optimizers[0].defaults
+        self._submission = found.submission
+        self._due.version = version
+        self._due.leads = site.first(lambda: leads_late(job, connection))
+        # This is called when the script tries to train.
+        self._trains = functools.lru_cache(lambda: refuse_other_arguments(job, connection))
+        how = (
+            f"its {version} steps"
+            if version == found.steps
+            else f"at step {version} of {found.steps}, where the script stopped it"
+        )
+        log.warning(
+            "job %r has already finished %s: the model has its final parameters, and there is nothing to train; "
+            "give more steps to continue, or start over with tributary run --fresh or tributary.delete(%r)",
+            job,
+            how,
+            job,
+        )
+
+    def _join(self, *args: object, **options: object) -> None:
+        """Takes no ranks and builds no `Loop`. This class overrides the methods that use one after a job's end."""
+        self._due.end = Done(f"job {self.job!r} has finished")
+
+    def no_sync(self) -> ContextManager[None]:
+        """Changes nothing, since no gradients are sent."""
+        return contextlib.nullcontext()
+
+    def step(
+        self, closure: Optional[Callable[[], Any]] = None, *, loss: Optional[SupportsFloat] = None, **options: object
+    ) -> Any:
+        """Changes nothing."""
+        self._trains()
+        return loss_without_step(closure, loss)
+
+    def loader(self, *args: object, **options: object) -> Iterator:
+        """Yields no batches."""
+        return _NoBatches(self._ends_loop)
+
+    def epochs(self, *args: object, **options: object) -> Iterator:
+        """Yields no epochs."""
+        self._ends_loop()
+        if self.leads:
+            self._warn(
+                "job %r: the code after the batches of the last epoch, such as its validation, is not repeated",
+                self.job,
+            )
+        yield from ()
+
+    def _ends_loop(self) -> None:
+        """Is called where the script's training loop finds the job finished."""
+        self._trains()
+        siblings.complete(late=True)
+
+    @property
+    def ended(self) -> bool:
+        """Is true. A script that asks would have trained otherwise."""
+        self._ends_loop()
+        return True
+
+    @property
+    def leads(self) -> bool:
+        """Whether this is the launcher's first process, and no other process leads still."""
+        return self._due.leads
+
+    @contextlib.contextmanager
+    def shadow(self) -> Iterator[None]:
+        """Leaves the final parameters in the model."""
+        with torch.no_grad():
+            yield
+
+    def state_dict(self) -> dict:
+        """Returns the groups, without the state on the servers."""
+        return {
+            **torch.optim.Optimizer.state_dict(self),
+            "job": self.job,
+            "missing": "the job had finished before the process started",
+        }
+
+    def load_state_dict(self, state_dict: dict) -> None:
+        """Changes nothing."""
+
+    def close(self) -> None:
+        """Changes nothing: the process has not joined the job."""
+
+
+class _NoBatches(UntilEnd):
+    """The loader of a finished job."""
+
+    def __init__(self, trains: Callable[[], None]) -> None:
+        self._trains = trains
+
+    def __iter__(self) -> Iterator:
+        return self
+
+    def __next__(self) -> Any:
+        self._trains()
+        raise StopIteration
+
+
+def loss_without_step(closure: Optional[Callable[[], Any]], loss: Optional[SupportsFloat]) -> Any:
+    """Returns what step() returns where it makes no update."""
+    if closure is None:
+        return loss
+    with torch.enable_grad():
+        return closure()

@@ -1,0 +1,88 @@
+"""Turns the parameter groups of torch optimizers into the groups of a job."""
+
+from typing import Any, Optional, Sequence
+
+import torch
+
+from .._base.arguments import WITH_BASE
+from .._tables import sparse_adam
+from .._tables.tables import Tables
+from ..errors import Invalid
+from ..model import own_name
+from .torch_rules import TensorState, Translation, translate
+
+MOST_GROUPS = 64  # of a job
+
+
+class JobGroups:
+    """The groups and the initial state of a job that makes the updates of some torch optimizers.
+
+    Attributes:
+        groups: The job's groups. The first is its default group.
+        group_of: For each of torch's groups, the index of the job's group, or None if it trains nothing.
+        translations: For each of torch's groups, how its optimizer becomes a rule.
+        optimized: The ids of the parameters that are trained.
+    """
+
+    def __init__(self, model: torch.nn.Module, optimizers: Sequence[torch.optim.Optimizer], peak: bool) -> None:
+        """`peak` is passed to `translate`."""
+        self.optimizers = optimizers
+        self.groups: list[dict] = []
+        self.translations: list[Translation] = []
+        self.state = TensorState()
+        self.optimized: set[int] = set()
+        self._names = {id(p): own_name(n) for n, p in model.named_parameters()}
+        # An object without groups is no optimizer, which translate() reports.
+        torch_groups = [(o, group) for o in optimizers for group in getattr(o, "param_groups", [{}])]
+        targets = [self._add(o, group, peak, merge=len(torch_groups) > MOST_GROUPS) for o, group in torch_groups]
+
+        tables = Tables(model)
+        tables.check_optimized(group for _, group in torch_groups)
+        tables.warn_of_own_groups(sparse_adam.configure(optimizers, tables.modules))
+        if not self.groups and tables.modules:  # The tables follow the learning rate of the last group in proportion.
+            self.groups = targets[-1:]
+        if not self.groups:
+            raise Invalid("the optimizer has no parameters to train")
+        self.groups.sort(key=lambda g: -len(g["params"]))  # The default group's tensors need no list of names.
+        index = {id(g): i for i, g in enumerate(self.groups)}
+        self.group_of: list[Optional[int]] = [index.get(id(g)) for g in targets]
+
+    def _add(self, optimizer: torch.optim.Optimizer, group: dict, peak: bool, merge: bool) -> dict:
+        """Translates one of torch's groups, and adds it if it has parameters. With `merge` it may join an equal one."""
+        translation, hyper = translate(optimizer, group, peak)
+        self.translations.append(translation)
+        params = [p for p in group["params"] if p.requires_grad and p.numel()]
+        for p in params:
+            if id(p) not in self._names:
+                raise Invalid(
+                    f"the optimizer has a parameter of shape {tuple(p.shape)} that is not the model's: "
+                    "pass a module that has all of them, such as torch.nn.ModuleList([model, head])"
+                )
+            if id(p) in self.optimized:
+                raise Invalid(f"{self._names[id(p)]} is in two optimizers or groups: give each parameter to one")
+            self.optimized.add(id(p))
+            self.state.add(self._names[id(p)], optimizer.state.get(p, {}), translation)
+        new = {"params": [], "rule": translation.rule, **hyper}
+        if not params:
+            return new
+        target = next((g for g in self.groups if merge and {**g, "params": []} == new), new)
+        if target is new:
+            self.groups.append(new)
+        target["params"] += params
+        return target
+
+
+def with_rule(group: dict, rule: str, **hyper: Any) -> dict:
+    """Returns a translated group for a rule that the torch optimizer does not have."""
+    if "lr" in hyper:
+        raise Invalid("wrap() takes the learning rate from the torch optimizer: pass lr= there")
+    own = {k: v for k, v in group.items() if k not in ("params", "rule", "lr")}
+    out = {"params": group["params"], "rule": rule, "lr": group["lr"], **hyper}
+    if rule in WITH_BASE:
+        return {**out, "base": group["rule"], "base_hyper": own}
+    if group["rule"] != "sgd" or any(v for k, v in own.items() if k != "maximize"):
+        raise Invalid(
+            f"the rule {rule} replaces the step of the torch optimizer: "
+            "pass torch.optim.SGD(…, lr=…) without further options, and the rule's hyper-parameters to wrap()"
+        )
+    return {**out, "maximize": True} if own.get("maximize") else out

@@ -1,0 +1,133 @@
+"""The learning rates of a wrapped optimizer, which the loop and its schedulers set."""
+
+from typing import Optional
+
+import torch
+
+from .._base.arguments import IGNORED, plain
+from .._loop.description import JobDescription
+from .._loop.member import Member
+from .._loop.notes import Notes
+from .._loop.rates import Rates
+from ..errors import Invalid
+from . import schedulers
+from .groups import MOST_GROUPS, JobGroups
+
+
+class LoopRates(Rates):
+    """Sends the rates in `param_groups` with each push, unless the job has a schedule of its own."""
+
+    def __init__(
+        self,
+        optimizer: torch.optim.Optimizer,
+        member: Member,
+        notes: Notes,
+        description: JobDescription,
+        groups: JobGroups,
+    ) -> None:
+        super().__init__(optimizer, member, [description.rate_of[i or 0] for i in groups.group_of])
+        self._due = member.due
+        self._notes = notes
+        self._tables = description.tables
+        self._optimizers = groups.optimizers
+        self._has_schedule = "schedule" in description.options["settings"].get("optimizer", {})
+        self._has_tensors = [i is not None for i in groups.group_of]
+        self._fixed = [
+            {k: plain(g[k]) for k in o.defaults if k in g and k not in ("lr", *IGNORED)}
+            for o in groups.optimizers
+            for g in o.param_groups
+        ]
+        self._schedulers: Optional[schedulers.Schedulers] = None
+        self._plateaus: Optional[schedulers.Plateaus] = None
+        self._loaded_step = 0  # the job's step in the state_dict that the script has loaded
+
+    def show(self) -> None:
+        if self._has_schedule:
+            super().show()
+        else:
+            self._shown = [g["lr"] for g in self._groups]
+
+    def fix(self) -> None:
+        self._refuse_changes()
+        if not self._has_schedule:
+            self._move_schedulers()
+            self._take_rates()
+
+    def of_loop(self) -> Optional[list[float]]:
+        return None if self._has_schedule else [float(g["lr"] or 0.0) for g in self._groups]
+
+    def load(self, state_dict: dict) -> None:
+        """Takes the learning rates and the step from a state_dict of the job's optimizer."""
+        self._loaded_step = state_dict.get("job_step", 0)
+        if not self._has_schedule:
+            for group, saved in zip(self._groups, state_dict["param_groups"]):
+                group.update({k: saved[k] for k in ("lr", "initial_lr") if k in saved})
+
+    def _move_schedulers(self) -> None:
+        """Moves the schedulers to the job's step."""
+        if self.finds_schedulers:
+            self._find_schedulers()
+        again = len(self._due.left) > 1 or self._member.needs_closure
+        if self._schedulers is not None and not self._schedulers.follow(self._due.step, again):
+            self._schedulers = None
+            self._member.warn(
+                "job %r: the loop does not step its scheduler once after every optimizer step, "
+                "so the scheduler cannot follow the job's step, and starts over in a restarted process: "
+                "step it in every process after each step, or after each epoch of opt.epochs",
+                self._member.job,
+            )
+        if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.per_epoch:
+            self._notes.of_rank()["per_epoch"] = self._schedulers.per_epoch
+        if self._plateaus is not None:
+            self._plateaus.catch_up(self._notes.of_rank().get("plateaus"))
+            self._notes.of_rank()["plateaus"] = self._plateaus.save()
+
+    def _take_rates(self) -> None:
+        """Makes the rates in `param_groups` those of the next push."""
+        self.show()
+        rates: dict[int, float] = {}
+        for g, i, has_tensors in zip(self._groups, self._rate_of, self._has_tensors):
+            lr = float(g["lr"] or 0.0)
+            if has_tensors and rates.setdefault(i, lr) != lr:
+                raise Invalid(
+                    f"the optimizer has more than {MOST_GROUPS} groups, so equal ones share a learning rate, "
+                    "and these differ now: use fewer groups"
+                )
+        wanted = [rates[i] for i in range(len(rates))]
+        self.for_push = None if wanted == self._due.lr else wanted
+        self._tables.warn_of_rate(self._optimizers, self._due.lr[0], wanted[0])
+
+    def _find_schedulers(self) -> None:
+        self.finds_schedulers = False
+        found = schedulers.find(self._groups)
+        epochs = self.epochs()
+        restored = min([self._loaded_step, *(max(0, getattr(s, "last_epoch", self._loaded_step)) for s in found)])
+        if epochs is None:
+            self._schedulers = schedulers.Schedulers(found, self._groups, restored) if found else None
+            return
+        notes = self._notes.of_rank()
+        step = self._due.step
+        if found:
+            restored = self._loaded_step if restored else 0  # a scheduler per epoch does not count steps
+            self._schedulers = schedulers.EpochSchedulers(found, self._groups, restored, epochs, notes.get("per_epoch"))
+            self._due.rehearses = self._due.rehearses or self._schedulers.must_watch(step)
+        plateaus = schedulers.find(self._groups, metric=True)
+        if plateaus and not found:
+            self._plateaus = schedulers.Plateaus(plateaus, self._groups)
+        if plateaus and step and (found or epochs.epoch_of(step) != epochs.epoch_of(step - 1)):
+            self._member.warn(
+                "job %r: ReduceLROnPlateau lacks %s in this restarted process, so its rates may differ: "
+                "a scheduler that follows the epoch or the step is exact",
+                self._member.job,
+                "its state" if found else "the last epoch's metric",
+            )
+
+    def _refuse_changes(self) -> None:
+        for i, (group, fixed) in enumerate(zip(self._groups, self._fixed)):
+            for key, value in fixed.items():
+                if group[key] is not value and plain(group[key]) != value:
+                    hint = "; OneCycleLR and CyclicLR need cycle_momentum=False" if key in ("betas", "momentum") else ""
+                    raise Invalid(
+                        f"job {self._member.job!r}: {key} of param_groups[{i}] changed from {value} to {group[key]}, "
+                        f"and only lr can change in a job{hint}"
+                    )
