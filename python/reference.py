@@ -16,13 +16,13 @@ PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
 
 # Classes that users get from a function or another module, as (module, name, name on the page).
 OTHERS = [
-    ("hf", "Trainer", "tributary.hf.Trainer"),
+    ("hf._trainer", "Trainer", "tributary.hf.Trainer"),
     ("learner", "Learner", "Learner"),
     ("session", "Work", "Work"),
     ("follower", "Follower", "Follower"),
 ]
 OTHERS += [
-    ("hf", "adopt", "tributary.hf.adopt"),
+    ("hf._trainer", "adopt", "tributary.hf.adopt"),
     ("lightning", "adopt", "tributary.lightning.adopt"),
     ("_losses.losses", "Loss", "Loss"),
 ]
@@ -53,13 +53,17 @@ def parameters(function: ast.FunctionDef) -> str:
     return ast.unparse(arguments)
 
 
-def docstring(node: Definition) -> str:
-    """Returns the docstring as Markdown, with pages of the manual as links."""
-    return re.sub(r"docs/([a-z/-]+\.md)", r"[\1](../\1)", ast.get_docstring(node) or "")
+def docstring(node: Definition, bullet: str = "* ") -> str:
+    """Returns the docstring as Markdown, with its arguments as a list and pages of the manual as links."""
+    text, _, arguments = (ast.get_docstring(node) or "").partition("\nArgs:\n")
+    for entry in re.split(r"\n(?=    \S)", arguments) if arguments else ():
+        names, _, meaning = " ".join(entry.split()).partition(": ")
+        text += f"\n{bullet}`{names}`: {meaning}"
+    return re.sub(r"docs/([a-z/-]+\.md)", r"[\1](../\1)", text)
 
 
 def one_line(node: Definition) -> str:
-    return " ".join(docstring(node).split()).replace("|", r"\|")
+    return " ".join(docstring(node, bullet="").split()).replace("|", r"\|")
 
 
 def section(title: str, node: Definition) -> str:

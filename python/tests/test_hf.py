@@ -1,7 +1,6 @@
 """tributary.hf.Trainer and the Accelerate example beside plain training on the same batches."""
 
 import contextlib
-import fcntl
 import importlib.util
 import io
 import os
@@ -18,6 +17,8 @@ import torch
 
 import tributary
 from cluster import PS, Cluster
+from test_leading import other_process
+from tributary._launch.leading import claim_folder
 from tributary.batches import Batches
 from tributary.worker import program
 
@@ -254,10 +255,8 @@ class HuggingFace(unittest.TestCase):
         self.trainer({"max_steps": 1, "save_strategy": "no"}).train()
         for name, locked in ("free", False), ("locked", True):
             trainer = Trainer(llama.llama(), llama.arguments(self.dir / name, max_steps=1), train_dataset=llama.examples(), job=self.job)
-            other_process = os.open(self.dir / name, os.O_RDONLY)
-            self.addCleanup(os.close, other_process)
             if locked:
-                fcntl.flock(other_process, fcntl.LOCK_EX)
+                self.enterContext(other_process(lambda: claim_folder(self.dir / name)))
             trainer.train()
             trainer.save_model()
             self.assertEqual((self.dir / name / "model.safetensors").exists(), not locked)
@@ -270,7 +269,7 @@ class HuggingFace(unittest.TestCase):
 
         leader, other, elsewhere = trainer("shared"), trainer("shared"), trainer("elsewhere")
         leader.train()
-        with mock.patch("tributary.hf._claim", return_value=False):
+        with mock.patch("tributary.hf._trainer.claim_folder", return_value=False):
             other.train()
             with self.assertLogs("tributary", "WARNING") as logs:
                 elsewhere.train()

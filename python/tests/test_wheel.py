@@ -100,7 +100,8 @@ class Wheel(unittest.TestCase):
         run("pip install ../tributary_ps-*.tar.gz")
         self.assertRegex(run("tributary --version"), rf"^tributary {tributary.__version__}\b")
         requires = run("""python -c 'import importlib.metadata as m; print(m.requires("tributary-ps"))'""")
-        self.assertEqual(requires.strip(), str(["numpy", 'torch>=1.13; extra == "torch"']))
+        extras = 'torch>=1.13; extra == "torch"', 'transformers[torch]>=5.0; extra == "hf"', 'pytorch-lightning>=2.5; extra == "lightning"'
+        self.assertEqual(requires.strip(), str(["numpy", *extras]))
 
     def test_from_a_clone(self):
         """pip builds the package from the repository, or says what that needs."""

@@ -60,6 +60,12 @@ MOVED = {
     "unused": "_loop.unused",
     "wrapping": "_wrap.wrapping",
 }
+# The present module of each name that has left one of these modules.
+SPLIT_OFF = {
+    "changes": {"SAMPLES": "_loop.samples", "stored_tensors": "_loop.description"},
+    "closures": {"split_players": "_loop.description"},
+    "wrapping": {"MOST_GROUPS": "_wrap.groups"},
+}
 
 
 class MovedModules:
@@ -77,4 +83,7 @@ class MovedModules:
 
     def exec_module(self, placeholder: ModuleType) -> None:
         former = placeholder.__name__.rpartition(".")[2]
-        sys.modules[placeholder.__name__] = importlib.import_module(f".{MOVED[former]}", __package__)
+        module = importlib.import_module(f".{MOVED[former]}", __package__)
+        for name, home in SPLIT_OFF.get(former, {}).items():
+            setattr(module, name, getattr(importlib.import_module(f".{home}", __package__), name))
+        sys.modules[placeholder.__name__] = module

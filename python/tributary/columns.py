@@ -19,10 +19,13 @@ PER_TOKEN = frozenset(
 
 
 def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for logits of shape (…, classes) and labels of shape (…), without the examples whose label is
-    `ignore_index`.
+    """Returns the columns for a classification.
 
-    Further columns, such as `weights`, begin with the shape of the labels.
+    Args:
+        logits: A tensor of shape (…, classes).
+        labels: A tensor of shape (…).
+        ignore_index: Examples with this label are left out.
+        **columns: Further columns, such as `weights`, which begin with the shape of the labels.
     """
     keep = labels != ignore_index
     return {
@@ -33,8 +36,9 @@ def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100
 def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
     """Returns the log-probability of each token, in float32 or better.
 
-    For a causal language model, pass `logits[:, :-1]` and `input_ids[:, 1:]`.
-    Negative tokens count as padding and get 0.
+    Args:
+        logits: A row for each token. For a causal language model, pass `logits[:, :-1]`.
+        tokens: The tokens, such as `input_ids[:, 1:]`. Negative ones count as padding and get 0.
     """
     if logits.shape[:-1] != tokens.shape:
         raise Invalid(
@@ -48,8 +52,9 @@ def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
 def answers(mask: torch.Tensor, **columns: Any) -> Columns:
     """Returns the columns for padded answers.
 
-    `mask` has the shape (answers, tokens), and is true for the tokens of an answer and false for its prompt and
-    padding. Columns of tokens, such as `logp` and `ref`, begin with that shape. Other columns pass through.
+    Args:
+        mask: Has the shape (answers, tokens). It is true for an answer's tokens, and false for its prompt and padding.
+        **columns: Columns of tokens, such as `logp` and `ref`, begin with that shape. Other columns pass through.
     """
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
@@ -65,11 +70,13 @@ def answers(mask: torch.Tensor, **columns: Any) -> Columns:
 def pairs(
     chosen: torch.Tensor, rejected: torch.Tensor, chosen_mask: torch.Tensor, rejected_mask: torch.Tensor, **columns: Any
 ) -> Columns:
-    """Returns the columns for preference pairs, from the log-probabilities of the tokens of both answers and their
-    masks, of shape (pairs, tokens).
+    """Returns the columns for preference pairs.
 
-    A further column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A column
-    of pairs is one tensor.
+    Args:
+        chosen, rejected: The log-probabilities of the tokens of both answers, of shape (pairs, tokens).
+        chosen_mask, rejected_mask: Their masks, as for `answers`.
+        **columns: A column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A
+            column of pairs is one tensor.
     """
     n = len(chosen_mask)
     if len(rejected_mask) != n:
@@ -98,8 +105,11 @@ def groups(
 ) -> Columns:
     """Returns the columns for groups of sampled answers.
 
-    `rewards` has the shape (prompts, answers per prompt). `logp` and `mask` have the shape (answers, tokens), with the
-    answers to one prompt in consecutive rows. `old` are the log-probabilities at sampling, by default those of `logp`.
+    Args:
+        logp, mask: Tensors of shape (answers, tokens), with the answers to one prompt in consecutive rows.
+        rewards: A tensor of shape (prompts, answers per prompt).
+        old: The log-probabilities at sampling, by default those of `logp`.
+        **columns: Further columns, as for `answers`.
     """
     rewards = torch.as_tensor(rewards)
     if rewards.dim() != 2 or rewards.numel() != len(mask):
@@ -119,11 +129,12 @@ def groups(
 
 
 def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for `Loss.prepare`, without gradients, from tensors that begin with the shape (steps,
-    environments).
+    """Returns the columns for `Loss.prepare`, without gradients.
 
-    PPO needs `values`, `next_values`, `terminated`, `truncated` and `old_logp`. Where an episode ends, `next_values` is
-    the value of its final observation.
+    Args:
+        rewards: A tensor of shape (steps, environments).
+        **columns: Tensors that begin with that shape. PPO needs `values`, `next_values`, `terminated`, `truncated` and
+            `old_logp`. Where an episode ends, `next_values` is the value of its final observation.
     """
     if rewards.dim() != 2:
         raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (steps, environments)")
@@ -136,10 +147,11 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
 
 def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
-    """Returns some rows of a prepared rollout.
+    """Returns some rows of a rollout, without `values`, which must come from the critic's current parameters.
 
-    It leaves out `values`, which must come from the critic's current parameters.
-    Losses that take `episode_steps` need whole sequences, in order, and that number again.
+    Args:
+        prepared: The result of `Loss.prepare`.
+        rows: The indexes. Losses that take `episode_steps` need whole sequences, in order, and that number again.
     """
     return {
         name: x[rows]

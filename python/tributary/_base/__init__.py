@@ -1,1 +1,1 @@
-"""Conversions of arguments, messages and nested arrays. These modules need neither torch nor a worker process."""
+"""Helpers for arguments, messages and nested arrays. They need neither torch nor a worker process."""

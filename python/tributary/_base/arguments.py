@@ -35,19 +35,24 @@ def _count(variable: str) -> Optional[int]:
 
 
 def launcher_ranks(group_size: int = 1, least: int = 1) -> int:
-    """Returns the ranks of a new job whose script names none: TRIBUTARY_RANKS, else one for
-    each worker of WORLD_SIZE, but `least` or more. A process group is one worker."""
+    """Returns the ranks of a new job whose script names none.
+
+    That is TRIBUTARY_RANKS, or else one rank for each worker of WORLD_SIZE, but `least` or more. A process group is one
+    worker.
+    """
     return _count("TRIBUTARY_RANKS") or max(least, (_count("WORLD_SIZE") or 1) // group_size)
 
 
 def launcher_workers(group_size: int = 1) -> int:
-    """Returns the number of workers that `tributary run` or torchrun has started together. A new job waits for
-    them, as DDP does: else a short job could end before the last one has joined."""
+    """Returns the number of workers that `tributary run` or torchrun has started together.
+
+    A new job waits for them, as DDP does. Otherwise a short job could end before the last one has joined.
+    """
     torchrun = _count("WORLD_SIZE") if "TORCHELASTIC_RUN_ID" in os.environ else None
     return max(1, (torchrun or _count("TRIBUTARY_LOCAL_WORLD_SIZE") or 1) // group_size)
 
 
-def whole_number(name: str, value: Any) -> int:
+def whole_number(name: str, value: object) -> int:
     """Returns an argument that counts something, or raises `Invalid`."""
     if isinstance(value, bool) or not isinstance(value, (int, np.integer)) or value < 1:
         raise Invalid(f"{name}={value!r}: want a whole number of 1 or more")
@@ -80,7 +85,7 @@ def without_ignored(options: dict, rule: str) -> dict:
 
 
 def with_base_rates(optimizer: dict) -> dict:
-    """Returns a job's section optimizer in which `lr` has moved into `base_hyper` for the rules that wrap a base rule."""
+    """Returns a job's section `optimizer`, with `lr` moved into `base_hyper` for rules that wrap a base rule."""
 
     def moved(part: dict, inherited: dict) -> dict:
         hyper = dict(part.get("hyper") or {})
@@ -102,13 +107,13 @@ def with_base_rates(optimizer: dict) -> dict:
     return out
 
 
-def with_clip(settings: dict, clip: Any) -> dict:
+def with_clip(settings: dict, clip: object) -> dict:
     """Returns the settings with `clip`, a norm or the job's section optimizer.clip."""
     optimizer = settings.get("optimizer", {})
     return {**settings, "optimizer": {**optimizer, "clip": {**optimizer.get("clip", {}), **clip_section(clip)}}}
 
 
-def clip_section(clip: Any) -> dict:
+def clip_section(clip: object) -> dict:
     """Returns the job's form of a `clip` argument."""
     if isinstance(clip, dict):
         return clip

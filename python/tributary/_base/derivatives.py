@@ -1,11 +1,14 @@
 """Answers the worker's queries for derivatives with functions over numpy arrays."""
 
-from typing import Any, Callable, Mapping, Optional
+from typing import TYPE_CHECKING, Any, Callable, Mapping, Optional
 
 import numpy as np
 
 from ..errors import Invalid
 from .trees import flatten
+
+if TYPE_CHECKING:
+    from ..session import Session
 
 # What each function gets and returns, for the message that asks for it.
 SIGNATURES = {
@@ -31,7 +34,7 @@ def write(to: Any, grads: Any) -> None:
         np.copyto(to[name], g, casting="same_kind")
 
 
-def derive(session: Any, rank: int, functions: Mapping[str, Optional[Callable]]) -> Optional[float]:
+def derive(session: "Session", rank: int, functions: Mapping[str, Optional[Callable]]) -> Optional[float]:
     """Computes all that the rule needs from a rank.
 
     Returns the first loss that a function has returned, if there is one.

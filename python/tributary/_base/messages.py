@@ -65,9 +65,11 @@ def _argument(path: str, learner: bool) -> str:
 
 
 def in_python_terms(text: str, learner: bool = False, job_fields: bool = False) -> str:
-    """Returns the message with arguments in place of flags and job fields, and `tributary` in
-    place of `ps`. `learner` says that the caller is DiLoCo with fragments, which has more arguments.
-    `job_fields` says that the caller's keywords are the job's fields, which then keep their names."""
+    """Returns the message with arguments in place of flags and job fields, and `tributary` in place of `ps`.
+
+    `learner` says that the caller is DiLoCo with fragments, which has more arguments. `job_fields` says that the
+    caller's keywords are the job's fields, which then keep their names.
+    """
     text = re.sub(rf"(?<![\w./-])ps ({COMMANDS})\b", r"tributary \1", text)
     # Flags that follow a command belong to it.
     text = re.sub(

@@ -1,7 +1,7 @@
 """Converts between the arrays of a federated client and the float32 tensors of its job."""
 
 import logging
-from typing import Any, Mapping, NamedTuple, Optional, Sequence
+from typing import Mapping, NamedTuple, Optional, Sequence
 
 import numpy as np
 
@@ -31,7 +31,7 @@ class Array(NamedTuple):
         return int(np.prod(self.shape, dtype=np.int64))
 
 
-def as_arrays(values: Any, source: str) -> list[np.ndarray]:
+def as_arrays(values: object, source: str) -> list[np.ndarray]:
     """Returns `values` as a list of numpy arrays of real numbers. `source` names their origin in errors."""
     if not isinstance(values, (list, tuple)):
         raise Invalid(f"{source} gave a {type(values).__name__} as parameters: want a list of numpy arrays")
@@ -39,7 +39,7 @@ def as_arrays(values: Any, source: str) -> list[np.ndarray]:
     for index, value in enumerate(values):
         try:
             array = np.asarray(value)
-        # such as a torch tensor on a GPU, or one that requires a gradient
+        # This happens for a torch tensor that is on a GPU or requires a gradient.
         except (TypeError, ValueError, RuntimeError) as e:
             raise Invalid(
                 f"{source} gave a {type(value).__name__} as array {index}: want a numpy array ({e})"
@@ -63,7 +63,7 @@ class Arrays:
         self.rounded: set[str] = set()  # the integer arrays that were reported as rounded
 
     @classmethod
-    def of(cls, client: Any, values: Sequence[np.ndarray]) -> "Arrays":
+    def of(cls, client: object, values: Sequence[np.ndarray]) -> "Arrays":
         """Describes `values`. They are named by their indexes, unless the client is a `TorchClient`."""
         named: Optional[dict[str, bool]] = getattr(client, "_is_buffer", None)
         if named is None or len(named) != len(values):
@@ -110,7 +110,7 @@ class Arrays:
                     "all clients need the model that the job began with"
                 )
 
-    def check_names(self, client: Any, source: str) -> None:
+    def check_names(self, client: object, source: str) -> None:
         """Raises `Invalid` if a `TorchClient` has other layers than those that the arrays are named after."""
         for a, name in zip(self.arrays, getattr(client, "_is_buffer", ())):
             if a.name != name and not a.name.isdecimal():
@@ -160,15 +160,13 @@ def _is_rounded(integers: np.ndarray, floats: np.ndarray) -> bool:
     return integers.ravel()[large].tolist() != floats[large].tolist()  # Python compares an int with a float exactly.
 
 
-def frozen_digests(client: Any) -> Optional[dict[str, str]]:
+def frozen_digests(client: object) -> Optional[dict[str, str]]:
     """Returns the digest of each frozen parameter of a `TorchClient` by name, and None for other clients."""
     return client._frozen_digests() if hasattr(client, "_frozen_digests") else None
 
 
-def check_frozen(client: Any, wanted: Optional[Mapping[str, str]], source: str) -> None:
-    """Raises `Invalid` if a client's frozen parameters differ from those that the job began with, as far as both are
-    known.
-    """
+def check_frozen(client: object, wanted: Optional[Mapping[str, str]], source: str) -> None:
+    """Raises `Invalid` if a client's frozen parameters are known to differ from those that the job began with."""
     own = None if wanted is None else frozen_digests(client)
     if own is None or wanted is None or own == wanted:
         return

@@ -20,7 +20,7 @@ log = logging.getLogger("tributary")
 
 FIRST_PROTOCOL = 5  # the first version of the Go worker that serves federated clients
 HOOKS_PROTOCOL = 7  # the first one that calls hooks
-# of the section federated
+# Only built-in models follow these fields of the section `federated`.
 BUILT_IN_FIELDS = ("holdout", "partition", "local.epochs", "local.batch", "local.momentum", "local.stragglers")
 
 
@@ -63,19 +63,11 @@ def new_job(client: Any, initial_parameters: Optional[Sequence[Any]], fields: di
             raise Invalid(
                 f"federated.{path}: only built-in models follow it: pass settings for your own code in federated.config"
             )
-    return (
-        arrays,
-        vector,
-        {
-            "federated": {},
-            **fields,
-            "model": {**model, "kind": "tensors", "tensors": arrays.tensors()},
-            "data": {"name": "local"},
-        },
-    )
+    model = {**model, "kind": "tensors", "tensors": arrays.tensors()}
+    return arrays, vector, {"federated": {}, **fields, "model": model, "data": {"name": "local"}}
 
 
-def _has_field(fields: Any, path: str) -> bool:
+def _has_field(fields: object, path: str) -> bool:
     key, _, rest = path.partition(".")
     return isinstance(fields, dict) and key in fields and (not rest or _has_field(fields[key], rest))
 
@@ -111,7 +103,7 @@ def ask_with_job(worker: Worker, op: str, job: dict, **fields: Any) -> dict:
     return worker.ask(op, job=job, **fields)
 
 
-def check_plain(value: Any, path: str) -> None:
+def check_plain(value: object, path: str) -> None:
     """Raises `Invalid` unless the value has a form in JSON."""
     if isinstance(value, dict):
         for key, inner in value.items():
@@ -178,7 +170,7 @@ class Calls:
         """Returns copies of the parameters that came with the latest call or answer."""
         return self.arrays.read(self._vector())
 
-    def write(self, arrays: Any, source: str) -> None:
+    def write(self, arrays: object, source: str) -> None:
         """Puts arrays into the memory, for the next answer. `source` names their origin in errors."""
         self.arrays.write(as_arrays(arrays, source), self._vector(), source)
 
@@ -194,7 +186,7 @@ class Calls:
             return 0.0, 0, {}
         return getattr(client, call["method"])(self.parameters(), config)
 
-    def answer(self, call: dict, result: Any) -> dict:
+    def answer(self, call: dict, result: object) -> dict:
         """Checks the result of `invoke` and returns the fields of the request that delivers it."""
         method = call["method"]
         if not isinstance(result, (tuple, list)) or len(result) != 3 or not isinstance(result[2], Mapping):

@@ -29,11 +29,14 @@ def submit(
 ) -> bool:
     """Creates a federated job for `run_client`, and returns whether it is new.
 
-    Other keywords are job fields, as in `simulate`.
+    Submitting the same job again changes nothing; a different job of that name raises `JobDiffers`.
 
-    The job starts from `initial_parameters`, or else from `get_parameters` of `client`, which is not trained here.
-    Submitting the same job again changes nothing; a different job of that name raises `JobDiffers`. `nats`, `join`,
-    `token`, `creds` and `ca` name the cluster, as for `Optimizer`.
+    Args:
+        job: The job's name.
+        client: A client with the job's model. It is not trained here.
+        initial_parameters: The arrays that the job starts from, by default those of `client`.
+        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
+        **fields: Fields of the job, as in `simulate`.
     """
     job = job_name(job)
     if fields.setdefault("name", job) != job:
@@ -73,17 +76,22 @@ def run_client(
 ) -> list[np.ndarray]:
     """Takes part in a federated job until it has finished, and returns the final arrays.
 
-    `client` is a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. `name` identifies this site
-    across restarts; it defaults to the name in the file `creds`. A new name gets the next free client number, or
-    `number`. `replace=True` takes over from a process with the same name, such as one on a machine that has just
-    failed. If the job is stopped early, a warning is logged and its latest arrays are returned. `wait` is the number of
-    seconds to wait for a broker and for the job to be submitted, by default 30; `math.inf` sets no limit.
+    If the job is stopped early, a warning is logged and its latest arrays are returned. If the client raises an
+    exception, or returns NaN or no examples, the error is logged here and the round continues without it. Another model
+    raises `Invalid`.
 
-    `config["seed"]` is a secret that never leaves this process, so that nobody can subtract the noise that the client
-    adds. With `reproducible=True` it is the seed of `simulate`, which every site and server can compute.
-
-    If the client raises an exception, or returns NaN or no examples, the error is logged here and the round continues
-    without it. Another model raises `Invalid`. A client without `get_parameters` receives float32 and int64 arrays.
+    Args:
+        job: The job's name.
+        client: A `TorchClient`, or any object with the methods of Flower's `NumPyClient`. A client without
+            `get_parameters` receives float32 and int64 arrays.
+        name: Identifies this site across restarts. It defaults to the name in the file `creds`.
+        number: The client number for a new name, by default the next free one.
+        replace: Whether to take over from a process with the same name, such as one whose machine has just failed.
+        reproducible: By default, `config["seed"]` is a secret that never leaves this process, so that nobody can
+            subtract the noise that the client adds. With True it is the seed of `simulate`, which every site and server
+            can compute.
+        wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
+        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
     """
     job = job_name(job)
     client = checked_client(client, "client")
@@ -117,10 +125,8 @@ def _answer(calls: Calls, client: Any, call: dict) -> dict:
 
     Of a failure, only the kind leaves this process: messages may quote data.
     """
-    failure = (
-        f"{'round' if call['method'] == 'fit' else 'the evaluation of round'} {call['round']} continues without this "
-        "client"
-    )
+    part = "round" if call["method"] == "fit" else "the evaluation of round"
+    failure = f"{part} {call['round']} continues without this client"
     try:
         result = calls.invoke(client, call)
     except Invalid:

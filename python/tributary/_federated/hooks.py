@@ -39,9 +39,8 @@ class Hooks:
             what = f"the class {hooks.__name__}" if isinstance(hooks, type) else f"a {type(hooks).__name__}"
             raise TypeError(f"hooks is {what}: want an object with at least one of the methods {', '.join(METHODS)}")
         for missing in sorted(set(METHODS) - set(self.methods)):  # a typo, or Flower's configure_fit and aggregate_fit
-            for name in difflib.get_close_matches(
-                missing, [n for n in dir(hooks) if n[0] != "_" and callable(getattr(type(hooks), n, None))], 1, 0.8
-            ):
+            public = [n for n in dir(hooks) if n[0] != "_" and callable(getattr(type(hooks), n, None))]
+            for name in difflib.get_close_matches(missing, public, n=1, cutoff=0.8):
                 log.warning(
                     "hooks has the method %s, which tributary does not call: the hook is named %s", name, missing
                 )
@@ -76,7 +75,7 @@ class Hooks:
         return {"replaced": arrays is not None}
 
 
-def _choice(chosen: Any, clients: list[int]) -> Optional[dict]:
+def _choice(chosen: object, clients: list[int]) -> Optional[dict]:
     if chosen is None:
         return None
     if not isinstance(chosen, Mapping) or not all(isinstance(config, Mapping) for config in chosen.values()):
@@ -107,7 +106,7 @@ def _metrics(question: dict) -> dict[int, dict]:
     return dict(sorted(metrics.items()))
 
 
-def _stops(result: Any) -> bool:
+def _stops(result: object) -> bool:
     if result is not None and (not isinstance(result, Mapping) or set(result) - {"stop"}):
         raise Invalid(f'after_round returned {result!r:.60}: want None or {{"stop": True}}')
     return bool(result and result["stop"])
@@ -124,13 +123,17 @@ def steer(
     creds: Optional[str] = None,
     ca: Optional[str] = None,
 ) -> list[np.ndarray]:
-    """Runs `hooks` for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
+    """Runs hooks for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
 
-    The job must have `federated.steered`, and opens a round only after the answer about the last. `hooks` has
-    `configure` or `after_round`, as in `simulate`; `clients` lists the connected ones. After an exception or a kill the
-    job waits, and a new process is asked the open question again. Rounds that a rollback undoes are asked again too.
-    `wait` is as in `run_client`, and `creds` is an administrator's file. A job that stops without a steering process
-    may lose the training metrics of its last round; `after_round` then follows a warning.
+    The job opens a round only after the answer about the last. After an exception or a kill the job waits, and a new
+    process is asked the open question again. Rounds that a rollback undoes are asked again too. A job that stops
+    without a steering process may lose the training metrics of its last round; `after_round` then follows a warning.
+
+    Args:
+        job: The name of a job with `federated.steered`.
+        hooks: An object with `configure` or `after_round`, as in `simulate`. `clients` lists the connected ones.
+        wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
+        nats, join, token, creds, ca: The cluster, as for `Optimizer`. `creds` must be an administrator's file.
     """
     job = job_name(job)
     own = Hooks(hooks)

@@ -1,5 +1,6 @@
 """Simulates a federated job with Python clients, without a broker or servers."""
 
+import contextlib
 import dataclasses
 import logging
 import os
@@ -39,29 +40,30 @@ def simulate(
     hooks: Any = None,
     **job: Any,
 ) -> SimulationResult:
-    """Runs a federated job in this process and returns a `SimulationResult`.
+    """Runs a federated job in this process, and returns a `SimulationResult`.
 
-    Other keywords are job fields (docs/federated.md).
+    An exception in a client ends the simulation, as does an answer with NaN or without examples. A strategy of your own
+    is an object with any of these methods:
 
-    `make_client(number)` returns a `TorchClient`, or any object with the methods of Flower's `NumPyClient`. It is
-    called in this thread whenever that client trains or evaluates, and the client is dropped afterward. The job starts
-    from `initial_parameters`, or else from `get_parameters` of client 0. An exception in a client ends the simulation,
-    as does an answer with NaN or without examples.
-
-    `evaluate(round, arrays)` evaluates the model centrally. It returns a loss, a dict of metrics, both as a pair, or
-    None. `hooks` is a strategy of your own, an object with any of these methods:
-
-    * `configure(round, clients)` returns `{number: config}`: who trains, with which further keys. None leaves it to the
-        job.
+    * `configure(round, clients)` returns `{number: config}`: which clients train, and with which further keys. None
+      leaves that to the job.
     * `aggregate(round, arrays, results)` returns new arrays in place of the built-in aggregate, or None. Each result
-        has
-      `number`, `arrays`, `examples` and `metrics`. The job's optimizer applies the difference from `arrays`.
+      has `number`, `arrays`, `examples` and `metrics`. The job's optimizer applies the difference from `arrays`.
     * `after_round(round, arrays, metrics)` may return `{"stop": True}`. `metrics` has a dict for each client number:
-        `examples`,
-      `loss` and the metrics of `fit` if the client trained, and the same under `evaluation` if it evaluated.
+      `examples`, `loss` and the metrics of `fit` if the client trained, and the same under `evaluation` if it
+      evaluated.
 
-    The run is written to `dir`, by default runs/NAME-TIME, which `tributary web` shows. With `resume=True` an
-    interrupted run in `dir` continues.
+    Args:
+        make_client: Returns the client with a given number: a `TorchClient`, or any object with the methods of Flower's
+            `NumPyClient`. It is called in this thread whenever that client trains or evaluates, and the client is
+            dropped afterward.
+        evaluate: Evaluates the model centrally, as `evaluate(round, arrays)`. It returns a loss, a dict of metrics,
+            both as a pair, or None.
+        initial_parameters: The arrays that the job starts from, by default those of client 0.
+        dir: The run's folder, which `tributary web` shows; by default runs/NAME-TIME.
+        resume: Whether an interrupted run in `dir` continues.
+        hooks: A strategy of your own.
+        **job: Fields of the job (docs/federated.md).
     """
     if not callable(make_client):
         raise TypeError(
@@ -70,48 +72,57 @@ def simulate(
         )
     if evaluate is not None and not callable(evaluate):
         raise TypeError(f"evaluate is a {type(evaluate).__name__}: want a function of the round and the arrays")
+    options = {"dir": os.fspath(dir or ""), "resume": bool(resume), "central": evaluate is not None}
+    simulation = _Simulation(make_client, evaluate, None if hooks is None else Hooks(hooks))
+    return simulation.run(initial_parameters, {"name": "simulation", **job}, options)
 
-    def client(number: int) -> Any:
-        return checked_client(make_client(number), f"the result of make_client({number})")
 
-    def job_client(number: int) -> Any:
-        made = client(number)
-        if number not in compared:
-            compared.add(number)
-            arrays.check_names(made, f"client {number}")
-            check_frozen(made, frozen, f"client {number}")
-        return made
+class _Simulation:
+    """Starts the Go worker's simulation, and answers its calls with the user's clients, hooks and evaluation."""
 
-    own = None if hooks is None else Hooks(hooks)
-    first = client(0)
-    arrays, initial, fields = new_job(first, initial_parameters, {"name": "simulation", **job})
-    frozen = frozen_digests(first)
-    compared = set[int]()
-    del first
-    worker = start_worker(["--simulate"], hooks=own is not None)
-    try:
-        worker.write_first([initial])
-        del initial
-        calls = Calls(worker, arrays)
-        rounds = []
-        options = {"dir": os.fspath(dir or ""), "resume": bool(resume), "central": evaluate is not None}
-        reply = ask_with_job(worker, "simulate", fields, simulation=options, hooks=own.methods if own else [])
-        while "call" in reply:
-            call = reply["call"]
-            answer = {}
-            if call["method"] == "round":
-                rounds.append(call["result"])
-                log.info("round %d: loss %.4g", call["round"], call["result"]["loss"])
-            elif call["method"] == "central" and evaluate is not None:
-                answer = {"metrics": numeric_metrics(_central_metrics(evaluate(call["round"], calls.parameters())))}
-            elif own and call["method"] in own.methods:
-                answer = own.answer(calls, call)
-            else:
-                answer = _answer(calls, job_client(call["client"]), call, own)
-            reply = worker.ask("return", result=answer)
-        return SimulationResult(calls.parameters(), rounds, reply["digest"], reply["dir"])
-    finally:
-        worker.close()
+    def __init__(self, make_client: Callable[[int], Any], evaluate: Optional[Callable], hooks: Optional[Hooks]) -> None:
+        self._make_client = make_client
+        self._evaluate = evaluate
+        self._hooks = hooks
+        self._frozen: Optional[dict[str, str]] = None  # the digests of the first client's frozen parameters
+        self._compared: set[int] = set()  # the clients whose model was compared with the job's
+        self._rounds: list[dict] = []
+
+    def run(self, initial_parameters: Optional[Sequence[Any]], job: dict, options: dict) -> SimulationResult:
+        """Runs the job to its end."""
+        first = self._client(0)
+        arrays, initial, fields = new_job(first, initial_parameters, job)
+        self._frozen = frozen_digests(first)
+        del first  # Only one model at a time stays in memory.
+        methods = self._hooks.methods if self._hooks else []
+        with contextlib.closing(start_worker(["--simulate"], hooks=bool(methods))) as worker:
+            worker.write_first([initial])
+            del initial
+            calls = Calls(worker, arrays)
+            reply = ask_with_job(worker, "simulate", fields, simulation=options, hooks=methods)
+            while "call" in reply:
+                reply = worker.ask("return", result=self._dispatch(calls, reply["call"]))
+            return SimulationResult(calls.parameters(), self._rounds, reply["digest"], reply["dir"])
+
+    def _client(self, number: int) -> Any:
+        return checked_client(self._make_client(number), f"the result of make_client({number})")
+
+    def _dispatch(self, calls: Calls, call: dict) -> dict:
+        if call["method"] == "round":
+            self._rounds.append(call["result"])
+            log.info("round %d: loss %.4g", call["round"], call["result"]["loss"])
+            return {}
+        if call["method"] == "central" and self._evaluate is not None:
+            return {"metrics": numeric_metrics(_central_metrics(self._evaluate(call["round"], calls.parameters())))}
+        if self._hooks and call["method"] in self._hooks.methods:
+            return self._hooks.answer(calls, call)
+        number = call["client"]
+        client = self._client(number)
+        if number not in self._compared:
+            self._compared.add(number)
+            calls.arrays.check_names(client, f"client {number}")
+            check_frozen(client, self._frozen, f"client {number}")
+        return _answer(calls, client, call, self._hooks)
 
 
 def _answer(calls: Calls, client: Any, call: dict, hooks: Optional[Hooks]) -> dict:
@@ -131,7 +142,7 @@ def _answer(calls: Calls, client: Any, call: dict, hooks: Optional[Hooks]) -> di
     return answer
 
 
-def _central_metrics(result: Any) -> Mapping[str, Any]:
+def _central_metrics(result: object) -> Mapping[str, Any]:
     if result is None or isinstance(result, Mapping):
         return result or {}
     if isinstance(result, (tuple, list)) and len(result) == 2 and isinstance(result[1], Mapping):

@@ -21,14 +21,16 @@ Loop = Callable[[Any, dict], Mapping[str, Any]]
 class TorchClient:
     """A client for `simulate`, `submit` and `run_client`, with the methods of Flower's `NumPyClient`.
 
-    `train(model, config)` trains the model in place. It returns a dict with `examples`, which weights the client, and
-    optionally `loss` and other metrics. `evaluate(model, config)` returns such a dict, with `loss`. Before each call
-    the model gets the job's parameters and its training or evaluation mode, and torch, numpy and `random` are seeded
-    with `config["seed"]`, or at a site from the operating system. Under FedProx, `train` has to add the proximal term
-    with `config["proximal_mu"]`.
+    Before each call the model gets the job's parameters and its training or evaluation mode, and torch, numpy and
+    `random` are seeded with `config["seed"]`, or at a site from the operating system.
 
-    The arrays are the trained parameters and the buffers, in the order of `state_dict()`. Frozen parameters stay here,
-    and a client whose frozen parameters differ from those of the job's first model is refused.
+    Args:
+        model: Its trained parameters and buffers are the arrays, in the order of `state_dict()`. Frozen parameters stay
+            here, and a client whose frozen parameters differ from those of the job's first model is refused.
+        train: Trains the model in place, as `train(model, config)`. It returns a dict with `examples`, which weights
+            the client, and optionally `loss` and other metrics. Under FedProx it has to add the proximal term with
+            `config["proximal_mu"]`.
+        evaluate: Is called in the same way, and returns such a dict with `loss`.
     """
 
     def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
@@ -63,14 +65,22 @@ class TorchClient:
         return [named[name] for name in self._is_buffer]
 
     def get_parameters(self, config: Optional[dict] = None) -> list[np.ndarray]:
-        """Returns copies of the model's arrays. bfloat16, which numpy lacks, becomes float32."""
+        """Returns copies of the model's arrays. bfloat16, which numpy lacks, becomes float32.
+
+        Args:
+            config: Is ignored; Flower passes it.
+        """
         tensors = [real(t.detach()) for t in self._tensors()]
         return [
             t.to("cpu", torch.float32 if t.dtype == torch.bfloat16 else t.dtype, copy=True).numpy() for t in tensors
         ]
 
     def set_parameters(self, parameters: Sequence[np.ndarray]) -> None:
-        """Copies arrays, such as the result of a job, into the model."""
+        """Copies arrays, such as the result of a job, into the model.
+
+        Args:
+            parameters: The arrays, in the order of `get_parameters`.
+        """
         tensors = self._tensors()
         if len(parameters) != len(tensors):
             raise Invalid(
@@ -87,7 +97,12 @@ class TorchClient:
                 set_value(t, torch.from_numpy(np.require(x, np.float32, ("C", "W"))))
 
     def fit(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[list[np.ndarray], int, dict]:
-        """Runs `train` from the given parameters, and returns the new arrays, the number of examples and the metrics."""
+        """Runs `train`, and returns the new arrays, the number of examples and the metrics.
+
+        Args:
+            parameters: The job's present arrays.
+            config: The round's settings.
+        """
         self.model.train()
         metrics = self._run(self._train, "train", ("examples",), parameters, config)
         return self.get_parameters(), metrics.pop("examples"), metrics
@@ -96,6 +111,10 @@ class TorchClient:
         """Runs `evaluate`, and returns the loss, the number of examples and the metrics.
 
         Without that function there are no examples.
+
+        Args:
+            parameters: The job's present arrays.
+            config: The round's settings.
         """
         if self._evaluate is None:
             return 0.0, 0, {}

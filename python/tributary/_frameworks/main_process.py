@@ -15,13 +15,15 @@ ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later tha
 
 
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
-    """Makes `optimizer.leads` decide which process is the main one of an `accelerate.Accelerator` or a
-    `lightning.Fabric`.
+    """Makes `optimizer.leads` decide which process is the main one of Accelerate or of Lightning's Fabric.
 
     `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow it. In the
-    other processes, `wait_for_everyone()` and `barrier()` return when the leading process has reached them. They learn
-    that from a hidden file in `folder`, so processes of other machines wait if they share it. Every process calls
-    `lead` with the result of `wrap`, right after it.
+    other processes, `wait_for_everyone()` and `barrier()` return when the leading process has reached them.
+
+    Args:
+        optimizer: The result of `wrap`. Every process calls `lead` right after `wrap`.
+        framework: An `accelerate.Accelerator` or a `lightning.Fabric`.
+        folder: The place of the barriers' hidden file. Processes of other machines wait if they share it.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
         raise TypeError(
@@ -42,18 +44,18 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
 
 
 class Role:
-    """Whether this process leads, as frameworks see it."""
+    """Tells a framework whether this process is its main one, and stands in for the framework's barriers."""
 
     def __init__(self, barrier: Barrier) -> None:
         self.barrier = barrier
         self.leads = True
-        # whether the frameworks' barriers count; they do not where only the leading process passes them
+        # This is false while only the leading process passes the framework's barriers, so that they do not count.
         self.waits = True
         self._strategy: Any = None
         self._optimizer: Callable[[], Optional[Optimizer]] = type(None)
 
     def follow(self, optimizer: Optimizer) -> None:
-        """Keeps the role that of an optimizer, whose hooks keep this object alive."""
+        """Updates the role around each step of an optimizer, whose hooks keep this object alive."""
         self._optimizer = weakref.ref(optimizer)
         optimizer.register_step_pre_hook(lambda *_: self._catch_up(stepping=True))
         optimizer.register_step_post_hook(lambda *_: self._catch_up())
@@ -67,7 +69,7 @@ class Role:
             self.move(sys.maxsize if due.ended else due.step, optimizer.leads, stepping and not due.ended)
 
     def move(self, step: int, leads: bool, stepping: bool = False) -> None:
-        """As `Barrier.move`."""
+        """Tells the barrier and the framework at which step this process is, and whether it leads."""
         self.leads = leads
         self.barrier.move(step, leads, stepping)
         if self._strategy is not None:
@@ -81,7 +83,7 @@ class Role:
             self.barrier.wait(name or "")
 
     def take_strategy(self, strategy: Any) -> None:
-        """Takes the rank and the barrier of a strategy of Lightning's Fabric or Trainer."""
+        """Replaces the rank and the barrier in a strategy of Lightning's Fabric or Trainer."""
         if not any(cls.__name__ == "SingleDeviceStrategy" for cls in type(strategy).__mro__):
             raise Invalid(
                 f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy"
@@ -94,7 +96,7 @@ class Role:
         )
 
     def take_accelerate(self) -> None:
-        """Takes the main process and the barrier of Accelerate, whose state is one for the whole process."""
+        """Replaces `is_main_process` and the barrier of Accelerate, whose state is global to the process."""
         global _accelerate
         _accelerate = weakref.ref(self)
         _patch_accelerate()

@@ -17,9 +17,8 @@ KEPT = 2_000_000  # indexes of earlier epochs that stay in memory, for a rollbac
 
 def check_loader(loader: Any, way: str) -> None:
     """Raises `Invalid`, with `way` as the advice, unless the loader's batches can be listed without reading them."""
-    if not isinstance(loader, torch.utils.data.DataLoader) or type(loader).__iter__.__module__.partition(".")[
-        0
-    ] not in ("torch", "accelerate"):
+    is_loader = isinstance(loader, torch.utils.data.DataLoader)
+    if not is_loader or type(loader).__iter__.__module__.partition(".")[0] not in ("torch", "accelerate"):
         lacks = f"is a {type(loader).__name__}, and not one plain DataLoader"
     elif isinstance(loader.dataset, torch.utils.data.IterableDataset):
         lacks = "is an IterableDataset"
@@ -42,6 +41,14 @@ def _samplers(loader: Any) -> Iterator[Any]:
         )
 
 
+def _is_stateless(sampler: object) -> bool:
+    """Reports whether a sampler is known to draw each epoch independently of the earlier ones."""
+    module = type(sampler).__module__
+    if module.startswith(("torch.", "accelerate.")) and hasattr(sampler, "set_epoch"):
+        return True
+    return module.startswith("torch.") and getattr(sampler, "generator", None) is None
+
+
 class Sampled:
     """The batches of each rank and step. They are the same in every process, and after a restart.
 
@@ -61,12 +68,8 @@ class Sampled:
         self.batches = -(-self._length // ranks)  # of one rank in an epoch; a caller may lower it
         if whole_steps:
             self.batches += -self.batches % accumulate
-        # Any other sampler may have state, so its epochs are drawn in order.
-        self._stateless = all(
-            (type(s).__module__.startswith(("torch.", "accelerate.")) and hasattr(s, "set_epoch"))
-            or (type(s).__module__.startswith("torch.") and getattr(s, "generator", None) is None)
-            for s in _samplers(loader)
-        )
+        # The epochs of a sampler that may have state are drawn in order.
+        self._stateless = all(map(_is_stateless, _samplers(loader)))
         self._orders: dict[int, list] = {}
         self._next_epoch = 0
         self._first_order = ""

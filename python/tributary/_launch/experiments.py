@@ -1,5 +1,6 @@
-"""Keeps a second experiment from taking the first one's job as its own: the job stores the arguments that `tributary
-run` gave the script.
+"""Keeps a second experiment from taking the first one's job as its own.
+
+The job stores the arguments that `tributary run` gave the script, and later runs compare theirs with them.
 """
 
 import json
@@ -13,7 +14,7 @@ from ..worker import Worker, flags
 
 log = logging.getLogger("tributary")
 
-# an option whose value must not be stored
+# Matches an option whose value must not be stored.
 SECRET = re.compile(r"^(-*(?:[\w.-]*[_.-])?(?:token|secret|password|key)[= ]).*", re.I | re.S)
 MOST = 1000  # options that are stored
 SHOWN = 3  # options that a message names
@@ -25,9 +26,7 @@ def _launch() -> Optional[dict]:
 
 
 def _options(words: list[str]) -> list[str]:
-    """Joins each option with the values that follow it, so that `--lr=1` and `--lr 1` are equal and the order of
-    options does not count.
-    """
+    """Joins each option with its values, so that `--lr=1` equals `--lr 1` and the order of options does not count."""
     options: list[str] = []
     for word in words:
         if re.match(r"--?[^\W\d]", word):

@@ -23,13 +23,17 @@ def export(
     since: Optional[int] = None,
     state: bool = False,
 ) -> int:
-    """Writes the model in a job's latest checkpoint to a safetensors file, with the rows of its embedding tables, and
-    returns its step.
+    """Writes the model in a job's latest checkpoint to a file, with the rows of its tables, and returns its step.
 
-    The job may be running. `since` keeps only the rows that have changed after that step, and `state` adds the
-    optimizer's state. It runs `tributary model`, for scripts whose cluster ends with them, as under `tributary run` and
-    `local`. `job` defaults to TRIBUTARY_JOB; the other arguments name the cluster, as for `Optimizer`. `creds` must be
-    an administrator's file.
+    The job may be running. The call runs `tributary model`, for scripts whose cluster ends with them, as under
+    `tributary run` and `local`.
+
+    Args:
+        file: The safetensors file to write.
+        job: The job's name, by default the one from `tributary run`.
+        nats, join, token, creds, ca: The cluster, as for `Optimizer`. `creds` must be an administrator's file.
+        since: Keeps only the rows that have changed after this step.
+        state: Whether to add the optimizer's state.
     """
     command = [
         "tributary",

@@ -8,7 +8,7 @@ CONNECTION = ("nats", "join", "token", "creds", "ca")  # the arguments that name
 
 
 class Description(NamedTuple):
-    """The size of a job."""
+    """The facts about a job that a process can learn without joining it."""
 
     steps: int
     ranks: int

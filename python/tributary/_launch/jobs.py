@@ -1,4 +1,4 @@
-"""Deleting a job, and the sessions that this process has open."""
+"""Deletes jobs, and keeps the list of this process's sessions, which have to be closed first."""
 
 import logging
 import os
@@ -57,9 +57,12 @@ def delete(
 ) -> bool:
     """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
 
-    Returns whether the job existed. This thread's optimizers of the job are closed first. While
-    other processes train the job it is not deleted, unless `force` is true. `job` defaults to
-    TRIBUTARY_JOB; the other arguments name the cluster, as for `Optimizer`.
+    Returns whether the job existed. This thread's optimizers of the job are closed first.
+
+    Args:
+        job: The job's name, by default the one from `tributary run`.
+        force: Whether to delete the job even while other processes train it.
+        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
     """
     job = job_name(job)
     for member, of in reversed(list(_members.items())):  # a learner closes before its session

@@ -59,9 +59,7 @@ def interrupt_if_stopped() -> Iterator[None]:
 
 
 def report_ended_jobs() -> None:
-    """Makes a script that ends because its job has ended exit with status 0 and at most one line, instead of a
-    traceback.
-    """
+    """Makes a script whose job has ended exit with status 0 and at most one line, instead of a traceback."""
     previous = sys.excepthook
     own_cluster = os.environ.get("TRIBUTARY_RUN") == "own"
 
@@ -108,14 +106,17 @@ def local(
     fresh: bool = False,
     web: bool = False,
 ) -> Iterator[str]:
-    """Runs a broker and a parameter server on this machine for the `with` block, and returns the broker's address.
+    """Runs a broker and a parameter server on this machine for a `with` block, and returns the broker's address.
 
-    Jobs in the block use this cluster, and so do processes that the block starts. `job` and `ranks` are the defaults of
-    new jobs.
+    Jobs in the block use this cluster, and so do processes that the block starts.
 
-    Without `dir`, the jobs are deleted at the end of the block. With it, they stop at a checkpoint in that folder, and
-    the next block resumes them unless `fresh` is true. The folder may be that of a `tributary run`. `web` serves a live
-    page.
+    Args:
+        dir: The folder in which jobs stop at a checkpoint, so that the next block resumes them. It may be that of a
+            `tributary run`. Without it, the jobs are deleted at the end of the block.
+        job: The default name of jobs.
+        ranks: The default ranks of new jobs.
+        fresh: Whether to start over instead of resuming.
+        web: Whether to serve a live page.
     """
     from .. import worker
 
@@ -167,10 +168,9 @@ def _variables(values: dict[str, Optional[str]]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _cluster(flags: list[str], keep: bool) -> Iterator[str]:
-    """Runs `tributary run` without a script and returns the broker's address, followed by a credentials file if the
-    folder has keys.
+    """Runs `tributary run` without a script, and yields the broker's address.
 
-    The child also ends when this process is killed.
+    A credentials file follows the address if the folder has keys. The child also ends when this process is killed.
     """
     program = server_program()
     try:

@@ -1,12 +1,129 @@
-"""Which process leads after a job has finished, when no process serves rank 0 any more."""
+"""Tells the processes that share a folder or a machine which of them leads, through a lock on a file."""
 
+import contextlib
+import errno
 import fcntl
 import functools
+import json
 import os
 import tempfile
+import weakref
 import zlib
+from typing import NamedTuple, Optional
 
 _INDEXES = ("TRIBUTARY_LOCAL_RANK", "RANK", "SLURM_PROCID")  # the variables in which launchers number their processes
+
+
+class Notice(NamedTuple):
+    """What another process finds in a `LeadFile`."""
+
+    held: bool  # whether a leading process is alive
+    content: dict  # what it wrote last; empty if it has written nothing, or is writing
+
+
+class LeadFile:
+    """A file that the leading process keeps locked, and in which it leaves a line of JSON for the others.
+
+    The system drops the lock when the process ends, even by a kill, and forked data loaders do not inherit it. On a
+    file system without locks, each process finds no other leader. A lock belongs to the whole process and ends when
+    that closes any descriptor of the file, so only processes that do not lead may call `read`.
+    """
+
+    def __init__(self, path: str, temporary: bool = False, mode: int = 0o666) -> None:
+        """A `temporary` file is removed if this object or its process ends while it has the lock."""
+        self._path = os.path.abspath(path)
+        self._temporary = temporary
+        self._mode = mode
+        self._fd: Optional[int] = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether this process has taken the file and not released it."""
+        return self._fd is not None
+
+    def _open(self) -> int:
+        if self._fd is None:
+            os.makedirs(os.path.dirname(self._path), exist_ok=True)
+            self._fd = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, self._mode)
+            self._cleanup = weakref.finalize(self, _close, self._fd, self._path, self._temporary, os.getpid())
+        return self._fd
+
+    def hold(self) -> None:
+        """Announces that this process leads. The lock is shared, since two processes may lead while rank 0 moves."""
+        if not self.is_open:
+            with contextlib.suppress(OSError):  # In a folder that cannot be written there is nothing to wait for.
+                fcntl.lockf(self._open(), fcntl.LOCK_SH)
+
+    def claim(self, key: int = 0) -> bool:
+        """Takes the lead unless another process has it, and reports whether it did. Each key has its own leader."""
+        try:
+            return _lock_alone(self._open(), start=key)
+        except OSError:
+            return True
+
+    def write(self, content: dict) -> None:
+        """Replaces the notice, if this process has taken the file."""
+        if self._fd is not None:
+            os.pwrite(self._fd, json.dumps(content).encode() + b"\n", 0)
+
+    def clear(self) -> None:
+        """Removes the notice, if this process has taken the file."""
+        if self._fd is not None:
+            os.ftruncate(self._fd, 0)
+
+    def release(self) -> None:
+        """Gives up the lock, and leaves the file to the next leader."""
+        if self._fd is not None:
+            self._cleanup.detach()
+            os.close(self._fd)
+            self._fd = None
+
+    def read(self, wait: bool = False) -> Notice:
+        """Returns the present notice. With `wait`, it first waits until no process leads."""
+        held = False
+        with contextlib.suppress(OSError, ValueError), open(self._path, "r+b") as file:
+            held = not _lock_alone(file.fileno(), wait=wait)
+            return Notice(held, json.loads(file.readline()))
+        return Notice(held, {})
+
+
+def _lock_alone(fd: int, start: int = 0, wait: bool = False) -> bool:
+    """Locks one byte of a file exclusively. Returns False only if another process has a lock on it."""
+    try:
+        fcntl.lockf(fd, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB, 1, start)
+    except OSError as e:
+        return e.errno not in (errno.EACCES, errno.EAGAIN)
+    return True
+
+
+def _close(fd: int, path: str, remove: bool, pid: int) -> None:
+    if remove and os.getpid() == pid:
+        with contextlib.suppress(OSError):
+            os.unlink(path)
+    os.close(fd)
+
+
+# The files whose locks last until this process ends, one for each path.
+_lasting = functools.lru_cache(maxsize=None)(LeadFile)
+
+
+def beside(folder: str) -> str:
+    """Returns the place for an output folder's lock files: its parent if possible, since scripts list the folder."""
+    parent = os.path.dirname(folder)
+    return parent if os.access(parent, os.W_OK) else folder
+
+
+def claim_folder(folder: str) -> bool:
+    """Makes this process the one that writes a finished job's results to a folder, unless another process is."""
+    folder = os.path.realpath(folder)
+    os.makedirs(folder, exist_ok=True)
+    # Containers that share a mounted folder do not share its parent.
+    place = folder if os.path.ismount(folder) else beside(folder)
+    file = _lasting(os.path.join(place, f".tributary-{os.path.basename(folder)}.claim"), temporary=True)
+    if not file.claim():
+        file.release()
+        return False
+    return True
 
 
 def keep_lead(job: str, connection: dict) -> bool:
@@ -20,11 +137,8 @@ def keep_lead(job: str, connection: dict) -> bool:
         or os.environ.get("TRIBUTARY_NATS")
         or os.environ.get("TRIBUTARY_JOIN")
     )
-    try:
-        fcntl.lockf(_locks(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, zlib.crc32(f"{cluster} {job}".encode()))
-    except OSError as e:
-        return not isinstance(e, BlockingIOError)  # some file systems have no locks
-    return True
+    file = _lasting(os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}.lock"), mode=0o600)
+    return file.claim(zlib.crc32(f"{cluster} {job}".encode()))
 
 
 def leads_late(job: str, connection: dict) -> bool:
@@ -35,13 +149,3 @@ def leads_late(job: str, connection: dict) -> bool:
     """
     index = next((os.environ[name] for name in _INDEXES if os.environ.get(name)), "0")
     return index == "0" and keep_lead(job, connection)
-
-
-@functools.lru_cache(maxsize=None)
-def _locks() -> int:
-    """Returns an empty file in which each job has one byte to lock."""
-    return os.open(
-        os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}.lock"),
-        os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW,
-        0o600,
-    )

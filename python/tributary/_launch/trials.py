@@ -1,4 +1,4 @@
-"""Reporting the result of a trial to `tributary tune`."""
+"""Reports the result of a trial to `tributary tune`."""
 
 from typing import Optional, SupportsFloat
 
@@ -6,9 +6,11 @@ from typing import Optional, SupportsFloat
 def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
     """Reports a trial's result to `tributary tune`.
 
-    `score` stands for the searched measure, unless that is given by name.
-
     The last report of each measure counts, and wins over other output. Outside a search the call only prints a line.
+
+    Args:
+        score: The searched measure, unless that is given by name.
+        **measures: Numbers by name, such as `loss=0.25`.
     """
     if score is not None:
         measures = {**measures, "score": score}

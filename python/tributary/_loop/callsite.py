@@ -8,7 +8,7 @@ import functools
 import sys
 import threading
 import types
-from typing import Any, Optional
+from typing import Optional
 
 import torch
 
@@ -21,8 +21,8 @@ ATTRIBUTES = ("LOAD_ATTR", "LOAD_METHOD")
 CALLS = ("CALL", "CALL_KW", "CALL_METHOD", "CALL_FUNCTION", "CALL_FUNCTION_KW")
 
 
-def step_follows(optimizer: Any, thread: int) -> bool:
-    """Reports whether the thread is in a backward() whose next statement is the optimizer's `step()` or `step(loss=…)`."""
+def step_follows(optimizer: torch.optim.Optimizer, thread: int) -> bool:
+    """Reports whether the statement after the thread's running backward() is `step()` or `step(loss=…)`."""
     frame: Optional[types.FrameType] = (
         sys._getframe() if threading.get_ident() == thread else sys._current_frames().get(thread)
     )

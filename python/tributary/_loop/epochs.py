@@ -20,9 +20,14 @@ def epoch_steps(
     accumulate: int = 1,
     drop_last: bool = False,
 ) -> int:
-    """Returns the steps of one epoch of `Optimizer.epochs` over a data set, or over so many examples.
+    """Returns the number of steps in one epoch of `Optimizer.epochs`.
 
-    `ranks` defaults to the launcher's, as in a new job. Each process of a process group counts as a rank here.
+    Args:
+        dataset: The data set, or the number of its examples.
+        batch_size: The examples in one batch of one rank.
+        ranks: By default the launcher's, as in a new job. Each process of a process group counts as a rank here.
+        accumulate: The batches that a rank takes for one step.
+        drop_last: Whether the examples that do not fill a step are left out.
     """
     n = dataset if isinstance(dataset, int) else len(dataset)
     per_step = whole_number("batch_size", batch_size) * whole_number("accumulate", accumulate)

@@ -23,8 +23,10 @@ HYPER_PARAMETERS = {
 
 
 class InnerOptimizers:
-    """One optimizer, or a list of them over different parameters. An inner step is complete
-    when each of them has stepped."""
+    """The optimizers that make DiLoCo's local steps, each for different parameters.
+
+    An inner step is complete when each of them has stepped.
+    """
 
     def __init__(self, inner: Any, parameters: Iterable[torch.Tensor]) -> None:
         self.optimizers = optimizers_of(inner)
@@ -53,16 +55,19 @@ class InnerOptimizers:
 
     def hook(
         self,
-        owner: Any,
+        owner: object,
         before: Callable[[], None],
         after: Callable[[], None],
         skipped: Callable[[], None] = lambda: None,
     ) -> None:
-        """Calls before() ahead of every step(), after() when an inner step is complete, and
-        skipped() when a framework has left all parameters as they were."""
+        """Wraps the step() of each optimizer.
+
+        The wrapper calls before() ahead of every step(), after() when an inner step is complete, and skipped() when a
+        framework has left all parameters as they were.
+        """
 
         def hooked(index: int, original: Callable) -> Callable:
-            def step(optimizer: Any, *args: Any, **kwargs: Any) -> Any:
+            def step(optimizer: torch.optim.Optimizer, *args: Any, **kwargs: Any) -> Any:
                 if not self._originals:  # a scheduler has kept this function after unhook()
                     return original(*args, **kwargs)
                 before()
@@ -97,9 +102,11 @@ class InnerOptimizers:
         return True
 
 
-def _step(optimizer: Any, call: Callable[[], Any]) -> tuple[Any, bool]:
-    """Makes the call, and reports whether it was a step. The wrappers of frameworks skip
-    the optimizer inside them while gradients accumulate."""
+def _step(optimizer: torch.optim.Optimizer, call: Callable[[], Any]) -> tuple[Any, bool]:
+    """Makes the call, and reports whether it was a step.
+
+    The wrappers of frameworks skip the optimizer inside them while gradients accumulate.
+    """
     if hasattr(optimizer, "gradient_state"):  # Accelerate, which replaces the step() of the optimizer inside
         return call(), bool(optimizer.gradient_state.sync_gradients)
     wrapped = getattr(optimizer, "optimizer", None)
@@ -127,7 +134,7 @@ def optimizers_of(inner: Any) -> list:
     return list(inner) if isinstance(inner, (list, tuple)) else [inner]
 
 
-def load_state(optimizer: Any, state: dict) -> None:
+def load_state(optimizer: torch.optim.Optimizer, state: dict) -> None:
     """Loads an optimizer's saved state, and keeps the hyper-parameters that the script gave it."""
     hyper = HYPER_PARAMETERS | _constructor_arguments(optimizer)
     groups = [

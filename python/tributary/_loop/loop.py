@@ -138,7 +138,7 @@ class Loop:
             self.changes.begin()
 
     def seed(self, seed: int, k: int, purpose: str = "unit") -> None:
-        """Seeds all generators for batch k of the unit, from the rank, the step and the process's place in its group."""
+        """Seeds all generators for batch k of the unit, from the rank, the step and the place in the process group."""
         seed_all(seed_of(purpose, seed, self.due.rank, self.due.step, k, self.member.site.me), self.generators)
         self.draws.seeded()
 

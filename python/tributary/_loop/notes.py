@@ -1,4 +1,4 @@
-"""What loaders and schedulers store with each rank, so that any process can continue the rank."""
+"""Stores the state of loaders and schedulers with each rank, so that any process can continue the rank."""
 
 from typing import Any, Callable, Iterable, Optional
 

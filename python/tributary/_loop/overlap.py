@@ -28,8 +28,7 @@ GRADIENT_ADVICE = (
 
 
 class Overlap:
-    """Copies each gradient to the worker when autograd has finished it, and lets the worker send those at the start of
-    the layout.
+    """Copies each gradient to the worker as soon as autograd has finished it, so that sending can begin early.
 
     Servers apply what they receive, so a gradient must not change between its hook and step(). If `strict`, the user
     has promised that. Otherwise a backward pass sends only if the package can tell that it is so. The first such pass

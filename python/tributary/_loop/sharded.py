@@ -45,7 +45,7 @@ class ShardedSite(Site):
             group = (
                 mesh.get_group() if mesh.ndim == 1 else whole or dist.new_group(ranks, use_local_synchronization=True)
             )
-        # with CPU offloading, the parameters are on another device
+        # With CPU offloading, the parameters are on another device.
         super().__init__(group, torch.device(mesh.device_type))
         self.mesh = mesh
         self.shape = list(mesh.shape)
@@ -63,9 +63,7 @@ class ShardedSite(Site):
             module.reshard()
 
     def _ranges(self, t: Any, part: Optional[slice] = None) -> list[tuple[int, slice, slice]]:
-        """Returns, for each process that has some of a part of a tensor, its rank, and the range in its shard and in
-        the part.
-        """
+        """Returns (process, range in its shard, range in the part) for each shard that overlaps a part of a tensor."""
         rows = t.shape[0] if t.dim() else 1
         size = t.numel() * (1 + t.is_complex())
         part = part or slice(0, size)
@@ -351,7 +349,7 @@ def fill(site: Optional[ShardedSite], model: torch.nn.Module, read: Callable[[to
             for key in path:
                 module = module._modules.setdefault(key, torch.nn.Module())  # type: ignore[assignment]
             shape = (*t.shape, 2) if t.is_complex() else t.shape
-            # it takes no memory unless it is written
+            # It takes no memory unless it is written.
             module._buffers[last] = copies[name] = torch.empty(shape, dtype=torch.float32, device="cpu")
         return read(stand_in), [name for name, x in copies.items() if x._version]
 

@@ -29,13 +29,13 @@ EXACT = (
 
 
 class Siblings(threading.local):
-    """The open optimizers of one thread, in the order in which they joined their jobs."""
+    """The loops of one thread's open optimizers, in the order in which they joined their jobs."""
 
     def __init__(self) -> None:
         self._all: list[weakref.ref] = []
         self._last = ""  # the job that was stepped last
         self._pair: tuple = ()  # two jobs that were stepped one after the other since the last one joined
-        # the optimizers that were running while another one was stepped
+        # The optimizers that were running while another one was stepped.
         self._shared: weakref.WeakSet = weakref.WeakSet()
         self._slips = 0  # how often a job's ranks may have lost an iteration of the loop
         self._warned = False
@@ -49,7 +49,7 @@ class Siblings(threading.local):
         """Takes note of an optimizer that has joined its job."""
         if loop.member.site.size > 1:  # the other processes of the group could not follow
             return
-        # a job that has ended shares no loop with a later one
+        # A job that has ended shares no loop with a later one.
         earlier = [other for other in self._open() if not other.due.ended]
         self._all = [weakref.ref(other) for other in (*earlier, loop)]
         self._last = ""
@@ -73,9 +73,7 @@ class Siblings(threading.local):
             self._warn()
 
     def note(self) -> None:
-        """Stores with the ranks that are due whether their jobs share a loop, and how many iterations they may have
-        lost.
-        """
+        """Stores in the due ranks' notes whether their jobs share a loop, and how many iterations may be lost."""
         running = [loop for loop in self._open() if not loop.due.ended] if len(self._all) > 1 else []
         for loop in running:
             # Once overlap has begun, the notes have left with the start of the gradient.
@@ -120,8 +118,9 @@ class Siblings(threading.local):
             )
 
     def give_way(self, loop: Loop) -> None:
-        """Lets a job's step commit without this process, and keeps the model as it is, since a backward pass may be
-        pending.
+        """Lets a job's step commit without this process.
+
+        The model stays as it is, since a backward pass may be pending.
         """
         self._slips += 1
         loop.member.warn(
@@ -139,10 +138,10 @@ class Siblings(threading.local):
         loop.tensors.installed = None
 
     def complete(self, late: bool = False) -> None:
-        """Finishes the jobs that lack only the steps which restarts have cost them, once the job that paces their loop
-        has finished.
+        """Finishes the jobs that lack only the steps which restarts have cost them.
 
-        `late` says that this job had finished before the process came.
+        This happens once the job that paces their loop has finished. `late` says that it had finished before this
+        process came.
         """
         found = self._open()
         if not late and not any(type(loop.due.end) is Done for loop in found):
@@ -186,7 +185,10 @@ class _Watch:
 
 
 def _deadlock(first: Loop, other: Loop) -> tuple:
-    """Returns the steps of two jobs if the first waits for a process that waits in the other for this one, or else ()."""
+    """Returns the steps of two jobs if they block each other, or else ().
+
+    They do if the first job waits for a process that waits in the other job for this one.
+    """
     try:
         here, there = (other.member.worker.ask("awaited", name=loop.member.job) for loop in (first, other))
     except TributaryError:  # such as a coordinator that is being replaced

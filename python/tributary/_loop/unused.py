@@ -1,7 +1,7 @@
 """Finds the parameters for which a rank has no gradient."""
 
 import functools
-from typing import Any, Sequence
+from typing import Callable, Sequence
 
 import torch
 
@@ -51,12 +51,12 @@ class UnusedTensors:
             self._hooks.pop().remove()
 
 
-def _register(t: torch.Tensor, hook: Any) -> Any:
+def _register(t: torch.Tensor, hook: Callable) -> torch.utils.hooks.RemovableHandle:
     # FSDP calls no other hooks
     return t.register_post_accumulate_grad_hook(hook) if is_sharded(t) else t.register_hook(hook)
 
 
-def _hook(computed: set[int], i: int) -> object:
+def _hook(computed: set[int], i: int) -> Callable:
     return torch.utils.hooks.unserializable_hook(functools.partial(_note, computed, i))
 
 

@@ -12,23 +12,24 @@ from ..errors import Invalid
 from .loss_process import Matrices, ask
 
 _DIFFUSION = ("cfg_diffusion", "seppo", "smpo_diffusion", "step_spo")
-# columns with several copies of each example, and their axis of examples
+# Columns with several copies of each example, and their axis of examples.
 _COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}
 
 
 def loss(
     name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any
 ) -> "Loss":
-    """Returns a loss of `tributary rules --objective` as a torch module, with the given hyperparameters.
-
-    It needs no cluster and no job.
+    """Returns a loss of `tributary rules --objective` as a torch module. It needs no cluster and no job.
 
         simpo = tributary.loss("simpo", beta=2)
         simpo(tributary.columns.pairs(chosen_logp, rejected_logp, chosen_mask, rejected_mask)).backward()
 
-    Write `lambda_` for `lambda`. A loss with tensors of its own may ask for `classes`, the number of classes or
-    actions, and for `inputs`, the width of its features. With `continuous`, the logits of a policy are the means and
-    then the log standard deviations of a Gaussian. docs/reference/python-losses.md describes the columns.
+    Args:
+        name: The name of the loss. docs/reference/python-losses.md describes its columns.
+        classes: The number of classes or actions, if a loss with tensors of its own asks for it.
+        inputs: The width of the features, if such a loss asks for it.
+        continuous: Whether the logits of a policy are the means and then the log standard deviations of a Gaussian.
+        **hyper: The hyperparameters. Write `lambda_` for `lambda`.
     """
     if not isinstance(name, str):
         raise TypeError(f'name is a {type(name).__name__}: want the name of a loss, such as "dpo"')
@@ -100,8 +101,11 @@ class Loss(torch.nn.Module):
         return _Value.apply(call, *variables.values()) if variables else call.value
 
     def prepare(self, rollout: Mapping[str, Any], **columns: Any) -> dict[str, Any]:
-        """Returns the columns of `tributary.columns.rollout` with those that the loss computes once per rollout, such
-        as GAE advantages and returns.
+        """Returns a rollout with the columns that the loss computes once for it, such as GAE advantages and returns.
+
+        Args:
+            rollout: The result of `tributary.columns.rollout`.
+            **columns: Further columns by name.
         """
         batch = self._batch((rollout,), columns)
         prepared = ask("prepare", self._settings, _matrices(batch))[1]
@@ -111,6 +115,10 @@ class Loss(torch.nn.Module):
         """Returns the logits to predict or act with, without a gradient.
 
         They differ from the model's if the loss calibrates them or has heads.
+
+        Args:
+            logits: The model's outputs.
+            **columns: Further columns by name.
         """
         batch = self._batch((), {"logits": logits, **columns})
         return _like_batch(ask("predict", self._settings, _matrices(batch))[1][0][1], batch)
@@ -119,6 +127,9 @@ class Loss(torch.nn.Module):
         """Sets the loss's own tensors from a first batch, as built-in jobs do for `legendretron` and `meco`.
 
         Call it before you make the optimizer.
+
+        Args:
+            *args, **columns: The batch, as in a call of the loss.
         """
         self._assign(ask("initialize", self._settings, _matrices(self._batch(args, columns)))[1])
 

@@ -71,7 +71,7 @@ def _refuses_vocabulary_size(init: _Init) -> _Init:
 
 
 class Table(torch.nn.Module):
-    """What `Embedding` and `EmbeddingBag` have in common."""
+    """The base class of `Embedding` and `EmbeddingBag`, which looks up, loads and saves their rows."""
 
     _frozen_by_default = False  # whether load() froze the module without being asked, and no job has said so yet
 
@@ -93,7 +93,7 @@ class Table(torch.nn.Module):
         self.dim = self.embedding_dim = int(dim)
         self.padding_idx = padding_idx
         given = {"dim": dim, "rule": rule, "hyper": hyper, "init": init, "expire": expire}
-        # the table's entry in the job file
+        # The table's entry in the job file.
         self._description = plain({field: value for field, value in given.items() if value})
         if admit != 1:
             self._description["admit"] = plain(admit)
@@ -107,9 +107,7 @@ class Table(torch.nn.Module):
         return ", ".join(f"{field}={value!r}" for field, value in self._description.items())
 
     def _lookup(self, input: Any) -> tuple[torch.Tensor, torch.Tensor, Optional[int]]:
-        """Returns the rows of the distinct ids, the index of each input's row among them, and that of the padding's
-        row.
-        """
+        """Returns the rows of the distinct ids, the index of each input's row, and the index of the padding's row."""
         if self._source is None:
             raise TributaryError(
                 f"this {type(self).__name__} has no rows yet: pass its model to tributary.Optimizer or wrap before "
@@ -140,9 +138,12 @@ class Table(torch.nn.Module):
     def load(self: Any, file: Union[Path, Sequence[Path]], name: Optional[str] = None, **options: Any) -> Any:
         """Serves a table from a file of `tributary model`, which is mapped and needs no cluster.
 
-        `Embedding.load(file)` returns a new, frozen module with the options; `module.load(file)` changes that module.
-        `name` chooses among several tables. `file` may be a list of a whole export and files of changed rows. With
-        `freeze=False`, a new job starts from the rows.
+        `Embedding.load(file)` returns a new, frozen module, and `module.load(file)` changes that module.
+
+        Args:
+            file: An export, or a list of a whole export and files of changed rows.
+            name: Chooses among several tables.
+            **options: The arguments of a new module. With `freeze=False`, a new job starts from the rows.
         """
         files = [ModelFile(f) for f in ([file] if isinstance(file, (str, bytes, os.PathLike)) else file)]
         is_new = isinstance(self, type)
@@ -221,7 +222,7 @@ class Table(torch.nn.Module):
             own += [key for key in state_dict if key.startswith((prefix + "last_steps", prefix + "optimizer."))]
         else:
             own = []
-            # torch does not tell a module whether the load is strict, and the rows may follow
+            # Torch does not tell a module whether the load is strict, and the rows may follow.
             if getattr(self._source, "job", None) is None:
                 log.warning(
                     "the state_dict has no rows for table %r, which %s: load the tensors that tributary.export writes, "
@@ -261,16 +262,20 @@ class Embedding(Table):
     makes one lookup of its distinct ids. An id without a row reads as its initial value in training, and as zeros after
     `eval()`.
 
-    `rule` is `adagrad`, `adam_lazy`, `ftrl` or `sgd`, and other names are its hyper-parameters, such as `lr`. `init`
-    defaults to `{"kind": "normal", "scale": 0.01}`. A row is deleted `expire` steps after its last gradient; 0 means
-    never. The id `padding_idx` reads as zeros and never gets a row. `admit` is the probability that a gradient creates
-    a missing row, so that rare ids seldom get one.
-
     `Embedding.load(file, name=None)` returns a frozen module that serves a table from a file of `tributary model`,
     which is mapped and needs no cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with
     the file's tensors for a whole model. The file may be a list: a whole export, followed by exports with `since`. A
     new job starts from the rows of a module that is not frozen, such as that of `Embedding.load(file, name,
     freeze=False)`. A job warns of a loaded module that is frozen without `freeze=True`.
+
+    Args:
+        dim: The length of a row.
+        rule: The table's update rule: `adagrad`, `adam_lazy`, `ftrl` or `sgd`.
+        init: The initial values, by default `{"kind": "normal", "scale": 0.01}`.
+        expire: A row is deleted this many steps after its last gradient; 0 means never.
+        padding_idx: An id that reads as zeros and never gets a row.
+        admit: The probability that a gradient creates a missing row, so that rare ids seldom get one.
+        **hyper: The hyper-parameters of the rule, such as `lr`.
     """
 
     @_refuses_vocabulary_size
@@ -288,17 +293,23 @@ class Embedding(Table):
         super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
 
     def forward(self, input: Any) -> torch.Tensor:
-        """Returns a row for each id: the result has the shape of the input, followed by `dim`."""
+        """Returns a row for each id: the result has the shape of the input, followed by `dim`.
+
+        Args:
+            input: Integer ids in any shape.
+        """
         rows, index, _ = self._uncompiled_lookup()(input)
         return rows.index_select(0, index.reshape(-1)).view(*index.shape, self.dim)
 
 
 class EmbeddingBag(Table):
-    """Like `torch.nn.EmbeddingBag`: the `sum`, `mean` or `max` of the rows of each bag of ids.
+    """Like `torch.nn.EmbeddingBag`, this combines the rows of each bag of ids. `load` is that of `Embedding`.
 
-    `padding_idx` does not count in a bag.
-
-    Other options, and `load`, are those of `Embedding`.
+    Args:
+        mode: `sum`, `mean` or `max`.
+        include_last_offset: Whether `offsets` ends with the length of the input, as in torch.
+        padding_idx: An id that does not count in a bag.
+        dim, rule, init, expire, admit, **hyper: As for `Embedding`.
     """
 
     @_refuses_vocabulary_size
@@ -326,7 +337,10 @@ class EmbeddingBag(Table):
     ) -> torch.Tensor:
         """Returns a row for each bag.
 
-        A bag is a row of a 2-D input, or the part of a 1-D input that begins at one of `offsets`.
+        Args:
+            input: Integer ids. Each row of a 2-D input is a bag.
+            offsets: The positions at which the bags of a 1-D input begin.
+            per_sample_weights: A factor for each id, with the mode `sum`.
         """
         rows, index, padding = self._uncompiled_lookup()(input)
         offsets = None if offsets is None else torch.as_tensor(offsets, dtype=torch.int64, device=index.device)

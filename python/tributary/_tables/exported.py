@@ -61,7 +61,7 @@ def map_tensors(file: Path) -> dict[str, torch.Tensor]:
 
 
 def _map(fd: int) -> mmap.mmap:
-    """Maps a file so that a write to a tensor changes only this process's copy, if the system grants that much memory."""
+    """Maps a file copy-on-write, or read-only if the system does not grant that much memory."""
     try:
         return mmap.mmap(fd, 0, access=mmap.ACCESS_COPY)
     except OSError:

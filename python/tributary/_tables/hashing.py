@@ -16,16 +16,17 @@ FEW = 32  # For fewer strings than this, a loop in Python is faster than numpy.
 
 
 def ids(strings: Any, column: Any = None) -> torch.Tensor:
-    """Returns an int64 tensor with an id for each string: the 64-bit FNV-1a hash of its UTF-8 bytes, which is the same
-    on every machine and in every version.
+    """Returns an int64 tensor with an id for each string.
 
-    `strings` is a string, a list or nested lists, a numpy array, or a column or frame of pandas. The result has its
-    shape. A missing value (None, NaN, NA) counts as the empty string, and a whole number as its decimal digits: 17,
-    17.0 and "17" have the same id.
+    The id is the 64-bit FNV-1a hash of the UTF-8 bytes, which is the same on every machine and in every version.
 
-    `column` keeps the ids of columns apart, so that they can share one table and one lookup: `ids("17", column="user")`
-    is `ids("user=17")`. It is one name, or a name for each position of the last axis, as in `ids(frame,
-    column=frame.columns)`.
+    Args:
+        strings: A string, a list or nested lists, a numpy array, or a column or frame of pandas. The result has its
+            shape. A missing value (None, NaN, NA) counts as the empty string, and a whole number as its decimal digits:
+            17, 17.0 and "17" have the same id.
+        column: Keeps the ids of columns apart, so that they can share one table and one lookup: `ids("17",
+            column="user")` is `ids("user=17")`. It is one name, or a name for each position of the last axis, as in
+            `ids(frame, column=frame.columns)`.
     """
     cells = _cells(strings)
     hashes = np.empty(cells.shape, np.uint64)

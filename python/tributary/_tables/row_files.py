@@ -34,9 +34,8 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     kept[:-1] = ids[:-1] != ids[1:]  # Of the rows of one id, the last one is the latest.
     expire = _expire(whole, name)
     if expire:
-        kept &= torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order] + expire > int(
-            files[-1].meta["step"]
-        )
+        last_steps = torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order]
+        kept &= last_steps + expire > int(files[-1].meta["step"])
     return StoredRows(name, ids[kept], torch.cat([f.tensors[f"{name}.rows"] for f in files])[order[kept]])
 
 
@@ -81,7 +80,7 @@ def _check_follows(before: ModelFile, after: ModelFile, name: str) -> None:
 
 
 def _check_same_rows(stored: StoredRows, whole: ModelFile, changes: ModelFile) -> None:
-    """Raises `Invalid` unless a whole export, which names no job, has the rows that `changes` describes as unchanged."""
+    """Raises `Invalid` unless a whole export, which names no job, has the rows that `changes` lists as unchanged."""
     name = stored.name
     sums = json.loads(changes.meta.get(f"{name}.unchanged", "null"))
     if sums is None:
@@ -138,7 +137,7 @@ def write_table(path: str, stored: StoredRows) -> None:
     for suffix, (dtype, t) in tensors.items():
         size = t.numel() * t.element_size()
         header[f"{stored.name}.{suffix}"] = {"dtype": dtype, "shape": list(t.shape), "data_offsets": [at, at + size]}
-        at = at + size
+        at += size
     text = json.dumps(header).encode()
     with open(path, "wb") as f:
         f.write(len(text).to_bytes(8, "little") + text)

@@ -30,9 +30,7 @@ class RowGradients:
         return _Lookup.apply(anchor, self, ids, [rows])
 
     def _note_own_gradient(self, anchor: Callable, grad: Optional[torch.Tensor]) -> None:
-        """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty gradient to
-        them.
-        """
+        """Sets the rows' gradients aside until the backward pass ends, since torch cannot add an empty one to them."""
         if grad is not None:  # a lookup gives the parameter none
             self.misused = True
             earlier = self.take(anchor())
@@ -50,9 +48,7 @@ class RowGradients:
         return ids, grad
 
     def add(self, anchor: torch.Tensor, ids: torch.Tensor, grad: torch.Tensor) -> None:
-        """Adds the gradient of one lookup when the backward pass has succeeded, so that all of its lookups are merged
-        at once.
-        """
+        """Adds the gradient of one lookup. All lookups of a backward pass are merged once it has succeeded."""
         at_end = torch.autograd.Variable._execution_engine.queue_callback
 
         def collect() -> None:

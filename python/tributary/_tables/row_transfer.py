@@ -1,12 +1,11 @@
-"""Passes ids and rows to the worker process and back, through this process's memory file (docs/protocol.md, "An
-attached process").
-"""
+"""Passes ids and rows to the worker and back, through shared memory (docs/protocol.md, "An attached process")."""
 
 import contextlib
 import os
 from typing import Any, Mapping
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 from ..errors import Invalid, TributaryError
 from ..worker import Worker
@@ -16,7 +15,7 @@ class RowsGone(TributaryError):
     """The servers no longer have the rows of the version that a lookup asked for."""
 
 
-def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: Any) -> np.ndarray:
+def lookup(worker: Worker, at: int, table: str, dim: int, ids: ArrayLike, **fields: Any) -> np.ndarray:
     """Returns the rows of the ids, using the memory from byte `at` on."""
     ids = _integers(table, ids)
     rows = np.empty((*ids.shape, dim), np.float32)
@@ -35,9 +34,7 @@ def lookup(worker: Worker, at: int, table: str, dim: int, ids: Any, **fields: An
 
 
 def write_gradients(worker: Worker, at: int, dims: Mapping[str, int], embeddings: Mapping[str, tuple]) -> dict:
-    """Writes the ids and gradients of each table from byte `at` on, and returns the fields of the push that describe
-    them.
-    """
+    """Writes each table's ids and gradients from byte `at` on, and returns the push's fields that describe them."""
     _settle(worker)
     tables = []
     end = at
@@ -62,7 +59,7 @@ def dim_of(table: str, dims: Mapping[str, int]) -> int:
     return dims[table]
 
 
-def _integers(table: str, ids: Any) -> np.ndarray:
+def _integers(table: str, ids: ArrayLike) -> np.ndarray:
     array = np.asarray(ids)
     if array.dtype.kind not in "iu" and array.size:
         raise Invalid(f"table {table!r} got {array.dtype} values as ids: want integers of up to 64 bits")

@@ -21,9 +21,7 @@ def _groups(optimizers: Iterable[torch.optim.Optimizer], module: Table) -> Itera
 
 
 def configure(optimizers: Iterable[torch.optim.Optimizer], modules: dict[str, Table]) -> list[dict]:
-    """Changes the descriptions of the modules that a SparseAdam has, and returns the parameter groups of the other
-    optimizers.
-    """
+    """Gives the modules in a SparseAdam its settings, and returns the parameter groups of the other optimizers."""
     for name, module in modules.items():
         for group in _groups(optimizers, module):
             hyper = plain(

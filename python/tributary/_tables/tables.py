@@ -109,9 +109,7 @@ class Tables:
         return {"initial_rows": sources} if sources else {}
 
     def add_to(self, settings: dict, groups: list[dict]) -> None:
-        """Adds the tables to the job's settings, and their anchors to torch's parameter groups, where zero_grad and
-        GradScaler find them.
-        """
+        """Adds the tables to the job's settings, and their anchors to torch's groups for zero_grad and GradScaler."""
         if "embeddings" in settings:
             raise Invalid(
                 'settings has "embeddings", which come from the model: give it a tributary.Embedding for each table'

@@ -156,8 +156,7 @@ def _copied(fields: dict) -> dict:
 
 
 class EpochSchedulers(Schedulers):
-    """Schedulers in a loop over `Optimizer.epochs`, each of which the loop steps after every optimizer step or after
-    every epoch.
+    """Schedulers that a loop over `Optimizer.epochs` steps either after every optimizer step or after every epoch.
 
     Which of the two it does shows in the loop's first iteration. `per_epoch` has the answer by class name, for other
     processes.
@@ -181,14 +180,12 @@ class EpochSchedulers(Schedulers):
 
     @property
     def per_epoch(self) -> Optional[dict]:
-        """Whether each class of scheduler is stepped per epoch, or None if that is unknown or differs within a class."""
+        """Whether each class of scheduler is stepped per epoch; None if that is unknown or differs within a class."""
         pairs = sorted(set(zip(self._names, self._kinds or ())))
         return dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else None
 
     def must_watch(self, step: int) -> bool:
-        """Whether the loop has to show in one iteration how it steps its schedulers, before they can be moved to a
-        step.
-        """
+        """Reports whether one iteration has to show how the loop steps its schedulers before they can be moved."""
         return self._kinds is None and self._expected is None and step != self._step
 
     def follow(self, step: int, again: bool) -> bool:

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 
 from .._base.arguments import IGNORED, plain
-from .._loop.sharded import wholes
+from .._loop.sharded import AnySite, wholes
 from ..errors import Invalid
 from ..model import first_value
 
@@ -81,7 +81,7 @@ TRANSLATIONS = {
 DERIVED = ("step", "RMS")  # keys of an optimizer's state that are no slots
 
 
-def class_name(optimizer: Any) -> str:
+def class_name(optimizer: object) -> str:
     """Returns the key in TRANSLATIONS of the class whose step() the optimizer runs."""
     if not isinstance(optimizer, torch.optim.Optimizer):
         raise TypeError(
@@ -178,7 +178,7 @@ class TensorState:
         most = max(self._steps)
         return f"{self._steps[least]} has had {least} updates and {self._steps[most]} {most}"
 
-    def gathered(self, site: Any) -> "TensorState":
+    def gathered(self, site: AnySite) -> "TensorState":
         """Returns a copy that has whole tensors in the first process of the site."""
         other = copy.copy(self)
         other._values = [

@@ -1,10 +1,9 @@
 """Tells all processes of a tributary.hf.Trainer which checkpoint is the best. Only the leading process evaluates."""
 
-import contextlib
-import fcntl
-import json
 import os
-from typing import IO, Optional
+from typing import Optional
+
+from .._launch.leading import LeadFile
 
 FILE = "_best_checkpoint.json"  # push_to_hub skips names that begin with an underscore
 
@@ -17,44 +16,26 @@ class BestCheckpoint:
     """
 
     def __init__(self, folder: str, job: str, last_step: int) -> None:
-        self._path = os.path.join(folder, FILE)
+        self._file = LeadFile(os.path.join(folder, FILE))
         self._training = [job, last_step]
-        self._file: Optional[IO[str]] = None
 
     def hold(self) -> None:
         """Makes the other processes wait, and drops an earlier result."""
-        if self._file is None:
-            os.makedirs(os.path.dirname(self._path) or ".", exist_ok=True)
-            self._file = open(self._path, "a", encoding="utf-8")
-            _lock(self._file, fcntl.LOCK_SH)  # shared, since two processes may lead while rank 0 moves
-            self._file.truncate(0)
+        if not self._file.is_open:
+            self._file.hold()
+            self._file.clear()
 
     def publish(self, result: dict) -> None:
         """Writes the result and releases the file, if this process holds it."""
-        if self._file is not None:
-            self._file.truncate(0)
-            json.dump({"training": self._training, "result": result}, self._file)
-            self._file.flush()
-            self.release()
+        self._file.clear()
+        self._file.write({"training": self._training, "result": result})
+        self.release()
 
     def release(self) -> None:
         """Ends the wait of the other processes."""
-        if self._file is not None:
-            _lock(self._file, fcntl.LOCK_UN)  # closing is not enough: forked data loaders have copies of the file
-            self._file.close()
-            self._file = None
+        self._file.release()
 
     def wait(self) -> Optional[dict]:
         """Returns the result of the leading process, or None if it has left none in this folder."""
-        try:
-            with open(self._path, "r+", encoding="utf-8") as file:
-                _lock(file, fcntl.LOCK_EX)
-                found = json.load(file)
-        except (OSError, ValueError):
-            return None
-        return found["result"] if found["training"] == self._training else None
-
-
-def _lock(file: IO[str], operation: int) -> None:
-    with contextlib.suppress(OSError):  # some file systems have no locks
-        fcntl.flock(file, operation)
+        found = self._file.read(wait=True).content
+        return found["result"] if found.get("training") == self._training else None

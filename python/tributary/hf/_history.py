@@ -1,4 +1,4 @@
-"""What a process of tributary.hf.Trainer takes from the last checkpoint folder when it takes the lead."""
+"""Restores a Trainer's history from the last checkpoint folder when a process takes the lead."""
 
 import logging
 import os

@@ -1,11 +1,9 @@
-"""What tributary.hf has to know about subclasses of transformers.Trainer: their data, their own parameters, and what
-they cannot do in a job.
-"""
+"""Inspects subclasses of transformers.Trainer for their own data order, parameters and unsupported state."""
 
 import contextlib
 import inspect
 import logging
-from typing import Any, Iterator
+from typing import Any, Callable, Iterator, Optional
 
 import torch
 import transformers
@@ -15,10 +13,8 @@ from ..errors import Invalid
 log = logging.getLogger("tributary")
 
 
-def _overrides(trainer: Any, name: str) -> list[Any]:
-    """Returns the versions of a method that the trainer's classes define, other than those of transformers.Trainer and
-    this package.
-    """
+def _overrides(trainer: transformers.Trainer, name: str) -> list[Any]:
+    """Returns the overrides of a method in the trainer's classes, without those of this package."""
     classes = (cls for cls in type(trainer).__mro__ if cls is not transformers.Trainer and name in vars(cls))
     return [
         method
@@ -27,16 +23,15 @@ def _overrides(trainer: Any, name: str) -> list[Any]:
     ]
 
 
-def has_own_order(trainer: Any) -> bool:
+def has_own_order(trainer: transformers.Trainer) -> bool:
     """Whether the trainer chooses its batches in another way than a shuffle of its data set."""
     methods = ("get_train_dataloader", "_get_train_sampler", "_get_dataloader")
-    shuffles = getattr(trainer.args, "train_sampling_strategy", "random") == "random" and not getattr(
-        trainer.args, "group_by_length", False
-    )
+    sampling = getattr(trainer.args, "train_sampling_strategy", "random")
+    shuffles = sampling == "random" and not getattr(trainer.args, "group_by_length", False)
     return not shuffles or any(_overrides(trainer, name) or name in vars(trainer) for name in methods)
 
 
-def generation_batches(args: Any) -> int:
+def generation_batches(args: transformers.TrainingArguments) -> int:
     """Returns the number of batches for which an online trainer, such as TRL's for GRPO, keeps its completions.
 
     It is 0 for other trainers.
@@ -44,10 +39,8 @@ def generation_batches(args: Any) -> int:
     return int((getattr(args, "steps_per_generation", None) or 0) * getattr(args, "num_iterations", 1))
 
 
-def refuse_own_state(trainer: Any) -> None:
-    """Raises `Invalid` if the class has a training loop of its own, or keeps state between steps that a rank cannot
-    take to another process.
-    """
+def refuse_own_state(trainer: transformers.Trainer) -> None:
+    """Raises `Invalid` if the class has its own training loop, or state that cannot move with a rank."""
     args = trainer.args
     name = type(trainer).__name__
     for method, calls in (
@@ -89,7 +82,9 @@ def check_token_count(trainer: Any, items: Any) -> Iterator[Any]:
 
     class Count(torch.Tensor):
         @classmethod
-        def __torch_function__(cls, func: Any, types: Any, args: tuple = (), kwargs: Any = None) -> Any:
+        def __torch_function__(
+            cls, func: Callable, types: object, args: tuple = (), kwargs: Optional[dict] = None
+        ) -> Any:
             name = getattr(func, "__name__", "")
             calls.add(name)
             with torch._C.DisableTorchFunctionSubclass():
@@ -116,9 +111,8 @@ def trained_module(trainer: Any, optimizer: torch.optim.Optimizer) -> torch.nn.M
 
     If the optimizer also trains other modules of the trainer, such as a loss, the result has them all.
     """
-    missing = {id(p) for g in optimizer.param_groups for p in g["params"] if p.requires_grad} - {
-        id(p) for p in trainer.model.parameters()
-    }
+    optimized = {id(p) for g in optimizer.param_groups for p in g["params"] if p.requires_grad}
+    missing = optimized - {id(p) for p in trainer.model.parameters()}
     others = {}
     for name, value in vars(trainer).items() if missing else ():
         for key, module in value.items() if isinstance(value, dict) else [("", value)]:

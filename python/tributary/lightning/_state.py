@@ -1,6 +1,4 @@
-"""What a Lightning Trainer keeps besides the model, brought to the job's step: its schedulers and the state of its
-callbacks.
-"""
+"""Brings the schedulers and the callbacks of a Lightning Trainer to the job's step."""
 
 import copy
 import os
@@ -70,7 +68,7 @@ class SharedState:
         self._trainer = trainer
         self._schedules = schedules
         self._path = os.path.join(trainer.default_root_dir, f".tributary-{name}.state")
-        # the step at which this process's own state changed last, and whether an epoch ended then
+        # The step at which this process's own state changed last, and whether an epoch ended then.
         self._noted = (-1, False)
         self.changed = False
 
@@ -119,7 +117,7 @@ class SharedState:
 
     def _read(self) -> Optional[dict]:
         try:
-            # as Lightning reads its own checkpoints
+            # As Lightning reads its own checkpoints.
             return dict(torch.load(self._path, map_location="cpu", weights_only=False))
         except FileNotFoundError:
             return None

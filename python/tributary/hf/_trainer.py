@@ -1,0 +1,611 @@
+"""The subclass of `transformers.Trainer` whose training loop follows a job."""
+
+import contextlib
+import functools
+import logging
+import math
+import os
+import sys
+import time
+from typing import Any, Callable, Iterator, Optional, Sized, cast
+
+import torch
+import transformers
+from transformers.integrations import get_reporting_integration_callbacks
+from transformers.trainer import OPTIMIZER_NAME, TRAINER_STATE_NAME
+from transformers.trainer_callback import ExportableState, ProgressCallback, TrainerState
+from transformers.trainer_utils import TrainOutput, has_length, speed_metrics
+
+from .._base.arguments import job_name, launcher_ranks
+from .._frameworks.main_process import Role
+from .._frameworks.sampled import Sampled, check_loader
+from .._launch import job_queries
+from .._launch.barrier import Barrier
+from .._launch.experiments import refuse_other_arguments
+from .._launch.leading import beside, claim_folder
+from .._tables.tables import job_modules
+from .._wrap import schedulers
+from ..errors import Done, Invalid, Stopped
+from ..follower import read_model
+from ._best import BestCheckpoint
+from ._contract import COUNTING_TOKENS, check_transformers
+from ._forms import Form, Fragments, Rounds, Synchronous
+from ._history import continue_history
+from ._subclasses import check_token_count, generation_batches, has_own_order, refuse_own_state, trained_module
+
+log = logging.getLogger("tributary")
+
+
+class Trainer(transformers.Trainer):
+    """A `transformers.Trainer` whose processes train one job together.
+
+    The optimizer, its schedule, `max_grad_norm`, accumulation and the length come from `TrainingArguments`. Each rank
+    takes the batches that one process of DDP would take. The process that serves rank 0 logs, evaluates and saves. A
+    restarted process continues at the job's step, and `resume_from_checkpoint` starts a new job from a checkpoint
+    folder.
+
+    Args:
+        job: The job's name, by default the one from `tributary run`.
+        ranks: The number of data streams of a new job, by default the launcher's.
+        diloco: The arguments of `DiLoCo`, such as `{"every": 50}`. The optimizer then runs in each process.
+        job_options: Further arguments of `wrap` or `DiLoCo`, such as `nats` or `settings`.
+        *args, **kwargs: The arguments of `transformers.Trainer`.
+    """
+
+    model: Any
+    optimizer: Any
+    _own_loader: Any  # the result of get_train_dataloader, if that has an order of its own
+    _leads = True  # whether this process logs, evaluates and saves
+    _role: Optional[Role] = None  # the same for Accelerate, with the barrier after the training
+    _saving = False  # whether save_model is running
+
+    def __init__(
+        self,
+        *args: Any,
+        job: Optional[str] = None,
+        ranks: Optional[int] = None,
+        diloco: Optional[dict] = None,
+        job_options: Optional[dict] = None,
+        **kwargs: Any,
+    ) -> None:
+        if "_job_options" not in vars(self):  # else the class is one of adopt(), which has taken these arguments
+            self._configure(job, ranks, diloco, job_options)
+        super().__init__(*args, **kwargs)
+        refuse_own_state(self)
+
+    def _configure(
+        self, job: Optional[str], ranks: Optional[int], diloco: Optional[dict], job_options: Optional[dict]
+    ) -> None:
+        check_transformers()
+        self.job = job_name(job)
+        self._ranks = ranks
+        self._diloco = diloco
+        self._job_options = dict(job_options or {})
+        if diloco is not None and not (
+            isinstance(diloco, dict) and isinstance(diloco.get("every"), int) and diloco["every"] > 0
+        ):
+            raise Invalid(
+                f"diloco={diloco!r}: want the arguments of DiLoCo with the steps between two rounds, "
+                'such as diloco={"every": 50}'
+            )
+        if "steps" in {**(diloco or {}), **self._job_options}:
+            raise Invalid("the job's steps come from TrainingArguments: set max_steps or num_train_epochs there")
+        self._connection = job_queries.connection_of({**self._job_options, **(diloco or {})})
+
+    def create_accelerator_and_postprocess(self) -> None:
+        """Gives each process of `tributary run` one GPU, where a plain Trainer would use all of them."""
+        index = os.environ.get("TRIBUTARY_LOCAL_RANK")
+        if index and self.args.n_gpu > 1:
+            device = torch.device("cuda", int(index) % self.args.n_gpu)
+            vars(self.args).update(_n_gpu=1, _setup_devices=device)
+            setattr(self.args.distributed_state, "device", device)
+            torch.cuda.set_device(device)
+        super().create_accelerator_and_postprocess()
+
+    def is_world_process_zero(self) -> bool:
+        """Whether this is the process that logs and saves for the job."""
+        return self._leads and super().is_world_process_zero()
+
+    def is_local_process_zero(self) -> bool:
+        """Whether this process prints the log."""
+        return self._leads and super().is_local_process_zero()
+
+    def save_model(self, *args: Any, **kwargs: Any) -> None:
+        """Saves the model in the leading process.
+
+        After the training, the others that share `output_dir` return when the files are there.
+
+        Args:
+            *args, **kwargs: As in transformers.
+        """
+        self._save_once(super().save_model, *args, **kwargs)
+
+    def _save_once(self, save: Callable, *args: Any, **kwargs: Any) -> None:
+        outermost = not self._saving
+        self._saving = True
+        try:
+            if self._leads:
+                save(*args, **kwargs)
+        finally:
+            self._saving = not outermost
+        if outermost and self._role is not None:
+            self._role.wait(f"save_model {(args[0] if args else kwargs.get('output_dir')) or ''}")
+
+    def _inner_training_loop(
+        self,
+        batch_size: Optional[int] = None,
+        args: Optional[transformers.TrainingArguments] = None,
+        resume_from_checkpoint: Optional[str] = None,
+        trial: object = None,
+        ignore_keys_for_eval: Optional[list[str]] = None,
+    ) -> TrainOutput:
+        self._refuse_unsupported(trial)
+        self._began = time.time()
+        self._ignore_keys = ignore_keys_for_eval
+        self._stopping = False
+        self._has_led = False
+        self._tr_loss = torch.tensor(0.0, device=self.args.device)
+        self._total_loss_scalar = 0.0
+        folder = os.path.abspath(self.args.output_dir or ".")
+        self._role = Role(Barrier(beside(folder), self.job, os.path.basename(folder)))
+        self._role.waits = False
+        self._role.take_accelerate()
+        options = self._plan(resume_from_checkpoint)
+        optimizer = self._create_optimizer_at(self._first_step, resume_from_checkpoint if self._is_new else None)
+        self._trained = trained_module(self, optimizer)
+        model = self._wrap_model(self.model_wrapped)
+        self.model_wrapped = model = self.accelerator.prepare(model) if model is self.model else model
+        form = self._join(optimizer, options)
+        self.optimizer = optimizer if form is None else form.optimizer
+        self._best = BestCheckpoint(self.args.output_dir or "", self.job, self._last_step)
+        try:
+            self._run(form, model, optimizer)
+            return self._finish()
+        finally:
+            self._best.release()
+            self._role.waits = True
+
+    def _run(self, form: Optional[Form], model: torch.nn.Module, optimizer: torch.optim.Optimizer) -> None:
+        try:
+            if form is None:
+                refuse_other_arguments(self.job, self._connection)
+            self._begin(form)
+            if form is not None:
+                self._train(form, model)
+        finally:
+            self.optimizer = optimizer
+            if self._sampled is not None:
+                self._sampled.close()
+            if form is not None:
+                form.job.close()
+
+    def _refuse_unsupported(self, trial: object) -> None:
+        sampling = getattr(self.args, "train_sampling_strategy", "")
+        unsupported = {
+            "deepspeed": self.is_deepspeed_enabled,
+            "fsdp": self.is_fsdp_enabled or self.is_fsdp_xla_enabled,
+            "auto_find_batch_size": self.args.auto_find_batch_size,
+            "hyperparameter_search": trial is not None,
+            "train_sampling_strategy=batch_rebalance": sampling == "batch_rebalance",
+        }
+        for name, used in unsupported.items():
+            if used:
+                raise Invalid(
+                    f"tributary.hf.Trainer does not support {name}: "
+                    "the job's servers hold the optimizer, and its ranks choose the batches"
+                )
+        if self._counts_tokens():
+            check_transformers(COUNTING_TOKENS)
+        if self.train_dataset is None and not has_own_order(self):
+            raise Invalid("training needs a train_dataset")
+        if self.args.load_best_model_at_end:
+            self._refuse_tables("load_best_model_at_end")
+
+    def _counts_tokens(self) -> bool:
+        return self.args.include_num_input_tokens_seen not in ("no", False)
+
+    def _refuse_tables(self, option: str) -> None:
+        for name in job_modules(self.model):
+            raise Invalid(
+                f"{option} needs the rows of table {name!r}, which a Trainer's checkpoint lacks: leave it out; "
+                "the job has its own checkpoints"
+            )
+
+    def _plan(self, checkpoint: Optional[str]) -> dict:
+        """Finds the first and the last step, and returns the job's arguments."""
+        args = self.args
+        found = job_queries.describe(self.job, self._connection)
+        ranks = self._ranks or (found.ranks if found else launcher_ranks(args.world_size))
+        self._is_new = found is None
+        self._first_step = found.before if found else 0
+        self._checkpoint_state = None
+        if checkpoint is not None and self._is_new:
+            self._refuse_tables("resume_from_checkpoint in a new job")
+            self._checkpoint_state = TrainerState.load_from_json(os.path.join(checkpoint, TRAINER_STATE_NAME))
+            self._first_step = self._checkpoint_state.global_step
+        self._step_examples = self._train_batch_size * args.gradient_accumulation_steps * args.world_size * ranks
+        self._seed = args.seed if args.data_seed is None else args.data_seed
+        self._sampled = self._sample(ranks)
+        self._epoch_steps = self._count_epoch_steps(ranks)
+        last = args.max_steps if args.max_steps > 0 else math.ceil(args.num_train_epochs * self._epoch_steps)
+        if last <= self._first_step:
+            raise Invalid(
+                f"training begins at step {self._first_step}, and TrainingArguments end it at step {last}: "
+                "raise max_steps or num_train_epochs"
+            )
+        every = self._diloco["every"] if self._diloco else 1
+        steps = math.ceil((last - self._first_step) / every)
+        self._last_step = self._first_step + steps * every
+        options = {**self._job_options, **(self._diloco or {}), "job": self.job, "steps": steps, "ranks": ranks}
+        if self._first_step:  # the job keeps it for processes that start without the checkpoint
+            settings = options.get("settings") or {}
+            options["settings"] = {
+                **settings,
+                "optimizer": {**settings.get("optimizer", {}), "updates": self._first_step},
+            }
+        if args.world_size > 1:
+            options["group"] = torch.distributed.group.WORLD
+        return options
+
+    def _count_epoch_steps(self, ranks: int) -> int:
+        args = self.args
+        if self._sampled is not None:
+            return self._sampled.steps
+        if has_length(self.train_dataset) and self._own_loader is None:
+            batches = len(cast(Sized, self.train_dataset)) / (self._train_batch_size * args.world_size * ranks)
+            if args.dataloader_drop_last:
+                batches = int(batches)
+            return max(1, math.ceil(batches / args.gradient_accumulation_steps))
+        if args.max_steps > 0:
+            return args.max_steps
+        raise Invalid("train_dataset has no length: set max_steps in TrainingArguments")
+
+    def _sample(self, ranks: int) -> Optional[Sampled]:
+        """Returns the batches of the trainer's own sampler, or None if the job shuffles or streams the data."""
+        loader = self.get_train_dataloader() if has_own_order(self) else None
+        self._own_loader = self.callback_handler.train_dataloader = loader
+        online = generation_batches(self.args) > 0
+        streams = isinstance(getattr(loader, "dataset", None), torch.utils.data.IterableDataset)
+        if loader is None or (streams and loader.batch_size and not online):
+            return None
+        check_loader(
+            loader, "let get_train_dataloader return a DataLoader with a batch size, over a data set with a length"
+        )
+        return Sampled(loader, ranks, self.args.gradient_accumulation_steps, self._seed, whole_steps=online)
+
+    def _create_optimizer_at(self, step: int, checkpoint: Optional[str]) -> torch.optim.Optimizer:
+        """Returns the torch optimizer, with the state of the checkpoint and a scheduler at the step."""
+        if self._created_lr_scheduler:
+            self.lr_scheduler = None
+            self._created_lr_scheduler = False
+        optimizer = self.create_optimizer()
+        scheduler = self.create_scheduler(num_training_steps=self._last_step)
+        if schedulers.needs_metric(scheduler):
+            raise Invalid(
+                f"{type(scheduler).__name__} follows a metric, which a restarted process does not know: "
+                "choose another lr_scheduler_type"
+            )
+        schedulers.advance([scheduler], step)
+        if checkpoint is not None:
+            path = os.path.join(checkpoint, OPTIMIZER_NAME)
+            saved = torch.load(path, map_location="cpu", weights_only=True) if os.path.isfile(path) else {}
+            if "state" not in saved or "missing" in saved:
+                raise Invalid(
+                    f"{checkpoint} has no optimizer state: "
+                    "load the model with from_pretrained, and train without resume_from_checkpoint"
+                )
+            optimizer.load_state_dict({"state": saved["state"], "param_groups": optimizer.state_dict()["param_groups"]})
+        return optimizer
+
+    def _join(self, optimizer: torch.optim.Optimizer, options: dict) -> Optional[Form]:
+        """Joins the job. If that has finished, it loads the final parameters and returns None."""
+        clip = self.args.max_grad_norm if self.args.max_grad_norm and self.args.max_grad_norm > 0 else None
+        if self._diloco is None:
+            form = Synchronous(self._trained, optimizer, clip, options)
+            self._final_step = self._first_step + form.job.version
+            return None if form.ended else form
+        kind = Rounds if options.get("fragments") is None else Fragments
+        try:
+            return kind(self._trained, optimizer, self.lr_scheduler, clip, options)
+        except Stopped:
+            raise
+        except Done:
+            self._final_step = self._first_step + self._load_final()
+            log.warning(
+                "job %r has already finished: the model has its final parameters, and there is nothing to train",
+                self.job,
+            )
+            return None
+
+    def _load_final(self) -> int:
+        """Puts the parameters of the job, which has ended, into the model, and returns its optimizer steps."""
+        every = self._diloco["every"] if self._diloco else 1
+        return every * read_model(self.job, self._trained, self._connection, as_worker=True)
+
+    def _begin(self, form: Optional[Form]) -> None:
+        stateful: list[Any] = [
+            c for c in (*self.callback_handler.callbacks, self.control) if isinstance(c, ExportableState)
+        ]
+        self.state = self._checkpoint_state or TrainerState(stateful_callbacks=stateful)
+        self.state.train_batch_size = self._train_batch_size
+        self.state.compute_steps(self.args, self._last_step)
+        self.state.init_training_references(self, self._last_step, math.ceil(self._last_step / self._epoch_steps), None)
+        self._set_step(self._final_step if form is None else self._first_step + form.step)
+        self._globalstep_last_logged = self._joined_at = self.state.global_step
+        self._initial_num_input_tokens_seen = self.state.num_input_tokens_seen
+        for name in ("model", "optimizer", "lr_scheduler"):
+            setattr(self.callback_handler, name, getattr(self, name))
+        if form is None:  # A finished job has no rank 0 to decide by.
+            leads = not self.args.should_save or claim_folder(self.args.output_dir or ".")
+        else:
+            leads = form.has_first_rank
+        self._set_lead(leads, announced=False, running=form is not None)
+        self.control = self.callback_handler.on_train_begin(self.args, self.state, self.control)
+        if self.args.eval_on_start and self._leads and self.state.global_step == self._first_step:
+            self._evaluate(None, self._ignore_keys, skip_scheduler=True)
+
+    def _set_step(self, step: int) -> None:
+        self.state.global_step = step
+        self.state.epoch = step / self._epoch_steps
+
+    def _set_lead(self, leads: bool, announced: bool = True, running: bool = True) -> None:
+        """Makes this process the one that logs and saves, or one of the others.
+
+        `announced` says that callbacks have seen on_train_begin.
+        """
+        first_time = leads and not self._has_led
+        self._leads = leads
+        if self._role is not None and (first_time or leads != self._role.leads):
+            self._role.move(sys.maxsize, self.is_world_process_zero())
+        self.state.is_world_process_zero = self.is_world_process_zero()
+        self.state.is_local_process_zero = self.is_local_process_zero()
+        if leads and self.args.load_best_model_at_end and self.args.should_save:
+            self._best.hold()
+        else:
+            self._best.release()
+        if not first_time:
+            return
+        self._has_led = True
+        if self.state.global_step > self._first_step:
+            continue_history(self, self.state.global_step % self._epoch_steps == 0, running)
+        if announced:  # these callbacks set themselves up only in the process that leads when training begins
+            kinds = (ProgressCallback, *get_reporting_integration_callbacks(self.args.report_to))
+            for i, callback in enumerate(self.callback_handler.callbacks):
+                if type(callback) in kinds:
+                    self.callback_handler.callbacks[i] = callback = type(callback)()
+                    callback.on_train_begin(
+                        self.args, self.state, self.control, model=self.model, processing_class=self.processing_class
+                    )
+
+    def _train(self, form: Form, model: torch.nn.Module) -> None:
+        args = self.args
+        accumulated = self.args.gradient_accumulation_steps
+        batches = self._batches(form)
+        losses: list[tuple[torch.Tensor, float]] = []  # of this process's ranks in the present step, with their weights
+        # If ranks are weighted, the first loss has to show that this is right.
+        unchecked = self._diloco is None and form.job.ranks > 1
+        self.control = self.callback_handler.on_epoch_begin(args, self.state, self.control)
+        while not form.ended:
+            self._set_lead(form.has_first_rank)
+            reports = form.at_last_rank
+            if not losses:
+                self.control = self.callback_handler.on_step_begin(args, self.state, self.control)
+            self._trained.zero_grad()
+            self.current_gradient_accumulation_steps = (
+                accumulated if self._sampled is None else self._sampled.count(self._first_step + form.step)
+            )
+            samples, items = self.get_batch_samples(batches, self.current_gradient_accumulation_steps, args.device)
+            by_tokens = items is not None and getattr(args, "average_tokens_across_devices", False)
+            weight = float(torch.as_tensor(items).flatten()[0]) if by_tokens else 1.0
+            with check_token_count(self, items) if by_tokens and unchecked else contextlib.nullcontext(items) as items:
+                loss = self._backward(form, model, samples, items, weight)
+                unchecked = False
+            self.control = self.callback_handler.on_pre_optimizer_step(args, self.state, self.control)
+            form.update(loss, weight, self.accelerator.scaler)
+            self.control = self.callback_handler.on_optimizer_step(args, self.state, self.control)
+            rate = float(self.optimizer.param_groups[0]["lr"])
+            schedulers.advance([self.lr_scheduler], 1)
+            losses.append((loss.nan_to_num(), weight))
+            if reports:
+                mean = torch.stack([x * w for x, w in losses]).sum() / max(1.0, sum(w for _, w in losses))
+                self._report(self._first_step + form.step, mean, rate, model, form)
+                losses.clear()
+        self._trained.zero_grad()
+
+    def _batches(self, form: Form) -> Iterator:
+        if self._sampled is not None:
+            return form.sampled(self._sampled, self._first_step, self._seed)
+        own = self._own_loader
+        accumulated = self.args.gradient_accumulation_steps
+        if own is not None:
+            return form.loader(own.dataset, own.batch_size, accumulated, self._seed, {"collate_fn": own.collate_fn})
+        dataset, options = self._dataset_and_loader_options()
+        taken = self._epoch_steps * self._step_examples
+        if self._leads and self.args.max_steps <= 0 and taken > 1.05 * len(dataset):
+            log.warning(
+                "job %r: every step has %d examples, so an epoch takes %d of a data set of %d and repeats some: "
+                "lower the batch size or the accumulation, or set max_steps",
+                self.job,
+                self._step_examples,
+                taken,
+                len(dataset),
+            )
+        return form.loader(dataset, self._train_batch_size, accumulated, self._seed, options)
+
+    def _dataset_and_loader_options(self) -> tuple[Any, dict]:
+        args = self.args
+        dataset = self.train_dataset
+        collator = self.data_collator
+        streams = isinstance(dataset, torch.utils.data.IterableDataset)
+        if type(dataset).__module__.startswith("datasets.") and not streams:
+            dataset = self._remove_unused_columns(dataset, description="training")
+        else:
+            collator = self._get_collator_with_removed_columns(collator, description="training")
+        options = {
+            "collate_fn": collator,
+            "num_workers": args.dataloader_num_workers,
+            "pin_memory": args.dataloader_pin_memory and args.device.type == "cuda",
+        }
+        if args.dataloader_num_workers and args.dataloader_prefetch_factor:
+            options["prefetch_factor"] = args.dataloader_prefetch_factor
+        return dataset, options
+
+    def _overlaps(self) -> bool:
+        """Reports whether gradients may leave during the last backward pass of a step.
+
+        They may if the user says so, or if none of the user's code can change them.
+        """
+        if self._job_options.get("overlap") is not None:
+            return bool(self._job_options["overlap"])
+        default = transformers.TrainerCallback.on_pre_optimizer_step
+        watched = any(
+            getattr(c.on_pre_optimizer_step, "__func__", None) is not default for c in self.callback_handler.callbacks
+        )
+        own_step = getattr(self.training_step, "__func__", None) is not transformers.Trainer.training_step
+        return self.accelerator.scaler is None and not watched and not own_step
+
+    def _backward(self, form: Form, model: torch.nn.Module, samples: list, items: Any, weight: float) -> torch.Tensor:
+        """Accumulates the gradients of one rank's batches, and returns their loss."""
+        loss = torch.zeros((), device=self.args.device)
+        for i, inputs in enumerate(samples):
+            last = i == len(samples) - 1
+            syncing = contextlib.nullcontext() if last else self.accelerator.no_sync(model)
+            with syncing, form.backward(last and self._overlaps(), weight):
+                loss += self.training_step(model, inputs, items)
+            self.current_flos += float(self.floating_point_ops(inputs))  # type: ignore[assignment]
+            if self._counts_tokens():
+                self._track_num_input_tokens(inputs)
+            if not last:
+                self.control = self.callback_handler.on_substep_end(self.args, self.state, self.control)
+        return loss
+
+    def _report(self, step: int, loss: torch.Tensor, rate: float, model: torch.nn.Module, form: Form) -> None:
+        """Tells the callbacks that the job is at `step`, and logs, evaluates and saves if they ask for it."""
+        before = self.state.global_step
+        ended = form.ended
+        if step <= before:  # the job went back to a checkpoint, or a rank's step was repeated
+            if step < before:
+                self._set_step(step)
+                self._globalstep_last_logged = step
+                self._joined_at = min(step, self._joined_at)
+                self._tr_loss.zero_()
+            return
+        self._tr_loss += loss * (step - before)
+        for passed in range(before + 1, step + 1):  # more than one if the job went on without this process
+            self._set_step(passed)
+            self.control = self.callback_handler.on_step_end(self.args, self.state, self.control)
+            if passed % self._epoch_steps == 0 or (ended and passed == step):
+                self.control = self.callback_handler.on_epoch_end(self.args, self.state, self.control)
+                if not ended or passed < step:
+                    self.control = self.callback_handler.on_epoch_begin(self.args, self.state, self.control)
+        if not self._leads:
+            self.control.should_evaluate = self.control.should_save = False
+        self._maybe_log_save_evaluate(
+            self._tr_loss,
+            None,
+            model,
+            None,
+            int(self.state.epoch or 0),
+            self._ignore_keys,
+            self._began,
+            learning_rate=rate,
+        )
+        if self.control.should_training_stop and step < self._last_step and not ended and not self._stopping:
+            self._stopping = True
+            log.warning("job %r: a callback ends the training at step %d", self.job, step)
+            form.stop()
+            self._set_step(self._first_step + form.step)
+
+    def _share_best(self) -> None:
+        """Gives the state of every process the best checkpoint that the leading process has found."""
+        if self._leads:
+            folder = self.state.best_model_checkpoint
+            metric = self.state.best_metric
+            self._best.publish(
+                {
+                    "name": folder and os.path.basename(folder),
+                    "metric": metric and float(metric),
+                    "step": self.state.best_global_step,
+                }
+            )
+            return
+        best = self._best.wait()
+        folder = os.path.join(self.args.output_dir or "", best["name"]) if best and best["name"] else None
+        if best is None or (folder and not os.path.isdir(folder)):
+            log.warning(
+                "job %r: this process keeps the last weights despite load_best_model_at_end, since it finds no best "
+                "checkpoint in %s: give all processes an output_dir that they share with the one that serves rank 0",
+                self.job,
+                self.args.output_dir,
+            )
+            self.state.best_model_checkpoint = None
+        else:
+            self.state.best_metric = best["metric"]
+            self.state.best_global_step = best["step"]
+            self.state.best_model_checkpoint = folder
+
+    def _finish(self) -> TrainOutput:
+        if self._leads and self.args.should_save:  # a process that arrives now must not save at the same time
+            claim_folder(self.args.output_dir or ".")
+        steps = self.state.global_step - self._joined_at
+        loss = (self._total_loss_scalar + self._tr_loss.item()) / max(1, steps)
+        self.store_flos()
+        metrics = {
+            **speed_metrics("train", self._began, num_samples=steps * self._step_examples, num_steps=steps),
+            "total_flos": self.state.total_flos,
+        }
+        if steps:
+            metrics["train_loss"] = loss
+        self._memory_tracker.stop_and_update_metrics(metrics)
+        self.log(metrics)
+        if self.args.load_best_model_at_end:
+            self._share_best()
+            if self.state.best_model_checkpoint is not None:
+                self._load_best_model()
+        self.control = self.callback_handler.on_train_end(self.args, self.state, self.control)
+        self._finish_current_push()
+        if self.neftune_noise_alpha is not None:
+            self.neftune_hook_handle.remove()
+        self.is_in_train = False
+        return TrainOutput(self.state.global_step, loss if steps else math.nan, metrics)
+
+
+@functools.lru_cache(maxsize=None)
+def adopt(cls: type) -> type:
+    """Returns a version of a trainer class that trains a job, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
+
+    The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of
+    DDP. It also takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.
+
+    Args:
+        cls: A subclass of `transformers.Trainer`.
+    """
+    if not (isinstance(cls, type) and issubclass(cls, transformers.Trainer)):
+        raise TypeError(
+            f"adopt() got {cls!r:.60}: want a subclass of transformers.Trainer, "
+            "as in tributary.hf.adopt(SFTTrainer)(model, …)"
+        )
+    if issubclass(cls, Trainer) or cls is transformers.Trainer:
+        return Trainer if cls is transformers.Trainer else cls
+
+    # In this order, the subclass's calls of super() reach the job's loop.
+    class Adopted(cls, Trainer):  # type: ignore[misc, valid-type]
+        def __init__(
+            self,
+            *args: Any,
+            job: Optional[str] = None,
+            ranks: Optional[int] = None,
+            diloco: Optional[dict] = None,
+            job_options: Optional[dict] = None,
+            **kwargs: Any,
+        ) -> None:
+            self._configure(job, ranks, diloco, job_options)
+            super().__init__(*args, **kwargs)
+
+        def save_model(self, *args: Any, **kwargs: Any) -> None:
+            self._save_once(super().save_model, *args, **kwargs)
+
+    Adopted.__name__ = cls.__name__
+    Adopted.__qualname__ = cls.__qualname__
+    Adopted.__doc__ = cls.__doc__
+    return Adopted

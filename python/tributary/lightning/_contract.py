@@ -1,0 +1,59 @@
+"""The private names of Lightning on which `tributary.lightning` relies."""
+
+import sys
+from typing import Any
+
+from .._frameworks.contract import Contract
+
+# The loops are private classes, so all of their members that the adapter uses are listed.
+CONTRACT = Contract(
+    "tributary.lightning",
+    oldest="2.5",
+    newest="2.6",
+    names={
+        "Trainer": ("_data_connector", "_logger_connector"),
+        "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
+        "_data_connector": ("prepare_data",),
+        "_logger_connector": ("reset_results",),
+        "fit_loop": (
+            "_can_stop_early",
+            "_data_fetcher",
+            "epoch_progress",
+            "on_advance_end",
+            "on_advance_start",
+            "on_iteration_done",
+            "on_run_end",
+            "on_run_start",
+            "run",
+            "setup_data",
+            "skip",
+        ),
+        "epoch_loop": (
+            "_batches_that_stepped",
+            "_should_check_val_fx",
+            "advance",
+            "automatic_optimization",
+            "batch_progress",
+            "on_advance_end",
+            "update_lr_schedulers",
+        ),
+        "loggers.utilities": ("_log_hyperparams",),
+    },
+)
+
+
+def package_of(trainer: Any) -> str:
+    """Returns "lightning.pytorch" or "pytorch_lightning", whichever the trainer comes from."""
+    modules = (cls.__module__ for cls in reversed(type(trainer.fit_loop).__mro__))
+    return next(module.rpartition(".loops")[0] for module in modules if ".loops" in module)
+
+
+def check_lightning(trainer: Any) -> None:
+    """Raises `Invalid` if the trainer's Lightning lacks a name of the contract."""
+    package = package_of(trainer)
+    parts = {name: getattr(trainer, name, None) for name in ("strategy", "_data_connector", "_logger_connector")}
+    parts.update(Trainer=trainer, fit_loop=trainer.fit_loop, epoch_loop=getattr(trainer.fit_loop, "epoch_loop", None))
+    classes = {label: None if part is None else type(part) for label, part in parts.items()}
+    CONTRACT.check(
+        package.partition(".")[0], {**classes, "loggers.utilities": sys.modules.get(f"{package}.loggers.utilities")}
+    )

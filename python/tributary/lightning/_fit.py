@@ -1,0 +1,403 @@
+"""Runs the `fit` of a Lightning Trainer by the steps and ranks of a job."""
+
+import contextlib
+import fcntl
+import importlib
+import logging
+import os
+import sys
+from typing import Any, Callable, Iterator, Optional
+
+import torch
+
+from .._base.arguments import launcher_ranks
+from .._frameworks.main_process import ARRIVAL, Role, set_rank
+from .._frameworks.sampled import Sampled, check_loader
+from .._launch import job_queries
+from .._launch.barrier import Barrier
+from .._launch.experiments import refuse_other_arguments
+from .._launch.launch import Interrupted
+from .._wrap.wrapping import wrap
+from ..errors import Invalid
+from ._contract import check_lightning, package_of
+from ._state import Schedules, SharedState
+
+log = logging.getLogger("tributary")
+
+ENDLESS = 10**9  # steps of a Trainer without a limit
+UNSUPPORTED_CALLBACKS = {
+    "GradientAccumulationScheduler",
+    "StochasticWeightAveraging",
+    "WeightAveraging",
+    "BaseFinetuning",
+    "BatchSizeFinder",
+    "LearningRateFinder",
+    "ModelPruning",
+}
+OWN_LOOP = "write the loop with Fabric, tributary.wrap and tributary.lead"
+
+
+class _Share:
+    """Stands for the training DataLoader, with the length that one rank sees."""
+
+    def __init__(self, loader: torch.utils.data.DataLoader, length: int) -> None:
+        self._loader = loader
+        self._length = length
+
+    def __len__(self) -> int:
+        return self._length
+
+    def __iter__(self) -> Iterator:
+        yield from self._loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+
+class _OneBatch:
+    """The data fetcher for one call of the epoch loop's `advance`."""
+
+    def __init__(self, batch: object, last: bool) -> None:
+        self._batch = batch
+        self.done = last
+
+    def __next__(self) -> tuple:
+        return self._batch, 0, 0
+
+
+def _override(target: object, name: str, method: Callable) -> None:
+    """Replaces a method of one object. The new one gets the old one as its first argument."""
+    own = getattr(target, name)
+    setattr(target, name, lambda *args, **kwargs: method(own, *args, **kwargs))
+
+
+class Fit:
+    """Replaces the loop over epochs and batches. Lightning still runs each batch, the validation and all hooks."""
+
+    def __init__(self, trainer: Any, job: str, ranks: Optional[int], seed: Optional[int], options: dict) -> None:
+        self._trainer = trainer
+        self._job = job
+        self._given_ranks = ranks
+        self._seed = seed
+        self._options = options
+        self._connection = job_queries.connection_of(options)
+        self._role = Role(Barrier(trainer.default_root_dir, job, ""))
+        self._role.take_strategy(trainer.strategy)
+        check_lightning(trainer)
+        self._role.waits = False
+        self._joined = False
+        self._loading = False  # whether Lightning is setting up the training data
+        strategy = trainer.strategy
+        index = os.environ.get("TRIBUTARY_LOCAL_RANK")
+        if index and strategy.root_device.type == "cuda":
+            strategy._root_device = torch.device("cuda", int(index) % torch.cuda.device_count())
+        _override(strategy, "setup_environment", self._setup_environment)
+        _override(strategy, "setup_optimizers", self._setup_optimizers)
+        _override(strategy, "process_dataloader", self._process_dataloader)
+        _override(strategy, "optimizer_state", self._optimizer_state)
+        _override(trainer._data_connector, "prepare_data", self._prepare_data)
+        _override(trainer.fit_loop, "setup_data", self._setup_data)
+        _override(trainer.fit_loop, "run", self._run)
+        _override(trainer.fit_loop.epoch_loop, "update_lr_schedulers", self._update_lr_schedulers)
+
+    # Before the job is joined.
+
+    def _setup_environment(self, own: Callable) -> None:
+        own()
+        if self._trainer.state.fn == "fit":
+            self._refuse_unsupported()
+            # Loggers must not each make a folder, while it is unknown which process leads.
+            set_rank(self._trainer.strategy, 1)
+
+    def _refuse_unsupported(self) -> None:
+        trainer = self._trainer
+        callbacks = {cls.__name__ for callback in trainer.callbacks for cls in type(callback).__mro__}
+        unsupported = {
+            "automatic_optimization=False": not trainer.lightning_module.automatic_optimization,
+            "reload_dataloaders_every_n_epochs": trainer.reload_dataloaders_every_n_epochs,
+            **dict.fromkeys(callbacks & UNSUPPORTED_CALLBACKS, True),
+        }
+        for name in (name for name, used in unsupported.items() if used):
+            raise Invalid(
+                f"tributary.lightning does not support {name}, since a job has one optimizer, "
+                f"fixed tensors and fixed epochs: leave it out, or {OWN_LOOP}"
+            )
+
+    def _prepare_data(self, own: Callable) -> None:
+        """Lets the processes take turns, so that the first one downloads and the others find the files."""
+        with contextlib.ExitStack() as stack:
+            with contextlib.suppress(OSError):  # some file systems have no locks
+                folder = os.open(".", os.O_RDONLY)
+                stack.callback(os.close, folder)
+                fcntl.flock(folder, fcntl.LOCK_EX)
+            own()
+
+    def _setup_optimizers(self, own: Callable, trainer: Any) -> None:
+        own(trainer)
+        if len(trainer.optimizers) != 1:
+            raise Invalid(
+                f"configure_optimizers returned {len(trainer.optimizers)} optimizers: want one, or {OWN_LOOP}"
+            )
+        self._schedules = Schedules(trainer)
+
+    def _setup_data(self, own: Callable) -> None:
+        self._loading = True
+        try:
+            own()
+        finally:
+            self._loading = False
+        if "Iter" in type(self._trainer.fit_loop._data_fetcher).__name__:
+            raise Invalid(
+                "training_step takes dataloader_iter, and each rank gets single batches: "
+                "let it take batch and batch_idx"
+            )
+
+    def _process_dataloader(self, own: Callable, loader: torch.utils.data.DataLoader) -> Any:
+        if not self._loading:
+            return own(loader)
+        check_loader(loader, f"return one DataLoader over a data set with a length, or {OWN_LOOP}")
+        found = job_queries.describe(self._job, self._connection)
+        self._ranks = self._given_ranks or (found.ranks if found else launcher_ranks())
+        if self._seed is None:
+            self._seed = int(os.environ.get("PL_GLOBAL_SEED", 0))
+        self._data = Sampled(loader, self._ranks, self._trainer.accumulate_grad_batches, self._seed)
+        return _Share(loader, self._data.batches)
+
+    def _join(self) -> None:
+        trainer = self._trainer
+        found = job_queries.describe(self._job, self._connection)
+        if not isinstance(trainer.train_dataloader, _Share):
+            check_loader(
+                trainer.train_dataloader, f"return one DataLoader, such as that of a ConcatDataset, or {OWN_LOOP}"
+            )
+        self._data.batches = trainer.num_training_batches  # limit_train_batches may have lowered it
+        self._first = found.before if found else trainer.global_step
+        last = int(min(trainer.estimated_stepping_batches, ENDLESS))
+        options = {**self._options, "steps": last - self._first, "ranks": self._ranks, "overlap": False}
+        if self._first:  # the job keeps it for processes that start without the checkpoint
+            settings = options.get("settings") or {}
+            options["settings"] = {**settings, "optimizer": {**settings.get("optimizer", {}), "updates": self._first}}
+        if not type(trainer.lightning_module).configure_gradient_clipping.__module__.endswith(".core.module"):
+            if self._ranks > 1:
+                log.warning(
+                    "job %r: configure_gradient_clipping sees the gradient of one rank, and not the mean of all: "
+                    "remove it and pass gradient_clip_val to the Trainer to clip as DDP does",
+                    self._job,
+                )
+        elif trainer.gradient_clip_val:
+            options["clip"] = {
+                "value" if trainer.gradient_clip_algorithm == "value" else "norm": trainer.gradient_clip_val
+            }
+        self._clips = "clip" in options
+        self._schedules.begin(trainer.global_step, self._data.steps)
+        self._opt = wrap(trainer.lightning_module, trainer.optimizers[0], self._job, **options)
+        self._due = self._opt._due
+        self._joined = True
+        submission = self._opt._submission
+        self._role.barrier = Barrier(
+            trainer.default_root_dir if "://" not in trainer.default_root_dir else ".", self._job, submission, ARRIVAL
+        )
+        self._shared = SharedState(trainer, self._schedules, f"{self._job}-{submission}")
+        if self._due.ended:
+            refuse_other_arguments(self._job, self._connection)
+        else:
+            loop = self._opt._loop
+            # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
+            loop.rates.finds_schedulers = False
+            loop.notes.common.mine["the digest of the sampler's order"] = self._data.digest()
+
+    # The loop.
+
+    @property
+    def _step(self) -> int:
+        """The job's step, counted as the Trainer's global step."""
+        return self._first + self._due.steps_done
+
+    def _run(self, own: Callable) -> None:
+        trainer = self._trainer
+        loop = trainer.fit_loop
+        loop.setup_data()
+        if loop.skip:  # a checkpoint at the end of the training
+            set_rank(trainer.strategy, 0)
+            return
+        self._join()
+        optimizer = trainer.optimizers[0]
+        clip = trainer.gradient_clip_val
+        self._has_led = False
+        own_step = optimizer.step
+        optimizer.step = self._push
+        trainer.gradient_clip_val = None if self._clips else clip
+        try:
+            self._role.waits = False
+            self._shared.restore(self._step)
+            self._count(self._step)
+            self._set_lead()
+            self._train()
+        except BaseException as e:
+            self._opt.close()
+            if isinstance(e, Interrupted):  # the job was stopped, and Lightning would exit with status 1
+                raise SystemExit(0) from None
+            raise
+        finally:
+            optimizer.step = own_step
+            trainer.gradient_clip_val = clip
+            self._data.close()
+
+    def _train(self) -> None:
+        trainer = self._trainer
+        loop = trainer.fit_loop
+        trains = not self._due.ended
+        if trains:
+            torch.set_grad_enabled(True)
+            loop.on_run_start()
+        while not self._due.ended:
+            epoch = self._step // self._data.steps
+            self._count(self._step)
+            loop.on_advance_start()
+            if self._run_epoch(epoch):
+                loop.on_advance_end()
+                self._shared.note(self._step, self._role.leads, epoch_ends=True)
+            else:
+                trainer._logger_connector.reset_results()
+            if self._stops():
+                self._opt.stop()
+        self._set_lead()
+        if trains:
+            loop.on_run_end()
+        self._role.waits = True
+        self._role.wait("the end of fit")
+        if not self._role.leads:
+            self._shared.restore(self._step)
+
+    def _stops(self) -> bool:
+        """Reports whether the training ends early.
+
+        Only the leading process decides that, since the others may see other metrics.
+        """
+        self._trainer.should_stop &= self._role.leads
+        return bool(self._trainer.should_stop and self._trainer.fit_loop._can_stop_early)
+
+    def _run_epoch(self, epoch: int) -> bool:
+        """Runs this process's ranks while the job is in an epoch.
+
+        Reports whether the epoch has ended, and was not left by a rollback.
+        """
+        began = self._step
+        while not self._due.ended and self._step // self._data.steps == epoch:
+            self._set_lead()
+            rank = self._opt.unit[0]
+            step = self._step
+            self._run_rank(rank, step)
+            if self._step > step and self._stops():
+                break
+        return self._step > began and self._step >= epoch * self._data.steps
+
+    def _run_rank(self, rank: int, step: int) -> None:
+        opt = self._opt
+        loop = self._trainer.fit_loop.epoch_loop
+        count = self._data.count(step)
+        ranks = list(self._due.ranks)
+        turn = self._due.turn
+        last_rank = len(self._due.left) == 1
+        self._count(step, in_epoch=True)
+        for k in range(count):
+            fetcher = _OneBatch(
+                self._data.fetch(rank, step, k, ranks), loop.batch_progress.current.ready + 1 == self._data.batches
+            )
+            opt.seed_unit(self._seed)
+            try:
+                loop.advance(fetcher)
+            except StopIteration:
+                raise Invalid(
+                    "on_train_batch_start returned -1, and all ranks have epochs of one length: use limit_train_batches"
+                ) from None
+            if k == count - 1 and self._due.turn == turn:  # a loss scaler or a module has skipped the step
+                self._push(skipped=True)
+                self._count_steps(self._step)
+            if last_rank and (k < count - 1 or self._step > step):
+                self._set_lead()
+                self._stops()
+                self._shared.changed |= loop._should_check_val_fx(fetcher)
+                loop.on_advance_end(fetcher)
+                self._shared.note(self._step, self._role.leads)
+
+    def _push(self, closure: Optional[Callable] = None, skipped: bool = False) -> Any:
+        """Takes the place of the torch optimizer's step()."""
+        loss = None if closure is None else closure()
+        optimizer = self._trainer.optimizers[0]
+        skipped = (
+            skipped
+            or bool(getattr(optimizer, "found_inf", 0))
+            or all(p.grad is None for g in optimizer.param_groups for p in g["params"])
+        )
+        self._role.move(self._step, self._role.leads, stepping=True)
+        self._opt.step(
+            loss=None if loss is None else loss.detach() * self._trainer.accumulate_grad_batches,
+            examples=0 if skipped else 1,
+        )
+        return loss
+
+    def _update_lr_schedulers(self, own: Callable, interval: str, update_plateau_schedulers: bool) -> None:
+        """Lightning calls this after every batch, when it has counted a step that the job may not have made yet."""
+        if update_plateau_schedulers:
+            own(interval, update_plateau_schedulers=True)
+        else:
+            self._count_steps(self._step)
+
+    def _count_steps(self, step: int) -> None:
+        steps = self._trainer.fit_loop.epoch_loop.automatic_optimization.optim_progress.optimizer.step
+        steps.total.ready = steps.total.completed = step
+        self._schedules.move(step)
+
+    def _count(self, step: int, in_epoch: bool = False) -> None:
+        """Sets Lightning's counters and schedulers to the beginning of a step."""
+        fit = self._trainer.fit_loop
+        epoch, within = divmod(step, self._data.steps)
+        batch = within * self._trainer.accumulate_grad_batches
+        progress = fit.epoch_loop.batch_progress
+        for tracker, value in (
+            (fit.epoch_progress.total, epoch),
+            (fit.epoch_progress.current, epoch),
+            (progress.current, batch),
+            (progress.total, epoch * self._data.batches + batch),
+        ):
+            tracker.ready = tracker.started = tracker.processed = tracker.completed = value
+        if in_epoch:
+            fit.epoch_progress.increment_ready()
+            fit.epoch_progress.increment_started()
+        fit.on_iteration_done()  # Lightning's own resume is over
+        progress.is_last_batch = False
+        fit.epoch_loop._batches_that_stepped = step
+        self._count_steps(step)
+
+    def _set_lead(self) -> None:
+        trainer = self._trainer
+        leads = self._opt.leads
+        led = self._role.leads and self._has_led
+        self._role.move(sys.maxsize if self._due.ended else self._step, leads)
+        if leads and not led:
+            saved = self._shared.restore(self._step)
+            if (
+                self._first < self._step
+                and self._step % self._data.steps == 0
+                and saved < (self._step, True)
+                and not self._due.ended
+            ):
+                log.warning(
+                    "job %r: the last leading process may have ended before it had validated and saved epoch %d, "
+                    "and that is not repeated",
+                    self._job,
+                    self._step // self._data.steps - 1,
+                )
+            if not self._has_led and not self._due.ended and getattr(trainer, "enable_autolog_hparams", True):
+                importlib.import_module(f"{package_of(trainer)}.loggers.utilities")._log_hyperparams(trainer)
+            self._has_led = True
+        elif not leads and trainer.progress_bar_callback is not None and trainer.progress_bar_callback.is_enabled:
+            trainer.progress_bar_callback.disable()
+
+    def _optimizer_state(self, own: Callable, optimizer: torch.optim.Optimizer) -> dict:
+        """Returns the servers' state for a checkpoint. Only the leading process writes one."""
+        if not self._joined:
+            return dict(own(optimizer))
+        self._shared.changed = True
+        return dict(self._opt.state_dict() if self._role.leads else own(optimizer))
