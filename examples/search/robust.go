@@ -1,9 +1,11 @@
 package main
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 
+	"gonum.org/v1/gonum/diff/fd"
 	"gonum.org/v1/gonum/floats"
 
 	"tributary/search/decide"
@@ -11,7 +13,7 @@ import (
 	"tributary/tape/net"
 )
 
-const items = 4
+const items, ascentSteps = 4, 12
 
 // knapsack draws a problem with some scenarios.
 func knapsack(random *rand.Rand, scenarios int) (*decide.Knapsack, [][]float64) {
@@ -27,8 +29,47 @@ func knapsack(random *rand.Rand, scenarios int) (*decide.Knapsack, [][]float64) 
 	return k, pool
 }
 
+// project returns the scenario of the budget set that is nearest to s. It lowers all of s until the clipped sum fits.
+func project(s []float64, budget float64) []float64 {
+	inBox := make([]float64, len(s))
+	for excess := 1.0; excess > 1e-12; floats.AddConst(-excess/items, s) {
+		for i := range s {
+			inBox[i] = min(1, max(0, s[i]))
+		}
+		excess = floats.Sum(inBox) - budget
+	}
+	return inBox
+}
+
+// worstScenario maximises cost over the budget set, by projected ascent from each corner of the set.
+func worstScenario(cost func(scenario []float64) float64, budget float64, steps int) []float64 {
+	worst, highest := make([]float64, items), math.Inf(-1)
+	for _, s := range decide.Product([]float64{0, math.Mod(budget, 1), 1}, items) {
+		fractions := floats.Count(func(x float64) bool { return 0 < x && x < 1 }, s)
+		spare := budget - floats.Sum(s)
+		if corner := fractions == 0 && spare >= 0 || fractions == 1 && math.Abs(spare) < 1e-9; !corner {
+			continue
+		}
+		for step := range steps {
+			here := cost(s)
+			if here > highest {
+				worst, highest = s, here
+			}
+			slope := fd.Gradient(nil, cost, s, &fd.Settings{OriginKnown: true, OriginValue: here})
+			rate := math.Pow(0.75, float64(step)) / (floats.Norm(slope, 2) + 1e-12)
+			s = project(floats.AddScaledTo(slope, s, rate, slope), budget)
+		}
+	}
+	return worst
+}
+
 // robust trains a network on second stages that workers solve, and lets it name the worst scenarios.
 func robust(r *run) error {
+	names := []string{"Neur2RO", "with 20 random scenarios", "ignoring uncertainty"}
+	return r.overSeeds("worst-case profit, in per cent of the optimum", names, robustProfits)
+}
+
+func robustProfits(r *run) ([]float64, error) {
 	low, high := make([]float64, 7), []float64{1, 1, 1, 2, 1.5, 1, 3}
 	predict := func(n *net.Net, k *decide.Knapsack, x, scenario []float64) tape.Value {
 		return decide.SetEncoder{Embed: [2]int{16, 8}, Post: [2]int{8, 8}, Hidden: 16}.Predict(n, k.Items(x, low, high), k.Items(scenario, low, high))
@@ -44,26 +85,29 @@ func robust(r *run) error {
 		return sum
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var learned, nominal, optimum float64
+	var searched, sampled, nominal, optimum float64
 	for i := range r.times(30) {
 		k, pool := knapsack(seeded(0, i), 20)
+		predicted := func(x, s []float64) float64 { return predict(&net.Net{Weights: weights}, k, x, s).Float() }
 		var costs []float64
+		var maxima [][]float64
 		for _, x := range k.Choices() {
+			cost := func(scenario []float64) float64 { return predicted(x, scenario) }
+			maxima = append(maxima, worstScenario(cost, k.Budget, r.times(ascentSteps)))
 			worst, err := k.Worst(x)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			costs = append(costs, k.First(x)+worst)
 		}
 		last := func(rounds [][]float64) float64 {
 			return costs[slices.IndexFunc(k.Choices(), func(x []float64) bool { return slices.Equal(x, rounds[len(rounds)-1]) })]
 		}
-		n := &net.Net{Weights: weights}
-		learned += last(k.Robust(pool, 1e-3, func(x, scenario []float64) float64 { return predict(n, k, x, scenario).Float() }))
+		searched += last(k.Robust(maxima, 1e-3, predicted))
+		sampled += last(k.Robust(pool, 1e-3, predicted))
 		nominal, optimum = nominal+last(k.Robust([][]float64{make([]float64, items)}, 0, k.Second)), optimum+slices.Min(costs)
 	}
-	r.say("worst-case profit, as a share of the optimum: %.1f %%; ignoring uncertainty: %.1f %%", 100*learned/optimum, 100*nominal/optimum)
-	return nil
+	return []float64{100 * searched / optimum, 100 * sampled / optimum, 100 * nominal / optimum}, nil
 }

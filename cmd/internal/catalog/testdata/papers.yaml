@@ -251,7 +251,7 @@
     - {name: A swarm per neuron, command: go run ./examples/search neurons, takes: built-in problem, simplified: the method is reconstructed}
     - {name: CBO-MW, command: go run ./examples/search causal, takes: built-in problem, simplified: a grid replaces the inner search}
     - {name: SurCo, source: "Ferber et al., ICML 2023, arXiv:2210.12547", command: go run ./examples/search routes, takes: built-in problem}
-    - {name: Neur2RO, command: go run ./examples/search robust, takes: built-in problem, simplified: a pool of scenarios replaces the adversary's solver}
+    - {name: Neur2RO, command: go run ./examples/search robust, takes: built-in problem, simplified: projected ascent over four items replaces the adversary's integer program}
     - {name: Dynamic algorithm configuration, source: "Adriaensen et al., JAIR 2022, arXiv:2205.13881", command: tributary run -n 1 examples/pytorch/rate_control.py,
        takes: built-in problem, simplified: "only the learning rate; the state and the instances are ours"}
     - {name: B2Opt, command: go run ./examples/search proposers, takes: built-in problem}
