@@ -31,7 +31,10 @@ parser.add_argument("--epochs", type=int, default=8, help="passes over each roll
 parser.add_argument("--minibatches", type=int, default=4, help="updates per pass")
 parser.add_argument("--lr", type=float, default=1e-3)
 parser.add_argument("--seed", type=int, default=0)
+parser.add_argument("--drop", type=float, default=0, metavar="SHARE", help="the share of samples that D-PPO drops")
 args = parser.parse_args()
+if not 0 <= args.drop <= 0.9:
+    sys.exit(f"--drop {args.drop}: want a share from 0 to 0.9")
 
 
 def make_environment() -> Any:
@@ -103,6 +106,16 @@ def collect(rank: int, number: int) -> tuple[dict[str, Any], list[torch.Tensor]]
     return ppo.prepare(rollout), [rows for _ in range(args.epochs) for rows in torch.randperm(args.rollout_steps).tensor_split(args.minibatches)]
 
 
+def kept_rows(surrogate: torch.Tensor, share: float) -> torch.Tensor:
+    """Returns the mask of D-PPO (arXiv:2310.20380, recalled): it drops the lowest pairwise terms of each sign."""
+    pairwise = surrogate * (surrogate.sum() - surrogate)
+    ascending = pairwise.sort(stable=True).indices
+    keep = torch.ones_like(surrogate, dtype=torch.bool)
+    for rows in (ascending[pairwise[ascending] < 0], ascending[pairwise[ascending] >= 0]):
+        keep[rows[:int(share * len(rows))]] = False
+    return keep
+
+
 torch.set_num_threads(1)
 torch.manual_seed(args.seed)
 env = make_environment()
@@ -112,6 +125,7 @@ updates = args.epochs * args.minibatches  # for each rollout
 opt = tributary.Optimizer(agent, args.job, rule="adam", lr=args.lr, steps=args.rollouts * updates, ranks=args.ranks,
                           settings={"optimizer": {"shadow": {"reference": True, "rate": 1, "every": updates}}})
 rollouts: dict[tuple[int, int], Any] = {}  # by rank and number
+variances = []  # of the surrogate objective in each minibatch, before and after the drop
 while not opt.ended:
     rank, step = opt.unit
     number, update = divmod(step, updates)
@@ -120,11 +134,19 @@ while not opt.ended:
         rollouts[rank, number] = collect(rank, number)
     prepared, order = rollouts[rank, number]
     batch = tributary.columns.minibatch(prepared, order[update])
+    with torch.no_grad():
+        log_ratio = agent.policy(batch["observations"]).log_prob(batch["actions"]) - batch["old_logp"].flatten()
+    surrogate = log_ratio.exp() * batch["advantages"].flatten()
+    keep = kept_rows(surrogate, args.drop)
+    variances.append([surrogate.numpy().var(), surrogate[keep].numpy().var()])
+    batch = tributary.columns.minibatch(batch, keep)
     policy = agent.policy(batch["observations"])
     loss = ppo(batch, logp=policy.log_prob(batch["actions"]), entropy=policy.entropy(), values=agent.critic(batch["observations"]))
     opt.zero_grad()
     loss.backward()
     opt.step(loss=loss)
 
+if variances:
+    print("variance of the surrogate objective: {:.2f}; of its kept samples: {:.2f}".format(*np.mean(variances, 0)))
 digest = hashlib.sha256(nn.utils.parameters_to_vector(agent.parameters()).detach().numpy().tobytes()).hexdigest()
 print(f"digest {digest[:16]}; return of the trained policy: {mean_return(play(args.seed, 4 * args.rollout_steps)):.2f}")

@@ -3,6 +3,7 @@
     python3 examples/world/offline.py mahalo    # or oppo
 
 Both logs have 40 episodes without rewards. A third come from an expert, and the others from a poor controller.
+That controller acts at random for MAHALO and brakes for OPPO, unless --poor says otherwise.
 For MAHALO, 20 more episodes were only observed: they have rewards and no actions. Its second baseline gets all actions
 and rewards. For OPPO, 80 random pairs of episodes are compared by their returns. Its second baseline clones the ten
 episodes with the most net wins. Each variant is `tributary up` with three seeds; TRIBUTARY_PS may name the program.
@@ -27,13 +28,13 @@ VARIANTS = {"mahalo": {"cloning": CLONING, "mahalo": MAHALO, "mahalo-complete": 
             "oppo": {"cloning": CLONING, "cloning-winners": CLONING, "oppo": ["objective=oppo", "steps=600", "objective.hyper.preferences=file"]}}
 
 
-def play(number: int, draw: random.Random) -> Episode:
-    """Plays an episode of the world pendulum. The expert pumps energy and then balances; the other controller brakes."""
+def play(number: int, draw: random.Random, poor: str) -> Episode:
+    """Plays an episode of the world pendulum. The expert pumps energy and then balances; `poor` names the other controller."""
     angle, speed, moves = draw.uniform(-math.pi, math.pi), draw.uniform(-1, 1), []
     for t in range(200):
         seen, angle = (math.cos(angle), math.sin(angle), speed), math.remainder(angle, 2 * math.pi)
         if number % 3:
-            action = -0.2 * speed
+            action = draw.uniform(-1, 1) if poor == "random" else -0.2 * speed
         elif abs(angle) < 0.6:
             action = -5 * angle - speed
         else:
@@ -60,10 +61,10 @@ def without(column: str, episodes: list[Episode]) -> list[Episode]:
     return [[{**move, column: ""} for move in episode] for episode in episodes]
 
 
-def write_logs(folder: pathlib.Path) -> dict[str, pathlib.Path]:
+def write_logs(folder: pathlib.Path, poor: str = "brakes") -> dict[str, pathlib.Path]:
     """Writes the log of each variant."""
     draw = random.Random(1)
-    episodes = [play(number, draw) for number in range(60)]
+    episodes = [play(number, draw, poor) for number in range(60)]
     acted, compared = without("reward", episodes[:40]), without("reward", episodes[:40])
     lead = [0] * 40
     for row in range(80):
@@ -79,10 +80,12 @@ def write_logs(folder: pathlib.Path) -> dict[str, pathlib.Path]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("objective", choices=list(VARIANTS))
-    objective = parser.parse_args().objective
+    parser.add_argument("--poor", choices=["random", "brakes"], help="the poor controller of the log")
+    args = parser.parse_args()
+    poor = args.poor or ("random" if args.objective == "mahalo" else "brakes")
     with tempfile.TemporaryDirectory() as folder:
-        logs = write_logs(pathlib.Path(folder))
-        for name, own in VARIANTS[objective].items():
+        logs = write_logs(pathlib.Path(folder), poor)
+        for name, own in VARIANTS[args.objective].items():
             settings = ["world=pendulum", f"world.stored={logs[name]}", *own, "ranks=1", "workers=1", "shards=1", "seed=1", "eval.every=300"]
             print(f"== {name}", flush=True)
             subprocess.run([PROGRAM, "up", "--plain", "--seeds=3", f"--dir={folder}/{name}", *(f"--set={s}" for s in settings)], check=True)
