@@ -6,21 +6,186 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/comm"
+	"tributary/job"
 )
 
-// scriptArguments holds the fields that the operation "arguments" has in both its request and its reply.
+// scriptArguments holds the fields of the requests and replies that compare a script's arguments.
 type scriptArguments struct {
 	// Arguments is a JSON list with the command-line arguments of a training script.
 	Arguments json.RawMessage `json:"arguments,omitempty"`
 	// Denied, in the reply, says that this process's credentials do not allow reading the stored arguments.
 	Denied bool `json:"denied,omitempty"`
+	// Script, in the requests "open" and "experiment", is compared with the job's experiment.
+	Script *script `json:"script,omitempty"`
+}
+
+// These suffixes of [admin.DataKey] name the keys of a job's experiment, and of the arguments that 0.3.0 stores.
+const (
+	experimentKey = ".experiment"
+	argumentsKey  = ".arguments"
+)
+
+// launchPatience is how long a process waits for the other scripts of a job to name their launch. It waits only if all
+// of them are paused or cut off.
+const launchPatience = 5 * time.Second
+
+// launchSubject returns the subject on which the live scripts of a job answer with their launch.
+func launchSubject(rec *job.Record) string {
+	return "tb." + rec.Name + ".launch." + rec.SubmissionID().String()
+}
+
+// readExperiment returns the job's experiment, or nil if it has none, and the revision of its key.
+func readExperiment(ctx context.Context, auth authority.Authority, rec *job.Record) (*experiment, uint64, error) {
+	e := &experiment{}
+	stored, err := auth.Get(ctx, admin.DataKey(rec)+experimentKey)
+	if err == nil {
+		return e, stored.Revision, json.Unmarshal(stored.Value, e)
+	}
+	if errors.Is(err, authority.ErrNotFound) {
+		stored, err = auth.Get(ctx, admin.DataKey(rec)+argumentsKey)
+	}
+	if errors.Is(err, authority.ErrNotFound) {
+		return nil, 0, nil
+	} else if err != nil {
+		return nil, 0, err
+	}
+	e.released = true
+	return e, 0, json.Unmarshal(stored.Value, &e.Options)
+}
+
+// checkExperiment refuses a script with other options while another launch trains the job. With enter, it also makes
+// the script part of the job's experiment. Other errors only cause a warning, because training needs no store.
+func (s *server) checkExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
+	if given == nil || s.WorkerFile != nil || s.launch != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Patience+launchPatience)
+	defer cancel()
+	err := s.tryExperiment(ctx, rec, given, enter)
+	for errors.Is(err, authority.ErrConflict) {
+		err = s.tryExperiment(ctx, rec, given, enter)
+	}
+	if errors.Is(err, errUsage) {
+		return err
+	}
+	if err != nil && enter {
+		s.warn(fmt.Sprintf("job %q: the script's arguments were not compared with the stored ones: %v", rec.Name, err))
+	}
+	return nil
+}
+
+// tryExperiment makes one attempt for [server.checkExperiment].
+func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return err
+	}
+	e, revision, err := readExperiment(ctx, auth, rec)
+	if err != nil {
+		return err
+	}
+	difference, together := e.difference(given), false
+	if e.hasSibling(given) {
+		difference = ""
+	}
+	if difference != "" {
+		var launch string
+		if launch, together = s.liveLaunch(ctx, rec, e); together && launch != given.Launch && !given.Accept {
+			return errUsage.errorf("job %q is being trained by another launch with other arguments: %s; %s",
+				rec.Name, given.Advice, difference)
+		}
+	}
+	if !enter {
+		return nil
+	}
+	next := e.after(given, together)
+	if next != nil && s.worker != nil {
+		// A worker can join a job that has ended. It trains nothing there, so the job keeps its experiment.
+		if status, err := admin.StatusOf(ctx, comm.Raw(s.Control), rec); err != nil || status.Ended() {
+			return err
+		}
+	}
+	if err := s.enterExperiment(ctx, auth, rec, given.Launch, next, revision); err != nil {
+		return err
+	}
+	if difference != "" {
+		s.warn(fmt.Sprintf("job %q continues with other arguments: %s", rec.Name, difference))
+	}
+	return nil
+}
+
+// liveLaunch reports whether a script of the job is alive, and returns its launch. The coordinator's list of workers
+// would not do: it lacks a script that is about to join, and still has one that was killed a moment ago.
+func (s *server) liveLaunch(ctx context.Context, rec *job.Record, e *experiment) (launch string, alive bool) {
+	ctx, cancel := context.WithTimeout(ctx, launchPatience)
+	defer cancel()
+	answer, err := comm.Raw(s.Control).RequestWithContext(ctx, launchSubject(rec), nil)
+	if err == nil {
+		return string(answer.Data), true
+	}
+	// A script that stays silent has either lost its machine, or will train on when its pause ends.
+	return e.Launch, !errors.Is(err, nats.ErrNoResponders)
+}
+
+// enterExperiment starts to answer with the script's launch, and then stores next unless it is nil. In this order, a
+// process that reads the experiment also finds its script alive.
+func (s *server) enterExperiment(ctx context.Context, auth authority.Authority, rec *job.Record, launch string,
+	next *experiment, revision uint64) error {
+	nc := comm.Raw(s.Control)
+	sub, err := nc.Subscribe(launchSubject(rec), func(m *nats.Msg) {
+		_ = m.Respond([]byte(launch)) // Without an answer, the asking process goes by the stored launch.
+	})
+	if err != nil {
+		return err
+	}
+	if err = nc.FlushWithContext(ctx); err == nil && next != nil {
+		value, _ := json.Marshal(next) // Strings always encode.
+		_, err = auth.CAS(ctx, authority.Op{Key: admin.DataKey(rec) + experimentKey, Value: value, Expect: revision})
+	}
+	if err != nil {
+		return errors.Join(err, sub.Unsubscribe())
+	}
+	s.launch = sub
+	return nil
+}
+
+// checkFinished refuses a script that wants to train a finished job with other options than the job had. If a worker's
+// credentials bar this process from the store, it only sets Denied.
+func (s *server) checkFinished(ctx context.Context, q *request) (r reply, err error) {
+	if r.Denied = s.WorkerFile != nil; r.Denied || q.Script == nil {
+		return r, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.Patience)
+	defer cancel()
+	auth, err := s.Authority(ctx)
+	if err != nil {
+		return r, err
+	}
+	rec, err := admin.Job(ctx, auth, q.Name)
+	if err != nil {
+		return r, err
+	}
+	e, _, err := readExperiment(ctx, auth, rec)
+	if err != nil {
+		return r, fmt.Errorf("job %q: read the stored arguments: %w", q.Name, err)
+	}
+	if difference := e.difference(q.Script); difference != "" && !e.hasSibling(q.Script) {
+		return r, errUsage.errorf("job %q finished with other arguments, so nothing would be trained: %s; %s",
+			q.Name, q.Script.Advice, difference)
+	}
+	return r, nil
 }
 
 // swapArguments returns the stored arguments of the last script that trained the job (older jobs have none), and stores
 // the request's arguments, if any. If a worker's credentials bar this process from the store, it only sets Denied.
+// Only the Python package of release 0.3.0 sends this request.
 func (s *server) swapArguments(ctx context.Context, q *request) (r reply, err error) {
 	if r.Denied = s.WorkerFile != nil; r.Denied {
 		return r, nil
@@ -35,7 +200,7 @@ func (s *server) swapArguments(ctx context.Context, q *request) (r reply, err er
 	if err != nil {
 		return r, err
 	}
-	key := admin.DataKey(rec) + ".arguments"
+	key := admin.DataKey(rec) + argumentsKey
 	stored, err := auth.Get(ctx, key)
 	if errors.Is(err, authority.ErrNotFound) {
 		err = nil

@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/comm"
@@ -36,7 +38,6 @@ type Options struct {
 	Patience      time.Duration // the longest wait for servers and the job's coordinator
 	Logger        *slog.Logger
 	WorkerFile    *WorkerFile // nil unless the process has only a worker's credentials
-	Learns        func()      // is called when the parent becomes a DiLoCo learner; may be nil
 }
 
 // protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you
@@ -90,6 +91,8 @@ type server struct {
 	pipe   *plan.Pipeline
 	now    client.Work // the current work: the step, parameters and ranks that the latest pull returned
 	slots  []string    // the names of the rule's state tensors; see [slotsOf]
+
+	launch *nats.Subscription // answers on [launchSubject]; nil until the script is part of the job's experiment
 
 	skipsUnused bool // Tensors without a gradient are not updated; see [job.Record.SkipsUnused].
 

@@ -50,9 +50,6 @@ type savedLearner struct {
 
 // learn makes the parent a DiLoCo learner, and restores the learner's state from q.Saved unless that is empty.
 func (s *server) learn(ctx context.Context, q *request) (r reply, err error) {
-	if s.Learns != nil {
-		s.Learns()
-	}
 	s.learner.params, r.Chunk = make([]float32, s.pipe.Layout.P), s.pipe.Layout.ChunkLen
 	return r, s.worker.WithLearner(ctx, func(x *client.Learner) error {
 		x.Overlap = q.Overlap

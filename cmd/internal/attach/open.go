@@ -91,6 +91,10 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	if err := checkKnowsTables(rec.Spec, q); err != nil {
 		return nil, err
 	}
+	// This precedes any change of the job. The job's creator enters first, because the job has its initial parameters.
+	if err := s.checkExperiment(ctx, rec, q.Script, made); err != nil {
+		return nil, err
+	}
 	if !made && q.AnyRanks {
 		if spec, q.Job, err = withRanks(q.Job, rec.Spec.Ranks); err != nil {
 			return nil, err
@@ -112,6 +116,9 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 		Logger: s.Logger, OnWait: s.waiting, JobExists: true, OnWarning: s.warn,
 		JoinTimeout: s.Patience, Mapped: true})
 	if err != nil {
+		return nil, err
+	}
+	if err := s.checkExperiment(ctx, rec, q.Script, true); err != nil {
 		return nil, err
 	}
 	if err := s.serveRule(&q.ruleRequest); err != nil {

@@ -44,7 +44,8 @@ var operations = map[string]operation{
 	"delete":   {handle: (*server).delete, needs: cluster, admin: "tributary.delete"},
 
 	// The arguments of the script that trains a job.
-	"arguments": {handle: (*server).swapArguments, needs: cluster},
+	"experiment": {handle: (*server).checkFinished, needs: cluster},
+	"arguments":  {handle: (*server).swapArguments, needs: cluster},
 
 	// A training step.
 	"pull":     {handle: (*server).pull, needs: session},

@@ -30,7 +30,7 @@ type Cmd struct {
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
-	AcceptResult bool     `help:"Give the script the model of a job that finished with other arguments." env:"-"`
+	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
 	MaxRestarts  int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
 	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
 	Port         int      `help:"Port of the broker (default: the port of the last run in the folder, or a free one)." placeholder:"PORT"`

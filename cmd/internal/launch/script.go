@@ -3,6 +3,7 @@ package launch
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -63,7 +64,9 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
 	}
 	env = append(env, inherited...)
-	script, _ := json.Marshal(map[string]any{"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult}) // strings always encode
+	script, _ := json.Marshal(map[string]any{ // Strings always encode.
+		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
+	})
 	if len(script) > maxVariable {
 		script = nil
 	}
@@ -71,6 +74,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
+		"RUN_ID": rand.Text(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
 		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {
