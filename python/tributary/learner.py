@@ -17,7 +17,6 @@ from typing import Any, Iterator, Optional
 
 from . import saved
 from ._base.arguments import job_name, launcher_ranks, plain
-from ._launch.experiments import note_arguments
 from ._launch.jobs import register, say_resumed
 from ._loop.inner import InnerOptimizers, optimizers_of
 from ._loop.sharded import before_step, refuse_later_sharding, site_of, unsharded_warning, wholes
@@ -119,8 +118,6 @@ class Learner:
             self._exchange("due")
         except Done as end:
             raise too_late(self.job, end) from None
-        if self._session:
-            note_arguments(self._session._worker, self.job)
         if self._session and not self._session.made and self.progress > 0:
             say_resumed(self.job, round(self.progress * self.steps * self.fragments) // self.fragments, self.steps)
 

@@ -6,6 +6,7 @@ from typing import Any, Optional
 import numpy as np
 
 from ..errors import Invalid
+from . import launchers
 
 # Keys of torch's parameter groups that do not change the result.
 IGNORED = ("foreach", "fused", "capturable", "initial_lr", "param_names", "name")
@@ -27,29 +28,21 @@ def job_name(job: Optional[str]) -> str:
     return name
 
 
-def _count(variable: str) -> Optional[int]:
-    text = os.environ.get(variable, "").strip()
-    if text and not (text.isdecimal() and int(text) > 0):
-        raise Invalid(f"{variable}={text}: want a whole number of 1 or more, or pass ranks=")
-    return int(text) if text else None
-
-
 def launcher_ranks(group_size: int = 1, least: int = 1) -> int:
     """Returns the ranks of a new job whose script names none.
 
     That is TRIBUTARY_RANKS, or else one rank for each worker of WORLD_SIZE, but `least` or more. A process group is one
     worker.
     """
-    return _count("TRIBUTARY_RANKS") or max(least, (_count("WORLD_SIZE") or 1) // group_size)
+    return launchers.count("TRIBUTARY_RANKS") or max(least, (launchers.count("WORLD_SIZE") or 1) // group_size)
 
 
 def launcher_workers(group_size: int = 1) -> int:
-    """Returns the number of workers that `tributary run` or torchrun has started together.
+    """Returns the number of workers that the launcher has started together.
 
     A new job waits for them, as DDP does. Otherwise a short job could end before the last one has joined.
     """
-    torchrun = _count("WORLD_SIZE") if "TORCHELASTIC_RUN_ID" in os.environ else None
-    return max(1, (torchrun or _count("TRIBUTARY_LOCAL_WORLD_SIZE") or 1) // group_size)
+    return max(1, launchers.processes() // group_size)
 
 
 def whole_number(name: str, value: object) -> int:

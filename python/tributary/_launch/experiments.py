@@ -1,28 +1,42 @@
 """Keeps a second experiment from taking the first one's job as its own.
 
-The job stores the arguments that `tributary run` gave the script, and later runs compare theirs with them.
+A job stores the options of its script, and the Go worker compares them when a process joins.
 """
 
 import json
 import logging
 import os
 import re
+import sys
+import zlib
 from typing import Optional
 
-from ..errors import Invalid, TributaryError
+from .._base import launchers
+from ..errors import Invalid
 from ..worker import Worker, flags
 
 log = logging.getLogger("tributary")
 
-# Matches an option whose value must not be stored.
+ACCEPT = "TRIBUTARY_ACCEPT_RESULT"
+FIRST_PROTOCOL = 8  # The first version of the Go worker that compares experiments.
+MOST = 1000  # The number of options that are stored.
+LONGEST = 400  # The characters of one option that are stored.
+
+# Release 0.3.0 did not store the value of such an option.
 SECRET = re.compile(r"^(-*(?:[\w.-]*[_.-])?(?:token|secret|password|key)[= ]).*", re.I | re.S)
-MOST = 1000  # options that are stored
-SHOWN = 3  # options that a message names
+# The value of such an option may be a secret, and is not stored.
+MASKED = re.compile(r"([\w.+-]*(?:token|secret|password|passwd|key)[= ])(.*)", re.I | re.S)
+# A masked option with such a name or value is a credential, which may change within one experiment.
+CREDENTIAL_NAME = re.compile(
+    r"secret|passw|^-*token|api.?(key|token)|(^|[\W_])(access|auth|bearer|hf|hub|private|wandb)[\W_]?(key|token)", re.I
+)
+CREDENTIAL_VALUE = re.compile(r"[A-Za-z0-9+/]{20}|[0-9a-f-]{32}")
+URL_LOGIN = re.compile(r"(?<=://)[^/\s]+@")
+LOCAL_RANK = re.compile(r"--local[_-]rank \d+ ?")
 
 
-def _launch() -> Optional[dict]:
-    """Returns the launcher's `arguments` and `accept`, or None in a process that was started otherwise."""
-    return json.loads(os.environ.get("TRIBUTARY_RUN_SCRIPT") or "null")
+class OtherExperiment(Invalid):
+    """The job has finished with other arguments than the script has."""
 
 
 def _options(words: list[str]) -> list[str]:
@@ -35,58 +49,91 @@ def _options(words: list[str]) -> list[str]:
             options[-1] += " " + word
         else:
             options.append(word)
-    return [SECRET.sub(r"\1…", option)[:400] for option in options[:MOST]]
+    return options[:MOST]
 
 
-def _difference(stored: Optional[list[str]], given: list[str]) -> str:
-    """Returns a phrase that names the options that differ, or "" if none do or none are stored."""
-    if stored is None or set(stored) == set(given):
-        return ""
-
-    def only(these: list[str], others: list[str]) -> str:
-        own = [option for option in these if option not in others]
-        return " ".join(own[:SHOWN] + ["…"] * (len(own) > SHOWN)) or "nothing"
-
-    return f"it had {only(stored, given)} where this run has {only(given, stored)}"
+def _digest(text: str) -> str:
+    """Returns 16 bits, which tell values apart and are too few to reveal a secret."""
+    return f"{zlib.crc32(os.fsencode(text)) & 0xFFFF:04x}"
 
 
-def note_arguments(worker: Worker, job: str) -> None:
-    """Stores the arguments of a script that trains a job, and warns if it resumes the job with other ones."""
-    launch = _launch()
-    if launch is None:
-        return
-    given = _options(launch["arguments"])
+def _storable(option: str) -> str:
+    """Returns the option without its secrets, and no longer than a job stores it."""
+    option = URL_LOGIN.sub("…@", option)
+    if masked := MASKED.match(option):
+        name, value = masked.groups()
+        is_credential = CREDENTIAL_NAME.search(name) or CREDENTIAL_VALUE.search(value)
+        option = f"{name}…{'' if is_credential else _digest(value)}"
+    return option if len(option) <= LONGEST else f"{option[:LONGEST]}…{_digest(option)}"
+
+
+def _advice(job: str, under_run: bool) -> str:
+    """Returns what the user can do about a refusal."""
+    other = "another job name in the script"
+    if job == os.environ.get("TRIBUTARY_JOB"):
+        other = "--job NAME" if under_run else "another TRIBUTARY_JOB"
+    if "SLURM_JOB_ID" in os.environ:
+        other += f" (in a job array, {job}-$SLURM_ARRAY_TASK_ID)"
+    fresh = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
+    accept = "or tributary run --accept-result to take the old model" if under_run else f"or {ACCEPT}=1 to use this job"
+    return f"use {other} for a new experiment, {fresh}{accept}"
+
+
+def describe_script(job: str, learner: bool = False) -> Optional[dict]:
+    """Returns how this process was started, for the Go worker, or None if its arguments say nothing about the job.
+
+    That is the case in a notebook. The learners of DiLoCo differ by design, so they are never refused.
+    """
+    given = json.loads(os.environ.get("TRIBUTARY_RUN_SCRIPT") or "null")
+    if given is None and (learner or _in_notebook()):
+        return None
+    options = _options(given["arguments"] if given else sys.argv[1:])
+    own = (LOCAL_RANK.sub("", option) for option in options)
+    accepted = os.environ.get(ACCEPT, "").lower() not in ("", "0", "false", "no")
+    return {
+        "options": [_storable(option) for option in own if option],
+        "released": [SECRET.sub(r"\1…", option)[:LONGEST] for option in options],
+        "launch": launchers.identity(),
+        "task": launchers.task(),
+        "accept": learner or accepted or bool(given and given["accept"]),
+        "advice": _advice(job, given is not None),
+    }
+
+
+def _in_notebook() -> bool:
+    """Reports whether `sys.argv` belongs to a notebook's kernel."""
+    ipython = sys.modules.get("IPython")
+    return ipython is not None and hasattr(ipython.get_ipython(), "kernel")
+
+
+def check_finished(worker: Worker, job: str, script: Optional[dict]) -> bool:
+    """Raises `OtherExperiment` if a finished job had other arguments. Returns False if they cannot be read."""
+    if script is None or script["accept"] or worker.protocol < FIRST_PROTOCOL:
+        return True
     try:
-        difference = _difference(worker.ask("arguments", name=job, arguments=given).get("arguments"), given)
-    except TributaryError as e:  # training needs neither the store nor a current worker program
-        log.warning("the script's arguments are not stored: %s", e)
-        return
-    if difference:
-        log.warning("job %r continues with other arguments: %s", job, difference)
+        return not worker.ask("experiment", name=job, script=script).get("denied")
+    except Invalid as e:
+        raise OtherExperiment(str(e)) from None
 
 
-def refuse_other_arguments(job: str, connection: dict) -> None:
+def refuse_other_arguments(job: str, connection: dict, learner: bool = False) -> None:
     """Raises `Invalid` if a job, which has finished, was trained with other arguments than the script has now."""
-    launch = _launch()
-    if launch is None or launch["accept"]:
+    script = describe_script(job, learner and "TRIBUTARY_RUN_SCRIPT" not in os.environ)
+    if script is None or script["accept"]:
         return
     worker = Worker(flags(**connection))
     try:
         worker.greet()
-        answer = worker.ask("arguments", name=job) if worker.protocol >= 7 else {}
+        compared = check_finished(worker, job, script)
     finally:
         worker.close()
-    if answer.get("denied"):
+    if not compared:
         log.warning(
             "job %r may have finished with other arguments than this run has, and a worker's credentials cannot read "
             "them: to compare them, run the script with an administrator's file",
             job,
         )
-    difference = _difference(answer.get("arguments"), _options(launch["arguments"]))
-    if difference:
-        other = "--job NAME" if job == os.environ.get("TRIBUTARY_JOB") else "another job name in the script"
-        anew = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
-        raise Invalid(
-            f"job {job!r} finished with other arguments, so nothing would be trained: use {other} for a new "
-            f"experiment, {anew}or tributary run --accept-result to take the old model; {difference}"
-        )
+
+
+def note_arguments(worker: Worker, job: str) -> None:
+    """Deprecated: a session stores and compares the script's arguments when it joins, so nothing is left to do."""

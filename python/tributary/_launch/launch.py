@@ -10,6 +10,7 @@ import threading
 from types import TracebackType
 from typing import IO, Iterator, Optional, Union
 
+from .._base import launchers
 from ..errors import Done, Invalid, Stopped, TributaryError
 
 log = logging.getLogger("tributary")
@@ -64,17 +65,18 @@ def report_ended_jobs() -> None:
     own_cluster = os.environ.get("TRIBUTARY_RUN") == "own"
 
     def hook(kind: type[BaseException], error: BaseException, traceback: Optional[TracebackType]) -> None:
-        if type(error) is Done and hasattr(error, "job"):  # it had finished before the script came
+        finished_job = getattr(error, "job", None) if type(error) is Done else None  # It ended before the script came.
+        if finished_job:
             from .experiments import refuse_other_arguments
 
             try:
-                refuse_other_arguments(error.job, {})
+                refuse_other_arguments(finished_job, {})
             except Invalid as refusal:
                 kind = Invalid
                 error = refusal.with_traceback(traceback)
             except TributaryError:  # the job is on another cluster than the launcher's
                 pass
-        if not isinstance(error, (Done, Interrupted)):
+        if not isinstance(error, (Done, Interrupted)) or not (finished_job or os.environ.get("TRIBUTARY_RUN")):
             previous(kind, error, traceback)
             return
         if isinstance(error, (Stopped, Interrupted)):  # the launcher reports the jobs of its own cluster
@@ -90,7 +92,7 @@ def report_ended_jobs() -> None:
             )
         else:
             line = str(error)
-        if line and os.environ.get("TRIBUTARY_LOCAL_RANK", "0") == "0":
+        if line and launchers.is_first():
             print(line, file=sys.__stderr__)  # the hook of torch.distributed replaces sys.stderr
         raise SystemExit(0)
 

@@ -11,7 +11,7 @@ import weakref
 import zlib
 from typing import NamedTuple, Optional
 
-_INDEXES = ("TRIBUTARY_LOCAL_RANK", "RANK", "SLURM_PROCID")  # the variables in which launchers number their processes
+from .._base import launchers
 
 
 class Notice(NamedTuple):
@@ -147,5 +147,4 @@ def leads_late(job: str, connection: dict) -> bool:
     The launcher's first process does, unless
     the process that led the last step still runs.
     """
-    index = next((os.environ[name] for name in _INDEXES if os.environ.get(name)), "0")
-    return index == "0" and keep_lead(job, connection)
+    return launchers.is_first() and keep_lead(job, connection)

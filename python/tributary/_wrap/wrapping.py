@@ -7,6 +7,7 @@ from typing import Any, Callable, Optional, Sequence, SupportsFloat, Union
 import torch
 
 from .._base.arguments import job_name
+from .._launch.experiments import OtherExperiment
 from .._launch.job_queries import CONNECTION, connection_of
 from .._loop.description import JobDescription, Schedule, Store, stored_tensors
 from .._loop.inner import optimizers_of
@@ -113,7 +114,7 @@ def _join_or_load(
         return Wrapped(model, optimizers, job, **options)
     except Stopped:
         raise
-    except Done as end:
+    except (Done, OtherExperiment) as end:  # A script with other arguments is refused only when it tries to train.
         connection = connection_of(options)
         version = getattr(end, "loaded", None)  # It is set if the job ended while this process waited for work.
         if version is None:

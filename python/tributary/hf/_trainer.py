@@ -16,6 +16,7 @@ from transformers.trainer import OPTIMIZER_NAME, TRAINER_STATE_NAME
 from transformers.trainer_callback import ExportableState, ProgressCallback, TrainerState
 from transformers.trainer_utils import TrainOutput, has_length, speed_metrics
 
+from .._base import launchers
 from .._base.arguments import job_name, launcher_ranks
 from .._frameworks.main_process import Role
 from .._frameworks.sampled import Sampled, check_loader
@@ -93,10 +94,10 @@ class Trainer(transformers.Trainer):
         self._connection = job_queries.connection_of({**self._job_options, **(diloco or {})})
 
     def create_accelerator_and_postprocess(self) -> None:
-        """Gives each process of `tributary run` one GPU, where a plain Trainer would use all of them."""
-        index = os.environ.get("TRIBUTARY_LOCAL_RANK")
-        if index and self.args.n_gpu > 1:
-            device = torch.device("cuda", int(index) % self.args.n_gpu)
+        """Gives each process of a launcher one GPU, where a plain Trainer would use all of them."""
+        index = launchers.local_index()
+        if index is not None and self.args.n_gpu > 1:
+            device = torch.device("cuda", index % self.args.n_gpu)
             vars(self.args).update(_n_gpu=1, _setup_devices=device)
             setattr(self.args.distributed_state, "device", device)
             torch.cuda.set_device(device)
@@ -168,7 +169,7 @@ class Trainer(transformers.Trainer):
     def _run(self, form: Optional[Form], model: torch.nn.Module, optimizer: torch.optim.Optimizer) -> None:
         try:
             if form is None:
-                refuse_other_arguments(self.job, self._connection)
+                refuse_other_arguments(self.job, self._connection, learner=self._diloco is not None)
             self._begin(form)
             if form is not None:
                 self._train(form, model)

@@ -11,7 +11,7 @@ CONTRACT = Contract(
     oldest="2.5",
     newest="2.6",
     names={
-        "Trainer": ("_data_connector", "_logger_connector"),
+        "Trainer": ("_accelerator_connector", "_data_connector", "_logger_connector"),
         "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
         "_data_connector": ("prepare_data",),
         "_logger_connector": ("reset_results",),

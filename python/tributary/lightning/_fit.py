@@ -5,14 +5,17 @@ import fcntl
 import importlib
 import logging
 import os
+import signal
 import sys
 from typing import Any, Callable, Iterator, Optional
 
 import torch
 
+from .._base import launchers
 from .._base.arguments import launcher_ranks
 from .._frameworks.main_process import ARRIVAL, Role, set_rank
 from .._frameworks.sampled import Sampled, check_loader
+from .._frameworks.signals import DeferredSignal
 from .._launch import job_queries
 from .._launch.barrier import Barrier
 from .._launch.experiments import refuse_other_arguments
@@ -88,9 +91,11 @@ class Fit:
         self._joined = False
         self._loading = False  # whether Lightning is setting up the training data
         strategy = trainer.strategy
-        index = os.environ.get("TRIBUTARY_LOCAL_RANK")
-        if index and strategy.root_device.type == "cuda":
-            strategy._root_device = torch.device("cuda", int(index) % torch.cuda.device_count())
+        environment = getattr(trainer._accelerator_connector, "cluster_environment", None)
+        self._requeue = DeferredSignal(getattr(environment, "requeue_signal", None) or signal.SIGUSR1)
+        index = launchers.local_index()
+        if index is not None and strategy.root_device.type == "cuda":
+            strategy._root_device = torch.device("cuda", index % torch.cuda.device_count())
         _override(strategy, "setup_environment", self._setup_environment)
         _override(strategy, "setup_optimizers", self._setup_optimizers)
         _override(strategy, "process_dataloader", self._process_dataloader)
@@ -232,7 +237,8 @@ class Fit:
             self._shared.restore(self._step)
             self._count(self._step)
             self._set_lead()
-            self._train()
+            with self._requeue:
+                self._train()
         except BaseException as e:
             self._opt.close()
             if isinstance(e, Interrupted):  # the job was stopped, and Lightning would exit with status 1
@@ -288,6 +294,8 @@ class Fit:
             rank = self._opt.unit[0]
             step = self._step
             self._run_rank(rank, step)
+            if self._step > step:
+                self._requeue.deliver()
             if self._step > step and self._stops():
                 break
         return self._step > began and self._step >= epoch * self._data.steps
