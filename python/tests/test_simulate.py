@@ -1,6 +1,7 @@
 """tributary.simulate, with clients in numpy and in torch."""
 
 import json
+import logging
 import os
 import pathlib
 import runpy
@@ -146,6 +147,39 @@ class Simulate(unittest.TestCase):
         self.assertRegex("\n".join(logs.output), "array 2 from fit has integers that float32 cannot hold")
         with self.assertLogs("tributary", "WARNING"), self.assertRaisesRegex(tributary.TributaryError, r"no update.*too large: 2"):
             tributary.simulate(Regression, federated={"clients": 2, "rounds": 2, "max_delta": 1e-9}, dir="empty")
+
+    def warnings(self, make_client, **job):
+        with mock.patch.object(logging.getLogger("tributary"), "handle") as handle:
+            result = tributary.simulate(make_client, federated=SMALL, dir=tempfile.mkdtemp(dir="."), **job)
+        return result, [call.args[0].getMessage() for call in handle.call_args_list]
+
+    def test_fractions_for_an_integer_array(self):
+        _, (warning,) = self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 0.25], n, m)))
+        self.assertRegex(warning, "array 2 from fit has fractions, which are rounded")
+        self.assertEqual(self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 1.0], n, m)))[1], [])
+
+    def test_a_frozen_layer_changes(self):
+        def client(frozen_first, change, dtype=torch.float32):
+            torch.manual_seed(0)
+            model = torch.nn.ModuleDict({"body": torch.nn.Linear(3, 3).to(dtype), "head": torch.nn.Linear(3, 1)})
+            model.body.requires_grad_(not frozen_first)
+
+            def train(model, config):
+                change(model.body.requires_grad_(False))
+                return {"examples": 1}
+            return tributary.TorchClient(model, train)
+
+        def fill(body):
+            body.bias.data.fill_(7)
+
+        _, (warning,) = self.warnings(lambda _: client(True, fill))
+        self.assertRegex(warning, r"\(body.bias\).* freeze layers inside train")
+        result, warnings = self.warnings(lambda _: client(False, fill))
+        self.assertEqual(warnings, [])
+        np.testing.assert_allclose(result.arrays[1], 7, atol=1e-6)
+        self.assertEqual(self.warnings(lambda _: client(True, torch.nn.Module.half))[1], [])
+        with self.assertRaisesRegex(tributary.Invalid, "here it is torch.bfloat16"):
+            self.warnings(lambda number: client(True, id, torch.bfloat16 if number else torch.float32))
 
     def test_bad_jobs(self):
         for job, message in (

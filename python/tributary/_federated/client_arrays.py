@@ -136,14 +136,9 @@ class Arrays:
             for x, start, end in zip(values, self.offsets, self.offsets[1:]):
                 np.copyto(vector[start:end].reshape(x.shape), x, casting="unsafe")
         for a, x, start, end in zip(self.arrays, values, self.offsets, self.offsets[1:]):
-            if x.dtype.kind in "iu" and a.name not in self.rounded and _is_rounded(x, vector[start:end]):
+            if a.name not in self.rounded and (lost := _rounding(a, x, vector[start:end])):
                 self.rounded.add(a.name)
-                log.warning(
-                    "array %s from %s has integers that float32 cannot hold, and they are rounded: "
-                    "keep such values at the client, or pass them in federated.config",
-                    a.name,
-                    source,
-                )
+                log.warning("array %s from %s has %s", a.name, source, lost)
         finite = np.isfinite(vector)
         if not finite.all():
             first = int(finite.argmin())
@@ -153,6 +148,21 @@ class Arrays:
                 f"{source} returned {vector[first]} in array {index}{name}: "
                 "check the client's data, or lower its learning rate"
             )
+
+
+def _rounding(array: Array, given: np.ndarray, sent: np.ndarray) -> str:
+    """Returns what the job rounds in the given values and how to avoid that, or "" if it rounds nothing."""
+    if given.dtype.kind in "iu" and _is_rounded(given, sent):
+        return (
+            "integers that float32 cannot hold, and they are rounded: "
+            "keep such values at the client, or pass them in federated.config"
+        )
+    if array.dtype.kind != "f" and given.dtype.kind == "f" and (np.rint(sent) != sent).any():
+        return (
+            f"fractions, which are rounded to integers because the array began as {array.dtype}: "
+            "start the job and its clients from floats, as np.zeros gives them"
+        )
+    return ""
 
 
 def _is_rounded(integers: np.ndarray, floats: np.ndarray) -> bool:
@@ -172,9 +182,12 @@ def check_frozen(client: object, wanted: Optional[Mapping[str, str]], source: st
         return
     name = min(name for name in {*own, *wanted} if own.get(name) != wanted.get(name))
     how = "is missing" if name not in own else "is extra" if name not in wanted else "has other values"
+    dtype = ""
+    if name in own and name in wanted and hasattr(client, "_frozen_tensors"):
+        dtype = f" in one dtype (here it is {client._frozen_tensors()[name].dtype})"
     raise Invalid(
         f"the frozen parameter {name} of {source} {how} compared with the model that the job began with: "
-        "frozen layers are not sent, so load the same weights at every client, "
+        f"frozen layers are not sent, so load the same weights at every client{dtype}, "
         "or call torch.manual_seed with one value before building the model"
     )
 

@@ -125,6 +125,10 @@ def numeric_metrics(metrics: Mapping[Any, Any]) -> dict[str, float]:
 
 def list_metrics(metrics: Mapping[Any, Any]) -> dict[str, list[float]]:
     """Returns the metrics that are lists or arrays of finite numbers, each flattened."""
+    return {name: array.ravel().tolist() for name, array in _array_metrics(metrics).items()}
+
+
+def _array_metrics(metrics: Mapping[Any, Any]) -> dict[str, np.ndarray]:
     lists = {}
     for name, value in metrics.items():
         if _number(value) is None and (isinstance(value, (list, tuple)) or hasattr(value, "tolist")):
@@ -133,7 +137,7 @@ def list_metrics(metrics: Mapping[Any, Any]) -> dict[str, list[float]]:
             except (TypeError, ValueError, RuntimeError):  # such as rows of different lengths
                 array = np.asarray(None)
             if array.dtype.kind in "fiub" and np.isfinite(array).all():
-                lists[str(name)] = array.astype(float).ravel().tolist()
+                lists[str(name)] = array.astype(float)
             elif array.dtype.kind not in "US":
                 log.warning("the metric %r is left out: want a list or an array of finite numbers", name)
     return lists
@@ -215,4 +219,11 @@ class Calls:
             raise Invalid(f"evaluate returned {first!r:.40} as its loss: want a number")
         if loss is not None and not math.isfinite(loss):
             raise BadUpdate(f"{method} returned a loss of {loss}: check the client's data, or lower its learning rate")
-        return {"examples": examples, "loss": loss, "metrics": numeric_metrics(metrics), "lists": list_metrics(metrics)}
+        arrays = _array_metrics(metrics)
+        return {
+            "examples": examples,
+            "loss": loss,
+            "metrics": numeric_metrics(metrics),
+            "lists": list_metrics(arrays),
+            "row_shapes": {name: array.shape[1:] for name, array in arrays.items() if array.ndim > 1},
+        }

@@ -87,9 +87,10 @@ def run_client(
         name: Identifies this site across restarts. It defaults to the name in the file `creds`.
         number: The client number for a new name, by default the next free one.
         replace: Whether to take over from a process with the same name, such as one whose machine has just failed.
-        reproducible: By default, `config["seed"]` is a secret that never leaves this process, so that nobody can
-            subtract the noise that the client adds. With True it is the seed of `simulate`, which every site and server
-            can compute.
+        reproducible: By default, `config["seed"]` never leaves this process, and a `TorchClient` is seeded by the
+            operating system. A `NumPyClient` must draw its noise from the system, as `np.random.default_rng()` does,
+            because the seed's 31 bits can be searched. With True it is the seed of `simulate`, which every site and
+            server can compute.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
         nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
     """

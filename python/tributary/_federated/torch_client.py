@@ -11,9 +11,10 @@ import torch
 from .._loop.sharded import refuse_sharded
 from .._tables.tables import refuse_tables
 from ..errors import Invalid
-from ..model import first_value, own_name, real, set_value, tensors_of, unwrap
+from ..model import Named, first_value, own_name, real, set_value, tensors_of, unwrap
 from ..seeds import generators, seed_all
 from .client_calls import SecretSeed
+from .frozen import checksums, warn_of_changes
 
 Loop = Callable[[Any, dict], Mapping[str, Any]]
 
@@ -51,11 +52,12 @@ class TorchClient:
         }
         self._frozen = list(frozen)
 
-    def _frozen_digests(self) -> dict[str, str]:
+    def _frozen_tensors(self) -> Named:
         named = {own_name(name): t for name, t in unwrap(self.model).named_parameters()}
-        values = (
-            (name, np.ascontiguousarray(first_value(named[name]))) for name in self._frozen if not named[name].is_meta
-        )
+        return {name: named[name] for name in self._frozen if name in named and not named[name].is_meta}
+
+    def _frozen_digests(self) -> dict[str, str]:
+        values = ((name, np.ascontiguousarray(first_value(t))) for name, t in self._frozen_tensors().items())
         return {name: hashlib.sha256(x.reshape(-1).data).hexdigest()[:16] for name, x in values}
 
     def _tensors(self) -> list[torch.Tensor]:
@@ -104,7 +106,9 @@ class TorchClient:
             config: The round's settings.
         """
         self.model.train()
+        frozen = checksums(self._frozen_tensors())
         metrics = self._run(self._train, "train", ("examples",), parameters, config)
+        warn_of_changes(frozen, self._frozen_tensors())
         return self.get_parameters(), metrics.pop("examples"), metrics
 
     def evaluate(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[float, int, dict]:
