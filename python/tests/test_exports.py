@@ -1,7 +1,9 @@
 """Exports of running jobs, files of changed rows, and jobs that start from rows."""
 
+import copy
 import json
 import os
+import shutil
 import tempfile
 from unittest import mock
 
@@ -129,6 +131,50 @@ class Exports(Case):
         ended = Net()
         ended.load_state_dict(map_tensors(exported(self.train(model=Net(expire=9))[1].job)))
         torch.testing.assert_close(served.state_dict(), ended.state_dict(), rtol=0, atol=0)
+
+    def test_optimizer_state_follows_the_rows(self):
+        def trained(model, steps=1):
+            opt = self.join(model, steps=steps, recompute=False)
+            for _ in range(steps):
+                click(model, opt, 0)
+            return opt.job, self.export(opt.job, steps, state=True)
+
+        def next_rows(model):
+            return rows_of(tributary.Embedding.load(trained(model)[1]))
+
+        def from_dict(**options):
+            table = tributary.Embedding(2, **options)
+            table.load_state_dict({name: t.flip(0) for name, t in tributary.Embedding.load(file).state_dict().items()})
+            return table
+
+        job, file = trained(tributary.Embedding(2), 3)
+        deleted = tributary.Embedding(2).load(shutil.copy(file, file + ".copy"))
+        os.remove(file + ".copy")
+        with self.assertNoLogs("tributary"):
+            want = next_rows(tributary.Embedding(2).load(file))
+            self.assertEqual([next_rows(from_dict()), next_rows(deleted)], [want, want])
+        for lost in from_dict(rule="adam_lazy"), tributary.Embedding(2).load([file, self.export(job, 3, since=2)]):
+            with self.assertLogs("tributary") as logs:
+                self.assertNotEqual(next_rows(lost), want)
+            self.assertIn("without their optimizer state", logs.output[0])
+
+    def test_served_file_is_replaced(self):
+        model = tributary.Embedding(2)
+        opt = self.join(model, steps=1)
+        click(model, opt, 0)
+        file = self.export(opt.job, 1)
+        ids = torch.tensor([0, 1])
+        renamed = tributary.Embedding.load(file)
+        want = renamed(ids).tolist()
+        os.replace(shutil.copy(file, file + ".new"), file)
+        overwritten = tributary.Embedding.load(file)
+        self.assertEqual(torch.jit.trace(overwritten, ids)(ids).tolist(), want)
+        copied = copy.deepcopy(overwritten)
+        open(file, "w").close()
+        for use in lambda: overwritten(ids), overwritten.state_dict, lambda: copy.deepcopy(overwritten):
+            with self.assertRaisesRegex(tributary.TributaryError, os.path.basename(file) + ".* with mv"):
+                use()
+        self.assertEqual([renamed(ids).tolist(), copied(ids).tolist()], [want, want])
 
     def test_new_job_starts_from_rows(self):
         def trained(model, first, steps):

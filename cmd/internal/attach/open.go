@@ -251,5 +251,8 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	if p, _ := plan.Compile(cmp.Or(placed, rec)); p != nil && p.Warning != "" { // err already has any compile error.
 		s.warn(p.Warning)
 	}
+	for _, text := range files.Warnings {
+		s.warn(text)
+	}
 	return placed, values == nil || values.Made(), err
 }

@@ -31,7 +31,7 @@ func (in *Initial) AddFile(first *admin.First, p *plan.Pipeline) error {
 	sources := map[string]Source{}
 	for _, t := range p.Tables() {
 		if f.Has(t.Name+idsSuffix) || f.Has(t.Name+rowsSuffix) {
-			sources[t.Name] = Source{path, t.Name}
+			sources[t.Name] = Source{File: path, Table: t.Name}
 		}
 	}
 	l := p.Layout

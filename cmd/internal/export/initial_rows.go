@@ -19,12 +19,16 @@ import (
 type Source struct {
 	File  string `json:"file"`
 	Table string `json:"table"`
+	// Slots names the optimizer state that was saved with the rows. It counts if the file names no rule, as when the
+	// rows come from a state_dict.
+	Slots []string `json:"slots"`
 }
 
 // Initial holds the files with a new job's initial state, and keeps them open until their content is uploaded.
 type Initial struct {
-	Notes []string // messages for the user, such as the source of each table's initial rows
-	files []*checkpoint.TensorFile
+	Notes    []string // messages for the user, such as the source of each table's initial rows
+	Warnings []string // messages about saved state that the job does not get
+	files    []*checkpoint.TensorFile
 }
 
 // Close closes the files.
@@ -68,10 +72,14 @@ func (in *Initial) AddRows(first *admin.First, p *plan.Pipeline, sources map[str
 		f, err := in.open(from.File)
 		var n int
 		if err == nil {
-			n, err = rows.index(f, from.Table)
+			n, err = rows.index(f, from)
 		}
 		if err != nil {
 			return fmt.Errorf("initial rows of table %q in %s: %w", t.Name, from.File, err)
+		}
+		if len(from.Slots) > 0 && len(rows.columns) == 1 {
+			in.Warnings = append(in.Warnings, fmt.Sprintf("table %q starts from its saved rows without their optimizer "+
+				"state: to keep the state, load one whole export, and use the rule that trained it", t.Name))
 		}
 		all, first.RowBytes = append(all, rows), first.RowBytes+int64(n)*(16+t.StateBytes())
 		in.Notes = append(in.Notes, fmt.Sprintf("table %s starts from %d rows of %s", t.Name, n, from.File))
@@ -90,7 +98,8 @@ func (in *Initial) AddRows(first *admin.First, p *plan.Pipeline, sources map[str
 }
 
 // index locates the tensors of the named table in f, reads the table's ids, and returns the number of rows.
-func (r *initialRows) index(f *checkpoint.TensorFile, name string) (n int, err error) {
+func (r *initialRows) index(f *checkpoint.TensorFile, from Source) (n int, err error) {
+	name := from.Table
 	if f.Meta[metaSince] != "" {
 		return 0, fmt.Errorf("it has only the rows that changed after step %.20s: give a whole export", f.Meta[metaSince])
 	}
@@ -102,10 +111,11 @@ func (r *initialRows) index(f *checkpoint.TensorFile, name string) (n int, err e
 		return 0, fmt.Errorf("tensor %q is %s of shape %v, want I64 with one dimension", ids.Name, ids.Type, ids.Shape)
 	}
 	n, names := ids.Shape[0], []string{name + rowsSuffix}
-	if rule := f.Meta[name+"."+metaRule]; rule != "" {
-		if rule != r.Rule.Spec().Name {
-			return 0, otherRule(rule, r.Rule.Spec().Name)
-		}
+	rule := f.Meta[name+"."+metaRule]
+	if rule != "" && rule != r.Rule.Spec().Name {
+		return 0, otherRule(rule, r.Rule.Spec().Name)
+	}
+	if rule != "" || r.stateFits(f, from) {
 		for _, slot := range r.Rule.Spec().Slots {
 			names = append(names, stateName(name, slot.Name))
 		}
@@ -122,6 +132,17 @@ func (r *initialRows) index(f *checkpoint.TensorFile, name string) (n int, err e
 		r.columns = append(r.columns, column{values, encoding})
 	}
 	return n, r.sortIDs(data, n)
+}
+
+// stateFits reports whether f has the saved optimizer state, and that state has exactly the slots of the table's rule.
+func (r *initialRows) stateFits(f *checkpoint.TensorFile, from Source) bool {
+	slots := r.Rule.Spec().Slots
+	for _, slot := range slots {
+		if _, _, err := f.Find(stateName(from.Table, slot.Name)); err != nil {
+			return false
+		}
+	}
+	return len(slots) == len(from.Slots)
 }
 
 // sortIDs reads n row ids, groups them in r.byChunk by the chunk that they hash to, and sorts each group.

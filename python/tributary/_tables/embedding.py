@@ -11,7 +11,7 @@ import torch.nn.functional as F
 
 from .._base.arguments import plain
 from ..errors import Invalid, TributaryError
-from .exported import ModelFile, Path, StoredRows, table_names
+from .exported import ModelFile, Path, StoredRows, optimizer_state, table_names
 from .row_files import read_table
 from .row_gradients import RowGradients
 
@@ -196,8 +196,7 @@ class Table(torch.nn.Module):
 
     def _save_to_state_dict(self, destination: dict, prefix: str, keep_vars: bool) -> None:
         if isinstance(self._source, StoredRows):
-            destination[prefix + "ids"] = self._source.ids
-            destination[prefix + "rows"] = self._source.rows
+            destination.update({prefix + suffix: t for suffix, t in self._source.tensors().items()})
         else:
             self._warn_of_missing_rows()
 
@@ -218,7 +217,8 @@ class Table(torch.nn.Module):
                 "call the module's load([whole, changes]) with the files"
             )
         if all(key in state_dict for key in own):
-            self._serve(StoredRows(prefix[:-1], *(state_dict[key] for key in own)))
+            ids, rows = (state_dict[key] for key in own)
+            self._serve(StoredRows(prefix[:-1], ids, rows, optimizer_state(state_dict, prefix)))
             own += [key for key in state_dict if key.startswith((prefix + "last_steps", prefix + "optimizer."))]
         else:
             own = []

@@ -4,12 +4,13 @@ import json
 import math
 import mmap
 import os
-from typing import Optional, Union
+import weakref
+from typing import Mapping, Optional, Union
 
 import numpy as np
 import torch
 
-from ..errors import Invalid
+from ..errors import Invalid, TributaryError
 
 Path = Union[str, os.PathLike]
 DTYPES: dict[str, np.dtype] = {
@@ -48,6 +49,16 @@ class ModelFile:
                     f"{file} is truncated or not a safetensors file: "
                     "export it with tributary model JOB -o FILE.safetensors"
                 ) from None
+            self._descriptor = os.dup(f.fileno())
+            weakref.finalize(self, os.close, self._descriptor).atexit = False
+
+    def check_unchanged(self) -> None:
+        """Raises an error if the mapped file was written. Renaming another file over it, or deleting it, is safe."""
+        if self.identify(os.fstat(self._descriptor)) != self.identity:
+            raise TributaryError(
+                f"{self.path} was overwritten while its rows were being served: load it again, "
+                "and replace a served file with mv, not with cp"
+            )
 
     @staticmethod
     def identify(stat: os.stat_result) -> tuple:
@@ -88,12 +99,23 @@ def table_names(tensors: dict[str, torch.Tensor]) -> list[str]:
     ]
 
 
+def optimizer_state(tensors: Mapping[str, torch.Tensor], prefix: str) -> dict[str, torch.Tensor]:
+    """Returns a table's optimizer state by slot. The names of the table's tensors start with `prefix`."""
+    prefix += "optimizer."
+    return {key.removeprefix(prefix): t for key, t in tensors.items() if key.startswith(prefix)}
+
+
 class StoredRows:
     """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
 
     origin: Optional[tuple] = None  # see row_files.original
+    file: Optional[ModelFile] = None  # The file that the tensors map, if any.
+    state: Mapping[str, torch.Tensor] = {}  # The optimizer's state by slot, with a row for each id.
+    slots: tuple[str, ...] = ()  # The slots that were saved with the table, even if `state` could not keep them.
 
-    def __init__(self, name: str, ids: torch.Tensor, rows: torch.Tensor) -> None:
+    def __init__(
+        self, name: str, ids: torch.Tensor, rows: torch.Tensor, state: Optional[Mapping[str, torch.Tensor]] = None
+    ) -> None:
         if ids.dtype != torch.int64 or ids.dim() != 1 or rows.dim() != 2 or len(ids) != len(rows):
             raise Invalid(
                 f"table {name!r} has ids of {ids.dtype} and shape {tuple(ids.shape)}, and rows of shape "
@@ -102,9 +124,13 @@ class StoredRows:
         self.name = name
         self.ids = ids.cpu().contiguous()
         self.rows = rows.detach().cpu()
+        if state:
+            self.slots = tuple(state)
+            self.state = {slot: t.detach().cpu() for slot, t in state.items() if t.shape == rows.shape}
         if (self.ids[1:] <= self.ids[:-1]).any():
             self.ids, order = self.ids.sort()
             self.rows = self.rows[order]
+            self.state = {slot: t[order] for slot, t in self.state.items()}
             for twice in self.ids[1:][self.ids[1:] == self.ids[:-1]][:1].tolist():
                 raise Invalid(f"table {name!r} has several rows for the id {twice}: want one row for each id")
 
@@ -112,5 +138,22 @@ class StoredRows:
         """Returns the rows of the ids, with zeros for an id that has none."""
         if not len(self.ids):
             return self.rows.new_zeros(ids.shape[0], self.rows.shape[1])
+        self._check_file()  # Reading beyond the end of a shorter file would kill the process.
         at = torch.searchsorted(self.ids, ids).clamp_(max=len(self.ids) - 1)
-        return self.rows[at].masked_fill_((self.ids[at] != ids)[:, None], 0)
+        rows = self.rows[at].masked_fill_((self.ids[at] != ids)[:, None], 0)
+        self._check_file()
+        return rows
+
+    def tensors(self) -> dict[str, torch.Tensor]:
+        """Returns all tensors, by the names that follow the table's name in an export."""
+        self._check_file()
+        return {"ids": self.ids, "rows": self.rows, **{f"optimizer.{slot}": t for slot, t in self.state.items()}}
+
+    def _check_file(self) -> None:
+        if self.file is not None:
+            self.file.check_unchanged()
+
+    def __getstate__(self) -> dict:
+        """A copy has its own tensors, and does not depend on the file."""
+        self._check_file()
+        return {**vars(self), "file": None}

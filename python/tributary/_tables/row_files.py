@@ -8,7 +8,7 @@ from typing import Any, Optional, Sequence
 import torch
 
 from ..errors import Invalid
-from .exported import ModelFile, StoredRows
+from .exported import ModelFile, StoredRows, optimizer_state
 
 
 def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
@@ -22,9 +22,11 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
             f"{whole.path} has only the rows that changed after step {whole.meta['since']}: "
             "put a whole export first, as in load([whole, changes])"
         )
-    stored = StoredRows(name, whole.tensors[f"{name}.ids"], whole.tensors[f"{name}.rows"])
+    state = optimizer_state(whole.tensors, f"{name}.")
+    stored = StoredRows(name, whole.tensors[f"{name}.ids"], whole.tensors[f"{name}.rows"], state)
     if not changes:
         stored.origin = (whole.path, whole.identity, _edits(stored))
+        stored.file = whole
         return stored
     for before, after in zip(files, changes):
         _check_follows(before, after, name)
@@ -36,7 +38,9 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     if expire:
         last_steps = torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order]
         kept &= last_steps + expire > int(files[-1].meta["step"])
-    return StoredRows(name, ids[kept], torch.cat([f.tensors[f"{name}.rows"] for f in files])[order[kept]])
+    merged = StoredRows(name, ids[kept], torch.cat([f.tensors[f"{name}.rows"] for f in files])[order[kept]])
+    merged.slots = tuple({slot for f in files for slot in optimizer_state(f.tensors, f"{name}.")})
+    return merged
 
 
 def _expire(file: ModelFile, name: str) -> int:
@@ -112,7 +116,7 @@ def _may_be_abandoned(step: int, generation: Optional[int], history: dict) -> bo
 
 def _edits(stored: StoredRows) -> Optional[int]:
     """Returns torch's count of the writes to the rows, or None if it keeps none."""
-    return None if stored.rows.is_inference() else stored.rows._version + stored.ids._version
+    return None if stored.rows.is_inference() else sum(t._version for t in stored.tensors().values())
 
 
 def original(stored: StoredRows) -> Optional[str]:
@@ -130,9 +134,9 @@ def original(stored: StoredRows) -> Optional[str]:
 
 
 def write_table(path: str, stored: StoredRows) -> None:
-    """Writes the ids and the rows of a table as a safetensors file."""
+    """Writes the ids, the rows and the optimizer state of a table as a safetensors file."""
     header: dict[str, Any] = {}
-    tensors = {"ids": ("I64", stored.ids), "rows": ("F32", stored.rows.float())}
+    tensors = {suffix: ("I64", t) if suffix == "ids" else ("F32", t.float()) for suffix, t in stored.tensors().items()}
     at = 0
     for suffix, (dtype, t) in tensors.items():
         size = t.numel() * t.element_size()

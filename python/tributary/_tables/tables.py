@@ -96,16 +96,17 @@ class Tables:
         sources: dict[str, dict] = {}
         folder = None
         for name, m in self.modules.items():
-            if not isinstance(m._source, StoredRows):
+            stored = m._source
+            if not isinstance(stored, StoredRows):
                 continue
-            file = original(m._source)
+            file = original(stored)
             if file is None:
                 if folder is None:
                     folder = tempfile.mkdtemp(prefix="tributary-rows-")
                     self._scratch = weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
                 file = os.path.join(folder, f"{len(sources)}.safetensors")
-                write_table(file, m._source)
-            sources[name] = {"file": file, "table": m._source.name}
+                write_table(file, stored)
+            sources[name] = {"file": file, "table": stored.name, "slots": stored.slots}
         return {"initial_rows": sources} if sources else {}
 
     def add_to(self, settings: dict, groups: list[dict]) -> None:
