@@ -22,7 +22,7 @@ func (s *Status) UnevenVerdict() (v Verdict, warns bool) {
 	v.Text = fmt.Sprintf("Uneven ranks cost up to %.0f %% of the speed: %d workers share %d ranks, and %s serves %d",
 		100*u.Cost, u.Workers, u.Ranks, u.Worker, u.Serves)
 	v.Hint = "Start a spare worker, or give a new job more ranks, in bundles (bundle). " +
-		"With on_loss: shrink, steps leave out the ranks of a lost worker, which changes the result."
+		"Or set on_loss: shrink, so that steps leave out the ranks of a lost worker; that changes the result."
 	if u.Bundled {
 		v.Hint = "Start a spare worker, or give a new job more ranks and a larger bundle."
 	}

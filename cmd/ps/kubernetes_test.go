@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/alecthomas/kong"
@@ -24,9 +25,13 @@ func TestKubernetesManifest(t *testing.T) {
 		RunAsUser                int   `yaml:"runAsUser"`
 		AllowPrivilegeEscalation *bool `yaml:"allowPrivilegeEscalation"`
 	}
+	type mount struct {
+		Path string `yaml:"mountPath"`
+	}
 	type container struct {
 		Name     string
 		Args     []string
+		Mounts   []mount `yaml:"volumeMounts"`
 		Env      []struct{ Name, Value string }
 		Security security                                  `yaml:"securityContext"`
 		Ready    struct{ Exec struct{ Command []string } } `yaml:"readinessProbe"`
@@ -45,6 +50,7 @@ func TestKubernetesManifest(t *testing.T) {
 	var names []string
 	for in := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var object struct {
+			Kind string
 			Spec struct{ Template struct{ Spec pod } }
 		}
 		if err := in.Decode(&object); errors.Is(err, io.EOF) {
@@ -58,9 +64,19 @@ func TestKubernetesManifest(t *testing.T) {
 			if escalates := c.Security.AllowPrivilegeEscalation; !p.Security.RunAsNonRoot || p.Security.RunAsUser == 0 || escalates == nil || *escalates {
 				t.Errorf("container %s may run as root", c.Name)
 			}
+			switch {
+			case c.Name != "worker":
+				if !slices.Contains(c.Args, "--http=0.0.0.0:9464") {
+					t.Errorf("container %s serves no metrics", c.Name)
+				}
+			case object.Kind != "Deployment" || !slices.Contains(c.Args, "--stay"):
+				t.Error("the workers would not come back after an eviction or a resume")
+			case !slices.Contains(c.Mounts, mount{"/tmp"}):
+				t.Error("the workers have no folder for temporary files")
+			}
 			flags := parse(c.Args).Flags()
 			for _, env := range c.Env {
-				if env.Value != "" && !slices.ContainsFunc(flags, func(f *kong.Flag) bool { return slices.Contains(f.Envs, env.Name) }) {
+				if strings.HasPrefix(env.Name, "TRIBUTARY_") && !slices.ContainsFunc(flags, func(f *kong.Flag) bool { return slices.Contains(f.Envs, env.Name) }) {
 					t.Errorf("container %s sets %s, which its command does not read", c.Name, env.Name)
 				}
 			}

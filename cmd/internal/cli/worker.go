@@ -19,7 +19,8 @@ type WorkerRun struct {
 	Job      string        `help:"Name of the job to work for." required:"" placeholder:"NAME"`
 	Name     string        `help:"Name of this worker, unique in the job (default: the name in --creds, or the host's name and a number)." placeholder:"NAME"`
 	Replace  bool          `help:"Replace a live worker of the same name."`
-	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h; with --data no limit)." placeholder:"DURATION"`
+	Stay     bool          `help:"When the job has stopped, halted or finished, wait until it runs again instead of exiting."`
+	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h; with --data or --stay no limit)." placeholder:"DURATION"`
 	Data     string        `help:"Train on this file, as one client of a job with data.name: local. Its rows stay on this machine." placeholder:"FILE"`
 	Client   *int          `help:"With --data: register under this number (default: the lowest free one)." placeholder:"N"`
 	Trials   string        `name:"trials-dir" help:"Folder for the output of the command after --, in a search that tunes it (default: runs/JOB/trials)." placeholder:"DIR"`
@@ -30,7 +31,7 @@ type WorkerRun struct {
 	Log
 }
 
-// Run runs a worker until the job ends or ctx is canceled.
+// Run runs a worker until ctx is canceled or, without --stay, the job ends.
 func (c *WorkerRun) Run(ctx context.Context) error {
 	if err := c.checkClient(); err != nil {
 		return err
@@ -53,7 +54,11 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	res, err := c.work(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: c.Job, Name: name, Replace: c.Replace,
+	work := c.work
+	if c.Stay {
+		work = c.workAndStay
+	}
+	res, err := work(ctx, worker.Options{Data: link.Data, Control: link.Control, Job: c.Job, Name: name, Replace: c.Replace,
 		Logger: log, OnWait: Waiting, JoinTimeout: c.Wait, Patience: c.Patience, Trials: runner})
 	if cerr := link.Close(); err == nil {
 		err = cerr
@@ -62,7 +67,9 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 		return err
 	}
 	end := fmt.Sprintf("job %q %s", c.Job, res.Ended)
-	if res.Ended == worker.Cancelled {
+	if c.Stay { // The job may or may not be running.
+		end = "stopped"
+	} else if res.Ended == worker.Cancelled {
 		end = fmt.Sprintf("stopped; job %q continues with its other workers", c.Job)
 	}
 	if _, err := fmt.Printf("%s: %s; %d contributions pushed\n", name, end, res.Pushed); err != nil {
