@@ -1,0 +1,92 @@
+"""The structure of the package: the direction of its imports, its public names, and the names of release 0.3.0."""
+
+import ast
+import graphlib
+import importlib
+import importlib.util
+import pathlib
+import re
+import subprocess
+import sys
+import unittest
+
+import torch
+
+import tributary
+from tributary._moved import MOVED
+
+PACKAGE = pathlib.Path(tributary.__file__).parent
+TESTDATA = pathlib.Path(__file__).resolve().parent / "testdata"
+TREES = {
+    ".".join(path.relative_to(PACKAGE).with_suffix("").parts): ast.parse(path.read_text(encoding="utf-8"))
+    for path in PACKAGE.rglob("*.py")
+}
+
+
+def layers():
+    """Returns the row of each package and top module in the map of docs/architecture.md. The top row is 0."""
+    page = (TESTDATA.parents[2] / "docs" / "architecture.md").read_text(encoding="utf-8")
+    section = page.partition("## The Python package")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| (`.*?) \|", section, re.M)
+    return {name: i for i, row in enumerate(rows) for name in re.findall(r"`(\w+)`", row)}
+
+
+def for_type_checkers(node):
+    return isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+
+
+def imports(module):
+    """Yields the modules of the package that a module imports at run time."""
+    nodes = (node for top in TREES[module].body if not for_type_checkers(top) for node in ast.walk(top))
+    for node in nodes:
+        if isinstance(node, ast.ImportFrom) and node.level:
+            source = module.split(".")[:-node.level] + ([node.module] if node.module else [])
+            for alias in node.names:
+                submodule = ".".join([*source, alias.name])
+                yield submodule if submodule in TREES else ".".join(source)
+
+
+class Structure(unittest.TestCase):
+    def test_imports_point_down_the_map(self):
+        row = {"__init__": -1, "__main__": -1, **layers()}
+        self.assertEqual(set(row), {module.partition(".")[0] for module in TREES})
+        for module in TREES:
+            for target in imports(module):
+                self.assertIn(target, TREES.keys(), f"{module} must import it from its present place")
+                self.assertLessEqual(row[module.partition(".")[0]], row[target.partition(".")[0]], f"{module} imports {target}")
+
+    def test_imports_have_no_cycle(self):
+        order = graphlib.TopologicalSorter({module: set(imports(module)) for module in TREES}).static_order()
+        self.assertCountEqual(order, TREES)
+
+    def test_type_checkers_see_every_public_name(self):
+        block = next(filter(for_type_checkers, TREES["__init__"].body))
+        seen = {alias.name: node.module for node in block.body if node.module for alias in node.names}
+        self.assertEqual(seen, tributary._MODULES)
+        self.assertEqual({name for name in tributary.__all__ if not hasattr(tributary.errors, name)}, set(seen))
+
+    def test_the_command_needs_no_numpy_and_arrays_need_no_torch(self):
+        script = "import sys, tributary.__main__; print('numpy' in sys.modules); "
+        script += "from tributary import join, local, run_client, simulate; print('torch' in sys.modules)"
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", script], text=True).split(), ["False", "False"])
+
+
+class Released(unittest.TestCase):
+    def test_modules_keep_their_classes_and_functions(self):
+        for name, *members in map(str.split, (TESTDATA / "names-0.3.0.txt").read_text().splitlines()):
+            with self.subTest(name):
+                if name.startswith("hf") and not importlib.util.find_spec("transformers"):
+                    self.skipTest("NOT RUN: transformers is not installed")
+                module = importlib.import_module(f"tributary.{name}")
+                self.assertIs(module, importlib.import_module(f"tributary.{MOVED.get(name, name)}"))
+                self.assertIs(module, getattr(tributary, name))
+                self.assertEqual([member for member in members if not hasattr(module, member)], [])
+
+    def test_pickled_model_loads(self):
+        model = torch.load(TESTDATA / "model-0.3.0.pt", weights_only=False)
+        self.assertIs(type(model["served"]), tributary.Embedding)
+        self.assertEqual(model["served"]([8, 5, 3]).tolist(), [[3, 4], [0, 0], [1, 2]])
+        self.assertEqual(repr(model["empty"]), repr(tributary.EmbeddingBag(2, mode="sum", lr=0.5)))
+        ones = torch.ones(1, 2)
+        pair = tributary.columns.pairs(-ones, -2 * ones, ones, ones)
+        self.assertEqual(model["loss"](pair), tributary.loss("simpo", beta=3)(pair))
