@@ -76,6 +76,13 @@ func TestKill(t *testing.T) {
 	}
 }
 
+// TestKillWorkerAndServer is the shortest run of TestKill, which `make test` includes.
+func TestKillWorkerAndServer(t *testing.T) {
+	t.Parallel()
+	plan := killPlan{moments: []moment{midPush, serving}, then: []string{replaced}}
+	plan.run(t, 1)
+}
+
 type killPlan struct {
 	name    string
 	rule    string // "": the small job's
@@ -180,7 +187,9 @@ func (k *killer) kill(m moment, then string) {
 		return true
 	})
 	var victim *proc
-	await(k.t, patience, func() string { return fmt.Sprintf("moment %d of step %d or later; the job: %+v", m, after, k.status()) }, func() bool {
+	await(k.t, patience, func() string {
+		return fmt.Sprintf("moment %d of step %d or later; the job: %+v", m, after, k.pollStatus())
+	}, func() bool {
 		select {
 		case victim = <-died:
 			return true

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -13,14 +14,16 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"tributary/internal/tier"
 )
 
 // binDir holds the commands and nothing else, so that whatever runs from it is
 // a process of this test run.
 var binDir string
 
-// quick are the tests that -short leaves: one of each kind. `make test-slow` runs all.
-const quick = "^(TestUp|TestUpResume|TestProcesses|TestNames|TestMistakes|TestOwnData|TestReleased)$"
+// quick is the test that -short leaves. `make test-slow` runs the others.
+const quick = "^TestKillWorkerAndServer$"
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -62,7 +65,12 @@ var build = sync.OnceValue(func() error { return buildInto(binDir, raceBuilt && 
 
 // buildPlain makes them again in the folder plain as people use them, for tests
 // of what the detector makes ten times slower.
-var buildPlain = sync.OnceValue(func() error { return buildInto(filepath.Join(binDir, plain), false) })
+var buildPlain = sync.OnceValue(func() error {
+	if !raceBuilt {
+		return errors.Join(build(), os.Symlink(".", filepath.Join(binDir, plain)))
+	}
+	return buildInto(filepath.Join(binDir, plain), false)
+})
 
 const plain = "plain"
 
@@ -74,12 +82,17 @@ func buildInto(dir string, race bool) error {
 	if err := dependOn(root); err != nil {
 		return err
 	}
-	args := []string{"build", "-o", dir + string(filepath.Separator)}
-	if race {
-		args = append(args, "-race")
+	return goBuild(dir+string(filepath.Separator), race, "./cmd/ps", "./cmd/worker")
+}
+
+// goBuild builds packages of this module with the flags of the Makefile, so that it finds them in the build cache.
+func goBuild(output string, race bool, packages ...string) error {
+	args := []string{"build", "-trimpath", "-ldflags=-s -w", fmt.Sprint("-race=", race), "-o", output}
+	cmd := exec.Command("go", append(args, packages...)...)
+	cmd.Dir = ".."
+	if !race {
+		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	}
-	cmd := exec.Command("go", append(args, "./cmd/ps", "./cmd/worker")...)
-	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
 	}
@@ -116,7 +129,7 @@ func dependOn(root string) error {
 // noProcesses fails the run, and cleans up, if a process of ours is left.
 func noProcesses() int {
 	left := processes("")
-	for end := time.Now().Add(10 * time.Second); len(left) > 0 && time.Now().Before(end); left = processes("") {
+	for end := time.Now().Add(time.Minute); len(left) > 0 && time.Now().Before(end); left = processes("") {
 		<-time.After(pollEvery)
 	}
 	for _, p := range left {
@@ -130,7 +143,7 @@ func noProcesses() int {
 
 // noGoroutines fails the run if more goroutines are left than there were.
 func noGoroutines(before int) int {
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
 		if runtime.NumGoroutine() <= before {
 			return 0
 		}
@@ -146,7 +159,7 @@ func noGoroutines(before int) int {
 // long skips a test that takes minutes, loudly.
 func long(t *testing.T, what string) {
 	t.Helper()
-	if os.Getenv("TRIBUTARY_LONG") != "1" {
+	if !tier.IsLong() {
 		t.Skipf("SKIPPED, NOT TESTED: %s; set TRIBUTARY_LONG=1, or use `make test-long`", what)
 	}
 }

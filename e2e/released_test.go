@@ -7,12 +7,10 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,6 +19,7 @@ import (
 	"sync"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/watch"
@@ -31,9 +30,14 @@ import (
 // made.
 const released = "../testdata/released"
 
+// alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
+// tests train their jobs to the end.
+var alwaysResumed = []string{"84be7ef.tar.gz", "8176eb22.tar.gz"}
+
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
 func TestReleased(t *testing.T) {
+	t.Parallel()
 	if err := buildPlain(); err != nil {
 		t.Fatal(err)
 	}
@@ -51,11 +55,18 @@ func openReleased(t *testing.T, bin string) {
 			t.Parallel()
 			s := &stored{t: t, bin: bin, dir: t.TempDir()}
 			unpack(t, file, s.dir)
+			if !tier.IsLong() && !slices.Contains(alwaysResumed, filepath.Base(file)) {
+				s.reached("finished", s.model(s.serve(s.path("broker")), "finished"), exactly)
+				return
+			}
 			t.Run("ps up", func(t *testing.T) { s.on(t).up() })
 			if exists(s.path("simulated")) {
 				t.Run("ps simulate", func(t *testing.T) { s.on(t).simulated() })
 			}
 			t.Run("cluster", func(t *testing.T) { s.on(t).cluster() })
+			if exists(s.path("halfway.tar")) {
+				t.Run("backup file", func(t *testing.T) { s.on(t).backupFile("halfway") })
+			}
 			if exists(s.path("ps-1/stopped/submitted.json")) {
 				t.Run("old store", func(t *testing.T) { s.on(t).oldStore(file) })
 			}
@@ -113,7 +124,7 @@ func (s *stored) serve(store string) (url string) {
 // model saves the model of a job, and returns the file.
 func (s *stored) model(url, name string) string {
 	file := filepath.Join(s.t.TempDir(), "model.safetensors")
-	s.start("model", "ps", "model", name, "--no-eval", "-o", file, "--nats", url, "--timeout", "30s").succeeds()
+	s.start("model", "ps", "model", name, "--no-eval", "-o", file, "--nats", url, "--timeout", patience.String()).succeeds()
 	return file
 }
 
@@ -134,7 +145,7 @@ func (s *stored) oldStore(archive string) {
 // cluster starts the broker and the servers on the folders that they had, reads the model of
 // a job that had finished, and resumes those that were stopped.
 func (s *stored) cluster() {
-	names := slices.DeleteFunc([]string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables"}, func(name string) bool {
+	names := slices.DeleteFunc([]string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables", "halfway"}, func(name string) bool {
 		return !exists(s.final(name)) // That version had no such jobs.
 	})
 	numerics := map[string]int{}
@@ -145,38 +156,58 @@ func (s *stored) cluster() {
 	s.reached("finished", s.model(url, "finished"), exactly)
 
 	for _, name := range names {
-		args := []string{"resume", name, "--nats", url, "--timeout", "30s"}
+		args := []string{"resume", name, "--nats", url, "--timeout", patience.String()}
 		if name == "given" { // which needs the parameters that it began with
 			args = append(args, "--from", "start")
 		}
 		s.start("resume", "ps", args...).succeeds()
-		var workers []*proc
-		for _, w := range []string{"worker-1", "worker-2"} {
-			if build := buildOwnWorker[name]; build != nil {
-				if err := build(); err != nil {
-					s.t.Fatal(err)
-				}
-				workers = append(workers, start(s.t, w, name, url, name, w))
-			} else {
-				workers = append(workers, s.start(w, "worker", "run", "--nats", url, "--job", name, "--name", w))
-			}
-		}
-		for _, w := range workers {
-			w.succeeds()
-		}
-		switch file := s.model(url, name); name {
-		case "private":
-			s.spentBudget(url, name)
-		case "tables":
-			for _, tensor := range tensorNames(s.t, s.final(name)) { // The new file also has the last steps of rows that expire.
-				if got, want := tensorOf(s.t, file, tensor), tensorOf(s.t, s.final(name), tensor); !bytes.Equal(got, want) {
-					s.t.Errorf("%s: %s differs from the old program's: %d bytes, want %d", name, tensor, len(got), len(want))
-				}
-			}
-		default:
-			s.reached(name, file, numerics[name])
-		}
+		s.finish(url, name, numerics[name])
 	}
+}
+
+// backupFile resumes a job from the file that the release's backup command wrote, in an empty folder.
+func (s *stored) backupFile(name string) {
+	backup, err := os.ReadFile(s.path(name + ".tar"))
+	closed(s.t, err)
+	there, run := (&rig{t: s.t}).runFrom(filepath.Join(s.t.TempDir(), "run"), backup)
+	run.says("job "+name+" at", patience)
+	s.finish(there.url, name, exactly)
+}
+
+// finish trains a resumed job to its end, and compares the result with that of the old program.
+func (s *stored) finish(url, name string, numerics int) {
+	workers := []*proc{s.worker(url, name, "worker-1"), s.worker(url, name, "worker-2")}
+	for _, w := range workers {
+		w.succeeds()
+	}
+	switch file := s.model(url, name); name {
+	case "private":
+		s.spentBudget(url, name)
+	case "tables", "halfway":
+		for _, tensor := range tensorNames(s.t, s.final(name)) { // The new file may have more tensors.
+			if got, want := tensorOf(s.t, file, tensor), tensorOf(s.t, s.final(name), tensor); !bytes.Equal(got, want) {
+				s.t.Errorf("%s: %s differs from the old program's: %d bytes, want %d", name, tensor, len(got), len(want))
+			}
+		}
+	default:
+		s.reached(name, file, numerics)
+	}
+}
+
+// worker starts the job's own worker, or else the built-in one.
+func (s *stored) worker(url, job, name string) *proc {
+	program := job
+	if job == "halfway" {
+		program = "tables"
+	}
+	build := buildOwnWorker[program]
+	if build == nil {
+		return s.start(name, "worker", "run", "--nats", url, "--job", job, "--name", name)
+	}
+	if err := build(); err != nil {
+		s.t.Fatal(err)
+	}
+	return start(s.t, name, program, url, job, name)
 }
 
 // spentBudget checks that the rounds of the old program stay charged. The noise of a private job cannot be repeated, so
@@ -294,12 +325,7 @@ var buildOwnWorker = map[string]func() error{"tensors": buildOnce("tensors"), "t
 
 func buildOnce(name string) func() error {
 	return sync.OnceValue(func() error {
-		cmd := exec.Command("go", "build", "-o", filepath.Join(binDir, name), "./testdata/released/"+name)
-		cmd.Dir = ".."
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
-		}
-		return nil
+		return goBuild(filepath.Join(binDir, name), false, "./testdata/released/"+name)
 	})
 }
 

@@ -129,8 +129,14 @@ func (r *rig) workers() {
 	}
 }
 
-// status asks the job's coordinator; without an answer the state is empty.
+// status returns the job's status as soon as its coordinator answers.
 func (r *rig) status() watch.Status {
+	r.t.Helper()
+	return r.until("the coordinator answers", func(s *watch.Status) bool { return s.State != "" })
+}
+
+// pollStatus asks the job's coordinator once; without an answer the state is empty.
+func (r *rig) pollStatus() watch.Status {
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Second)
 	defer cancel()
 	s, err := admin.StatusOf(ctx, r.nats, r.rec)
@@ -145,7 +151,7 @@ func (r *rig) until(what string, cond func(*watch.Status) bool) watch.Status {
 	r.t.Helper()
 	var s watch.Status
 	await(r.t, patience, func() string { return fmt.Sprintf("%s; the job: %+v", what, s) }, func() bool {
-		s = r.status()
+		s = r.pollStatus()
 		return cond(&s)
 	})
 	return s

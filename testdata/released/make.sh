@@ -44,6 +44,7 @@ if ps fields replicas >/dev/null 2>&1; then
 	jobs="$jobs backups private tables"
 	(cd "$checkout" && go build -o "$work/bin/tables" "$here/tables/main.go")
 fi
+if has backup; then jobs="$jobs halfway"; fi
 cp final/up.safetensors given.safetensors # what that job begins with
 cluster() { # FOLDER: in final, all jobs go to their end
 	ps broker --dir "$1/broker" --port "$port" &
@@ -58,19 +59,25 @@ cluster() { # FOLDER: in final, all jobs go to their end
 		for i in 1 2; do
 			if [ "$job" = tensors ] || [ "$job" = tables ]; then
 				"$job" "$nats" "$job" "worker-$i" &
+			elif [ "$job" = halfway ]; then
+				tables "$nats" "$job" "worker-$i" $([ "$1" = whole ] || echo halfway) &
 			else
 				worker run --job "$job" --name "worker-$i" --nats "$nats" &
 			fi
 			workers="$workers $!"
 		done
 		if [ "$1" = store ] && [ "$job" != finished ]; then
-			until_made "$(case $job in rounds | private) echo 3 ;; tables) echo 20 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
+			until_made "$(case $job in rounds | private) echo 3 ;; tables) echo 20 ;; halfway) echo 30 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
 				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi
 		for w in $workers; do wait "$w" || :; done
 		if [ "$1" = whole ]; then ps model "$job" --no-eval --nats "$nats" -o "final/$job.safetensors"; fi
 	done
+	if [ "$1" = store ] && has backup; then
+		ps backup halfway --nats "$nats" -o store/halfway.tar
+		grep -q '"ahead"' store/halfway.tar || { echo "halfway has no half-applied step" >&2 && exit 1; }
+	fi
 	for s in $servers $broker; do
 		kill -TERM "$s"
 		wait "$s" || :

@@ -1,7 +1,9 @@
 // Command tables is a worker for the stored job with an embedding table. It compiles from release 0.2.0 on, and any
 // worker that serves a rank computes the same bits.
 //
-//	tables NATS-URL JOB WORKER
+//	tables NATS-URL JOB WORKER [halfway]
+//
+// With halfway, shard 1 gets no gradient of step 30, so that the step stays half applied.
 package main
 
 import (
@@ -13,21 +15,38 @@ import (
 
 	"tributary/client"
 	"tributary/comm"
+	"tributary/comm/wire"
 )
 
 func main() {
-	if err := run(os.Args[1], os.Args[2], os.Args[3]); err != nil {
+	if err := run(os.Args[1], os.Args[2], os.Args[3], len(os.Args) > 4); err != nil {
 		fmt.Fprintln(os.Stderr, "tables:", err)
 		os.Exit(1)
 	}
 }
 
-func run(url, job, worker string) error {
+// lossyConn drops the pushes of step 30 to one subject.
+type lossyConn struct {
+	comm.Conn
+	subject string
+}
+
+func (c lossyConn) Publish(subject string, h *wire.Header, payload []byte) error {
+	if subject == c.subject && h.Kind == wire.Push && h.Step == 30 {
+		return nil
+	}
+	return c.Conn.Publish(subject, h, payload)
+}
+
+func run(url, job, worker string, halfway bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	conn, err := comm.DialNATS(ctx, comm.Options{URL: url, Name: worker, Wait: 30 * time.Second})
 	if err != nil {
 		return err
+	}
+	if halfway {
+		conn = lossyConn{conn, comm.ShardSubject(job, 1, worker)}
 	}
 	w, err := client.Join(ctx, client.Options{Conn: conn, Job: job, Worker: worker})
 	if err != nil {
