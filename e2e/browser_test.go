@@ -122,7 +122,7 @@ func (b *tab) heard(event any) {
 // listens waits until the page has so many streams open.
 func (b *tab) listens(n int) {
 	b.t.Helper()
-	await(b.t, within, say(fmt.Sprintf("the page has not %d streams open", n)), func() bool {
+	await(b.t, patience, say(fmt.Sprintf("the page has not %d streams open", n)), func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		return len(b.streams) == n

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"tributary/cluster"
 	"tributary/cluster/admin"
@@ -74,7 +73,7 @@ func TestHostileBytes(t *testing.T) {
 
 func health(t *testing.T, r *rig, node string) cluster.Health {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var h cluster.Health
 	if err := admin.Ask(ctx, r.nats, node, "health", nil, &h); err != nil {

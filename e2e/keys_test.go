@@ -266,7 +266,7 @@ func TestSilentConnections(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			closed(t, conn.SetDeadline(time.Now().Add(10*time.Second)))
+			closed(t, conn.SetDeadline(time.Now().Add(patience)))
 			all.Go(func() {
 				defer conn.Close()
 				if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {

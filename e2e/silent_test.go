@@ -19,13 +19,13 @@ func replacing(t *testing.T, after time.Duration) *job.Spec {
 	return s
 }
 
-// pause stops a broker's process for a while, so that its connections stay open and deliver nothing.
-func pause(broker *proc, length time.Duration, meanwhile func()) {
+// pause stops a process for a while, so that its connections stay open and deliver nothing.
+func pause(p *proc, length time.Duration, meanwhile func()) {
 	over := time.After(length) // the length of the fault; the test judges no time
-	broker.signal(syscall.SIGSTOP)
+	p.signal(syscall.SIGSTOP)
 	meanwhile()
 	<-over
-	broker.signal(syscall.SIGCONT)
+	p.signal(syscall.SIGCONT)
 }
 
 // noStepRepeated waits for a new checkpoint, and checks that the job is still in the timeline of an earlier status.

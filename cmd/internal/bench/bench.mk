@@ -1,7 +1,7 @@
 # The benchmarks behind docs/benchmarks.md and docs/reference. The Makefile includes this file.
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
-.PHONY: bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
+.PHONY: bench-crowd bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -68,6 +68,9 @@ bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1
 
 bench-sites: ## registered clients: traffic when not invited, bytes when cut off, the coordinator's memory
 	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestClientFigures ./e2e | grep -E 'RESULT|FAIL|ok'
+
+bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
+	TRIBUTARY_FIGURES=1 $(PLAIN) $(TEST) -count=1 -v -run TestManyWorkersFigures ./e2e
 
 bench-mixed: ## federated rounds with one worker behind the broker and two direct, against all behind the broker
 	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
