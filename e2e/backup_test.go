@@ -11,6 +11,7 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 )
@@ -141,6 +142,7 @@ func TestOldStoreOfThreeBrokers(t *testing.T) {
 
 // TestOldStoreOfRun: `ps up --resume` restores a run whose store is older than its checkpoints, or lost, by itself.
 func TestOldStoreOfRun(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "run")
 	start(t, "up", "ps", "up", "--plain", "--dir", dir, write(t, smallJob(t, "steps=20"))).succeeds()

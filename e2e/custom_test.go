@@ -20,16 +20,10 @@ func buildCustom(t *testing.T) {
 	root, err := filepath.Abs("..")
 	closed(t, err)
 	dir := t.TempDir()
-	for _, name := range []string{"examples/custom/main.go", "examples/custom/workload.go", "go.mod", "go.sum"} {
-		b, err := os.ReadFile(filepath.Join(root, name))
-		closed(t, err)
-		if name == "go.mod" {
-			b = []byte(strings.Replace(string(b), "module tributary", "module example.org/custom", 1))
-			b = fmt.Appendf(b, "\nrequire tributary v0.0.0\n\nreplace tributary => %q\n", root)
-		}
-		closed(t, os.WriteFile(filepath.Join(dir, filepath.Base(name)), b, 0o644))
-	}
-	cmd := exec.Command("go", "build", "-o", filepath.Join(binDir, "custom"), ".")
+	closed(t, os.CopyFS(dir, os.DirFS("../examples/custom")))
+	// A workspace finds this module in the build cache, whereas a replace directive would compile it again.
+	const script = `go mod init example.org/custom && go work init . "$0" && go build -ldflags='-s -w' -o "$1" .`
+	cmd := exec.Command("sh", "-c", script, root, filepath.Join(binDir, "custom"))
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/watch"
@@ -77,6 +78,7 @@ func TestFederated(t *testing.T) {
 
 // TestFederatedBudget: a round that does not fit into memory makes the same model.
 func TestFederatedBudget(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	spec := fedJob(t, "model={kind: mlp, hidden: [256]}", "federated.clients=60", "federated.rounds=5", "federated.fraction_train=0.8")
 	want := simulated(t, spec)
@@ -132,6 +134,7 @@ func TestFederatedKilled(t *testing.T) {
 // TestSimulationKilled: a simulation that is killed at nine places, and stopped at one, goes
 // on each time and ends with the model of one that was left alone.
 func TestSimulationKilled(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	spec := fedJob(t, "strategy=FedDyn", "federated.rounds=400", "federated.fraction_train=0.5", "federated.invite=1.5", "closing={quorum: 3, grace: 2s, late: count}",
 		"federated.latency={median: 10s, spread: 0.5, jitter: 0.5, dropout: 0.1}", "eval.every=50")
@@ -167,6 +170,7 @@ func TestSimulationKilled(t *testing.T) {
 // TestClusterReplayed: who counts in an impatient round on a cluster is a matter of time. Its
 // decisions make the same model of a simulation, also where clients came late.
 func TestClusterReplayed(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, strategy := range []string{"FedYogi", "FedDyn"} {
 		spec := fedJob(t, "strategy="+strategy, "federated.fraction_train=0.5", "federated.invite=1.5", "closing={quorum: 3, grace: 1ms, deadline: 3s, late: count}")

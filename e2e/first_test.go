@@ -20,6 +20,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/comm"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 )
@@ -234,6 +235,7 @@ func (r *rig) joins(name string) (*client.Worker, client.Work) {
 // TestBrokerStaysSmall: the broker's store keeps nothing of the parameters that jobs begin
 // with. With TRIBUTARY_LONG=1 it sees a hundred jobs of 100 MB.
 func TestBrokerStaysSmall(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	n, jobs := 1_000_000, 4
 	if os.Getenv("TRIBUTARY_LONG") == "1" {

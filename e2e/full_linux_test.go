@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"tributary/cluster/admin"
+	"tributary/internal/tier"
 	"tributary/watch"
 )
 
@@ -97,6 +98,7 @@ func fill(t *testing.T, dir string) (says string, release func()) {
 
 // TestDrainWithFullDisk: the drain of a server that cannot save a checkpoint fails with the cause and loses no step.
 func TestDrainWithFullDisk(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, moving(t, "servers=2", "shards=2", "workers=1", "checkpoint.every=20"))
 	r.workers()
@@ -115,6 +117,7 @@ func TestDrainWithFullDisk(t *testing.T) {
 
 // TestStopWithFullDisk: a job that cannot save its steps stops only with --force. Both commands give the number of steps.
 func TestStopWithFullDisk(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, moving(t, "servers=1", "shards=1", "workers=1", "checkpoint.every=20"))
 	r.workers()

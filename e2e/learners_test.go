@@ -6,12 +6,14 @@ import (
 
 	"tributary/client"
 	"tributary/comm"
+	"tributary/internal/tier"
 	"tributary/job/jobfile"
 	"tributary/ledger"
 )
 
 // The page of a job with fragments lists its learners, and says why one misses rounds.
 func TestBrowserLearners(t *testing.T) {
+	tier.Long(t)
 	b := newTab(t)
 	s, err := jobfile.Parse([]byte("{name: llm, model: {kind: tensors, tensors: [{name: w, shape: [1000]}]}, data: {name: none}, steps: 1000000, diloco: {every: 4, fragments: 2}}"))
 	if err != nil {

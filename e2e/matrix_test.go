@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"tributary/checkpoint"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
@@ -50,6 +51,7 @@ func TestSameBits(t *testing.T) {
 // TestSameBitsBroker: the same nodes and workers over a broker, with the
 // authority in its store, give the bits that they give inside the process.
 func TestSameBitsBroker(t *testing.T) {
+	tier.Long(t)
 	for i, rule := range rules(t) {
 		t.Run(rule, func(t *testing.T) {
 			t.Parallel()

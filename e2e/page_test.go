@@ -12,6 +12,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"tributary/internal/tier"
 )
 
 var watchAt = regexp.MustCompile(`watch it at +(http://127\.0\.0\.1:[0-9]+/\?token=\S+)`)
@@ -153,6 +155,7 @@ func TestBrowserCluster(t *testing.T) {
 
 // TestBrowserBackups: the page shows where the backups run, a failover, the shards without a backup, and the repair.
 func TestBrowserBackups(t *testing.T) {
+	tier.Long(t)
 	b := newTab(t)
 	r, restart := newBackedRig(t, backedJob(t), "shared")
 	r.protected()

@@ -2,17 +2,22 @@ package e2e
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"tributary/internal/tier"
 )
 
 var shell = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```$")
+
+// firstPages are the pages that run before every change. The others are long tests.
+var firstPages = []string{"README.md", "tutorial.md", "install.md", "operations.md"}
 
 // TestPages runs the commands of each page as a new user would: from top to bottom, in a
 // fresh clone. Blocks marked sh are run, others are not. It belongs to `make test-pages`.
@@ -24,6 +29,7 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	clone := builtClone(t)
 	ran := 0
 	for _, page := range append([]string{"../README.md"}, pages...) {
 		text, err := os.ReadFile(page)
@@ -39,8 +45,11 @@ func TestPages(t *testing.T) {
 		}
 		ran++
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
+			if !slices.Contains(firstPages, filepath.Base(page)) {
+				tier.Long(t)
+			}
 			t.Parallel()
-			runPage(t, script.String())
+			runPage(t, clone, script.String())
 		})
 	}
 	if ran < 5 {
@@ -48,26 +57,37 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// runPage runs the commands in a copy of this tree, with a loopback interface and
+// builtClone copies the files of this tree and builds the programs there, once for all pages.
+func builtClone(t *testing.T) string {
+	dir := t.TempDir()
+	const script = `git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$0" && make -C "$0" build`
+	cmd := exec.Command("bash", "-c", script, dir)
+	cmd.Dir = ".."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("building a copy of the tree: %v\n%s", err, out)
+	}
+	return dir
+}
+
+// runPage runs the commands in a copy of the clone, with a loopback interface and
 // processes of their own, so that pages may use the usual ports and leave servers running.
-func runPage(t *testing.T, script string) {
+func runPage(t *testing.T, clone, script string) {
 	path := os.Getenv("PATH")
 	if strings.Contains(script, "pip install") && exec.Command("python3", "-c", "import torch").Run() != nil {
 		if exec.Command("/usr/bin/python3", "-c", "import torch").Run() != nil {
-			t.Skip("NOT RUN: python3 has no torch")
+			t.Fatal("this page needs a python3 that has torch")
 		}
 		path = "/usr/bin:" + path
 	}
 	dir := filepath.Join(t.TempDir(), "tributary")
-	clone := fmt.Sprintf("mkdir -p %[1]s && cd .. && git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t %[1]s", dir)
-	if out, err := exec.Command("bash", "-c", clone).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-a", clone, dir).CombinedOutput(); err != nil {
 		t.Fatalf("copying the tree: %v\n%s", err, out)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
 	alone := []string{"--user", "--map-root-user", "--net", "--pid", "--mount-proc", "--fork", "--kill-child", "bash", "-c", `ip link set lo up && exec bash -eux "$0"`}
 	file := filepath.Join(t.TempDir(), "page.sh")
-	if err := os.WriteFile(file, []byte("make -s build\n"+script), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(script), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(ctx, "unshare", append(alone, file)...)

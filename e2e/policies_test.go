@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/job"
 )
 
@@ -21,6 +22,9 @@ func TestPolicySameBits(t *testing.T) {
 	} {
 		on := func(t *testing.T, more ...string) *job.Spec {
 			return smallJob(t, slices.Concat([]string{"world={name: letters, games: 16, epochs: 7}", "optimizer.schedule={kind: constant}", "chunk=48", "shards=3"}, sets, more)...)
+		}
+		if name != "grpo" && !tier.IsLong() {
+			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			want := reference(t, on(t, "steps=30", "workers=1", "shards=1", "servers=1"))

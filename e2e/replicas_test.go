@@ -18,6 +18,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/ledger"
@@ -291,6 +292,7 @@ func (r *rig) learner(name, how string) {
 
 // TestBackupCannotSave: the job waits for a backup that cannot write its checkpoint, names that server, and loses nothing.
 func TestBackupCannotSave(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, backedJob(t, "servers=2", "shards=2", "checkpoint.every=5"))
 	r.workers()

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // ps runs a command on the rig's cluster, which must exit with code and say text.
@@ -70,6 +72,7 @@ func TestLostStore(t *testing.T) {
 
 // TestLostStoreAndRestart: when all processes end with the store, the same job is still not submitted over its checkpoints.
 func TestLostStoreAndRestart(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	r := newRig(t, endless(t))
 	r.workers()

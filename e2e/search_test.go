@@ -14,6 +14,7 @@ import (
 // Searches, estimates and games end with the model of an undisturbed run after kill -9 of a worker,
 // then of a server and of the command, and a resume.
 func TestSearchSurvivesKills(t *testing.T) {
+	t.Parallel()
 	const short = "up --set model.hidden=[4] --set batch=4 --set steps=300 --set checkpoint.every=20 --set "
 	const game = "up --set checkpoint.every=20 --set " // A game has no model and no batches.
 	commands := map[string]string{
@@ -66,6 +67,7 @@ func killChild(t *testing.T, name string) {
 
 // On a cluster a search gives its best job, and a landscape the table that one process computes.
 func TestSearchOnACluster(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("NOT RUN with -short")
 	}

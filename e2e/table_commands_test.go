@@ -16,6 +16,7 @@ import (
 
 	"tributary/checkpoint"
 	"tributary/client"
+	"tributary/internal/tier"
 	"tributary/job/jobfile"
 	"tributary/layout"
 	"tributary/table"
@@ -191,6 +192,7 @@ func TestTableCommands(t *testing.T) {
 }
 
 func TestBrowserTables(t *testing.T) {
+	tier.Long(t)
 	b := newTab(t)
 	r := newSmallTablesRig(t)
 	w, work := r.joins("ads")

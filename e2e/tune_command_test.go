@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // tunedScript scores its rate. In the folder $1 it lists the trials that it finished. If that folder has a file named
@@ -24,9 +26,7 @@ echo $TRIBUTARY_TRIAL >> "$1/finished"
 `
 
 func TestTunedCommandSurvivesKills(t *testing.T) {
-	if testing.Short() {
-		t.Skip("NOT RUN with -short")
-	}
+	tier.Long(t)
 	calm, killed := t.TempDir(), t.TempDir()
 	command := func(dir string) []string { return []string{"--", "sh", "-c", tunedScript, "sh", dir} }
 	tune := func(dir string, more ...string) []string {
