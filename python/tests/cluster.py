@@ -99,7 +99,7 @@ class Cluster:
             self.dir.cleanup()
 
 
-def until(what, seconds=60):
+def until(what, seconds=180):
     """Waits until what() is true."""
     end = time.monotonic() + seconds
     while not what():

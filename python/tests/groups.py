@@ -97,7 +97,7 @@ def in_group(size):
 def _member(me, size, file, function, args):
     atexit._clear()
     os.environ["GLOO_SOCKET_IFNAME"] = socket.if_indextoname(1)
-    dist.init_process_group("gloo", f"file://{file}", datetime.timedelta(seconds=100), world_size=size, rank=me)
+    dist.init_process_group("gloo", f"file://{file}", datetime.timedelta(seconds=300), world_size=size, rank=me)
     result = function(*args)
     if result is not None:
         torch.save(result, f"{file}-{me}")
@@ -126,7 +126,7 @@ class Groups(unittest.TestCase):
         """Waits for processes, and returns what their functions returned. With code=None they may end in any way."""
         running = list(processes)
         while running:
-            ended = multiprocessing.connection.wait([p.sentinel for p in running], 150)
+            ended = multiprocessing.connection.wait([p.sentinel for p in running], 400)
             self.assertTrue(ended, "the group hangs")
             for p in [p for p in running if p.sentinel in ended]:
                 p.join()

@@ -6,7 +6,6 @@ import pathlib
 import re
 import subprocess
 import tempfile
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -16,7 +15,7 @@ import torch
 import test_embeddings
 import test_run
 import tributary
-from cluster import PS, Cluster, until
+from cluster import PS, Cluster, long, until
 from sites import Regression
 from test_embeddings import Case, exported
 from test_epochs import flat, loss_of, network, warnings
@@ -25,7 +24,6 @@ from tributary.exported import map_tensors
 
 setUpModule = test_embeddings.setUpModule
 SMALL = {"shards": 1}
-long = unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1", "NOT RUN: it takes several seconds; set TRIBUTARY_LONG=1")
 
 
 def ps(*args):

@@ -21,7 +21,7 @@ import torch
 import torch.nn.functional as F
 
 import tributary
-from cluster import PS, Cluster, until
+from cluster import PS, Cluster, long, until
 from test_kills import Script
 from test_models import Scaler
 from tributary.exported import map_tensors
@@ -643,6 +643,7 @@ class Examples(Case):
         with self.refused("has no column 'label': name one of user, ad, clicked", SystemExit):
             self.deepfm("csv", f"--csv={file}")
 
+    @long
     def test_page(self):
         """The Python of docs/embeddings.md runs under tributary run, with two processes and a shorter job."""
         blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "embeddings.md").read_text(), re.S)

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster, until
+from cluster import LONG, Cluster, until
 from test_torch import flat
 
 torch.set_num_threads(1)
@@ -105,9 +105,9 @@ class Kills(unittest.TestCase):
         return out
 
     def test_no_bit_changes(self):
-        steps, kills = 360, 30
+        steps, kills = (360, 30) if LONG else (120, 10)
         quiet = self.start(self.train("quiet", steps))
-        until(quiet.ended, 100)
+        until(quiet.ended)
         want, batches = quiet.lines("model"), self.seen()
         self.assertEqual(len(batches), 3 * steps)
         self.scripts.clear()
@@ -121,14 +121,14 @@ class Kills(unittest.TestCase):
                         running[j] = self.start(train)
                 return any(int(b[1]) >= (i + 1) * steps // (kills + 5) for s in running for b in s.lines("batch")[-1:])
 
-            until(far, 100)
+            until(far)
             if i % 15 == 7:
                 name = r.choice(["ps-1", "ps-2"])
                 self.cluster.kill(name)
                 self.cluster.serve(name)
             else:
                 r.choice(running).kill(child=i % 3 == 0)
-        until(lambda: all([s.ended() for s in running]), 100)
+        until(lambda: all([s.ended() for s in running]))
         models = [m for s in self.scripts for m in s.lines("model")]
         self.assertTrue(models)
         for m in models:
@@ -151,14 +151,14 @@ class Kills(unittest.TestCase):
             print("loss", float(loss), file=log)
 
         def at(script, step):
-            until(lambda: script.ended() or any(int(b[1]) >= step for b in script.lines("batch")[-1:]), 60)
+            until(lambda: script.ended() or any(int(b[1]) >= step for b in script.lines("batch")[-1:]))
 
         first, second = self.start(train), self.start(train)
         at(first, 5)
         second.kill()
         at(first, 20)
         third = self.start(train)
-        until(lambda: first.ended() and third.ended(), 60)
+        until(lambda: first.ended() and third.ended())
         self.assertLess(float(first.lines("loss")[0][0]), 1.5)
 
     def test_nothing_is_left(self):
@@ -175,6 +175,9 @@ for x, y in opt.loader(data, num_workers=2):
         p = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, start_new_session=True)
         self.addCleanup(p.stdout.close)
         child = int(p.stdout.readline())
+        os.killpg(p.pid, signal.SIGSTOP)  # The loader's processes would end by themselves after some seconds.
+        self.addCleanup(os.killpg, p.pid, signal.SIGKILL)
+        os.kill(child, signal.SIGCONT)
         os.kill(p.pid, signal.SIGKILL)
         p.wait()
 
@@ -185,7 +188,7 @@ for x, y in opt.loader(data, num_workers=2):
             except OSError:
                 return True
 
-        until(gone, 2)
+        until(gone)
 
 
 if __name__ == "__main__":

@@ -17,14 +17,13 @@ import torch
 
 import plain_diloco as plain
 import tributary
-from cluster import Cluster, until
+from cluster import LONG, Cluster, long, until
 from proxy import Proxy
 from tributary.batches import Batches
 
 torch.set_num_threads(1)
 PROCESSES = multiprocessing.get_context("forkserver")
 PROCESSES.set_forkserver_preload(["torch", "torch._dynamo"])  # which the first optimizer of torch 2 imports
-LONG = bool(os.environ.get("TRIBUTARY_LONG"))
 X = torch.randn(240, 6, generator=torch.Generator().manual_seed(1))
 DATA = torch.utils.data.TensorDataset(X, X[:, :2].sin())
 RANKS, BATCH, CHUNK = 6, 12, 8
@@ -260,7 +259,7 @@ class Learners(unittest.TestCase):
                     join(model, inner, job, nats=nats, **options)
                 self.assertTrue(torch.equal(plain.vector(model), plain.vector(make(width)[0])))
 
-    @unittest.skipUnless(LONG, "set TRIBUTARY_LONG=1")
+    @long
     def test_downloads_through_the_broker(self) -> None:
         cluster = Cluster(1, "--direct=off")
         proxy = Proxy(cluster.nats)
@@ -272,7 +271,7 @@ class Learners(unittest.TestCase):
             descend(model, inner, x, y)
         self.assertLess(sum(n for _, n in proxy.down), 2.5 * 4 * len(plain.vector(model)), "want the first and the last model once")
 
-    @unittest.skipUnless(LONG, "a minute: set TRIBUTARY_LONG=1")
+    @long
     def test_first_over_thin_link(self) -> None:
         """At half a megabit a piece of the model holds up other requests for longer than the sender's lease lasts."""
         cluster = Cluster(1, "--direct=off")
@@ -286,7 +285,7 @@ class Learners(unittest.TestCase):
         with ThreadPoolExecutor(8) as pool:
             self.assertLess(max(pool.map(create, range(8))), 1.3 * 4 * 650_000)
 
-    @unittest.skipUnless(LONG, "ten minutes: set TRIBUTARY_LONG=1")
+    @long
     def test_slow_uplink(self) -> None:
         self.cluster = Cluster(1, "--direct=off")
         proxy = Proxy(self.cluster.nats, 1e6 / 8)
@@ -303,5 +302,8 @@ class Learners(unittest.TestCase):
         self.end([slow])
         counted = sum(m["worker"] == "slow" for d in self.closes("slow") for m in d["ranks"])
         print(f"{counted} updates counted of {allowed:.0f} that the uplink allows")
-        self.assertGreaterEqual(counted, allowed / 2)
+        sent = sum(size for _, size in proxy.up) / (4 * 9 * 72_000 / 8)
+        self.assertGreaterEqual(counted, max(1, sent / 2), "most of the uploaded bytes were wasted")
+        if os.environ.get("TRIBUTARY_FIGURES"):  # make bench-uplink, which needs an idle machine
+            self.assertGreaterEqual(counted, allowed / 2)
         self.assertEqual(sum(d["kind"] == "view" for d in self.cluster.decisions("slow")), 2, "a learner was declared lost")

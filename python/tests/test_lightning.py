@@ -12,7 +12,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
 from test_run import Launch
 
 HAS_LIGHTNING = all(importlib.util.find_spec(m) for m in ("pytorch_lightning", "accelerate"))
@@ -96,7 +96,7 @@ class Lightning(Launch):
             with self.assertRaisesRegex(tributary.Invalid, text):
                 self.fit(module, "refused", gradient_clip_val=None, accumulate_grad_batches=1)
 
-    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG"), "NOT RUN: it needs TRIBUTARY_LONG=1")
+    @long
     def test_two_processes_and_a_kill(self):
         out = self.run_to_end("--ranks", "2", "--job", "calm", lit.__file__, "calm") + self.run_to_end("-n", "2", lit.__file__, "killed", "13")
         self.assertIn("restart 1", out)

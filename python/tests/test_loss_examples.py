@@ -14,11 +14,10 @@ import sys
 import unittest
 from unittest import mock
 
-from cluster import Cluster
+from cluster import Cluster, long
 
 EXAMPLES = pathlib.Path(__file__).parents[2] / "examples" / "pytorch"
 LLAMA = {"model_type": "llama", "vocab_size": 259, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1, "num_attention_heads": 2}
-long = unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1", "NOT RUN: it takes over 10 s; set TRIBUTARY_LONG=1")
 with_transformers = unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
 
 # The process that finds the file `kill` removes it and kills itself at its CALLS-th call of `maybe_die`.
@@ -102,6 +101,7 @@ class Examples(unittest.TestCase):
 
     @long
     @with_transformers
+    @long
     def test_conversations(self):
         """Whole conversations without a prompt, as a compressed JSON list."""
         import transformers
@@ -126,6 +126,7 @@ class Examples(unittest.TestCase):
 
     @long
     @with_transformers
+    @long
     def test_losses_by_name(self):
         """Each loss makes two steps. The scripts run in this process, so transformers is imported once."""
         self.write_lines("pairs.jsonl", [{"prompt": "p" * i, "chosen": "yes", "rejected": "n" * i, "length": 4} for i in range(4)])

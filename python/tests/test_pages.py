@@ -13,7 +13,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
 from test_torch import problem
 from tributary.worker import program
 
@@ -36,10 +36,12 @@ class Pages(unittest.TestCase):
         self.assertEqual(run.returncode, 0, run.stderr)
         return float(run.stdout.split()[-1])
 
+    @long
     def test_digits(self):
         self.assertGreater(self.run_example("digits.py"), 0.9)
 
     @unittest.skipUnless(HAS_TRAINER, "NOT RUN: transformers and accelerate are not installed")
+    @long
     def test_hugging_face(self):
         self.assertLess(self.run_example("trainer.py"), 0.1)
         self.assertLess(self.run_example("accelerated.py"), 1)

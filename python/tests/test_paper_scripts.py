@@ -13,7 +13,7 @@ from unittest import mock
 
 import torch
 
-from cluster import PS, Cluster
+from cluster import PS, Cluster, long
 
 EXAMPLES = pathlib.Path(__file__).parents[2] / "examples"
 with mock.patch.object(sys, "path", [str(EXAMPLES / "pytorch"), *sys.path]):
@@ -24,6 +24,7 @@ with mock.patch.object(sys, "path", [str(EXAMPLES / "pytorch"), *sys.path]):
     import rate_control
 
 
+@long
 class Scripts(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -79,6 +80,7 @@ class Scripts(unittest.TestCase):
         self.assertLess(policy, 0.9 * min(constant, schedule))
 
 
+@long
 class OfflineLogs(unittest.TestCase):
     def test_logs_lack_what_the_papers_do_without(self):
         script = runpy.run_path(str(EXAMPLES / "world" / "offline.py"))

@@ -15,13 +15,12 @@ import torch
 from torch.nn import functional
 
 import tributary
-from cluster import PS, Cluster
+from cluster import PS, Cluster, long
 from test_closures import DATA, flat, network
 from test_losses import example
 from tributary.worker import program
 
 PAGE = pathlib.Path(__file__).parents[2] / "docs" / "papers.md"
-long = unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1", "NOT RUN: it takes over 10 s; set TRIBUTARY_LONG=1")
 LOSSES = ("loss", "preferences", "reinforcement learning")
 # The settings for a torch model, where the command on the page is for a built-in problem.
 SETTINGS = {
@@ -108,6 +107,7 @@ class Rows(unittest.TestCase):
         self.assertEqual(len(rows()), len(rows("update rule", "aggregation", "zeroth order", "federated", "search", *LOSSES)))
         self.assertGreater(len(rows()), 200)
 
+    @long
     def test_losses(self):
         for name, settings in rows(*LOSSES):
             with self.subTest(name):
@@ -135,6 +135,7 @@ class Rows(unittest.TestCase):
             with self.subTest(name):
                 self.train(cluster, name, {} if name == "directions" else {"estimate": name}, tributary.ZerothOrder)
 
+    @long
     def test_federated(self):
         for number, (name, settings) in enumerate(rows("federated")):
             with self.subTest(name), mock.patch.dict(os.environ, TRIBUTARY_WORKER=os.path.abspath(program())):

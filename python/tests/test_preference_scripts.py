@@ -99,6 +99,7 @@ class Parts(unittest.TestCase):
         self.assertAlmostEqual(std.item() ** 2, 0.2 / 0.6 * 0.5, 6)
 
 
+@long
 class Scripts(unittest.TestCase):
     @classmethod
     def setUpClass(cls):

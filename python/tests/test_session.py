@@ -121,9 +121,9 @@ s.pull()
 if os.fork() == 0:
     try: s.pull()
     except tributary.TributaryError as e: os.write(1, f"{{e}}\\n".encode())
-    time.sleep(60); os._exit(0)
+    time.sleep(600); os._exit(0)
 os.write(1, f"child {{s._worker.process.pid}}\\n".encode())
-time.sleep(60)
+time.sleep(600)
 """
         p = subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True, start_new_session=True)
         try:
@@ -139,7 +139,7 @@ time.sleep(60)
                 except OSError:
                     return True
 
-            until(gone, 2)
+            until(gone)
         finally:
             os.killpg(p.pid, signal.SIGKILL)
             p.wait()

@@ -11,7 +11,7 @@ from typing import Any
 import torch
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long
 
 torch.set_num_threads(1)
 GRPO = pathlib.Path(__file__).parents[2] / "examples" / "pytorch" / "grpo.py"
@@ -140,7 +140,7 @@ class Shadow(unittest.TestCase):
             self.optimizer(network(2))
         self.assertIn("starts from its own parameters", "".join(logs.output))
 
-    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1", "a minute of CPU time: set TRIBUTARY_LONG=1")
+    @long
     def test_grpo(self) -> None:
         """The example learns, and a killed process changes no bit."""
         def start(cluster: Cluster) -> Any:

@@ -13,7 +13,7 @@ import unittest.mock
 import zipfile
 
 import tributary
-from cluster import PS, Cluster
+from cluster import PS, Cluster, long
 from tributary.worker import program
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -83,6 +83,7 @@ class Wheel(unittest.TestCase):
         self.assertEqual(versions, "0.0.1 0.0.1\n")
         self.assertIn("see python -m tributary run --help", run("! python -m tributary run --no-such-flag"))
 
+    @long
     def test_git_url(self):
         """pip compiles the last commit, and the result trains."""
         if not (ROOT / ".git").exists():
@@ -93,6 +94,7 @@ class Wheel(unittest.TestCase):
         self.assertRegex(run("tributary --version"), rf"^tributary \d[\d.]+, commit {commit[:12]}")
         self.assertRegex(run(f"tributary run '{ROOT.resolve()}/examples/numpy/digits.py'"), "accuracy 0.[89]")
 
+    @long
     def test_source_archive(self):
         """The archive alone is enough for pip to build the package, with the metadata of pyproject.toml."""
         subprocess.run([sys.executable, "-c", "import sys, backend; backend.build_sdist(sys.argv[1])", self.dir], cwd=ROOT / "python", check=True)

@@ -1,7 +1,7 @@
 # The benchmarks behind docs/benchmarks.md and docs/reference. The Makefile includes this file.
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
-.PHONY: bench-crowd bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
+.PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -71,6 +71,9 @@ bench-sites: ## registered clients: traffic when not invited, bytes when cut off
 
 bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
 	TRIBUTARY_FIGURES=1 $(PLAIN) $(TEST) -count=1 -v -run TestManyWorkersFigures ./e2e
+
+bench-uplink: build ## how many updates of a learner count, of those that an uplink of 1 Mbit/s allows
+	TRIBUTARY_FIGURES=1 TRIBUTARY_LONG=1 $(PYTHON) $(PYTHON_TESTS) -v test_learners.Learners.test_slow_uplink
 
 bench-mixed: ## federated rounds with one worker behind the broker and two direct, against all behind the broker
 	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -v -run TestMixedNetworkFigures ./e2e | grep -E 'turn|RESULT|FAIL|ok'
