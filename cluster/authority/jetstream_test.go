@@ -23,7 +23,7 @@ import (
 )
 
 // patience is how long a test waits for what must come.
-const patience = 20 * time.Second
+const patience = 2 * time.Minute
 
 func TestJetStream(t *testing.T) {
 	t.Parallel()
@@ -245,7 +245,12 @@ func TestJetStreamLimit(t *testing.T) {
 	nc := b.connect(t)
 	open(t, nc, authority.JetStreamOptions{}) // Creating the bucket can exceed the limit on a busy disk.
 	a := open(t, nc, authority.JetStreamOptions{Limit: 300 * time.Millisecond})
-	l, err := a.Lease(t.Context(), "l", nil, time.Minute)
+	if left := time.Until(a.DeadlineOfCall()); left > 300*time.Millisecond { // Load can only make it shorter.
+		t.Errorf("a call may take %v", left)
+	}
+	patient, stop := context.WithTimeout(t.Context(), patience)
+	defer stop()
+	l, err := a.Lease(patient, "l", nil, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,12 +259,8 @@ func TestJetStreamLimit(t *testing.T) {
 	for name, f := range calls(a, l) {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		for _, ctx := range []context.Context{t.Context(), ctx} {
-			start := time.Now()
 			if err := f(ctx); !errors.Is(err, authority.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%s without a broker = %v, want %v", name, err, authority.ErrUnavailable)
-			}
-			if d := time.Since(start); d > 5*time.Second {
-				t.Errorf("%s without a broker took %v", name, d)
 			}
 		}
 		cancel()

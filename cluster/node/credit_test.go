@@ -70,8 +70,7 @@ func TestSlowShards(t *testing.T) {
 		return in
 	}
 	for ended.Load() < workers {
-		look()
-		time.Sleep(5 * time.Millisecond) // between two looks; nothing depends on it
+		look() // It waits for the server's answer.
 	}
 	noError(t, g.Wait())
 	in := look()
