@@ -5,18 +5,34 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
+  # The nightly run, and a run that is started by hand, take the stages of make test-long.
+  stages:
+    runs-on: ubuntu-24.04
+    outputs:
+      list: ${{ steps.list.outputs.list }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        env:
+          LIST: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--list-long' || '--list' }}
+        run: echo "list=$(.ci/run "$LIST" | jq -Rc 'split(" ")')" >> "$GITHUB_OUTPUT"
+
   check:
+    needs: stages
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test, slow, pages, python, browser, prometheus, compose]
+        stage: ${{ fromJSON(needs.stages.outputs.list) }}
     # .ci/run installs Debian's packages as root. The pages need namespaces, and compose needs a container engine.
     container:
       image: golang:1.26-bookworm
@@ -26,11 +42,11 @@ jobs:
         with:
           fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
       - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
-      - if: matrix.stage == 'python'
+      - if: contains(matrix.stage, 'python')
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run ${{ matrix.stage }}
+      - run: .ci/run --strict ${{ matrix.stage }}
 
   release:
     if: startsWith(github.ref, 'refs/tags/v')
@@ -40,7 +56,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # Its latest patch has the security fixes; go.mod names only the oldest that works.
+          check-latest: true
       - name: The tag names the package's version
         run: grep -x "__version__ = \"${GITHUB_REF_NAME#v}\"" python/tributary/__init__.py
       - name: Wheels and source archive
