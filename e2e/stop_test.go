@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,13 +17,11 @@ import (
 // checkpoint, and resumes from there with others.
 func TestStandStill(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "steps=1000000", "workers=2", "ranks=4", "servers=1", "checkpoint.every=50"))
+	r := newRig(t, smallJob(t, "steps=1000000", "workers=2", "ranks=4", "servers=1", "checkpoint.every=50",
+		"timeouts.worker=5s"))
 	r.workers()
 	before := r.atStep(20)
-	node := r.procs[r.rec.Coordinator]
-	node.signal(syscall.SIGSTOP)
-	time.Sleep(2 * time.Duration(r.spec.Timeouts.Worker)) // nothing says that it is long enough but the clock
-	node.signal(syscall.SIGCONT)
+	pause(r.procs[r.rec.Coordinator], 2*time.Duration(r.spec.Timeouts.Worker), func() {})
 	after := r.atStep(before.Step + 100)
 	if after.View != before.View || after.Live() != 2 {
 		t.Errorf("view %d became view %d, %d workers are alive", before.View, after.View, after.Live())
