@@ -104,6 +104,7 @@ class Lightning(Launch):
         self.assertEqual(results, results[:1] * 3, out)
         self.assertTrue(results[0].startswith("20 8 "), out)
 
+    @long
     def test_barriers_wait_for_the_leading_process(self):
         """The leading process writes each file only when the other one is about to wait for it."""
         self.script("""

@@ -13,7 +13,7 @@ import torch
 import torch.nn.functional as F
 
 import tributary
-from cluster import PS, Cluster
+from cluster import PS, Cluster, long
 from test_torch import flat, problem
 from tributary.batches import Batches
 
@@ -308,6 +308,7 @@ class Models(unittest.TestCase):
             begin, end = head[name]["data_offsets"]
             self.assertEqual(body[begin:end], p.detach().numpy().tobytes())
 
+    @long
     def test_site(self):
         """Two processes under DDP are one worker, and end with the same model."""
         code = f"""

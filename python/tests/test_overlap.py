@@ -79,7 +79,7 @@ class Overlap(unittest.TestCase):
             rows = [json.loads(line) for f in files for line in f.read_text().split("\n")[:-1]]
             return {row["step"]: row["loss"] for row in rows if "loss" in row}
 
-        until(lambda: len(read()) == STEPS, 20)
+        until(lambda: len(read()) == STEPS)
         return read()
 
     def test_same_result_and_losses(self):

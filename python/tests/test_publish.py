@@ -18,7 +18,7 @@ from unittest import mock
 import torch
 
 import tributary
-from cluster import PS, Cluster, until
+from cluster import PS, Cluster, long, until
 from proxy import Proxy
 
 torch.set_num_threads(1)
@@ -201,7 +201,7 @@ class AgainstTorch(Case):
         until(lambda: not follower.update() and bits(sampler.parameters()) == bits(model.parameters()))
 
     @needs_transformers
-    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG"), "SKIPPED: runs only with TRIBUTARY_LONG=1")
+    @long
     def test_example(self):
         done = subprocess.run([sys.executable, EXAMPLE, "--text", __file__, "--pretrain=3", "--steps=11", "--samplers=1"], text=True, capture_output=True,
                               env={**os.environ, "TRIBUTARY_NATS": self.cluster.nats}, timeout=300)

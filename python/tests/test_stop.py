@@ -12,7 +12,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster, until
+from cluster import Cluster, long, until
 from sites import Regression
 from test_clients import federated, in_thread
 
@@ -197,6 +197,7 @@ class Stop(unittest.TestCase):
         until(lambda: self.status("learners")["state"] == "finished")
 
     @unittest.skipUnless(os.path.isdir("/proc/self/fd"), "NOT RUN: it counts descriptors in /proc")
+    @long
     def test_buffers_are_freed(self):
         """The script and its worker process have as many descriptors and mappings after 50 rollbacks as after five."""
         with self.join("long", "sgd", size=1 << 18, steps=10**6, settings={"shards": 2}) as s:
