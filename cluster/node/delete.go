@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"tributary/checkpoint"
 	"tributary/cluster/authority"
@@ -63,15 +62,17 @@ func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority
 	return dir.MakeRoom("submission-"+c.folder.Record.SubmissionID().String(), textFiles...)
 }
 
-// removeAllDeleted removes the files of all deleted jobs, including jobs that were deleted while this node was down.
-func (n *Node) removeAllDeleted(ctx context.Context) {
-	tombstones, err := n.opts.Auth.List(ctx, store.DeletedPrefix)
-	for _, e := range tombstones {
-		_, why := n.removeDeleted(ctx, strings.TrimPrefix(e.Key, store.DeletedPrefix))
-		err = errors.Join(err, why)
-	}
-	if err != nil && ctx.Err() == nil {
-		n.opts.Logger.Warn("files of deleted jobs may be left", "err", err)
+// removeDeletedAmong removes the files of those named jobs that are deleted, and logs any failure. It reads only their
+// own tombstones, so its cost does not grow with the number of jobs that were ever deleted.
+func (n *Node) removeDeletedAmong(ctx context.Context, names ...string) {
+	for _, name := range names {
+		_, err := n.removeDeleted(ctx, name)
+		if err != nil && ctx.Err() == nil {
+			n.opts.Logger.Warn("files of deleted jobs may be left", "err", err)
+		}
+		if errors.Is(err, authority.ErrUnavailable) {
+			return
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -12,12 +13,25 @@ import (
 	"tributary/comm"
 )
 
+// noTombstoneLists is a store that fails the test if the tombstones are listed, whose number only grows.
+type noTombstoneLists struct {
+	authority.Authority
+	t *testing.T
+}
+
+func (a noTombstoneLists) List(ctx context.Context, prefix string) ([]authority.Entry, error) {
+	if prefix == admin.DeletedPrefix {
+		a.t.Error("all tombstones are listed")
+	}
+	return a.Authority.List(ctx, prefix)
+}
+
 // TestDelete: a deleted job leaves its tombstone and nothing else, also on a server that was
 // absent, and the next job of its name is not taken for it.
 func TestDelete(t *testing.T) {
 	for _, server := range []string{"present", "absent", "absent until the name is in use again"} {
 		t.Run(server, func(t *testing.T) {
-			h, ctx := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}, t.Context()
+			h, ctx := &hall{t: t, dial: comm.NewMemory().Connect, auth: noTombstoneLists{authority.NewMemory(nil), t}, dir: t.TempDir()}, t.Context()
 			_, stop := h.start("a")
 			defer func() { stop() }()
 			h.submit("j", 3)

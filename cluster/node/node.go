@@ -219,7 +219,8 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 	for e := range entries {
 		name, ok := strings.CutPrefix(e.Key, store.JobPrefix)
 		if !ok { // the marker that follows the initial entries
-			n.removeAllDeleted(ctx)
+			names, _ := n.folders() // an unavailable disk is reported elsewhere
+			n.removeDeletedAmong(ctx, names...)
 			n.reportOrphans(ctx)
 			audit()
 			continue
@@ -239,7 +240,7 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 		}
 		n.refusals.Delete(name)
 		if e.Deleted {
-			n.removeAllDeleted(ctx)
+			n.removeDeletedAmong(ctx, name)
 			continue
 		}
 		rec, err := n.opts.Compiler.Decode(e.Value)
