@@ -52,9 +52,42 @@ func PlanRestoreFrom(ctx context.Context, ask Requester, a authority.Authority, 
 	for _, name := range slices.Sorted(maps.Keys(orphans)) {
 		r := Restoration{Job: &job.Record{Name: name}}
 		r.Err = r.plan(orphans[name], token)
+		if i := slices.IndexFunc(orphans[name], func(o Orphan) bool { return o.Backup }); i >= 0 {
+			r.Err = r.checkBackup(ctx, a, &orphans[name][i])
+		}
 		all = append(all, r)
 	}
 	return all, nil
+}
+
+// checkBackup returns why the planned job cannot be restored, given that folder o has an unpacked backup of it.
+func (r *Restoration) checkBackup(ctx context.Context, a authority.Authority, o *Orphan) error {
+	name := r.Job.Name
+	existing, err := a.Get(ctx, JobKey(name))
+	if errors.Is(err, authority.ErrNotFound) {
+		if errors.Is(r.Err, restore.ErrIncomplete) || r.Err == nil && len(r.Decided.Cuts) == 0 {
+			return fmt.Errorf("%w: the backup on %s lacks files, so unpack it again", restore.ErrIncomplete, o.Node)
+		}
+		return r.Err
+	}
+	if err != nil {
+		return err
+	}
+	decided, err := ReadDecided(ctx, a, name, ledger.State{})
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("%s has a backup of step %d, but the job exists with a checkpoint at step %d: "+
+		"to go back, first stop the job and run tributary delete %s, then unpack the backup again and restore it",
+		o.Node, savedStep(o.Record, &o.Decided), savedStep(existing.Value, decided.Sum()), name)
+}
+
+// savedStep returns the step of the latest checkpoint in state, as users count it for the job with the given record.
+func savedStep(record []byte, state *ledger.State) uint64 {
+	if pipe, err := (plan.Compiler{}).Compile(record); err == nil {
+		return pipe.Progress(state.SavedSteps())
+	}
+	return state.SavedSteps()
 }
 
 // collectOrphans requests all pages of orphaned jobs from one server and adds them to orphans. It filters the replies,

@@ -52,6 +52,9 @@ func (n *Node) prepareFolder(ctx context.Context, rec *protocol.Job, e authority
 		return err
 	}
 	c, err := n.checkStore(ctx, rec, e)
+	if err == nil && c.decided != nil {
+		n.warnOfUnusedBackup(rec.Name, c.decided.Sum())
+	}
 	if err != nil || !c.replaced() {
 		return err
 	}
@@ -97,22 +100,32 @@ func (n *Node) removeDeleted(ctx context.Context, job string) (ended bool, err e
 	if _, err := os.Stat(dir); runs || err != nil {
 		return !runs, nil
 	}
-	if deleted, err := n.deleted(ctx, job, n.identify(dir, job)); !deleted || err != nil {
+	l := n.identify(dir, job)
+	if l.Backup != 0 {
+		return true, n.removeBesideBackup(ctx, job, dir)
+	}
+	if deleted, err := n.deleted(ctx, job, l); !deleted || err != nil {
 		return true, err
 	}
 	err = checkpoint.Dir{Path: dir}.Remove()
-	for _, name := range textFiles {
-		if err == nil {
-			if err = os.Remove(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
-				err = nil
-			}
-		}
+	if err == nil {
+		err = removeFiles(dir, textFiles...)
 	}
 	if err != nil {
 		return true, fmt.Errorf("node %s cannot remove the files of deleted job %q: %w", n.opts.Name, job, err)
 	}
 	_ = os.Remove(dir) // fails if the folder contains unrelated files, which are kept
 	return true, nil
+}
+
+// removeFiles removes the named files of dir in order, and stops at the first error. A file need not exist.
+func removeFiles(dir string, names ...string) error {
+	for _, name := range names {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // deleted reports whether the folder with label l belongs to a deleted job of the given name. In doubt it reports

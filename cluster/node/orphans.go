@@ -128,10 +128,17 @@ func (n *Node) orphans(req []byte) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+		if dir := n.folderOf(name); !is && readLabel(dir).Backup != 0 { // The command must say that the job exists.
+			l = n.identify(dir, name)
+			is = l.job != nil
+		}
 		if !is {
 			continue
 		}
 		o, err := n.orphan(l)
+		if l.Backup != 0 {
+			n.offerBackup(context.Background(), l, &o)
+		}
 		if err == nil {
 			page[name], err = json.Marshal(o)
 		}

@@ -25,4 +25,6 @@ type Orphan struct {
 	Record    json.RawMessage `json:"record"`              // the job's record
 	Submitted uint64          `json:"submitted,omitempty"` // the store revision of that record
 	Reached   uint64          `json:"reached,omitempty"`   // the last step in its metrics
+	// Backup is true if the folder has an unpacked backup file. Such a folder is listed even if the store has the job.
+	Backup bool `json:"backup,omitempty"`
 }
