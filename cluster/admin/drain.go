@@ -17,8 +17,12 @@ import (
 // drainPatience is how long [Drain] tolerates a problem that needs an operator before it fails.
 const drainPatience = 10 * time.Second
 
+// obstacleTime limits the search for such a problem, so that the drain does not lapse between two requests.
+const obstacleTime = 3 * time.Second
+
 // Drain moves all jobs and checkpoints off a node and waits for that. It calls waiting every few seconds with
 // what is left. It fails, with the cause, if a job cannot move without losing steps or a checkpoint cannot be copied.
+// The node then takes shards again after a few seconds.
 func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node string, waiting func(string)) error {
 	servers, err := Servers(ctx, a)
 	if err != nil {
@@ -47,7 +51,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 			case why == "":
 				unblocked = checked
 			case checked.Sub(unblocked) >= drainPatience:
-				return fmt.Errorf("%s is not drained: %s", node, why)
+				return fmt.Errorf("%s is not drained, and stays in service: %s", node, why)
 			}
 		}
 		if time.Since(told) >= tellEvery {
@@ -55,7 +59,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 			waiting(fmt.Sprintf("waiting for %s: %s", node, left))
 		}
 		if !Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("%s is still being drained: %s; tributary status JOB says why", node, left)
+			return fmt.Errorf("%s was not drained in time, and stays in service: %s; tributary status JOB says why", node, left)
 		}
 	}
 }
@@ -67,6 +71,8 @@ func obstacle(ctx context.Context, d *Drained, nc *nats.Conn, a authority.Author
 	if d.Trouble != "" {
 		return fmt.Sprintf("%s; free space there or add a server, %s", d.Trouble, again)
 	}
+	ctx, cancel := context.WithTimeout(ctx, obstacleTime)
+	defer cancel()
 	for _, name := range d.Jobs {
 		rec, err := Job(ctx, a, name)
 		if err != nil {

@@ -25,6 +25,15 @@ func (h *Host) Leave(exits bool, now time.Duration) []Out {
 	return h.settle()
 }
 
+// Stay cancels [Host.Leave], unless the server's process is about to exit.
+func (h *Host) Stay(now time.Duration) []Out {
+	h.enter(now)
+	if h.flags&roster.Exits == 0 {
+		h.flags &^= roster.Leaving
+	}
+	return h.settle()
+}
+
 // others returns the names of the other servers that are alive and not leaving.
 func (h *Host) others() []string {
 	return slices.DeleteFunc(h.servers.Staying(h.now), func(node string) bool { return node == h.cfg.Self.Node })

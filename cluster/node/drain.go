@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"tributary/checkpoint"
 	"tributary/cluster/host"
@@ -14,8 +15,16 @@ import (
 )
 
 // drain handles a request to move all jobs off this node. The reply lists the jobs that still depend on the node. It
-// returns an error if the node's disk has checkpoints that no other server will copy.
+// returns an error if the node's disk has checkpoints that no other server will copy. Unless the drain has finished,
+// it lapses when the requests end.
 func (n *Node) drain([]byte) (any, error) {
+	state := &n.draining
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	if state.lapse != nil {
+		state.lapse.Stop()
+	}
+	defer func() { state.lapse = time.AfterFunc(drainLapse, n.stay) }()
 	if n.leaving.Load() == stays {
 		if err := n.checkCopyable(); err != nil {
 			return nil, err
@@ -25,7 +34,9 @@ func (n *Node) drain([]byte) (any, error) {
 	if len(d.Needs) > 0 {
 		return d, nil
 	}
-	return d, n.checkCopyable()
+	err := n.checkCopyable()
+	state.finished = state.finished || err == nil
+	return d, err
 }
 
 // checkCopyable returns an error if a job's folder on this node has a checkpoint that the servers' heartbeats do

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"tributary/cluster/host"
@@ -14,7 +15,7 @@ import (
 // These are the values of Node.leaving, which records whether the node is giving up its jobs.
 const (
 	stays  int32 = iota
-	drains       // the node gives up its jobs and accepts no others until it is restarted
+	drains       // the node gives up its jobs and accepts no others, until it is restarted or the drain lapses
 	exits
 )
 
@@ -38,6 +39,30 @@ func (n *Node) leave(how int32) (left ctl.Drained) {
 		}
 	}
 	return left
+}
+
+// drainLapse is how long after its last request an unfinished drain ends. Tests lower it.
+var drainLapse = 5 * time.Second
+
+// draining is the state of the requests to drain a node.
+type draining struct {
+	mu       sync.Mutex  // held during a request
+	lapse    *time.Timer // calls [Node.stay]; nil before the first request
+	finished bool
+}
+
+// stay ends a drain that has failed or was interrupted, so that the node takes shards and jobs again.
+func (n *Node) stay() {
+	n.draining.mu.Lock()
+	defer n.draining.mu.Unlock()
+	if n.draining.finished || !n.leaving.CompareAndSwap(drains, stays) {
+		return
+	}
+	n.opts.Logger.Warn("the drain was not finished; this server takes shards again")
+	signal(n.retell)
+	for _, d := range n.hosts() {
+		d.call((*host.Host).Stay)
+	}
 }
 
 // Leave moves the node's jobs to other servers. Call it before canceling [Node.Run]. If there is no other server, jobs

@@ -97,6 +97,7 @@ type Node struct {
 	reserving sync.Mutex // held while a job's share of holds changes
 	removing  sync.Mutex // held while files of a deleted job are removed; before mu
 
+	draining    draining
 	outbox      outbox
 	peerGone    chan struct{} // another server's heartbeats have ended
 	tokenOffset atomic.Uint64 // see [Node.token]
@@ -180,19 +181,23 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) keepLease(ctx context.Context, lease authority.Lease) authority.Lease {
 	t := time.NewTicker(n.opts.LeaseTTL / 3)
 	defer t.Stop()
+	outdated := false // The value of the lease must be replaced.
 	for {
 		select {
 		case <-ctx.Done():
 			return lease
 		case <-n.retell:
-			_ = lease.Release(ctx) // on failure the old value stays, and jobs placed here move away
+			outdated = true
 		case <-t.C:
+		}
+		if outdated {
+			_ = lease.Release(ctx) // After a failure, the next tick tries again.
 		}
 		err := lease.Renew(ctx)
 		if errors.Is(err, authority.ErrLeaseLost) {
 			l, lerr := n.opts.Auth.Lease(ctx, store.NodePrefix+n.opts.Name, n.says(), n.opts.LeaseTTL)
 			if lerr == nil {
-				lease = l
+				lease, outdated = l, false
 				n.lease.Store(n.token(l.Revision()))
 				err = nil
 			}

@@ -9,9 +9,11 @@ import (
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
+	"tributary/cluster/roster"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/job"
+	"tributary/ledger"
 	"tributary/watch"
 )
 
@@ -31,7 +33,7 @@ func (c *DrainCmd) Run(ctx context.Context) error {
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		recs, err := admin.Jobs(ctx, a)
 		if err == nil {
-			err = c.KeepSteps(ctx, link, a, recs, func(ctx context.Context) error { return c.drain(ctx, link, a) })
+			err = c.KeepSteps(ctx, link, a, recs, func(ctx context.Context) error { return c.drain(ctx, link, a, recs) })
 		}
 		if err != nil {
 			return fmt.Errorf("drain: %w", err)
@@ -42,15 +44,41 @@ func (c *DrainCmd) Run(ctx context.Context) error {
 
 // drain moves all jobs off the server. With --force it tries twice. If a job cannot write its checkpoint, the first
 // attempt times out, and only then does [follow.ForceFlag.KeepSteps] make the job discard its unsaved steps.
-func (c *DrainCmd) drain(ctx context.Context, link *cli.Link, a authority.Authority) error {
+func (c *DrainCmd) drain(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record) error {
+	moved := slices.DeleteFunc(slices.Clone(recs), func(rec *job.Record) bool {
+		decided, err := admin.ReadDecided(ctx, a, rec.Name, ledger.State{})
+		return err == nil && !decided.Sum().Or(rec.Owners).Has(c.Node)
+	})
 	err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
 	if err != nil && c.Force && ctx.Err() == nil {
 		err = admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
 	}
 	if err == nil {
+		c.printWarnings(ctx, link, a, moved)
 		fmt.Fprintf(cli.Out, "%s is drained and can be stopped; it takes shards again after a restart\n", c.Node)
 	}
 	return err
+}
+
+// printWarnings prints the warnings of `tributary status` for the jobs that the drain has moved.
+func (c *DrainCmd) printWarnings(ctx context.Context, link *cli.Link, a authority.Authority, moved []*job.Record) {
+	if len(moved) == 0 || !admin.Sleep(ctx, roster.Gather) { // A new coordinator must first hear all servers.
+		return
+	}
+	for _, rec := range moved {
+		s := follow.NewPoller(link, rec).Status(ctx)
+		backups, _ := s.BackupsVerdict()
+		for _, v := range slices.Compact([]watch.Verdict{s.Verdict(), backups}) {
+			if v.Level != watch.Fine {
+				fmt.Fprintf(cli.Out, "warning: job %q: %s\n", rec.Name, v.Text)
+			}
+		}
+	}
+	servers, _ := admin.Servers(ctx, a) // Without them there is no warning.
+	others := slices.DeleteFunc(servers, func(s admin.Server) bool { return s.Leaving || s.Name == c.Node })
+	if len(others) == 1 {
+		fmt.Fprintf(cli.Out, "warning: only %s is left, so checkpoints will have one copy\n", others[0].Name)
+	}
 }
 
 // RebalanceCmd is the command `rebalance`, which spreads a job's shards over the current servers.
