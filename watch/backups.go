@@ -12,7 +12,7 @@ const Repairing = "new backups are starting"
 // Failover describes how a job continued without a rollback after a server had failed.
 type Failover struct {
 	Node  string `json:"node"`  // the server that failed
-	Cause string `json:"cause"` // "silent", "restarted", or "stalled" for a backup that acknowledged nothing
+	Cause string `json:"cause"` // "silent", "restarted", "unfit", or "stalled" for a backup that acknowledged nothing
 	Text  string `json:"text"`  // the server and the cause in words, such as "ps-2 was silent for 1s"
 	Step  uint64 `json:"step"`  // updates that had been made
 	// Seconds is the time from the server's last message until all promoted backups had reported as primaries. If the

@@ -35,7 +35,7 @@ func Drain(ctx context.Context, nc *nats.Conn, a authority.Authority, node strin
 	if !slices.Contains(names, node) {
 		return fmt.Errorf("no server %q is alive: there is %s", node, cmp.Or(strings.Join(names, ", "), "none"))
 	}
-	if !slices.ContainsFunc(servers, func(s Server) bool { return s.Name != node && !s.Leaving }) {
+	if !slices.ContainsFunc(servers, func(s Server) bool { return s.Name != node && !s.Leaving && s.Unfit == "" }) {
 		return fmt.Errorf("no other server could take the jobs of %s: start one with tributary serve", node)
 	}
 	told, checked, unblocked := time.Now(), time.Now(), time.Now()

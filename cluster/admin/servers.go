@@ -32,7 +32,24 @@ func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, ne
 	if err != nil {
 		return nil, err
 	}
-	servers = slices.DeleteFunc(servers, func(x Server) bool { return x.Leaving })
+	closed := ""
+	servers = slices.DeleteFunc(servers, func(x Server) bool {
+		if x.Unfit != "" {
+			closed += fmt.Sprintf(" (%s is unfit: %s)", x.Name, x.Unfit)
+		} else if x.Leaving {
+			closed += fmt.Sprintf(" (%s is drained or leaving)", x.Name)
+		}
+		return x.Leaving || x.Unfit != ""
+	})
+	able, err := eligibleAmong(servers, s, need, bytes)
+	if err != nil {
+		return nil, fmt.Errorf("%w%s", err, closed)
+	}
+	return able, nil
+}
+
+// eligibleAmong implements [EligibleServers] for the servers that take jobs.
+func eligibleAmong(servers []Server, s *job.Spec, need int, bytes int64) ([]string, error) {
 	need = max(need, s.Replicas)
 	var able, others, small, older []string
 	var why plan.Versions

@@ -106,12 +106,12 @@ func (h *Host) parts(id ledger.CheckpointID) []ledger.Part {
 // copying reports whether the server is fetching files without errors so far, or is auditing the copies of a finished
 // job.
 func (h *Host) copying() bool {
-	return h.busy > 0 && h.trouble == "" || h.led.Finished && h.now < h.audits
+	return h.busy > 0 && h.trouble == "" && h.unfit == "" || h.led.Finished && h.now < h.audits
 }
 
 // copy starts fetching the checkpoint files that this server should hold a copy of, the most urgent first.
 func (h *Host) copy() {
-	if h.now < h.lookAt || !h.listed || h.cfg.OneMachine || h.flags&roster.Leaving != 0 {
+	if h.now < h.lookAt || !h.listed || h.cfg.OneMachine || h.flags&(roster.Leaving|roster.Unfit) != 0 {
 		return
 	}
 	h.lookAt = h.now + roster.BeatEvery
@@ -197,7 +197,7 @@ func (h *Host) myCopy(p ledger.Part) bool {
 }
 
 // fetch starts a transfer of checkpoint part p, unless one is running or waiting to retry, and returns its state. Each
-// attempt uses the next server that holds the part.
+// attempt uses the next server that holds the part, beginning with the fit ones.
 func (h *Host) fetch(p ledger.Part) *fetch {
 	f := h.fetches[p]
 	if f == nil {
@@ -205,7 +205,10 @@ func (h *Host) fetch(p ledger.Part) *fetch {
 		h.fetches[p] = f
 	}
 	if !f.busy && h.now >= f.again {
-		from := h.holders(p)
+		from := slices.DeleteFunc(h.holders(p), func(node string) bool { return h.servers.Get(node).Is(roster.Unfit) })
+		if len(from) == 0 || f.tries >= len(from) {
+			from = h.holders(p)
+		}
 		h.out(Out{Kind: Fetch, Part: p, From: from[(p.Shard+f.tries)%len(from)]})
 		f.busy = true
 		h.busy++

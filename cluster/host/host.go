@@ -4,6 +4,7 @@
 package host
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -69,6 +70,7 @@ type Host struct {
 	servers *roster.Roster
 	flags   roster.Flag // heartbeat flags that are not derived from other fields
 	memory  int64
+	unfit   string          // see [Host.SetUnfit]
 	shards  map[int]replica // by shard
 	election
 	copies
@@ -241,7 +243,8 @@ func (h *Host) follow(payload []byte) {
 
 // beat sends a heartbeat if one is due, or if its contents have changed.
 func (h *Host) beat() {
-	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: h.trouble, Timeline: h.listedIn, Files: h.usable()}
+	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: cmp.Or(h.unfit, h.trouble),
+		Timeline: h.listedIn, Files: h.usable()}
 	if h.leads {
 		b.Flags |= roster.Leads
 	}

@@ -51,10 +51,11 @@ func (h *Host) elect() {
 	}
 }
 
-// handsOver reports whether this server should let another one coordinate, because it is leaving. A leaving coordinator
-// first moves its shards, and gets a moment to store its metrics.
+// handsOver reports whether this server should let another one coordinate, because it is unfit or leaving. A leaving
+// coordinator first moves its shards, and gets a moment to store its metrics.
 func (h *Host) handsOver() bool {
-	return h.flags&roster.Leaving != 0 && !(h.leads && (h.owns() || h.now-h.began < apart)) && len(h.others()) > 0
+	leaves := h.flags&roster.Leaving != 0 && !(h.leads && (h.owns() || h.now-h.began < apart))
+	return (leaves || h.unfit != "") && len(h.others()) > 0
 }
 
 // myTurn reports whether this server should run for coordinator: the current one has been silent for so long that all
@@ -81,7 +82,7 @@ func (h *Host) myTurn() bool {
 // vacant reports whether the coordinator has resigned.
 func (h *Host) vacant() bool {
 	s := h.servers.Get(h.Leader())
-	return s != nil && s.Is(roster.Leaving) && !s.Is(roster.Leads)
+	return s != nil && s.Is(roster.Leaving|roster.Unfit) && !s.Is(roster.Leads)
 }
 
 // Deposed notifies the host that the local coordinator has exited because another one took over.

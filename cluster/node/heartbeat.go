@@ -58,6 +58,13 @@ func (o *outbox) remove(d *hostDriver) {
 	delete(o.latest, d)
 }
 
+// active reports whether any job is active.
+func (o *outbox) active() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.latest) > 0
+}
+
 // bundles returns the payloads of the server's next heartbeat, usually just one, and reports whether any job is active.
 // It drops stale job states.
 func (o *outbox) bundles() (payloads [][]byte, awake bool) {

@@ -19,22 +19,24 @@ import (
 // hostDriver connects a job's host state machine, which decides what this server runs for the job, to the network, the
 // clock and the store. It starts and stops the shards and the coordinator as the host directs.
 type hostDriver struct {
-	job     *jobRun
-	ctx     context.Context // parent of all goroutines that the driver starts
-	start   time.Time
-	work    sync.WaitGroup
-	stirred chan struct{} // wakes the host of a job that has ended
-	files   *transfers
-	resting atomic.Bool // the host's last reported value of Resting
+	job         *jobRun
+	ctx         context.Context // parent of all goroutines that the driver starts
+	start       time.Time
+	work        sync.WaitGroup
+	stirred     chan struct{} // wakes the host of a job that has ended
+	files       *transfers
+	resting     atomic.Bool  // the host's last reported value of Resting
+	unjournaled atomic.Int32 // the number of writes to the journal that have not returned
 
-	mu       sync.Mutex
-	h        *host.Host    // guarded by mu, as are all fields below
-	shards   map[int]*task // the most recently started task of each shard
-	coord    *task
-	listing  bool          // a listing of the folder is in progress
-	relist   bool          // another listing was requested
-	failures int           // the number of shard failures, for the backoff
-	woken    chan struct{} // closed when the job stops being idle; nil unless it is idle
+	mu        sync.Mutex
+	h         *host.Host    // guarded by mu, as are all fields below
+	shards    map[int]*task // the most recently started task of each shard
+	coord     *task
+	journaled chan struct{} // closed when the latest write to the journal has returned; nil before the first
+	listing   bool          // a listing of the folder is in progress
+	relist    bool          // another listing was requested
+	failures  int           // the number of shard failures, for the backoff
+	woken     chan struct{} // closed when the job stops being idle; nil unless it is idle
 }
 
 // task is a handle for canceling a goroutine and waiting for it. A nil task counts as ended.
@@ -110,6 +112,7 @@ func (d *hostDriver) tick() error {
 	for asleep := false; ; {
 		d.call(func(h *host.Host, now time.Duration) []host.Out {
 			h.Offer(n.memoryFor(d.job))
+			h.SetUnfit(n.unfit())
 			outs := h.Tick(n.opts.Control.Connected(), now)
 			if by, is := h.Superseded(); is && n.lease.Load() > by.Process { // the superseding process has ended
 				outs = append(outs, h.Failed(n.nextRun(), now)...)
@@ -190,7 +193,7 @@ func (d *hostDriver) doLocked(x host.Out) {
 	case host.Recall:
 		d.work.Go(d.recall)
 	case host.Journal:
-		r.note(r.journal, x.Record)
+		d.journalLocked(x.Record)
 	case host.Start, host.Reopen:
 		a := assignment{id: x.Shard, self: x.Self, from: &x.Record.State, past: x.Kind == host.Reopen, first: x.Record.Epochs[x.Shard],
 			reassigned: make(chan *ledger.State, 1)}

@@ -94,6 +94,8 @@ type Node struct {
 	leaving atomic.Int32  // stays, drains or exits
 	holds   atomic.Int64  // bytes that are reserved for all shards on this node
 
+	whyUnfit atomic.Value // a string; see [Node.unfit]
+
 	reserving sync.Mutex // held while a job's share of holds changes
 	removing  sync.Mutex // held while files of a deleted job are removed; before mu
 
@@ -107,10 +109,12 @@ type Node struct {
 	readers readers
 }
 
-// Ready returns nil if the node is connected and holds its lease, and otherwise an error that explains why it is not
-// ready.
+// Ready returns nil if the node is fit, is connected and holds its lease, and otherwise an error that explains why it
+// is not ready.
 func (n *Node) Ready() error {
-	switch {
+	switch why := n.unfit(); {
+	case why != "":
+		return fmt.Errorf("node %s is unfit: %s", n.opts.Name, why)
 	case !n.opts.Data.Connected() || !n.opts.Control.Connected():
 		return fmt.Errorf("node %s is not connected to the broker", n.opts.Name)
 	case !n.held.Load():
@@ -162,6 +166,9 @@ func (n *Node) Run(ctx context.Context) error {
 	g.Go(func() error { return n.exchangeHeartbeats(ctx) })
 	g.Go(func() error { return n.watchJobs(ctx, g) })
 	g.Go(func() error { return n.keepFirsts(ctx) })
+	if !n.opts.OneMachine { // No other server could do better.
+		g.Go(func() error { return n.watchFitness(ctx) })
+	}
 	err = g.Wait()
 	n.sealing.Wait()
 	n.readers.release(func(string) bool { return true })
@@ -284,13 +291,13 @@ func (n *Node) watchJobs(ctx context.Context, g *errgroup.Group) error {
 }
 
 // says returns the JSON value of this node's lease, which announces its versions, memory and location, and whether it
-// is leaving.
+// is leaving or unfit.
 func (n *Node) says() []byte {
 	format := 0
 	if c, ok := n.opts.Compiler.(interface{ NewestFormat() int }); ok {
 		format = c.NewestFormat()
 	}
-	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Versions: protocol.OwnVersions(),
+	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Unfit: n.unfit(), Versions: protocol.OwnVersions(),
 		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format})
 	if err != nil {
 		panic(err) // this struct can always be encoded

@@ -77,3 +77,36 @@ func (r *jobRun) note(j *metrics.Journal, rec *ledger.Record) {
 		r.unnoted.Store(false)
 	}
 }
+
+const (
+	// journalPatience is how long a host waits for a write to its journal.
+	journalPatience = 250 * time.Millisecond
+	// maxUnjournaled limits the writes that wait for the disk. After a gap, the journal gets the whole record.
+	maxUnjournaled = 256
+)
+
+// journalLocked appends the new decisions in rec to the server's journal. It waits only for a disk that keeps up,
+// because the host of a server whose disk hangs must still send the heartbeats that say so.
+func (d *hostDriver) journalLocked(rec *ledger.Record) {
+	waiting := d.unjournaled.Load()
+	if waiting >= maxUnjournaled {
+		return
+	}
+	previous, done := d.journaled, make(chan struct{})
+	d.journaled = done
+	d.unjournaled.Add(1)
+	d.work.Go(func() {
+		if previous != nil {
+			<-previous
+		}
+		d.job.note(d.job.journal, rec)
+		d.unjournaled.Add(-1)
+		close(done)
+	})
+	if waiting == 0 {
+		select {
+		case <-done:
+		case <-time.After(journalPatience):
+		}
+	}
+}

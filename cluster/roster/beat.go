@@ -16,7 +16,7 @@ type Beat struct {
 	Seq      uint64 // sequence number among the heartbeats of this process
 	Flags    Flag
 	Memory   int64  // bytes that other jobs leave to this one; 0: unknown
-	Trouble  string // why the server cannot copy checkpoint files; empty if it can
+	Trouble  string // why the server is unfit or cannot copy checkpoint files; otherwise empty
 	Timeline uint64 // the timeline for which Files was listed
 	Files    Files
 }
@@ -33,6 +33,7 @@ const (
 	Calls                    // it needs the other servers to be active, although the job has finished
 	Reopens                  // it serves the model of a finished job in place of an earlier process
 	Bundles                  // it understands heartbeats that bundle all jobs, and lets stopped jobs go idle
+	Unfit                    // its disk or its link hangs, as Trouble says; it accepts no shards or copies
 )
 
 // Is reports whether the flag is set.

@@ -32,10 +32,14 @@ type Server struct {
 type Roster struct {
 	since time.Duration
 	all   []*Server // by name
+	// unfitSince has, for each node whose heartbeats say that it is unfit, the time of the first of them.
+	unfitSince map[string]time.Duration
 }
 
 // New returns an empty roster that starts collecting heartbeats at now.
-func New(now time.Duration) *Roster { return &Roster{since: now} }
+func New(now time.Duration) *Roster {
+	return &Roster{since: now, unfitSince: map[string]time.Duration{}}
+}
 
 func (r *Roster) find(node string) (int, bool) {
 	return slices.BinarySearchFunc(r.all, node, func(s *Server, node string) int { return strings.Compare(s.Node, node) })
@@ -46,15 +50,33 @@ func (r *Roster) find(node string) (int, bool) {
 func (r *Roster) Observe(b *Beat, now time.Duration) (first bool) {
 	i, known := r.find(b.Node)
 	if !known {
+		r.noteFitness(b, now)
 		r.all = slices.Insert(r.all, i, &Server{*b, now})
 		r.all = slices.DeleteFunc(r.all, func(s *Server) bool { return now-s.Heard > forgetAfter })
 		return true
 	}
 	s := r.all[i]
 	if first = b.After(s.Server); first || b.Server == s.Server && b.Seq >= s.Seq {
+		r.noteFitness(b, now)
 		*s = Server{*b, now}
 	}
 	return first
+}
+
+func (r *Roster) noteFitness(b *Beat, now time.Duration) {
+	if _, was := r.unfitSince[b.Node]; !b.Is(Unfit) {
+		delete(r.unfitSince, b.Node)
+	} else if !was {
+		r.unfitSince[b.Node] = now
+	}
+}
+
+// UnfitFor returns for how long the node has been reporting that it is unfit, or 0 if it is fit.
+func (r *Roster) UnfitFor(node string, now time.Duration) time.Duration {
+	if since, is := r.unfitSince[node]; is {
+		return now - since
+	}
+	return 0
 }
 
 // Touch records that a message other than a heartbeat arrived from a known server process at now.
@@ -68,6 +90,9 @@ func (r *Roster) Touch(sender ledger.Server, now time.Duration) {
 // receive.
 func (r *Roster) Delay(d time.Duration) {
 	r.since += d
+	for node := range r.unfitSince {
+		r.unfitSince[node] += d
+	}
 	for _, s := range r.all {
 		s.Heard += d
 	}
@@ -98,8 +123,8 @@ func (r *Roster) Silence(node string, now time.Duration) time.Duration {
 // Alive reports whether the server's last message is at most [SilentAfter] old. A nil server is not alive.
 func (s *Server) Alive(now time.Duration) bool { return s != nil && now-s.Heard <= SilentAfter }
 
-// Stays reports whether the server is alive and not leaving.
-func (s *Server) Stays(now time.Duration) bool { return s.Alive(now) && !s.Is(Leaving) }
+// Stays reports whether the server is alive, fit and not leaving.
+func (s *Server) Stays(now time.Duration) bool { return s.Alive(now) && !s.Is(Leaving|Unfit) }
 
 // Names returns the sorted names of the servers for which fits returns true.
 func (r *Roster) Names(fits func(*Server) bool) (names []string) {
@@ -111,7 +136,7 @@ func (r *Roster) Names(fits func(*Server) bool) (names []string) {
 	return names
 }
 
-// Staying returns the sorted names of the servers that are alive and not leaving.
+// Staying returns the sorted names of the servers that are alive, fit and not leaving.
 func (r *Roster) Staying(now time.Duration) []string {
 	return r.Names(func(s *Server) bool { return s.Stays(now) })
 }

@@ -89,12 +89,14 @@ var errNoAnswer = errors.New("it does not answer")
 // fetch copies a file from another node's disk.
 func (s *server) fetch(p ledger.Part, from string) {
 	w, source := s.w, s.w.node(from)
-	s.after(w.between(time.Millisecond, time.Millisecond+w.plan.Faults.Disk), func() {
+	s.after(max(0, s.hung.until-w.now)+w.between(time.Millisecond, time.Millisecond+w.plan.Faults.Disk), func() {
 		giver, b := source.live(), source.read(p)
 		_, err := checkpoint.Decode(b)
 		damaged := false
 		switch {
 		case giver == nil || b == nil || w.now < max(giver.mute, giver.deaf, giver.paused, s.mute, s.deaf) || w.bad(w.plan.Faults.Loss):
+			err = errNoAnswer
+		case w.now < max(giver.narrow.until, s.narrow.until):
 			err = errNoAnswer
 		case w.now < max(source.away, s.node.away):
 			err = errAway

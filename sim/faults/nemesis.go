@@ -27,6 +27,9 @@ func (w *world) begin() {
 	w.every(w.plan.Moves.Rebalance, w.rebalance)
 	w.every(f.Full, w.fill)
 	w.every(w.plan.Backups.Sever, w.severStreams)
+	if f.Unfit > 0 {
+		w.after(f.Unfit, w.impairServer)
+	}
 	if f.StoreLost > 0 {
 		w.after(f.StoreLost, w.loseStore)
 	} else if f.Backup > 0 {

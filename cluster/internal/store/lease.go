@@ -20,6 +20,7 @@ type Lease struct {
 	Where   string `json:"where,omitempty"`   // process, host and folder, for messages
 	Release string `json:"release,omitempty"` // of its program, for messages
 	Format  int    `json:"format,omitempty"`  // the newest format of job records that it reads; absent up to format 3
+	Unfit   string `json:"unfit,omitempty"`   // why it cannot work, if its disk or its link hangs
 }
 
 // Server is a live node, the versions of its program and the memory that it may use.
@@ -30,6 +31,7 @@ type Server struct {
 	Leaving  bool   // it takes no jobs
 	Release  string // of its program; "" if unknown
 	Format   int    // see [Lease]
+	Unfit    string // why it cannot work and takes no jobs; "" if it is fit
 	silent   bool   // the lease is empty, as in programs up to commit b13a6a2
 }
 
@@ -45,7 +47,8 @@ func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
 		if json.Unmarshal(e.Value, &l) != nil {
 			l.Memory = 0 // an older program's text
 		}
-		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), protocol.ReadVersions(string(e.Value)), l.Memory, l.Leaving, l.Release, l.Format, string(e.Value) == "{}"})
+		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), protocol.ReadVersions(string(e.Value)),
+			l.Memory, l.Leaving, l.Release, l.Format, l.Unfit, string(e.Value) == "{}"})
 	}
 	return servers, nil
 }

@@ -82,7 +82,7 @@ func (c *Coordinator) holdersOf(id ledger.CheckpointID, k int, now time.Duration
 // checkpoint.
 func (c *Coordinator) noOther(than string, now time.Duration) bool {
 	return c.servers.Gathered(now) && !slices.ContainsFunc(c.servers.All(), func(s *roster.Server) bool {
-		return s.Node != than && !s.Is(roster.Leaving) && now-s.Heard < copyPatience && !c.lost(s.Node, now)
+		return s.Node != than && !s.Is(roster.Leaving|roster.Unfit) && now-s.Heard < copyPatience && !c.lost(s.Node, now)
 	})
 }
 

@@ -64,15 +64,16 @@ func (c *Coordinator) serverSilence(node string, now time.Duration) time.Duratio
 	return silence
 }
 
-// heard reports whether process o itself has sent a message just now.
+// heard reports whether process o itself has sent a message just now, and is fit.
 func (c *Coordinator) heard(o ledger.Server, now time.Duration) bool {
 	s := c.servers.Get(o.Node)
-	return s != nil && s.Server == o && now-s.Heard <= heardWithin
+	return s != nil && s.Server == o && now-s.Heard <= heardWithin && !s.Is(roster.Unfit)
 }
 
-// suspected reports whether the job has backups, and a node has been silent for long enough to cause a failover.
+// suspected reports whether the job has backups, and a node has been silent or unfit for long enough to cause a
+// failover.
 func (c *Coordinator) suspected(node string, now time.Duration) bool {
-	return c.cfg.Backups && c.serverSilence(node, now) > c.cfg.Failover
+	return c.cfg.Backups && max(c.serverSilence(node, now), c.servers.UnfitFor(node, now)) > c.cfg.Failover
 }
 
 // dueFailover returns the decision that takes a failed server or its stalled backups out of the timeline, or nil.
@@ -82,6 +83,9 @@ func (c *Coordinator) dueFailover(now time.Duration) *ledger.Decision {
 	}
 	for _, o := range c.led.Servers {
 		f := ledger.Failure{Node: o.Node, Cause: ledger.Silent, Millis: c.serverSilence(o.Node, now).Milliseconds()}
+		if unfit := c.servers.UnfitFor(o.Node, now); unfit > 0 {
+			f.Cause, f.Millis = ledger.Unfit, unfit.Milliseconds()
+		}
 		if c.restarted(o) {
 			f.Cause, f.Millis = ledger.Restarted, (now - c.lastHeard(o)).Milliseconds()
 		} else if !c.suspected(o.Node, now) {
@@ -191,6 +195,8 @@ func describeFailure(f *ledger.Failure) string {
 	switch f.Cause {
 	case ledger.Restarted:
 		return f.Node + " restarted"
+	case ledger.Unfit:
+		return f.Node + " reported that its disk or its link hangs"
 	case ledger.Stalled:
 		return fmt.Sprintf("a backup on %s acknowledged nothing for %v", f.Node, lasted)
 	}

@@ -133,6 +133,9 @@ func (c *Coordinator) awaitsFailedServer(now time.Duration) string {
 			return "a backup on " + f.Node + " stalled; new backups start " + watch.Span(delay.Seconds()) + " after that"
 		}
 	case c.servers.Get(f.Node) != nil && !c.suspected(f.Node, now), c.lost(f.Node, now):
+	case c.cfg.Replace > 0 && c.servers.UnfitFor(f.Node, now) > c.cfg.Replace:
+	case c.unfit(f.Node, now):
+		return f.Node + " is unfit: " + c.servers.Get(f.Node).Trouble
 	case c.cfg.Replace == 0:
 		return "new backups start when " + f.Node + " is back"
 	default:

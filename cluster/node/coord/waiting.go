@@ -33,6 +33,9 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	if p := c.pending; c.unstored != "" && p != nil && p.Kind != ledger.Checkpoint && p.Kind != ledger.Finish { // training continues without these two
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.asked).Seconds(), Text: "a decision that is not stored: " + c.unstored, Hint: storeHint}
 	}
+	if w := c.forUnfit(now); w != nil {
+		return w
+	}
 	var absent []int
 	for i := range c.shards {
 		if c.absent(i, now) {

@@ -35,6 +35,7 @@ type listed struct {
 	Backups     map[string][]int `json:"backups,omitempty"` // the IDs of the shards that it backs up, by job name
 	Coordinates []string         `json:"coordinates"`       // the names of the jobs that it coordinates
 	Leaving     bool             `json:"leaving,omitempty"`
+	Unfit       string           `json:"unfit,omitempty"` // why the server cannot work
 	// Versions holds a live server's versions of the wire protocol and of the floating-point arithmetic (numerics).
 	Versions *protocol.ProgramVersions `json:"versions,omitempty"`
 }
@@ -65,6 +66,7 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 		all[i] = hosted(n, recs)
 		if k := slices.IndexFunc(servers, func(s admin.Server) bool { return s.Name == n.Name }); k >= 0 {
 			all[i].Leaving, all[i].Version, all[i].Versions = servers[k].Leaving, servers[k].Release, &servers[k].Versions
+			all[i].Unfit = servers[k].Unfit
 		}
 	}
 	if c.JSON {
@@ -80,6 +82,9 @@ func (c *NodesCmd) Run(ctx context.Context) error {
 		address, state := "-", n.State
 		if n.Addr.IsValid() {
 			address, state = n.Addr.String(), fmt.Sprintf("%s for %s", n.State, watch.Span(n.Seconds))
+		}
+		if n.Unfit != "" {
+			state += ", unfit: " + n.Unfit
 		}
 		if n.Leaving {
 			state += ", leaving"

@@ -101,6 +101,9 @@ func (c *checker) checkServers(ctx context.Context, r *report, conn comm.Conn, m
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		checkVersion(&reports[i], s)
+		if s.Unfit != "" {
+			reports[i].add(failure, "servers", s.Name, "it is unfit, because %s; check its volume and the MTU of its network", s.Unfit)
+		}
 		if members != nil && !slices.ContainsFunc(members, func(n gossip.Node) bool { return n.Name == s.Name && n.State == gossip.Alive }) {
 			reports[i].add(warning, "gossip", s.Name, "this server is not a live member; start it with --gossip and --join, and open that port for TCP and UDP")
 		}

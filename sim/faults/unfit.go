@@ -1,0 +1,64 @@
+package faults
+
+import (
+	"time"
+
+	"tributary/cluster/host"
+	"tributary/comm/wire"
+)
+
+// outage is a period in which a server's disk hangs, or its link drops large packets. Heartbeats still pass.
+type outage struct{ from, until time.Duration }
+
+// trial returns what the server's trials of that disk or link show at now. Outside the outage they all pass.
+func (o outage) trial(now time.Duration) host.Trial {
+	if now < o.until {
+		return host.Trial{Stuck: now - o.from, Passed: uint64(o.from)}
+	}
+	return host.Trial{Passed: uint64(now)}
+}
+
+// drawUnfit gives one in ten plans a server that only half works.
+func (p *Plan) drawUnfit(d *dice) {
+	if d.chance(0.1) && !p.Operator.Alone {
+		p.Faults.Unfit = d.seconds(1, 4)
+	}
+}
+
+// impairServer makes the disk or the link of a server hang for long enough that the server reports it.
+func (w *world) impairServer() {
+	s, longer := w.servers[w.intn(len(w.servers))].live(), w.between(0, 15*time.Second)
+	switch {
+	case s == nil:
+	case w.chance(0.5):
+		s.hangDisk(30*time.Second + longer)
+	default:
+		s.dropLarge(5*time.Second + longer)
+	}
+}
+
+// hangDisk keeps the process's writes of checkpoint files from returning for d.
+func (s *server) hangDisk(d time.Duration) {
+	s.w.log(s.name, "has a disk that hangs for", uint64(d))
+	s.hung = outage{s.w.now, s.w.now + d}
+}
+
+// dropLarge loses the messages of the process's data connections for d.
+func (s *server) dropLarge(d time.Duration) {
+	s.w.log(s.name, "loses large packets for", uint64(d))
+	s.narrow = outage{s.w.now, s.w.now + d}
+}
+
+// drops reports whether a message from or to the process is lost because it is large, or waits behind a large one.
+func (p *proc) drops(kind wire.Kind) bool {
+	switch kind {
+	case wire.Push, wire.Params, wire.Partial, wire.State, wire.Input, wire.Received:
+		return p.w.now < p.narrow.until
+	}
+	return false
+}
+
+// checkFitness tells the host whether the trials find its server unfit.
+func (s *server) checkFitness() {
+	s.host.SetUnfit(s.fitness.Observe(s.hung.trial(s.w.now), s.narrow.trial(s.w.now)))
+}
