@@ -96,6 +96,6 @@ func TestStopSkipsNoStep(t *testing.T) {
 	r.ps(0, "at step 0, with the fastest rank at step 60", "status", "j")
 	r.ps(0, "at step 0 saved", "backup", "j", "-o", filepath.Join(t.TempDir(), "j.tar"))
 	r.ps(0, "3 shards", "resume", "j", "--shards", "3")
-	r.worker("next").succeeds()
+	r.workers()
 	r.until("the job finishes", func(s *watch.Status) bool { return s.State == watch.Finished && s.Step == 60 })
 }
