@@ -13,11 +13,13 @@ class Idiom(NamedTuple):
     optimizer: str = ""  # makes `inner`, or adds to the `options` of wrap
     setup: str = ""
     epoch_start: str = ""
+    before_forward: str = ""
     after_backward: str = ""  # runs for each rank
     before_step: str = ""
     after_step: str = ""
     epoch_end: str = ""
     says: str = ""  # a message that every run must print, in place of torch's result
+    warns: str = ""  # a message that every run must print beside torch's result
     may_say: str = ""  # a message that excuses another result after a kill
 
 
@@ -55,8 +57,8 @@ TABLE = {
     "clipping": {
         "none": Idiom(),
         "of the mean": Idiom(optimizer="options['clip'] = 0.3", before_step="torch: nn.utils.clip_grad_norm_(trained, 0.3)"),
-        "of each rank": Idiom(after_backward="nn.utils.clip_grad_norm_(trained, 0.3)"),
-        "of values": Idiom(after_backward="nn.utils.clip_grad_value_(trained, 0.1)"),
+        "of each rank": Idiom(after_backward="nn.utils.clip_grad_norm_(trained, 0.3)", warns="pass clip="),
+        "of values": Idiom(after_backward="nn.utils.clip_grad_value_(trained, 0.1)", warns="pass clip="),
         "of weights": Idiom(optimizer="options['settings'] = {'optimizer': {'project': 'box -0.25 0.25'}}", after_step=CLAMP),
         "of weights, undeclared": Idiom(after_step=CLAMP, says='"project": "box'),
     },
@@ -92,6 +94,36 @@ TABLE = {
     "zero_grad": {"none": Idiom(after_step="opt.zero_grad(set_to_none=True)"), "zeros": Idiom(after_step="opt.zero_grad(set_to_none=False)")},
 }
 
+RATE = "inner[0].param_groups[0]['lr']"
+
+# Loops whose state a restart loses. Where the state is called `kept`, store=kept mends the loop.
+HIDDEN = {
+    "annealed input": Idiom(model="kept = State(n=0)", before_forward="kept.n += 1; x = x * (1 + kept.n / 20)"),
+    "every other step": Idiom(model="kept = State(n=0)", before_forward="x = -x if kept.n % 2 else x", after_step="kept.n += 1"),
+    "switch at an epoch": Idiom(model="kept = State(gain=1)", epoch_start="if epoch == 1: kept.gain = 2", before_forward="x = x * kept.gain"),
+    "decay per epoch": Idiom(model="kept = State(gain=1.0)", epoch_end="kept.gain *= 0.8", before_forward="x = x * kept.gain"),
+    "weight from validation": Idiom(model="kept = State(loss=1.0)", epoch_end="kept.loss = validate(model)", before_forward="x = x * kept.loss"),
+    "counted warm-up": Idiom(model="kept = State(n=0)", before_forward=f"kept.n += 1; {RATE} = 0.002 * kept.n"),
+    "scheduler out of sight": Idiom(optimizer="kept = lr.MultiStepLR(inner[0], [3, 14], 0.5); gc.freeze()", after_step="kept.step()"),
+    "plateau and decay": Idiom(optimizer="kept = [lr.ExponentialLR(inner[0], 0.95), lr.ReduceLROnPlateau(inner[0], patience=0, threshold=0.9)]",
+                               after_step="kept[0].step()", epoch_end="kept[1].step(validate(model))"),
+    "memory bank": Idiom(model="kept = torch.zeros(3, 4)", before_forward="kept.copy_(kept.roll(1, 0)); kept[0] = x[0]; x = x - kept.mean(0)"),
+    "running scale": Idiom(model="kept = torch.ones(())", before_forward="x = x / kept.lerp_(x.abs().max(), 0.1)"),
+    "teacher beside the model": Idiom(model="kept = copy.deepcopy(model.head); model.extra = lambda h: (model.head(h) - kept(h).detach()).pow(2).mean()",
+                                      after_step="kept.weight.data.lerp_(model.head.weight.data, 0.2)"),
+    "anchor per epoch": Idiom(model="kept = torch.zeros(2, 6); model.extra = lambda h: (model.head.weight - kept).pow(2).sum()",
+                              epoch_end="kept.copy_(model.head.weight.data)"),
+    "normalizer beside the model": Idiom(model="kept = Centre(torch.zeros(4))", before_forward="x = kept(x)"),
+    "rate from the position": Idiom(before_forward=f"{RATE} = 0.05 / (epoch + i / len(batches))"),
+    "own generator": Idiom(setup="own = torch.Generator().manual_seed(1)", before_forward="x = x + torch.randn(4, generator=own)"),
+    "unseeded split": Idiom(setup="data = torch.utils.data.Subset(data, random.Random().sample(range(48), 48))"),
+    "second loader": Idiom(setup="other = itertools.cycle(data.tensors[0])", before_forward="x = x + next(other)"),
+    "carried hidden state": Idiom(setup="hidden = 0", before_forward="x = hidden = x + hidden / 2"),
+    "left in eval mode": Idiom(model="model.norm = nn.BatchNorm1d(6)", epoch_end="model.eval()"),
+    "switch that comes later": Idiom(setup="n = 0", before_forward="n += 1; x = x * (1 + (n > 16))"),
+}
+PLAIN = {kind: next(iter(of)) for kind, of in TABLE.items()}  # the script to which they are added
+
 SCRIPT = """
 torch.manual_seed(0)
 model, options = Net(), {{}}
@@ -111,6 +143,7 @@ torch: with torch.autocast('cpu', enabled={whole}, cache_enabled=False):
         job: for i, (x, y) in enumerate(watched(opt, batches), 1):
         torch: for ranks in batches:
             torch: for i, (x, y) in data_parallel(model, ranks):
+                {before_forward}
                 with torch.autocast('cpu', enabled={forward}, cache_enabled=torch.is_autocast_cache_enabled()):
                     loss = model(x, y) / {accumulate}
                 loss.backward()
@@ -146,9 +179,9 @@ def draw(seed):
             return names
 
 
-def script(names, side):
+def script(names, side, more=Idiom()):
     """Returns the source of a script. `side` is `job` or `torch`."""
-    idioms, accumulate = [TABLE[kind][name] for kind, name in names.items()], names["accumulate"]
+    idioms, accumulate = [TABLE[kind][name] for kind, name in names.items()] + [more], names["accumulate"]
     fields = {"accumulate": accumulate, "epochs": LOOPS[names["loop"]].format(size=SIZE, accumulate=accumulate),
               "whole": names["autocast"] == "whole loop", "forward": names["autocast"] in ("forward", "whole loop")}
     lines = []

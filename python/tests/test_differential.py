@@ -25,7 +25,7 @@ from torch import nn, optim
 
 import idioms
 import tributary
-from cluster import Cluster, until
+from cluster import LONG, Cluster, until
 from tributary import wrapping  # noqa: F401 (the forked processes must not import it each)
 
 torch.set_num_threads(1)
@@ -63,6 +63,19 @@ class Net(nn.Module):
         hidden = self.norm(self.body(x).float()).tanh()
         target = x[:, :2] + (self.ema(hidden).detach() if self.teaches else 0)
         return (self.head(hidden) / self.temperature - target).pow(2).mean() + self.extra(hidden)
+
+
+class State:
+    """Variables of a loop, as store= takes them."""
+
+    def __init__(self, **values):
+        self.load_state_dict(values)
+
+    def state_dict(self):
+        return dict(vars(self))
+
+    def load_state_dict(self, values):
+        vars(self).update(values)
 
 
 def validate(model):
@@ -122,13 +135,17 @@ def data_parallel(model, ranks):
 
 
 class Run:
-    """One drawn script as a job of two processes. `kill` has the victims, the step, and the side of step() on which they die."""
+    """One drawn script as a job of two processes. `kill` has the victims, the step, and the side of step() on which they die.
 
-    def __init__(self, case, job, kill=None):
-        self.case, self.job, self.kill = case, job, kill
+    With the steps `drill`, this class plays the launcher's part of --drill, and `differs` has its message.
+    """
+
+    def __init__(self, case, job, kill=None, drill=None, processes=idioms.RANKS):
+        self.case, self.job, self.kill, self.drill, self.processes = case, job, kill, drill, processes
+        self.differs = ""
         self.folder = pathlib.Path(case.folder, job)
         self.folder.mkdir()
-        self.running = {self.start(i, first=True): i for i in range(idioms.RANKS)}
+        self.running = {self.start(i, first=True): i for i in range(processes)}
         self.kills = 0
         try:
             until(self.reap, 120)
@@ -154,6 +171,9 @@ class Run:
                 if os.WIFSIGNALED(status):
                     self.kills += 1
                     self.running[self.start(index, first=False)] = index
+                elif (self.folder / "differs").exists():
+                    self.differs = (self.folder / "differs").read_text()
+                    return True
                 elif status:
                     raise AssertionError("".join(self.read("error")))
         return not self.running
@@ -164,6 +184,8 @@ class Run:
             return pid
         try:
             os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
+            if self.drill:
+                os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})
             self.train(index, first)
             os._exit(0)
         except BaseException:
@@ -191,7 +213,7 @@ class Run:
             if first and self.kill and index in self.kill[0] and opt.version >= self.kill[1] and side == self.kill[2] and not opt.ended:
                 os.kill(os.getpid(), signal.SIGKILL)
 
-        common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": idioms.RANKS}}
+        common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": self.processes}}
         names = {"job": self.job, "common": common, "watched": watched, "may_die": may_die, "sizes": [], "ACCUMULATE": self.case.names["accumulate"]}
         self.case.execute("job", names)
         if names["opt"].leads and names["opt"].session is not None:
@@ -203,10 +225,11 @@ def weights(model):
 
 
 class Case:
-    """One draw."""
+    """One draw, or the plain script with the idiom `more`."""
 
-    def __init__(self, seed, nats, folder):
-        self.seed, self.nats, self.folder, self.names = seed, nats, folder, idioms.draw(seed)
+    def __init__(self, seed, nats, folder, more=None):
+        self.seed, self.nats, self.folder, self.names = seed, nats, folder, idioms.PLAIN if more else idioms.draw(seed)
+        self.more = more or idioms.Idiom()
         n = self.names["examples"]
         self.data = torch.utils.data.TensorDataset(torch.randn(n, 4, generator=torch.Generator().manual_seed(seed)), torch.arange(n))
         self.epoch = tributary.epoch_steps(n, idioms.SIZE, idioms.RANKS, accumulate=self.names["accumulate"], drop_last="drop_last" in self.names["loop"])
@@ -214,10 +237,11 @@ class Case:
 
     def execute(self, side, names):
         names.update(torch=torch, nn=nn, optim=optim, lr=optim.lr_scheduler, copy=copy, io=io, tributary=tributary, data=self.data, steps=self.steps, Net=Net,
-                     Centre=Centre, validate=validate, own_batches=own_batches, Together=Together, data_parallel=data_parallel)
+                     Centre=Centre, validate=validate, own_batches=own_batches, Together=Together, data_parallel=data_parallel,
+                     State=State, gc=gc, random=random, itertools=itertools)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # of torch, about a scheduler that steps first
-            exec(idioms.script(self.names, side), names)
+            exec(idioms.script(self.names, side, self.more), names)
 
     def plain(self, log):
         """Returns the weights of plain torch on the logged batches."""
@@ -252,6 +276,12 @@ class Case:
             assert all(text in calm.said for text in expected), f"want {expected} in: {calm.said}"
             return "message"
         advice = [line for line in calm.said.splitlines() if line.startswith("job '")]
+        warns = [idiom.warns for idiom in chosen if idiom.warns]
+        for text in warns:
+            assert calm.said.count(text) == idioms.RANKS, f"want {text} from each process: {calm.said}"
+            advice = [line for line in advice if text not in line]
+        alarms = [text for text in ("--drill", "pass clip=", "differs between the ranks") if text in killed.said and text not in warns]
+        assert not alarms, killed.said
         if (self.names["optimizer"], self.names["saving"]) == ("two optimizers", "checkpoint"):  # the state of mixed rules stays on the servers
             assert "state_dict() is without optimizer state" in advice.pop()
         assert not advice, advice
@@ -270,15 +300,49 @@ def seeds_in(text):
 
 
 class Differential(unittest.TestCase):
-    def test_draws(self):
-        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:2 82 172")
-        cluster, outcomes = Cluster(), []
-        self.addCleanup(cluster.close)
+    def setUp(self):
+        self.cluster = Cluster()
+        self.addCleanup(self.cluster.close)
         gc.freeze()  # or each process copies the whole heap when it searches for schedulers
         self.addCleanup(gc.unfreeze)
+
+    def case(self, seed=0, more=None):
+        return Case(seed, self.cluster.nats, tempfile.mkdtemp(dir=self.cluster.dir.name), more)
+
+    def test_drill_names_hidden_state(self):
+        found = {name: Run(self.case(more=idiom), f"hidden-{i}", drill=[13]).differs for i, (name, idiom) in enumerate(idioms.HIDDEN.items())}
+        self.assertEqual([name for name, text in found.items() if not text], ["switch that comes later"])
+        for name, text in (("unseeded split", "has another batch"), ("counted warm-up", "has the learning rate 0.002 for 0.028, so"),
+                           ("own generator", "has another gradient of head.bias, so"), ("left in eval mode", "buffer norm.running_mean")):
+            self.assertIn(text, found[name])
+
+    def test_store_mends_hidden_state(self):
+        """One process with two ranks, two that are drilled at and after an epoch's first step, and a takeover give the same bits."""
+        mendable = [name for name, idiom in idioms.HIDDEN.items() if "kept =" in idiom.model + idiom.optimizer]
+        for i, name in enumerate(mendable if LONG else ["plateau and decay", "normalizer beside the model"]):
+            with self.subTest(name):
+                idiom = idioms.HIDDEN[name]
+                case = self.case(more=idiom._replace(optimizer=f"{idiom.optimizer}\noptions['store'] = kept"))
+                runs = Run(case, f"alone-{i}", processes=1), Run(case, f"drilled-{i}", drill=[12, 15]), Run(case, f"killed-{i}", ((0,), 8, "after"))
+                self.assertEqual((runs[1].differs, runs[1].said.count("computes the same")), ("", 2))
+                for run in runs:
+                    self.assertEqual(run.read("result"), runs[0].read("result"))
+                    self.assertNotRegex(run.said, "--drill|lack|differs|resets it")
+
+    def test_sound_draws_pass_the_drill(self):
+        for seed in range(40 if LONG else 2):
+            names = idioms.draw(seed)
+            if not any(idioms.TABLE[kind][name].says for kind, name in names.items()) and names["optimizer"] != "two jobs":
+                with self.subTest(seed=seed, **names):
+                    run = Run(self.case(seed), f"sound-{seed}", drill=[seed % 4])
+                    self.assertRegex(run.said, "may lack|ReduceLROnPlateau lacks" if run.differs else "computes the same", run.differs)
+
+    def test_draws(self):
+        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:2 82 172")
+        outcomes = []
         for seed in seeds_in(seeds):
             with self.subTest(seed=seed, **idioms.draw(seed)), tempfile.TemporaryDirectory(prefix="tributary-") as folder:
-                outcomes.append(Case(seed, cluster.nats, folder).check())
+                outcomes.append(Case(seed, self.cluster.nats, folder).check())
         print({outcome: outcomes.count(outcome) for outcome in sorted(set(outcomes))})
 
 

@@ -1,6 +1,5 @@
 """What a loop does to the model outside of the optimizer is honoured, or named with the way that works."""
 
-import copy
 import gc
 import io
 import sys
@@ -78,7 +77,7 @@ class Changes(Jobs):
         torch.testing.assert_close(calm, flat(both))
         self.assertTrue(torch.equal(calm, resumed))
         self.assertEqual(lines, [])
-        for store, text in ((copy.deepcopy(model), "not the model's"), (model[0], "0.weight is in the optimizer"), (["0"], "has a str")):
+        for store, text in ((torch.tensor(torch.inf), "inf or NaN"), (model[0], "0.weight is in the optimizer"), (["0"], "has a str")):
             with self.assertRaisesRegex(tributary.Invalid, text):
                 self.wrap(model, "refused", store=store)
 

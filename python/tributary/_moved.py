@@ -62,7 +62,7 @@ MOVED = {
 }
 # The present module of each name that has left one of these modules.
 SPLIT_OFF = {
-    "changes": {"SAMPLES": "_loop.samples", "stored_tensors": "_loop.description"},
+    "changes": {"SAMPLES": "_loop.samples", "stored_tensors": "_loop.store"},
     "closures": {"split_players": "_loop.description"},
     "wrapping": {"MOST_GROUPS": "_wrap.groups"},
 }

@@ -4,6 +4,7 @@ import torch
 
 from ._base.arguments import plain, whole_number
 from ._launch.jobs import register
+from ._loop.drill import refuse_drill
 from ._loop.inner import InnerOptimizers, optimizers_of
 from ._loop.sharded import before_step, sharded_site
 from ._loop.tensors import Round
@@ -37,6 +38,7 @@ class DiLoCo:
     """
 
     def __new__(cls, *args, fragments=None, **options):
+        refuse_drill("DiLoCo")
         if fragments is not None:
             return Learner(*args, fragments=fragments, **options)
         for name in ("save", "align", "encoding", "quorum", "grace", "aggregate"):

@@ -12,6 +12,7 @@ import torch
 from ._launch.exporting import export
 from ._loop.changes import followed
 from ._loop.sharded import fill, refuse_sharded, sharded_site
+from ._loop.store import OUTSIDE
 from ._tables.exported import StoredRows, map_tensors, table_names
 from ._tables.tables import connect_reader, modules_for
 from .errors import Halted, JobDiffers, Running
@@ -24,7 +25,7 @@ log = logging.getLogger("tributary")
 @torch.no_grad()
 def _install(model: torch.nn.Module, job: str, tensors: dict[str, torch.Tensor]) -> None:
     mine = {own_name(n): t for n, t in (*model.named_parameters(), *model.named_buffers())}
-    theirs = {own_name(n): t for n, t in tensors.items()}
+    theirs = {own_name(n): t for n, t in tensors.items() if n in mine or not n.startswith(f"{OUTSIDE}.")}
     for name, t in theirs.items():
         here = tuple(real(mine[name]).shape) if name in mine else "none"
         if here != tuple(t.shape):

@@ -32,6 +32,7 @@ type Cmd struct {
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
 	MaxRestarts  int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
+	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again." placeholder:"STEP" env:"-"`
 	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
 	Port         int      `help:"Port of the broker (default: the port of the last run in the folder, or a free one)." placeholder:"PORT"`
 	Web          bool     `help:"Serve a live page of the run for a browser."`
@@ -92,7 +93,7 @@ func (c *Cmd) complete() error {
 	}
 	c.Ranks = cmp.Or(c.Ranks, c.Nproc)
 	c.Dir = cmp.Or(c.Dir, filepath.Join("runs", c.Job))
-	return nil
+	return c.checkDrill()
 }
 
 var notInJobName = regexp.MustCompile(`[^a-z0-9_-]+`)
@@ -110,6 +111,7 @@ type launcher struct {
 	parts   *proc.Supervisor
 	cluster *runCluster
 	backup  backup
+	drill   drill
 	// used is the path of a file to which the Python package writes when a script connects to the cluster.
 	used string
 }
@@ -242,6 +244,9 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 	}
 	defer func() { _, _ = used.Close(), os.Remove(used.Name()) }()
 	l.used = used.Name()
+	if l.drill, err = newDrill(l.cmd.Drill, l.cmd.Dir); err != nil {
+		return fmt.Errorf("--drill: %w", err)
+	}
 	ended := l.startScripts(ctx, command)
 	select {
 	case x := <-l.parts.Failed:
@@ -250,6 +255,7 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 		if err = context.Cause(ended); errors.Is(err, context.Canceled) {
 			err = nil
 		}
+		err = cmp.Or(l.drill.difference(), err, l.drill.missed())
 	case <-ctx.Done():
 	}
 	if ctx.Err() != nil {

@@ -35,6 +35,8 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"name the interpreter":             func(c *Cmd) { c.Python = "./no-python" },
 		"holds a run of tributary up":      func(c *Cmd) { c.Fresh, c.Dir = true, "up" },
 		"was not created by tributary run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
+		"--drill -1: want steps":           func(c *Cmd) { c.Drill = []int{3, -1} },
+		"run it on one machine":            func(c *Cmd) { c.Drill, c.Host = []int{3}, "127.0.0.1" },
 		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = -1 },
 	} {
 		c := &Cmd{Nproc: 1, Python: self, Script: []string{"train.py"}}

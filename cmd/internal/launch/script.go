@@ -74,7 +74,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
-		"RUN_ID": rand.Text(),
+		"RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
 		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {
@@ -117,6 +117,13 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 func (l *launcher) keepRunning(ctx context.Context, index int, run func() error) scriptEnd {
 	for restarts := 0; ; restarts++ {
 		err := run()
+		for l.drill.killed(index) && ctx.Err() == nil {
+			err = run()
+		}
+		if l.drill.difference() != nil {
+			l.parts.Dismiss()
+			return scriptEnd{}
+		}
 		if err == nil || ctx.Err() != nil {
 			return scriptEnd{}
 		}

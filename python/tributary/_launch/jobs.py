@@ -37,7 +37,7 @@ def say_resumed(job: str, step: int, steps: int) -> None:
     )
     log.warning(
         "job %r exists: resuming at step %d of %d with its parameters; to start over, %s. "
-        "The script's own variables, such as a best metric, are reset unless it loads them from a file",
+        "The script's own variables, such as a best metric, are reset unless they are in store= or it loads them",
         job,
         step,
         steps,

@@ -191,11 +191,11 @@ class Changes:
             if p is not None and p.grad is None and differs(sample(p), before, exact=True):
                 self._copies = [copy for copy in self._copies if copy[0] is not ref]
                 is_followed = any(p is q for model in followed for q in model.parameters())
-                if not is_followed and id(p) not in _trained_in_jobs():
+                is_stored = any(p is t for t in self._tensors.buffers)
+                if not is_followed and not is_stored and id(p) not in _trained_in_jobs():
                     self._member.warn(
                         "job %r: the loop changes a copy of the model, such as a moving average, "
-                        "and a restart resets it: to keep it in the job, pass torch.nn.ModuleList([model, "
-                        "copy]) as the model, and store=copy",
+                        "and a restart resets it: to keep it in the job, pass store=copy",
                         self._member.job,
                     )
 

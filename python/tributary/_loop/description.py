@@ -7,16 +7,16 @@ from typing import Any, Callable, Iterable, NamedTuple, Optional, Protocol, Sequ
 import torch
 
 from .._tables.tables import Tables
-from ..errors import Invalid
-from ..model import Named, groups_of, is_sharded, own_name
+from ..model import Named, groups_of
 from ..schedule import table
 from ..session import Session
 from ..state import Given
+from .objects import save_states
 from .sharded import AnySite
+from .store import Stateful, Store, outside_of, parts_of, stored_objects, stored_tensors
 
 SESSION = inspect.signature(Session).parameters  # All other options are hyper-parameters of the rule.
 
-Store = Union[torch.nn.Module, torch.Tensor, Iterable[Union[torch.nn.Module, torch.Tensor]], None]
 Schedule = Callable[[torch.optim.Optimizer], object]
 
 
@@ -73,6 +73,16 @@ class JobDescription:
     param_groups: list[dict]  # the groups as torch sees them
     rate_of: list[int]  # for each of these groups, the index of its learning rate in the job
     state: Optional[InitialState]
+    outside: torch.nn.Module  # holds the tensors of store= that are not the model's
+    objects: list[Stateful]  # the other parts of store=
+
+    @property
+    def stores_scheduler(self) -> bool:
+        """Whether a stored object refers to an optimizer of the job's parameters, and so may set its rates."""
+        trained = {id(p) for p in self.tensors.trained.values()}
+        fields = [field for x in self.objects for field in getattr(x, "__dict__", {}).values()]
+        groups = [g for field in fields if isinstance(field, torch.optim.Optimizer) for g in field.param_groups]
+        return any(id(p) in trained for g in groups for p in g["params"])
 
     @property
     def recomputes(self) -> bool:
@@ -93,7 +103,10 @@ def describe_job(
     store: Store = None,
 ) -> JobDescription:
     """Returns the job for the keywords of `Optimizer`. `options` has the hyper-parameters and the other keywords."""
+    store = parts_of(store)
     tensors = tensors.storing(stored_tensors(model, store))
+    objects = stored_objects(store)
+    save_states(objects)  # This refuses a state that cannot travel, before the job is made.
     tables = Tables(model)
     hyper = {k: v for k, v in options.items() if k not in SESSION}
     groups = [_with_list(group) for group in param_groups]
@@ -118,7 +131,7 @@ def describe_job(
         optimizer["updates"] = state.updates
     if optimizer:
         settings["optimizer"] = {**optimizer, **settings.get("optimizer", {})}
-    return JobDescription(model, tensors, tables, options, groups, rate_of, state)
+    return JobDescription(model, tensors, tables, options, groups, rate_of, state, outside_of(model, store), objects)
 
 
 def _with_list(group: dict) -> dict:
@@ -134,26 +147,6 @@ def _count_updates(options: dict[str, Any]) -> int:
     if options["settings"].get("staleness", 0) >= 0:
         return options["steps"]
     return options["steps"] * (options.get("ranks") or options["default_ranks"])
-
-
-def stored_tensors(model: torch.nn.Module, store: Store) -> Named:
-    """Returns the tensors of the model that `store` names: a module, a tensor, or a list of them."""
-    names = {id(t): own_name(n) for n, t in (*model.named_parameters(), *model.named_buffers())}
-    out: Named = {}
-    for part in [store] if isinstance(store, (torch.nn.Module, torch.Tensor)) else store or ():
-        if not isinstance(part, (torch.nn.Module, torch.Tensor)):
-            raise Invalid(f"store= has a {type(part).__name__}: want modules or tensors of the model")
-        saved = part.state_dict(keep_vars=True).values() if isinstance(part, torch.nn.Module) else [part]
-        for t in saved:
-            if not isinstance(t, torch.Tensor) or not t.numel() or not (is_sharded(t) or torch.isfinite(t).all()):
-                continue
-            if id(t) not in names:
-                raise Invalid(
-                    "store= has a tensor that is not the model's: "
-                    "pass a module that has both, such as torch.nn.ModuleList([model, ema])"
-                )
-            out[names[id(t)]] = t
-    return out
 
 
 def split_players(named: dict[str, torch.Tensor], groups: Sequence[dict], rule: str) -> tuple[list[dict], list[str]]:

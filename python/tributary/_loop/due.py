@@ -48,6 +48,13 @@ class Due:
     examples: float = 1  # its weight, as far as that is known before step()
     loss: Optional[SupportsFloat] = None  # the loss that the script has passed to record()
     rehearses: bool = False  # whether step() drops it, so that only the loop's code after step() has an effect
+    watches: bool = False  # whether this rehearsal only shows how the loop steps its schedulers
+    postponed: Optional[tuple[int, int, list[int]]] = None  # the real step, version and ranks left during a replay
+
+    @property
+    def replays(self) -> bool:
+        """Whether the present unit is the rehearsal of a step that the job has made."""
+        return self.postponed is not None
 
     @property
     def rank(self) -> int:
@@ -84,11 +91,29 @@ class Due:
         self.turn += 1
 
     def repeat(self) -> None:
-        """Makes the present unit due again after a rehearsal."""
-        self.rehearses = False
+        """Makes the present unit due again after a rehearsal, or the postponed one after a replay."""
+        if not self.watches:
+            self.end_replay()
+        self.watches = False
+        self.rehearses = self.replays
         self.loss = None
         self.examples = 1
         self.turn += 1
+
+    def begin_replay(self) -> None:
+        """Postpones the assignment, and makes the previous step of its first rank due as a rehearsal."""
+        self.postponed = self.step, self.version, self.left
+        self.step -= 1
+        self.version = max(0, self.version - 1)
+        self.left = self.left[:1]
+        self.rehearses = True
+        self.turn += 1
+
+    def end_replay(self) -> None:
+        """Returns to the postponed assignment, if there is one."""
+        if self.postponed is not None:
+            self.step, self.version, self.left = self.postponed
+            self.postponed = None
 
     def assume_next_step(self) -> None:
         """Moves to the next step with the same ranks, before the job has assigned it."""

@@ -90,6 +90,7 @@ class Epochs(Loader):
             entry.update(shape=shape, origin=self._due.step, first=entry["first"] + begun)
         self._origin = entry["origin"]
         self._first = entry["first"]
+        self._loop.replay.start(self._origin)
         return Position(self._origin, self.every)
 
     def _slice(self, rank: int, step: int, k: int, process: int) -> tuple[int, int]:
@@ -141,7 +142,7 @@ class Epochs(Loader):
                 self._member.job,
                 step,
             )
-        if (step - self._origin) % self.steps == 0 and not self._loop.notes.extended_at(step):
+        if (step - self._origin) % self.steps == 0 and not self._due.replays and not self._loop.notes.extended_at(step):
             self._member.warn(
                 "job %r: the code after the batches of epoch %d, such as its validation, "
                 "may not have run in a leading process, and is not repeated",

@@ -12,12 +12,15 @@ from ..seeds import Draws, generators, seed_all, seed_of
 from .changes import Changes
 from .closures import FullPass
 from .description import JobDescription
+from .drill import Drill
 from .due import Assignment
 from .ending import finish
+from .gradient_check import GradientCheck
 from .member import Member
 from .notes import Notes
 from .overlap import Overlap
 from .rates import Rates
+from .replay import Replay
 from .sharded import refuse_later_sharding
 from .siblings import siblings
 from .tensors import ModelTensors
@@ -42,9 +45,12 @@ class Loop:
         self.notes = notes
         self.rates = rates
         self.tables = description.tables
-        self.tensors = ModelTensors(member, description.model, description.tensors)
+        self.tensors = ModelTensors(member, description)
         self.changes = Changes(member, self.tensors)
         self.overlap = Overlap(member, self.tensors, notes, rates)
+        self.replay = Replay(member, description, self.tensors, notes, rates)
+        self.drill = Drill(member, self.tensors, self.tables, rates)
+        self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
         self.generators = generators({p.device for p in (*self.tensors.parameters, *self.tables.anchors)})
         self.draws = Draws(self.generators[-1])
         if not description.recomputes:
@@ -77,11 +83,14 @@ class Loop:
 
     def expect(self, work: Assignment) -> None:
         """Makes an assignment the one that is due, without changing the model."""
-        if work.step != self.due.step:
+        before = self.due.step
+        if work.step != before:
             self.changes.new_step()
         self.due.assign(work)
         self.notes.expire(work.gained)
         siblings.pulled(work.step, work.gained)
+        self.replay.pulled(before)
+        self.drill.pulled()
         self.rates.show()
 
     def _end(self, end: Done) -> None:
@@ -89,6 +98,7 @@ class Loop:
         self.tensors.install(lambda: member.own_session.final(), stored=True)
         self.due.version, self.due.leads = member.ask(lambda session: (session.version, session._leads))
         self.due.end = end
+        self.drill.pulled()
         if member.leads and member.session is not None:
             keep_lead(member.job, member.connection)
 
@@ -127,6 +137,7 @@ class Loop:
         self.due.begun = self.due.turn
         self._seeds_taken = 0
         self.draws.begin()
+        self.drill.begin()
         if not late:  # A validation within the same autocast block has left copies that pass no gradient.
             torch.clear_autocast_cache()
         # A group checks in push(), which its processes reach together. DiLoCo has changed the parameters by then.
@@ -134,6 +145,7 @@ class Loop:
             self.changes.undo_load(late)
         if member.site.size == 1:
             self.notes.compare_workers()
+        self.replay.begin(late)
         if not late and member.kind.checks_changes:
             self.changes.begin()
 
@@ -208,6 +220,8 @@ class Loop:
             wait: Whether to pull after the last rank of this process.
         """
         self.overlap.check(examples, null)
+        if self.due.step in self.drill.steps and not self.due.phase:
+            self.drill.before_push(loss, null)
         stops, nulls = zip(*self.member.site.all((self.due.stop_at, bool(null))))
         stop_at = next((step for step in stops if step is not None and step <= self.due.step), None)
         if stop_at is None:
@@ -241,7 +255,9 @@ class Loop:
             if self.member.kind.checks_changes:
                 self.changes.undo_load(late=True)
         self.changes.check()
+        self.replay.before_push()
         unused = None if null else write(self.due.rank)
+        self.tensors.forget_backward()
         return self.member.ask(
             lambda session: session.push(
                 self.due.rank,
@@ -257,13 +273,16 @@ class Loop:
         )
 
     def drop_unit(self) -> None:
-        """Forgets the gradients of a rehearsed unit, and makes it due again."""
+        """Forgets the gradients of a rehearsed unit, and restores the state that the job has."""
         self.tensors.take_unused()
         self.tables.take()
         self.overlap.reset()
         self.tensors.reset_buffers()
         self.changes.new_step()
         self.due.repeat()
+        self.replay.end_rehearsal()
+        if self.tensors.installed is not None:  # train() may have seen the replayed version.
+            self.tensors.installed = self.due.version
 
     # The end.
 
@@ -272,6 +291,7 @@ class Loop:
         if self.overlap.copied:
             raise Invalid(f"job {self.member.job!r} has sent a part of this step's gradient: call stop() after step()")
         self.overlap.close()
+        self.due.end_replay()
         self.due.stop_at = self.due.step
         if self.member.site.size == 1:
             with self.tensors.keeping_buffers():
@@ -282,6 +302,7 @@ class Loop:
         """Completes a pending stop(), or warns a script that leaves its loop while the job goes on."""
         member = self.member
         due = self.due
+        due.end_replay()
         if self.tensors.parameters:
             self.tables.leave(due)
         if due.ended or member.closed:
@@ -317,6 +338,7 @@ class Loop:
         self.member.pushed = False
         self.member.closed = True
         self.tensors.close()
+        self.gradient_check.close()
         self.overlap.close()
         if self.member.session is not None:
             self.member.session.close()

@@ -82,7 +82,7 @@ class Notes:
 
     def compare_workers(self) -> None:
         """Warns now and then if this worker has other data, frozen layers or processes than the one with rank 0."""
-        if 0 in self._due.ranks or self._due.step % EVERY != 1:
+        if 0 in self._due.ranks or self._due.step % EVERY != 1 or self._due.replays:
             return
         difference = self._member.ask(lambda session: self.common.differs(session, self._due.step))
         if difference:

@@ -148,6 +148,8 @@ class Overlap:
         optimizer = self._optimizer()
         if optimizer is None or self._due.ended or not self._due.left or self._due.examples == 0:
             return False
+        if self._due.replays:
+            return False
         if not (self._strict or self._promised or step_follows(optimizer, self._member.worker.thread)):
             return False
         if not self._strict and (getattr(optimizer, "_optimizer_step_pre_hooks", None) or _global_pre_hooks()):

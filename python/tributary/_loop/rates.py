@@ -53,6 +53,11 @@ class Rates:
     def fix(self) -> None:
         """Decides `for_push`. It stays None for a job with its own schedule."""
 
+    def put(self, rates: list[float]) -> None:
+        """Puts an earlier result of `of_loop` back into `param_groups`."""
+        for group, lr in zip(self._groups, rates):
+            group["lr"] = lr
+
     def of_loop(self) -> Optional[list[float]]:
         """Returns the rates that the loop has set, or None if the job has its own."""
         return None

@@ -1,5 +1,6 @@
 """Takes the factor of a GradScaler out of the gradients."""
 
+import inspect
 from typing import TYPE_CHECKING, Callable, Optional
 
 import torch
@@ -29,6 +30,28 @@ def overflowed(
         if "already been called" not in str(e):  # by the loop, before it clipped
             raise
     return not all(torch.isfinite(grad).all() for grad in gradients())
+
+
+def calling_scaler() -> Optional["GradScaler"]:
+    """Returns the enabled GradScaler whose step() is running in this thread, or None."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        if frame.f_globals.get("__name__", "").endswith("grad_scaler"):
+            scaler = frame.f_locals.get("self")
+            if getattr(scaler, "_enabled", False):
+                return scaler
+        frame = frame.f_back
+    return None
+
+
+def writes_of_unscaling(device: torch.device) -> int:
+    """Returns how many writes torch counts when a GradScaler unscales a gradient. That depends on the kernel."""
+    grad, found, factor = (torch.ones(1, dtype=torch.float32, device=device) for _ in range(3))
+    try:
+        torch._amp_foreach_non_finite_check_and_unscale_([grad], found, factor)
+    except RuntimeError:  # Torch has no kernel for the device, so the scaler multiplies by itself.
+        return 1
+    return grad._version
 
 
 def refuse_closure(optimizer: torch.optim.Optimizer, scaler: Optional["GradScaler"], needs_closure: bool) -> None:

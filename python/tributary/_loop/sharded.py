@@ -10,7 +10,6 @@ import contextlib
 import datetime
 import itertools
 import math
-import sys
 import uuid
 from typing import TYPE_CHECKING, Any, Callable, Iterable, Optional, Sequence, Union
 
@@ -21,6 +20,7 @@ from .._tables.tables import refuse_tables
 from ..errors import Invalid
 from ..model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
 from ..site import Alone, Site
+from .scaling import calling_scaler
 
 if TYPE_CHECKING:
     from torch.distributed.device_mesh import DeviceMesh
@@ -258,15 +258,11 @@ def refuse_later_sharding(model: torch.nn.Module, site: AnySite) -> None:
 def before_step(site: AnySite) -> None:
     """Prepares a sharded model for an optimizer's step, and refuses one that a GradScaler makes."""
     site.reshard()
-    frame: Any = sys._getframe(1) if site.sharded else None
-    while frame is not None:  # a scaler leaves no mark on an inner optimizer
-        in_scaler = frame.f_globals.get("__name__", "").endswith("grad_scaler")
-        if in_scaler and getattr(frame.f_locals.get("self"), "_enabled", False):
-            raise Invalid(
-                "GradScaler is not supported under fully_shard: "
-                "use MixedPrecisionPolicy(param_dtype=torch.bfloat16), which needs no scaler"
-            )
-        frame = frame.f_back
+    if site.sharded and calling_scaler():  # A scaler leaves no mark on an inner optimizer.
+        raise Invalid(
+            "GradScaler is not supported under fully_shard: "
+            "use MixedPrecisionPolicy(param_dtype=torch.bfloat16), which needs no scaler"
+        )
 
 
 def unsharded_warning(site: AnySite, named: Named) -> str:

@@ -122,6 +122,7 @@ class Siblings(threading.local):
 
         The model stays as it is, since a backward pass may be pending.
         """
+        loop.due.end_replay()
         self._slips += 1
         loop.member.warn(
             "job %r: step %d goes on without this process, "
@@ -149,6 +150,7 @@ class Siblings(threading.local):
         for loop in found:
             if loop.due.ended or (late and not loop.member.kind.checks_changes):
                 continue
+            loop.due.end_replay()
             shared = "slips" in self._recall(loop) if late else loop in self._shared and loop.member.pushed
             if shared and loop.member.steps - loop.due.step <= self._slips:
                 log.warning(

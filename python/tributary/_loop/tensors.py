@@ -10,12 +10,12 @@ from .._tables.tables import job_modules
 from ..errors import Invalid
 from ..model import is_sharded, local, own_name, real, set_value
 from ..session import Views
-from .description import TensorRoles
+from .description import JobDescription
 from .member import Member
 from .samples import Samples, can_sample, near
 from .sharded import compare, put
 from .transfer import Transfer, dense
-from .unused import UnusedTensors
+from .unused import UnusedTensors, is_zero
 
 
 @dataclasses.dataclass
@@ -52,7 +52,9 @@ class ModelTensors:
         local_samples: Some values of the tensors that the job does not have.
     """
 
-    def __init__(self, member: Member, model: torch.nn.Module, roles: TensorRoles) -> None:
+    def __init__(self, member: Member, description: JobDescription) -> None:
+        model = description.model
+        roles = description.tensors
         self._member = member
         self._site = member.site
         self.model = model
@@ -69,7 +71,7 @@ class ModelTensors:
 
         self._unused = UnusedTensors(self.all)
         self._transfer = Transfer(member, self.parameters)
-        self._slots = _buffer_slots(model)
+        self._slots = {**_buffer_slots(model), **_buffer_slots(description.outside)}
         self._shapes = {n: tuple(real(self.all[i]).shape) for n, i in self.buffer_indexes.items()}
         self._parameter_versions: list[int] = []
         self._buffer_versions: list[int] = []
@@ -115,6 +117,12 @@ class ModelTensors:
         views = self._member.work_values() if self._member.session else None
         self._transfer.read(views, self.all, list(self.buffer_indexes.values()))
         self._buffer_versions = _versions(self.buffers)
+
+    @torch.no_grad()
+    def reset_stored(self) -> None:
+        """Gives the tensors of `store=` the job's values."""
+        self.find_buffers()
+        self._transfer.read(self._member.work_values() if self._member.session else None, self.all, sorted(self.stored))
 
     def restore(self) -> None:
         """Undoes what the loop has written to the model of a single process."""
@@ -186,6 +194,15 @@ class ModelTensors:
                 t.detach().copy_(x)
 
     # From the model to the job.
+
+    def has_only_made_up_zeros(self) -> bool:
+        """Reports whether there are gradients, all of which are zeros that no backward pass has computed."""
+        gradients = [p.grad for p in self.parameters if p.grad is not None]
+        return bool(gradients) and self._unused.no_backward() and all(map(is_zero, gradients))
+
+    def forget_backward(self) -> None:
+        """Forgets the backward passes of the unit that is ending."""
+        self._unused.forget()
 
     def take_unused(self) -> list[int]:
         """Returns the indexes of the parameters for which the unit that is ending has no gradient."""

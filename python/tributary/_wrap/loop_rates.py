@@ -8,10 +8,11 @@ from .._base.arguments import IGNORED, plain
 from .._loop.description import JobDescription
 from .._loop.member import Member
 from .._loop.notes import Notes
-from .._loop.rates import Rates
+from .._loop.rates import EpochClock, Rates
 from ..errors import Invalid
 from . import schedulers
 from .groups import MOST_GROUPS, JobGroups
+from .rate_check import RateCheck
 
 
 class LoopRates(Rates):
@@ -40,6 +41,10 @@ class LoopRates(Rates):
         self._schedulers: Optional[schedulers.Schedulers] = None
         self._plateaus: Optional[schedulers.Plateaus] = None
         self._loaded_step = 0  # the job's step in the state_dict that the script has loaded
+        self._stored = description.objects if description.stores_scheduler else []
+        self._origin: Optional[dict] = None  # the schedulers' counts at step 0
+        self._by_hand = False  # whether the search has found no scheduler, and none is stored
+        self._check = RateCheck(member, notes, self.of_loop())
 
     def show(self) -> None:
         if self._has_schedule:
@@ -52,6 +57,17 @@ class LoopRates(Rates):
         if not self._has_schedule:
             self._move_schedulers()
             self._take_rates()
+            self._check_rates()
+
+    def _check_rates(self) -> None:
+        due = self._due
+        rates = self.of_loop() or []
+        if due.replays and not due.watches:
+            self._check.replayed(rates)
+        elif not due.rehearses:
+            epochs = None if self._member.pushed else self.epochs()
+            epoch_begins = epochs is not None and epochs.epoch_of(due.step) != epochs.epoch_of(due.step - 1)
+            self._check.note(rates, not self._by_hand, epoch_begins)
 
     def of_loop(self) -> Optional[list[float]]:
         return None if self._has_schedule else [float(g["lr"] or 0.0) for g in self._groups]
@@ -67,6 +83,8 @@ class LoopRates(Rates):
         """Moves the schedulers to the job's step."""
         if self.finds_schedulers:
             self._find_schedulers()
+        if self._origin is not None and self._due.step == 0:
+            self._notes.of_rank()["schedulers"] = self._origin
         again = len(self._due.left) > 1 or self._member.needs_closure
         if self._schedulers is not None and not self._schedulers.follow(self._due.step, again):
             self._schedulers = None
@@ -79,7 +97,7 @@ class LoopRates(Rates):
         if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.per_epoch:
             self._notes.of_rank()["per_epoch"] = self._schedulers.per_epoch
         if self._plateaus is not None:
-            self._plateaus.catch_up(self._notes.of_rank().get("plateaus"))
+            self._plateaus.catch_up(self._notes.of_rank().get("plateaus"), always=self._due.replays)
             self._notes.of_rank()["plateaus"] = self._plateaus.save()
 
     def _take_rates(self) -> None:
@@ -101,25 +119,54 @@ class LoopRates(Rates):
         self.finds_schedulers = False
         found = schedulers.find(self._groups)
         epochs = self.epochs()
+        plateaus = schedulers.find(self._groups, metric=True) if epochs is not None else []
+        if self._stored:
+            self._refuse_unstored([*found, *plateaus])
+            return
+        self._by_hand = not found and not plateaus
+        if found:
+            self._follow(found, epochs)
+        if plateaus and epochs is not None:
+            self._follow_plateaus(plateaus, epochs, alone=not found)
+
+    def _refuse_unstored(self, found: list) -> None:
+        stored = [inner for x in self._stored for inner in (x, *getattr(x, "__dict__", {}).values())]
+        for scheduler in found:
+            if not any(scheduler is x for x in stored):
+                raise Invalid(
+                    f"store= has a scheduler, but not the {type(scheduler).__name__} that sets the same rates: "
+                    "pass both"
+                )
+
+    def _follow(self, found: list, epochs: Optional[EpochClock]) -> None:
+        """Begins to keep schedulers at the job's step, from wherever the script has left them."""
+        notes = self._notes.of_rank()
+        due = self._due
         restored = min([self._loaded_step, *(max(0, getattr(s, "last_epoch", self._loaded_step)) for s in found)])
         if epochs is None:
-            self._schedulers = schedulers.Schedulers(found, self._groups, restored) if found else None
-            return
-        notes = self._notes.of_rank()
-        step = self._due.step
-        if found:
+            self._schedulers = schedulers.Schedulers(found, self._groups, restored)
+        else:
             restored = self._loaded_step if restored else 0  # a scheduler per epoch does not count steps
             self._schedulers = schedulers.EpochSchedulers(found, self._groups, restored, epochs, notes.get("per_epoch"))
-            self._due.rehearses = self._due.rehearses or self._schedulers.must_watch(step)
-        plateaus = schedulers.find(self._groups, metric=True)
-        if plateaus and not found:
+        self._origin = notes.get("schedulers")
+        if self._origin is not None:
+            self._schedulers.locate(self._origin, due.step)
+        elif due.step == 0 and not restored:
+            self._origin = self._schedulers.describe()
+        if isinstance(self._schedulers, schedulers.EpochSchedulers) and self._schedulers.must_watch(due.step):
+            due.rehearses = due.watches = True
+
+    def _follow_plateaus(self, plateaus: list, epochs: EpochClock, alone: bool) -> None:
+        step = self._due.step
+        if alone:
             self._plateaus = schedulers.Plateaus(plateaus, self._groups)
-        if plateaus and step and (found or epochs.epoch_of(step) != epochs.epoch_of(step - 1)):
+        misses_metric = not self._due.replays and epochs.epoch_of(step) != epochs.epoch_of(step - 1)
+        if step and (misses_metric or not alone):
             self._member.warn(
                 "job %r: ReduceLROnPlateau lacks %s in this restarted process, so its rates may differ: "
-                "a scheduler that follows the epoch or the step is exact",
+                "make the schedulers before wrap(), and pass them as store=",
                 self._member.job,
-                "its state" if found else "the last epoch's metric",
+                "the last epoch's metric" if alone else "its state",
             )
 
     def _refuse_changes(self) -> None:

@@ -64,14 +64,14 @@ class SchedulerReplay:
         self._groups = groups
         self._step = step
         self._parts = [part for s in schedulers for part in _parts(s)]
-        self._first = self._recent = self._save()
+        self._origin = self._first = self._recent = self._save()
 
     def move(self, step: int) -> None:
         """Gives the parameter groups the learning rates of a step."""
         if not self._schedulers or step == self._step:
             return
         if step < self._step:
-            self._restore(self._recent if self._recent.step <= step else self._first)
+            self._restore(next((saved for saved in (self._recent, self._first) if saved.step <= step), self._origin))
         if step > self._step:
             with _without_warnings():
                 for passed in range(self._step, step):
@@ -112,6 +112,41 @@ class Schedulers(SchedulerReplay):
         self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
         self._calls = 0
 
+    def describe(self) -> dict:
+        """Returns the schedulers' counts and the rates, in a form that can travel in the notes."""
+        return {
+            "counts": [[_class_name(part), _counters(part)] for part in sorted(self._parts, key=_class_name)],
+            "rates": [float(g["lr"]) for g in self._groups()],
+        }
+
+    def locate(self, origin: dict, step: int) -> None:
+        """Finds the step that the schedulers are at, since the script may have loaded them from its own checkpoint.
+
+        `origin` is what `describe` returned at step 0. Schedulers that fit no step up to `step` go back to there.
+        """
+        parts = sorted(self._parts, key=_class_name)  # The search finds schedulers in any order.
+        if [name for name, _ in origin["counts"]] != list(map(_class_name, parts)):
+            return
+        noted = {id(part): counters for part, (_, counters) in zip(parts, origin["counts"])}
+        loaded = self._save()
+        counts = self._counts()
+        fields = [{**now, **noted[id(part)]} for part, now in zip(self._parts, loaded.fields)]
+        start = _Saved(0, fields, origin["rates"])
+        self._restore(start)
+        ahead = [now - then for now, then in zip(counts, self._counts())]
+        if min(ahead) < 0 or not any(ahead):  # The script has made new schedulers.
+            self._restore(loaded)
+            return
+        fits = next((at for at in range(step + 1) if self._steps_until(at) == ahead), None)
+        if fits is not None and loaded.rates != start.rates:  # Otherwise the optimizer may not have been loaded.
+            self._restore(loaded._replace(step=fits))
+        self._origin = start
+        self._first = self._recent = self._save()
+
+    def _steps_until(self, step: int) -> list[int]:
+        """Returns how often the loop steps each scheduler before a step of the job."""
+        return [step] * len(self._schedulers)
+
     def follow(self, step: int, again: bool) -> bool:
         """Gives the groups the rates of a step; `again` says that the step will be asked for once more.
 
@@ -151,6 +186,16 @@ def _without_warnings() -> Iterator[None]:
         yield
 
 
+def _class_name(scheduler: object) -> str:
+    return type(scheduler).__name__
+
+
+def _counters(scheduler: object) -> dict[str, int]:
+    """Returns the whole numbers in a scheduler that are not its settings."""
+    settings = set(inspect.signature(type(scheduler)).parameters) - {"last_epoch"}
+    return {name: x for name, x in vars(scheduler).items() if type(x) is int and name not in settings}
+
+
 def _copied(fields: dict) -> dict:
     return {k: list(v) if isinstance(v, list) else v for k, v in fields.items()}
 
@@ -183,6 +228,9 @@ class EpochSchedulers(Schedulers):
         """Whether each class of scheduler is stepped per epoch; None if that is unknown or differs within a class."""
         pairs = sorted(set(zip(self._names, self._kinds or ())))
         return dict(pairs) if pairs and len(dict(pairs)) == len(pairs) else None
+
+    def _steps_until(self, step: int) -> list[int]:
+        return [self._epochs.epoch_of(step) if per_epoch else step for per_epoch in self._kinds or ()]
 
     def must_watch(self, step: int) -> bool:
         """Reports whether one iteration has to show how the loop steps its schedulers before they can be moved."""
@@ -236,9 +284,11 @@ class Plateaus:
         ]
         return {"fields": fields, "rates": [float(g["lr"]) for g in self._groups]}
 
-    def catch_up(self, saved: Optional[dict]) -> None:
-        """Continues from what `save` returned in another process, if that had seen more metrics."""
-        if saved is None or all(
+    def catch_up(self, saved: Optional[dict], always: bool = False) -> None:
+        """Continues from what `save` returned in another process, if that had seen more metrics or `always`."""
+        if saved is None:
+            return
+        if not always and all(
             fields["last_epoch"] <= s.last_epoch for s, fields in zip(self._schedulers, saved["fields"])
         ):
             return

@@ -9,11 +9,12 @@ import torch
 from .._base.arguments import job_name
 from .._launch.experiments import OtherExperiment
 from .._launch.job_queries import CONNECTION, connection_of
-from .._loop.description import JobDescription, Schedule, Store, stored_tensors
+from .._loop.description import JobDescription, Schedule
 from .._loop.inner import optimizers_of
 from .._loop.member import Member
 from .._loop.notes import Notes
 from .._loop.sharded import fill, sharded_site
+from .._loop.store import Store, parts_of, stored_objects, stored_tensors, with_outside
 from .._tables.tables import Tables
 from ..errors import Done, Invalid, Stopped, TributaryError
 from ..follower import read_model
@@ -81,14 +82,15 @@ def wrap(
         schedule: A function that makes a torch scheduler, whose rates become the job's.
         overlap: By default, gradients leave during a `backward()` whose next statement is `step()` or `step(loss=…)`.
             True sends them early in any loop, as for `Optimizer`, and False never does.
-        store: Frozen modules or tensors that the loop changes and the job keeps, such as a moving average.
+        store: State of the loop that the job keeps: tensors, modules such as a moving average, and other objects with
+            `state_dict` and `load_state_dict`. A restarted process runs the last iteration again, without an update.
         group: A process group whose members are one worker.
         recompute: False if the loop may compute another gradient when a rank's step is repeated.
         settings: Further fields of the job file (docs/jobs.md).
         **options: The hyper-parameters of `rule`, such as `rho`, and the cluster's options, as for `Optimizer`.
     """
     options.update(steps=steps, ranks=ranks, clip=clip, schedule=schedule, overlap=overlap)
-    options.update(store=store, group=group, recompute=recompute, settings=settings)
+    options.update(store=parts_of(store), group=group, recompute=recompute, settings=settings)
     if rule is not None:
         options["rule"] = rule
     _refuse_unknown(options)
@@ -118,7 +120,10 @@ def _join_or_load(
         connection = connection_of(options)
         version = getattr(end, "loaded", None)  # It is set if the job ended while this process waited for work.
         if version is None:
-            version = fill(site, unwrap(model), lambda whole: read_model(job, whole, connection, as_worker=True))
+            target = with_outside(unwrap(model), options["store"])
+            version = fill(site, target, lambda whole: read_model(job, whole, connection, as_worker=True))
+        if stored_objects(options["store"]):
+            log.warning("job %r: a process that does not train gets the tensors of store=, but not its objects", job)
         return Finished(model, optimizers, job, connection, version, site or Alone())
 
 
@@ -186,6 +191,8 @@ class Wrapped(Optimizer):
 
         After the job's last step it changes nothing.
         """
+        if self._is_no_step(closure, options.get("examples")):
+            return loss
         for optimizer in self._groups.optimizers:  # or their schedulers warn that they step first
             vars(optimizer).update(_opt_called=True, _step_count=1)
         if self.ended and not isinstance(self._due.end, Stopped):

@@ -97,6 +97,7 @@ class Ranked(Form):
         self, dataset: torch.utils.data.Dataset, size: int, accumulated: int, seed: int, options: dict
     ) -> Iterator:
         self._loop.follows = self._loop.loads = True
+        self._loop.replay.allowed = False
         if isinstance(dataset, torch.utils.data.IterableDataset):
             stream = functools.partial(Stream, dataset, size, options["collate_fn"])
             return iter(batches.loader(self._outer, stream, size, seed, {}))
@@ -110,6 +111,7 @@ class Ranked(Form):
             step = first + self.step
             for k in range(data.count(step)):
                 batch = data.fetch(rank, step, k, list(self._due.ranks), self._every)
+                self._loop.drill.note_batch(batch)
                 self._outer.seed_unit(seed)
                 yield batch
 

@@ -182,7 +182,9 @@ class Fit:
         if self._first:  # the job keeps it for processes that start without the checkpoint
             settings = options.get("settings") or {}
             options["settings"] = {**settings, "optimizer": {**settings.get("optimizer", {}), "updates": self._first}}
-        if not type(trainer.lightning_module).configure_gradient_clipping.__module__.endswith(".core.module"):
+        clipping = type(trainer.lightning_module).configure_gradient_clipping
+        clips_itself = not clipping.__module__.endswith(".core.module")
+        if clips_itself:
             if self._ranks > 1:
                 log.warning(
                     "job %r: configure_gradient_clipping sees the gradient of one rank, and not the mean of all: "
@@ -207,6 +209,9 @@ class Fit:
             refuse_other_arguments(self._job, self._connection)
         else:
             loop = self._opt._loop
+            self._drill = loop.drill
+            if clips_itself:  # The warning above has said it.
+                loop.gradient_check.close()
             # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
             loop.rates.finds_schedulers = False
             loop.notes.common.mine["the digest of the sampler's order"] = self._data.digest()
@@ -309,9 +314,9 @@ class Fit:
         last_rank = len(self._due.left) == 1
         self._count(step, in_epoch=True)
         for k in range(count):
-            fetcher = _OneBatch(
-                self._data.fetch(rank, step, k, ranks), loop.batch_progress.current.ready + 1 == self._data.batches
-            )
+            batch = self._data.fetch(rank, step, k, ranks)
+            self._drill.note_batch(batch)
+            fetcher = _OneBatch(batch, loop.batch_progress.current.ready + 1 == self._data.batches)
             opt.seed_unit(self._seed)
             try:
                 loop.advance(fetcher)

@@ -1,0 +1,121 @@
+"""`tributary run --drill` with the real launcher, in a process group, and under Trainer and Lightning. test_differential.py has many more loops."""
+
+import importlib.util
+import itertools
+import json
+import os
+import tempfile
+import unittest
+from unittest import mock
+
+import torch
+
+import tributary
+from cluster import long
+from test_differential import Run, State
+from test_epochs import Jobs, network, numbered
+from test_run import Launch
+
+HAS_FRAMEWORKS = all(importlib.util.find_spec(m) for m in ("transformers", "pytorch_lightning"))
+
+# The loop's own count acts from step 4 on.
+COUNTING = """
+import sys, torch, tributary
+
+model = torch.nn.Linear(2, 1)
+opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=9)
+for i, x in enumerate(opt.loader(torch.eye(2), 1, seed=0)):
+    opt.zero_grad()
+    (model(x).sum() * (1 if opt.version < 4 else eval(sys.argv[1]))).backward()
+    opt.step()
+"""
+
+
+class Launcher(Launch):
+    def test_difference_stops_the_run(self):
+        self.script(COUNTING, start="")
+        out = self.run_to_end("--drill", "6", "--max-restarts", "0", "fit.py", "i", code=1)
+        self.assertIn("stopped at step 6 of 9, with a checkpoint", out)
+        self.assertRegex(out.splitlines()[-1], "drill at step 6: .*another gradient.*opt.version.*store=")
+        self.assertNotRegex(out, "Traceback|failed")
+
+    @long
+    def test_two_processes_before_and_after_mending(self):
+        self.script(COUNTING, start="")
+        out = self.run_to_end("-n", "2", "--drill", "2,6", "fit.py", "i", code=1)
+        self.assertEqual([out.count(text) for text in ("computes the same", "another gradient", "stopped at step 6")], [1, 1, 1], out)
+        self.assertIn("computes the same", self.run_to_end("--fresh", "--drill", "8", "fit.py", "opt.version"))
+
+    def test_script_that_is_not_drilled(self):
+        self.script("train()")
+        self.assertIn("--drill 3 has tested nothing", self.run_to_end("--drill", "3", "fit.py", code=1))
+
+
+class Forked(Run):
+    """A drill at step 3 of the function `case.script(job, index, first)`."""
+
+    def train(self, index, first):
+        os.environ["TRIBUTARY_NATS"] = self.case.cluster.nats
+        self.case.script(self.job, index, first)
+
+
+class Scripts(Jobs):
+    def check(self, script, processes=1):
+        """The script must pass as the job `…-sound`, and fail as `…-counting`."""
+        self.folder, self.script = tempfile.mkdtemp(dir=self.cluster.dir.name), script
+        sound, counting = (Forked(self, f"{script.__name__}-{kind}", drill=[3], processes=processes) for kind in ("sound", "counting"))
+        self.assertEqual((sound.differs, sound.kills, len(list(sound.folder.glob("*.3.same")))), ("", processes, 1))
+        self.assertIn("another gradient", counting.differs)
+        return counting.differs
+
+    def test_group(self):
+        def group(job, index, first):
+            torch.distributed.init_process_group("gloo", f"file://{self.folder}/{job}-{first}", rank=index, world_size=2)
+            model, state = torch.nn.parallel.DistributedDataParallel(network()), State(epochs=0)
+            opt = self.wrap(model, job, steps=6, store=state if "sound" in job else None)
+            for _, batches in opt.epochs(numbered(24), 4, seed=0):
+                for x, _ in batches:
+                    self.turn(opt, model, x + state.epochs)
+                state.epochs += 1
+
+        self.check(group, processes=2)
+
+    @long
+    @unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers and pytorch_lightning are not installed")
+    def test_frameworks(self):
+        import lit
+        import llama
+
+        def trainer(job, *_):
+            count = itertools.count(step=int("counting" in job))
+            llama.Trainer(llama.llama(attention_dropout=0.1), llama.arguments(f"{self.folder}/{job}/out", max_steps=5), job=job, ranks=2,
+                          train_dataset=llama.examples(), data_collator=lambda batch: llama.collate(batch[:1 + (next(count) > 3)])).train()
+
+        def lightning(job, *_):
+            count = itertools.count(step=int("counting" in job))
+            module = lit.Module(dropout=0.2, at=lambda module: setattr(module.net[2], "p", 0.2 + next(count) / 100))
+            tributary.lightning.adopt(lit.trainer(f"{self.folder}/{job}/out", max_epochs=2), job, ranks=2).fit(module)
+
+        self.assertIn("another batch", self.check(trainer))
+        self.check(lightning)
+
+    def test_drills_that_are_refused(self):
+        model = network()
+        opt = self.wrap(model, "resumed", steps=9)
+        for x, _ in itertools.islice(opt.loader(numbered(8), 4, seed=0), 3):
+            self.turn(opt, model, x)
+        opt.close()
+        cases = {"at step 0 of 3": lambda: self.wrap(model, "short", steps=3),
+                 "at step 3 of 9.*--fresh": lambda: self.wrap(model, "resumed", steps=9),
+                 "recompute=False": lambda: self.wrap(model, "own", recompute=False),
+                 "asynchronous": lambda: self.wrap(model, "async", settings={"staleness": -1}),
+                 "without a rank": lambda: self.wrap(model, "shrink", settings={"on_loss": "shrink"}),
+                 "DiLoCo": lambda: tributary.DiLoCo(model, torch.optim.SGD(model.parameters(), lr=1), "diloco", every=2, nats=self.cluster.nats)}
+        for text, join in cases.items():
+            with mock.patch.dict(os.environ, TRIBUTARY_RUN_DRILL=json.dumps({"steps": [3], "folder": self.cluster.dir.name})):
+                self.assertRaisesRegex(tributary.Invalid, text, join)
+            join().close()
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,177 @@
+"""The script's side of `tributary run --drill`, which tests that a unit is the same in a restarted process.
+
+The processes and the launcher (cmd/internal/launch/drill.go) share a folder, which is empty when the run begins:
+
+    JOB.joined                 A process has checked the drill's steps against the job.
+    JOB.STEP.killed-INDEX      The launcher's process INDEX has been killed at the step.
+    JOB.STEP.rank-RANK-MEMBER  The fingerprints of a unit, from one member of a process group.
+    JOB.STEP.same              The job has passed the step.
+    restart-INDEX              The launcher should restart the process, and not count that as a crash.
+    differs                    The message with which the run fails.
+"""
+
+import json
+import logging
+import os
+import pathlib
+import signal
+from typing import Optional, SupportsFloat
+
+from .._tables.tables import Tables
+from ..errors import Invalid
+from .description import JobDescription
+from .fingerprints import Prints, first_difference, prints_of
+from .member import Member
+from .rates import Rates
+from .tensors import ModelTensors
+
+log = logging.getLogger("tributary")
+
+VARIABLE = "TRIBUTARY_RUN_DRILL"
+TOLERANCE = 1e-5
+GPU_TOLERANCE = 1e-2  # The order of sums varies from run to run, often in half precision.
+NOISE = 0.01  # A gradient that is far smaller than the others may consist of rounding errors.
+
+
+def refuse_drill(what: str) -> None:
+    """Raises `Invalid` under a drill. `what` is the reason why the job cannot repeat a unit."""
+    if os.environ.get(VARIABLE):
+        raise Invalid(f"a job with {what} cannot repeat a step at the same weights: leave out --drill")
+
+
+def refuse_unrepeatable(description: JobDescription) -> None:
+    """Refuses a drill of a job in which a successor would not get the killed process's unit."""
+    settings = description.options["settings"]
+    if not description.recomputes:
+        refuse_drill("recompute=False")
+    if settings.get("staleness") and not settings.get("pinned"):
+        refuse_drill("asynchronous steps (staleness)")
+    if settings.get("on_loss") == "shrink" or settings.get("closing"):
+        refuse_drill("steps that go on without a rank (on_loss, closing)")
+
+
+class Drill:
+    """Kills each process once at each of the drill's steps, and compares the units that are computed again."""
+
+    def __init__(self, member: Member, tensors: ModelTensors, tables: Tables, rates: Rates) -> None:
+        order = json.loads(os.environ.get(VARIABLE) or "{}")
+        self.steps: list[int] = order.get("steps", [])
+        self._folder = pathlib.Path(order.get("folder", ""))
+        self._index = os.environ.get("TRIBUTARY_LOCAL_RANK", "0")
+        self._member = member
+        self._due = member.due
+        self._tensors = tensors
+        self._tables = tables
+        self._rates = rates
+        self._batches: list[Prints] = []  # of the present unit
+        self._compared: Optional[int] = None  # the step of a comparison that has yet to be reported
+
+    def _file(self, *parts: object) -> pathlib.Path:
+        return self._folder / ".".join(map(str, (self._member.job, *parts)))
+
+    def pulled(self) -> None:
+        """Checks the steps after the first pull, and reports a step once all its ranks have passed."""
+        if self.steps and self._due.pulls == 1 and not self._due.ended:
+            self._member.site.first(self._check_steps)
+        step = self._compared
+        if step is None or self._due.steps_done <= step:
+            return
+        self._compared = None
+        try:
+            self._file(step, "same").touch(exist_ok=False)
+        except FileExistsError:
+            return
+        log.warning(
+            "job %r: drill at step %d: a restarted process computes the same; "
+            "the drill cannot see state that acts only later, or outside of the gradient",
+            self._member.job,
+            step,
+        )
+
+    def _check_steps(self) -> None:
+        if self._file("joined").exists():
+            return
+        # At the step at which a job resumes, the killed process would remember no more than its successor.
+        first = self._due.step + 1 if self._due.step else 0
+        for step in self.steps:
+            if not first <= step < self._member.steps:
+                raise Invalid(
+                    f"--drill {step}: job {self._member.job!r} is at step {self._due.step} of {self._member.steps}: "
+                    "want a step between these" + (", or --fresh to start over" if step < first else "")
+                )
+        self._file("joined").touch()
+
+    def begin(self) -> None:
+        """Forgets the batches of the last unit."""
+        self._batches.clear()
+
+    def note_batch(self, batch: object) -> None:
+        """Takes the fingerprints of a batch, before the loop can change it."""
+        if self._due.step in self.steps:
+            self._batches.append(prints_of(batch, str(len(self._batches))))
+
+    def before_push(self, loss: Optional[SupportsFloat], null: bool) -> None:
+        """Ends the process at a step of the drill, unless it is a successor that has computed the same unit."""
+        site = self._member.site
+        step = self._due.step
+        unit = self._describe(loss, null)
+        file = self._file(step, f"rank-{self._due.rank}-{site.me}")
+        killed = self._file(step, f"killed-{self._index}")
+        if not site.any(killed.exists()):
+            if not file.exists():
+                _write(file, json.dumps(unit))
+            killed.touch()
+            (self._folder / f"restart-{self._index}").touch()
+            site.any(True)  # No member of a group may die before all have written.
+            os.kill(os.getpid(), signal.SIGKILL)
+        if site.any(not file.exists()):  # The killed process had further ranks, and did not reach this one.
+            return
+        differences = next(filter(None, site.all(self._compare(json.loads(file.read_text()), unit))), None)
+        if differences:
+            self._fail(differences)
+        self._compared = step
+
+    def _describe(self, loss: Optional[SupportsFloat], null: bool) -> dict[str, Prints]:
+        tensors = self._tensors
+        tensors.find_buffers()
+        gradients = prints_of({name: p.grad for name, p in tensors.named_parameters.items()})
+        gradients.update(prints_of([anchor.grad for anchor in self._tables.anchors], "table"))
+        if not self._member.kind.runs_backward:
+            gradients = prints_of(loss, "the loss")
+        return {
+            "batch": {name: x for batch in self._batches for name, x in batch.items()},
+            "rates": {str(i): [rate] for i, rate in enumerate(self._rates.of_loop() or ())},
+            "gradients": {} if null else gradients,
+            "buffers": prints_of({name: tensors.all[i] for name, i in tensors.buffer_indexes.items()}),
+        }
+
+    def _compare(self, first: dict[str, Prints], now: dict[str, Prints]) -> list[str]:
+        """Returns the differences between two computations of a unit, in words."""
+        tolerance = TOLERANCE if all(t.device.type == "cpu" for t in self._tensors.all) else GPU_TOLERANCE
+        found = []
+        if first_difference(first["batch"], now["batch"], TOLERANCE):
+            found.append("another batch")
+        if group := first_difference(first["rates"], now["rates"], TOLERANCE):
+            found.append(f"the learning rate {now['rates'][group][0]:.6g} for {first['rates'][group][0]:.6g}")
+        if name := first_difference(first["gradients"], now["gradients"], tolerance, NOISE):
+            found.append(f"another gradient of {name}")
+        if name := first_difference(first["buffers"], now["buffers"], tolerance):
+            found.append(f"another value of the buffer {name}")
+        return found
+
+    def _fail(self, differences: list[str]) -> None:
+        _write(
+            self._folder / "differs",
+            f"job {self._member.job!r}: drill at step {self._due.step}: a restarted process has "
+            f"{' and '.join(differences)}, so a restart changes the result: count steps with opt.version, "
+            "seed what is drawn before the loop, and pass other state of the loop as store=",
+        )
+        self._member.pushed = False  # The launcher says why the loop ends.
+        raise SystemExit(1)
+
+
+def _write(file: pathlib.Path, text: str) -> None:
+    """Writes a file so that other processes never see a part of it."""
+    partial = file.with_name(f"partial-{os.getpid()}")
+    partial.write_text(text, encoding="utf-8")
+    partial.replace(file)
