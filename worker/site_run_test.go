@@ -131,7 +131,7 @@ func TestRoundsContinueWithoutFailingSites(t *testing.T) {
 		func(*fedopt.Round[float32], *measure.Answer) error { return errors.New("out of memory") },
 		func(r *fedopt.Round[float32], _ *measure.Answer) error { r.Delta[2] = float32(math.NaN()); return nil },
 		func(_ *fedopt.Round[float32], a *measure.Answer) error { a.Examples = 0; return nil },
-		func(_ *fedopt.Round[float32], a *measure.Answer) error { a.Examples = 1e12; return nil },
+		func(_ *fedopt.Round[float32], a *measure.Answer) error { a.Examples = -1; return nil },
 	} {
 		sites = append(sites, adder{spoil}.open)
 	}
