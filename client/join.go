@@ -67,6 +67,9 @@ func (s *Session) open(record []byte, versions string) error {
 	if err := plan.ReadVersions(versions).Check("the server", "this worker", p.Federated); err != nil {
 		return err
 	}
+	if err := s.openSecureSum(p, record); err != nil {
+		return err
+	}
 	s.plan = p
 	if p.Retry > 0 {
 		s.cfg.Retry = p.Retry

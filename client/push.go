@@ -89,7 +89,8 @@ type contribution struct {
 	wait    time.Duration
 	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
 
-	separate bool // some of its own values were sent, so the other ranks of its bundle send theirs too
+	masked   *maskedUpdate // nil unless it is an update of a secure sum
+	separate bool          // some of its own values were sent, so the other ranks of its bundle send theirs too
 }
 
 // Push accepts a contribution and returns the messages to send. The session owns c's slices until it calls c.Free, at
@@ -146,6 +147,9 @@ func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, e
 	}
 	if x.Examples == 0 && !x.Null {
 		x.Examples = 1
+	}
+	if err := s.drawMasks(x); err != nil {
+		return s.outs, err
 	}
 	s.buffers.push(&c)
 	if s.plan.Push.Feedback() {

@@ -91,6 +91,9 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return w, false
 	}
 	w.First, w.Config = slices.Contains(w.Ranks, s.first()), s.led.Round.Config(w.Ranks[0])
+	if s.secure != nil && !s.acceptSecureRound(&w) {
+		return Work{}, false
+	}
 	s.worked = true
 	s.buffers.reclaim(&w, s.async(), s.flight)
 	return w, true

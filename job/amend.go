@@ -31,6 +31,13 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 	if s.RankCount() == to.RankCount() {
 		was.Ranks = now.Ranks
 	}
+	if s.HasSecureSum() != to.HasSecureSum() {
+		refuse("secure_sum", "its sites have agreed to what the servers see")
+		return ps
+	}
+	if s.HasSecureSum() { // The number of clients follows the roster.
+		was.Federated.Clients = now.Federated.Clients
+	}
 	a, b := was.With(was.Changes(now)).tree(), now.tree()
 	for _, name := range keysOf(a, b) {
 		if reflect.DeepEqual(a[name], b[name]) {
@@ -56,7 +63,7 @@ func (s *Spec) CheckAmendment(to *Spec) error {
 		refuse("federated", "the privacy budget that it has spent depends on fraction_train, min_train_nodes and invite")
 	case s.Draws() != to.Draws() && s.KeepsStates():
 		refuse("closing", "its clients keep state, which checkpoints store in one way if rounds wait for all clients, and in another if not")
-	case !s.IsPrivate() && s.Places() != to.Places():
+	case !s.IsPrivate() && !s.HasSecureSum() && s.Places() != to.Places():
 		refuse("federated", fmt.Sprintf("its rounds have room for %d clients, and with this fraction_train, min_train_nodes and invite they would have %d", s.Places(), to.Places()))
 	}
 	if len(ps) > 0 {

@@ -9,14 +9,14 @@ const (
 	tablesFormat  = 4 // An earlier program would skip the section embeddings and train without tables.
 	backupsFormat = 5 // An earlier program would run the job without backups, and misread its failovers.
 	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, lose the steps of rows, and skip steering and publish.
-	bundleFormat  = 7 // An earlier program would skip bundle and compute other bits.
+	bundleFormat  = 7 // An earlier program would skip bundle and compute other bits, or secure_sum and send plain updates.
 	recordFormat  = bundleFormat
 )
 
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
 // so that earlier releases can still run them.
 func (s *Spec) format() int {
-	if s.HasBundles() {
+	if s.HasBundles() || s.HasSecureSum() {
 		return bundleFormat
 	}
 	if s.hasStudyFields() || s.Publish || s.Privacy.LargeOrders && s.Privacy.Epsilon < 1 { // A larger budget needs no large orders.

@@ -22,6 +22,8 @@ type Round struct {
 	Private bool `json:"private,omitempty"`
 	// Configs holds, by rank, the JSON object of further settings that a steering process gave the client. It may be nil.
 	Configs []string `json:"configs,omitempty"`
+	// Sessions holds, by rank, the public session key of the client's process, in a job with a secure sum.
+	Sessions []string `json:"sessions,omitempty"`
 }
 
 // Config returns the further settings of the client at rank, or "" if it has none. r may be nil.

@@ -6,7 +6,8 @@ import "slices"
 type Study struct {
 	Failed   uint64 `json:"failed,omitempty"`   // clients that returned no update
 	Rejected uint64 `json:"rejected,omitempty"` // updates that were invalid
-	// Empty is the number of rounds in a row, in this timeline, that invited clients and got no update.
+	// Empty is the number of rounds in a row, in this timeline, that invited clients and got no update. In a job with
+	// a secure sum, it counts the attempts at the next round in which a site failed.
 	Empty int `json:"empty,omitempty"`
 	// TookPart is the number of registered clients of which a round has counted an update. Contributed has one bit for
 	// each client number, which is set if its current holder is one of them.
@@ -67,6 +68,8 @@ func (s *State) studyAfter(d *Decision) Study {
 				x.flip(number)
 			}
 		}
+	case d.Kind == Abort && s.Round != nil && s.Round.Sessions != nil && len(d.Failed)+len(d.Rejected) > 0:
+		x.Empty++
 	case d.Kind == Steer:
 		x.Unanswered, x.Ends = false, d.Ends
 	case d.Kind == Finish:

@@ -56,6 +56,7 @@ type Terms struct {
 	Publish      bool          // shards log their updates as deltas for followers
 	Steered      bool          // a steering process answers before and after each round
 	Privacy      *privacy.Plan // nil unless the job is private
+	SecureSum    *SecureSum    // nil unless sites mask their updates
 
 	tables          *[]table.Table // A pointer keeps the terms comparable, as they are in earlier releases.
 	EmbeddingMemory int64          // limit on the bytes of the rows of all tables together; 0 in a job without tables

@@ -29,7 +29,7 @@ func AppendPush(dst []byte, l *layout.Layout, ci int, e wire.Encoding, x []float
 
 // rawBuffers returns the ranges of chunk ci, relative to its start, that are sent as float32 instead of in encoding e.
 func rawBuffers(l *layout.Layout, ci int, e wire.Encoding) (parts []layout.Range) {
-	if e == wire.F32 || e == wire.BF16 {
+	if e == wire.F32 || e == wire.BF16 || e == wire.Masked {
 		return nil
 	}
 	return l.Buffers(ci)

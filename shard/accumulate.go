@@ -14,9 +14,10 @@ import (
 
 // accumulator holds the running sums of the open round's counted contributions.
 type accumulator struct {
-	step uint64
-	sums [][]int64 // by role index, for all parameters of the shard
-	of   []*added  // by rank; nil if not added yet
+	step   uint64
+	sums   [][]int64 // by role index, for all parameters of the shard
+	of     []*added  // by rank; nil if not added yet
+	checks []int64   // by chunk, the sum of the check words of masked pushes
 }
 
 // added is the metadata that remains of a contribution after its values have been accumulated.
@@ -31,7 +32,7 @@ type added struct {
 // Sum returns the open round's running sums in role index ro for the shard's parameters lo to hi−1. It returns nil if
 // the job keeps contributions individually.
 func (p *pushed) Sum(ro, lo, hi int) []int64 {
-	if p.cfg.Tickets == 0 {
+	if !p.cfg.Accumulates() {
 		return nil
 	}
 	return p.acc.sums[ro][lo:hi]
@@ -77,6 +78,10 @@ func (g *staging) add(ci, ro int, e *entry, factor float64) {
 	for len(f.sums) <= ro {
 		f.sums = append(f.sums, make([]int64, g.cfg.Layout.Chunk(g.cfg.Chunks.Hi-1).Hi-first))
 	}
+	if e.msg.Encoding == wire.Masked { // The site has applied the factor.
+		g.addMasked(ci, f.sums[ro][r.Lo-first:r.Hi-first], e.msg.Tail)
+		return
+	}
 	for lo := r.Lo; lo < r.Hi; lo += optim.SpanLen {
 		hi := min(lo+optim.SpanLen, r.Hi)
 		vec.AddRounded(f.sums[ro][lo-first:hi-first], [][]float32{g.read(e, 0, lo-r.Lo, hi-r.Lo)}, 0, []float64{factor})
@@ -86,6 +91,7 @@ func (g *staging) add(ci, ro int, e *entry, factor float64) {
 // forgetSums resets the running sums, after their step has been applied or aborted.
 func (g *staging) forgetSums() {
 	clear(g.acc.of)
+	clear(g.acc.checks)
 	for _, x := range g.acc.sums {
 		clear(x)
 	}

@@ -20,6 +20,8 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 		return wire.ErrBadEncoding, fmt.Sprintf("%v is not the job's encoding", m.Encoding)
 	}
 	switch {
+	case m.Encoding == wire.Masked:
+		return g.checkMasked(m)
 	case m.Encoding == wire.BundleMean:
 		return g.checkValues(m, wire.F32)
 	case m.Encoding != wire.InBundle:

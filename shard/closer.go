@@ -63,10 +63,10 @@ func (s *Shard) serves(rank int, member ledger.Member) bool {
 	return ok && m == member && s.led.In(rank)
 }
 
-// accumulate adds the contributions of members to step t to the running sums, in jobs with an admission limit. The
+// accumulate adds the contributions of members to step t to the running sums, in jobs that have them. The
 // shard has already reported them as complete.
 func (s *Shard) accumulate(t uint64, members []ledger.Member) {
-	if s.cfg.Tickets == 0 || !s.active() || t != s.closer.FirstOpen() {
+	if !s.cfg.Accumulates() || !s.active() || t != s.closer.FirstOpen() {
 		return
 	}
 	for rank := range members[:min(len(members), s.cfg.Ranks)] {

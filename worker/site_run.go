@@ -31,6 +31,8 @@ type SiteOptions struct {
 	Open func(rec *job.Record, p *plan.Worker) (Site, error)
 	// Final asks for the model's parameters when the job has finished or was stopped.
 	Final bool
+	// Keys are required for a job with secure_sum, and make the site refuse any other job.
+	Keys *client.SiteKeys
 }
 
 // SiteResult summarizes a registered client's run.
@@ -76,7 +78,8 @@ type siteRunner struct {
 func (r *siteRunner) join(ctx context.Context) (err error) {
 	o := &r.opts
 	r.w, err = client.Join(ctx, client.Options{Conn: o.Data, Control: o.Control, Job: o.Job, Worker: o.Name, Replace: o.Replace,
-		Logger: o.Logger, OnWait: o.OnWait, JobExists: o.JobExists, JoinTimeout: o.JoinTimeout, Trace: o.Trace, Open: r.open})
+		Logger: o.Logger, OnWait: o.OnWait, JobExists: o.JobExists, JoinTimeout: o.JoinTimeout, Trace: o.Trace, Open: r.open,
+		SiteKeys: o.Keys})
 	if err != nil {
 		return err
 	}
@@ -206,13 +209,13 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 		err = r.check(&a)
 	}
 	if err == nil && p.NullBad { // Otherwise the job has asked to halt on such an update, which Push brings about.
-		err = checkUpdate(p, &x)
+		err = checkUpdate(p, &x, a.Examples)
 	}
 	switch {
 	case ctx.Err() != nil || errors.Is(err, ErrSiteUnusable):
 		return cmp.Or(ctx.Err(), err)
 	case err != nil:
-		r.opts.Logger.Warn("the round continues without this client", "round", call.Round, "err", err)
+		r.opts.Logger.Warn("this client has no update for the round", "round", call.Round, "err", err)
 		con.Null, con.Extra, con.State = true, nil, wire.Bytes32(x.State)
 		if public := (*SiteError)(nil); errors.As(err, &public) {
 			con.Metrics = map[string]float64{public.Reason: 1}
@@ -231,12 +234,15 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 }
 
 // checkUpdate returns an error if the servers would reject the values of an update.
-func checkUpdate(p *plan.Worker, x *fedopt.Round[float32]) error {
+func checkUpdate(p *plan.Worker, x *fedopt.Round[float32], examples float64) error {
 	switch Refused(p, x) {
 	case watch.NotFinite:
 		return &SiteError{watch.NotFinite, errors.New("the trained parameters are not finite: try a smaller learning rate")}
 	case watch.TooLarge:
 		return &SiteError{watch.TooLarge, fmt.Errorf("a parameter changed by more than federated.max_delta, %v: raise it, or try a smaller learning rate", p.MaxDelta)}
+	}
+	if err := p.CheckSummand(x.Delta, examples); err != nil {
+		return &SiteError{"no room within federated.max_delta", err}
 	}
 	return nil
 }

@@ -193,7 +193,7 @@ func TestFirstNonFinite(t *testing.T) {
 
 func TestEncodingNames(t *testing.T) {
 	for e := range Encoding(20) {
-		if got, ok := EncodingNamed(e.String()); ok != (e != Rows && e != Null && int(e) < len(codecs)) || ok && got != e {
+		if got, ok := EncodingNamed(e.String()); ok != (e != Rows && e != Null && e <= Int4) || ok && got != e {
 			t.Errorf("%v: %v, %v", e, got, ok)
 		}
 	}

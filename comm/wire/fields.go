@@ -85,6 +85,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.uint("su", h.Submission)
 	e.string("lr", string(h.Rates))
 	e.string("un", h.Unused)
+	e.string("sk", h.SessionKey)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
 	return e.buf.Bytes()[end:], e.buf.Bytes()[:end]
@@ -271,6 +272,8 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.Rates = Rates(d.bytes())
 	case "un":
 		h.Unused = string(d.bytes())
+	case "sk":
+		h.SessionKey = string(d.bytes())
 	case "rs":
 		h.Resets = d.uint(math.MaxUint64)
 	default:

@@ -178,7 +178,7 @@ var about = []Field{
 	{Path: "federated.fraction_evaluate", Range: "0 to 1", Meaning: "Share of the clients that evaluate the model every eval.every rounds, in addition to the test set."},
 	{Path: "federated.min_evaluate_nodes", Range: "1 to 2^20", Meaning: "Lower bound of that number, unless the share is 0."},
 	{Path: "federated.steered", Range: "true, false", Meaning: "On a cluster, each round waits for the hooks of tributary.steer."},
-	{Path: "federated.min_available_nodes", Range: "0 to 2^20", Meaning: "A round of registered clients opens when this many are connected; 0, the default with privacy, means all. A job with fewer clients is refused."},
+	{Path: "federated.min_available_nodes", Range: "0 to 2^20", Meaning: "A round of registered clients opens when this many are connected; 0, the default with privacy and secure_sum, means all. A job with fewer clients is refused."},
 	{Path: "federated.holdout", Range: "0 to below 1", Meaning: "Share of each client's examples that is used for evaluation only. With 0 it evaluates on its training examples."},
 	{Path: "federated.max_delta", Range: "0, or 1e-30 to 1e30", Meaning: "Largest magnitude of an element of a client update; on_bad decides what happens to larger ones. Sums are exact to 2⁻⁵⁰ of it. 0, the default for your own code, sets no limit, except 1000 in a round that exceeds memory_budget."},
 	{Path: "federated.max_examples", Range: "1 to 2⁴⁰", Meaning: "Largest number of examples that a client may report as its weight."},
@@ -209,6 +209,8 @@ var about = []Field{
 	{Path: "privacy.clip", Range: "above 0, or adaptive", Meaning: "Largest norm of a client's update. With adaptive it starts at 0.1 and follows the median norm."},
 	{Path: "privacy.large_orders", Range: "true, false", Meaning: "Whether the accountant always uses Rényi orders above 63, which need less noise for an epsilon below about 0.5. New private jobs default to true; stored jobs without it keep their noise."},
 	{Path: "privacy.noise", Range: "0.1 to 1000; 0: the smallest that fits the rounds", Meaning: "Noise multiplier. If it is set, the job finishes before the round that would exceed the budget."},
+	{Path: "secure_sum.roster", Range: "a file, or its 3 to 100 lines",
+		Meaning: "Names and public keys of the sites. Servers then see only the sum of their updates (docs/secure-sum.md)."},
 
 	{Path: "decentralized.rule", Range: "dsgd, dsgd_annealed, dpsgd, atc, gradient_tracking", Meaning: "Algorithm of nodes without a server, with its defaults for local.lr and the last five fields. decentralized.partition and decentralized.local are as in federated, with one batch per round."},
 	{Path: "decentralized.topology", Range: "ring, torus, complete, star, exponential, erdos_renyi", Meaning: "Graph of the nodes that average with each other."},

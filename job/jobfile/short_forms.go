@@ -24,11 +24,16 @@ func (d *decoder) normalize(root *yaml.Node) {
 	} else {
 		expandWord(root, "data", "name")
 	}
-	for _, list := range []string{"speed", "uplink"} { // one number applies to all learners
-		if n := nodeAt(root, "learners", list); n != nil && n.Kind == yaml.ScalarNode {
-			one := *n
-			*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{&one}}
-		}
+	expandList(nodeAt(root, "learners", "speed")) // One number applies to all learners.
+	expandList(nodeAt(root, "learners", "uplink"))
+	d.normalizeRoster(root)
+}
+
+// expandList rewrites a single value as a list of that value. n may be nil.
+func expandList(n *yaml.Node) {
+	if n != nil && n.Kind == yaml.ScalarNode {
+		one := *n
+		*n = yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{&one}}
 	}
 }
 

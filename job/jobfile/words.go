@@ -38,6 +38,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	expandData(s, root)
 	expandRegistered(s, root)
 	expandPrivacy(s, root)
+	expandSecureSum(s, root)
 	if !s.IsSearch() && nodeAt(root, "search") != nil {
 		s.Search = DefaultSearch
 	}

@@ -28,7 +28,7 @@ func (p *Pipeline) how() *wire.How {
 // worker pulls.
 func (p *Pipeline) StepBytes() (push, pull int64) {
 	last := p.Layout.Chunk(p.Layout.Chunks() - 1).Len()
-	push = int64(p.Layout.Chunks()-1)*p.chunkBytes() + int64(encoding(p.Spec.Encoding.Push).Bytes(last, p.how())*len(p.Rule.Spec().AllRoles()))
+	push = int64(p.Layout.Chunks()-1)*p.chunkBytes() + int64(pushEncoding(p.Spec).Bytes(last, p.how())*len(p.Rule.Spec().AllRoles()))
 	return push, int64(encoding(p.Spec.Encoding.Pull).Bytes(p.Layout.P, p.how()))
 }
 
@@ -37,7 +37,7 @@ func (p *Pipeline) StepBytes() (push, pull int64) {
 func (p *Pipeline) besideBytes() (most int64) {
 	roles := int64(len(p.Rule.Spec().AllRoles()))
 	for ci := range p.Layout.Chunks() {
-		most = max(most, roles*int64(protocol.BufferBytes(p.Layout, ci, encoding(p.Spec.Encoding.Push))))
+		most = max(most, roles*int64(protocol.BufferBytes(p.Layout, ci, pushEncoding(p.Spec))))
 	}
 	if p.Spec.Encoding.Feedback() {
 		most += int64(p.Layout.ChunkLen) * bytesF32
@@ -58,6 +58,10 @@ func (p *Pipeline) encodings() string {
 		job.TopK:  fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
 		job.Seeds: fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
 		job.Sign:  "a sign each, and the mean magnitude of 256; a worker adds what that leaves out to its next push",
+	}
+	if p.SecureSum != nil {
+		e.Push = "masked fixed point"
+		what[e.Push] = fmt.Sprintf("with secure_sum, servers see only the sum over all %d sites", len(p.SecureSum.Sites))
 	}
 	push, pull := p.StepBytes()
 	s := fmt.Sprintf("pushed in %s, %s per rank and step: %s\npulled in %s, %s per worker and step", e.Push, Rounded(push), what[e.Push], e.Pull, Rounded(pull))

@@ -121,6 +121,9 @@ func (p *Pipeline) memoryOf() Memory {
 	if e := encoding(p.Spec.Encoding.Pull); e != wire.F32 {
 		m.Copies = product(int64(protocol.Versions(p.Closing, p.Spec.Staleness, rule)), whole, int64(e.Bytes(1, nil)))
 	}
+	if p.SecureSum != nil {
+		m.Added = product(whole, 8)
+	}
 	if p.Preaggregate {
 		m.Aggregate = product(int64(len(rule.AllRoles())), whole, bytesF32)
 	}
@@ -137,8 +140,11 @@ func (p *Pipeline) memoryOf() Memory {
 }
 
 // Early reports whether servers can accumulate the job's contributions in arrival order. This requires weights that are
-// known in advance, and no buffer tensors whose values must be merged.
+// known in advance, and no buffer tensors whose values must be merged one by one.
 func (p *Pipeline) Early() bool {
+	if p.SecureSum != nil {
+		return true
+	}
 	return p.Agg.Spec().Early() && !slices.ContainsFunc(p.Layout.Tensors, func(t layout.Tensor) bool { return t.Buffer && !t.Merge.Fixed() })
 }
 
@@ -180,7 +186,7 @@ func (p *Pipeline) depth() int64 { return int64(max(p.Spec.Staleness, 0) + 1) }
 
 // chunkBytes is the size of a full chunk in all roles that are pushed.
 func (p *Pipeline) chunkBytes() int64 {
-	return int64(encoding(p.Spec.Encoding.Push).Bytes(p.Layout.ChunkLen, p.how())) * int64(len(p.Rule.Spec().AllRoles()))
+	return int64(pushEncoding(p.Spec).Bytes(p.Layout.ChunkLen, p.how())) * int64(len(p.Rule.Spec().AllRoles()))
 }
 
 // stagedBytes returns the most bytes that a full chunk occupies, over all roles, while it waits on a shard. Sparse

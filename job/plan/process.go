@@ -68,6 +68,9 @@ func (p *Pipeline) live() (server, worker int64) {
 	if s.HasBundles() { // The mean of each whole bundle stays until it is applied.
 		worker += ranks / int64(s.Bundle) * roles * p.depth() * params
 	}
+	if s.HasSecureSum() { // The masked update stays until it is applied.
+		worker += 2 * params
+	}
 	if p.Push != wire.F32 || p.Pull != wire.F32 { // float32 values leave and arrive in place
 		worker += min(params, inFlight)
 	}

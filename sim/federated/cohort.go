@@ -129,7 +129,14 @@ func (f *federation) trainPlaces(ctx context.Context, d *decided, places []int) 
 		if err := f.population.train(ctx, core, step+1, c, x); err != nil {
 			return err
 		}
-		if why := worker.Refused(p, x); why != "" {
+		why := worker.Refused(p, x)
+		if why != "" && p.SecureSum != nil {
+			return fmt.Errorf("round %d: the update of client %d is %s, and secure_sum needs every site", step+1, c.Client, why)
+		}
+		if err := p.CheckSummand(x.Delta, float64(c.Examples)); err != nil {
+			return fmt.Errorf("client %d in round %d: %w", c.Client, step+1, err)
+		}
+		if why != "" {
 			c.Outcome, c.Loss = why, 0
 			return nil
 		}

@@ -9,6 +9,7 @@ import (
 	"tributary/fedopt"
 	"tributary/job"
 	"tributary/optim"
+	"tributary/protocol"
 	"tributary/round"
 )
 
@@ -30,6 +31,10 @@ func (h *Hooks) Check(s *job.Spec) error {
 	switch err := round.CheckChoosing(s.StragglerPolicy(), s.IsPrivate()); {
 	case h.Configure != nil && err != nil:
 		return err
+	case h.Configure != nil && s.HasSecureSum():
+		return protocol.ErrConfigureSecure
+	case h.Aggregate != nil && s.HasSecureSum():
+		return errors.New("aggregate does not go with secure_sum, because it needs each update: leave it out")
 	case h.Aggregate != nil && s.IsPrivate():
 		return errors.New("aggregate does not go with privacy, because it would bypass the clipping and the noise: leave it out")
 	case h.Aggregate != nil && s.Encoding.Push != job.F32:

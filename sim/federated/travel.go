@@ -10,7 +10,7 @@ import (
 // travel simulates the lossy encoding of a push: it encodes and decodes a client's update x in place, so that x holds
 // the values that a server would receive.
 func travel(p *plan.Worker, x []float32, client int, step uint64, role optim.Role) {
-	if p.Push == wire.F32 {
+	if p.Push == wire.F32 || p.Push == wire.Masked {
 		return
 	}
 	var tail []byte

@@ -22,6 +22,9 @@ func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (o
 	}
 	number, registered := x.number(name)
 	switch {
+	case ban && c.cfg.SecureSum != nil:
+		return nil, false, fmt.Errorf("job %q needs every site of its roster: "+
+			"stop it, and resume it with --set secure_sum.roster=FILE", c.cfg.Job)
 	case !registered && ban && !slices.Contains(c.led.Study.Banned, name):
 		names := slices.DeleteFunc(slices.Clone(c.led.Clients), func(name string) bool { return name == "" })
 		return nil, false, fmt.Errorf("no site %.64q is registered in job %q, which has %d: %s", name, c.cfg.Job, len(names), watch.List(names))
@@ -39,15 +42,18 @@ func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (o
 	return c.outs, false, nil
 }
 
-// dueRemove returns the decision that frees the number of a client whose removal was requested, or nil. x may be nil.
+// dueRemove returns the decision that frees the number of a client that is to be removed, or nil. x may be nil.
 func (x *clients) dueRemove() *ledger.Decision {
+	if x != nil && x.removal == nil {
+		x.removal = x.outsideRoster()
+	}
 	if x == nil || x.removal == nil {
 		return nil
 	}
 	if x.c.led.ClientName(x.removal.Number) != x.removal.Name {
 		x.removal = nil
 		x.c.moves++
-		return nil
+		return x.dueRemove()
 	}
 	return &ledger.Decision{Kind: ledger.Register, Removal: x.removal}
 }

@@ -57,13 +57,10 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	if !x.tooFew() || c.led.Timeline > 0 && c.ends(c.led.Next) {
 		return nil
 	}
-	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), c.cfg.Registration.MinAvailable)}
-	if x.short != 0 {
-		w.Seconds = (now - x.short).Seconds()
+	if c.cfg.SecureSum != nil {
+		return x.forRoster(now)
 	}
-	if c.led.Timeline == 0 {
-		w.Kind = watch.ForStart
-	}
+	w := x.forClients(now)
 	for number, name := range c.led.Clients {
 		if name != "" && x.connected(number) == nil {
 			w.Names = append(w.Names, name)
@@ -81,5 +78,18 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	}
 	w.Hint += "Start one at each site with:"
 	w.Command = "tributary worker run --job " + c.cfg.Job + " --name SITE --data FILE"
+	return w
+}
+
+// forClients returns the wait for enough connected clients, without names or advice.
+func (x *clients) forClients(now time.Duration) *watch.Wait {
+	c := x.c
+	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), c.cfg.Registration.MinAvailable)}
+	if x.short != 0 {
+		w.Seconds = (now - x.short).Seconds()
+	}
+	if c.led.Timeline == 0 {
+		w.Kind = watch.ForStart
+	}
 	return w
 }

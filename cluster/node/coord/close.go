@@ -69,6 +69,9 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 	if c.cfg.Closing.Who != round.Decided || !c.members.IsOpen() || c.ends(t) {
 		return nil
 	}
+	if d := c.clients.dueVoid(); d != nil {
+		return d
+	}
 	switch c.members.Due(now) {
 	case round.Closes:
 		if c.clients.delaysClose() {

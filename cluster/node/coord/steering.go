@@ -7,6 +7,7 @@ import (
 
 	"tributary/ledger"
 	"tributary/measure"
+	"tributary/protocol"
 	"tributary/round"
 	"tributary/watch"
 )
@@ -147,6 +148,9 @@ func (c *Coordinator) RequestSteer(reply *round.Reply, now time.Duration) ([]Out
 	if x.steering.seen = max(now, 1); reply != nil && x.replied(now) == nil && c.pending == nil {
 		if err := reply.Choice.Check(c.cfg.Ranks, c.cfg.Patience, c.cfg.Privacy != nil); err != nil {
 			return nil, nil, err
+		}
+		if reply.Choice != nil && c.cfg.SecureSum != nil {
+			return nil, nil, protocol.ErrConfigureSecure
 		}
 		x.steering.reply = reply
 		c.decide(now)

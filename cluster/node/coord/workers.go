@@ -26,6 +26,7 @@ type worker struct {
 	// client is true if the worker is ready to train as a registered client, with the number asksFor, or any if that is −1.
 	client  bool
 	asksFor int
+	session string // its public session key, in a job with a secure sum
 	// mutedUntil is the time until which its heartbeats do not make it a client, because its file was revoked.
 	mutedUntil time.Duration
 }

@@ -22,10 +22,17 @@ type federatedRequest struct {
 	Simulation simulationOptions `json:"simulation"` // simulate
 	Client     *int              `json:"client"`     // client: the client ID that the parent asks for, if any
 	Replace    bool              `json:"replace"`    // client: take over from a process with the same name
+	SiteKeys   *siteFiles        `json:"site_keys"`  // client: the paths of its files for a secure sum
 	Result     callResult        `json:"result"`     // return
 	Hooks      []string          `json:"hooks"`      // simulate, steer: the hook methods that the user has defined
 	// FrozenDigests, in submit, has the digest of each frozen tensor by name. It is nil if the client does not know them.
 	FrozenDigests map[string]string `json:"frozen_digests"`
+}
+
+// siteFiles names a site's key file and its copy of the roster.
+type siteFiles struct {
+	Key    string `json:"key"`
+	Roster string `json:"roster"`
 }
 
 // federatedReply holds the fields of the replies to a parent that simulates, steers or joins a federated job.
@@ -38,6 +45,9 @@ type federatedReply struct {
 // call asks the parent to run some of the user's code. The parent answers with the request "return". The comment after
 // a field names the values of Method that use the field.
 type call struct {
+	// SecureSum, in a check, confirms that updates are masked. A program of an earlier release ignores a site's keys.
+	SecureSum bool `json:"secure_sum,omitempty"`
+
 	Method  string          `json:"method"`
 	Client  int             `json:"client"`
 	Round   uint64          `json:"round"`

@@ -115,6 +115,9 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 				return nil, err
 			}
 			s.warn(fmt.Sprintf("job %q continues from step %d, and changes %s", name, status.Checkpoint, listChanges(e.changes)))
+			if warning := now.Spec.RosterWarning(was); warning != "" {
+				s.warn(warning)
+			}
 			if rec, err = admin.Job(ctx, auth, name); err != nil {
 				return nil, err
 			}

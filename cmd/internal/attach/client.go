@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"tributary/client"
 	"tributary/comm"
 	"tributary/job"
 	"tributary/job/plan"
@@ -20,10 +21,16 @@ func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error)
 	if p.name, err = p.clientName(q); err != nil {
 		return r, errUsage.wrap(err)
 	}
+	var keys *client.SiteKeys
+	if files := q.SiteKeys; files != nil {
+		if keys, err = client.ReadSiteKeys(files.Key, files.Roster); err != nil {
+			return r, errUsage.wrap(err)
+		}
+	}
 	res, err := worker.RunSite(ctx, worker.SiteOptions{
 		Options: worker.Options{Data: p.Data, Control: p.Control, Job: q.Name, Name: p.name, Replace: q.Replace,
 			Logger: slog.New(withoutCallFailures{p.Logger.Handler()}), OnWait: p.waiting, JobExists: true, JoinTimeout: p.Patience},
-		Client: q.Client, Final: true,
+		Client: q.Client, Final: true, Keys: keys,
 		Open: func(rec *job.Record, _ *plan.Worker) (worker.Site, error) { return p, p.checkJob(ctx, rec) },
 	})
 	if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -66,7 +73,8 @@ func (p *parent) checkJob(ctx context.Context, rec *job.Record) error {
 		return errUsage.errorf("its clients do not run their own code: join it with worker run, or create a job with tributary.submit")
 	}
 	p.spec = rec.Spec
-	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors, FrozenDigests: rec.FrozenDigests}, nil)
+	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors, FrozenDigests: rec.FrozenDigests,
+		SecureSum: rec.Spec.HasSecureSum()}, nil)
 	return err
 }
 

@@ -37,6 +37,9 @@ func (p *parent) newFederatedJob(q *request) (*job.Record, []float32, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := rundir.ReadRoster(spec); err != nil {
+		return nil, nil, errUsage.wrap(err)
+	}
 	if !spec.OwnWorkers() || !spec.HasRegisteredClients() {
 		return nil, nil, errUsage.errorf("the job needs model.kind: tensors and data.name: local")
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"tributary/client"
 	"tributary/cmd/internal/trials"
 	"tributary/worker"
 )
@@ -23,12 +24,16 @@ type WorkerRun struct {
 	Patience time.Duration `help:"Exit after waiting this long for work (default: 10m; in a search 24h; with --data or --stay no limit)." placeholder:"DURATION"`
 	Data     string        `help:"Train on this file, as one client of a job with data.name: local. Its rows stay on this machine." placeholder:"FILE"`
 	Client   *int          `help:"With --data: register under this number (default: the lowest free one)." placeholder:"N"`
+	Key      string        `help:"With --data, for a job with secure_sum: the file that site-key wrote." placeholder:"FILE"`
+	Roster   string        `help:"With --key: this site's own copy of the roster." placeholder:"FILE"`
 	Trials   string        `name:"trials-dir" help:"Folder for the output of the command after --, in a search that tunes it (default: runs/JOB/trials)." placeholder:"DIR"`
 	EOF      bool          `name:"until-eof" help:"Exit when standard input ends." hidden:""`
 	TrialCommand
 	Direct
 	Broker
 	Log
+
+	keys *client.SiteKeys // read from Key and Roster
 }
 
 // Run runs a worker until ctx is canceled or, without --stay, the job ends.
@@ -81,11 +86,13 @@ func (c *WorkerRun) Run(ctx context.Context) error {
 	return nil
 }
 
-// checkClient checks --data, --client and --name, which make the worker a federated client with its own data.
-func (c *WorkerRun) checkClient() error {
+// checkClient checks the flags that make the worker a federated client with its own data, and reads its keys.
+func (c *WorkerRun) checkClient() (err error) {
 	switch {
 	case c.Data == "" && c.Client != nil:
 		return errors.New("--client is the number of a client with its own data: add --data FILE")
+	case c.Data == "" && c.Key+c.Roster != "":
+		return errors.New("--key and --roster belong to a site with its own data: add --data FILE")
 	case c.Data == "":
 		return nil
 	case c.Name == "" && c.CredsFile().WorkerName() == "":
@@ -96,7 +103,10 @@ func (c *WorkerRun) checkClient() error {
 	if _, err := os.Stat(c.Data); err != nil {
 		return fmt.Errorf("--data: %w", err)
 	}
-	return nil
+	if c.Key+c.Roster != "" {
+		c.keys, err = client.ReadSiteKeys(c.Key, c.Roster)
+	}
+	return err
 }
 
 // work runs a federated client that trains on the file --data, or an ordinary worker without that flag.
@@ -104,7 +114,8 @@ func (c *WorkerRun) work(ctx context.Context, o worker.Options) (worker.Result, 
 	if c.Data == "" {
 		return worker.Run(ctx, o)
 	}
-	res, err := worker.RunSite(ctx, worker.SiteOptions{Options: o, Client: c.Client, Open: worker.OpenFile(c.Data, o.Logger)})
+	res, err := worker.RunSite(ctx, worker.SiteOptions{Options: o, Client: c.Client, Keys: c.keys,
+		Open: worker.OpenFile(c.Data, o.Logger)})
 	return res.Result, err
 }
 

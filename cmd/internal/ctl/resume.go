@@ -15,6 +15,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
 	"tributary/job"
 	"tributary/job/jobfile"
@@ -178,6 +179,10 @@ func (c *ResumeCmd) changed(ctx context.Context, a authority.Authority, rec *job
 	if err := jobfile.Apply(now.Spec, c.Set...); err != nil {
 		return nil, err
 	}
+	if err := rundir.ReadRoster(now.Spec); err != nil {
+		return nil, jobflags.PrefixError("--set", err)
+	}
+	now.Spec.FollowRoster(rec.Spec)
 	if err := cmp.Or(now.Spec.Validate(), rec.Spec.CheckAmendment(now.Spec)); err != nil {
 		return nil, jobflags.PrefixError("--set", err)
 	}
@@ -206,6 +211,9 @@ func (c *ResumeCmd) amend(ctx context.Context, link *cli.Link, a authority.Autho
 	}
 	if s.Timeline == 0 { // The job has never begun.
 		return now, admin.Restart(ctx, a, now)
+	}
+	if warning := now.Spec.RosterWarning(rec.Spec); warning != "" {
+		fmt.Fprintln(cli.Out, "warning:", warning)
 	}
 	made, was, err := admin.Amend(ctx, a, now)
 	if err != nil {

@@ -42,6 +42,8 @@ func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	switch registered := rec.Spec.HasRegisteredClients(); {
 	case registered && rec.Spec.OwnWorkers():
 		return "s" + watch.OwnClients[1:]
+	case rec.Spec.HasSecureSum():
+		return "start a client at each site with: " + c.clientCommand(rec) + " --key SITE.key --roster FILE"
 	case registered:
 		return "start a client at each site with: " + c.clientCommand(rec)
 	case rec.Spec.OwnWorkers():

@@ -131,6 +131,9 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 			s.World = shaped.World
 		}
 	}
+	if err := rundir.ReadRoster(s); err != nil {
+		return nil, PrefixError(name, err)
+	}
 	if err := check(s); err != nil {
 		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
 	}

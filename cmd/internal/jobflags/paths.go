@@ -14,7 +14,11 @@ import (
 // findFiles resolves the paths in a new job: it expands ~, and looks beside the job file for files that are not in the
 // working directory. A path that is in neither place stays as it is, because it may exist on the workers' machines.
 func (f *Flags) findFiles(s *job.Spec) {
-	for _, path := range rundir.PathsOf(s) {
+	paths := rundir.PathsOf(s)
+	if s.SecureSum.NamesFile() {
+		paths = append(paths, &s.SecureSum.Roster[0])
+	}
+	for _, path := range paths {
 		if *path = rundir.ExpandHome(*path); filepath.IsAbs(*path) || rundir.Exists(*path) {
 			continue
 		}
