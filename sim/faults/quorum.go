@@ -12,7 +12,7 @@ import (
 
 // repeatsFailedRounds reports whether clients that have no update can make a round fail.
 func (p *Plan) repeatsFailedRounds() bool {
-	return p.Clients > 0 && p.Waits.Quorum > 0 && !p.isPrivate()
+	return p.Secure || p.Clients > 0 && p.Waits.Quorum > 0 && !p.isPrivate()
 }
 
 // failsAttempt reports whether a client has no update in an attempt at a round. Only the first two attempts have such

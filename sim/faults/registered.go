@@ -50,6 +50,9 @@ func (p *Plan) registeredRecord(s *job.Spec) {
 		s.Federated.MinAvailableNodes, s.Federated.FractionEvaluate = p.MinAvailable, 0.7
 		s.Federated.Steered = p.Study.Steered
 	}
+	if p.Secure {
+		s.SecureSum.Roster, s.Federated.FractionTrain = p.siteKeys(0).Roster, 1
+	}
 }
 
 // register registers the process as a client, if the job has registered clients. For even seeds the coordinator assigns

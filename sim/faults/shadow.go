@@ -10,6 +10,9 @@ import (
 
 // reference gives some eligible jobs a shadow model, a trailing copy of the parameters that workers read in every step.
 func (p *Plan) reference(s *job.Spec) {
+	if p.Secure { // A secure sum refuses a reference model.
+		return
+	}
 	if p.Seed%3 != 0 || p.hasTables() || p.DiLoCo.Fragments > 0 || p.Staleness != 0 || s.Closing.Late == job.LateCounts || !slices.Contains([]string{"sgd", "adamw", "lamb", "sam"}, p.Rule) {
 		return
 	}

@@ -111,7 +111,7 @@ func (w *world) answerQuestion(q *round.Question, led *ledger.State) *round.Repl
 		who := q.Clients[(i+int(q.Round))%len(q.Clients)]
 		choice[who] = json.RawMessage(configOf(q.Round, who))
 	}
-	if q.Round%4 != 0 && choice.Check(w.pipe.Ranks, w.pipe.Spec.StragglerPolicy(), p.isPrivate()) == nil {
+	if q.Round%4 != 0 && !p.Secure && choice.Check(w.pipe.Ranks, w.pipe.Spec.StragglerPolicy(), p.isPrivate()) == nil {
 		r.Choice = choice
 	}
 	return r

@@ -46,7 +46,7 @@ func (a *audit) twin() [][]float32 {
 	ranks := max(w.pipe.Ranks, p.Clients)
 	x := initialState(w).f32["params"]
 	run := optim.NewRunner(w.pipe.Rule, w.layout, x, optim.RunnerOptions{Seed: p.Seed})
-	agg := aggregate.NewRunner(w.pipe.Agg, w.layout, aggregate.RunnerOptions{Ranks: ranks, Seed: p.Seed})
+	agg := aggregate.NewRunner(w.twinAggregation(), w.layout, aggregate.RunnerOptions{Ranks: ranks, Seed: p.Seed})
 	versions, states := [][]float32{x}, map[int][]byte{}
 	beside := [][]float32{nil}
 	if name := w.pipe.Rule.Spec().Beside; name != "" {

@@ -176,6 +176,7 @@ func (x *worker) sendAll(outs []client.Out) {
 	}
 	x.takesTime(bytes)
 	for i := range outs {
+		x.w.audit.sentMasked(&outs[i])
 		if o := &outs[i]; o.Peer != "" {
 			x.toPeer(o)
 		} else if o.Shard < 0 {
