@@ -113,7 +113,7 @@ class Clients(ClusterCase):
             for site in [self.start("failing", Adding(amount), number) for number, amount in enumerate((1, 3))]:
                 self.assert_same(site.result(100), [np.full(2, 1 + 1 + 1 + 2, np.float32)])
         self.assertRegex("\n".join(logs.output), r"(?s)round 1.*Traceback.*patient 4711.*round 2.*nan in array 0.*round 3.*0 as its number of examples")
-        self.assertEqual(sum("continues without" in line for line in logs.output), 3)
+        self.assertEqual(sum("gets no result" in line for line in logs.output), 3)
         files = [f for f in pathlib.Path(self.cluster.dir.name).rglob("*") if f.is_file()]
         self.assertEqual([f for f in files if f.suffix == ".jsonl" and b"patient" in f.read_bytes()], [])
 

@@ -6,6 +6,7 @@
 import logging
 import math
 import numbers
+import os
 import secrets
 from typing import Any, Mapping, Optional, Sequence
 
@@ -53,6 +54,9 @@ def new_job(client: Any, initial_parameters: Optional[Sequence[Any]], fields: di
     vector = np.empty(arrays.size, np.float32)
     arrays.write(values, vector, source)
     fields = plain(fields)
+    secure_sum = fields.get("secure_sum")
+    if isinstance(secure_sum, dict) and isinstance(secure_sum.get("roster"), os.PathLike):
+        secure_sum["roster"] = os.fspath(secure_sum["roster"])
     model = fields.get("model", {})
     if not isinstance(model, dict) or set(model) - {"init"}:
         raise Invalid('model: the clients define the model: leave it out, or set only model={"init": FILE}')

@@ -2,7 +2,8 @@
 
 import logging
 import numbers
-from typing import Any, Optional, Sequence
+import os
+from typing import Any, Optional, Sequence, Union
 
 import numpy as np
 
@@ -67,6 +68,8 @@ def run_client(
     number: Optional[int] = None,
     replace: bool = False,
     reproducible: bool = False,
+    key: Union[str, os.PathLike, None] = None,
+    roster: Union[str, os.PathLike, None] = None,
     wait: Optional[float] = None,
     nats: Optional[str] = None,
     join: Optional[str] = None,
@@ -91,6 +94,8 @@ def run_client(
             operating system. A `NumPyClient` must draw its noise from the system, as `np.random.default_rng()` does,
             because the seed's 31 bits can be searched. With True it is the seed of `simulate`, which every site and
             server can compute.
+        key, roster: For a job with `secure_sum`, the site's key file and its own copy of the roster. The site then
+            refuses any other job, and a round in which it fails is repeated.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
         nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
     """
@@ -99,17 +104,19 @@ def run_client(
     if number is not None and (not isinstance(number, numbers.Integral) or number < 0):
         raise Invalid(f"number={number!r}: want a client number, from 0")
     own = Arrays.of(client, own_parameters(client))
+    keys = _site_keys(key, roster)
     worker = start_worker(flags(nats=nats, join=join, token=token, creds=creds, ca=ca, wait=wait_flag(wait)))
     try:
         calls = Calls(worker, own, secret_seeds=not reproducible)
-        reply = worker.ask(
-            "client", name=job, worker=name or "", client=None if number is None else int(number), replace=bool(replace)
-        )
+        number = None if number is None else int(number)
+        reply = worker.ask("client", name=job, worker=name or "", client=number, replace=bool(replace), **keys)
         while "call" in reply:
             call = reply["call"]
             answer = {}
             if call["method"] != "check":
                 answer = _answer(calls, client, call)
+            elif keys and not call.get("secure_sum"):
+                raise Invalid(f"job {job!r} has no secure_sum, or this site's worker program is too old for it")
             elif own.size:
                 own.check_job(call["tensors"], job)
                 check_frozen(client, call.get("frozen_digests"), "this site")
@@ -121,13 +128,22 @@ def run_client(
         worker.close()
 
 
+def _site_keys(key: Union[str, os.PathLike, None], roster: Union[str, os.PathLike, None]) -> dict:
+    """Returns the fields of the request that name a site's files for a secure sum, if it has any."""
+    if key is None and roster is None:
+        return {}
+    if not (key and roster and isinstance(key, (str, os.PathLike)) and isinstance(roster, (str, os.PathLike))):
+        raise Invalid("secure_sum needs both the site's key and the roster: want the paths of the two files")
+    return {"site_keys": {"key": os.path.expanduser(key), "roster": os.path.expanduser(roster)}}
+
+
 def _answer(calls: Calls, client: Any, call: dict) -> dict:
     """Returns the client's answer to a call.
 
     Of a failure, only the kind leaves this process: messages may quote data.
     """
     part = "round" if call["method"] == "fit" else "the evaluation of round"
-    failure = f"{part} {call['round']} continues without this client"
+    failure = f"{part} {call['round']} gets no result from this client"
     try:
         result = calls.invoke(client, call)
     except Invalid:
