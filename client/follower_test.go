@@ -49,7 +49,8 @@ func (f followed) update(disturb func(payload []byte) (copies int)) Published {
 			if queue[0].Shard < 0 {
 				continue
 			}
-			for _, o := range slices.Clone(f.shards[queue[0].Shard].Handle(wire.NewMessage(queue[0].H, nil, nil), f.now)) {
+			request := wire.NewMessage(queue[0].H, nil, nil)
+			for _, o := range slices.Clone(f.shards[queue[0].Shard].Handle(request, f.now)) {
 				copies := 1
 				if disturb != nil && len(o.Tail) > 0 {
 					copies = disturb(o.Tail)

@@ -65,7 +65,8 @@ func TestWorkerThatGainsNodesStartsTheStepAgain(t *testing.T) {
 func TestDivergedNodeIsReported(t *testing.T) {
 	r, _ := ringOfFour(t)
 	err := r.push(r.sessions[0], Contribution{Rank: 2, Grad: make([]float32, r.pipe.Layout.P), Loss: math.Inf(1)})
-	if last := r.toCoord[len(r.toCoord)-1]; err == nil || last.Kind != wire.Bad || !strings.Contains(last.Text, "node 2") {
+	last := r.toCoord[len(r.toCoord)-1]
+	if err == nil || last.Kind != wire.Bad || !strings.Contains(last.Text, "node 2") {
 		t.Errorf("the push returns %v, and the coordinator gets %+v", err, last)
 	}
 }

@@ -108,3 +108,17 @@ func TestLateWorker(t *testing.T) {
 		}
 	}
 }
+
+// No rank waits for another in an asynchronous job, so none is a straggler.
+func TestAsynchronousJobHasNoStragglers(t *testing.T) {
+	cfg := sgdJob(t, 2, 10)
+	cfg.Closing = async
+	s := newStory(t, cfg, 1)
+	for step := range uint64(3) {
+		s.push(s.contribute(0, step))
+		s.tick(time.Second)
+	}
+	if late, total := s.heardLate(), s.shards[0].Stats().Awaited; len(late) > 0 || total != nil {
+		t.Errorf("the stragglers are %v, with the totals %v", late, total)
+	}
+}

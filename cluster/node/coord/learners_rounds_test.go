@@ -104,3 +104,23 @@ func TestStatusSaysWhyALearnerMissesRounds(t *testing.T) {
 		}
 	}
 }
+
+// Updates outlive their learners, so a round may have more than the shards can stage or a decision can hold.
+func TestRoundTakesOnlyTheUpdatesThatFit(t *testing.T) {
+	for actions, want := range map[int]int{0: 4, 3000: 3} { // The job has four ranks, and 3,000 actions take 63 kB.
+		o := twoLearners(t, 1)
+		var offer ledger.Offer
+		offer.Actions = slices.Repeat([]ledger.Action{{Do: ledger.Load}}, actions)
+		payload := offer.Encode()
+		for run := range uint64(5) {
+			h := wire.Header{Kind: wire.Offered, Worker: "gone", Run: 10 + run, CRC: wire.Checksum(payload)}
+			o.fromShard(0, h, payload)
+			o.fromShard(1, h, payload)
+		}
+		o.callRound("a", protocol.Pace{Steps: 4})
+		o.tick(timeout / 4)
+		if d := o.last(); d.Kind != ledger.Close || len(d.Updates) != want {
+			t.Errorf("journals of %d bytes: %v with %d updates, want %d", len(payload), d.Kind, len(d.Updates), want)
+		}
+	}
+}
