@@ -17,7 +17,7 @@
 #
 # Brokers and servers serve metrics on port 9464, for the alerts in deploy/watch. Prometheus needs the token above.
 #
-# What was tested: `make lint` validates this file against the schemas of Kubernetes 1.30, and a test parses each
+# What was tested: `make test-long` validates this file against the schemas of Kubernetes 1.30, and a test parses each
 # container's command line and checks the security settings. The commands above ran on Kubernetes 1.34, with two nodes
 # in namespaces of one machine. Training continued within 7 s of a resume and of each of six evictions of the only
 # worker. After these and the drain of a node, the model was that of an undisturbed run.

@@ -101,7 +101,6 @@ class Examples(unittest.TestCase):
 
     @long
     @with_transformers
-    @long
     def test_conversations(self):
         """Whole conversations without a prompt, as a compressed JSON list."""
         import transformers
@@ -126,7 +125,6 @@ class Examples(unittest.TestCase):
 
     @long
     @with_transformers
-    @long
     def test_losses_by_name(self):
         """Each loss makes two steps. The scripts run in this process, so transformers is imported once."""
         self.write_lines("pairs.jsonl", [{"prompt": "p" * i, "chosen": "yes", "rejected": "n" * i, "length": 4} for i in range(4)])
