@@ -46,8 +46,10 @@ def in_job_order(steps, ranks):
 
 def plain_trainer(folder, data, ranks, **changes):
     """A plain Trainer that reads data in its order, in the global batches of a job."""
-    args = arguments(folder, per_device_train_batch_size=BATCH * ranks, train_sampling_strategy="sequential", **changes)
-    return transformers.Trainer(llama(), args, train_dataset=data, data_collator=collate)
+    args = arguments(folder, per_device_train_batch_size=BATCH * ranks, **changes)
+    trainer = transformers.Trainer(llama(), args, train_dataset=data, data_collator=collate)
+    trainer._get_train_sampler = lambda *_: torch.utils.data.SequentialSampler(data)  # transformers 5.0 has no option for it
+    return trainer
 
 
 class KillOnce(transformers.TrainerCallback):

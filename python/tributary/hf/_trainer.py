@@ -141,6 +141,9 @@ class Trainer(transformers.Trainer):
         ignore_keys_for_eval: Optional[list[str]] = None,
     ) -> TrainOutput:
         self._refuse_unsupported(trial)
+        if transformers.__version__.startswith(("5.0.", "5.1.")):
+            # Before 5.2, train() takes the batch size from the checkpoint, which a restarted process may not be given.
+            self._train_batch_size = self.args.train_batch_size
         self._began = time.time()
         self._ignore_keys = ignore_keys_for_eval
         self._stopping = False
