@@ -99,6 +99,9 @@ func (f *Folder) Add(p Party) (*credentials.File, error) {
 	if p.Name == Brokers || issued && !slices.Contains(f.registry.Revoked, old.Key) || !issued && !absent(f.Path(p.Name)) {
 		return nil, fmt.Errorf("%s %w, and %s is kept; add --renew to replace them and revoke the old ones", p.Name, ErrExists, f.Path(p.Name))
 	}
+	if err := f.checkSize(p); err != nil {
+		return nil, err
+	}
 	return f.issue(p)
 }
 
@@ -113,6 +116,15 @@ func (f *Folder) Renew(p Party) (*credentials.File, error) {
 		return nil, f.writeBrokerFiles(Options{Valid: p.Valid}, true)
 	}
 	old, issued := f.registry.Parties[p.Name]
+	if p.Pool = p.Pool || old.Role == credentials.Pool; len(p.Jobs) == 0 {
+		p.Jobs = old.Jobs
+	}
+	if len(p.Addresses) == 0 {
+		p.Addresses, p.Proxy = old.Addresses, old.Proxy
+	}
+	if err := f.checkSize(p); err != nil {
+		return nil, err
+	}
 	var err error
 	switch {
 	case !issued || p.OldUntil.IsZero():
@@ -125,12 +137,6 @@ func (f *Folder) Renew(p Party) (*credentials.File, error) {
 	}
 	if err != nil {
 		return nil, err
-	}
-	if p.Pool = p.Pool || old.Role == credentials.Pool; len(p.Jobs) == 0 {
-		p.Jobs = old.Jobs
-	}
-	if len(p.Addresses) == 0 {
-		p.Addresses, p.Proxy = old.Addresses, old.Proxy
 	}
 	return f.issue(p)
 }
