@@ -22,6 +22,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofrs/flock"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
@@ -152,7 +153,7 @@ func loopback(host string) bool {
 type Broker struct {
 	opts   Options
 	srv    *server.Server
-	lock   *os.File
+	lock   *flock.Flock
 	remove string        // temporary store to remove at Close; empty: none
 	unused bool          // the store was new, and Start has not succeeded yet
 	own    *nats.Conn    // the connection on which answer replies
@@ -287,19 +288,8 @@ func (b *Broker) openStore() error {
 	if err := os.MkdirAll(b.opts.StoreDir, 0o700); err != nil {
 		return fmt.Errorf("store directory: %w", err)
 	}
-	path := filepath.Join(b.opts.StoreDir, "broker.lock")
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
-	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("store directory %s is not writable: %w", b.opts.StoreDir, err)
-	}
-	if err != nil {
-		return fmt.Errorf("store directory %s: %w", b.opts.StoreDir, err)
-	}
-	b.lock = f
-	// Two servers on one store would silently corrupt it; the server itself
-	// takes no lock.
-	if err := lockFile(f); err != nil {
-		return fmt.Errorf("%w: %s; stop the other broker or choose another directory", ErrStoreInUse, b.opts.StoreDir)
+	if err := b.lockStore(); err != nil {
+		return err
 	}
 	b.unused = !slices.ContainsFunc(storeEntries, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(b.opts.StoreDir, name))
@@ -313,6 +303,21 @@ func (b *Broker) openStore() error {
 		return err
 	}
 	return writeSynced(filepath.Join(b.opts.StoreDir, accountFile), []byte(b.opts.Keys.Account+"\n"))
+}
+
+// lockStore locks the store directory. Two servers would silently corrupt one store, and NATS itself takes no lock.
+func (b *Broker) lockStore() error {
+	dir := b.opts.StoreDir
+	b.lock = flock.New(filepath.Join(dir, "broker.lock"), flock.SetFlag(os.O_CREATE|os.O_RDWR))
+	switch locked, err := b.lock.TryLock(); {
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("store directory %s is not writable: %w", dir, err)
+	case err != nil:
+		return fmt.Errorf("store directory %s cannot be locked: %w; choose a folder on a local disk", dir, err)
+	case !locked:
+		return fmt.Errorf("%w: %s; stop the other broker or choose another directory", ErrStoreInUse, dir)
+	}
+	return nil
 }
 
 // storeEntries are the files and folders that tie a store directory to the flags of its first start.

@@ -141,7 +141,10 @@ func Create(dir string, o Options) (*Folder, error) {
 
 func lockFolder(dir string) (*Folder, error) {
 	f := &Folder{dir: dir, lock: flock.New(filepath.Join(dir, privateDir, "lock"))}
-	return f, f.lock.Lock()
+	if err := f.lock.Lock(); err != nil {
+		return f, fmt.Errorf("folder %s cannot be locked: %w; choose a folder on a local disk", dir, err)
+	}
+	return f, nil
 }
 
 // complete creates what the folder lacks. After an interruption it can be repeated.

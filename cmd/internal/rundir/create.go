@@ -124,7 +124,7 @@ func Lock(dir string) (unlock func() error, err error) {
 	defer cancel()
 	switch mine, err := l.TryLockContext(ctx, 5*time.Millisecond); {
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
-		return nil, fmt.Errorf("lock the run's folder: %w", err)
+		return nil, fmt.Errorf("folder %s cannot be locked: %w; choose a folder on a local disk", dir, err)
 	case !mine:
 		return nil, fmt.Errorf("another process is using %s", dir)
 	}
