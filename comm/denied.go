@@ -30,6 +30,10 @@ func Denial(err error, file *credentials.File) error {
 // themselves, other subjects may be dispensable, so it logs each of them once.
 func (c *natsConn) denied(err error) {
 	m := violation.FindStringSubmatch(err.Error())
+	if m != nil && (strings.HasPrefix(m[2], ReachPrefix) || strings.HasPrefix(m[2], ReachReplyPrefix)) {
+		c.stopSelecting() // The permissions are from an earlier release, or the user's own. The client stays on its broker.
+		return
+	}
 	essential := m != nil && (m[1] == "Subscription" && matches(WorkerSubject("*", "*"), m[2]) ||
 		matches(CoordAll("*"), m[2]) && !ReservedWorker(Sender(m[2])) && !strings.HasSuffix(m[2], "*"))
 	r := &c.refusal

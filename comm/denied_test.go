@@ -92,3 +92,27 @@ func TestBrokerGetsKeys(t *testing.T) {
 		t.Errorf("the client ends with %v", err)
 	}
 }
+
+// Permissions from an earlier release do not let a worker ask for its broker's routes. That is no error.
+func TestDeniedReach(t *testing.T) {
+	job := &server.SubjectPermission{Allow: []string{"tb.j.>"}}
+	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoLog: true, NoSigs: true,
+		Cluster: server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: -1},
+		Users: []*server.User{{Username: "site", Password: "secret",
+			Permissions: &server.Permissions{Publish: job, Subscribe: job}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Start()
+	defer stop(s)
+	logged := make(logLines, 100)
+	c := dial(t, comm.Options{URL: s.ClientURL(), Extra: []nats.Option{nats.UserInfo("site", "secret")}, Wait: time.Hour,
+		Logger: slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelError}))})
+	defer c.Close()
+	if err := c.Publish("other", &wire.Header{Kind: wire.Join, Job: "j"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if line := next(t, logged); !strings.Contains(line, "denies publishing to other") {
+		t.Errorf("the first error is %q", line)
+	}
+}

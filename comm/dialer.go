@@ -6,6 +6,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,9 +25,11 @@ type redialer struct {
 	// webSocket is true if the connection uses WebSocket, and therefore the proxy of the environment.
 	webSocket bool
 
-	mu         sync.Mutex
-	avoided    string    // the address of a silent broker; guarded by mu
-	avoidUntil time.Time // guarded by mu
+	mu          sync.Mutex
+	avoided     string    // the address of a silent broker; guarded by mu
+	avoidUntil  time.Time // guarded by mu
+	target      string    // the address of a broker to which the connection moves; guarded by mu
+	targetUntil time.Time // guarded by mu
 }
 
 // Dial closes the previous connection and opens a new one for the NATS client. If d.find is set, it supplies the
@@ -38,7 +42,9 @@ func (d *redialer) Dial(network, address string) (net.Conn, error) {
 	if last := d.current.Swap(nil); last != nil {
 		last.Close()
 	}
-	if d.find != nil {
+	if target := d.currentTarget(); target != "" {
+		address = target
+	} else if d.find != nil {
 		var err error
 		if address, err = d.find(ctx); err != nil {
 			return nil, err
@@ -77,6 +83,59 @@ func (d *redialer) leave(s *socket) {
 	d.avoided, d.avoidUntil = s.address, time.Now().Add(dialTimeout)
 	d.mu.Unlock()
 	s.Close()
+}
+
+// moveTo closes s, so that nats.go reconnects, and briefly directs all of its attempts to address.
+func (d *redialer) moveTo(address string, s *socket) {
+	d.mu.Lock()
+	d.target, d.targetUntil = address, time.Now().Add(dialTimeout)
+	d.mu.Unlock()
+	s.Close()
+}
+
+func (d *redialer) currentTarget() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if time.Now().Before(d.targetUntil) {
+		return d.target
+	}
+	return ""
+}
+
+// findTries is the number of times that Options.Find is called to find all brokers. It may return any of them.
+const findTries = 24
+
+// addresses returns the distinct addresses of the brokers with the given URLs, or of those that d.find knows.
+func (d *redialer) addresses(ctx context.Context, urls []string) (all []string) {
+	if d.find != nil {
+		for i := 0; i < findTries && ctx.Err() == nil; i++ {
+			if address, err := d.find(ctx); err == nil {
+				all = append(all, address)
+			}
+		}
+	} else {
+		for _, known := range urls {
+			all = append(all, resolve(ctx, known)...)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// resolve returns the addresses of a broker's URL. It keeps a name that does not resolve, because a proxy may know it.
+func resolve(ctx context.Context, broker string) (addresses []string) {
+	u, err := url.Parse(broker)
+	if err != nil {
+		return nil
+	}
+	hosts, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
+	if err != nil {
+		return []string{u.Host}
+	}
+	for _, host := range hosts {
+		addresses = append(addresses, net.JoinHostPort(host, u.Port()))
+	}
+	return addresses
 }
 
 func (d *redialer) avoids(address string) bool {

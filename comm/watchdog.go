@@ -4,8 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"net/url"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,9 +22,6 @@ const (
 	probeTimeout  = 3 * time.Second
 	// maxSlack limits how long pings and probes spare the only broker after it has answered late.
 	maxSlack = 4 * time.Second
-	// findTries is the number of times that Options.Find is called to find a different broker. It may return any of
-	// them.
-	findTries = 8
 )
 
 // watchdog moves a connection away from a broker that keeps it open and sends nothing, as after a power failure.
@@ -128,7 +123,7 @@ func (w *watchdog) check(ctx context.Context, s *socket, received uint64) bool {
 		}
 	})
 	probes.Go(func() {
-		others := w.others(ctx, s)
+		others := w.dialer.addresses(ctx, *w.known.Load())
 		s.hasOthers.Store(len(others) != 1 || others[0] != s.address)
 		for _, address := range others {
 			probes.Go(func() {
@@ -170,30 +165,6 @@ func (w *watchdog) check(ctx context.Context, s *socket, received uint64) bool {
 		w.dialer.leave(s)
 	}
 	return false
-}
-
-// others returns the addresses of the brokers to which the connection could move. They may include the address of s.
-func (w *watchdog) others(ctx context.Context, s *socket) (addresses []string) {
-	if w.dialer.find != nil {
-		for i := 0; i < findTries && ctx.Err() == nil; i++ {
-			if address, err := w.dialer.find(ctx); err == nil && address != s.address {
-				return []string{address}
-			}
-		}
-		return nil
-	}
-	for _, known := range *w.known.Load() {
-		u, err := url.Parse(known)
-		if err != nil {
-			continue
-		}
-		hosts, _ := net.DefaultResolver.LookupHost(ctx, u.Hostname()) // skip a broker whose name does not resolve
-		for _, host := range hosts {
-			addresses = append(addresses, net.JoinHostPort(host, u.Port()))
-		}
-	}
-	slices.Sort(addresses)
-	return slices.Compact(addresses)
 }
 
 // greets reports whether the broker at an address sends its greeting on a new connection before ctx ends.

@@ -9,8 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"tributary/cluster/admin"
+	"tributary/comm"
+	"tributary/internal/tier"
 	"tributary/watch"
 )
 
@@ -82,6 +85,82 @@ func TestPartition(t *testing.T) {
 			return slices.Contains(owners(s), "ps-far")
 		})
 		sameWorkers(t, first, r.safe())
+	}
+	r.endsUndisturbed()
+}
+
+// bridgedBroker returns the address of broker i of [bridgedBrokers].
+func bridgedBroker(i int) string { return fmt.Sprint("192.0.2.", i+1) }
+
+// bridgedBrokers starts the brokers b0 to b2, each in a network of its own, and returns their URLs and the processes that
+// hold those networks.
+func bridgedBrokers(t *testing.T) (urls []string, pids []int) {
+	here := os.Getpid()
+	ip(t, here, "link set lo up", "link add name hub up type bridge", "addr add 192.0.2.9/24 dev hub")
+	script := "#!/bin/sh\nexec unshare -n sh -c 'echo apart; " +
+		"until ip route | grep -q eth0; do sleep 0.05; done; exec \"$@\"' - \"$@\"\n"
+	closed(t, os.WriteFile(filepath.Join(binDir, t.Name()), []byte(script), 0o755))
+	for i := range 3 {
+		name, host := fmt.Sprint("b", i), bridgedBroker(i)
+		p := start(t, name, t.Name(), filepath.Join(binDir, "ps"), "broker", "--cluster", "c", "--name", name,
+			"--dir", t.TempDir(), "--host", host, "--user", "u", "--password", "p",
+			"--routes", "192.0.2.1:6222,192.0.2.2:6222,192.0.2.3:6222")
+		p.says("apart", patience)
+		ip(t, here, fmt.Sprintf("link add name to%d up master hub type veth peer name eth0 netns %d", i, p.pid()))
+		ip(t, p.pid(), "link set lo up", "addr add "+host+"/24 dev eth0", "link set eth0 up")
+		urls, pids = append(urls, "nats://u:p@"+host+":4222"), append(pids, p.pid())
+	}
+	for _, url := range urls {
+		nc := connect(t, url)
+		await(t, patience, say("all routes exist"), func() bool { return len(comm.BrokerReach(t.Context(), nc).Peers) == 2 })
+	}
+	return urls, pids
+}
+
+func TestBrokersLoseEachOther(t *testing.T) { loseRoutes(t, 0) }
+
+func TestBrokerLosesBothRoutes(t *testing.T) {
+	tier.Long(t)
+	loseRoutes(t, 0, 1)
+}
+
+// loseRoutes cuts broker b2, which has two servers and a worker, off from the given brokers. The other server and worker
+// use b0. Each process was given only its own broker's address, but can reach all three.
+func loseRoutes(t *testing.T, others ...int) {
+	t.Parallel()
+	if !ownNetwork(t) {
+		return
+	}
+	urls, pids := bridgedBrokers(t)
+	spec := moving(t, "replicas=2", "workers=2", "timeouts={replace: 1m}")
+	r := &rig{t: t, dir: t.TempDir(), url: urls[2], spec: spec, procs: map[string]*proc{}}
+	r.server("ps-1", "--lease-ttl", "10s")
+	r.server("ps-2", "--lease-ttl", "10s")
+	r.worker("w1")
+	r.url = urls[0]
+	r.server("ps-3", "--lease-ttl", "10s")
+	r.worker("w2")
+	r.submit()
+	r.safe()
+
+	for _, i := range others {
+		ip(t, pids[2], "route add blackhole "+bridgedBroker(i))
+		ip(t, pids[i], "route add blackhole "+bridgedBroker(2))
+	}
+	cut := time.Now()
+	for _, name := range []string{"ps-1", "ps-2", "w1"} {
+		r.procs[name].says("broker lost", patience)
+	}
+	t.Logf("moved after %v", time.Since(cut))
+	if s := r.checkpoints(); s.Rollbacks > 0 {
+		t.Errorf("%d rollbacks", s.Rollbacks)
+	}
+	t.Logf("a new checkpoint after %v", time.Since(cut))
+	r.url = strings.Join([]string{urls[2], urls[0], urls[1]}, ",")
+	for _, command := range [][]string{{"status", spec.Name}, {"doctor"}} {
+		if out := r.command(command...).succeeds(); !strings.Contains(out, "no route between brokers b0 and b2") {
+			t.Errorf("%s does not name the route:\n%s", command[0], out)
+		}
 	}
 	r.endsUndisturbed()
 }

@@ -160,6 +160,7 @@ type Broker struct {
 	quit   chan struct{} // closed to end mend
 	mended chan struct{} // closed when mend has ended
 	keys   keysWatch     // used by Start and then by mend
+	peers  sync.Map      // the names of all brokers to which there has been a route
 	once   sync.Once
 	err    error // the result of Close
 }

@@ -36,6 +36,13 @@ type Cluster struct {
 // maxBrokers is the maximum size of a cluster. Brokers beyond the third only carry messages.
 const maxBrokers = 15
 
+// A silent route ends after routeTimeout, so that clients have moved to another broker before servers are replaced
+// (timeouts.replace, 10 s). Both of its ends notice within routePingEvery of each other.
+const (
+	routeTimeout   = 3 * time.Second
+	routePingEvery = 500 * time.Millisecond
+)
+
 // validate returns an error that lists all problems in c and in the broker's name.
 func (c Cluster) validate(broker string) error {
 	if c.Name == "" {
@@ -71,7 +78,7 @@ func (o Options) clustered(s *server.Options) *server.Options {
 	// A route sees all messages, so it needs the clients' secret, too.
 	user, password := "broker", fmt.Sprintf("%x", sha256.Sum256([]byte(o.Token+o.Password)))
 	s.Cluster = server.ClusterOpts{Name: c.Name, Host: o.Host, Port: c.Port, Username: user, Password: password,
-		ConnectRetries: math.MaxInt32, PingInterval: 2 * time.Second, MaxPingsOut: 3,
+		ConnectRetries: math.MaxInt32, PingInterval: routePingEvery, MaxPingsOut: int(routeTimeout / routePingEvery),
 		WriteDeadline: server.DEFAULT_FLUSH_DEADLINE} // A lost route is not dialled again while a write waits.
 	s.ReconnectErrorReports = 600 // attempts, one a second
 	// The server infers a new cluster's size from the number of routes, and drops routes to itself.

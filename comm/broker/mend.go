@@ -34,6 +34,7 @@ func (b *Broker) mend() {
 		case <-tick.C:
 		}
 		b.watchKeys(time.Now())
+		b.reach() // notes the peers even if no client asks
 		err := b.cannotStore()
 		if err == nil {
 			told = false
@@ -110,5 +111,5 @@ func (b *Broker) answer() error {
 		m.Respond([]byte(text)) // the client may be gone
 	})
 	_, cerr := nc.Subscribe(comm.BrokerCount, func(m *nats.Msg) { m.Respond(fmt.Append(nil, max(1, b.opts.Cluster.Size))) })
-	return errors.Join(err, cerr, nc.Flush())
+	return errors.Join(err, cerr, b.answerReach(nc), nc.Flush())
 }

@@ -16,8 +16,9 @@ var roles = []credentials.Role{credentials.Administrator, credentials.Worker, cr
 // controlJob is the token that follows "tb." in the subjects of the servers' control endpoints, in the place of a job's name.
 const controlJob = "ctl"
 
-// permissions returns the subject templates of a role, which it derives from [comm.Routes]. Workers get nothing else,
-// in particular no JetStream and no requests: NATS does not check delivery and reply subjects against permissions.
+// permissions returns the subject templates of a role, which it derives from [comm.Routes]. Workers may also ask
+// for a broker's routes. They get no JetStream and no other requests: NATS does not check delivery and reply subjects
+// against permissions.
 func permissions(role credentials.Role) jwt.Permissions {
 	var p jwt.Permissions
 	if role == credentials.Administrator {
@@ -38,6 +39,9 @@ func permissions(role credentials.Role) jwt.Permissions {
 			p.Sub.Allow.Add(template(r.Subject, "WORKER", own))
 		}
 	}
+	// The broker itself checks the reply subject of this one request.
+	p.Pub.Allow.Add(comm.ReachPrefix + "*")
+	p.Sub.Allow.Add(comm.ReachReplyPrefix + "*")
 	// A file for all jobs has a wildcard in the place of the job's name.
 	p.Pub.Deny.Add("tb." + controlJob + ".>")
 	p.Sub.Deny.Add("tb." + controlJob + ".>")

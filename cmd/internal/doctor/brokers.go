@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -78,22 +79,31 @@ func (c *checker) addresses(members []gossip.Node) (urls []string) {
 	return []string{nats.DefaultURL}
 }
 
-// checkBrokers checks all brokers at the same time, and returns a connection to the first that admits this client, or nil.
-func (c *checker) checkBrokers(ctx context.Context, r *report, urls []string) (first comm.Conn) {
+// checkBrokers checks all brokers at the same time, and returns a connection to the one with the most routes, or nil
+// if none admits this client.
+func (c *checker) checkBrokers(ctx context.Context, r *report, urls []string) (best comm.Conn) {
 	reports, conns := make([]report, len(urls)), make([]comm.Conn, len(urls))
 	var wg sync.WaitGroup
 	for i, address := range urls {
 		wg.Go(func() { conns[i] = c.checkBroker(ctx, &reports[i], strings.TrimSpace(address)) })
 	}
 	wg.Wait()
-	for i, conn := range conns {
-		if *r = append(*r, reports[i]...); first == nil {
-			first = conn
-		} else if conn != nil {
+	*r = append(*r, slices.Concat(reports...)...)
+	mostPeers := -1
+	for _, conn := range conns {
+		if conn == nil {
+			continue
+		}
+		if peers := len(comm.BrokerReach(ctx, comm.Raw(conn)).Peers); peers > mostPeers {
+			best, mostPeers = conn, peers
+		}
+	}
+	for _, conn := range conns {
+		if conn != nil && conn != best {
 			conn.Close() // The error is ignored, because no data are pending.
 		}
 	}
-	return first
+	return best
 }
 
 var defaultPorts = map[string]string{"ws": "80", "wss": "443"}

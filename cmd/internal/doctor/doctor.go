@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"tributary/cmd/internal/cli"
+	"tributary/comm"
 	"tributary/comm/credentials"
 )
 
@@ -108,6 +109,9 @@ func (c *checker) run(ctx context.Context) (r report) {
 		return r
 	}
 	defer conn.Close() // The error is ignored, because no pending message has to be delivered.
+	if missing := comm.MissingRoutes(ctx, comm.Raw(conn)); missing != "" {
+		r.add(warning, "routes", "", "%s; %s", missing, comm.RouteHint)
+	}
 	c.checkWorker(ctx, &r, conn)
 	if c.isAdministrator(&r, conn) && c.checkStore(ctx, &r, conn) {
 		c.checkServers(ctx, &r, conn, members)

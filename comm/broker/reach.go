@@ -1,0 +1,47 @@
+package broker
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+
+	"tributary/comm"
+)
+
+// reach returns the broker's report of its routes. It remembers the peers, so that it can name them when they are lost.
+func (b *Broker) reach() comm.Reach {
+	r := comm.Reach{Broker: b.opts.Name, Size: b.opts.Cluster.Size}
+	routes, err := b.srv.Routez(nil)
+	if err != nil {
+		return r // It never fails without options.
+	}
+	for _, route := range routes.Routes {
+		// A peer has several connections. Those that are tied to an account carry only NATS's own messages.
+		if route.Account == "" && !slices.Contains(r.Peers, route.RemoteName) {
+			r.Peers = append(r.Peers, route.RemoteName)
+			b.peers.Store(route.RemoteName, true)
+		}
+	}
+	for name := range b.peers.Range {
+		if !slices.Contains(r.Peers, name.(string)) {
+			r.Lost = append(r.Lost, name.(string))
+		}
+	}
+	return r
+}
+
+// answerReach subscribes to the requests for this broker's routes, if it belongs to a cluster.
+func (b *Broker) answerReach(nc *nats.Conn) error {
+	if b.opts.Cluster.Name == "" {
+		return nil
+	}
+	_, err := nc.Subscribe(comm.ReachPrefix+b.opts.Name, func(m *nats.Msg) {
+		if strings.HasPrefix(m.Reply, comm.ReachReplyPrefix) {
+			report, _ := json.Marshal(b.reach()) // No field can fail to encode.
+			m.Respond(report)                    // The client may be gone.
+		}
+	})
+	return err
+}

@@ -1,0 +1,99 @@
+package comm
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+)
+
+// An embedded broker of a cluster answers a request on ReachPrefix and its name with its [Reach]. Workers may ask, too,
+// so the reply subject must begin with ReachReplyPrefix: otherwise they could make the broker publish anywhere.
+const (
+	ReachPrefix      = "tb.broker.reach."
+	ReachReplyPrefix = "tb.broker.reached."
+)
+
+// Reach is a broker's report of its routes to the other brokers of its cluster.
+type Reach struct {
+	Broker string   `json:"broker"`
+	Size   int      `json:"size"`           // the configured number of brokers
+	Peers  []string `json:"peers"`          // the brokers to which it has a route
+	Lost   []string `json:"lost,omitempty"` // the brokers to which it had a route earlier
+}
+
+// missing returns the number of brokers to which the broker has no route.
+func (r Reach) missing() int { return max(0, r.Size-1-len(r.Peers)) }
+
+// BrokerReach returns the report of the broker to which nc is connected. It returns the zero value if that broker is in
+// no cluster, or does not answer, as an older or plain NATS server does not.
+func BrokerReach(ctx context.Context, nc *nats.Conn) Reach {
+	if nc.ConnectedClusterName() == "" {
+		return Reach{}
+	}
+	return askReach(ctx, nc, nc.ConnectedServerName())
+}
+
+func askReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
+	if ValidToken(broker) != nil {
+		return Reach{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, troubleWait)
+	defer cancel()
+	sub, err := nc.SubscribeSync(ReachReplyPrefix + rand.Text())
+	if err != nil {
+		return Reach{}
+	}
+	defer sub.Unsubscribe() // fails only when the connection has ended
+	if nc.PublishRequest(ReachPrefix+broker, sub.Subject, nil) != nil {
+		return Reach{}
+	}
+	var r Reach
+	if m, err := sub.NextMsgWithContext(ctx); err != nil || json.Unmarshal(m.Data, &r) != nil {
+		return Reach{}
+	}
+	return r
+}
+
+// RouteHint tells users what to do about a result of [MissingRoutes].
+const RouteHint = "start any broker that is down, and check that the brokers can reach each other's route ports"
+
+// MissingRoutes asks nc's broker and its peers for their routes. It describes those that are missing, or returns "".
+func MissingRoutes(ctx context.Context, nc *nats.Conn) string {
+	own := BrokerReach(ctx, nc)
+	reports := make([]Reach, len(own.Peers))
+	var asking sync.WaitGroup
+	for i, peer := range own.Peers {
+		asking.Go(func() { reports[i] = askReach(ctx, nc, peer) })
+	}
+	asking.Wait()
+	return describeMissing(append(reports, own))
+}
+
+func describeMissing(reports []Reach) string {
+	var names, lines []string
+	for _, r := range reports {
+		names = slices.Concat(names, r.Peers, r.Lost)
+	}
+	slices.Sort(names)
+	names = slices.Compact(names)
+	for _, r := range reports {
+		unnamed := r.missing()
+		for _, name := range names {
+			if r.missing() > 0 && name != r.Broker && !slices.Contains(r.Peers, name) {
+				unnamed--
+				lines = append(lines, "no route between brokers "+min(r.Broker, name)+" and "+max(r.Broker, name))
+			}
+		}
+		if unnamed > 0 {
+			lines = append(lines, fmt.Sprintf("broker %s has routes to %d of %d others", r.Broker, len(r.Peers), r.Size-1))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(slices.Compact(lines), "; ")
+}
