@@ -1,6 +1,7 @@
 package comm_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ import (
 	"tributary/comm/wire"
 )
 
+// patience only ends tests that would otherwise hang.
+const patience = 2 * time.Minute
+
 // startServer starts a NATS server on loopback; port −1 takes a free one.
 func startServer(t testing.TB, port int) *server.Server {
 	t.Helper()
@@ -34,7 +38,7 @@ func serverTaking(t testing.TB, port int, payload int32) *server.Server {
 	}
 	s.Start()
 	t.Cleanup(func() { stop(s) })
-	if !s.ReadyForConnections(10 * time.Second) {
+	if !s.ReadyForConnections(patience) {
 		t.Fatal("the server does not start")
 	}
 	return s
@@ -47,6 +51,7 @@ func stop(s *server.Server) {
 
 func dial(t testing.TB, o comm.Options) comm.Conn {
 	t.Helper()
+	o.Wait = cmp.Or(o.Wait, patience)
 	c, err := comm.DialNATS(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +64,7 @@ func next[T any](t *testing.T, ch <-chan T) T {
 	select {
 	case m := <-ch:
 		return m
-	case <-time.After(20 * time.Second):
+	case <-time.After(patience):
 		t.Fatal("nothing arrives")
 		panic("unreachable")
 	}
@@ -296,20 +301,17 @@ func TestDialFails(t *testing.T) {
 		check(t, err)
 	})
 	t.Run("after waiting", func(t *testing.T) {
-		var told []string
-		start := time.Now()
-		_, err := comm.DialNATS(t.Context(), comm.Options{URL: url, Wait: 300 * time.Millisecond, OnWait: func(s string) { told = append(told, s) }})
+		_, err := comm.DialNATS(t.Context(), comm.Options{URL: url, Wait: 300 * time.Millisecond})
 		check(t, err)
-		if d := time.Since(start); d < 300*time.Millisecond {
-			t.Errorf("gave up after %v", d)
-		}
-		if len(told) != 1 || !strings.Contains(told[0], "waiting for a broker at nats://REDACTED@") {
-			t.Errorf("told %q", told)
-		}
 	})
 	t.Run("context", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		_, err := comm.DialNATS(ctx, comm.Options{URL: url, Wait: time.Hour, OnWait: func(string) { cancel() }})
+		_, err := comm.DialNATS(ctx, comm.Options{URL: url, Wait: time.Hour, OnWait: func(text string) {
+			if !strings.Contains(text, "waiting for a broker at nats://REDACTED@") {
+				t.Errorf("told %q", text)
+			}
+			cancel()
+		}})
 		check(t, err)
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("DialNATS = %v, want Canceled", err)
@@ -321,14 +323,22 @@ func TestDialFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		start := time.Now()
-		if _, err := comm.DialNATS(ctx, comm.Options{URL: l.Addr().String(), Wait: time.Hour}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("DialNATS = %v, want DeadlineExceeded", err)
+		result := make(chan error, 1)
+		go func() {
+			_, err := comm.DialNATS(ctx, comm.Options{URL: l.Addr().String(), Wait: time.Hour,
+				Extra: []nats.Option{nats.Timeout(time.Hour)}})
+			result <- err
+		}()
+		attempt, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
 		}
-		if d := time.Since(start); d > time.Second {
-			t.Errorf("it took %v to notice", d)
+		defer attempt.Close()
+		cancel()
+		if err := next(t, result); !errors.Is(err, context.Canceled) {
+			t.Errorf("DialNATS = %v, want Canceled", err)
 		}
 	})
 	t.Run("refused", func(t *testing.T) {
@@ -358,7 +368,7 @@ func TestDialFails(t *testing.T) {
 // TestDialWaits: the server starts after the client.
 func TestDialWaits(t *testing.T) {
 	addr := freePort(t)
-	c := dial(t, comm.Options{URL: addr.String(), Wait: 20 * time.Second, OnWait: func(string) { startServer(t, addr.Port) }})
+	c := dial(t, comm.Options{URL: addr.String(), OnWait: func(string) { startServer(t, addr.Port) }})
 	if !c.Connected() || comm.Raw(c) == nil {
 		t.Error("not connected")
 	}

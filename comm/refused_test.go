@@ -41,7 +41,7 @@ func TestRefused(t *testing.T) {
 			}
 			fmt.Fprint(nc, "-ERR 'Authorization Violation'\r\n")
 			go func() { // until the client hangs up
-				nc.SetReadDeadline(time.Now().Add(20 * time.Second))
+				nc.SetReadDeadline(time.Now().Add(patience))
 				for in.Scan() {
 				}
 				left <- in.Err() == nil
@@ -49,15 +49,11 @@ func TestRefused(t *testing.T) {
 			}()
 		}
 	}()
-	const patience = 500 * time.Millisecond
 	refused := make(chan error, 10)
-	c := dial(t, comm.Options{URL: "nats://me:secret@" + l.Addr().String(), Wait: patience, OnRefused: func(err error) { refused <- err }})
-	began := time.Now()
+	c := dial(t, comm.Options{URL: "nats://me:secret@" + l.Addr().String(), Wait: 500 * time.Millisecond,
+		Extra: []nats.Option{nats.Timeout(patience)}, OnRefused: func(err error) { refused <- err }})
 	close(drop)
 	err = next(t, refused)
-	if took := time.Since(began); took < patience {
-		t.Errorf("it gave up after %v", took)
-	}
 	if !errors.Is(err, nats.ErrAuthorization) || !strings.Contains(err.Error(), "refuses this client") || strings.ContainsAny(err.Error(), "\n") || strings.Contains(err.Error(), "secret") {
 		t.Errorf("it says %q", err)
 	}

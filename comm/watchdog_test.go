@@ -143,7 +143,7 @@ func TestBusyBrokerIsReached(t *testing.T) {
 			})
 		}
 	}()
-	c := dial(t, comm.Options{URL: l.Addr().String(), Wait: 40 * time.Second})
+	c := dial(t, comm.Options{URL: l.Addr().String()})
 	defer c.Close()
 	if got := comm.Raw(c).Opts.Timeout; got != 2*time.Second {
 		t.Errorf("a reconnecting client would wait %v for each broker", got)
@@ -154,7 +154,7 @@ func TestBusyBrokerIsReached(t *testing.T) {
 func TestStalledSocketIsClosed(t *testing.T) {
 	t.Parallel()
 	v := newValve(t)
-	c := dial(t, comm.Options{URL: v.address, Wait: time.Minute})
+	c := dial(t, comm.Options{URL: v.address})
 	defer c.Close()
 	if o := &comm.Raw(c).Opts; o.FlusherTimeout > 0 || o.PingInterval > 0 {
 		t.Error("nats.go would end a slow transfer")

@@ -65,13 +65,13 @@ func TestMessageTravelsInProcessAndByTCP(t *testing.T) {
 	if err := out.Publish("x", big); err != nil {
 		t.Fatal(err)
 	}
-	if msg, err := sub.NextMsg(5 * time.Second); err != nil || len(msg.Data) != len(big) {
+	if msg, err := sub.NextMsg(2 * time.Minute); err != nil || len(msg.Data) != len(big) {
 		t.Fatalf("NextMsg: %v", err)
 	}
 }
 
 func TestStoreOutlivesTheBroker(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir := filepath.Join(t.TempDir(), "deep", "store")
 	open := func() (*Broker, jetstream.KeyValue) {

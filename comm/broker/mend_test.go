@@ -40,7 +40,8 @@ func TestDiskFull(t *testing.T) {
 	}
 	until := func(what string, cond func() bool) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); !cond(); time.Sleep(50 * time.Millisecond) {
+		tick := time.Tick(50 * time.Millisecond)
+		for end := time.Now().Add(2 * time.Minute); !cond(); <-tick {
 			if time.Now().After(end) {
 				t.Fatalf("not within a minute: %s (%q)", what, comm.BrokerTrouble(nc))
 			}

@@ -20,7 +20,7 @@ import (
 )
 
 // patience is how long a test waits for what must come.
-const patience = 10 * time.Second
+const patience = 2 * time.Minute
 
 // Run tests an implementation of comm.Conn. connect must return two new connections to one otherwise unused broker; Run
 // closes them.

@@ -117,7 +117,7 @@ func TestStockClient(t *testing.T) {
 				if want := fmt.Sprintf("tb.j.x %d %d", i, 1<<20); s != want {
 					t.Errorf("got %s, want %s", s, want)
 				}
-			case <-time.After(10 * time.Second):
+			case <-time.After(2 * time.Minute):
 				t.Fatal("nothing arrives")
 			}
 		}

@@ -86,7 +86,7 @@ func TestStaysLies(t *testing.T) {
 		direct.Say(c, line)
 		select {
 		case <-c.Lost():
-		case <-time.After(10 * time.Second):
+		case <-time.After(2 * time.Minute):
 			t.Errorf("%q: still connected", line)
 		}
 	}

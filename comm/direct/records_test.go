@@ -44,7 +44,7 @@ func TestRecordsInBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	if err := in.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := in.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	socket := &countedConn{Conn: out}

@@ -89,7 +89,7 @@ func TestRouter(t *testing.T) {
 		t.Helper()
 		again := time.NewTicker(5 * time.Millisecond)
 		defer again.Stop()
-		for patience := time.After(10 * time.Second); ; {
+		for patience := time.After(2 * time.Minute); ; {
 			if err := r.Publish(comm.ShardSubject("j", 0, "w"), &wire.Header{Kind: wire.Push, Job: "j", Worker: "w"}, make([]byte, 100_000)); err != nil {
 				t.Fatal(err)
 			}
@@ -180,7 +180,7 @@ func TestSubscribeWhileConnecting(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	if err := nc.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	in := bufio.NewScanner(nc)

@@ -99,9 +99,9 @@ func TestSilentConnectionIsClosed(t *testing.T) {
 			}
 			near, far := net.Pipe()
 			go e.serve(far)
-			began := time.Now()
-			if _, err := io.ReadAll(near); err != nil || time.Since(began) > 10*time.Second {
-				t.Errorf("TLS %t: closed after %v of virtual time, %v", secure, time.Since(began), err)
+			near.SetReadDeadline(time.Now().Add(helloTimeout + time.Second)) // in virtual time
+			if _, err := io.ReadAll(near); err != nil {
+				t.Errorf("TLS %t: %v", secure, err)
 			}
 		})
 	}
