@@ -60,9 +60,6 @@ func askReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
 	return r
 }
 
-// RouteHint tells users what to do about a result of [MissingRoutes].
-const RouteHint = "start any broker that is down, and check that the brokers can reach each other's route ports"
-
 // MissingRoutes asks nc's broker and its peers for their routes. It describes those that are missing, or returns "".
 func MissingRoutes(ctx context.Context, nc *nats.Conn) string {
 	own := BrokerReach(ctx, nc)

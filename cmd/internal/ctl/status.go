@@ -15,6 +15,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/comm"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/protocol"
@@ -38,6 +39,7 @@ func (c *StatusCmd) Run(ctx context.Context) error {
 		}
 		s := follow.NewPoller(link, rec).Status(ctx)
 		err = admin.CountCopies(ctx, link.NATS(), a, &s)
+		s.MissingRoutes = comm.MissingRoutes(ctx, link.NATS())
 		if c.JSON {
 			return errors.Join(err, json.NewEncoder(cli.Out).Encode(statusJSON(s)))
 		}
@@ -216,6 +218,10 @@ func (c *StatusCmd) verdict(w io.Writer, s *watch.Status, rec *job.Record) {
 		}
 		fmt.Fprintf(w, "waiting for\t%s%s\n", x, since)
 		hint(x.Hint, x.Command)
+	}
+	if s.MissingRoutes != "" {
+		fmt.Fprintf(w, "trouble\t%s\n", s.MissingRoutes)
+		hint("Start any broker that is down, and check that the brokers can reach each other's route ports.", "")
 	}
 	v, fewCopies := s.CopiesVerdict()
 	if !fewCopies && s.WaitingFor == nil && s.State != watch.Halted {

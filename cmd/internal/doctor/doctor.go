@@ -110,7 +110,7 @@ func (c *checker) run(ctx context.Context) (r report) {
 	}
 	defer conn.Close() // The error is ignored, because no pending message has to be delivered.
 	if missing := comm.MissingRoutes(ctx, comm.Raw(conn)); missing != "" {
-		r.add(warning, "routes", "", "%s; %s", missing, comm.RouteHint)
+		r.add(warning, "routes", "", "%s; start any broker that is down, and open the route ports between them", missing)
 	}
 	c.checkWorker(ctx, &r, conn)
 	if c.isAdministrator(&r, conn) && c.checkStore(ctx, &r, conn) {
