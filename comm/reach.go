@@ -36,10 +36,11 @@ func BrokerReach(ctx context.Context, nc *nats.Conn) Reach {
 	if nc.ConnectedClusterName() == "" {
 		return Reach{}
 	}
-	return askReach(ctx, nc, nc.ConnectedServerName())
+	return AskReach(ctx, nc, nc.ConnectedServerName())
 }
 
-func askReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
+// AskReach returns the report of the broker with the given name, or the zero value if it does not answer.
+func AskReach(ctx context.Context, nc *nats.Conn, broker string) Reach {
 	if ValidToken(broker) != nil {
 		return Reach{}
 	}
@@ -66,7 +67,7 @@ func MissingRoutes(ctx context.Context, nc *nats.Conn) string {
 	reports := make([]Reach, len(own.Peers))
 	var asking sync.WaitGroup
 	for i, peer := range own.Peers {
-		asking.Go(func() { reports[i] = askReach(ctx, nc, peer) })
+		asking.Go(func() { reports[i] = AskReach(ctx, nc, peer) })
 	}
 	asking.Wait()
 	return describeMissing(append(reports, own))

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"tributary/cluster/admin"
 	"tributary/comm"
 	"tributary/internal/tier"
@@ -134,13 +136,20 @@ func loseRoutes(t *testing.T, others ...int) {
 	urls, pids := bridgedBrokers(t)
 	spec := moving(t, "replicas=2", "workers=2", "timeouts={replace: 1m}")
 	r := &rig{t: t, dir: t.TempDir(), url: urls[2], spec: spec, procs: map[string]*proc{}}
-	r.server("ps-1", "--lease-ttl", "10s")
-	r.server("ps-2", "--lease-ttl", "10s")
+	r.server("ps-1", "--lease-ttl", "3s")
+	r.server("ps-2", "--lease-ttl", "3s")
 	r.worker("w1")
 	r.url = urls[0]
-	r.server("ps-3", "--lease-ttl", "10s")
+	r.server("ps-3", "--lease-ttl", "3s")
 	r.worker("w2")
 	r.submit()
+	await(t, patience, say("b2 leads the store, which is the worst case"), func() bool {
+		leader := r.storeLeader()
+		if leader != "" && leader != "b2" {
+			r.nats.Request("$JS.API.STREAM.LEADER.STEPDOWN.KV_tributary", []byte(`{"placement":{"preferred":"b2"}}`), time.Second)
+		}
+		return leader == "b2"
+	})
 	r.safe()
 
 	for _, i := range others {
@@ -156,11 +165,26 @@ func loseRoutes(t *testing.T, others ...int) {
 		t.Errorf("%d rollbacks", s.Rollbacks)
 	}
 	t.Logf("a new checkpoint after %v", time.Since(cut))
+	if len(others) == 1 {
+		await(t, patience, say("the broker with both routes leads the store"), func() bool { return r.storeLeader() == "b1" })
+	}
 	r.url = strings.Join([]string{urls[2], urls[0], urls[1]}, ",")
 	for _, command := range [][]string{{"status", spec.Name}, {"doctor"}} {
-		if out := r.command(command...).succeeds(); !strings.Contains(out, "no route between brokers b0 and b2") {
+		out := r.command(append(command, "--timeout", "30s")...).succeeds()
+		if !strings.Contains(out, "no route between brokers b0 and b2") {
 			t.Errorf("%s does not name the route:\n%s", command[0], out)
 		}
 	}
-	r.endsUndisturbed()
+	r.asUndisturbed()
+}
+
+// storeLeader returns the name of the broker that leads the store, or "" during an election.
+func (r *rig) storeLeader() string {
+	js, err := jetstream.New(r.nats)
+	closed(r.t, err)
+	stream, err := js.Stream(r.t.Context(), "KV_tributary")
+	if err != nil {
+		return ""
+	}
+	return stream.CachedInfo().Cluster.Leader
 }

@@ -34,7 +34,7 @@ func (b *Broker) mend() {
 		case <-tick.C:
 		}
 		b.watchKeys(time.Now())
-		b.reach() // notes the peers even if no client asks
+		b.yieldLeadership()
 		err := b.cannotStore()
 		if err == nil {
 			told = false

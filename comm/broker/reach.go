@@ -1,10 +1,12 @@
 package broker
 
 import (
+	"context"
 	"encoding/json"
 	"slices"
 	"strings"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"tributary/comm"
@@ -30,6 +32,27 @@ func (b *Broker) reach() comm.Reach {
 		}
 	}
 	return r
+}
+
+// yieldLeadership hands the leadership of the store to a peer if one has more routes than this broker. Otherwise the
+// broker that cannot hear the leader would keep starting elections, each of which delays decisions for seconds.
+func (b *Broker) yieldLeadership() {
+	own := b.reach()
+	better := func(peer string) bool {
+		return len(comm.AskReach(context.Background(), b.own, peer).Peers) > len(own.Peers)
+	}
+	if len(own.Peers)+1 >= own.Size || !slices.ContainsFunc(own.Peers, better) {
+		return
+	}
+	info, err := b.srv.Jsz(&server.JSzOptions{Accounts: true, Streams: true})
+	if err != nil {
+		return // cannotStore reports a store that is closed.
+	}
+	for _, account := range info.AccountDetails {
+		for _, stream := range account.Streams {
+			_ = b.srv.JetStreamStepdownStream(account.Id, stream.Name) // It does nothing unless this broker leads.
+		}
+	}
 }
 
 // answerReach subscribes to the requests for this broker's routes, if it belongs to a cluster.
