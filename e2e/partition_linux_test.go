@@ -169,12 +169,13 @@ func loseRoutes(t *testing.T, others ...int) {
 		await(t, patience, say("the broker with both routes leads the store"), func() bool { return r.storeLeader() == "b1" })
 	}
 	r.url = strings.Join([]string{urls[2], urls[0], urls[1]}, ",")
-	for _, command := range [][]string{{"status", spec.Name}, {"doctor"}} {
-		out := r.command(append(command, "--timeout", "30s")...).succeeds()
-		if !strings.Contains(out, "no route between brokers b0 and b2") {
-			t.Errorf("%s does not name the route:\n%s", command[0], out)
-		}
+	const named = "no route between brokers b0 and b2"
+	if out := r.command("status", spec.Name, "--timeout", "30s").succeeds(); !strings.Contains(out, named) {
+		t.Errorf("status does not name the route:\n%s", out)
 	}
+	doctor := r.command("doctor") // It also reports an election, if one is under way.
+	doctor.says(named, patience)
+	doctor.exits(patience)
 	r.asUndisturbed()
 }
 

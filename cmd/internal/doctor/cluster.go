@@ -38,14 +38,10 @@ func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) boo
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	nc := comm.Raw(conn)
-	var account *jetstream.AccountInfo
-	var stream jetstream.Stream
-	js, err := jetstream.New(nc)
-	if err == nil {
-		account, err = js.AccountInfo(ctx)
-	}
-	if err == nil {
-		stream, err = js.Stream(ctx, storeStream)
+	account, stream, err := readJetStream(ctx, nc)
+	// A broker that has no route to the leader also answers, with an error, and its answer may come first.
+	for errors.Is(err, errNoLeader) && admin.Sleep(ctx, 50*time.Millisecond) {
+		account, stream, err = readJetStream(ctx, nc)
 	}
 	switch {
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled), errors.Is(err, jetstream.ErrJetStreamNotEnabledForAccount):
@@ -58,12 +54,38 @@ func (c *checker) checkStore(ctx context.Context, r *report, conn comm.Conn) boo
 	case err != nil:
 		r.add(failure, "jetstream", "", "the store does not answer (%v); start a majority of the brokers, or try again after their election", err)
 	default:
-		if m, err := nc.RequestWithContext(ctx, comm.BrokerReady, nil); err == nil && len(m.Data) > 0 { // A plain nats-server does not answer this, only Tributary's broker.
-			r.add(failure, "jetstream", "", "%s; read that broker's log, and check its disk", m.Data)
-		}
+		checkReady(ctx, r, nc)
 		return checkReplicas(r, stream.CachedInfo())
 	}
 	return false
+}
+
+// errNoLeader matches the answer of a broker that knows no leader of its cluster.
+var errNoLeader = &jetstream.APIError{ErrorCode: 10008}
+
+func readJetStream(ctx context.Context, nc *nats.Conn) (*jetstream.AccountInfo, jetstream.Stream, error) {
+	js, err := jetstream.New(nc)
+	if err != nil {
+		return nil, nil, err
+	}
+	account, err := js.AccountInfo(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	stream, err := js.Stream(ctx, storeStream)
+	return account, stream, err
+}
+
+// checkReady reports a broker that says that it is not ready. A plain NATS server does not answer this request.
+func checkReady(ctx context.Context, r *report, nc *nats.Conn) {
+	m, err := nc.RequestWithContext(ctx, comm.BrokerReady, nil)
+	switch {
+	case err != nil || len(m.Data) == 0:
+	case strings.Contains(string(m.Data), "leader") && comm.MissingRoutes(ctx, nc) != "":
+		r.add(warning, "jetstream", "", "%s; restore the missing route", m.Data)
+	default:
+		r.add(failure, "jetstream", "", "%s; read that broker's log, and check its disk", m.Data)
+	}
 }
 
 // checkReplicas adds findings about the store's replicas to r, and reports whether the store has a leader.
