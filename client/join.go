@@ -117,6 +117,7 @@ func (s *Session) divide() {
 	}
 	s.ranges = s.plan.Layout.Shards(s.led.Shards(s.plan.Shards))
 	s.heard = make([]time.Duration, len(s.ranges))
+	s.probed = make([]time.Duration, len(s.ranges))
 	s.credit = slices.Repeat([]int{s.plan.Window}, len(s.ranges))
 }
 

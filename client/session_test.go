@@ -391,12 +391,31 @@ func TestNoAlarmWhileTheServerAnswers(t *testing.T) {
 		if !oneServer {
 			x.s.led.Owners[0] = 1
 		}
-		x.tick(6 * retry)
+		x.tick(retry)
+		x.tick(5 * retry)
 		x.fromShard(0, wire.Header{Kind: wire.Waiting, Chunk: 1}, bitmap(0, 1))
 		if w := x.s.Waiting(x.now); strings.Contains(w, "no answer") == oneServer {
 			t.Errorf("all shards on one server: %v; waiting %q", oneServer, w)
 		}
 	}
+}
+
+// A worker with long steps probes late. Until a probe goes unanswered, a shard's silence means nothing.
+func TestNoAlarmWithoutUnansweredProbe(t *testing.T) {
+	x := pushing(t, nil)
+	check := func(when string, blamed bool) {
+		t.Helper()
+		if w := x.s.Waiting(x.now + 20*retry); strings.Contains(w, "no answer") != blamed {
+			t.Errorf("%s: waiting %q", when, w)
+		}
+	}
+	check("before any probe", false)
+	x.tick(2 * retry)
+	check("after a probe", true)
+	for k := range x.plan.Shards {
+		x.fromShard(k, wire.Header{Kind: wire.Waiting, Chunk: 1}, bitmap(0, 1))
+	}
+	check("after the answers", false)
 }
 
 // A worker that hears nothing asks each shard, once, how much of its push is there.

@@ -38,7 +38,9 @@ func (s *Session) Waiting(now time.Duration) string {
 		return text
 	}
 	for k, at := range s.heard {
-		if now-at > 5*s.cfg.Retry && s.expects(k) && now-s.heardServerOf(k) > 5*s.cfg.Retry {
+		// A shard that waits for a slower worker has nothing to say, but it answers every probe.
+		unanswered := s.probed[k] > at && now-s.probed[k] > 4*s.cfg.Retry
+		if unanswered && s.expects(k) && now-s.heardServerOf(k) > 5*s.cfg.Retry {
 			return fmt.Sprintf("waiting for shard %d: no answer for %v", k, (now - at).Round(100*time.Millisecond))
 		}
 	}
