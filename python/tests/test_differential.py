@@ -310,11 +310,13 @@ class Differential(unittest.TestCase):
         return Case(seed, self.cluster.nats, tempfile.mkdtemp(dir=self.cluster.dir.name), more)
 
     def test_drill_names_hidden_state(self):
-        found = {name: Run(self.case(more=idiom), f"hidden-{i}", drill=[13]).differs for i, (name, idiom) in enumerate(idioms.HIDDEN.items())}
-        self.assertEqual([name for name, text in found.items() if not text], ["switch that comes later"])
-        for name, text in (("unseeded split", "has another batch"), ("counted warm-up", "has the learning rate 0.002 for 0.028, so"),
-                           ("own generator", "has another gradient of head.bias, so"), ("left in eval mode", "buffer norm.running_mean")):
-            self.assertIn(text, found[name])
+        texts = {"unseeded split": "has another batch", "counted warm-up": "has the learning rate 0.002 for 0.028, so", "switch that comes later": "",
+                 "own generator": "has another gradient of head.bias, so", "left in eval mode": "buffer norm.running_mean"}
+        for i, name in enumerate(idioms.HIDDEN if LONG else texts):
+            with self.subTest(name):
+                differs = Run(self.case(more=idioms.HIDDEN[name]), f"hidden-{i}", drill=[13]).differs
+                self.assertEqual(bool(differs), name != "switch that comes later", differs)
+                self.assertIn(texts.get(name, "opt.version"), differs)
 
     def test_store_mends_hidden_state(self):
         """One process with two ranks, two that are drilled at and after an epoch's first step, and a takeover give the same bits."""
