@@ -51,3 +51,42 @@ func TestOverviewHasEveryCommandInFourGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestMainCommandsHaveExamplesThatParse(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, file := range []string{"job.yaml", "my.csv"} {
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	missing := strings.Fields("run up submit status resume model backup keys")
+	for _, c := range kong.Must(&grammar{}).Model.Children {
+		if !slices.Contains(missing, c.Name) {
+			continue
+		}
+		for _, example := range strings.Split(c.Detail, "\n  tributary ")[1:] {
+			missing = slices.DeleteFunc(missing, func(name string) bool { return name == c.Name })
+			if _, err := kong.Must(&grammar{}).Parse(strings.Fields(example)); err != nil {
+				t.Errorf("%s: %v", example, err)
+			}
+		}
+	}
+	if len(missing) > 0 {
+		t.Errorf("these commands have no example: %v", missing)
+	}
+}
+
+func TestFlagsHavePlaceholdersAndGroups(t *testing.T) {
+	vague := regexp.MustCompile(`=(STRING|U?INT|FLOAT|"")|…,\.\.\.`)
+	for _, c := range kong.Must(&grammar{}).Model.Leaves(true) {
+		for _, f := range c.Flags {
+			if !f.Hidden && vague.MatchString(f.String()) {
+				t.Errorf("%s %s: want a placeholder that names the value", c.Path(), f)
+			}
+		}
+	}
+	grouped := regexp.MustCompile(`(?s)--fresh.*\nHTTP:\s+--http=.*\nConnection:\s+--nats=`)
+	if text := output(t, "help", "run"); !grouped.MatchString(text) {
+		t.Errorf("the flags are not grouped:\n%s", text)
+	}
+}

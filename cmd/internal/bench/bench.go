@@ -47,7 +47,7 @@ type Cmd struct {
 	Compare   compare.Cmd       `cmd:"" help:"Tune variants of a job on one seed and compare them on others."`
 	// Checkpoints reuses the benchmark Step for its runs.
 	Checkpoints benchCheckpointsCmd `cmd:"" help:"Compare throughput with and without checkpoints."`
-	Size        benchSizeCmd        `cmd:"" help:"Measure the peak memory of a server, a worker and tributary model for a large model, against tributary explain."`
+	Size        benchSizeCmd        `cmd:"" help:"Measure the peak memory of a server, a worker and an export of a large model, against the planned memory."`
 	Tables      benchTablesCmd      `cmd:"" help:"Measure the speed and memory of an embedding table, against a Go map, a dense tensor and a small table."`
 	TableWorker benchTableWorkerCmd `cmd:"" help:"The worker of bench tables." hidden:""`
 	Failover    benchFailoverCmd    `cmd:"" help:"Measure the pause when a server is killed or drained, and the cost of backups and of checkpoint copies."`

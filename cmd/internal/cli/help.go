@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -22,11 +23,27 @@ func asHelpFlag(args []string) []string {
 	return append(args[1:len(args):len(args)], "--help")
 }
 
+// connectionFlags names the flags that say where a cluster is, and how to log in.
+var connectionFlags = []string{"nats", "creds", "nkey", "ca", "wait", "join", "gossip-key", "token"}
+
+// groupFlags puts the flags that many commands share under headings of their own, below the command's other flags.
+func groupFlags(flags []*kong.Flag) {
+	for _, f := range flags {
+		switch {
+		case slices.Contains(connectionFlags, f.Name):
+			f.Group = &kong.Group{Key: "connection", Title: "Connection:"}
+		case f.Name == "http" || strings.HasPrefix(f.Name, "http-"):
+			f.Group = &kong.Group{Key: "http", Title: "HTTP:"}
+		}
+	}
+}
+
 // printHelp prints the help of the selected command. If no command is selected and the program's commands have groups,
 // it prints an overview of the commands by group.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	app := ctx.Model
 	if ctx.Selected() != nil || app.Children[0].Group == nil {
+		groupFlags(ctx.Flags())
 		return kong.DefaultHelpPrinter(options, ctx)
 	}
 	var b strings.Builder

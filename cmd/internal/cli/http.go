@@ -12,7 +12,7 @@ import (
 // HTTP holds the flags that control access to a command's HTTP server.
 type HTTP struct {
 	HTTPToken Secret   `name:"http-token" help:"Bearer token for read-only HTTP access, or @FILE (default: a new one; required where other machines can reach the address)." placeholder:"TOKEN"`
-	HTTPHost  []string `name:"http-host" help:"Names by which browsers may open it, besides its addresses and localhost." placeholder:"NAME,…"`
+	HTTPHost  []string `name:"http-host" help:"Names by which browsers may open it, besides its addresses and localhost." placeholder:"NAME"`
 	HTTPCert  string   `name:"http-cert" help:"Serve HTTPS with this certificate chain (PEM); it may be renewed." type:"existingfile" placeholder:"FILE"`
 	HTTPKey   string   `name:"http-key" help:"Private key (PEM) of --http-cert." type:"existingfile" placeholder:"FILE"`
 }

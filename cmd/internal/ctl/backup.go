@@ -19,7 +19,7 @@ import (
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.
 type BackupCmd struct {
 	Job string `arg:"" help:"Name of the job, which may be running."`
-	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path"`
+	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
 	follow.ClusterFlags
 }
 

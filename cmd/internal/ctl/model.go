@@ -32,7 +32,7 @@ import (
 // ModelCmd saves the model of a job in a cluster.
 type ModelCmd struct {
 	Job      string  `arg:"" help:"Name of the job. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
-	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path"`
+	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
 	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
 	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
 	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`

@@ -140,17 +140,22 @@ func (p *Progress) figures(s *watch.Status) []string {
 		if all := s.Measured(); len(all) > 0 {
 			best = "best " + measure.List(all[:1])
 		}
-		return []string{best, fmt.Sprintf("%.1f trials/s", s.StepsPerSec)}
+		return appendRate([]string{best}, s.StepsPerSec, "trials")
 	}
 	loss, judged := FormatMeasures(s)
-	all := []string{loss, judged, fmt.Sprintf("%.1f %ss/s", s.StepsPerSec, p.Unit)}
+	all := appendRate([]string{loss, judged}, s.StepsPerSec, p.Unit+"s")
 	if p.game {
 		all = all[1:]
 	}
-	if s.MBPerSec > 0 { // A simulation has no network traffic.
-		all = append(all, fmt.Sprintf("%.1f MB/s", s.MBPerSec))
+	return appendRate(all, s.MBPerSec, "MB")
+}
+
+// appendRate appends a rate to the figures, unless it has not been measured.
+func appendRate(figures []string, perSecond float64, unit string) []string {
+	if perSecond == 0 {
+		return figures
 	}
-	return all
+	return append(figures, fmt.Sprintf("%.1f %s/s", perSecond, unit))
 }
 
 // FormatMeasures formats the job's latest loss and main evaluation metric, with placeholders for unknown values.

@@ -31,7 +31,7 @@ type finishedFlags struct {
 	Models   []string `arg:"" help:"Model files (model.safetensors), or the folders of their runs." type:"path" name:"model"`
 	Job      string   `help:"Job file with the models' data (default: the one beside each model)." type:"existingfile" placeholder:"JOB.yaml"`
 	Examples int      `help:"Training examples that the loss is measured on." default:"2000"`
-	Cores    int      `help:"Cores to use (default: all). The result is the same."`
+	Cores    int      `help:"Cores to use (default: all). The result is the same." placeholder:"N"`
 }
 
 // cores returns how many goroutines to use: --cores or all cores, but at most one for each piece of work.

@@ -14,15 +14,15 @@ import (
 // DataCmd is the command `data`, which shows how a data file would be parsed.
 type DataCmd struct {
 	File      string   `arg:"" help:"CSV, JSON, Parquet, Excel or libsvm file, plain or gzipped, or a folder of parts; - is standard input." placeholder:"FILE"`
-	Format    string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:""`
+	Format    string   `help:"csv for any table, or libsvm (default: detected)." enum:",csv,libsvm" default:"" placeholder:"FORMAT"`
 	Label     string   `help:"As data.label in a job file: the column to predict." placeholder:"COLUMN"`
 	Separator string   `help:"As data.separator." placeholder:"CHAR"`
-	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:""`
-	Missing   string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:""`
+	Decimal   string   `help:"As data.decimal: point or comma." enum:",point,comma" default:"" placeholder:"MARK"`
+	Missing   string   `help:"As data.missing: error, mean or drop." enum:",error,mean,drop" default:"" placeholder:"RULE"`
 	Ignore    []string `help:"As data.ignore: columns to leave out; may be repeated." placeholder:"PATTERN"`
 	Words     []string `help:"As data.words: columns that hold words, even if these look like numbers; may be repeated." placeholder:"PATTERN"`
 	Sheet     string   `help:"As data.sheet: the sheet of a workbook." placeholder:"NAME"`
-	ZeroBased string   `help:"As data.zero_based: true or false." enum:",true,false" default:""`
+	ZeroBased string   `help:"As data.zero_based: true or false." enum:",true,false" default:"" placeholder:"BOOL"`
 	Out       string   `short:"o" help:"Save the file's schema here, for data.schema of a job with registered clients; - is standard output." placeholder:"PATH"`
 	Split     string   `help:"Save the rows of each client that this federated job simulates, and their schema, in the folder -o." placeholder:"JOB.yaml"`
 	JSON      bool     `name:"json" help:"Print JSON."`

@@ -19,7 +19,7 @@ import (
 // routeFlags holds the flags that make a broker a member of a cluster of brokers.
 type routeFlags struct {
 	ClusterName string   `name:"cluster" help:"Replicate the store with the other brokers of this cluster; one of three may fail." placeholder:"NAME"`
-	Routes      []string `help:"Addresses and route ports of the cluster's brokers (default: found with --join)." placeholder:"HOST:PORT,…"`
+	Routes      []string `help:"Addresses and route ports of the cluster's brokers (default: found with --join)." placeholder:"HOST:PORT"`
 	RoutePort   int      `help:"Port on which this broker listens for the others." default:"6222"`
 	Brokers     int      `help:"Number of brokers in the cluster; a longer --routes list overrides it." default:"3"`
 }

@@ -18,11 +18,11 @@ import (
 type KeysCmd struct {
 	Dir string `arg:"" help:"Folder for the keys; existing files are kept. Without flags it gets shared secrets: gossip.key, token and http." type:"path"`
 
-	Address []string `help:"Create TLS keys and credentials for the brokers at these addresses; with --add, the addresses for that file." env:"-" placeholder:"HOST:PORT,…"`
+	Address []string `help:"Create TLS keys and credentials for the brokers at these addresses; with --add, the addresses for that file." env:"-" placeholder:"HOST:PORT"`
 	Proxy   bool     `help:"A proxy terminates TLS at --address: clients use WebSocket and verify its host name with the system's authorities." env:"-"`
 	Valid   validity `help:"How long new files are valid, as in 90d (default: 10y, or with --renew as long as the old one was)." env:"-" placeholder:"DURATION"`
 	Add     string   `help:"Create NAME.creds, which allows working under that name." env:"-" placeholder:"NAME"`
-	Job     []string `help:"Limit the added file to these jobs." env:"-" placeholder:"JOB,…"`
+	Job     []string `help:"Limit the added file to these jobs." env:"-" placeholder:"JOB"`
 	Pool    bool     `help:"Let the added file work under any name, for replicas that share it; they can impersonate each other." env:"-"`
 	Renew   bool     `help:"Replace the file of --add, also of server, operator or broker, and revoke the old credentials." env:"-"`
 	Overlap validity `help:"With --renew, let the old file work for this long, as in 7d, so that its holder has time to switch." env:"-" placeholder:"DURATION"`
@@ -79,4 +79,12 @@ func gossipKey() string {
 	b := make([]byte, 32)
 	rand.Read(b) // never fails
 	return base64.StdEncoding.EncodeToString(b)
+}
+
+// Help returns the examples that the command's help shows.
+func (*KeysCmd) Help() string {
+	return `Examples:
+
+  tributary keys secure --address broker.example.org:4222
+  tributary keys secure --add clinic-a --job clinics`
 }

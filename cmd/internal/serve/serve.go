@@ -31,7 +31,7 @@ import (
 type Cmd struct {
 	Name         string        `help:"Name of this node, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
 	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
-	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path"`
+	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path" placeholder:"DIR"`
 	Embed        bool          `help:"Run a broker in this process, too."`
 	LeaseTTL     time.Duration `help:"Time without a heartbeat after which this server gets no new jobs and its name is released." default:"3s"`
 	LeaveTimeout time.Duration `help:"On SIGTERM or Ctrl-C, longest time for moving jobs to other servers, or stopping them at a checkpoint; 0 ends at once." default:"15s"`
@@ -202,7 +202,7 @@ func serveStore(ctx context.Context, link *cli.Link, o cluster.Options, up func(
 type listenFlags struct {
 	Host      string     `help:"Address the broker listens on." default:"127.0.0.1"`
 	Port      int        `help:"Port the broker listens on; 0 takes a free one." default:"4222"`
-	User      string     `help:"User that clients of the broker must name." env:"TRIBUTARY_BROKER_USER"` // The variable is not TRIBUTARY_USER, because deploy/ uses that name for another purpose.
+	User      string     `help:"User that clients of the broker must name." env:"TRIBUTARY_BROKER_USER" placeholder:"NAME"` // The variable is not TRIBUTARY_USER, because deploy/ uses that name for another purpose.
 	Password  cli.Secret `help:"The user's password, or @FILE."`
 	Keys      string     `help:"Use TLS and admit the holders of credentials files, with the folder DIR/broker from the command keys." type:"path" placeholder:"DIR"`
 	WebSocket int        `name:"websocket" help:"Also accept WebSocket clients on this port, such as 443." placeholder:"PORT"`

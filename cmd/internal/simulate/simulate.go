@@ -36,11 +36,11 @@ var compared = []string{"FedAvg", "FedYogi"}
 type Cmd struct {
 	File   string   `arg:"" optional:"" help:"Job file (YAML) with a section federated, decentralized or learners; without one, a built-in job with two strategies." placeholder:"JOB.yaml"`
 	Set    []string `help:"Change a field, as in --set strategy=FedAdam; may be repeated." sep:"none" placeholder:"KEY=VALUE"`
-	Dir    string   `help:"Folder for what the run writes (default: runs/NAME-TIME)." type:"path"`
+	Dir    string   `help:"Folder for what the run writes (default: runs/NAME-TIME)." type:"path" placeholder:"DIR"`
 	Seeds  int      `help:"Run the job with this many seeds and summarise the results." default:"1"`
 	Resume string   `help:"Resume the run in this folder; the result is the same as without the interruption." type:"path" placeholder:"FOLDER"`
 	Replay string   `help:"Replay the participants of each round from this decisions.jsonl, and compare the parameters with those of the run that wrote it." type:"path" placeholder:"FILE"`
-	Cores  int      `help:"Clients trained in parallel; does not change the result (default: all cores)."`
+	Cores  int      `help:"Clients trained in parallel; does not change the result (default: all cores)." placeholder:"N"`
 	Plain  bool     `help:"Plain lines instead of a progress bar, also on a terminal."`
 }
 

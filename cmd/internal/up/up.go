@@ -40,7 +40,7 @@ type Cmd struct {
 
 // RunFlags are the flags that control how a job runs on this machine. The commands `up` and `tune` share them.
 type RunFlags struct {
-	Dir       string     `help:"Folder for everything the run writes (default: runs/NAME-TIME)." type:"path"`
+	Dir       string     `help:"Folder for everything the run writes (default: runs/NAME-TIME)." type:"path" placeholder:"DIR"`
 	Processes bool       `help:"Run every server and worker as a separate process."`
 	NATS      string     `name:"nats" help:"Use this NATS broker instead of an embedded one; it must have JetStream." placeholder:"URL"`
 	Token     cli.Secret `help:"Token of the broker at --nats, or @FILE." placeholder:"TOKEN"`
@@ -355,4 +355,12 @@ func (u *Runner) start(ctx context.Context, parts *proc.Supervisor) error {
 		u.startWorker(parts, h, fmt.Sprintf("worker-%d", i+1))
 	}
 	return nil
+}
+
+// Help returns the examples that the command's help shows.
+func (*Cmd) Help() string {
+	return `Examples:
+
+  tributary up --web
+  tributary up --data my.csv --set steps=2000`
 }
