@@ -40,6 +40,8 @@ type Contribution struct {
 	// With Null they may hold one name, the reason why the client has no update.
 	Metrics map[string]float64
 	Lists   map[string][]float64 // further metrics, which are summed
+	// RowShapes describes the lists that are tables, as in [measure.Answer].
+	RowShapes map[string][]int
 	// Unused lists the tensors, by index in the layout, for which the rank has no gradient. Their
 	// numbers in Grad must be 0. A tensor that is unused in all contributions to a step keeps its
 	// values and its optimizer state. Only for rules with one push per update.

@@ -196,7 +196,8 @@ func (s *Spec) CheckPrivateTensors(tensors []layout.Tensor) error {
 	for i := range tensors {
 		if t := &tensors[i]; t.Buffer && s.IsPrivate() {
 			return Problems{{Path: "privacy", Text: fmt.Sprintf(
-				"tensor %q is a buffer, and buffers are not clipped: want a model without buffers, for example with group normalization for batch normalization", t.Name)}}
+				"tensor %q is a buffer, and buffers are not clipped: want a model without buffers, for example with group normalization for batch normalization, "+
+					"and with persistent=False in register_buffer for a constant", t.Name)}}
 		}
 	}
 	return nil

@@ -18,6 +18,8 @@ type Answer struct {
 	Loss     float64              `json:"loss"`
 	Metrics  map[string]float64   `json:"metrics,omitempty"`
 	Lists    map[string][]float64 `json:"lists,omitempty"` // Lists are metrics such as histograms, which are summed instead of averaged.
+	// RowShapes has the shape of one row for each list that is a flattened table, such as [3] for a matrix of 2 × 3.
+	RowShapes map[string][]int `json:"-"`
 }
 
 // MaxMetrics limits the metrics of one answer, and MaxMetricName the bytes of a metric's name.
@@ -66,23 +68,6 @@ func validName(name string) bool {
 	return name != "" && len(name) <= MaxMetricName && utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
-// trimLists keeps the valid lists that fit into [MaxListBytes], in the order of their names, and returns the names of the others.
-func (a *Answer) trimLists() (dropped []string) {
-	kept, room := map[string][]float64{}, MaxListBytes
-	for _, name := range slices.Sorted(maps.Keys(a.Lists)) {
-		text, err := json.Marshal(map[string][]float64{name: a.Lists[name]}) // It fails on a number that is not finite.
-		if _, taken := a.Metrics[name]; err == nil && validName(name) && !taken && len(text) <= room && len(kept) < MaxMetrics {
-			kept[name], room = a.Lists[name], room-len(text)
-		} else {
-			dropped = append(dropped, name)
-		}
-	}
-	if len(dropped) > 0 {
-		a.Lists = kept
-	}
-	return dropped
-}
-
 // Limits describes what [Answer.Trim] keeps, for a warning.
 func Limits() string {
 	return fmt.Sprintf("an answer has up to %d finite numbers and %d bytes of lists as metrics, with printable names of up to %d bytes",
@@ -101,8 +86,8 @@ func (a Answer) Text() string {
 	for name, x := range a.Metrics {
 		all[name] = x
 	}
-	for name, list := range a.Lists {
-		all[name] = list
+	for name := range a.Lists {
+		maps.Copy(all, a.encodedList(name))
 	}
 	var b strings.Builder
 	enc := json.NewEncoder(&b)
@@ -122,11 +107,17 @@ func DecodeAnswer(examples, loss float64, text string) Answer {
 	if len(text) > maxMetricsText || json.Unmarshal([]byte(text), &all) != nil || all == nil {
 		return Answer{Examples: examples, Loss: loss}
 	}
-	a := Answer{examples, loss, map[string]float64{}, map[string][]float64{}}
+	a := Answer{Examples: examples, Loss: loss, Metrics: map[string]float64{}, Lists: map[string][]float64{}}
 	for name, value := range all {
 		var x float64
 		var list []float64
-		if json.Unmarshal(value, &x) == nil {
+		var shape []int
+		if table, ok := strings.CutPrefix(name, shapePrefix); ok && json.Unmarshal(value, &shape) == nil {
+			if a.RowShapes == nil {
+				a.RowShapes = map[string][]int{}
+			}
+			a.RowShapes[table] = shape
+		} else if json.Unmarshal(value, &x) == nil {
 			a.Metrics[name] = x
 		} else if json.Unmarshal(value, &list) == nil {
 			a.Lists[name] = list
@@ -140,7 +131,8 @@ func DecodeAnswer(examples, loss float64, text string) Answer {
 
 // Average returns the total examples of the answers, and the means of their losses and metrics weighted by examples. It
 // also returns how many answers pass [Answer.Check]; the others are skipped. Each metric is averaged over the answers
-// that have it, and each list is summed. Of more than [MaxMetrics] names, those that most answers have are kept.
+// that have it, and each list is summed unless [UnequalTables] names it. Of more than [MaxMetrics] names, those that
+// most answers have are kept.
 func Average(answers []Answer) (mean Answer, counted int) {
 	type running struct {
 		weight, mean float64
@@ -164,6 +156,9 @@ func Average(answers []Answer) (mean Answer, counted int) {
 			metrics[name] = add(metrics[name], a.Examples, x)
 		}
 	}
+	for _, name := range UnequalTables(answers) {
+		delete(sums, name)
+	}
 	mean = Answer{Examples: loss.weight, Loss: loss.mean, Lists: sums}
 	names := slices.SortedFunc(maps.Keys(metrics), func(a, b string) int { return cmp.Or(metrics[b].answers-metrics[a].answers, cmp.Compare(a, b)) })
 	for _, name := range names[:min(len(names), MaxMetrics)] {
@@ -173,23 +168,4 @@ func Average(answers []Answer) (mean Answer, counted int) {
 		mean.Metrics[name] = metrics[name].mean
 	}
 	return mean, loss.answers
-}
-
-// addLists adds lists to sums element by element, and returns sums, which keeps up to [MaxMetrics] names. A shorter list
-// counts as if it ended with zeros, and a sum that overflows stays at the largest number.
-func addLists(sums, lists map[string][]float64) map[string][]float64 {
-	for _, name := range slices.Sorted(maps.Keys(lists)) {
-		sum, known := sums[name]
-		if sums == nil {
-			sums = map[string][]float64{}
-		} else if !known && len(sums) == MaxMetrics {
-			continue
-		}
-		sum = append(sum, make([]float64, max(0, len(lists[name])-len(sum)))...)
-		for i, x := range lists[name] {
-			sum[i] = min(max(sum[i]+x, -math.MaxFloat64), math.MaxFloat64)
-		}
-		sums[name] = sum
-	}
-	return sums
 }

@@ -27,3 +27,30 @@ func TestListsTravelAndAreSummed(t *testing.T) {
 		t.Errorf("the sum is %v", mean.Lists)
 	}
 }
+
+func TestTablesAreSummedOnlyWithEqualRows(t *testing.T) {
+	sent := func(size int, row ...int) Answer {
+		lists := map[string][]float64{"table": slices.Repeat([]float64{1}, size), "other": {1}}
+		return DecodeAnswer(1, 0, Answer{Lists: lists, RowShapes: map[string][]int{"table": row}}.Text())
+	}
+	for name, c := range map[string]struct {
+		a, b Answer
+		want []float64
+	}{
+		"equal tables":           {sent(4, 2), sent(4, 2), []float64{2, 2, 2, 2}},
+		"fewer rows":             {sent(2, 2), sent(4, 2), []float64{2, 2, 1, 1}},
+		"an empty list":          {sent(0), sent(2, 2), []float64{1, 1}},
+		"an earlier release":     {sent(4), sent(4, 2), []float64{2, 2, 2, 2}},
+		"shorter rows":           {sent(4, 2), sent(9, 3), nil},
+		"transposed rows":        {sent(6, 2, 3), sent(6, 3, 2), nil},
+		"a list of another size": {sent(4), sent(9, 3), nil},
+	} {
+		for _, answers := range [][]Answer{{c.a, c.b}, {c.b, c.a}} {
+			mean, _ := Average(answers)
+			named := slices.Equal(UnequalTables(answers), []string{"table"})
+			if !slices.Equal(mean.Lists["table"], c.want) || named != (c.want == nil) || mean.Lists["other"][0] != 2 {
+				t.Errorf("%s: got %v, named as unequal: %v; want %v", name, mean.Lists, named, c.want)
+			}
+		}
+	}
+}

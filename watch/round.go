@@ -1,6 +1,9 @@
 package watch
 
 import (
+	"fmt"
+	"slices"
+
 	"tributary/measure"
 	"tributary/privacy"
 )
@@ -27,9 +30,11 @@ type Round struct {
 	// FitSums and ClientSums are the sums of those metrics that are lists.
 	FitSums    map[string][]float64 `json:"fit_sums,omitempty"`
 	ClientSums map[string][]float64 `json:"client_sums,omitempty"`
-	Privacy    *privacy.Report      `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
-	*Judged                         // nil unless clients evaluate the model
-	*Apart                          // nil unless the job is decentralized
+	// Unsummed names the metrics that have no sum, because the clients reported tables with different rows.
+	Unsummed []string        `json:"unsummed,omitempty"`
+	Privacy  *privacy.Report `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
+	*Judged                  // nil unless clients evaluate the model
+	*Apart                   // nil unless the job is decentralized
 }
 
 // Measured returns the model's evaluation metrics after the round, the primary metric first. It returns none if the
@@ -44,7 +49,16 @@ func (r *Round) SetEvaluation(answers []measure.Answer) {
 	if mean, n := measure.Average(answers); n > 0 {
 		r.Judged = &Judged{Judges: n, ClientAccuracy: mean.Metrics[measure.Accuracy.Name], ClientLoss: mean.Loss}
 		r.ClientMetrics, r.ClientSums = mean.Metrics, mean.Lists
+		r.Unsummed = append(r.Unsummed, measure.UnequalTables(answers)...)
+		slices.Sort(r.Unsummed)
+		r.Unsummed = slices.Compact(r.Unsummed)
 	}
+}
+
+// UnsummedWarning says why a metric of [Round.Unsummed] has no sum, and what to do about it.
+func UnsummedWarning(metric string) string {
+	return fmt.Sprintf("the metric %q is not summed, because its rows differ in length between clients: "+
+		"give it one shape at every client, such as a column for each class", metric)
 }
 
 // SetPrivacy adds the guarantee of a private job after the round, and clears everything that follows from the clients'
@@ -54,7 +68,7 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 		return
 	}
 	r.Privacy, r.Loss, r.FitMetrics, r.ClientMetrics, r.Judged = report, 0, nil, nil, nil
-	r.FitSums, r.ClientSums = nil, nil
+	r.FitSums, r.ClientSums, r.Unsummed = nil, nil, nil
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Took, c.Examples, c.Loss = 0, 0, 0

@@ -222,7 +222,7 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 		}
 	default:
 		con.Examples, con.Loss, con.Metrics, con.LocalSteps, con.State = a.Examples, a.Loss, a.Metrics, uint64(x.Steps), wire.Bytes32(x.Next)
-		con.Lists = a.Lists
+		con.Lists, con.RowShapes = a.Lists, a.RowShapes
 	}
 	if err = r.w.Push(ctx, con); errors.Is(err, client.ErrNotMine) { // The round has ended without this client.
 		return nil

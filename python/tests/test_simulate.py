@@ -158,6 +158,22 @@ class Simulate(unittest.TestCase):
         self.assertRegex(warning, "array 2 from fit has fractions, which are rounded")
         self.assertEqual(self.warnings(changed(lambda a, n, m: ([*a[:2], a[2] + 1.0], n, m)))[1], [])
 
+    def test_tables_of_other_shapes_are_not_summed(self):
+        class Confused(Regression):
+            def metrics(self):
+                return {"confusion": np.eye(3 if self.number else 2), "counts": [1] * (self.number + 1)}
+
+            def fit(self, parameters, config):
+                return parameters, 1, self.metrics()
+
+            def evaluate(self, parameters, config):
+                return 0.0, 1, self.metrics()
+
+        with mock.patch.dict(SMALL, fraction_evaluate=1):
+            result, (warning,) = self.warnings(Confused)
+        self.assertIn('"confusion" is not summed', warning)
+        self.assertEqual([result.rounds[-1][sums] for sums in ("fit_sums", "client_sums")], [{"counts": [4, 3, 2, 1]}] * 2)
+
     def test_a_frozen_layer_changes(self):
         def client(frozen_first, change, dtype=torch.float32):
             torch.manual_seed(0)

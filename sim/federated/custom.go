@@ -87,6 +87,7 @@ func (s *customClients) summarize(r *watch.Round) {
 	}
 	mean, _ := measure.Average(counted)
 	r.FitMetrics, r.FitSums = mean.Metrics, mean.Lists
+	r.Unsummed = measure.UnequalTables(counted)
 	clear(s.answers)
 }
 

@@ -53,6 +53,7 @@ func (x *clients) closed(d *ledger.Decision, r *watch.Round) {
 	mean, _ := measure.Average(answers)
 	if r.Privacy == nil {
 		r.Loss, r.FitMetrics, r.FitSums = mean.Loss, mean.Metrics, mean.Lists
+		r.Unsummed = measure.UnequalTables(answers)
 	}
 	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.c.awake, asked: x.c.awake}
 	if len(d.Evaluators) == 0 {
@@ -139,6 +140,12 @@ func (x *clients) endEvaluation() {
 func (x *clients) dropEvaluation() {
 	if e := x.evaluation; e != nil && !e.inherited {
 		x.c.outs = append(x.c.outs, Out{Kind: NoteRound, Round: e.round})
+		for _, name := range e.round.Unsummed {
+			if !slices.Contains(x.unsummed, name) {
+				x.c.note("%s", watch.UnsummedWarning(name))
+			}
+		}
+		x.unsummed = e.round.Unsummed
 	}
 	x.evaluation = nil
 }

@@ -62,15 +62,16 @@ type call struct {
 
 // callResult is the parent's answer to a [call]. Only the methods named beside them set the last three fields.
 type callResult struct {
-	Failed   bool                 `json:"failed"` // The user's code failed, and the parent has logged the error.
-	Reason   string               `json:"reason"` // the kind of failure; quotes no data, so it may be sent to servers
-	Examples float64              `json:"examples"`
-	Loss     *float64             `json:"loss"`
-	Metrics  map[string]float64   `json:"metrics"`
-	Lists    map[string][]float64 `json:"lists"`
-	Choice   round.Choice         `json:"choice"`   // configure
-	Replaced bool                 `json:"replaced"` // aggregate: the hook wrote new parameters to shared memory
-	Stop     bool                 `json:"stop"`     // after_round
+	Failed    bool                 `json:"failed"` // The user's code failed, and the parent has logged the error.
+	Reason    string               `json:"reason"` // the kind of failure; quotes no data, so it may be sent to servers
+	Examples  float64              `json:"examples"`
+	Loss      *float64             `json:"loss"`
+	Metrics   map[string]float64   `json:"metrics"`
+	Lists     map[string][]float64 `json:"lists"`
+	RowShapes map[string][]int     `json:"row_shapes"`
+	Choice    round.Choice         `json:"choice"`   // configure
+	Replaced  bool                 `json:"replaced"` // aggregate: the hook wrote new parameters to shared memory
+	Stop      bool                 `json:"stop"`     // after_round
 }
 
 // errCallFailed reports that the user's code has no result for a call.
@@ -190,7 +191,7 @@ func (p *parent) Evaluate(ctx context.Context, c worker.SiteCall, params []float
 
 // trimmed converts r to a [measure.Answer]. It drops the metrics that exceed an answer's limits, and warns once.
 func (p *parent) trimmed(r callResult) measure.Answer {
-	a := measure.Answer{Examples: r.Examples, Metrics: r.Metrics, Lists: r.Lists}
+	a := measure.Answer{Examples: r.Examples, Metrics: r.Metrics, Lists: r.Lists, RowShapes: r.RowShapes}
 	if r.Loss != nil {
 		a.Loss = *r.Loss
 	}

@@ -87,6 +87,9 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 	report := func(x *watch.Round) error {
 		last = *x
 		p.warnOfRejected(x)
+		for _, name := range x.Unsummed {
+			p.warnOnce("sum of "+name, watch.UnsummedWarning(name))
+		}
 		_, err := p.call(ctx, call{Method: "round", Round: x.Round, Result: x}, nil)
 		return err
 	}
