@@ -18,6 +18,7 @@ from typing import Any, Iterator, Optional
 from . import saved
 from ._base.arguments import job_name, launcher_ranks, plain
 from ._launch.jobs import register, say_resumed
+from ._loop.devices import warn_of_shared_gpu
 from ._loop.inner import InnerOptimizers, optimizers_of
 from ._loop.sharded import before_step, refuse_later_sharding, site_of, unsharded_warning, wholes
 from ._tables.tables import refuse_tables
@@ -124,6 +125,7 @@ class Learner:
     def _install(self) -> None:
         self._inner.hook(self, self._before_step, self._stepped, skipped=lambda: setattr(self, "_whole", True))
         register(self, self.job)
+        warn_of_shared_gpu(self.job, (t.device for t in self._tensors.values()), log.warning)
         atexit.register(self._at_exit)
         if threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
             signal.signal(signal.SIGTERM, self._terminate)

@@ -17,6 +17,7 @@ class Pinned:
 
     def __init__(self, device: torch.device) -> None:
         self.device = device
+        self.devices = {device}  # all that copy from and to the memory
         self.known: dict[int, bool] = {}
 
     def __bool__(self) -> bool:
@@ -28,18 +29,25 @@ class Pinned:
         at = first.ctypes.data
         if at in self.known:
             return
-        code = int(torch.cuda.cudart().cudaHostRegister(at, last.ctypes.data + last.nbytes - at, READ_ONLY if read_only else 0))
+        with torch.cuda.device(self.device):  # else CUDA would also start on the current device
+            code = int(torch.cuda.cudart().cudaHostRegister(at, last.ctypes.data + last.nbytes - at, READ_ONLY if read_only else 0))
         self.known[at] = code == 0
         if code:
             log.info("the shared memory cannot be pinned (code %s): copies take longer", code)
             with contextlib.suppress(RuntimeError):
                 torch.zeros(1, device=self.device)  # the next kernel reports the refusal as its own error: this one
 
+    def wait(self) -> None:
+        """Waits for the copies of all devices."""
+        for device in self.devices:
+            torch.cuda.synchronize(device)
+
     def drop(self, at: int) -> None:
         """Forgets memory that is about to be mapped anew."""
         if self.known.pop(at, False):
-            torch.cuda.synchronize()  # copies from it may be under way
-            torch.cuda.cudart().cudaHostUnregister(at)
+            self.wait()  # copies from it may be under way
+            with torch.cuda.device(self.device):
+                torch.cuda.cudart().cudaHostUnregister(at)
 
     def close(self) -> None:
         for at in list(self.known):

@@ -79,7 +79,10 @@ def set_value(t: torch.Tensor, x: torch.Tensor) -> None:
     the digits that float32 does not have."""
     torch.clear_autocast_cache()  # autocast would go on with its copies of the old values
     t = real(t)
-    if t.is_floating_point():
+    if t.is_cuda and (t.dtype == torch.float64 or not t.is_floating_point()):  # the GPU compares, so that the host need not wait
+        x = x.to(t.device, non_blocking=True)
+        t.copy_(torch.where(t.float() == x, t, (x if t.is_floating_point() else x.round()).to(t.dtype)))
+    elif t.is_floating_point():
         if t.dtype != torch.float64 or not torch.equal(t.to("cpu", torch.float32), x):
             t.copy_(x, non_blocking=t.is_cuda)
     elif not torch.equal(t.to("cpu", torch.float32), x):
@@ -93,7 +96,7 @@ def digest(tensors: Named, site: Any = None) -> str:
         x = tensors[name].detach()
         stride = max(1, x.numel() * (1 + x.is_complex()) // 1024)
         sample = site.sample(x, stride) if is_sharded(x) else real(x).reshape(-1)[::stride]
-        h.update(f"{name} {tuple(x.shape)} ".encode() + sample.to("cpu", torch.float64).numpy().tobytes())
+        h.update(f"{name} {tuple(x.shape)} ".encode() + sample.cpu().double().numpy().tobytes())
     return h.hexdigest()[:12]
 
 

@@ -61,6 +61,12 @@ class Draws:
         self.first = generator.initial_seed()
         self.before: Optional[torch.Tensor] = None
 
+    def watch(self, generator: Any) -> None:
+        """Follows the generator of the device to which the model has moved."""
+        if generator is not self.generator and hasattr(generator, "get_state"):
+            self.generator = generator
+            self.first = generator.initial_seed()
+
     def begin(self) -> None:
         """A unit begins."""
         if self.left:

@@ -12,6 +12,7 @@ from ..seeds import Draws, generators, seed_all, seed_of
 from .changes import Changes
 from .closures import FullPass
 from .description import JobDescription
+from .devices import warn_of_shared_gpu
 from .drill import Drill
 from .due import Assignment
 from .ending import finish
@@ -51,7 +52,7 @@ class Loop:
         self.replay = Replay(member, description, self.tensors, notes, rates)
         self.drill = Drill(member, self.tensors, self.tables, rates)
         self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
-        self.generators = generators({p.device for p in (*self.tensors.parameters, *self.tables.anchors)})
+        self.generators = generators(self._devices())
         self.draws = Draws(self.generators[-1])
         if not description.recomputes:
             self.draws.seeded()
@@ -134,6 +135,7 @@ class Loop:
         member = self.member
         if not member.pushed:
             refuse_later_sharding(self.tensors.model, member.site)
+            self._follow_devices()
         self.due.begun = self.due.turn
         self._seeds_taken = 0
         self.draws.begin()
@@ -148,6 +150,16 @@ class Loop:
         self.replay.begin(late)
         if not late and member.kind.checks_changes:
             self.changes.begin()
+
+    def _devices(self) -> set[torch.device]:
+        return {p.device for p in (*self.tensors.parameters, *self.tables.anchors)}
+
+    def _follow_devices(self) -> None:
+        """Looks where the model is in the first unit, since a script may move it after it has made the optimizer."""
+        devices = self._devices()
+        self.generators = generators(devices)
+        self.draws.watch(self.generators[-1])
+        warn_of_shared_gpu(self.member.job, devices, self.member.warn)
 
     def seed(self, seed: int, k: int, purpose: str = "unit") -> None:
         """Seeds all generators for batch k of the unit, from the rank, the step and the place in the process group."""

@@ -12,6 +12,7 @@ from ..errors import Invalid, TributaryError
 from ..model import real
 from ..site import Alone
 from .callsite import step_follows
+from .devices import to_host
 from .member import Member
 from .notes import Notes
 from .rates import Rates
@@ -140,6 +141,7 @@ class Overlap:
                 self.copied += 1
         ready = self._ends[self.copied - 1] if self.copied else 0
         if self._tested and ready // self._chunk > self._sent:
+            self._tensors.wait_for_gradients()
             self._member.own_session._push_prefix(self._due.rank, ready, **(self._fields or {}))
             self._sent = ready // self._chunk
 
@@ -198,6 +200,8 @@ class Overlap:
         if self._rates_changed:
             return "the learning rate changed between backward() and step(): step the scheduler after opt.step()"
         changed = next((i for i in self._ready if null or self._differs(i)), None)
+        if changed is None and self._tested and self._strict:
+            changed = self._first_with_other_samples()
         if changed is None:
             return ""
         return f"the gradient of {self._member.names[changed]} changed after that: {GRADIENT_ADVICE}"
@@ -208,16 +212,28 @@ class Overlap:
         touched = grad is not seen or seen._version != version
         if not self._tested and touched:  # even without an effect, such as a clip of a short gradient
             return True
-        if i >= self.copied or (self._tested and not touched and not self._strict):
+        if i >= self.copied or (self._tested and not touched):
             return False
         if grad is None:
             return True
-        now = dense(grad).reshape(-1)
-        sent = self._tensors.written_gradient(self._due.rank, i).reshape(-1)
-        stride = max(1, len(sent) // SAMPLES) if self._tested and not touched else 1
-        return not torch.equal(
-            now[::stride].to("cpu", torch.float32).view(torch.int32), sent[::stride].view(torch.int32)
-        )
+        self._tensors.wait_for_gradients()
+        return not _same_bits(dense(grad), self._tensors.written_gradient(self._due.rank, i))
+
+    def _first_with_other_samples(self) -> Optional[int]:
+        """Returns the index of the first copied gradient in which a few values show a change, or None."""
+        self._tensors.wait_for_gradients()
+        samples = to_host([_sample(dense(self._ready[i][0])) for i in range(self.copied)])
+        sent = (_sample(self._tensors.written_gradient(self._due.rank, i)) for i in range(self.copied))
+        return next((i for i, pair in enumerate(zip(samples, sent)) if not _same_bits(*pair)), None)
+
+
+def _sample(x: torch.Tensor) -> torch.Tensor:
+    return x.reshape(-1)[:: max(1, x.numel() // SAMPLES)]
+
+
+def _same_bits(now: torch.Tensor, sent: torch.Tensor) -> bool:
+    now = now.reshape(-1).to("cpu", torch.float32)
+    return torch.equal(now.view(torch.int32), sent.reshape(-1).view(torch.int32))
 
 
 def _global_pre_hooks() -> Optional[dict]:

@@ -82,7 +82,7 @@ def differs(now: torch.Tensor, before: torch.Tensor, exact: bool) -> bool:
     if not now.is_floating_point():
         return True
     if exact:
-        return not torch.allclose(now.double(), before.double(), 0, 0, equal_nan=True)
+        return bool(((now != before) & ~(now.isnan() & before.isnan())).any())
     rounding = min(0.01, 64 * max(torch.finfo(now.dtype).eps, torch.finfo(torch.float32).eps))
     return bool((now - before).abs().max() > rounding * before.abs().max())
 

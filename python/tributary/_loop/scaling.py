@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Callable, Optional
 import torch
 
 from ..errors import Invalid
+from .devices import to_host
 
 if TYPE_CHECKING:
     from torch.amp import GradScaler
@@ -29,7 +30,7 @@ def overflowed(
     except RuntimeError as e:
         if "already been called" not in str(e):  # by the loop, before it clipped
             raise
-    return not all(torch.isfinite(grad).all() for grad in gradients())
+    return not all(to_host([torch.isfinite(grad).all().view(1) for grad in gradients()]))
 
 
 def calling_scaler() -> Optional["GradScaler"]:

@@ -14,7 +14,7 @@ from .description import JobDescription
 from .member import Member
 from .samples import Samples, can_sample, near
 from .sharded import compare, put
-from .transfer import Transfer, dense
+from .transfer import Transfer
 from .unused import UnusedTensors, is_zero
 
 
@@ -70,7 +70,7 @@ class ModelTensors:
         self.round: Optional[Round] = None
 
         self._unused = UnusedTensors(self.all)
-        self._transfer = Transfer(member, self.parameters)
+        self._transfer = Transfer(member)
         self._slots = {**_buffer_slots(model), **_buffer_slots(description.outside)}
         self._shapes = {n: tuple(real(self.all[i]).shape) for n, i in self.buffer_indexes.items()}
         self._parameter_versions: list[int] = []
@@ -229,8 +229,12 @@ class ModelTensors:
         return torch.zeros_like(t) if t.grad is None else t.grad  # Another process may have a shard of the gradient.
 
     def write_gradient(self, rank: int, i: int, grad: torch.Tensor) -> None:
-        """Copies one finished gradient to the worker during the backward pass of a single process."""
-        self.written_gradient(rank, i).copy_(dense(grad))
+        """Starts to copy one finished gradient to the worker, during the backward pass of a single process."""
+        self._transfer.start_copy(self.written_gradient(rank, i), grad)
+
+    def wait_for_gradients(self) -> None:
+        """Waits for the copies of `write_gradient`."""
+        self._transfer.wait()
 
     def written_gradient(self, rank: int, i: int) -> torch.Tensor:
         """Returns the worker's copy of one gradient."""

@@ -23,12 +23,21 @@ class Transfer:
     All processes of a group call `read` and `write` together. Those without a session pass None as `views`.
     """
 
-    def __init__(self, member: Member, parameters: Sequence[torch.Tensor]) -> None:
+    def __init__(self, member: Member) -> None:
+        self._member = member
         self._site = member.site
         self._pinned: Optional[Pinned] = None
-        if member.session is not None and parameters and parameters[0].is_cuda:
-            self._pinned = Pinned(parameters[0].device)
-            member.worker.regions.changing = self._pinned.drop
+        self._writing = False  # whether a copy to the shared memory may be under way
+
+    def note_devices(self, tensors: Iterable[torch.Tensor]) -> None:
+        """Takes note of the GPUs that the tensors are on, so that the memory is pinned and `wait` covers them."""
+        for t in tensors:
+            if not t.is_cuda or self._member.session is None or self._member.closed:
+                continue
+            if self._pinned is None:
+                self._pinned = Pinned(t.device)
+                self._member.worker.regions.changing = self._pinned.drop
+            self._pinned.devices.add(t.device)
 
     def as_tensors(self, views: Views, read_only: bool = True) -> list[torch.Tensor]:
         """Returns tensors that share their memory with the session's arrays, in the order of the job's layout."""
@@ -40,12 +49,12 @@ class Transfer:
 
     def read(self, views: Optional[Views], tensors: Sequence[torch.Tensor], indexes: Sequence[int]) -> None:
         """Copies the arrays with the given indexes into the tensors with the same indexes."""
+        self.note_devices(tensors)
         values = None if views is None else self.as_tensors(views)
         put(self._site, [tensors[i] for i in indexes], values and [values[i] for i in indexes])
 
     def write(self, views: Optional[Views], values: Iterable[Optional[torch.Tensor]], start: int = 0) -> None:
         """Copies values into the arrays from index `start` on, and waits for the copies. None stands for zeros."""
-        non_blocking = bool(self._pinned)
         targets = itertools.repeat(None) if views is None else self.as_tensors(views, read_only=False)[start:]
         for x, target in zip(values, targets):
             if is_sharded(x):
@@ -55,9 +64,22 @@ class Transfer:
             elif x is None:
                 target.zero_()
             else:
-                target.copy_(dense(x), non_blocking=non_blocking)
-        if non_blocking:
-            torch.cuda.synchronize()
+                self.start_copy(target, x)
+        self.wait()
+
+    def start_copy(self, target: torch.Tensor, x: torch.Tensor) -> None:
+        """Copies a value into the shared memory. On a GPU, the copy is complete only after `wait`."""
+        later = x.is_cuda and bool(self._pinned)
+        if later:
+            self.note_devices([x])
+            self._writing = True
+        target.copy_(dense(x), non_blocking=later)
+
+    def wait(self) -> None:
+        """Waits until the shared memory has all values that were copied to it."""
+        if self._writing and self._pinned is not None:
+            self._pinned.wait()
+        self._writing = False
 
     def close(self) -> None:
         """Unpins the memory."""
