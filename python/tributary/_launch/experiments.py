@@ -34,6 +34,8 @@ CREDENTIAL_VALUE = re.compile(r"[A-Za-z0-9+/]{20}|[0-9a-f-]{32}")
 URL_LOGIN = re.compile(r"(?<=://)[^/\s]+@")
 LOCAL_RANK = re.compile(r"--local[_-]rank \d+ ?")
 
+_trained: set[tuple[str, int]] = set()  # The submissions and lengths of the jobs that this process set out to train.
+
 
 class OtherExperiment(Invalid):
     """The job has finished with other arguments than the script has."""
@@ -133,6 +135,21 @@ def refuse_other_arguments(job: str, connection: dict, learner: bool = False) ->
             "them: to compare them, run the script with an administrator's file",
             job,
         )
+
+
+def note_training(submission: str, steps: int) -> None:
+    """Takes note that this process trains a job."""
+    _trained.add((submission, steps))
+
+
+def refuse_second_training(job: str, submission: str, steps: int) -> None:
+    """Raises `Invalid` if a script of `tributary run` comes to train a finished job for the second time."""
+    if (submission, steps) in _trained and os.environ.get("TRIBUTARY_RUN"):
+        raise Invalid(
+            f"this script has already finished job {job!r}, so a second model would get the first one's parameters: "
+            'give each model its own job, as in job=f"fold-{fold}"'
+        )
+    note_training(submission, steps)
 
 
 def note_arguments(worker: Worker, job: str) -> None:

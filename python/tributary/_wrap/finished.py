@@ -1,13 +1,12 @@
 """The optimizer that `wrap` returns for a job that has already finished."""
 
 import contextlib
-import functools
 import logging
 from typing import Any, Callable, ContextManager, Iterator, Optional, Sequence, SupportsFloat
 
 import torch
 
-from .._launch.experiments import refuse_other_arguments
+from .._launch.experiments import refuse_other_arguments, refuse_second_training
 from .._launch.job_queries import describe
 from .._launch.leading import leads_late
 from .._loop.sharded import AnySite
@@ -43,8 +42,8 @@ class Finished(Optimizer):
         self._submission = found.submission
         self._due.version = version
         self._due.leads = site.first(lambda: leads_late(job, connection))
-        # This is called when the script tries to train.
-        self._trains = functools.lru_cache(lambda: refuse_other_arguments(job, connection))
+        self._connection = connection
+        self._may_train = False
         how = (
             f"its {version} steps"
             if version == found.steps
@@ -61,6 +60,13 @@ class Finished(Optimizer):
     def _join(self, *args: object, **options: object) -> None:
         """Takes no ranks and builds no `Loop`. This class overrides the methods that use one after a job's end."""
         self._due.end = Done(f"job {self.job!r} has finished")
+
+    def _trains(self) -> None:
+        """Is called when the script tries to train, and refuses if the job's result is that of another experiment."""
+        if not self._may_train:
+            refuse_other_arguments(self.job, self._connection)
+            refuse_second_training(self.job, self._submission, self.steps)
+            self._may_train = True
 
     def no_sync(self) -> ContextManager[None]:
         """Changes nothing, since no gradients are sent."""

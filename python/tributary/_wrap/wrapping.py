@@ -7,8 +7,8 @@ from typing import Any, Callable, Optional, Sequence, SupportsFloat, Union
 import torch
 
 from .._base.arguments import job_name
-from .._launch.experiments import OtherExperiment
-from .._launch.job_queries import CONNECTION, connection_of
+from .._launch.experiments import OtherExperiment, note_training
+from .._launch.job_queries import connection_of
 from .._loop.description import JobDescription, Schedule
 from .._loop.inner import optimizers_of
 from .._loop.member import Member
@@ -19,6 +19,7 @@ from .._tables.tables import Tables
 from ..errors import Done, Invalid, Stopped, TributaryError
 from ..follower import read_model
 from ..model import tensors_of, unwrap
+from ..session import Session
 from ..site import Alone
 from ..state import TORCH
 from ..torch import Optimizer
@@ -28,19 +29,10 @@ from .loop_rates import LoopRates
 
 log = logging.getLogger("tributary")
 
-OWN_OPTIONS = (
-    "steps",
-    "ranks",
-    "clip",
-    "schedule",
-    "overlap",
-    "group",
-    "recompute",
-    "settings",
-    "store",
-    "worker",
-    *CONNECTION,
-)
+# wrap passes on the options of join, except for those that it derives from the model and the optimizer.
+_DERIVED = ("buffers", "slots", "rule", "default_ranks")
+_OF_JOIN = [name for name in Session.__init__.__kwdefaults__ or () if name not in _DERIVED and name[0] != "_"]
+OWN_OPTIONS = (*_OF_JOIN, "schedule", "overlap", "group", "store")
 
 
 def wrap(
@@ -87,7 +79,7 @@ def wrap(
         group: A process group whose members are one worker.
         recompute: False if the loop may compute another gradient when a rank's step is repeated.
         settings: Further fields of the job file (docs/jobs.md).
-        **options: The hyper-parameters of `rule`, such as `rho`, and the cluster's options, as for `Optimizer`.
+        **options: The hyper-parameters of `rule`, such as `rho`, `replicas`, and the cluster's options.
     """
     options.update(steps=steps, ranks=ranks, clip=clip, schedule=schedule, overlap=overlap)
     options.update(store=parts_of(store), group=group, recompute=recompute, settings=settings)
@@ -153,6 +145,7 @@ class Wrapped(Optimizer):
             k: v for k, v in groups[0].items() if k != "params" and (k != "maximize" or groups[0]["rule"] == "sgd")
         }
         super().__init__(model, job, param_groups=groups, state=self._groups.state, **first, **options)
+        note_training(self._submission, self.steps)
         if self.session is not None and self.session.made:
             self._warn_of_new_job(options)
 
