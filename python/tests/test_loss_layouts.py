@@ -133,6 +133,8 @@ class Cases(unittest.TestCase):
             "logp has positive numbers": changed("orpo", logp=torch.rand(8) + 1),
             r"want \(examples, copies, classes\)": changed("antidote", counterpart=randn(3, 8, 2)),
             r"want \(copies, examples, classes\)": changed("correctness_aware", transformed=randn(8, 3, 2)),
+            "first copy of all examples comes first": changed("correctness_aware", transformed=randn(8, 2)),
+            "copies of one example are consecutive": changed("rationale_contrastive", rationale=randn(9, 2)),
             "features has 8 rows for 8 labelled": changed("dann", features=randn(8, 3)),
             "rows are unit vectors": changed("sy_con", q=3 * randn(8, 3)),
             "the loss is for 2 classes": changed("ensloss", labels=torch.arange(8)),

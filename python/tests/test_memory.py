@@ -1,6 +1,8 @@
-"""The order of CUDA's calls about shared memory, with a CUDA that only keeps the books."""
+"""Training on two simulated GPUs: the results, the pinned memory, and how often the host waits."""
 
 import ctypes
+import itertools
+import os
 import unittest
 from unittest import mock
 
@@ -8,75 +10,130 @@ import torch
 
 import tributary
 from cluster import Cluster
-from test_torch import problem
+from gpus import GPUs
 from tributary.memory import READ_ONLY
 from tributary.worker import Regions
 
-
-class Cuda:
-    """Refuses what CUDA refuses, and remembers an error until a kernel runs into it."""
-
-    def __init__(self, refuses=False):
-        self.registered, self.flags, self.error, self.refuses = {}, [], False, refuses
-
-    def cudaHostRegister(self, at, size, flags):
-        assert at not in self.registered, "registered twice"
-        self.flags.append(flags)
-        if self.refuses:
-            self.error = True
-            return 801
-        self.registered[at] = size
-        return 0
-
-    def cudaHostUnregister(self, at):
-        del self.registered[at]
-        return 0
-
-    def kernel(self, *args, real=torch.zeros, **kwargs):
-        if self.error:
-            self.error = False
-            raise RuntimeError("CUDA error: operation not supported")
-        return real(*args, **kwargs)
+DATA = torch.randn(64, 4, generator=torch.Generator().manual_seed(0))
+JOBS = (f"job-{i}" for i in itertools.count())
+FORMS = {"plain": {}, "overlap": {"overlap": True}, "sam": {"rule": "sam"}}
 
 
+class Net(torch.nn.ModuleList):
+    def __init__(self, layers=2):
+        torch.manual_seed(0)
+        super().__init__(torch.nn.Sequential(torch.nn.Linear(4, 4), torch.nn.BatchNorm1d(4)) for _ in range(layers))
+
+    def spread(self, *devices):
+        for layer, device in zip(self, itertools.cycle(devices)):
+            layer.to(device)
+        return self
+
+    def forward(self, x):
+        for layer in self:
+            x = layer(x.to(layer[0].weight.device)).tanh()
+        return x
+
+
+def step(model, optimizer, x):
+    def closure():
+        optimizer.zero_grad()
+        loss = (model(x) - 1).square().mean()
+        loss.backward()
+        return loss
+
+    optimizer.step(closure)
+
+
+@unittest.skipUnless(hasattr(torch._C, "TensorBase"), "NOT RUN: the simulated GPUs need torch 2.2")
 class Memory(unittest.TestCase):
-    def train(self, cluster, job, cuda):
-        data, _ = problem()
-        model = torch.nn.Sequential(torch.nn.Linear(8, 9000), torch.nn.Linear(9000, 3))  # enough for servers to share it
-        mapped = []
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = Cluster()
+        cls.addClassCleanup(cls.cluster.close)
 
-        def remap(regions, fd, region, at, start, size, real=Regions.map):
-            known = regions.all.get(region)
-            real(regions, fd, region, at, start, size)
-            if known is not None:
-                here = ctypes.addressof(ctypes.c_char.from_buffer(known))
-                mapped.append(here)
-                assert here not in cuda.registered, "mapped anew while CUDA knows it"
+    def wrap(self, model, steps=4, **options):
+        plain = torch.optim.SGD(model.parameters(), lr=0.1)
+        return tributary.wrap(model, plain, next(JOBS), steps=steps, nats=self.cluster.nats, **options)
 
-        with mock.patch("torch.cuda.cudart", return_value=cuda), mock.patch("torch.cuda.synchronize"), mock.patch.object(torch.Tensor, "is_cuda", True), \
-                mock.patch("torch.zeros", cuda.kernel), mock.patch.object(Regions, "map", remap):
-            opt = tributary.Optimizer(model, job, rule="sgd", lr=0.1, steps=6, ranks=2, nats=cluster.nats, settings={"chunk": 16384})
-            for i, (x, y) in enumerate(opt.loader(data, batch_size=16)):
-                self.assertFalse(cuda.error)
-                if i == 8:  # the parameters will lie in another process's memory
-                    cluster.kill("ps-1")
-                    cluster.serve("ps-1")
-                    mapped.clear()
-                torch.nn.functional.cross_entropy(model(x), y).backward()
-                opt.step()
+    def train(self, model, form):
+        if form == "diloco":
+            stepped = torch.optim.SGD(model.parameters(), lr=0.1, foreach=False)
+            job = tributary.DiLoCo(model, stepped, next(JOBS), every=2, steps=2, nats=self.cluster.nats)
+        else:
+            job = stepped = self.wrap(model, settings={"chunk": 16}, **FORMS[form])
+        for x in job.loader(DATA, 8, seed=0):
+            step(model, stepped, x)
+        job.close()
+        return {name: t.cpu().tolist() for name, t in model.state_dict().items()}
+
+    def test_all_devices_give_the_same_bits(self):
+        for form in *FORMS, "diloco":
+            want = self.train(Net(), form)
+            for devices in ["cuda:0"], ["cuda:1"], ["cuda:0", "cuda:1"]:
+                with self.subTest(form, devices=devices), GPUs().installed() as gpus:
+                    self.assertEqual(self.train(Net().spread(*devices), form), want)
+                    self.assertEqual((gpus.pinned, gpus.flags), ({}, {0, READ_ONLY}))
+
+    def test_memory_that_cannot_be_pinned(self):
+        want = self.train(Net(), "plain")
+        with GPUs(can_pin=False).installed():
+            self.assertEqual(self.train(Net().spread("cuda:1"), "plain"), want)
+
+    def test_waits_do_not_grow_with_the_tensors(self):
+        def waits(layers, options):
+            with GPUs().installed() as gpus:
+                model = Net(layers).spread("cuda:1")
+                opt = self.wrap(model, steps=8, **options)
+                counts = []
+                for x in opt.loader(DATA, 8, seed=0):
+                    before = gpus.waits
+                    step(model, opt, x)
+                    counts.append(gpus.waits - before)
+                opt.close()
+            return counts[4:7]  # At powers of two, a step compares the whole model with the job's.
+
+        for form, options in FORMS.items():
+            with self.subTest(form):
+                self.assertEqual(waits(5, options), waits(1, options))
+
+    def test_a_model_moves_after_wrap(self):
+        with GPUs().installed() as gpus:
+            model = Net()
+            opt = self.wrap(model)
+            model.spread("cuda:1")
+            for x in opt.loader(DATA, 8, seed=0):
+                self.assertEqual(gpus.generators[1].initial_seed(), torch.initial_seed())
+                step(model, opt, x)
+            self.assertTrue(gpus.pinned)
             opt.close()
-        return mapped
 
-    def test_order(self):
-        cluster = Cluster()
-        self.addCleanup(cluster.close)
-        cuda = Cuda()
-        self.assertTrue(self.train(cluster, "pinned", cuda))
-        self.assertEqual((cuda.registered, set(cuda.flags)), ({}, {0, READ_ONLY}))
-        cuda = Cuda(refuses=True)
-        self.train(cluster, "refused", cuda)
-        self.assertFalse(cuda.error)
+    def test_a_later_process_on_the_first_gpu_is_warned(self):
+        with GPUs().installed(), mock.patch.dict(os.environ, TRIBUTARY_LOCAL_RANK="1"):
+            with self.assertLogs("tributary") as logs:
+                self.train(Net().spread("cuda"), "plain")
+            self.assertIn("--gpus 0,1", logs.output[0])
+            with self.assertNoLogs("tributary"), mock.patch("torch.cuda.device_count", return_value=1):
+                self.train(Net().spread("cuda"), "plain")
 
+    def test_memory_is_unpinned_before_it_is_mapped_again(self):
+        pinned_when_mapped = []
 
-if __name__ == "__main__":
-    unittest.main()
+        def remap(regions, fd, region, *where, real=Regions.map):
+            known = regions.all.get(region)
+            real(regions, fd, region, *where)
+            if known is not None:
+                pinned_when_mapped.append(ctypes.addressof(ctypes.c_char.from_buffer(known)) in gpus.pinned)
+
+        with GPUs().installed() as gpus, mock.patch.object(Regions, "map", remap):
+            model = torch.nn.Linear(4, 22000).to("cuda")  # The servers share the memory of a model of this size.
+            opt = self.wrap(model, steps=6, ranks=2, settings={"chunk": 16384})
+            for i, x in enumerate(opt.loader(DATA, 8, seed=0)):
+                if i == 8:  # The parameters will lie in another process's memory.
+                    self.cluster.kill("ps-1")
+                    self.cluster.serve("ps-1")
+                    before = len(pinned_when_mapped)
+                step(model, opt, x.to("cuda"))
+            opt.close()
+        self.assertGreater(len(pinned_when_mapped), before)
+        self.assertNotIn(True, pinned_when_mapped)

@@ -39,6 +39,11 @@ var (
 		{"steps", "actions"}: "logits old_logits target.logits advantage_outputs", {"steps", "outputs"}: "outputs next_outputs target.next_outputs",
 		{"steps", "states"}: "next_states luck_outputs dynamics_outputs", {"steps", "any"}: "observations next_observations actions",
 	}
+	// copyLayouts completes the refusal of a column whose rows are copies of the examples.
+	copyLayouts = map[string]string{
+		"n·examples": "; the copies of one example are consecutive rows, as in a tensor (examples, copies, classes)",
+		"3·examples": "; the first copy of all examples comes first, as in a tensor (3, examples, classes)",
+	}
 	// uniform names the columns that may hold a single number, which then applies to all rows.
 	uniform = strings.Fields("w std log_density importance explained format judge greedy_reward with_aux uses_aux bootstrap noise_levels")
 )
@@ -117,9 +122,11 @@ func (f *formula) checkShapes(columns []matrix) error {
 				case !known:
 					sizes[name] = size{n, c.Name}
 				case !isMultiple && n != first.n:
-					return fmt.Errorf("%s has %d %s and %s has %d: want the same number of %s", c.Name, n, noun, first.from, first.n, name)
+					return fmt.Errorf("%s has %d %s and %s has %d: want the same number of %s%s",
+						c.Name, n, noun, first.from, first.n, name, copyLayouts[want.rows])
 				case isMultiple && (n%max(1, first.n) != 0 || times > 0 && n != times*first.n):
-					return fmt.Errorf("%s is %d×%d, and %s has %d %s: want the shape %v", c.Name, c.Rows, c.Cols, first.from, first.n, name, want)
+					return fmt.Errorf("%s is %d×%d, and %s has %d %s: want the shape %v%s",
+						c.Name, c.Rows, c.Cols, first.from, first.n, name, want, copyLayouts[want.rows])
 				}
 			}
 		}

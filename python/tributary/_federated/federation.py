@@ -112,20 +112,24 @@ def run_client(
         reply = worker.ask("client", name=job, worker=name or "", client=number, replace=bool(replace), **keys)
         while "call" in reply:
             call = reply["call"]
-            answer = {}
-            if call["method"] != "check":
-                answer = _answer(calls, client, call)
-            elif keys and not call.get("secure_sum"):
-                raise Invalid(f"job {job!r} has no secure_sum, or this site's worker program is too old for it")
-            elif own.size:
-                own.check_job(call["tensors"], job)
-                check_frozen(client, call.get("frozen_digests"), "this site")
-            else:
-                calls.arrays = Arrays.of_job(call["tensors"])
+            is_check = call["method"] == "check"
+            answer = _check_job(calls, client, call, job, bool(keys)) if is_check else _answer(calls, client, call)
             reply = worker.ask("return", result=answer)
         return calls.parameters()
     finally:
         worker.close()
+
+
+def _check_job(calls: Calls, client: object, call: dict, job: str, secure: bool) -> dict:
+    """Raises `Invalid` unless the job that a call describes fits the client. The answer is empty."""
+    if secure and not call.get("secure_sum"):
+        raise Invalid(f"job {job!r} has no secure_sum, or this site's worker program is too old for it")
+    if calls.arrays.size:
+        calls.arrays.check_job(call["tensors"], job)
+        check_frozen(client, call.get("frozen_digests"), "this site")
+    else:
+        calls.arrays = Arrays.of_job(call["tensors"])
+    return {}
 
 
 def _site_keys(key: Union[str, os.PathLike, None], roster: Union[str, os.PathLike, None]) -> dict:

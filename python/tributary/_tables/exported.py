@@ -50,7 +50,8 @@ class ModelFile:
                     "export it with tributary model JOB -o FILE.safetensors"
                 ) from None
             self._descriptor = os.dup(f.fileno())
-            weakref.finalize(self, os.close, self._descriptor).atexit = False
+            # Handlers that run at exit may still read rows.
+            setattr(weakref.finalize(self, os.close, self._descriptor), "atexit", False)
 
     def check_unchanged(self) -> None:
         """Raises an error if the mapped file was written. Renaming another file over it, or deleting it, is safe."""

@@ -61,7 +61,7 @@ class Finished(Optimizer):
         """Takes no ranks and builds no `Loop`. This class overrides the methods that use one after a job's end."""
         self._due.end = Done(f"job {self.job!r} has finished")
 
-    def _trains(self) -> None:
+    def check_training(self) -> None:
         """Is called when the script tries to train, and refuses if the job's result is that of another experiment."""
         if not self._may_train:
             refuse_other_arguments(self.job, self._connection)
@@ -76,7 +76,7 @@ class Finished(Optimizer):
         self, closure: Optional[Callable[[], Any]] = None, *, loss: Optional[SupportsFloat] = None, **options: object
     ) -> Any:
         """Changes nothing."""
-        self._trains()
+        self.check_training()
         return loss_without_step(closure, loss)
 
     def loader(self, *args: object, **options: object) -> Iterator:
@@ -95,7 +95,7 @@ class Finished(Optimizer):
 
     def _ends_loop(self) -> None:
         """Is called where the script's training loop finds the job finished."""
-        self._trains()
+        self.check_training()
         siblings.complete(late=True)
 
     @property

@@ -26,6 +26,7 @@ from .._launch.experiments import refuse_other_arguments
 from .._launch.leading import beside, claim_folder
 from .._tables.tables import job_modules
 from .._wrap import schedulers
+from .._wrap.finished import Finished
 from ..errors import Done, Invalid, Stopped
 from ..follower import read_model
 from ._best import BestCheckpoint
@@ -171,8 +172,8 @@ class Trainer(transformers.Trainer):
 
     def _run(self, form: Optional[Form], model: torch.nn.Module, optimizer: torch.optim.Optimizer) -> None:
         try:
-            if form is None:
-                refuse_other_arguments(self.job, self._connection, learner=self._diloco is not None)
+            if form is None and self._diloco is not None:
+                refuse_other_arguments(self.job, self._connection, learner=True)
             self._begin(form)
             if form is not None:
                 self._train(form, model)
@@ -307,6 +308,8 @@ class Trainer(transformers.Trainer):
         if self._diloco is None:
             form = Synchronous(self._trained, optimizer, clip, options)
             self._final_step = self._first_step + form.job.version
+            if isinstance(form.job, Finished):
+                form.job.check_training()
             return None if form.ended else form
         kind = Rounds if options.get("fragments") is None else Fragments
         try:

@@ -13,6 +13,7 @@ CONTRACT = Contract(
     names={
         "Trainer": ("_accelerator_connector", "_data_connector", "_logger_connector"),
         "strategy": ("_root_device", "optimizer_state", "process_dataloader", "setup_environment", "setup_optimizers"),
+        "_accelerator_connector": ("_layer_sync", "cluster_environment"),
         "_data_connector": ("prepare_data",),
         "_logger_connector": ("reset_results",),
         "fit_loop": (
@@ -51,7 +52,7 @@ def package_of(trainer: Any) -> str:
 def check_lightning(trainer: Any) -> None:
     """Raises `Invalid` if the trainer's Lightning lacks a name of the contract."""
     package = package_of(trainer)
-    parts = {name: getattr(trainer, name, None) for name in ("strategy", "_data_connector", "_logger_connector")}
+    parts = {name: getattr(trainer, name, None) for name in ("strategy", *CONTRACT.names["Trainer"])}
     parts.update(Trainer=trainer, fit_loop=trainer.fit_loop, epoch_loop=getattr(trainer.fit_loop, "epoch_loop", None))
     classes = {label: None if part is None else type(part) for label, part in parts.items()}
     CONTRACT.check(

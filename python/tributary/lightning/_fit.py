@@ -13,17 +13,18 @@ import torch
 
 from .._base import launchers
 from .._base.arguments import launcher_ranks
-from .._frameworks.main_process import ARRIVAL, Role, set_rank
+from .._frameworks.main_process import ARRIVAL, Role
 from .._frameworks.sampled import Sampled, check_loader
 from .._frameworks.signals import DeferredSignal
 from .._launch import job_queries
 from .._launch.barrier import Barrier
-from .._launch.experiments import refuse_other_arguments
 from .._launch.launch import Interrupted
+from .._wrap.finished import Finished
 from .._wrap.wrapping import wrap
 from ..errors import Invalid
 from ._contract import check_lightning, package_of
 from ._state import Schedules, SharedState
+from ._world import SetupLead, warn_of_world
 
 log = logging.getLogger("tributary")
 
@@ -84,26 +85,32 @@ class Fit:
         self._seed = seed
         self._options = options
         self._connection = job_queries.connection_of(options)
-        self._role = Role(Barrier(trainer.default_root_dir, job, ""))
+        self._role = Role(self._barrier("setup"))
         self._role.take_strategy(trainer.strategy)
         check_lightning(trainer)
         self._role.waits = False
         self._joined = False
         self._loading = False  # whether Lightning is setting up the training data
         strategy = trainer.strategy
+        self._setup_lead = SetupLead(self._role, strategy)
         environment = getattr(trainer._accelerator_connector, "cluster_environment", None)
         self._requeue = DeferredSignal(getattr(environment, "requeue_signal", None) or signal.SIGUSR1)
         index = launchers.local_index()
-        if index is not None and strategy.root_device.type == "cuda":
+        if index is not None and strategy.root_device == torch.device("cuda", 0):  # devices=[2] stays as it is.
             strategy._root_device = torch.device("cuda", index % torch.cuda.device_count())
         _override(strategy, "setup_environment", self._setup_environment)
         _override(strategy, "setup_optimizers", self._setup_optimizers)
         _override(strategy, "process_dataloader", self._process_dataloader)
         _override(strategy, "optimizer_state", self._optimizer_state)
+        _override(trainer.profiler, "profile", self._setup_lead.profile)
         _override(trainer._data_connector, "prepare_data", self._prepare_data)
         _override(trainer.fit_loop, "setup_data", self._setup_data)
         _override(trainer.fit_loop, "run", self._run)
         _override(trainer.fit_loop.epoch_loop, "update_lr_schedulers", self._update_lr_schedulers)
+
+    def _barrier(self, key: str) -> Barrier:
+        folder = self._trainer.default_root_dir
+        return Barrier("." if "://" in folder else folder, self._job, key, ARRIVAL)
 
     # Before the job is joined.
 
@@ -111,8 +118,10 @@ class Fit:
         own()
         if self._trainer.state.fn == "fit":
             self._refuse_unsupported()
-            # Loggers must not each make a folder, while it is unknown which process leads.
-            set_rank(self._trainer.strategy, 1)
+            found = job_queries.describe(self._job, self._connection)
+            self._ranks = self._given_ranks or (found.ranks if found else launcher_ranks())
+            warn_of_world(self._trainer, self._job, self._ranks)
+            self._setup_lead.begin(self._job, self._connection)
 
     def _refuse_unsupported(self) -> None:
         trainer = self._trainer
@@ -135,6 +144,9 @@ class Fit:
                 folder = os.open(".", os.O_RDONLY)
                 stack.callback(os.close, folder)
                 fcntl.flock(folder, fcntl.LOCK_EX)
+            strategy = self._trainer.strategy
+            stack.callback(setattr, strategy, "local_rank", strategy.local_rank)
+            strategy.local_rank = 0
             own()
 
     def _setup_optimizers(self, own: Callable, trainer: Any) -> None:
@@ -161,8 +173,6 @@ class Fit:
         if not self._loading:
             return own(loader)
         check_loader(loader, f"return one DataLoader over a data set with a length, or {OWN_LOOP}")
-        found = job_queries.describe(self._job, self._connection)
-        self._ranks = self._given_ranks or (found.ranks if found else launcher_ranks())
         if self._seed is None:
             self._seed = int(os.environ.get("PL_GLOBAL_SEED", 0))
         self._data = Sampled(loader, self._ranks, self._trainer.accumulate_grad_batches, self._seed)
@@ -201,12 +211,10 @@ class Fit:
         self._due = self._opt._due
         self._joined = True
         submission = self._opt._submission
-        self._role.barrier = Barrier(
-            trainer.default_root_dir if "://" not in trainer.default_root_dir else ".", self._job, submission, ARRIVAL
-        )
+        self._role.barrier = self._barrier(submission)
         self._shared = SharedState(trainer, self._schedules, f"{self._job}-{submission}")
-        if self._due.ended:
-            refuse_other_arguments(self._job, self._connection)
+        if isinstance(self._opt, Finished):
+            self._opt.check_training()
         else:
             loop = self._opt._loop
             self._drill = loop.drill
@@ -227,8 +235,8 @@ class Fit:
         trainer = self._trainer
         loop = trainer.fit_loop
         loop.setup_data()
+        self._setup_lead.end()
         if loop.skip:  # a checkpoint at the end of the training
-            set_rank(trainer.strategy, 0)
             return
         self._join()
         optimizer = trainer.optimizers[0]
@@ -343,6 +351,8 @@ class Fit:
             or bool(getattr(optimizer, "found_inf", 0))
             or all(p.grad is None for g in optimizer.param_groups for p in g["params"])
         )
+        # A scaler leaves the unscaling to a fused optimizer, whose step() this is.
+        setattr(self._opt, "grad_scale", getattr(optimizer, "grad_scale", None))
         self._role.move(self._step, self._role.leads, stepping=True)
         self._opt.step(
             loss=None if loss is None else loss.detach() * self._trainer.accumulate_grad_batches,
@@ -404,6 +414,8 @@ class Fit:
                 )
             if not self._has_led and not self._due.ended and getattr(trainer, "enable_autolog_hparams", True):
                 importlib.import_module(f"{package_of(trainer)}.loggers.utilities")._log_hyperparams(trainer)
+            if not self._setup_lead.first and trainer.progress_bar_callback is not None:
+                trainer.progress_bar_callback.enable()
             self._has_led = True
         elif not leads and trainer.progress_bar_callback is not None and trainer.progress_bar_callback.is_enabled:
             trainer.progress_bar_callback.disable()
