@@ -95,8 +95,8 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	if err := s.checkExperiment(ctx, rec, q.Script, made); err != nil {
 		return nil, err
 	}
-	if !made && q.AnyRanks {
-		if spec, q.Job, err = withRanks(q.Job, rec.Spec.Ranks); err != nil {
+	if !made {
+		if spec, err = inheritRanks(spec, rec.Spec, q); err != nil {
 			return nil, err
 		}
 	}
@@ -134,13 +134,26 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 		Before: rec.Spec.Optimizer.Updates, Prefix: s.prefixLen(), ruleReply: s.rule, tableReply: describeTables(s.pipe)}, nil
 }
 
-// withRanks returns the parent's description of the job with another number of ranks.
-func withRanks(described json.RawMessage, ranks int) (*job.Spec, json.RawMessage, error) {
+// inheritRanks returns spec with the ranks and bundles of the existing job, as far as the parent has not chosen them,
+// and changes q.Job likewise. Values that do not fit together stay as they are, so that the comparison reports them.
+func inheritRanks(spec, existing *job.Spec, q *request) (*job.Spec, error) {
+	var err error
+	if q.AnyRanks && (!spec.HasBundles() || spec.Bundle == existing.Bundle) {
+		spec, q.Job, err = withField(q.Job, "ranks", existing.Ranks)
+	}
+	if err == nil && spec.Bundle == 0 && existing.HasBundles() && spec.RankCount() == existing.RankCount() {
+		spec, q.Job, err = withField(q.Job, "bundle", existing.Bundle)
+	}
+	return spec, err
+}
+
+// withField returns the parent's description of the job with another value in the named field.
+func withField(described json.RawMessage, name string, value int) (*job.Spec, json.RawMessage, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(described, &fields); err != nil {
 		return nil, nil, err
 	}
-	fields["ranks"] = strconv.AppendInt(nil, int64(ranks), 10)
+	fields[name] = strconv.AppendInt(nil, int64(value), 10)
 	described, err := json.Marshal(fields)
 	if err != nil {
 		return nil, nil, err

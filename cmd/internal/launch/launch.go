@@ -25,7 +25,8 @@ import (
 // flags name an existing cluster.
 type Cmd struct {
 	Nproc        int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
-	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: N)." placeholder:"R"`
+	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: N × K)." placeholder:"R"`
+	Bundle       int      `help:"Give each process K ranks, which it pushes as one gradient. Others share them if it is missing." placeholder:"K"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
 	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
@@ -75,6 +76,10 @@ func (c *Cmd) complete() error {
 		return fmt.Errorf("-n %d: want 1 or more processes", c.Nproc)
 	case c.Ranks < 0:
 		return fmt.Errorf("--ranks %d: want 1 or more", c.Ranks)
+	case c.Bundle < 0:
+		return fmt.Errorf("--bundle %d: want 1 or more", c.Bundle)
+	case c.Bundle > 0 && c.Ranks%c.Bundle != 0:
+		return fmt.Errorf("--bundle %d does not divide --ranks %d: want %[1]d ranks for each process", c.Bundle, c.Ranks)
 	case c.MaxRestarts < 0:
 		return fmt.Errorf("--max-restarts %d: want 0 or more", c.MaxRestarts)
 	case c.joins() && c.Host != "":
@@ -91,10 +96,13 @@ func (c *Cmd) complete() error {
 	if c.named = c.Job != ""; !c.named && len(c.Script) > 0 {
 		c.Job = jobNameOf(strings.TrimSuffix(filepath.Base(c.Script[0]), filepath.Ext(c.Script[0])))
 	}
-	c.Ranks = cmp.Or(c.Ranks, c.Nproc)
+	c.Ranks = cmp.Or(c.Ranks, c.localRanks())
 	c.Dir = cmp.Or(c.Dir, filepath.Join("runs", c.Job))
 	return c.checkDrill()
 }
+
+// localRanks returns the number of ranks that keep this machine's processes busy.
+func (c *Cmd) localRanks() int { return c.Nproc * max(1, c.Bundle) }
 
 var notInJobName = regexp.MustCompile(`[^a-z0-9_-]+`)
 
@@ -129,6 +137,10 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	l := &launcher{cmd: c, out: &console{stdout: os.Stdout, stderr: os.Stderr}, log: slog.New(slog.DiscardHandler)}
 	if warning != "" {
 		l.out.say("%s", warning)
+	}
+	if c.Bundle > 1 {
+		l.out.say("a step has %d batches: %[1]d ranks in bundles of %d, unless the script or an existing job sets ranks",
+			c.Ranks, c.Bundle)
 	}
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)
@@ -199,9 +211,15 @@ func (l *launcher) invite() {
 	if l.cluster.secretFile != "" {
 		l.out.say("other machines need a copy of %s", l.cluster.secretFile)
 	}
-	l.out.say("on other machines: tributary run -n %d --ranks %d --job %s %s %s", c.Nproc, c.Ranks, c.Job, l.cluster.workerFlags, strings.Join(words, " "))
-	if c.Ranks <= c.Nproc {
-		l.out.say("they only get work if the job has more than %d ranks: set --ranks, or ranks= in the script, to the number of all processes", c.Nproc)
+	flags, perProcess := l.cluster.workerFlags, ""
+	if c.Bundle > 1 {
+		flags += fmt.Sprintf(" --bundle %d", c.Bundle)
+		perProcess = fmt.Sprintf(" times %d", c.Bundle)
+	}
+	l.out.say("on other machines: tributary run -n %d --ranks %d --job %s %s %s", c.Nproc, c.Ranks, c.Job, flags, strings.Join(words, " "))
+	if c.Ranks <= c.localRanks() {
+		l.out.say("they only get work if the job has more than %d ranks: set --ranks, or ranks= in the script, to the number of all processes%s",
+			c.localRanks(), perProcess)
 	}
 }
 

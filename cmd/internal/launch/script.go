@@ -64,6 +64,9 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
 	}
 	env = append(env, inherited...)
+	if c.Bundle > 0 {
+		env = append(env, "TRIBUTARY_BUNDLE="+strconv.Itoa(c.Bundle))
+	}
 	script, _ := json.Marshal(map[string]any{ // Strings always encode.
 		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
 	})

@@ -31,10 +31,16 @@ def job_name(job: Optional[str]) -> str:
 def launcher_ranks(group_size: int = 1, least: int = 1) -> int:
     """Returns the ranks of a new job whose script names none.
 
-    That is TRIBUTARY_RANKS, or else one rank for each worker of WORLD_SIZE, but `least` or more. A process group is one
-    worker.
+    That is TRIBUTARY_RANKS, or else one rank or bundle for each worker of WORLD_SIZE, but `least` or more. A process
+    group is one worker.
     """
-    return launchers.count("TRIBUTARY_RANKS") or max(least, (launchers.count("WORLD_SIZE") or 1) // group_size)
+    workers = max(1, (launchers.count("WORLD_SIZE") or 1) // group_size)
+    return launchers.count("TRIBUTARY_RANKS") or max(least, workers * (launcher_bundle() or 1))
+
+
+def launcher_bundle() -> Optional[int]:
+    """Returns the ranks per bundle that `tributary run --bundle` or TRIBUTARY_BUNDLE asks for, or None."""
+    return launchers.count("TRIBUTARY_BUNDLE")
 
 
 def launcher_workers(group_size: int = 1) -> int:

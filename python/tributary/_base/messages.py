@@ -48,6 +48,7 @@ SETTINGS = (
     "estimate",
     "embedding_memory",
     "publish",
+    "bundle",
 )
 ADVICE = {
     "with on_bad: null in the job": 'with on_bad: null in the job (settings={"on_bad": "null"})',
