@@ -69,7 +69,8 @@ class Epochs(Loader):
         self._first = 0  # the number of the epoch at that step
         self._shuffled: tuple[Optional[int], np.ndarray] = None, np.empty(0)
         self._leads: Optional[bool] = None  # whether this process led in its last unit
-        self._fetcher: list = []  # is shared by all epochs, so that loader processes live on
+        self._fetcher: list = []
+        self._restarts = False  # whether each epoch starts loader processes; the jobs of release 0.3.0 keep theirs
         # The last step shares what is left among its batches. If they would have under two examples, the step before
         # takes part.
         self._batches = processes * accumulate
@@ -84,12 +85,13 @@ class Epochs(Loader):
     def position(self) -> Position:
         notes = self._loop.notes.of_rank()
         shape = [len(self.dataset), self.size, self.steps]
-        entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0})
+        entry = notes.setdefault("epochs", {"shape": shape, "origin": 0, "first": 0, "restarts": True})
         if entry["shape"] != shape:  # other data begin with a whole epoch
             begun = -(-(self._due.step - entry["origin"]) // entry["shape"][-1])
             entry.update(shape=shape, origin=self._due.step, first=entry["first"] + begun)
         self._origin = entry["origin"]
         self._first = entry["first"]
+        self._restarts = entry.get("restarts", False)
         self._loop.replay.start(self._origin)
         return Position(self._origin, self.every)
 
@@ -184,6 +186,8 @@ class Epochs(Loader):
             before = epoch
             epoch = self.due_epoch()
             self.ends += 1
+            if self._restarts and self.options.get("num_workers") and not self.options.get("persistent_workers"):
+                self._fetcher.clear()  # New loader processes see what the loop changes in the data set.
             if epoch == before and self._due.turn == turn:
                 raise Invalid(
                     f"job {self._member.job!r}: the loop made no step in epoch {epoch}, and an epoch ends only with "
