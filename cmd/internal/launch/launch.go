@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ type Cmd struct {
 	Fresh        bool     `help:"Delete the jobs in the folder and start over." env:"-"`
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
+	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
 	MaxRestarts  int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again." placeholder:"STEP" env:"-"`
 	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
@@ -74,6 +76,9 @@ func (c *Cmd) complete() error {
 		return errors.New("the script is missing, as in: tributary run -n 4 train.py")
 	case c.Nproc < 1:
 		return fmt.Errorf("-n %d: want 1 or more processes", c.Nproc)
+	case c.GPUs != nil && (len(c.GPUs) < c.Nproc || slices.Contains(c.GPUs, "")):
+		return fmt.Errorf("--gpus %s: want a GPU for each of the %d processes; name one twice to share it",
+			strings.Join(c.GPUs, ","), c.Nproc)
 	case c.Ranks < 0:
 		return fmt.Errorf("--ranks %d: want 1 or more", c.Ranks)
 	case c.Bundle < 0:

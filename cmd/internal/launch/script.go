@@ -87,6 +87,15 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	return slices.Clip(env)
 }
 
+// ownVariables returns the environment variables that differ between the scripts.
+func (c *Cmd) ownVariables(index int) []string {
+	env := []string{"TRIBUTARY_LOCAL_RANK=" + strconv.Itoa(index)}
+	if c.GPUs != nil {
+		env = append(env, "CUDA_VISIBLE_DEVICES="+c.GPUs[index])
+	}
+	return env
+}
+
 // scriptEnd is how one copy of the script has ended, after its restarts.
 type scriptEnd struct {
 	err error
@@ -106,7 +115,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		l.parts.Run(fmt.Sprintf("process %d", i), true, func(work context.Context) error {
 			defer running.Done()
 			ends[i] = l.keepRunning(ctx, i, func() error {
-				return l.runOnce(work, i, command, append(env, "TRIBUTARY_LOCAL_RANK="+strconv.Itoa(i)))
+				return l.runOnce(work, i, command, append(env, l.cmd.ownVariables(i)...))
 			})
 			return nil
 		})
