@@ -14,7 +14,7 @@ func TestAsynchronousStops(t *testing.T) {
 		plans = 150
 	}
 	var uneven uint64
-	for seed := uint64(1); plans > 0; seed++ {
+	for seed := number(t, "FAULT_FROM", 1); plans > 0; seed++ {
 		p := NewPlan(seed)
 		if p.Closing.Who != round.Each || p.Operator.Commands == 0 {
 			continue

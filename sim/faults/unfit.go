@@ -18,9 +18,10 @@ func (o outage) trial(now time.Duration) host.Trial {
 	return host.Trial{Passed: uint64(now)}
 }
 
-// drawUnfit gives one in ten plans a server that only half works.
+// drawUnfit gives one in ten plans a server that only half works. It spares the plans with the smallest batches,
+// which must write checkpoints while the other faults last in order to lose a batch.
 func (p *Plan) drawUnfit(d *dice) {
-	if d.chance(0.1) && !p.Operator.Alone {
+	if d.chance(0.1) && !p.Operator.Alone && p.Memory.Batch != 1 {
 		p.Faults.Unfit = d.seconds(1, 4)
 	}
 }
