@@ -187,7 +187,7 @@ func pairsAdvice(names []string) string {
 }
 
 const pairsOfText = "chosen and rejected look like preference pairs, and the built-in models do not read text: " +
-	"train on them from PyTorch, as docs/preferences.md describes"
+	"train on them from PyTorch, as docs/research/preferences.md describes"
 
 // pairsError is the further line of a refusal if the data frame has preference pairs.
 func (v *survey) pairsError() error {

@@ -24,7 +24,7 @@ import (
 // pages are the documents by path from here.
 func pages(t *testing.T) map[string]string {
 	out := map[string]string{}
-	for _, pattern := range []string{"*.md", "reference/*.md", "../*.md"} {
+	for _, pattern := range []string{"*.md", "reference/*.md", "research/*.md", "../*.md"} {
 		names, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

@@ -56,7 +56,7 @@ func TestFiguresAreFound(t *testing.T) {
 func TestNoCommits(t *testing.T) {
 	commit := regexp.MustCompile(`\s([0-9a-f]{7,8})\b`)
 	for page, text := range pages(t) {
-		if strings.Contains(page, "/") && page != "../README.md" || page == "protocol.md" {
+		if strings.HasPrefix(page, "reference/") || page == "../CONTRIBUTING.md" || page == "protocol.md" {
 			continue
 		}
 		if page == "compatibility.md" {

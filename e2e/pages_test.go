@@ -29,9 +29,13 @@ func TestPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	research, err := filepath.Glob("../docs/research/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	clone := builtClone(t)
 	ran := 0
-	for _, page := range append([]string{"../README.md"}, pages...) {
+	for _, page := range slices.Concat([]string{"../README.md"}, pages, research) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 )
 
 // answers is a batch of sequences that a policy wrote, as preference losses see it. There is no
-// padding: a column has a row for each token, answer, pair or state. docs/preferences.md lists
+// padding: a column has a row for each token, answer, pair or state. docs/research/preferences.md lists
 // the columns.
 //
 // The log-probabilities of tokens are the column `logp`, or follow from `logits`, `token` and

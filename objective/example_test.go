@@ -18,7 +18,7 @@ func init() {
 	})
 }
 
-// The loss of docs/objectives.md, as a worker in Go takes it.
+// The loss of docs/research/objectives.md, as a worker in Go takes it.
 func Example() {
 	l, err := objective.New(objective.Config{Rule: "brier"})
 	if err != nil {

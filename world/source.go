@@ -95,7 +95,7 @@ func Lacks(l *objective.Loss, name string, columns []string) error {
 func NotFromFile(l *objective.Loss, file string) error {
 	if slices.Contains(l.Columns, "token") {
 		return fmt.Errorf("%s cannot learn from %s, because the built-in policies do not read text: train a language model on the file from PyTorch "+
-			"(docs/preferences.md), or leave the file out and try %s", l.Name, file, suitableWorld(l))
+			"(docs/research/preferences.md), or leave the file out and try %s", l.Name, file, suitableWorld(l))
 	}
 	return fmt.Errorf("%s cannot learn from %s, because it takes its examples from a world and not from data.path: leave the file out and try %s; "+
 		"a file of recorded moves belongs in world.stored", l.Name, file, suitableWorld(l))

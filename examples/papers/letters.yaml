@@ -1,4 +1,4 @@
-# A policy learns from pairs which words are preferred: docs/preferences.md.
+# A policy learns from pairs which words are preferred: docs/research/preferences.md.
 name: letters
 world: {name: letters, games: 64, steps: 16, epochs: 1}   # 64 new pairs for each update and rank
 objective: dpo

@@ -1,4 +1,4 @@
-# The comparisons of reinforcement learning in docs/reference/papers.md, on built-in jobs.
+# The comparisons of reinforcement learning in docs/research/claims.md, on built-in jobs.
 - name: clip
   title: 20 epochs on each rollout of CartPole (25,600 moves)
   set: [world=cartpole, ranks=1, eval.every=160]

@@ -1,4 +1,4 @@
-# The comparisons of docs/reference/preference-papers.md. `make papers` runs them.
+# The comparisons of docs/research/preference-papers.md. `make papers` runs them.
 - name: length-bias
   title: Labels that favour long answers
   job: letters.yaml

@@ -1,4 +1,4 @@
-# The comparisons of docs/reference/papers.md. `make papers` runs them. Each variant takes its
+# The comparisons of docs/research/claims.md. `make papers` runs them. Each variant takes its
 # rate from the grid by the seed `tune`, and is measured with `seeds`.
 - name: wrong-labels
   title: Losses that resist wrong labels (60 % of the training labels drawn at random)

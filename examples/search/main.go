@@ -2,7 +2,7 @@
 // beside a baseline, and the experiments on search and games.
 //
 //	go run ./examples/search orders          # or causal, margins, neurons, placement, proposers, rates, robust, routes, symbol
-//	go run ./examples/search papers DIR      # tables of docs/reference/papers-search.md, plots into DIR
+//	go run ./examples/search papers DIR      # tables of docs/research/papers-search.md, plots into DIR
 package main
 
 import (

@@ -27,7 +27,7 @@ var about = []Field{
 	{Path: "window", Range: "0 to 1024 chunks; 0: from the sizes", Meaning: "Chunks of one gradient in flight to one shard. By default 8, or fewer so that all ranks together have at most 64 MiB in flight to one server."},
 	{Path: "memory_budget", Range: "1MiB or more; B, kB, MB, GB, TB, KiB, MiB, GiB, TiB", Meaning: "Memory of one server for staged gradients, stale versions and the sums that shards exchange. A job that could need more is refused, with the arithmetic. What is left allows larger pushes of embedding rows. Parameters and optimizer state come on top."},
 
-	{Path: "model.kind", Range: "softmax, mlp, mup, cnn, sparse, tensors, none", Meaning: "A built-in model, tensors for workers with a custom one, or none for an objective whose parameters are its own (docs/games.md). mup is an mlp in the maximal update parametrisation, for the rule mu_lo. sparse is softmax regression with one row of weights per feature; with a rule that supports sparse gradients, workers push only the rows that their batch touches."},
+	{Path: "model.kind", Range: "softmax, mlp, mup, cnn, sparse, tensors, none", Meaning: "A built-in model, tensors for workers with a custom one, or none for an objective whose parameters are its own (docs/research/games.md). mup is an mlp in the maximal update parametrisation, for the rule mu_lo. sparse is softmax regression with one row of weights per feature; with a rule that supports sparse gradients, workers push only the rows that their batch touches."},
 	{Path: "model.hidden", Range: "list of widths, 1 to 2^20 each", Meaning: "Hidden layers of an mlp or mup, and of the dense part of a cnn."},
 	{Path: "model.channels", Range: "list of counts, 1 to 2^20 each", Meaning: "Convolution layers of a cnn."},
 	{Path: "model.tensors", Range: "list", Meaning: "The tensors of a custom model, in order."},
@@ -119,7 +119,7 @@ var about = []Field{
 	{Path: "optimizer.shadow.every", Range: "updates; 0: 1", Meaning: "Updates between two moves."},
 	{Path: "optimizer.shadow.reference", Range: "true, false", Meaning: "Makes it a reference or target model: workers get it, and the parameters are evaluated and saved. Without a rate it stays at the initial parameters. Objectives that need one imply it."},
 	{Path: "optimizer.shadow.extrapolate", Range: "0 to below 1", Meaning: "Before each move, pushes the parameters on by this share of their change since the last one (Nesterov momentum over iterations)."},
-	{Path: "optimizer.project", Range: "simplex [MARGIN], ball [RADIUS], box [LOW HIGH]", Meaning: "After every step each vector, and each row of a matrix, is projected onto this set: docs/games.md."},
+	{Path: "optimizer.project", Range: "simplex [MARGIN], ball [RADIUS], box [LOW HIGH]", Meaning: "After every step each vector, and each row of a matrix, is projected onto this set: docs/research/games.md."},
 	{Path: "optimizer.no_decay", Range: "patterns", Meaning: "Tensors without weight decay, in addition to those marked no_decay."},
 	{Path: "optimizer.groups", Range: "list of up to 64", Meaning: "Parameter groups with their own rule or hyper-parameters. The first match counts."},
 	{Path: "optimizer.groups[].match", Range: "patterns, at least one", Meaning: "Names of the group's tensors."},

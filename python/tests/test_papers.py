@@ -1,4 +1,4 @@
-"""Every row of docs/papers.md that promises PyTorch changes a torch model."""
+"""Every row of docs/research/papers.md that promises PyTorch changes a torch model."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from test_closures import DATA, flat, network
 from test_losses import example
 from tributary.worker import program
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs" / "papers.md"
+PAGE = pathlib.Path(__file__).parents[2] / "docs" / "research" / "papers.md"
 LOSSES = ("loss", "preferences", "reinforcement learning")
 # The settings for a torch model, where the command on the page is for a built-in problem.
 SETTINGS = {

@@ -1,4 +1,4 @@
-"""The scripts of docs/reference/paper-scripts.md. Their claims are measured by examples/papers/pytorch/claims.py."""
+"""The scripts of docs/research/paper-scripts.md. Their claims are measured by examples/papers/pytorch/claims.py."""
 
 import json
 import os

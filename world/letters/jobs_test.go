@@ -71,7 +71,7 @@ func TestDPOReachesItsOptimum(t *testing.T) {
 // The page of papers has a command for each of the 48, and for every loss. Each runs; with
 // TRIBUTARY_LONG=1 to its end, where its first measure has improved.
 func TestPapers(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/preference-papers.md")
+	page, err := os.ReadFile("../../docs/research/preference-papers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ bench-mixed: ## federated rounds with one worker behind the broker and two direc
 bench-federated-results: data ## the tables and pictures of docs/reference/federated-results.md; broken off, it goes on
 	$(GO) run ./cmd/ps bench compare examples/federated/results.yaml --keep runs/federated-results.jsonl --out docs/pictures
 
-papers: build ## the tables of docs/reference/papers.md: claims of papers beside what is seen here
+papers: build ## the tables of docs/research/claims.md: claims of papers beside what is seen here
 	bin/ps bench compare examples/papers/results.yaml --keep runs/papers.jsonl --out docs/pictures
 	bin/ps bench compare examples/papers/preferences.yaml --keep runs/papers.jsonl --out docs/pictures
 	$(GO) run ./examples/papers -out docs/pictures

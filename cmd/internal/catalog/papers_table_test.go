@@ -16,14 +16,14 @@ import (
 	"tributary/worker"
 )
 
-// tableRow matches a row of docs/papers.md that promises a data file, with its name, its kind and the arguments of its command.
+// tableRow matches a row of docs/research/papers.md that promises a data file, with its name, its kind and the arguments of its command.
 var tableRow = regexp.MustCompile("(?m)^\\| \\[?`?([^|`\\]]+).*? \\| ([a-z ]+) \\|.* \\| `tributary (?:up|simulate) (.*)` \\|.*[|,] data file \\|$")
 
-// Each row of docs/papers.md that promises a data file compiles on a CSV file, and trains there unless it has rounds.
+// Each row of docs/research/papers.md that promises a data file compiles on a CSV file, and trains there unless it has rounds.
 // python/tests/test_papers.py checks the rows that promise PyTorch.
 func TestPapersTakeTables(t *testing.T) {
 	t.Chdir("../../..")
-	page, err := os.ReadFile("docs/papers.md")
+	page, err := os.ReadFile("docs/research/papers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,12 +32,12 @@ const (
 	papersHead = `# Papers
 
 This table lists every method that comes from a paper. Its links lead to the formulas and to smaller differences from the papers.
-[Research workloads](research.md) links to the experiments, which show whether a paper's claim is reproduced here.
+[Research workloads](README.md) links to the experiments, which show whether a paper's claim is reproduced here.
 
 * **Status.** *Full* means the whole method, not the paper's models or experiments. *Simplified* says what is missing or changed. *Recalled* means that a
   part could not be checked against the paper's text.
-* **Takes.** *PyTorch* is your own model, through [the optimizer](pytorch.md), [a loss](reference/python-losses.md), [a federated client](federated.md) or
-  [a tuned script](search.md). *Data file* is [your data](data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
+* **Takes.** *PyTorch* is your own model, through [the optimizer](../pytorch.md), [a loss](../reference/python-losses.md), [a federated client](../federated.md) or
+  [a tuned script](../search.md). *Data file* is [your data](../data.md) with a built-in model. *Built-in problem* is one of our small environments or data sets.
 * **Command.** It runs the method on a built-in problem, from the root of the repository. FILE stands for a model, a log of moves or a job file of yours.
 
 | method | kind | source | command | status | takes |
@@ -53,7 +53,7 @@ type paperSection struct {
 	Others                                []paperRow
 }
 
-// paperRow is a row of docs/papers.md. It is the full method if Simplified and Absent are empty.
+// paperRow is a row of docs/research/papers.md. It is the full method if Simplified and Absent are empty.
 type paperRow struct{ Name, Source, Command, Takes, Simplified, Absent string }
 
 // registered is what a registry says about one of its entries.
@@ -149,7 +149,7 @@ func (s *paperSection) rows(registry map[string]registered) ([]paperRow, error) 
 			return nil, fmt.Errorf("%s: %s is said to take %q, and its signature says %q", s.Kind, name, takes, r.takes)
 		}
 		command := strings.NewReplacer("NAME", name, "WORLD", r.world).Replace(cmp.Or(s.Commands[name], s.Command))
-		rows = append(rows, paperRow{Name: fmt.Sprintf("[`%s`](%s)", name, r.page), Source: r.source, Takes: takes, Simplified: s.Simplified[name],
+		rows = append(rows, paperRow{Name: fmt.Sprintf("[`%s`](../%s)", name, r.page), Source: r.source, Takes: takes, Simplified: s.Simplified[name],
 			Command: strings.TrimSpace(command + " " + s.Settings[name])})
 	}
 	for _, r := range s.Others {
@@ -210,7 +210,7 @@ func checkCommand(command string) error {
 	return err
 }
 
-// docs/papers.md has a row for every registered method, and its commands describe valid jobs.
+// docs/research/papers.md has a row for every registered method, and its commands describe valid jobs.
 func TestPapersPage(t *testing.T) {
 	text, err := os.ReadFile("testdata/papers.yaml")
 	if err != nil {
@@ -250,7 +250,7 @@ func TestPapersPage(t *testing.T) {
 		t.Errorf("testdata/papers.yaml has no section of the kind %s", kind)
 	}
 	page += fmt.Sprintf("\nOf these %d rows, %d are full, %d simplified and %d absent. A paper may have several rows.\n", full+simplified+absent, full, simplified, absent)
-	pagetest.Keep(t, "docs/papers.md", page)
+	pagetest.Keep(t, "docs/research/papers.md", page)
 }
 
 func TestPapersChecksCanFail(t *testing.T) {

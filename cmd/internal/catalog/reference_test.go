@@ -48,7 +48,7 @@ func TestOptimizersPage(t *testing.T) {
 // docs/reference/objectives.md contains every objective's own description.
 func TestObjectivesPage(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../objectives.md).\n")
+	b.WriteString("# Objectives\n\nAll losses of `objective`, as `tributary rules --objective NAME` explains them. [How to choose](../research/objectives.md).\n")
 	for _, name := range objective.Names() {
 		x := describeObjective(name)
 		if x.Formula == "" || x.From == "" {
@@ -67,7 +67,7 @@ func TestObjectivesPage(t *testing.T) {
 
 // docs/reference/worlds.md contains every world's own description.
 func TestWorldsPage(t *testing.T) {
-	page := "# Worlds\n\nAll values of `world`, as `tributary rules --world NAME` explains them. [How policies are trained](../policies.md).\n"
+	page := "# Worlds\n\nAll values of `world`, as `tributary rules --world NAME` explains them. [How policies are trained](../research/policies.md).\n"
 	for _, name := range world.Names() {
 		x := describeWorld(name)
 		page += fmt.Sprintf("\n## `%s`\n\n%s. %s\n\n%s", name, pagetest.Escape(sentence(x.Doc)), x.Formula, hyperTable(x.Hypers))

@@ -51,7 +51,7 @@ func (c *PlayCmd) play(out io.Writer) error {
 	}
 	if p.Name == world.Logged {
 		return fmt.Errorf("%s was trained on a log, which has no simulator: name a world of its shape with --set world=NAME, "+
-			"or load the file into your own program (docs/policies.md#stored-rollouts)", path)
+			"or load the file into your own program (docs/research/policies.md#stored-rollouts)", path)
 	}
 	lines, k := []string{path + " in " + p.Name}, rng.New(c.Seed, "play")
 	if game, ok := p.World.(world.Player); ok {

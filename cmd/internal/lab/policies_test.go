@@ -144,7 +144,7 @@ func init() {
 
 // The page has a command for every objective of reinforcement learning, and each command runs.
 func TestPolicyPapers(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/reference/rl-papers.md")
+	page, err := os.ReadFile("../../../docs/research/rl-papers.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-# The source of docs/papers.md. TestPapersPage checks it against the registries and writes the page with -update.
+# The source of docs/research/papers.md. TestPapersPage checks it against the registries and writes the page with -update.
 #
 # A section names every entry of its registry, in `full` or in `simplified`. In `command`, NAME stands for the entry and
 # WORLD for the environment of an objective. `settings` are appended to the command, and `commands` and `takes` replace
@@ -84,7 +84,7 @@
     FedProx: "PyTorch (your loop adds the term), data file"}
   others:
     - {name: DiLoCo, source: "Douillard et al., arXiv:2311.08105", command: tributary simulate examples/diloco/learners.yaml}
-    - {name: "[DP-FedAvg](privacy.md)", source: "McMahan et al., arXiv:1710.06963",
+    - {name: "[DP-FedAvg](../privacy.md)", source: "McMahan et al., arXiv:1710.06963",
        command: "tributary simulate FILE --set 'privacy={epsilon: 2, delta: 1e-4, clip: 1}'"}
     - {name: SSO, command: tributary simulate examples/federated/stragglers.yaml --set federated.local.surrogate=10, takes: data file}
     - {name: "Decentralised SGD, with annealing", source: "Swenson et al., JMLR 2022", command: tributary simulate FILE --set decentralized.rule=dsgd_annealed,
