@@ -1,4 +1,4 @@
-"""Writes docs/reference/python.md from the docstrings of the package: `python3 python/reference.py`.
+"""Writes docs/reference/python.md from the package's docstrings and reference.txt: `python3 python/reference.py`.
 
 It parses the source instead of importing it, so the page does not depend on which versions of torch and transformers are installed.
 """
@@ -7,12 +7,30 @@ import ast
 import copy
 import pathlib
 import re
-from typing import Union
+from typing import Optional, Union
 
 import tributary
 
 PACKAGE = pathlib.Path(__file__).resolve().parent / "tributary"
 PAGE = PACKAGE.parents[1] / "docs" / "reference" / "python.md"
+TEXTS = PACKAGE.with_name("reference.txt")
+
+INTRODUCTION = """# Python reference
+
+This page describes every public name of the package. The [tutorial](../tutorial.md) and [PyTorch](../pytorch.md) show
+how to use them. It uses these terms, and the [glossary](glossary.md) has others:
+
+* A *job* is one training run, whose parameters and optimizer state are on the servers.
+* A *rank* is one stream of training data, which gives one gradient per step. A process computes one or more ranks.
+* A *rule* is an optimization algorithm that the servers run, such as `adamw`.
+* The *launcher* is the program that starts your processes, such as `tributary run` or `torchrun`.
+* A *shadow* is a second copy of the parameters on the servers, such as a moving average or a reference model.
+* A *site* is a participant of a federated job, which runs a *client* on its own data.
+* The *columns* of a loss are its named input tensors.
+"""
+
+FIRST = ["wrap", "Optimizer"]  # The other names follow in alphabetical order.
+PASS_OPTIONS_TO_SESSION = ("Optimizer", "DiLoCo")  # Their tables may also list arguments of Session.
 
 # Classes that users get from a function or another module, as (module, name, name on the page).
 OTHERS = [
@@ -53,48 +71,105 @@ def parameters(function: ast.FunctionDef) -> str:
     return ast.unparse(arguments)
 
 
-def docstring(node: Definition, bullet: str = "* ") -> str:
-    """Returns the docstring as Markdown, with its arguments as a list and pages of the manual as links."""
-    text, _, arguments = (ast.get_docstring(node) or "").partition("\nArgs:\n")
-    for entry in re.split(r"\n(?=    \S)", arguments) if arguments else ():
-        names, _, meaning = " ".join(entry.split()).partition(": ")
-        text += f"\n{bullet}`{names}`: {meaning}"
+def defaults(function: ast.FunctionDef) -> dict[str, str]:
+    """Returns the default of each public parameter, as the cell of a table."""
+    signature = function.args
+    padding: list[Optional[ast.expr]] = [None] * (len(signature.args) - len(signature.defaults))
+    values = [*padding, *signature.defaults, *signature.kw_defaults]
+    cells = {}
+    for argument, value in zip(signature.args + signature.kwonlyargs, values):
+        if argument.arg != "self" and not argument.arg.startswith("_"):
+            cells[argument.arg] = "required" if value is None else f"`{ast.unparse(value)}`"
+    for stars, rest in ("*", signature.vararg), ("**", signature.kwarg):
+        if rest:
+            cells[stars + rest.arg] = ""
+    return cells
+
+
+def methods(node: Definition) -> list[ast.FunctionDef]:
+    return [m for m in node.body if isinstance(m, ast.FunctionDef)] if isinstance(node, ast.ClassDef) else []
+
+
+def called(node: Definition) -> Optional[ast.FunctionDef]:
+    """Returns the function itself, or the constructor of a class."""
+    return node if isinstance(node, ast.FunctionDef) else next((m for m in methods(node) if m.name == "__init__"), None)
+
+
+def read_texts() -> dict[str, str]:
+    """Returns the texts of reference.txt by name."""
+    parts = re.split(r"^== (\S+)\n", TEXTS.read_text(encoding="utf-8"), flags=re.M)
+    return {name: text.strip() for name, text in zip(parts[1::2], parts[2::2])}
+
+
+def cell(text: str) -> str:
+    return " ".join(text.split()).replace("|", r"\|")
+
+
+def argument_table(name: str, function: ast.FunctionDef, entries: str) -> str:
+    """Returns the entries of a section "Args:" as a table. Raises LookupError unless they match the signature."""
+    known = defaults(function)
+    missing = set(known)
+    if name in PASS_OPTIONS_TO_SESSION and (constructor := called(definition("session", "Session"))):
+        known = {**defaults(constructor), **known}
+    table = "\n| argument | default | meaning |\n| --- | --- | --- |"
+    for entry in re.split(r"\n(?=    \S)", entries):
+        label, _, meaning = cell(entry).partition(": ")
+        arguments = label.split(", ")
+        if unknown := set(arguments) - set(known):
+            raise LookupError(f"{name} has no argument {', '.join(sorted(unknown))}")
+        missing -= set(arguments)
+        values = [known[argument] for argument in arguments if known[argument]]
+        table += f"\n| `{label}` | {', '.join(values[:1] if len(set(values)) == 1 else values)} | {meaning} |"
+    if missing:
+        raise LookupError(f"the text of {name} lacks the argument {', '.join(sorted(missing))}")
+    return table
+
+
+def description(name: str, node: Definition, texts: dict[str, str]) -> str:
+    """Returns a definition's text as Markdown. It is removed from `texts` if it is there, or else is the docstring."""
+    text, _, entries = texts.pop(name, ast.get_docstring(node) or "").partition("\nArgs:\n")
+    if entries and (function := called(node)):
+        text += argument_table(name, function, entries)
     return re.sub(r"docs/([a-z/-]+\.md)", r"[\1](../\1)", text)
 
 
-def one_line(node: Definition) -> str:
-    return " ".join(docstring(node, bullet="").split()).replace("|", r"\|")
+def members(node: Definition, texts: dict[str, str]) -> str:
+    """Returns a table of the public members of a class, followed by a section for each that has a table itself."""
+    rows = sections = ""
+    for method in methods(node):
+        name = f"{node.name}.{method.name}"
+        text = "" if method.name.startswith("_") else description(name, method, texts)
+        is_property = any(ast.unparse(d) == "property" for d in method.decorator_list)
+        usage = method.name if is_property else f"{method.name}({parameters(method)})"
+        if "\n|" in text:
+            sections += f"\n### `{name}`\n\n```python\n{usage}\n```\n\n{text}\n"
+        elif text:
+            rows += f"| `{usage}` | {cell(text)} |\n"
+    return (f"\n| member | meaning |\n| --- | --- |\n{rows}" if rows else "") + sections
 
 
-def section(title: str, node: Definition) -> str:
-    if not docstring(node):
+def section(title: str, node: Definition, texts: dict[str, str]) -> str:
+    body = description(node.name, node, texts)
+    if not body:
         raise LookupError(f"{title} has no docstring")
-    methods = [m for m in node.body if isinstance(m, ast.FunctionDef)] if isinstance(node, ast.ClassDef) else []
-    called = node if isinstance(node, ast.FunctionDef) else next((m for m in methods if m.name == "__init__"), None)
     text = f"\n## `{title}`\n\n"
-    if called and title.startswith("tributary."):
-        text += f"```python\n{title}({parameters(called)})\n```\n\n"
-    text += docstring(node) + "\n"
-    rows = ""
-    for m in methods:
-        if docstring(m) and not m.name.startswith("_"):
-            is_property = any(ast.unparse(d) == "property" for d in m.decorator_list)
-            rows += f"| `{m.name}{'' if is_property else f'({parameters(m)})'}` | {one_line(m)} |\n"
-    return text + (f"\n| member | |\n| --- | --- |\n{rows}" if rows else "")
+    if title.startswith("tributary.") and (function := called(node)):
+        text += f"```python\n{title}({parameters(function)})\n```\n\n"
+    return text + body + "\n" + members(node, texts)
 
 
 def page() -> str:
-    public = [
-        (module, name, f"tributary.{name}")
-        for name, module in sorted(tributary._MODULES.items(), key=lambda item: item[0].lower())
-    ]
-    text = "# Python reference\n\nThe public names of the package, from its docstrings. "
-    text += "[Install](../install.md) and [PyTorch](../pytorch.md) show how to use them.\n"
-    text += "".join(section(title, definition(module, name)) for module, name, title in public + OTHERS)
-    text += "\n## Exceptions\n\n| name | derived from | |\n| --- | --- | --- |\n"
+    texts = read_texts()
+    names = FIRST + sorted(set(tributary._MODULES) - set(FIRST), key=str.lower)
+    public = [(tributary._MODULES[name], name, f"tributary.{name}") for name in names]
+    text = INTRODUCTION
+    text += "".join(section(title, definition(module, name), texts) for module, name, title in public + OTHERS)
+    text += "\n## Exceptions\n\n| name | derived from | meaning |\n| --- | --- | --- |\n"
     for name in sorted(set(tributary.__all__) - set(tributary._MODULES)):
         bases = ", ".join(f"`{base.__name__}`" for base in getattr(tributary, name).__bases__)
-        text += f"| `tributary.{name}` | {bases} | {one_line(definition('errors', name))} |\n"
+        text += f"| `tributary.{name}` | {bases} | {cell(description(name, definition('errors', name), texts))} |\n"
+    if texts:
+        raise LookupError(f"{TEXTS.name} describes names that the package lacks: {', '.join(texts)}")
     return text
 
 

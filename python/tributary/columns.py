@@ -25,7 +25,7 @@ def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100
         logits: A tensor of shape (…, classes).
         labels: A tensor of shape (…).
         ignore_index: Examples with this label are left out.
-        **columns: Further columns, such as `weights`, which begin with the shape of the labels.
+        **columns: Further columns, such as `weights`, whose first dimensions are those of the labels.
     """
     keep = labels != ignore_index
     return {
@@ -54,7 +54,8 @@ def answers(mask: torch.Tensor, **columns: Any) -> Columns:
 
     Args:
         mask: Has the shape (answers, tokens). It is true for an answer's tokens, and false for its prompt and padding.
-        **columns: Columns of tokens, such as `logp` and `ref`, begin with that shape. Other columns pass through.
+        **columns: Columns with a value per token, such as `logp` and `ref`, have the first dimensions of `mask`. Other
+            columns are returned unchanged.
     """
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
@@ -75,8 +76,8 @@ def pairs(
     Args:
         chosen, rejected: The log-probabilities of the tokens of both answers, of shape (pairs, tokens).
         chosen_mask, rejected_mask: Their masks, as for `answers`.
-        **columns: A column of tokens or answers is a tuple of both sides, such as `ref=(ref_chosen, ref_rejected)`. A
-            column of pairs is one tensor.
+        **columns: A column with values per token or per answer is a tuple for the chosen and the rejected answers, such
+            as `ref=(ref_chosen, ref_rejected)`. A column with one value per pair is a single tensor.
     """
     n = len(chosen_mask)
     if len(rejected_mask) != n:
@@ -133,8 +134,9 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
     Args:
         rewards: A tensor of shape (steps, environments).
-        **columns: Tensors that begin with that shape. PPO needs `values`, `next_values`, `terminated`, `truncated` and
-            `old_logp`. Where an episode ends, `next_values` is the value of its final observation.
+        **columns: Tensors whose first dimensions are those of `rewards`. PPO needs `values`, `next_values`,
+            `terminated`, `truncated` and `old_logp`. Where an episode ends, `next_values` is the value of its final
+            observation.
     """
     if rewards.dim() != 2:
         raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (steps, environments)")
@@ -151,7 +153,8 @@ def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
 
     Args:
         prepared: The result of `Loss.prepare`.
-        rows: The indexes. Losses that take `episode_steps` need whole sequences, in order, and that number again.
+        rows: The indexes of the rows. If the loss takes `episode_steps`, select whole sequences in order, and pass
+            `episode_steps` to the loss again.
     """
     return {
         name: x[rows]

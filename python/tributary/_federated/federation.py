@@ -80,20 +80,20 @@ def run_client(
     """Takes part in a federated job until it has finished, and returns the final arrays.
 
     If the job is stopped early, a warning is logged and its latest arrays are returned. If the client raises an
-    exception, or returns NaN or no examples, the error is logged here and the round continues without it. Another model
-    raises `Invalid`.
+    exception, or returns NaN or no examples, the error is logged here and the round continues without it. A client
+    whose model differs from the job's raises `Invalid`.
 
     Args:
         job: The job's name.
         client: A `TorchClient`, or any object with the methods of Flower's `NumPyClient`. A client without
             `get_parameters` receives float32 and int64 arrays.
         name: Identifies this site across restarts. It defaults to the name in the file `creds`.
-        number: The client number for a new name, by default the next free one.
+        number: The client number that this site gets when it first joins, by default the next free one.
         replace: Whether to take over from a process with the same name, such as one whose machine has just failed.
         reproducible: By default, `config["seed"]` never leaves this process, and a `TorchClient` is seeded by the
             operating system. A `NumPyClient` must draw its noise from the system, as `np.random.default_rng()` does,
-            because the seed's 31 bits can be searched. With True it is the seed of `simulate`, which every site and
-            server can compute.
+            because the seed's 31 bits can be searched. With True, the client gets the same seed as in `simulate`, which
+            every site and server can compute.
         key, roster: For a job with `secure_sum`, the site's key file and its own copy of the roster. The site then
             refuses any other job, and a round in which it fails is repeated.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.

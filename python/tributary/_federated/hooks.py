@@ -125,13 +125,15 @@ def steer(
 ) -> list[np.ndarray]:
     """Runs hooks for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
 
-    The job opens a round only after the answer about the last. After an exception or a kill the job waits, and a new
-    process is asked the open question again. Rounds that a rollback undoes are asked again too. A job that stops
-    without a steering process may lose the training metrics of its last round; `after_round` then follows a warning.
+    The job starts a round only after the hooks have returned for the previous round. If this process fails, the job
+    waits, and the next call of `steer` repeats the unfinished hook. Hooks are also called again for rounds that are
+    repeated after a server failure. If the job is stopped while `steer` is not running, the training metrics of its
+    last round may be lost, and a warning is logged before `after_round`.
 
     Args:
         job: The name of a job with `federated.steered`.
-        hooks: An object with `configure` or `after_round`, as in `simulate`. `clients` lists the connected ones.
+        hooks: An object with `configure` or `after_round`, as in `simulate`. `configure` receives the clients that are
+            connected.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
         nats, join, token, creds, ca: The cluster, as for `Optimizer`. `creds` must be an administrator's file.
     """

@@ -20,7 +20,7 @@ log = logging.getLogger("tributary")
 class SimulationResult:
     """What `simulate` returns.
 
-    `arrays` are the final parameters, and `digest` is their digest, as `tributary model` prints it. `rounds` has a dict
+    `arrays` are the final parameters, and `digest` is their hash, as `tributary model` prints it. `rounds` has a dict
     for each round, as in rounds.jsonl. `dir` is the run's folder.
     """
 
@@ -45,10 +45,11 @@ def simulate(
     An exception in a client ends the simulation, as does an answer with NaN or without examples. A strategy of your own
     is an object with any of these methods:
 
-    * `configure(round, clients)` returns `{number: config}`: which clients train, and with which further keys. None
-      leaves that to the job.
+    * `configure(round, clients)` returns `{number: config}`: the clients that train, with additions to their `config`.
+      If it returns None, the job chooses the clients.
     * `aggregate(round, arrays, results)` returns new arrays in place of the built-in aggregate, or None. Each result
-      has `number`, `arrays`, `examples` and `metrics`. The job's optimizer applies the difference from `arrays`.
+      has `number`, `arrays`, `examples` and `metrics`. The job's optimizer treats the difference between the new and
+      the old arrays as the round's update.
     * `after_round(round, arrays, metrics)` may return `{"stop": True}`. `metrics` has a dict for each client number:
       `examples`, `loss` and the metrics of `fit` if the client trained, and the same under `evaluation` if it
       evaluated.

@@ -26,12 +26,13 @@ class TorchClient:
     `random` are seeded with `config["seed"]`, or at a site from the operating system.
 
     Args:
-        model: Its trained parameters and buffers are the arrays, in the order of `state_dict()`. Frozen parameters stay
-            here, and a client whose frozen parameters differ from those of the job's first model is refused.
+        model: The module to train. Its trainable parameters and buffers are exchanged as a list of arrays, in the order
+            of `state_dict()`. Frozen parameters are not sent, and a client whose frozen parameters differ from those of
+            the job's first model is refused.
         train: Trains the model in place, as `train(model, config)`. It returns a dict with `examples`, which weights
             the client, and optionally `loss` and other metrics. Under FedProx it has to add the proximal term with
             `config["proximal_mu"]`.
-        evaluate: Is called in the same way, and returns such a dict with `loss`.
+        evaluate: Evaluates the model, as `evaluate(model, config)`. It returns a dict with `examples` and `loss`.
     """
 
     def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
@@ -114,7 +115,7 @@ class TorchClient:
     def evaluate(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[float, int, dict]:
         """Runs `evaluate`, and returns the loss, the number of examples and the metrics.
 
-        Without that function there are no examples.
+        If the client has no `evaluate` function, it reports 0 examples.
 
         Args:
             parameters: The job's present arrays.

@@ -23,7 +23,8 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     Args:
         optimizer: The result of `wrap`. Every process calls `lead` right after `wrap`.
         framework: An `accelerate.Accelerator` or a `lightning.Fabric`.
-        folder: The place of the barriers' hidden file. Processes of other machines wait if they share it.
+        folder: The folder for a hidden file that implements the barriers. Processes on other machines wait at a barrier
+            only if they share this folder.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
         raise TypeError(

@@ -25,8 +25,8 @@ def export(
 ) -> int:
     """Writes the model in a job's latest checkpoint to a file, with the rows of its tables, and returns its step.
 
-    The job may be running. The call runs `tributary model`, for scripts whose cluster ends with them, as under
-    `tributary run` and `local`.
+    The job may be running. The call does the same as the command `tributary model`. Use it under `tributary run` or
+    `local`, where the servers exit when the script ends.
 
     Args:
         file: The safetensors file to write.

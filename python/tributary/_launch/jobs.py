@@ -57,7 +57,7 @@ def delete(
 ) -> bool:
     """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
 
-    Returns whether the job existed. This thread's optimizers of the job are closed first.
+    Returns whether the job existed. If this thread has an optimizer for the job, it is closed first.
 
     Args:
         job: The job's name, by default the one from `tributary run`.

@@ -113,7 +113,7 @@ def local(
     Jobs in the block use this cluster, and so do processes that the block starts.
 
     Args:
-        dir: The folder in which jobs stop at a checkpoint, so that the next block resumes them. It may be that of a
+        dir: The folder for checkpoints, from which a later block resumes the jobs. It may be the folder of an earlier
             `tributary run`. Without it, the jobs are deleted at the end of the block.
         job: The default name of jobs.
         ranks: The default ranks of new jobs.

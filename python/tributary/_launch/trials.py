@@ -6,10 +6,11 @@ from typing import Optional, SupportsFloat
 def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
     """Reports a trial's result to `tributary tune`.
 
-    The last report of each measure counts, and wins over other output. Outside a search the call only prints a line.
+    The search uses the last reported value of each metric, in preference to numbers that the script prints. Outside a
+    search the call only prints a line.
 
     Args:
-        score: The searched measure, unless that is given by name.
+        score: The value of the metric that the search optimizes. You may pass it by its name instead.
         **measures: Numbers by name, such as `loss=0.25`.
     """
     if score is not None:

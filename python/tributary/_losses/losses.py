@@ -26,8 +26,8 @@ def loss(
 
     Args:
         name: The name of the loss. docs/reference/python-losses.md describes its columns.
-        classes: The number of classes or actions, if a loss with tensors of its own asks for it.
-        inputs: The width of the features, if such a loss asks for it.
+        classes: The number of classes or actions, which some losses with trainable parameters need.
+        inputs: The number of input features, which some losses with trainable parameters need.
         continuous: Whether the logits of a policy are the means and then the log standard deviations of a Gaussian.
         **hyper: The hyperparameters. Write `lambda_` for `lambda`.
     """
@@ -59,11 +59,12 @@ class Loss(torch.nn.Module):
     """What `tributary.loss` returns.
 
     Call it with logits and labels, with a dictionary of columns from `tributary.columns`, with columns as keywords, or
-    with a mixture: `loss(logits, labels, weights=w)`. The result has first and second derivatives by every column.
+    with a mixture: `loss(logits, labels, weights=w)`. The result can be differentiated twice with respect to every
+    column.
 
-    `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. `shadow` is the job's
-    `optimizer.shadow` that keeps the loss's reference model, or None. If the loss has parameters or buffers, make it a
-    part of the model before you make the optimizer.
+    `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. If the loss needs a reference
+    model, `shadow` is the value to use for the job's setting `optimizer.shadow`; otherwise it is None. If the loss has
+    parameters or buffers, make it a part of the model before you make the optimizer.
     """
 
     def __init__(self, settings: dict) -> None:
@@ -124,7 +125,7 @@ class Loss(torch.nn.Module):
         return _like_batch(ask("predict", self._settings, _matrices(batch))[1][0][1], batch)
 
     def initialize(self, *args: Any, **columns: Any) -> None:
-        """Sets the loss's own tensors from a first batch, as built-in jobs do for `legendretron` and `meco`.
+        """Initializes the trainable tensors of a loss, such as `legendretron` or `meco`, from a first batch.
 
         Call it before you make the optimizer.
 

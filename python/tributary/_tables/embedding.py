@@ -258,15 +258,15 @@ class Table(torch.nn.Module):
 class Embedding(Table):
     """Like `torch.nn.Embedding`, for any int64 id and with its rows on the servers (docs/embeddings.md).
 
-    `tributary.Optimizer` and `wrap` find the module in the model, and name its table as they name parameters. Each call
-    makes one lookup of its distinct ids. An id without a row reads as its initial value in training, and as zeros after
-    `eval()`.
+    `tributary.Optimizer` and `wrap` find the module in the model, and name its table after its path in the model. Each
+    forward pass fetches the rows of its distinct ids from the servers. An id without a row reads as its initial value
+    in training, and as zeros after `eval()`.
 
-    `Embedding.load(file, name=None)` returns a frozen module that serves a table from a file of `tributary model`,
-    which is mapped and needs no cluster. `module.load(file)` does the same in place, and `model.load_state_dict` with
-    the file's tensors for a whole model. The file may be a list: a whole export, followed by exports with `since`. A
-    new job starts from the rows of a module that is not frozen, such as that of `Embedding.load(file, name,
-    freeze=False)`. A job warns of a loaded module that is frozen without `freeze=True`.
+    `Embedding.load(file, name=None)` returns a frozen module that reads a table from an exported file, without a
+    cluster. `module.load(file)` loads the table into an existing module, and `model.load_state_dict` loads all tables
+    from the file's tensors. `file` may be a list: a full export, followed by incremental exports made with `since`. To
+    train the loaded rows further in a new job, pass `freeze=False`. To keep them fixed in a job without a warning, pass
+    `freeze=True`.
 
     Args:
         dim: The length of a row.
@@ -303,7 +303,7 @@ class Embedding(Table):
 
 
 class EmbeddingBag(Table):
-    """Like `torch.nn.EmbeddingBag`, this combines the rows of each bag of ids. `load` is that of `Embedding`.
+    """Like `torch.nn.EmbeddingBag`, this combines the rows of each bag of ids. `load` works as for `Embedding`.
 
     Args:
         mode: `sum`, `mean` or `max`.

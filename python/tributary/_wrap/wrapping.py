@@ -52,34 +52,36 @@ def wrap(
     settings: Optional[dict] = None,
     **options: Any,
 ) -> Optimizer:
-    """Returns an `Optimizer` that makes the updates of a torch optimizer on the job's servers.
+    """Moves a torch optimizer to the parameter servers, and returns the `Optimizer` that your loop uses instead.
 
-    The learning rates are those in `param_groups`, as in torch. A torch scheduler that the loop steps after every
-    `step()` is kept at the job's step, also after a restart and in a process with several ranks. In a loop over
-    `epochs`, so is one that steps after every epoch. If the job has finished, the model gets its final parameters,
-    `loader` is empty and `step()` changes nothing.
+    The call creates the job, or joins it if it exists. Learning rates are read from `param_groups`, so torch's
+    schedulers work as usual, also after a restart. A scheduler that steps once per epoch needs a loop over `epochs`.
+    If the job has already finished, the model gets its final parameters, `loader` yields no batches and `step()`
+    changes nothing.
 
     Args:
-        model: The module that has all of the optimizer's parameters.
+        model: The module that contains all of the optimizer's parameters.
         optimizer: Torch's SGD, Adam, AdamW, Adamax, NAdam, RAdam, Adadelta, Adagrad, RMSprop, Adafactor, Muon or, for
-            tables, SparseAdam, or a list of them over disjoint parameters. Its groups and hyper-parameters become the
-            job's, and a new job begins with its state. Options that the servers would compute differently raise
-            `Invalid`.
+            embedding tables, SparseAdam, or a list of them over disjoint parameters. A new job copies its groups,
+            hyper-parameters and state. Options that the servers cannot reproduce raise `Invalid`.
         job: The job's name, by default the one from `tributary run`.
-        steps: The length of the training in optimizer steps.
-        ranks: The number of data streams of a new job, by default the launcher's.
-        clip: The largest norm of the aggregated gradient.
-        rule: `"sam"` makes the optimizer SAM's base rule. Any other rule takes the groups and learning rates of a plain
-            `torch.optim.SGD`. Rules that need more than one gradient take `step(closure)`.
-        schedule: A function that makes a torch scheduler, whose rates become the job's.
-        overlap: By default, gradients leave during a `backward()` whose next statement is `step()` or `step(loss=…)`.
-            True sends them early in any loop, as for `Optimizer`, and False never does.
-        store: State of the loop that the job keeps: tensors, modules such as a moving average, and other objects with
-            `state_dict` and `load_state_dict`. A restarted process runs the last iteration again, without an update.
-        group: A process group whose members are one worker.
-        recompute: False if the loop may compute another gradient when a rank's step is repeated.
-        settings: Further fields of the job file (docs/jobs.md).
-        **options: The hyper-parameters of `rule`, such as `rho`, `replicas`, and the cluster's options.
+        steps: The length of the job in optimizer steps. If it is not given, a new job has 300.
+        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
+        clip: The largest norm of the gradient after it is averaged over the ranks.
+        rule: An update rule that torch lacks. `"sam"` adds sharpness-aware minimization to `optimizer`. For any other
+            rule, pass a plain `torch.optim.SGD`, which supplies only the parameter groups and learning rates.
+        schedule: A function that takes an optimizer and returns a torch scheduler. The job stores the resulting
+            learning rates, and then ignores any scheduler in your loop.
+        overlap: Whether to send gradients while `backward()` is still running. By default this happens only if the
+            statement after `backward()` is `step()` or `step(loss=…)`.
+        store: State of your loop that must survive a restart: tensors, modules such as a moving average, and other
+            objects with `state_dict` and `load_state_dict`. To restore it, a restarted process repeats the last
+            iteration of the loop without sending a gradient.
+        group: A torch process group whose members act as one worker. A model in DDP uses its own group by default.
+        recompute: Whether the loop computes the same gradient when a step is repeated after a failure.
+        settings: Further fields of the job, as a dictionary (docs/jobs.md).
+        **options: The hyper-parameters of `rule`, such as `rho`, and the arguments `worker`, `nats`, `join`, `token`,
+            `creds`, `ca` and `replicas` of `Optimizer`.
     """
     options.update(steps=steps, ranks=ranks, clip=clip, schedule=schedule, overlap=overlap)
     options.update(store=parts_of(store), group=group, recompute=recompute, settings=settings)
