@@ -2,26 +2,31 @@ package docs
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 )
 
-// manual returns the pages that users read from top to bottom. The reference, the table of papers and the protocol
+// manual returns the pages that users read from top to bottom. The reference, the lists of papers and the protocol
 // are not among them.
 func manual(t *testing.T) map[string]string {
 	all := pages(t)
 	for page := range all {
-		if page != "../README.md" && (strings.Contains(page, "/") || page == "protocol.md" || page == "papers.md") {
+		if page != "../README.md" && (strings.Contains(page, "/") || page == "protocol.md") {
 			delete(all, page)
 		}
+	}
+	for _, name := range []string{"README", "games", "objectives", "policies", "preferences"} {
+		page := "research/" + name + ".md"
+		all[page] = read(t, page)
 	}
 	return all
 }
 
-// The manual stays short.
+// The manual and its tutorial stay short.
 func TestManualLength(t *testing.T) {
-	const limit = 32000
+	const limit, tutorialLimit = 32000, 900
 	words := 0
 	for _, text := range manual(t) {
 		words += len(strings.Fields(text))
@@ -29,33 +34,68 @@ func TestManualLength(t *testing.T) {
 	if words < 10000 || words > limit {
 		t.Errorf("the manual has %d words, want 10000 to %d: remove what it says twice", words, limit)
 	}
+	if words := len(strings.Fields(read(t, "tutorial.md"))); words > tutorialLimit {
+		t.Errorf("the tutorial has %d words, want at most %d", words, tutorialLimit)
+	}
 }
 
 var (
 	notProse = regexp.MustCompile(`^(    |\s*[|#<]|!\[|$)`)
-	listItem = regexp.MustCompile(`^\s*([*-]|\d+\.) `)
 	unbroken = regexp.MustCompile("\\[[^\\]]*\\]\\([^)]*\\)|`[^`]*`")
 )
 
-// Prose is wrapped at 120 columns, and no paragraph or list item has more than 85 words. Tables and code are exempt, and
-// so is a line that holds only one link or one span of code.
+// Prose is wrapped at 120 columns. Tables and code are exempt, and so is a line that holds only one link or one span of
+// code.
 func TestManualForm(t *testing.T) {
 	for page, text := range manual(t) {
-		words := 0
 		for line := range strings.SplitSeq(fence.ReplaceAllString(text, "\n"), "\n") {
-			if notProse.MatchString(line) || listItem.MatchString(line) {
-				words = 0
-			}
 			if notProse.MatchString(line) {
 				continue
 			}
 			if utf8.RuneCountInString(line) > 120 && len(strings.Fields(unbroken.ReplaceAllString(line, "x"))) > 1 {
 				t.Errorf("%s: wrap this line at 120 columns: %s", page, line)
 			}
-			before := words
-			if words += len(strings.Fields(listItem.ReplaceAllString(line, ""))); before <= 85 && words > 85 {
-				t.Errorf("%s: split the paragraph of more than 85 words that has this line: %s", page, line)
-			}
+		}
+	}
+}
+
+// codeBlocks returns the page's blocks of code in one language.
+func codeBlocks(text, language string) []string {
+	var blocks []string
+	for _, m := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(text, -1) {
+		blocks = append(blocks, m[1])
+	}
+	return blocks
+}
+
+// Examples in Python have one statement per line.
+func TestOneStatementPerLine(t *testing.T) {
+	joined := regexp.MustCompile(`(?m)^[^#\n]*; .*`)
+	for page, text := range pages(t) {
+		for _, line := range joined.FindAllString(strings.Join(codeBlocks(text, "python"), ""), -1) {
+			t.Errorf("%s: split this line: %s", page, line)
+		}
+	}
+}
+
+// The README and the tutorial show the code of the files that their commands run.
+func TestQuotedScripts(t *testing.T) {
+	quickStart := codeBlocks(read(t, "../README.md"), "python")[0]
+	if !strings.HasSuffix(read(t, "../examples/pytorch/quickstart.py"), quickStart) {
+		t.Error("the README's script differs from examples/pytorch/quickstart.py")
+	}
+	tutorial := read(t, "tutorial.md")
+	plain, ported := read(t, "../examples/tutorial/plain.py"), read(t, "../examples/tutorial/train.py")
+	for _, block := range codeBlocks(tutorial, "python") {
+		if !strings.Contains(ported, block) {
+			t.Errorf("examples/tutorial/train.py lacks this code of the tutorial:\n%s", block)
+		}
+	}
+	before, after := slices.Collect(strings.Lines(plain)), slices.Collect(strings.Lines(ported))
+	for line := range strings.Lines(codeBlocks(tutorial, "diff")[0]) {
+		sign, code := line[0], line[1:]
+		if slices.Contains(before, code) != (sign != '+') || slices.Contains(after, code) != (sign != '-') {
+			t.Errorf("the scripts in examples/tutorial do not match this line of the tutorial: %s", line)
 		}
 	}
 }

@@ -70,12 +70,12 @@ class Wheel(unittest.TestCase):
 
     def test_two_commands_of_the_readme(self):
         run, readme = self.shell(), (ROOT / "README.md").read_text()
-        commands, script = re.findall(r"```\w+\n(.*?)```", readme, re.S)[:2]
+        commands = re.search(r"```shell\n(make wheel.*?)```", readme, re.S)[1]
         self.assertEqual(len(commands.splitlines()), 2)
         wheel = self.build()
         (self.dir / "empty" / "dist").mkdir()
         wheel.rename(self.dir / "empty" / "dist" / wheel.name)
-        (self.dir / "empty" / "train.py").write_text(script)
+        (self.dir / "empty" / "examples").symlink_to(ROOT.resolve() / "examples")
         out = run('make() { test "$*" = wheel; }\n' + commands)  # the page tests run the real make wheel
         self.assertEqual(len(re.findall(r"^\[[0-3]\] accuracy (?:0.9|1.0)", out, re.M)), 4, out)
         self.assertFalse((self.dir / "env" / "bin" / "ps").exists())

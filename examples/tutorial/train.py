@@ -1,0 +1,36 @@
+"""plain.py, ported to Tributary as docs/tutorial.md describes: `tributary run -n 2 train.py`."""
+
+import argparse
+
+import torch
+import tributary
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--epochs", type=int, default=2)
+args = parser.parse_args()
+
+torch.manual_seed(0)
+inputs = torch.randn(4200, 20)
+labels = (inputs[:, :5].sum(1) > 0).long()
+dataset = torch.utils.data.TensorDataset(inputs[:3200], labels[:3200])
+model = torch.nn.Linear(20, 2)
+
+
+@torch.no_grad()
+def validate() -> float:
+    """Returns the accuracy on the examples that are held out."""
+    return (model(inputs[3200:]).argmax(1) == labels[3200:]).float().mean().item()
+
+
+steps = args.epochs * tributary.epoch_steps(dataset, batch_size=32)
+opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=0.01), steps=steps)
+for epoch, batches in opt.epochs(dataset, batch_size=32, seed=0):
+    for x, y in batches:
+        loss = torch.nn.functional.cross_entropy(model(x), y)
+        opt.zero_grad()
+        loss.backward()
+        opt.step(loss=loss)
+    if opt.leads:
+        print(f"epoch {epoch}: accuracy {validate():.3f}")
+if opt.leads:
+    torch.save(model.state_dict(), "model.pt")
