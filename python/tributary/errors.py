@@ -37,6 +37,10 @@ class OtherFile(Invalid):
     """A learner's file belongs to another job."""
 
 
+class OtherExperiment(Invalid):
+    """The job has finished with other arguments than the script has."""
+
+
 def too_late(job, end, loaded=None):
     """The error for who comes to a job that has ended. `loaded` is the final version, if the model has all of it."""
     more = f"to continue it tributary resume {job}" if isinstance(end, Stopped) else "to make it longer give more steps"

@@ -141,8 +141,8 @@ func (l *launcher) keepRunning(ctx context.Context, index int, run func() error)
 		}
 		if crash := new(scriptError); errors.As(err, &crash) && crash.is("JobDiffers") && !l.cmd.joins() {
 			return scriptEnd{err: fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)}
-		} else if crash.is("JobDiffers") || crash.is("Invalid") { // A restart would repeat the rejected arguments.
-			return scriptEnd{err: err}
+		} else if crash.is("JobDiffers") || crash.is("Invalid") || crash.is("OtherExperiment") {
+			return scriptEnd{err: err} // A restart would repeat the rejected arguments.
 		}
 		if l.trainingIsOver(ctx) {
 			return scriptEnd{err, restarts == 0}

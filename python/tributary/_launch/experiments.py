@@ -12,7 +12,7 @@ import zlib
 from typing import Optional
 
 from .._base import launchers
-from ..errors import Invalid
+from ..errors import Invalid, OtherExperiment
 from ..worker import Worker, flags
 
 log = logging.getLogger("tributary")
@@ -35,10 +35,6 @@ URL_LOGIN = re.compile(r"(?<=://)[^/\s]+@")
 LOCAL_RANK = re.compile(r"--local[_-]rank \d+ ?")
 
 _trained: set[tuple[str, int]] = set()  # The submissions and lengths of the jobs that this process set out to train.
-
-
-class OtherExperiment(Invalid):
-    """The job has finished with other arguments than the script has."""
 
 
 def _options(words: list[str]) -> list[str]:

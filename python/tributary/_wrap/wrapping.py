@@ -7,7 +7,7 @@ from typing import Any, Callable, Optional, Sequence, SupportsFloat, Union
 import torch
 
 from .._base.arguments import job_name
-from .._launch.experiments import OtherExperiment, note_training
+from .._launch.experiments import note_training
 from .._launch.job_queries import connection_of
 from .._loop.description import JobDescription, Schedule
 from .._loop.inner import optimizers_of
@@ -16,7 +16,7 @@ from .._loop.notes import Notes
 from .._loop.sharded import fill, sharded_site
 from .._loop.store import Store, parts_of, stored_objects, stored_tensors, with_outside
 from .._tables.tables import Tables
-from ..errors import Done, Invalid, Stopped, TributaryError
+from ..errors import Done, Invalid, OtherExperiment, Stopped, TributaryError
 from ..follower import read_model
 from ..model import tensors_of, unwrap
 from ..session import Session
