@@ -74,6 +74,8 @@ func eligibleAmong(servers []Server, s *job.Spec, need int, bytes int64) ([]stri
 		return nil, fmt.Errorf("%w: with its backups the job takes about %s on a server, and %s: spread it over more with `servers`, or set `replicas: 1`", ErrMemory, plan.Rounded(bytes), strings.Join(small, ", "))
 	case len(able)+len(small) >= need:
 		return nil, fmt.Errorf("%w: the job takes about %s on a server, and %s: spread it over more with `servers`, or choose a smaller model", ErrMemory, plan.Rounded(bytes), strings.Join(small, ", "))
+	case len(servers) >= need && len(older) > 0 && s.HasSecureSum():
+		return nil, fmt.Errorf("%w: the program on %s lacks secure_sum: upgrade it", ErrVersion, strings.Join(older, ", "))
 	case len(servers) >= need && len(older) > 0:
 		return nil, fmt.Errorf("%w: the job uses a feature that the program on %s lacks: upgrade it there", ErrVersion, strings.Join(older, ", "))
 	case len(servers) >= need:

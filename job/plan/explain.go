@@ -150,6 +150,10 @@ func (p *Pipeline) Path() string {
 	if s.IsPrivate() {
 		weigh = fmt.Sprintf("clip each (norm: %v) → add noise → ", s.Privacy.Clip)
 	}
+	if s.HasSecureSum() {
+		return fmt.Sprintf("%smask at each site → validate (shape, CRC-32C) → add → check the masks → %s, %s → publish",
+			weigh, p.Rule.Spec().Name, s.Optimizer.Schedule.Describe())
+	}
 	order := " in rank order"
 	if p.Agg.Spec().Fixed {
 		order = ""
@@ -341,6 +345,9 @@ func (p *Pipeline) checkpoints(unit string) string {
 }
 
 func (p *Pipeline) onLoss() string {
+	if p.Spec.HasSecureSum() {
+		return "the job waits for a lost site, and all sites then train the round again"
+	}
 	if p.HasRegisteredClients() {
 		return "a lost client counts as failed; a round that then lacks its quorum is opened again with the connected clients"
 	}
