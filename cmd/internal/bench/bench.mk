@@ -2,6 +2,7 @@
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
+.PHONY: bench-links bench-goodput
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -35,6 +36,13 @@ bench-deepfm: build ## a DeepFM step and its AUC with a table on a server, again
 
 bench-overlap: build ## a GPT's step with overlap, without it and under DDP on a slow link; needs unshare, ip and tc; TURNS=3
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_overlap.py --turns $(TURNS)
+
+bench-links: build ## steps and transfers on a slow link, beside DDP; needs root and make python-current; ROWS="f32 ddp"
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_links.py $(ROWS)
+
+bench-goodput: build ## what a crash and a missing machine cost, beside torchrun; needs root and make python-current
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_goodput.py $(ROWS)
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_bundles.py
 
 bench-join: build ## time from tributary.join to the first step with 124 M parameters, against one step; TURNS=3
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_join.py --turns $(TURNS)
