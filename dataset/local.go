@@ -133,7 +133,7 @@ func (r *Reader) replaced() (notes []string) {
 			notes = append(notes, Printable(fmt.Sprintf("%s: %d missing cells are replaced by the mean in the schema", c.title(), n)))
 		}
 	}
-	return notes
+	return append(notes, r.missingPercentSigns()...)
 }
 
 // absentKeys returns the columns that none of the JSON objects so far had.

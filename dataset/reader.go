@@ -174,7 +174,8 @@ func (r *Reader) Unknown() int {
 	return r.enc.unknown
 }
 
-// Warnings names each column in which most cells so far were words that training did not have.
+// Warnings names each column in which most cells so far were words that training did not have, and each column of
+// percentages that had plain numbers.
 func (r *Reader) Warnings() (warnings []string) {
 	if r.enc == nil {
 		return nil
@@ -183,6 +184,17 @@ func (r *Reader) Warnings() (warnings []string) {
 		if c := &r.enc.schema.Columns[i]; 2*seen.unknown > seen.words {
 			warnings = append(warnings, Printable(fmt.Sprintf("%s: %d of %d cells are words that training did not have, such as %.40q; it had %s",
 				c.title(), seen.unknown, seen.words, seen.example, list(c.Levels, 5))))
+		}
+	}
+	return append(warnings, r.missingPercentSigns()...)
+}
+
+// missingPercentSigns names each column of percentages that had plain numbers. pandas exports a cell of 44% as 0.44.
+func (r *Reader) missingPercentSigns() (warnings []string) {
+	for i, seen := range r.enc.columns {
+		if seen.withoutPercent > 0 {
+			warnings = append(warnings, Printable(fmt.Sprintf("%s: %d cells lack the %% that training had, so 0.5 is read "+
+				"as 0.5%%: if they are fractions, multiply them by 100", r.enc.schema.Columns[i].title(), seen.withoutPercent)))
 		}
 	}
 	return warnings

@@ -3,6 +3,7 @@ package dataset
 import (
 	"fmt"
 	"math"
+	"strings"
 )
 
 // Schema describes how a row is converted to an example: which cells are used, how categories are encoded and how
@@ -181,6 +182,8 @@ type columnEncoder struct {
 	unknown  int       // Those of them that training did not have.
 	example  string    // The first of those.
 	missing  int       // The cells that were missing, or counted as missing.
+
+	withoutPercent int // The numbers that lack the percent sign which they had in training.
 }
 
 // encoder returns one for a data frame in which plain reads what is not written in a
@@ -293,6 +296,9 @@ func (e *encoder) encode(row []string, x []float32) (missingAt int, err error) {
 			}
 		case number:
 			to[0] = v
+			if col.numerals.Unit == "%" && v != 0 && !strings.HasSuffix(cell, "%") {
+				col.withoutPercent++
+			}
 		case word:
 			if notation := col.numerals.Date; notation != "" {
 				return missingAt, fmt.Errorf("%s: %.40q %s", c.title(), cell, whyNoDate(cell, notation))

@@ -106,3 +106,15 @@ func TestTextOfFormulaIsNotPadded(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestFractionsInPlaceOfPercentagesGetAWarning(t *testing.T) {
+	book := sheetOf(excelize.Style{NumFmt: 9}, "0.44", "0.5")
+	schema := must(dataset.Source{Name: "csv", Path: saved(t.TempDir(), "book", book)}.Load(1)).Schema
+	for want, file := range [][]byte{book, csvOf("0.44")} {
+		rows := must(schema.NewReader(bytes.NewReader(file), ""))
+		must(rows.Next(make([]float32, 1)))
+		if got := rows.Warnings(); len(got) != want {
+			t.Errorf("got %q, want %d warnings", got, want)
+		}
+	}
+}
