@@ -170,8 +170,10 @@ class Exports(Case):
         overwritten = tributary.Embedding.load(file)
         self.assertEqual(torch.jit.trace(overwritten, ids)(ids).tolist(), want)
         copied = copy.deepcopy(overwritten)
+        sharing = tributary.Embedding(2)
+        sharing.load_state_dict(tributary.Embedding.load(file).state_dict())
         open(file, "w").close()
-        for use in lambda: overwritten(ids), overwritten.state_dict, lambda: copy.deepcopy(overwritten):
+        for use in lambda: overwritten(ids), lambda: sharing(ids), overwritten.state_dict, lambda: copy.deepcopy(overwritten):
             with self.assertRaisesRegex(tributary.TributaryError, os.path.basename(file) + ".* with mv"):
                 use()
         self.assertEqual([renamed(ids).tolist(), copied(ids).tolist()], [want, want])

@@ -38,6 +38,7 @@ class ModelFile:
                     raise ValueError("it has no header")
                 header = json.loads(f.read(size))
                 data = _map(f.fileno())
+                data.watch(f.fileno(), self.path, self.identity)
                 self.meta: dict[str, str] = dict(header.pop("__metadata__", None) or {})
                 self.tensors = {
                     name: _tensor(data, 8 + size, entry)
@@ -49,17 +50,6 @@ class ModelFile:
                     f"{file} is truncated or not a safetensors file: "
                     "export it with tributary model JOB -o FILE.safetensors"
                 ) from None
-            self._descriptor = os.dup(f.fileno())
-            # Handlers that run at exit may still read rows.
-            setattr(weakref.finalize(self, os.close, self._descriptor), "atexit", False)
-
-    def check_unchanged(self) -> None:
-        """Raises an error if the mapped file was written. Renaming another file over it, or deleting it, is safe."""
-        if self.identify(os.fstat(self._descriptor)) != self.identity:
-            raise TributaryError(
-                f"{self.path} was overwritten while its rows were being served: load it again, "
-                "and replace a served file with mv, not with cp"
-            )
 
     @staticmethod
     def identify(stat: os.stat_result) -> tuple:
@@ -72,12 +62,37 @@ def map_tensors(file: Path) -> dict[str, torch.Tensor]:
     return ModelFile(file).tensors
 
 
-def _map(fd: int) -> mmap.mmap:
+class _MappedFile(mmap.mmap):
+    """The memory of a `ModelFile`, which lives as long as any tensor over it."""
+
+    live: "weakref.WeakSet[_MappedFile]" = weakref.WeakSet()
+
+    def watch(self, descriptor: int, path: str, identity: tuple) -> None:
+        """Keeps the file open, so that `check_unchanged` sees it even after it has lost its name."""
+        self._path = path
+        self._identity = identity
+        self._descriptor = os.dup(descriptor)
+        # Handlers that run at exit may still read rows.
+        setattr(weakref.finalize(self, os.close, self._descriptor), "atexit", False)
+        start = np.frombuffer(self, np.uint8).ctypes.data
+        self.addresses = range(start, start + len(self))
+        self.live.add(self)
+
+    def check_unchanged(self) -> None:
+        """Raises an error if the file was written. Renaming another file over it, or deleting it, is safe."""
+        if ModelFile.identify(os.fstat(self._descriptor)) != self._identity:
+            raise TributaryError(
+                f"{self._path} was overwritten while its rows were being served: load it again, "
+                "and replace a served file with mv, not with cp"
+            )
+
+
+def _map(fd: int) -> _MappedFile:
     """Maps a file copy-on-write, or read-only if the system does not grant that much memory."""
     try:
-        return mmap.mmap(fd, 0, access=mmap.ACCESS_COPY)
+        return _MappedFile(fd, 0, access=mmap.ACCESS_COPY)
     except OSError:
-        return mmap.mmap(fd, 0, access=mmap.ACCESS_READ)
+        return _MappedFile(fd, 0, access=mmap.ACCESS_READ)
 
 
 def _tensor(data: mmap.mmap, start: int, entry: dict) -> torch.Tensor:
@@ -110,7 +125,7 @@ class StoredRows:
     """A saved table: distinct ids, and a row for each. Rows whose ids do not ascend are sorted into a copy."""
 
     origin: Optional[tuple] = None  # see row_files.original
-    file: Optional[ModelFile] = None  # The file that the tensors map, if any.
+    file: Optional[_MappedFile] = None  # The file that the tensors map, if any.
     state: Mapping[str, torch.Tensor] = {}  # The optimizer's state by slot, with a row for each id.
     slots: tuple[str, ...] = ()  # The slots that were saved with the table, even if `state` could not keep them.
 
@@ -134,6 +149,7 @@ class StoredRows:
             self.state = {slot: t[order] for slot, t in self.state.items()}
             for twice in self.ids[1:][self.ids[1:] == self.ids[:-1]][:1].tolist():
                 raise Invalid(f"table {name!r} has several rows for the id {twice}: want one row for each id")
+        self.file = next((file for file in _MappedFile.live if self.rows.data_ptr() in file.addresses), None)
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns the rows of the ids, with zeros for an id that has none."""

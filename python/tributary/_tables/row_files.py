@@ -26,7 +26,6 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     stored = StoredRows(name, whole.tensors[f"{name}.ids"], whole.tensors[f"{name}.rows"], state)
     if not changes:
         stored.origin = (whole.path, whole.identity, _edits(stored))
-        stored.file = whole
         return stored
     for before, after in zip(files, changes):
         _check_follows(before, after, name)
