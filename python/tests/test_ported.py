@@ -69,6 +69,14 @@ class Ported(Launch):
                 fold("fold")
             self.assertEqual(len(fold("fold-1")), 6)
 
+    def test_store_refuses_a_module_with_only_extra_state(self):
+        class Counter(torch.nn.Module):
+            def get_extra_state(self):
+                return 0
+
+        with self.assertRaisesRegex(tributary.Invalid, "_extra_state of Counter"):
+            self.wrap("counted", store=Counter())
+
     def test_reading_ahead_is_named(self):
         batches = iter(self.wrap("ahead").loader(Curriculum(), 2, seed=0, accumulate=1))
         next(batches)

@@ -55,10 +55,12 @@ def outside_of(model: torch.nn.Module, store: Store) -> torch.nn.Module:
     """Returns a module that holds, and so names, the stored tensors and modules that are not part of the model."""
     known = _names(model)
     outside = [part for part in parts_of(store) if any(id(t) not in known for t in _tensors_in(part))]
+    for part in parts_of(store):
+        if isinstance(part, torch.nn.Module) and part not in model.modules():
+            _refuse_extra_state(part)
     holder = torch.nn.Module()
     for i, part in enumerate(outside):
         if isinstance(part, torch.nn.Module):
-            _refuse_extra_state(part)
             holder.add_module(str(i), part)
         elif isinstance(part, torch.Tensor) and _is_finite(part):
             holder.register_buffer(str(i), part)
