@@ -186,6 +186,10 @@ func (p *parent) Fit(ctx context.Context, c worker.SiteCall, r *fedopt.Round[flo
 // Evaluate implements [worker.Site].
 func (p *parent) Evaluate(ctx context.Context, c worker.SiteCall, params []float32) (measure.Answer, error) {
 	result, err := p.call(ctx, call{Method: "evaluate", Client: c.Client, Round: c.Round, Config: c.ExactConfig}, params)
+	if most := p.spec.Federated.MaxExamples; p.Offline && result.Examples > most {
+		p.warnOnce("examples", fmt.Sprintf("evaluate returned %.0f examples, and federated.max_examples is %.0f: "+
+			"raise that field, or the job halts on a cluster", result.Examples, most))
+	}
 	return p.trimmed(result), err
 }
 
