@@ -46,6 +46,8 @@ class Variables(unittest.TestCase):
             ({"SLURM_JOB_ID": "11", "SLURM_NTASKS": "8", "SLURM_PROCID": "0"}, (1, True, None, "11")),
             (srun(), (1, True, None, "11 0")),
             (srun(task=3, tasks=8), (8, False, 1, "11 0")),
+            ({**srun(), **run}, (2, True, 0, "11 x")),
+            ({"SLURM_JOB_ID": "11", **torchrun}, (6, False, 2, "11 y")),
             (run, (2, True, 0, "x")),
             ({**srun(task=3, tasks=8), **run}, (2, True, 0, "11 0")),
             ({**srun(tasks=2), **torchrun}, (6, False, 2, "11 0")),
@@ -61,6 +63,8 @@ class Variables(unittest.TestCase):
 
         masked = "--label-key {}", "data.label_key={}", "--pad-token={}", "--files " + "x" * 500 + "{}"
         credentials = "--api-key {}", "--hub-token={}", "--apikey {}", "+db.password={}", "--url s3://me:{}@store"
+        masked += "--data-key datasets/imagenet/fold/{}", "--api-key abc {}.yaml", "--db-pass {}"
+        credentials += "--data s3://store?token={}&a=1", '--hub {{"token":"{}"}}', "--set=hf_token={}"
         for form in *masked, *credentials, "--vendor-key sk-0123456789abcdefghij{}":
             with self.subTest(form[:30]):
                 self.assertNotIn("first", options(form.format("first")))

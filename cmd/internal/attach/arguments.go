@@ -108,7 +108,12 @@ func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *scri
 	next := e.after(given, together)
 	if next != nil && s.worker != nil {
 		// A worker can join a job that has ended. It trains nothing there, so the job keeps its experiment.
-		if status, err := admin.StatusOf(ctx, comm.Raw(s.Control), rec); err != nil || status.Ended() {
+		status, err := admin.StatusOf(ctx, comm.Raw(s.Control), rec)
+		for err != nil && ctx.Err() == nil { // The job may be changing its coordinator.
+			admin.Sleep(ctx, 100*time.Millisecond)
+			status, err = admin.StatusOf(ctx, comm.Raw(s.Control), rec)
+		}
+		if err != nil || status.Ended() {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ class Launcher(NamedTuple):
     processes: str  # The number of processes that were started together.
     global_index: str
     local_index: str  # The index among the processes of this machine.
-    identity: tuple[str, ...]  # Together, these differ between two launches.
+    identity: tuple[str, ...]  # With the SLURM job, if any, these differ between two launches.
     task: str  # It differs between processes of one launch that can have different arguments.
 
 
@@ -38,7 +38,7 @@ SRUN = Launcher(
     processes="SLURM_STEP_NUM_TASKS",
     global_index="SLURM_PROCID",
     local_index="SLURM_LOCALID",
-    identity=("SLURM_JOB_ID", "SLURM_STEP_ID"),
+    identity=("SLURM_STEP_ID",),
     task="SLURM_PROCID",
 )
 LAUNCHERS = (TORCHRUN, TRIBUTARY_RUN, SRUN)  # Each can be started by those after it.
@@ -80,8 +80,10 @@ def local_index() -> Optional[int]:
 def identity() -> str:
     """Returns a text that identifies the outermost launch. It is empty for a process that was started by hand."""
     found = active()
-    names = found[-1].identity if found else ("SLURM_JOB_ID",)  # A batch script can start a process without srun.
-    return " ".join(os.environ.get(name, "") for name in names)
+    if len(found) > 1 and found[-1] is SRUN and count(SRUN.processes) == 1:  # It may be an interactive shell.
+        found.pop()
+    names = ("SLURM_JOB_ID", *(found[-1].identity if found else ()))
+    return " ".join(os.environ[name] for name in names if name in os.environ)
 
 
 def task() -> str:

@@ -24,13 +24,18 @@ LONGEST = 400  # The characters of one option that are stored.
 
 # Release 0.3.0 did not store the value of such an option.
 SECRET = re.compile(r"^(-*(?:[\w.-]*[_.-])?(?:token|secret|password|key)[= ]).*", re.I | re.S)
-# The value of such an option may be a secret, and is not stored.
-MASKED = re.compile(r"([\w.+-]*(?:token|secret|password|passwd|key)[= ])(.*)", re.I | re.S)
-# A masked option with such a name or value is a credential, which may change within one experiment.
-CREDENTIAL_NAME = re.compile(
-    r"secret|passw|^-*token|api.?(key|token)|(^|[\W_])(access|auth|bearer|hf|hub|private|wandb)[\W_]?(key|token)", re.I
+# A value that follows such a name may be a secret, and is not stored. The name may also stand in a URL or in JSON.
+MASKED = re.compile(
+    r"""(?<![\w-])([\w-]*(?:token|secret|password|passwd|key|(?<![a-z])(?:pass|pwd|sig|signature)))"""
+    r"""(["']?[=: ]+["']?)([^\s&"']+)""",
+    re.I,
 )
-CREDENTIAL_VALUE = re.compile(r"[A-Za-z0-9+/]{20}|[0-9a-f-]{32}")
+# A masked value with such a name or form is a credential, which may change within one experiment.
+CREDENTIAL_NAME = re.compile(
+    r"secret|passw|pwd|^-*token$|api.?(key|token)|(^|[-_])(access|auth|hf|hub|private|wandb).?(key|token)",
+    re.I,
+)
+CREDENTIAL_VALUE = re.compile(r"[\w+=.-]*[A-Za-z0-9]{20}[\w+=.-]*")
 URL_LOGIN = re.compile(r"(?<=://)[^/\s]+@")
 LOCAL_RANK = re.compile(r"--local[_-]rank \d+ ?")
 
@@ -55,13 +60,20 @@ def _digest(text: str) -> str:
     return f"{zlib.crc32(os.fsencode(text)) & 0xFFFF:04x}"
 
 
+def _mask(found: "re.Match[str]") -> str:
+    """Replaces the value in a match of MASKED by its digest, or by nothing if it is a credential."""
+    name, separator, value = found.groups()
+    is_credential = CREDENTIAL_NAME.search(name) or CREDENTIAL_VALUE.fullmatch(value)
+    return f"{name}{separator}…{'' if is_credential else _digest(value)}"
+
+
 def _storable(option: str) -> str:
     """Returns the option without its secrets, and no longer than a job stores it."""
     option = URL_LOGIN.sub("…@", option)
-    if masked := MASKED.match(option):
-        name, value = masked.groups()
-        is_credential = CREDENTIAL_NAME.search(name) or CREDENTIAL_VALUE.search(value)
-        option = f"{name}…{'' if is_credential else _digest(value)}"
+    if masked := MASKED.match(option):  # Further words may be the rest of a secret, or positional arguments.
+        rest = option[masked.end() :]
+        return _mask(masked) + (f" …{_digest(rest)}" if rest else "")
+    option = MASKED.sub(_mask, option)
     return option if len(option) <= LONGEST else f"{option[:LONGEST]}…{_digest(option)}"
 
 
