@@ -21,9 +21,9 @@ const (
 	stallMemory = 2 * time.Second
 )
 
-// Stalled returns for how long c has had bytes waiting for its broker and moved none of them. It returns 0 if the broker
-// itself is silent, or if c has no socket. It never blocks. A Conn that wraps another one passes the result on with a
-// method Stalled.
+// Stalled returns for how long c has had bytes waiting for its broker and moved none of them. The count starts again
+// whenever the broker itself has been silent for 3 seconds. It is 0 if c has no socket. Stalled never blocks. A Conn that
+// wraps another one passes the result on with a method Stalled.
 func Stalled(c Conn) time.Duration {
 	if holder, ok := c.(interface{ Stalled() time.Duration }); ok {
 		return holder.Stalled()
@@ -62,19 +62,22 @@ func withoutFixedTimeouts(o *nats.Options) error {
 // sample is the state of a connection at one tick of the watchdog.
 type sample struct {
 	sendQueue
-	received uint64
-	writing  bool
-	pinging  bool
-	pongs    uint64
+	received  uint64
+	writing   bool
+	pinging   bool
+	pongs     uint64
+	greetings uint64
 }
 
 // progress decides whether a socket is dead from samples that are watchEvery apart. It counts samples instead of time,
 // so that a pause of this process does not count against the broker.
 type progress struct {
-	last      sample
-	stalled   time.Duration // for how long bytes have waited and none has left
-	sincePong time.Duration
-	overdue   time.Duration // for how long a ping has waited, less the time that the bytes ahead of it explain
+	last        sample
+	stalled     time.Duration // for how long bytes have waited and none has left
+	unheard     time.Duration // the part of stalled since the broker's last byte or greeting
+	linkStalled time.Duration // the part of stalled that a silent broker does not explain
+	sincePong   time.Duration
+	overdue     time.Duration // for how long a ping has waited, less the time that the bytes ahead of it explain
 }
 
 // add takes the next sample, and reports whether the socket is dead.
@@ -85,6 +88,7 @@ func (p *progress) add(now sample) (dead bool) {
 	if !now.waiting || now.delivered != last.delivered {
 		p.stalled = 0
 	}
+	p.attributeStall(now.received != last.received || now.greetings != last.greetings)
 	moved := now.received - last.received
 	// Without a backlog, outgoing bytes prove nothing: the system of a frozen broker acknowledges them, too.
 	if last.backlog && now.delivered > last.delivered {
@@ -100,6 +104,18 @@ func (p *progress) add(now sample) (dead bool) {
 	return p.overdue >= pingTimeout || now.writing && p.stalled >= stallTimeout
 }
 
+// attributeStall counts a stall against the link only while the broker shows signs of life.
+func (p *progress) attributeStall(heard bool) {
+	p.unheard = min(p.unheard+watchEvery, p.stalled)
+	if heard {
+		p.unheard = 0
+	}
+	p.linkStalled = min(p.linkStalled+watchEvery, p.stalled)
+	if p.unheard >= probeTimeout {
+		p.linkStalled = 0
+	}
+}
+
 // closeDeadSockets closes each socket on which nothing moves, so that nats.go reconnects. It runs until ctx ends.
 func (w *watchdog) closeDeadSockets(ctx context.Context) {
 	var watched *socket
@@ -110,12 +126,8 @@ func (w *watchdog) closeDeadSockets(ctx context.Context) {
 			watched, p = s, progress{}
 		}
 		dead := s != nil && p.add(sample{sendQueue: s.sendQueue(), received: s.received.Load(),
-			writing: s.writing.Load(), pinging: w.pinging.Load(), pongs: w.pongs.Load()})
-		if w.dialer.silent() {
-			w.dialer.stalled.Store(0)
-		} else {
-			w.dialer.stalled.Store(int64(p.stalled))
-		}
+			writing: s.writing.Load(), pinging: w.pinging.Load(), pongs: w.pongs.Load(), greetings: w.greetings.Load()})
+		w.dialer.stalled.Store(int64(p.linkStalled))
 		if dead {
 			w.log.Warn("nothing moves on the connection to the broker; closing it", "addr", s.address)
 			s.Close()

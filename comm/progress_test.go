@@ -38,3 +38,24 @@ func TestWhenASocketIsDead(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentBrokerIsNoStallOfTheLink(t *testing.T) {
+	for _, c := range []struct {
+		name                 string
+		greetsEvery, longest time.Duration
+	}{
+		{"live broker", 2 * time.Second, pingTimeout},
+		{"silent broker", time.Hour, probeTimeout - watchEvery},
+		{"broker that returns before the bytes are sent again", 8 * time.Second, probeTimeout - watchEvery},
+	} {
+		var p progress
+		var longest time.Duration
+		for now := watchEvery; now <= pingTimeout; now += watchEvery {
+			p.add(sample{sendQueue: sendQueue{waiting: true}, greetings: uint64(now / c.greetsEvery)})
+			longest = max(longest, p.linkStalled)
+		}
+		if longest != c.longest {
+			t.Errorf("%s: the link stalled for %v, want %v", c.name, longest, c.longest)
+		}
+	}
+}

@@ -37,6 +37,8 @@ type watchdog struct {
 	pongs   atomic.Uint64            // the number of answered pings
 	delay   atomic.Int64             // how long the last ping took
 	known   atomic.Pointer[[]string] // URLs of all brokers, cached because nats.go blocks during a stalled write
+
+	greetings atomic.Uint64 // the number of probes that the current broker has answered
 }
 
 // run pings a quiet broker and probes it if it stays quiet, until closed is closed.
@@ -67,7 +69,8 @@ func (w *watchdog) run(closed <-chan struct{}) {
 			continue
 		}
 		quiet := time.Since(heard)
-		if w.alone(s) {
+		// During a stall, only timely probes tell a broken link from a silent broker.
+		if w.alone(s) && time.Duration(w.dialer.stalled.Load()) < probeAfter {
 			quiet -= min(20*time.Duration(w.delay.Load()), maxSlack)
 		}
 		if quiet >= pingAfter-watchEvery/2 {
@@ -143,6 +146,7 @@ func (w *watchdog) check(ctx context.Context, s *socket, received uint64) bool {
 	for left := probeTimeout; left > 0; {
 		select {
 		case <-own:
+			w.greetings.Add(1)
 			s.silentAt.Store(0)
 			return true
 		case <-other:
