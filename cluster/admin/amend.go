@@ -71,8 +71,8 @@ func amend(ctx context.Context, a authority.Authority, rec *job.Record, checkSer
 	if made = pipe.Progress(led.Newest().Step); rec.Spec.StepCount() < made {
 		return 0, nil, fmt.Errorf("%s=%d: the run has made %d already: want more", rec.Spec.StepsField(), rec.Spec.StepCount(), made)
 	}
+	amended.StartAges(old.Spec, made) // No row was pushed later than the fastest rank's step.
 	made = pipe.Progress(led.SavedSteps())
-	amended.StartAges(old.Spec, made)
 	if checkServers && len(amended.Amendment.ExpireFrom) > len(old.Amendment.ExpireFrom) {
 		if err := checkReadable(ctx, a, amended, "a later `expire`"); err != nil {
 			return 0, nil, err
