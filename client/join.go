@@ -9,6 +9,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/job/plan"
 	"tributary/peers"
+	"tributary/protocol"
 )
 
 // welcome handles the coordinator's reply to a join request, which carries an incarnation and the job, or a refusal.
@@ -123,7 +124,7 @@ func (s *Session) divide() {
 
 // ownVersions is this program's version information. Every heartbeat carries it, because a new coordinator adopts
 // workers without a Join.
-var ownVersions = plan.Own().String()
+var ownVersions = protocol.WorkerVersions()
 
 // Beat returns the heartbeat to send every [Session.BeatEvery]. The driver must send it independently of tensors, so
 // that they cannot delay it. ok is false until the session has joined.

@@ -12,7 +12,6 @@ import (
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/optim"
-	"tributary/protocol"
 	"tributary/role"
 )
 
@@ -41,7 +40,7 @@ func (r Reader) FetchSlot(ctx context.Context, p *plan.Pipeline, i int) (*Snapsh
 // ctx ends, because a job that does not exist yet sends no answer.
 func (r Reader) Record(ctx context.Context, name string) (*job.Record, error) {
 	var rec *job.Record
-	request := wire.Header{Kind: wire.Join, Job: name, Text: protocol.OwnVersions().String()}
+	request := wire.Header{Kind: wire.Join, Job: name, Text: ownVersions}
 	wire.RecordOnly{}.Put(&request)
 	err := r.ask(ctx, &request, func(m *wire.Message) (done bool, err error) {
 		if _, mine := wire.RecordOnlyOf(&m.Header); m.Kind != wire.Welcome || !mine || m.Code == wire.ErrBusy {

@@ -3,6 +3,7 @@ package protocol
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"tributary/comm/wire"
 )
@@ -36,6 +37,17 @@ func (v ProgramVersions) Silent() bool { return v == silent }
 // String returns the JSON text in which versions are sent.
 func (v ProgramVersions) String() string {
 	return fmt.Sprintf(`{"wire":%d,"numerics":%d,"federated":%d}`, v.Wire, v.Numerics, v.Federated)
+}
+
+// WorkerVersions returns the text that workers and readers send: this program's versions, and its abilities.
+func WorkerVersions() string {
+	return strings.TrimSuffix(OwnVersions().String(), "}") + `,"uneven":true}`
+}
+
+// KnowsUneven reports whether the worker that sent text understands checkpoints whose ranks are at different steps.
+func KnowsUneven(text string) bool {
+	var abilities struct{ Uneven bool }
+	return json.Unmarshal([]byte(text), &abilities) == nil && abilities.Uneven
 }
 
 // ReadVersions parses the versions that a peer sent. A missing field gets its value from the last release that sent no

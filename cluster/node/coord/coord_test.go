@@ -165,8 +165,8 @@ func (o *office) hear(h wire.Header, tail []byte) {
 	if h.Job == "" {
 		h.Job = "job"
 	}
-	if h.Kind == wire.Join && h.Text == "" {
-		h.Text = plan.Own().String()
+	if (h.Kind == wire.Join || h.Kind == wire.Beat && len(o.c.led.Uneven) > 0) && h.Text == "" {
+		h.Text = protocol.WorkerVersions()
 	}
 	o.do(o.c.Handle(wire.NewMessage(h, slices.Clone(tail), func() { released++ }), o.now))
 	if released != 1 {

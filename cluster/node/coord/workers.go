@@ -39,7 +39,7 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	if m.Worker == "" {
 		return
 	}
-	if err := protocol.ReadVersions(m.Text).Check("worker "+m.Worker, "the servers", c.cfg.Federated); err != nil {
+	if err := c.checkVersions(m); err != nil {
 		c.note("worker %s cannot join: %v", m.Worker, err)
 		c.refuse(m, wire.ErrForbidden, 0, err.Error())
 		return
@@ -105,6 +105,10 @@ func (c *Coordinator) welcome(w *worker) {
 }
 
 func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
+	if err := c.checkKnowsUneven(m); err != nil { // The worker joined before the job had such a checkpoint.
+		c.refuse(m, wire.ErrForbidden, 0, err.Error())
+		return
+	}
 	w := c.workers[m.Worker]
 	if w == nil {
 		w = c.adopt(m, now)
