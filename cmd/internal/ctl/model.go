@@ -39,6 +39,8 @@ type ModelCmd struct {
 	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
 	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
 	follow.ClusterFlags
+
+	uneven bool // the ranks of the exported checkpoint are at different steps
 }
 
 // Run fetches the job's model from the servers, evaluates it and writes it to a file.
@@ -162,6 +164,7 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 
 // fromFiles saves the model in an open checkpoint.
 func (c *ModelCmd) fromFiles(ctx context.Context, files *admin.Checkpoint, task *worker.Task) (*results.Model, error) {
+	c.uneven = export.Uneven(files)
 	if c.Since != nil && *c.Since > files.Step() {
 		return nil, fmt.Errorf("--since %d: the latest checkpoint of job %q is at step %d: give the step of an earlier file", *c.Since, c.Job, files.Step())
 	}
@@ -251,7 +254,9 @@ func (c *ModelCmd) report(o *results.Model, rec *job.Record, task *worker.Task) 
 	fmt.Fprintf(w, "digest %s\n", o.Digest())
 	for i, rows := range o.Rows {
 		t, which := &o.Pipeline.Tables()[i], ""
-		if c.Since != nil && t.HasSteps() {
+		if c.Since != nil && c.uneven && t.Expire > 0 {
+			which = " (all of them, because they expire and the ranks stopped at different steps)"
+		} else if c.Since != nil && t.HasSteps() {
 			which = fmt.Sprintf(" that changed after step %d", *c.Since)
 		} else if c.Since != nil {
 			which = " (all of them, because version 0.2 submitted the job and its rows keep no steps)"

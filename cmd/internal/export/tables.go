@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"tributary/checkpoint"
+	"tributary/cluster/admin"
 	"tributary/table"
 )
 
@@ -30,6 +31,10 @@ func (s *sections) updatesPerStep() uint64 {
 	}
 	return 1
 }
+
+// Uneven reports whether the ranks of checkpoint c are at different steps. [Options.Since] then selects all rows of the
+// tables whose rows expire.
+func Uneven(c *admin.Checkpoint) bool { return c.State.SavedSteps() < c.State.Newest().Step }
 
 // describeHistory adds the job's submission ID and rollbacks to meta. With them, a reader can check that a --since
 // export comes from the same run as an earlier export. A full export omits them, so that equal models give equal files.
@@ -56,6 +61,10 @@ func (s *sections) tables(o Options, meta map[string]string) (all []tensor, coun
 				if meta[t.Name+".unchanged"], err = s.unchanged(&t, after); err != nil {
 					return nil, nil, err
 				}
+			}
+			// Rows expire by the number of updates, so no step tells a reader which ones an uneven checkpoint has lost.
+			if t.Expire > 0 && Uneven(s.c) {
+				after, meta[t.Name+".complete"] = 0, "true"
 			}
 		}
 		n, err := s.count(&t, after)

@@ -8,6 +8,7 @@ import (
 
 	"tributary/comm/wire"
 	"tributary/internal/bubble"
+	"tributary/ledger"
 )
 
 func TestExportHasRowsInOrderOfIDs(t *testing.T) {
@@ -58,4 +59,19 @@ func TestSinceSelectsRowsOfLaterSteps(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSinceAtAnUnevenCheckpoint(t *testing.T) {
+	for expire, ids := range map[string][]int64{"0": {-4, 0, 4}, "2": {-4, -3, 0, 3, 4}} {
+		bubble.Test(t, func(t *testing.T) {
+			j := finishJob(t, "", userTable, "embeddings.user.expire="+expire)
+			j.State.Uneven = []ledger.Uneven{{Cut: j.State.Newest(), Behind: 1}}
+			since := uint64(3)
+			f := j.export(t, Options{Since: &since})
+			wantTensor(t, f, "user.ids", ids)
+			if _, complete := f.Meta["user.complete"]; complete != (expire != "0") || f.Meta["step"] != "3" {
+				t.Errorf("expire %s: the metadata are %v", expire, f.Meta)
+			}
+		})
+	}
 }

@@ -30,6 +30,9 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
     for before, after in zip(files, changes):
         _check_follows(before, after, name)
     _check_same_rows(stored, whole, changes[0])
+    # A file with all rows of the table replaces the files before it.
+    first = max((i for i, f in enumerate(files) if f"{name}.complete" in f.meta), default=0)
+    files = files[first:]
     ids, order = torch.cat([f.tensors[f"{name}.ids"] for f in files]).sort(stable=True)
     kept = torch.ones_like(ids, dtype=torch.bool)
     kept[:-1] = ids[:-1] != ids[1:]  # Of the rows of one id, the last one is the latest.
@@ -38,7 +41,7 @@ def read_table(files: Sequence[ModelFile], name: str) -> StoredRows:
         last_steps = torch.cat([f.tensors[f"{name}.last_steps"] for f in files])[order]
         kept &= last_steps + expire > int(files[-1].meta["step"])
     merged = StoredRows(name, ids[kept], torch.cat([f.tensors[f"{name}.rows"] for f in files])[order[kept]])
-    merged.slots = tuple({slot for f in files for slot in optimizer_state(f.tensors, f"{name}.")})
+    merged.slots = tuple({slot for f in (whole, *changes) for slot in optimizer_state(f.tensors, f"{name}.")})
     return merged
 
 
@@ -91,6 +94,8 @@ def _check_same_rows(stored: StoredRows, whole: ModelFile, changes: ModelFile) -
     if sums:
         rows = stored.read(torch.tensor([int(i) for i in sums]), False)
         same = [zlib.crc32(row.tobytes()) for row in rows.float().numpy()] == list(sums.values())
+    elif f"{name}.complete" in changes.meta:  # Its step does not say which rows have expired.
+        same = True
     else:  # All rows have changed, so any other one must have expired.
         left = ~torch.isin(whole.tensors[f"{name}.ids"], changes.tensors[f"{name}.ids"])
         expire = _expire(whole, name)
