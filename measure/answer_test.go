@@ -10,10 +10,10 @@ import (
 
 func TestAverageWeighsByExamples(t *testing.T) {
 	mean, n := Average([]Answer{
-		{1, 4, map[string]float64{"accuracy": 1, "auc": 0.25}, nil},
-		{3, 8, map[string]float64{"accuracy": 0, "f1": math.NaN()}, nil},
-		{0, 100, map[string]float64{"accuracy": 100}, nil},
-		{5, math.Inf(1), nil, nil},
+		{Examples: 1, Loss: 4, Metrics: map[string]float64{"accuracy": 1, "auc": 0.25}},
+		{Examples: 3, Loss: 8, Metrics: map[string]float64{"accuracy": 0, "f1": math.NaN()}},
+		{Examples: 0, Loss: 100, Metrics: map[string]float64{"accuracy": 100}},
+		{Examples: 5, Loss: math.Inf(1), Metrics: nil},
 	})
 	if n != 2 || mean.Examples != 4 || mean.Loss != 7 || !maps.Equal(mean.Metrics, map[string]float64{"accuracy": 0.25, "auc": 0.25}) {
 		t.Errorf("got %+v of %d answers", mean, n)
@@ -29,7 +29,7 @@ func TestOneAnswerCannotDisplaceCommonMetrics(t *testing.T) {
 		many[fmt.Sprint("a", i)] = 1
 	}
 	common := map[string]float64{"z": 2}
-	mean, _ := Average([]Answer{{1, 0, many, nil}, {1, 0, common, nil}, {1, 0, common, nil}})
+	mean, _ := Average([]Answer{{Examples: 1, Metrics: many}, {Examples: 1, Metrics: common}, {Examples: 1, Metrics: common}})
 	if len(mean.Metrics) != MaxMetrics || mean.Metrics["z"] != 2 || len(many) != 20 {
 		t.Errorf("got %v", mean.Metrics)
 	}

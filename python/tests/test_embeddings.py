@@ -533,8 +533,8 @@ class BadInput(Case):
             with self.refused("embedding tables cannot be sent .* is older than this package: upgrade it", tributary.TributaryError):
                 self.join(Net())
         _, opt = self.train(steps=1)
-        send = Worker.send
-        with mock.patch.object(Worker, "send", lambda w, op, protocol=None, **fields: send(w, op, **fields)):  # as earlier packages do
+        ask = Worker.ask
+        with mock.patch.object(Worker, "ask", lambda w, op, protocol=None, **fields: ask(w, op, **fields)):  # as earlier packages do
             for use in (lambda: tributary.join(opt.job, {"w": [0.0]}), lambda: tributary.load(opt.job, torch.nn.Linear(1, 1))):
                 with self.refused("has embedding tables, .* upgrade the package"):
                     use()
