@@ -26,6 +26,9 @@ how to use them. It uses these terms, and the [glossary](glossary.md) has others
 * The *launcher* is the program that starts your processes, such as `tributary run` or `torchrun`.
 * A *shadow* is a second copy of the parameters on the servers, such as a moving average or a reference model.
 * A *site* is a participant of a federated job, which runs a *client* on its own data.
+* A *worker* is a process that computes gradients. It *pulls* (fetches) parameters and *pushes* (sends) gradients.
+* The *broker* is the message server (NATS) through which workers and servers find each other.
+* A *rollback* returns a job to its latest checkpoint after a server has failed.
 * The *columns* of a loss are its named input tensors.
 """
 

@@ -19,13 +19,13 @@ PER_TOKEN = frozenset(
 
 
 def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for a classification.
+    """Returns the input tensors of a classification loss, as a dictionary.
 
     Args:
         logits: A tensor of shape (…, classes).
         labels: A tensor of shape (…).
         ignore_index: Examples with this label are left out.
-        **columns: Further columns, such as `weights`, whose first dimensions are those of the labels.
+        **columns: Further input tensors, such as `weights`, whose first dimensions are those of the labels.
     """
     keep = labels != ignore_index
     return {
@@ -37,7 +37,7 @@ def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
     """Returns the log-probability of each token, in float32 or better.
 
     Args:
-        logits: A row for each token. For a causal language model, pass `logits[:, :-1]`.
+        logits: The scores over the vocabulary for each token. For a causal language model, pass `logits[:, :-1]`.
         tokens: The tokens, such as `input_ids[:, 1:]`. Negative ones count as padding and get 0.
     """
     if logits.shape[:-1] != tokens.shape:
@@ -50,12 +50,12 @@ def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
 
 
 def answers(mask: torch.Tensor, **columns: Any) -> Columns:
-    """Returns the columns for padded answers.
+    """Returns the input tensors of a loss over a language model's padded answers, as a dictionary.
 
     Args:
         mask: Has the shape (answers, tokens). It is true for an answer's tokens, and false for its prompt and padding.
-        **columns: Columns with a value per token, such as `logp` and `ref`, have the first dimensions of `mask`. Other
-            columns are returned unchanged.
+        **columns: Input tensors with a value per token, such as `logp` and `ref`, have the first dimensions of `mask`.
+            Other tensors are returned unchanged.
     """
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
@@ -71,13 +71,14 @@ def answers(mask: torch.Tensor, **columns: Any) -> Columns:
 def pairs(
     chosen: torch.Tensor, rejected: torch.Tensor, chosen_mask: torch.Tensor, rejected_mask: torch.Tensor, **columns: Any
 ) -> Columns:
-    """Returns the columns for preference pairs.
+    """Returns the input tensors of a preference loss, such as DPO, as a dictionary.
 
     Args:
         chosen, rejected: The log-probabilities of the tokens of both answers, of shape (pairs, tokens).
         chosen_mask, rejected_mask: Their masks, as for `answers`.
-        **columns: A column with values per token or per answer is a tuple for the chosen and the rejected answers, such
-            as `ref=(ref_chosen, ref_rejected)`. A column with one value per pair is a single tensor.
+        **columns: Pass an input with values per token or per answer as a tuple of tensors for the chosen and the
+            rejected answers, such as `ref=(ref_chosen, ref_rejected)`. Pass an input with one value per pair as a
+            single tensor.
     """
     n = len(chosen_mask)
     if len(rejected_mask) != n:
@@ -104,13 +105,13 @@ def pairs(
 def groups(
     logp: torch.Tensor, mask: torch.Tensor, rewards: torch.Tensor, old: Optional[torch.Tensor] = None, **columns: Any
 ) -> Columns:
-    """Returns the columns for groups of sampled answers.
+    """Returns the input tensors of a loss over several sampled answers per prompt, such as GRPO, as a dictionary.
 
     Args:
         logp, mask: Tensors of shape (answers, tokens), with the answers to one prompt in consecutive rows.
         rewards: A tensor of shape (prompts, answers per prompt).
-        old: The log-probabilities at sampling, by default those of `logp`.
-        **columns: Further columns, as for `answers`.
+        old: The tokens' log-probabilities under the model that sampled the answers, by default those of `logp`.
+        **columns: Further input tensors, as for `answers`.
     """
     rewards = torch.as_tensor(rewards)
     if rewards.dim() != 2 or rewards.numel() != len(mask):
@@ -130,7 +131,7 @@ def groups(
 
 
 def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
-    """Returns the columns for `Loss.prepare`, without gradients.
+    """Returns the detached tensors of a reinforcement-learning rollout, as a dictionary for `Loss.prepare`.
 
     Args:
         rewards: A tensor of shape (steps, environments).
@@ -149,12 +150,12 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
 
 def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
-    """Returns some rows of a rollout, without `values`, which must come from the critic's current parameters.
+    """Returns the selected transitions of a rollout, without `values`: recompute those with the current critic.
 
     Args:
         prepared: The result of `Loss.prepare`.
-        rows: The indexes of the rows. If the loss takes `episode_steps`, select whole sequences in order, and pass
-            `episode_steps` to the loss again.
+        rows: The indexes of the transitions. If the loss takes `episode_steps`, select whole sequences in order, and
+            pass `episode_steps` to the loss again.
     """
     return {
         name: x[rows]

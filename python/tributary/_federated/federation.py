@@ -35,8 +35,8 @@ def submit(
     Args:
         job: The job's name.
         client: A client with the job's model. It is not trained here.
-        initial_parameters: The arrays that the job starts from, by default those of `client`.
-        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
+        initial_parameters: The model's initial parameters as a list of arrays, by default those of `client`.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
         **fields: Fields of the job, as in `simulate`.
     """
     job = job_name(job)
@@ -77,9 +77,9 @@ def run_client(
     creds: Optional[str] = None,
     ca: Optional[str] = None,
 ) -> list[np.ndarray]:
-    """Takes part in a federated job until it has finished, and returns the final arrays.
+    """Takes part in a federated job until it has finished, and returns the final parameters as numpy arrays.
 
-    If the job is stopped early, a warning is logged and its latest arrays are returned. If the client raises an
+    If the job is stopped early, a warning is logged and its latest parameters are returned. If the client raises an
     exception, or returns NaN or no examples, the error is logged here and the round continues without it. A client
     whose model differs from the job's raises `Invalid`.
 
@@ -91,13 +91,14 @@ def run_client(
         number: The client number that this site gets when it first joins, by default the next free one.
         replace: Whether to take over from a process with the same name, such as one whose machine has just failed.
         reproducible: By default, `config["seed"]` never leaves this process, and a `TorchClient` is seeded by the
-            operating system. A `NumPyClient` must draw its noise from the system, as `np.random.default_rng()` does,
-            because the seed's 31 bits can be searched. With True, the client gets the same seed as in `simulate`, which
-            every site and server can compute.
-        key, roster: For a job with `secure_sum`, the site's key file and its own copy of the roster. The site then
-            refuses any other job, and a round in which it fails is repeated.
+            operating system. A `NumPyClient` that adds noise for privacy must seed it from the operating system, as
+            `np.random.default_rng()` does, because an attacker could try every value of the 31-bit `config["seed"]`.
+            With True, the client gets the same seed as in `simulate`, which every site and server can compute.
+        key, roster: For a job with `secure_sum`, the site's key file and its own copy of the roster, the file that
+            lists all sites' public keys. The site then refuses any other job, and a round in which it fails is
+            repeated.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
-        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
     """
     job = job_name(job)
     client = checked_client(client, "client")

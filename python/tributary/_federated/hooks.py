@@ -123,7 +123,7 @@ def steer(
     creds: Optional[str] = None,
     ca: Optional[str] = None,
 ) -> list[np.ndarray]:
-    """Runs hooks for a job on a cluster until it has finished, and returns the final arrays as float32 and int64.
+    """Calls `hooks` around each round of a federated job, and returns its final model as float32 and int64 arrays.
 
     The job starts a round only after the hooks have returned for the previous round. If this process fails, the job
     waits, and the next call of `steer` repeats the unfinished hook. Hooks are also called again for rounds that are
@@ -131,11 +131,12 @@ def steer(
     last round may be lost, and a warning is logged before `after_round`.
 
     Args:
-        job: The name of a job with `federated.steered`.
+        job: The name of a job with the setting `federated.steered`.
         hooks: An object with `configure` or `after_round`, as in `simulate`. `configure` receives the clients that are
             connected.
         wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
-        nats, join, token, creds, ca: The cluster, as for `Optimizer`. `creds` must be an administrator's file.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. `creds` must be an
+            administrator's credentials file.
     """
     job = job_name(job)
     own = Hooks(hooks)

@@ -18,7 +18,7 @@ log = logging.getLogger("tributary")
 
 @dataclasses.dataclass(frozen=True)
 class SimulationResult:
-    """What `simulate` returns.
+    """The final model and the history of a federated run, as returned by `simulate`.
 
     `arrays` are the final parameters, and `digest` is their hash, as `tributary model` prints it. `rounds` has a dict
     for each round, as in rounds.jsonl. `dir` is the run's folder.
@@ -42,8 +42,8 @@ def simulate(
 ) -> SimulationResult:
     """Runs a federated job in this process, and returns a `SimulationResult`.
 
-    An exception in a client ends the simulation, as does an answer with NaN or without examples. A strategy of your own
-    is an object with any of these methods:
+    An exception in a client ends the simulation, as does a client's result that contains NaN or reports 0 examples. To
+    customize the rounds, pass as `hooks` an object with any of these methods:
 
     * `configure(round, clients)` returns `{number: config}`: the clients that train, with additions to their `config`.
       If it returns None, the job chooses the clients.
@@ -60,10 +60,10 @@ def simulate(
             dropped afterward.
         evaluate: Evaluates the model centrally, as `evaluate(round, arrays)`. It returns a loss, a dict of metrics,
             both as a pair, or None.
-        initial_parameters: The arrays that the job starts from, by default those of client 0.
+        initial_parameters: The model's initial parameters as a list of arrays, by default those of client 0.
         dir: The run's folder, which `tributary web` shows; by default runs/NAME-TIME.
         resume: Whether an interrupted run in `dir` continues.
-        hooks: A strategy of your own.
+        hooks: An object with any of the three methods above.
         **job: Fields of the job (docs/federated.md).
     """
     if not callable(make_client):

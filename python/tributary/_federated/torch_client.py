@@ -22,16 +22,17 @@ Loop = Callable[[Any, dict], Mapping[str, Any]]
 class TorchClient:
     """A client for `simulate`, `submit` and `run_client`, with the methods of Flower's `NumPyClient`.
 
-    Before each call the model gets the job's parameters and its training or evaluation mode, and torch, numpy and
-    `random` are seeded with `config["seed"]`, or at a site from the operating system.
+    Before your `train` or `evaluate` function runs, the model gets the job's parameters and is put in training or
+    evaluation mode. Torch, numpy and `random` are seeded with `config["seed"]`; under `run_client` they are by default
+    seeded by the operating system instead.
 
     Args:
         model: The module to train. Its trainable parameters and buffers are exchanged as a list of arrays, in the order
             of `state_dict()`. Frozen parameters are not sent, and a client whose frozen parameters differ from those of
             the job's first model is refused.
-        train: Trains the model in place, as `train(model, config)`. It returns a dict with `examples`, which weights
-            the client, and optionally `loss` and other metrics. Under FedProx it has to add the proximal term with
-            `config["proximal_mu"]`.
+        train: Trains the model in place, as `train(model, config)`. It returns a dict with `examples`, the number of
+            examples, which is the client's weight in the average, and optionally `loss` and other metrics. Under
+            FedProx it has to add the proximal term with `config["proximal_mu"]`.
         evaluate: Evaluates the model, as `evaluate(model, config)`. It returns a dict with `examples` and `loss`.
     """
 
@@ -68,7 +69,7 @@ class TorchClient:
         return [named[name] for name in self._is_buffer]
 
     def get_parameters(self, config: Optional[dict] = None) -> list[np.ndarray]:
-        """Returns copies of the model's arrays. bfloat16, which numpy lacks, becomes float32.
+        """Returns the trainable parameters and buffers as numpy copies. bfloat16, which numpy lacks, becomes float32.
 
         Args:
             config: Is ignored; Flower passes it.
@@ -100,11 +101,11 @@ class TorchClient:
                 set_value(t, torch.from_numpy(np.require(x, np.float32, ("C", "W"))))
 
     def fit(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[list[np.ndarray], int, dict]:
-        """Runs `train`, and returns the new arrays, the number of examples and the metrics.
+        """Calls the `train` function given to the constructor, and returns (new parameters, example count, metrics).
 
         Args:
-            parameters: The job's present arrays.
-            config: The round's settings.
+            parameters: The job's current parameters, as a list of numpy arrays, which are loaded into the model first.
+            config: A dictionary with the settings of this round, which is passed to your function.
         """
         self.model.train()
         frozen = checksums(self._frozen_tensors())
@@ -113,13 +114,13 @@ class TorchClient:
         return self.get_parameters(), metrics.pop("examples"), metrics
 
     def evaluate(self, parameters: Sequence[np.ndarray], config: dict) -> tuple[float, int, dict]:
-        """Runs `evaluate`, and returns the loss, the number of examples and the metrics.
+        """Scores `parameters` with the function given as `evaluate=`, and returns (loss, example count, metrics).
 
         If the client has no `evaluate` function, it reports 0 examples.
 
         Args:
-            parameters: The job's present arrays.
-            config: The round's settings.
+            parameters: The job's current parameters, as a list of numpy arrays, which are loaded into the model first.
+            config: A dictionary with the settings of this round, which is passed to your function.
         """
         if self._evaluate is None:
             return 0.0, 0, {}

@@ -17,8 +17,9 @@ ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later tha
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     """Makes `optimizer.leads` decide which process is the main one of Accelerate or of Lightning's Fabric.
 
-    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow it. In the
-    other processes, `wait_for_everyone()` and `barrier()` return when the leading process has reached them.
+    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow
+    `optimizer.leads`. In the other processes, `wait_for_everyone()` and `barrier()` return when the main process has
+    reached the same call.
 
     Args:
         optimizer: The result of `wrap`. Every process calls `lead` right after `wrap`.

@@ -23,7 +23,7 @@ def export(
     since: Optional[int] = None,
     state: bool = False,
 ) -> int:
-    """Writes the model in a job's latest checkpoint to a file, with the rows of its tables, and returns its step.
+    """Writes a job's latest checkpoint, including embedding tables, to a model file, and returns its step number.
 
     The job may be running. The call does the same as the command `tributary model`. Use it under `tributary run` or
     `local`, where the servers exit when the script ends.
@@ -31,8 +31,9 @@ def export(
     Args:
         file: The safetensors file to write.
         job: The job's name, by default the one from `tributary run`.
-        nats, join, token, creds, ca: The cluster, as for `Optimizer`. `creds` must be an administrator's file.
-        since: Keeps only the rows that have changed after this step.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. `creds` must be an
+            administrator's credentials file.
+        since: Exports only the embedding rows that have changed after this step.
         state: Whether to add the optimizer's state.
     """
     command = [

@@ -62,7 +62,7 @@ def delete(
     Args:
         job: The job's name, by default the one from `tributary run`.
         force: Whether to delete the job even while other processes train it.
-        nats, join, token, creds, ca: The cluster and the access to it, as for `Optimizer`.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
     """
     job = job_name(job)
     for member, of in reversed(list(_members.items())):  # a learner closes before its session

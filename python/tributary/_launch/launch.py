@@ -116,9 +116,9 @@ def local(
         dir: The folder for checkpoints, from which a later block resumes the jobs. It may be the folder of an earlier
             `tributary run`. Without it, the jobs are deleted at the end of the block.
         job: The default name of jobs.
-        ranks: The default ranks of new jobs.
+        ranks: The default number of ranks of new jobs.
         fresh: Whether to start over instead of resuming.
-        web: Whether to serve a live page.
+        web: Whether to serve a web page that shows the jobs' progress.
     """
     from .. import worker
 

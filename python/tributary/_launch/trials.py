@@ -4,7 +4,7 @@ from typing import Optional, SupportsFloat
 
 
 def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
-    """Reports a trial's result to `tributary tune`.
+    """Reports a trial's result to the hyper-parameter search `tributary tune`.
 
     The search uses the last reported value of each metric, in preference to numbers that the script prints. Outside a
     search the call only prints a line.

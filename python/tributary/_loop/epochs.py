@@ -24,10 +24,10 @@ def epoch_steps(
 
     Args:
         dataset: The data set, or the number of its examples.
-        batch_size: The examples in one batch of one rank.
+        batch_size: The number of examples in one batch of one rank.
         ranks: The job's number of ranks, by default the number that the launcher gives a new job. Each process of a
             process group counts as a rank here.
-        accumulate: The batches that a rank takes for one step.
+        accumulate: The number of batches that the loop reads before each `step()`.
         drop_last: Whether the examples that do not fill a step are left out.
     """
     n = dataset if isinstance(dataset, int) else len(dataset)

@@ -19,13 +19,13 @@ _COPIES = {"counterpart": 0, "rationale": 0, "transformed": 1}
 def loss(
     name: str, *, classes: Optional[int] = None, inputs: Optional[int] = None, continuous: bool = False, **hyper: Any
 ) -> "Loss":
-    """Returns a loss of `tributary rules --objective` as a torch module. It needs no cluster and no job.
+    """Returns a built-in loss as a torch module, which needs no job. `tributary rules --objective` lists the names.
 
         simpo = tributary.loss("simpo", beta=2)
         simpo(tributary.columns.pairs(chosen_logp, rejected_logp, chosen_mask, rejected_mask)).backward()
 
     Args:
-        name: The name of the loss. docs/reference/python-losses.md describes its columns.
+        name: The name of the loss. docs/reference/python-losses.md describes its input tensors.
         classes: The number of classes or actions, which some losses with trainable parameters need.
         inputs: The number of input features, which some losses with trainable parameters need.
         continuous: Whether the logits of a policy are the means and then the log standard deviations of a Gaussian.
@@ -56,15 +56,15 @@ def loss(
 
 
 class Loss(torch.nn.Module):
-    """What `tributary.loss` returns.
+    """A torch module that computes a built-in loss. `tributary.loss` creates it.
 
-    Call it with logits and labels, with a dictionary of columns from `tributary.columns`, with columns as keywords, or
-    with a mixture: `loss(logits, labels, weights=w)`. The result can be differentiated twice with respect to every
-    column.
+    Call it with logits and labels, with a dictionary of named input tensors ("columns") from `tributary.columns`, with
+    such tensors as keyword arguments, or with a mixture: `loss(logits, labels, weights=w)`. Autograd can compute first
+    and second derivatives of the returned loss with respect to the input tensors.
 
-    `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. If the loss needs a reference
-    model, `shadow` is the value to use for the job's setting `optimizer.shadow`; otherwise it is None. If the loss has
-    parameters or buffers, make it a part of the model before you make the optimizer.
+    The attribute `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. If the loss needs
+    a reference model, `shadow` is the value to use for the job's setting `optimizer.shadow`; otherwise it is None. If
+    the loss has parameters or buffers, make it a part of the model before you make the optimizer.
     """
 
     def __init__(self, settings: dict) -> None:
@@ -102,11 +102,11 @@ class Loss(torch.nn.Module):
         return _Value.apply(call, *variables.values()) if variables else call.value
 
     def prepare(self, rollout: Mapping[str, Any], **columns: Any) -> dict[str, Any]:
-        """Returns a rollout with the columns that the loss computes once for it, such as GAE advantages and returns.
+        """Returns a reinforcement-learning rollout with added tensors that the loss needs, such as GAE advantages.
 
         Args:
             rollout: The result of `tributary.columns.rollout`.
-            **columns: Further columns by name.
+            **columns: Further input tensors of the loss, by name.
         """
         batch = self._batch((rollout,), columns)
         prepared = ask("prepare", self._settings, _matrices(batch))[1]
@@ -115,11 +115,11 @@ class Loss(torch.nn.Module):
     def predict(self, logits: Optional[torch.Tensor] = None, **columns: Any) -> torch.Tensor:
         """Returns the logits to predict or act with, without a gradient.
 
-        They differ from the model's if the loss calibrates them or has heads.
+        They differ from the model's logits if the loss transforms them for prediction, for example by calibration.
 
         Args:
             logits: The model's outputs.
-            **columns: Further columns by name.
+            **columns: Further input tensors of the loss, by name.
         """
         batch = self._batch((), {"logits": logits, **columns})
         return _like_batch(ask("predict", self._settings, _matrices(batch))[1][0][1], batch)

@@ -256,26 +256,27 @@ class Table(torch.nn.Module):
 
 
 class Embedding(Table):
-    """Like `torch.nn.Embedding`, for any int64 id and with its rows on the servers (docs/embeddings.md).
+    """An embedding layer that accepts any int64 id and keeps its vectors (rows) on the servers (docs/embeddings.md).
 
     `tributary.Optimizer` and `wrap` find the module in the model, and name its table after its path in the model. Each
-    forward pass fetches the rows of its distinct ids from the servers. An id without a row reads as its initial value
-    in training, and as zeros after `eval()`.
+    forward pass fetches the rows of its distinct ids from the servers. An id that has no stored row yet gives its
+    initial vector in training, and zeros after `eval()`.
 
     `Embedding.load(file, name=None)` returns a frozen module that reads a table from an exported file, without a
     cluster. `module.load(file)` loads the table into an existing module, and `model.load_state_dict` loads all tables
-    from the file's tensors. `file` may be a list: a full export, followed by incremental exports made with `since`. To
-    train the loaded rows further in a new job, pass `freeze=False`. To keep them fixed in a job without a warning, pass
-    `freeze=True`.
+    from the file's tensors. `file` may be a list: a full export, followed by incremental exports from
+    `tributary.export(since=…)`. To train the loaded rows further in a new job, pass `freeze=False`. To keep them fixed
+    in a job without a warning, pass `freeze=True`.
 
     Args:
-        dim: The length of a row.
-        rule: The table's update rule: `adagrad`, `adam_lazy`, `ftrl` or `sgd`.
+        dim: The size of each embedding vector.
+        rule: The table's optimization algorithm: `adagrad`, `adam_lazy`, `ftrl` or `sgd`.
         init: The initial values, by default `{"kind": "normal", "scale": 0.01}`.
         expire: A row is deleted this many steps after its last gradient; 0 means never.
         padding_idx: An id that reads as zeros and never gets a row.
-        admit: The probability that a gradient creates a missing row, so that rare ids seldom get one.
-        **hyper: The hyper-parameters of the rule, such as `lr`.
+        admit: The probability that a new id gets a stored row when it receives a gradient. A low value keeps most rare
+            ids out of the table.
+        **hyper: The hyper-parameters of that algorithm, such as `lr`.
     """
 
     @_refuses_vocabulary_size
@@ -293,7 +294,7 @@ class Embedding(Table):
         super().__init__(dim, rule, init, expire, padding_idx, hyper, admit)
 
     def forward(self, input: Any) -> torch.Tensor:
-        """Returns a row for each id: the result has the shape of the input, followed by `dim`.
+        """Returns the embedding of each id: the result has the shape of the input, followed by `dim`.
 
         Args:
             input: Integer ids in any shape.
@@ -335,7 +336,7 @@ class EmbeddingBag(Table):
     def forward(
         self, input: Any, offsets: Optional[torch.Tensor] = None, per_sample_weights: Optional[torch.Tensor] = None
     ) -> torch.Tensor:
-        """Returns a row for each bag.
+        """Returns one combined embedding for each bag (group) of ids.
 
         Args:
             input: Integer ids. Each row of a 2-D input is a bag.

@@ -24,9 +24,9 @@ def ids(strings: Any, column: Any = None) -> torch.Tensor:
         strings: A string, a list or nested lists, a numpy array, or a column or frame of pandas. The result has its
             shape. A missing value (None, NaN, NA) counts as the empty string, and a whole number as its decimal digits:
             17, 17.0 and "17" have the same id.
-        column: Keeps the ids of columns apart, so that they can share one table and one lookup: `ids("17",
-            column="user")` is `ids("user=17")`. It is one name, or a name for each position of the last axis, as in
-            `ids(frame, column=frame.columns)`.
+        column: A feature name that is hashed with each string, so that several features can share one embedding table:
+            `ids("17", column="user")` is `ids("user=17")`. It is one name, or a name for each position of the last
+            axis, as in `ids(frame, column=frame.columns)`.
     """
     cells = _cells(strings)
     hashes = np.empty(cells.shape, np.uint64)

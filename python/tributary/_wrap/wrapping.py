@@ -55,9 +55,9 @@ def wrap(
     """Moves a torch optimizer to the parameter servers, and returns the `Optimizer` that your loop uses instead.
 
     The call creates the job, or joins it if it exists. Learning rates are read from `param_groups`, so torch's
-    schedulers work as usual, also after a restart. A scheduler that steps once per epoch needs a loop over `epochs`.
-    If the job has already finished, the model gets its final parameters, `loader` yields no batches and `step()`
-    changes nothing.
+    schedulers work as usual, also after a restart. A scheduler that steps once per epoch needs a loop over
+    `Optimizer.epochs`. If the job has already finished, the model gets its final parameters, `loader` yields no batches
+    and `step()` changes nothing.
 
     Args:
         model: The module that contains all of the optimizer's parameters.
@@ -65,11 +65,12 @@ def wrap(
             embedding tables, SparseAdam, or a list of them over disjoint parameters. A new job copies its groups,
             hyper-parameters and state. Options that the servers cannot reproduce raise `Invalid`.
         job: The job's name, by default the one from `tributary run`.
-        steps: The length of the job in optimizer steps. If it is not given, a new job has 300.
+        steps: The total number of optimizer steps to train for. The default for a new job is 300.
         ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
         clip: The largest norm of the gradient after it is averaged over the ranks.
-        rule: An update rule that torch lacks. `"sam"` adds sharpness-aware minimization to `optimizer`. For any other
-            rule, pass a plain `torch.optim.SGD`, which supplies only the parameter groups and learning rates.
+        rule: The name of an optimization algorithm that torch lacks. `"sam"` adds sharpness-aware minimization to
+            `optimizer`. For any other algorithm, pass a plain `torch.optim.SGD`, which supplies only the parameter
+            groups and learning rates.
         schedule: A function that takes an optimizer and returns a torch scheduler. The job stores the resulting
             learning rates, and then ignores any scheduler in your loop.
         overlap: Whether to send gradients while `backward()` is still running. By default this happens only if the

@@ -41,14 +41,14 @@ log = logging.getLogger("tributary")
 class Trainer(transformers.Trainer):
     """A `transformers.Trainer` whose processes train one job together.
 
-    The optimizer, its schedule, `max_grad_norm`, accumulation and the length come from `TrainingArguments`. Each rank
-    takes the batches that one process of DDP would take. The process that serves rank 0 logs, evaluates and saves. A
-    restarted process continues at the job's step, and `resume_from_checkpoint` starts a new job from a checkpoint
-    folder.
+    The optimizer, its schedule, `max_grad_norm`, gradient accumulation and the number of training steps come from
+    `TrainingArguments`. Each rank takes the batches that one process of DDP would take. The process that computes rank
+    0 logs, evaluates and saves. A restarted process continues at the job's step, and `resume_from_checkpoint` starts a
+    new job from a checkpoint folder.
 
     Args:
         job: The job's name, by default the one from `tributary run`.
-        ranks: The number of data streams of a new job, by default the launcher's.
+        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
         diloco: The arguments of `DiLoCo`, such as `{"every": 50}`. The optimizer then runs in each process.
         job_options: Further arguments of `wrap` or `DiLoCo`, such as `nats` or `settings`.
         *args, **kwargs: The arguments of `transformers.Trainer`.
@@ -113,9 +113,9 @@ class Trainer(transformers.Trainer):
         return self._leads and super().is_local_process_zero()
 
     def save_model(self, *args: Any, **kwargs: Any) -> None:
-        """Saves the model in the leading process.
+        """Saves the model, but only in the process that computes rank 0.
 
-        After the training, the others that share `output_dir` return when the files are there.
+        After the training, other processes that share `output_dir` wait in this call until the files are written.
 
         Args:
             *args, **kwargs: As in transformers.
@@ -579,7 +579,7 @@ class Trainer(transformers.Trainer):
 
 @functools.lru_cache(maxsize=None)
 def adopt(cls: type) -> type:
-    """Returns a version of a trainer class that trains a job, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
+    """Adapts a trainer class to train with Tributary, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
 
     The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of
     DDP. It also takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.

@@ -19,16 +19,18 @@ def adopt(
 ) -> T:
     """Makes `fit` of a Lightning `Trainer` train a job together with the other processes, and returns the trainer.
 
-    The optimizer, its schedulers, clipping, accumulation and the length are the Trainer's. Each rank takes its share of
-    the batches of the training `DataLoader`, as a process of DDP would. Every process validates; the leading one logs,
-    saves checkpoints and decides when to stop early. A restarted process continues at the job's step, and `ckpt_path`
-    starts a new job from a checkpoint.
+    The job takes its optimizer and schedulers from your `configure_optimizers`. Gradient clipping, gradient
+    accumulation and the number of training steps come from the Trainer's arguments. Each rank takes its share of the
+    batches of the training `DataLoader`, as a process of DDP would. Every process validates; the one that computes rank
+    0 logs, saves checkpoints and decides when to stop early. A restarted process continues at the job's step, and
+    `ckpt_path` starts a new job from a checkpoint.
 
     Args:
         trainer: A Trainer with one device.
         job: The job's name, by default the one from `tributary run`.
-        ranks: The number of data streams of a new job, by default the launcher's.
-        seed: Decides the order of the data and dropout. It defaults to that of `seed_everything`.
+        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
+        seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
+            `seed_everything`.
         **options: Further arguments of `wrap`.
     """
     if not hasattr(trainer, "fit_loop") or isinstance(trainer, type):
