@@ -189,7 +189,11 @@ class HuggingFace(unittest.TestCase):
                 trainer = self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job="stop" + launcher, callbacks=[Stop()])
                 self.assertEqual(trainer.train().global_step, 3)
                 again = self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job=trainer.job)
-                self.assertEqual(again.train().global_step, 3)
+                if launcher:
+                    with self.assertRaisesRegex(tributary.Invalid, "job="):
+                        self.trainer({"max_steps": 100_000, "save_strategy": "no"}, job=trainer.job).train()
+                with mock.patch("tributary._launch.experiments._trained", set()):  # as in the next run's process
+                    self.assertEqual(again.train().global_step, 3)
                 twin = llama.llama()
                 self.assertEqual(tributary.load(trainer.job, twin), trainer.state.global_step)
                 self.assertEqual(distance(trainer.model, twin), 0)
