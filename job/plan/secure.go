@@ -16,7 +16,7 @@ func (p *Pipeline) secureSum() (*protocol.SecureSum, error) {
 		return nil, nil
 	}
 	roster, err := mask.ParseRoster(s.SecureSum.Roster)
-	if err != nil { // The job is valid, so its roster names a file that nobody has read.
+	if err != nil { // The job is valid, so its roster names a file that has not been read.
 		return nil, job.Problems{{Path: "secure_sum.roster", Text: "names a file: want the lines of that file"}}
 	}
 	bound := cmp.Or(s.Federated.MaxDelta, job.DefaultMaxDelta)

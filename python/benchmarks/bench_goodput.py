@@ -128,7 +128,7 @@ def observe(bed: Testbed, seconds: float) -> tuple[float, float]:
 
 
 def await_workers(bed: Testbed, count: int) -> Batch:
-    """Waits until so many workers train. It returns a batch of one that may fail: machine 0 has torchrun's store."""
+    """Waits until enough workers train. It returns a batch of one that may fail: machine 0 has torchrun's store."""
     testbed.wait_until(lambda: len({batch.pid for batch in new_batches(bed, 2)}) == count, f"{count} workers train")
     return [batch for batch in new_batches(bed, WINDOW) if batch.machine > 0][-1]
 

@@ -162,7 +162,7 @@ def open_tun() -> int:
 
 
 def transfer_time(payload: float, mbit: float) -> float:
-    """Returns the seconds that so many bytes take on the link, with the headers of TCP and IP."""
+    """Returns the seconds that the given bytes take on the link, with the headers of TCP and IP."""
     segments = max(1, -(-payload // SEGMENT))
     return 8 * (payload + HEADERS * segments) / (mbit * 1e6)
 

@@ -24,7 +24,7 @@ type script struct {
 
 // experiment is what a job stores about the launch that trained it last.
 type experiment struct {
-	// These three fields are those of the first process of the launch.
+	// These three fields describe the first process of the launch.
 	Options []string `json:"options"`
 	Launch  string   `json:"launch,omitempty"`
 	Task    string   `json:"task,omitempty"`
