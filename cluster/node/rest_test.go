@@ -45,6 +45,7 @@ func (h *hall) start(name string) (n *Node, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }() // until stop, which waits for it
+	h.await("the server holds its lease", n.held.Load)
 	return n, func() {
 		cancel()
 		noError(h.t, errors.Join(<-ended, data.Close(), control.Close()))

@@ -78,7 +78,7 @@ func TestFileOfAnotherIssuer(t *testing.T) {
 	claims := jwt.NewUserClaims(must(user.PublicKey()))
 	claims.Name, claims.Tags = "site", jwt.TagList{"job:a"}
 	text := string(must(jwt.FormatUserConfig(must(claims.Encode(must(nkeys.CreateAccount()))), must(user.Seed()))))
-	for _, text := range []string{text, strings.ReplaceAll(text, "USER", "OTHER")} {
+	for _, text := range []string{text, strings.ReplaceAll(text, " USER ", " OTHER ")} {
 		f := must(credentials.Parse([]byte(text)))
 		if f.Seed != string(must(user.Seed())) || f.Role != "" || f.WorkerName() != "" || f.Jobs != nil || f.TLS("") != nil || f.Check(time.Now()) != nil {
 			t.Errorf("%v has the role %q", f, f.Role)
