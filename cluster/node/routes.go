@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"tributary/comm"
@@ -21,6 +22,8 @@ const renewTokenEvery = 5 * time.Second
 // way is the route for checkpoint transfers from one server. It uses a direct connection while files are being fetched,
 // which avoids the broker and several copies in memory, and otherwise falls back to the broker.
 type way struct {
+	lastPiece atomic.Int64 // the nanoseconds that the last piece of the transfers in progress took
+
 	mu    sync.Mutex
 	users int       // transfers in progress; guarded by mu, as are all fields below
 	conn  comm.Conn // nil if there is no direct connection
@@ -40,8 +43,16 @@ func (t *transfers) enter(to string) *way {
 	t.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.users++
+	if w.users++; w.users == 1 {
+		w.lastPiece.Store(0)
+	}
 	return w
+}
+
+// patience returns the timeout of a request for a piece. It leaves time for the pieces that are ahead on the link,
+// because a repeated request would make a slow link carry the piece twice.
+func (w *way) patience() time.Duration {
+	return min(max(2*piecesAtOnce*time.Duration(w.lastPiece.Load()), piecePatience), maxPiecePatience)
 }
 
 // connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue

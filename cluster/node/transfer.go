@@ -20,9 +20,11 @@ import (
 
 const (
 	piecesAtOnce = 4 // concurrent requests per file
-	// A request for a piece times out after piecePatience, which doubles with each of the pieceTries attempts.
-	piecePatience = time.Second
-	pieceTries    = 3
+	// A request for a piece times out after piecePatience, or up to maxPiecePatience on a slow link. The timeout doubles
+	// with each of the pieceTries attempts.
+	piecePatience    = time.Second
+	maxPiecePatience = 30 * time.Second
+	pieceTries       = 3
 )
 
 // transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
@@ -111,6 +113,7 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 	q := wire.Header{Kind: wire.AskPiece, Timeline: p.Cut.Timeline, Step: p.Cut.Step, Shard: uint32(p.Shard), At: at, Seq: rand.Uint64()}
 	answer, done := t.expect(q.Seq)
 	defer done()
+	asked := time.Now()
 	for try := range pieceTries {
 		t.send(cmp.Or(way.direct(), t.job.node.opts.Control), from, q, nil)
 		select {
@@ -122,9 +125,10 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 			if size := wire.FileRangeOf(&m.Header).FileSize; size < at || uint64(len(m.Tail)) != min(size-at, checkpoint.PieceLen) {
 				return h, fmt.Errorf("%w: a piece of %d bytes at %d of %d", checkpoint.ErrCorrupt, len(m.Tail), at, size)
 			}
+			way.lastPiece.Store(int64(time.Since(asked)))
 			_, err := w.WriteAt(m.Tail, int64(at))
 			return m.Header, err
-		case <-time.After(piecePatience << try):
+		case <-time.After(way.patience() << try):
 		case <-ctx.Done():
 			return h, ctx.Err()
 		}
