@@ -113,12 +113,23 @@ class Jobs(unittest.TestCase):
             with self.assertRaises(tributary.Done):
                 self.join(arguments, variables).pull()
 
+    def test_every_task_is_refused_a_second_experiment(self):
+        first = self.join("--fold 0", srun(11, 0))
+        self.join("--fold 0", srun(11, 1)).close()
+        finish(first)
+        with self.assertRaises(tributary.Done):
+            self.join("--fold 0", srun(11, 2)).pull()
+        for task in range(3):
+            with self.subTest(task), self.assertRaisesRegex(tributary.Invalid, "finished with other arguments"):
+                self.join("--fold 1", srun(11, task)).pull()
+
     def test_a_resume_and_workers_started_by_hand_are_warned(self):
         self.join("--lr 1", srun(11)).close()
         for rate in 2, 3:
             with self.assertLogs("tributary") as logs:
                 self.join(f"--lr {rate}")
             self.assertIn(f"it had --lr {rate - 1} where this run has --lr {rate}", logs.output[0])
+        self.assertIn("trains the same model: use another TRIBUTARY_JOB", logs.output[0])
 
     def test_a_late_task_succeeds(self):
         finish(self.join())

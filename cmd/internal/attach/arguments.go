@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -60,6 +61,26 @@ func readExperiment(ctx context.Context, auth authority.Authority, rec *job.Reco
 	return e, 0, json.Unmarshal(stored.Value, &e.Options)
 }
 
+// isFirstOfTask reports whether the script has the options with which its task first came to the job in this launch,
+// and stores them if the task is new. Each task has its own key, so that the tasks of a large launch do not conflict.
+func isFirstOfTask(ctx context.Context, auth authority.Authority, rec *job.Record, given *script) (bool, error) {
+	key := fmt.Sprintf("%s%s.task-%x", admin.DataKey(rec), experimentKey, given.Task)
+	own := optionsDigest(given.Options)
+	for {
+		stored, err := auth.Get(ctx, key)
+		if err != nil && !errors.Is(err, authority.ErrNotFound) {
+			return false, err
+		}
+		if digest, launch, _ := strings.Cut(string(stored.Value), " "); launch == given.Launch {
+			return digest == own, nil
+		}
+		_, err = auth.CAS(ctx, authority.Op{Key: key, Value: []byte(own + " " + given.Launch), Expect: stored.Revision})
+		if !errors.Is(err, authority.ErrConflict) {
+			return true, err
+		}
+	}
+}
+
 // checkExperiment refuses a script with other options while another launch trains the job. With enter, it also makes
 // the script part of the job's experiment. Other errors only cause a warning, because training needs no store.
 func (s *server) checkExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
@@ -94,6 +115,9 @@ func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *scri
 	difference, together := e.difference(given), false
 	if e.hasSibling(given) {
 		difference = ""
+		if _, err := isFirstOfTask(ctx, auth, rec, given); err != nil {
+			return err
+		}
 	}
 	if difference != "" {
 		var launch string
@@ -120,7 +144,10 @@ func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *scri
 	if err := s.enterExperiment(ctx, auth, rec, given.Launch, next, revision); err != nil {
 		return err
 	}
-	if difference != "" {
+	if together && !given.Accept {
+		s.warn(fmt.Sprintf("job %q has live workers with other arguments, and this process trains the same model: %s; %s",
+			rec.Name, given.Advice, difference))
+	} else if difference != "" {
 		s.warn(fmt.Sprintf("job %q continues with other arguments: %s", rec.Name, difference))
 	}
 	return nil
@@ -181,7 +208,12 @@ func (s *server) checkFinished(ctx context.Context, q *request) (r reply, err er
 	if err != nil {
 		return r, fmt.Errorf("job %q: read the stored arguments: %w", q.Name, err)
 	}
-	if difference := e.difference(q.Script); difference != "" && !e.hasSibling(q.Script) {
+	if e.hasSibling(q.Script) {
+		if first, err := isFirstOfTask(ctx, auth, rec, q.Script); first || err != nil {
+			return r, err
+		}
+	}
+	if difference := e.difference(q.Script); difference != "" {
 		return r, errUsage.errorf("job %q finished with other arguments, so nothing would be trained: %s; %s",
 			q.Name, q.Script.Advice, difference)
 	}
