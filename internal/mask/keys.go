@@ -95,6 +95,9 @@ var siteName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 func ParseRoster(lines []string) (Roster, error) {
 	var r Roster
 	for i, line := range lines {
+		if strings.ContainsRune(line, 0) { // Windows PowerShell redirects output as UTF-16.
+			return nil, fmt.Errorf("line %d of the roster has zero bytes, as UTF-16 has: save the file as UTF-8", i+1)
+		}
 		line, _, _ = strings.Cut(strings.TrimPrefix(line, "\ufeff"), "#")
 		words := strings.Fields(line)
 		if len(words) == 0 {

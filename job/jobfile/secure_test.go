@@ -35,6 +35,7 @@ func TestSecureSumRefusals(t *testing.T) {
 		"secure_sum.roster=" + rosterOf("aa", "ba", "cc"): "one key for a and b",
 
 		"secure_sum.roster=[a, b, c]":                "line 1",
+		`secure_sum.roster=["a\0", b, c]`:            "save the file as UTF-8",
 		"federated.clients=4":                        "want the 3 sites",
 		"federated.fraction_train=0.9":               all,
 		"federated.min_available_nodes=2":            all,
