@@ -87,7 +87,8 @@ func (c *RestoreCmd) find(ctx context.Context, link *cli.Link, a authority.Autho
 	}
 	fmt.Fprintln(cli.Out, "servers asked:", strings.Join(servers, ", "))
 	if len(all) == 0 {
-		fmt.Fprintln(cli.Out, "nothing to restore: the store has all their jobs")
+		fmt.Fprintln(cli.Out, "nothing to restore: the store has all their jobs; "+
+			"an unpacked backup file counts only if its job was deleted first")
 	}
 	return all, nil
 }
