@@ -108,6 +108,21 @@ def work(side: int, turns: int, steps: int) -> None:
     print(json.dumps(times))
 
 
+def add_link(pid: int, rate: int) -> tuple[list[str], ...]:
+    """Links this network namespace to a process's, at `rate` bit/s. Returns the prefix of each side's commands."""
+    enter: tuple[list[str], ...] = ([], ["nsenter", "--target", str(pid), "--net"])
+    subprocess.run(f"ip link add link0 type veth peer name link0 netns {pid}".split(), check=True)
+    for prefix, address in zip(enter, ADDRESSES):
+        for line in (
+            "ip link set lo up",
+            f"ip address add {address}/24 dev link0",
+            "ip link set link0 up",
+            f"tc qdisc add dev link0 root tbf rate {rate}bit burst 256kb latency 50ms",
+        ):
+            subprocess.run([*prefix, *line.split()], check=True)
+    return enter
+
+
 def measure(turns: int, steps: int) -> None:
     """Builds the network and the cluster inside a new network namespace, and prints the figures."""
     model = GPT()
@@ -128,16 +143,7 @@ def measure(turns: int, steps: int) -> None:
 
         holder = start("unshare", "--net", "sh", "-c", "echo; exec cat", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         holder.stdout.readline()
-        enter: tuple[list[str], ...] = ([], ["nsenter", "--target", str(holder.pid), "--net"])
-        subprocess.run(f"ip link add link0 type veth peer name link0 netns {holder.pid}".split(), check=True)
-        for prefix, address in zip(enter, ADDRESSES):
-            for line in (
-                "ip link set lo up",
-                f"ip address add {address}/24 dev link0",
-                "ip link set link0 up",
-                f"tc qdisc add dev link0 root tbf rate {int(8 * size / backward)}bit burst 256kb latency 50ms",
-            ):
-                subprocess.run([*prefix, *line.split()], check=True)
+        enter = add_link(holder.pid, int(8 * size / backward))
         start(
             ps,
             "broker",
@@ -174,6 +180,11 @@ def measure(turns: int, steps: int) -> None:
                 )
             )
         times = [json.loads(w.communicate()[0]) for w in workers][0]
+    print_times(times)
+
+
+def print_times(times: dict[str, list[float]]) -> None:
+    """Prints each variant's time per step, and its ratio to the step with overlap."""
     for variant in VARIANTS:
         print(f"{variant:24}{statistics.median(times[variant]):7.3f} s per step")
     for variant, goal in (("no overlap", 0.8), ("DDP", 1.05)):
