@@ -27,7 +27,9 @@ class Claim(NamedTuple):
 
 def run(script: str, arguments: str) -> dict[str, Any]:
     """Runs a script as a new job in this process, which saves importing torch again. It returns the script's variables, and its output as `printed`."""
-    own, sys.argv = sys.argv, [script, "--job", uuid.uuid4().hex[:12], *shlex.split(arguments)]
+    words = shlex.split(arguments)
+    job = [] if "--job" in words else ["--job", uuid.uuid4().hex[:12]]
+    own, sys.argv = sys.argv, [script, *job, *words]
     try:
         with contextlib.redirect_stdout(io.StringIO()) as output:
             variables = runpy.run_path(str(SCRIPTS / script))
