@@ -310,7 +310,7 @@ class Differential(unittest.TestCase):
         return Case(seed, self.cluster.nats, tempfile.mkdtemp(dir=self.cluster.dir.name), more)
 
     def test_drill_names_hidden_state(self):
-        texts = {"unseeded split": "has another batch", "counted warm-up": "has the learning rate 0.002 for 0.028, so", "switch that comes later": "",
+        texts = {"unseeded split": "has another batch", "counted warm-up": "has the learning rate 0.002 instead of 0.028, so", "switch that comes later": "",
                  "own generator": "has another gradient of head.bias, so", "left in eval mode": "buffer norm.running_mean"}
         for i, name in enumerate(idioms.HIDDEN if LONG else texts):
             with self.subTest(name):

@@ -152,7 +152,7 @@ class Drill:
         if first_difference(first["batch"], now["batch"], TOLERANCE):
             found.append("another batch")
         if group := first_difference(first["rates"], now["rates"], TOLERANCE):
-            found.append(f"the learning rate {now['rates'][group][0]:.6g} for {first['rates'][group][0]:.6g}")
+            found.append(f"the learning rate {now['rates'][group][0]:.6g} instead of {first['rates'][group][0]:.6g}")
         if name := first_difference(first["gradients"], now["gradients"], tolerance, NOISE):
             found.append(f"another gradient of {name}")
         if name := first_difference(first["buffers"], now["buffers"], tolerance):
@@ -164,7 +164,8 @@ class Drill:
             self._folder / "differs",
             f"job {self._member.job!r}: drill at step {self._due.step}: a restarted process has "
             f"{' and '.join(differences)}, so a restart changes the result: count steps with opt.version, "
-            "seed what is drawn before the loop, and pass other state of the loop as store=",
+            "seed what is drawn before the loop, and pass other state of the loop as store= "
+            "(which averages tensors over the ranks, so it cannot keep a rank's own hidden state)",
         )
         self._member.pushed = False  # The launcher says why the loop ends.
         raise SystemExit(1)
