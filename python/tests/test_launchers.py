@@ -131,6 +131,20 @@ class Jobs(unittest.TestCase):
             self.assertIn(f"it had --lr {rate - 1} where this run has --lr {rate}", logs.output[0])
         self.assertIn("trains the same model: use another TRIBUTARY_JOB", logs.output[0])
 
+    def test_other_processes_do_not_change_the_epochs(self):
+        def join(ranks, epochs):
+            with started("", {"TRIBUTARY_RANKS": str(ranks)}):
+                return self.join(steps=epochs * tributary.epoch_steps(8, batch_size=1))
+
+        finish(join(ranks=2, epochs=1))
+        for ranks in 1, 4:
+            with self.assertRaisesRegex(tributary.Invalid, "another number of epochs: use tributary run --ranks 2"):
+                join(ranks, epochs=1)
+        longer = join(ranks=2, epochs=2)
+        self.assertEqual((longer.steps, longer.pull().step), (8, 4))
+        finish(longer)
+        self.assertEqual(self.join(steps=9).ranks, 2)  # A length in steps suits any launch.
+
     def test_a_late_task_succeeds(self):
         finish(self.join())
         script = "import tributary; from tributary.errors import too_late; raise too_late(%r, tributary.Done())"

@@ -4,7 +4,8 @@ from typing import TYPE_CHECKING, Iterator, Optional, Sized, Union
 
 import numpy as np
 
-from .._base.arguments import launcher_ranks, whole_number
+from .._base.arguments import whole_number
+from .._launch.lengths import assume_ranks
 from ..batches import Loader, Position, has_index, refuse_order, shuffled
 from ..errors import Invalid
 
@@ -32,7 +33,7 @@ def epoch_steps(
     """
     n = dataset if isinstance(dataset, int) else len(dataset)
     per_step = whole_number("batch_size", batch_size) * whole_number("accumulate", accumulate)
-    per_step *= launcher_ranks() if ranks is None else whole_number("ranks", ranks)
+    per_step *= assume_ranks() if ranks is None else whole_number("ranks", ranks)
     steps = n // per_step if drop_last else -(-n // per_step)
     if not steps:
         advice = "leave out drop_last, or lower batch_size" if n else "check the data"
