@@ -61,7 +61,17 @@ func TestMain(m *testing.M) {
 
 // build makes the commands, once per test run: with the race detector if the
 // test has it and there is a C compiler, which the detector needs.
-var build = sync.OnceValue(func() error { return buildInto(binDir, raceBuilt && haveC()) })
+var build = sync.OnceValue(func() error {
+	if from := os.Getenv(parentBinDir); from != "" {
+		link := func(name string) error { return os.Link(filepath.Join(from, name), filepath.Join(binDir, name)) }
+		return errors.Join(link("ps"), link("worker"))
+	}
+	return buildInto(binDir, raceBuilt && haveC())
+})
+
+// parentBinDir is the variable in which a test process passes its built commands to a test process that it starts.
+// The child makes hard links to them, so that each finds its own processes by their path.
+const parentBinDir = "E2E_PARENT_BIN"
 
 // buildPlain makes them again in the folder plain as people use them, for tests
 // of what the detector makes ten times slower.

@@ -31,8 +31,11 @@ func ownNetwork(t *testing.T) bool {
 	if out, err := exec.Command("unshare", "-rn", "sh", "-c", "nsenter -V && ip link add near type veth peer name far").CombinedOutput(); err != nil {
 		t.Skipf("NOT RUN: needs unshare, nsenter, ip and user namespaces: %v: %s", err, out)
 	}
+	if err := build(); err != nil {
+		t.Fatal(err)
+	}
 	cmd := exec.Command("unshare", "-rn", os.Args[0], "-test.run", "^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), inNamespace+"=1")
+	cmd.Env = append(os.Environ(), inNamespace+"=1", parentBinDir+"="+binDir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out)
 	}
