@@ -18,6 +18,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/commtest"
 	"tributary/comm/wire"
+	"tributary/internal/ports"
 )
 
 // patience only ends tests that would otherwise hang.
@@ -280,12 +281,8 @@ func TestPayloadLimit(t *testing.T) {
 // freePort is a port at which nobody listens.
 func freePort(t *testing.T) *net.TCPAddr {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr)
+	port, _ := ports.Free(t, 1)
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port[0]}
 }
 
 func TestDialFails(t *testing.T) {

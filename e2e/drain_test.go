@@ -123,7 +123,7 @@ func TestBrokerUnderNewName(t *testing.T) {
 // TestDrainWarnsOfLostBackups drains one of the two servers of a job with backups.
 func TestDrainWarnsOfLostBackups(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "name=j", "servers=2", "shards=2", "replicas=2", "workers=1", "steps=1000000", "timeouts.failover=1m"))
+	r := newSteadyRig(t, smallJob(t, "name=j", "servers=2", "shards=2", "replicas=2", "workers=1", "steps=1000000", "timeouts.failover=1m"))
 	r.workers()
 	r.atStep(1)
 	r.ps(0, `warning: job "j": 2 of 2 shards have no backup`, "drain", "ps-2")

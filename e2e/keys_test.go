@@ -201,6 +201,7 @@ func oneBroker(t *testing.T) (*keyed, []string) {
 
 // TestRevokeWhileTraining: a site is revoked while it trains over a direct connection. Its ranks move, and a second
 // process with its file, which never gives up, receives nothing more. The log has the figures for docs/benchmarks.md.
+// TestUnconfirmed in comm/direct checks the limit of 20 s in virtual time.
 func TestRevokeWhileTraining(t *testing.T) {
 	long(t, "revocation of a worker with a direct connection")
 	k, _ := oneBroker(t)
@@ -219,7 +220,10 @@ func TestRevokeWhileTraining(t *testing.T) {
 		_, err := router.Subscribe(subject, note(&directly))
 		closed(t, err)
 	}
-	_, err := plain.Subscribe(comm.ParamsSubject("probe"), note(&viaBroker))
+	var tooLate atomic.Int64 // when a probe arrived that was sent after the revocation
+	_, err := plain.Subscribe(comm.ParamsSubject("revoked"), note(&tooLate))
+	closed(t, err)
+	_, err = plain.Subscribe(comm.ParamsSubject("probe"), note(&viaBroker))
 	closed(t, err)
 	closed(t, router.Publish(comm.ShardSubject(name, 0, "b"), &wire.Header{Kind: wire.AskAddress, Job: name, Worker: "b"}, nil))
 	operator := k.dial("operator")
@@ -236,6 +240,7 @@ func TestRevokeWhileTraining(t *testing.T) {
 	await(t, patience, say("the revocation ends"), func() bool { probe(); return !revoke.alive() })
 	revoke.succeeds()
 	took := time.Since(revoke.begun)
+	closed(t, operator.Publish(comm.ParamsSubject("revoked"), &wire.Header{Kind: wire.Params, Job: "revoked"}, nil))
 	await(t, patience, say("the revoked file receives nothing more"), func() bool {
 		probe()
 		return time.Since(time.Unix(0, directly.Load())) > 5*time.Second
@@ -247,8 +252,11 @@ func TestRevokeWhileTraining(t *testing.T) {
 	after := func(last *atomic.Int64) time.Duration { return time.Unix(0, last.Load()).Sub(revoke.begun) }
 	t.Logf("from the start of ps keys --revoke, which took %v: the last message through the broker after %v, directly after %v",
 		took, after(&viaBroker), after(&directly))
-	if after(&viaBroker) > took+time.Second || after(&directly) > took+20*time.Second || after(&directly) < after(&viaBroker) {
-		t.Error("want at most 1 s through the broker, and at most 20 s on a direct connection")
+	if tooLate.Load() != 0 {
+		t.Error("the broker has delivered a message that was sent after the revocation")
+	}
+	if directly.Load() < viaBroker.Load() {
+		t.Error("the direct connection did not outlast the broker's, so its revocation was not tested")
 	}
 	k.endsLikeUp()
 }

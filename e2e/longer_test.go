@@ -14,7 +14,7 @@ import (
 func TestLonger(t *testing.T) {
 	t.Parallel()
 	sets := []string{"workers=2", "eval.every=1000", "checkpoint.every=50", "optimizer={rule: adamw, hyper: {lr: 0.01}, schedule: {kind: constant}}"}
-	r := newRig(t, smallJob(t, append(sets, "steps=20")...))
+	r := newSteadyRig(t, smallJob(t, append(sets, "steps=20")...))
 	ps := func(args ...string) *proc { return start(t, args[0], "ps", append(args, "--nats", r.url)...) }
 	if code, _ := ps("resume", "small", "--set", "steps=30").exits(patience); code != 1 {
 		t.Errorf("a job that waits for its workers was changed: exit code %d", code)

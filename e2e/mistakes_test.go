@@ -73,7 +73,8 @@ bacth: 32
 // TestClusterMistakes: mistakes that only a running cluster can tell.
 func TestClusterMistakes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "name=mistakes", "steps=1000000", "servers=1", "workers=1", "checkpoint.every=500000"))
+	r := newSteadyRig(t, smallJob(t, "name=mistakes", "steps=1000000", "servers=1", "workers=1", "checkpoint.every=500000",
+		"timeouts.worker=1h")) // The name of a worker that has timed out is free.
 	first := r.worker("w1")
 	r.atStep(3)
 	fails := func(name, bin string, args []string, want string) {

@@ -42,15 +42,21 @@ func newRig(t *testing.T, s *job.Spec) *rig {
 	return newRigAt(t, s, "")
 }
 
+// newSteadyRig is newRig for tests that lose no server. Load cannot make the servers' leases expire.
+func newSteadyRig(t *testing.T, s *job.Spec) *rig {
+	t.Helper()
+	return newRigAt(t, s, "", "--lease-ttl", "1m")
+}
+
 // newRigAt is newRig with the brokers at url, unless that is "".
-func newRigAt(t *testing.T, s *job.Spec, url string) *rig {
+func newRigAt(t *testing.T, s *job.Spec, url string, serverFlags ...string) *rig {
 	t.Helper()
 	r := &rig{t: t, dir: t.TempDir(), url: url, port: "0", spec: s, procs: map[string]*proc{}}
 	if url == "" {
 		r.startBroker()
 	}
 	for i := range max(1, s.Servers) {
-		r.server(fmt.Sprintf("ps-%d", i+1))
+		r.server(fmt.Sprintf("ps-%d", i+1), serverFlags...)
 	}
 	r.submit()
 	return r

@@ -72,6 +72,7 @@ func (c *consortium) site(r *rig, n int, args ...string) *proc {
 // TestSecureSum records what a site sends while another is killed in round 3 and the server in round 5. The site then
 // repeats its updates, so the recording would compress if an update were plain or a mask were used again.
 func TestSecureSum(t *testing.T) {
+	t.Parallel()
 	c := newConsortium(t)
 	if info, err := os.Stat(c.keys[0]); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
 		t.Errorf("the key file is %v, %v", info, err)
@@ -97,6 +98,7 @@ func TestSecureSum(t *testing.T) {
 	stallIn(2).kill()
 	stallIn(4)
 	r.procs["ps-1"].kill()
+	r.procs["ps-1"].exits(patience)
 	r.server("ps-1")
 	for _, name := range []string{"s0", "s1", "s2"} {
 		r.procs[name].succeeds()

@@ -4,13 +4,29 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
-	"time"
 
 	"tributary/client"
 	"tributary/comm"
 	"tributary/watch"
 )
+
+// outlastWorkerTimeout waits until a worker with ranks has sent more heartbeats than fit into timeouts.worker.
+func (r *rig) outlastWorkerTimeout(worker string) {
+	r.t.Helper()
+	beats, err := r.nats.SubscribeSync(comm.AliveSubject(r.spec.Name, worker))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer beats.Unsubscribe()
+	interval := 3 * r.spec.Timeouts.Retry // as in client.Session.BeatEvery
+	for range r.spec.Timeouts.Worker/interval + 5 {
+		if _, err := beats.NextMsg(patience); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+}
 
 // TestStandStill: a coordinator that stood still takes no rank away from workers whose
 // word was on its way. Then the workers are killed: the job stops all the same, at a
@@ -21,7 +37,9 @@ func TestStandStill(t *testing.T) {
 		"timeouts.worker=5s"))
 	r.workers()
 	before := r.atStep(20)
-	pause(r.procs[r.rec.Coordinator], 2*time.Duration(r.spec.Timeouts.Worker), func() {})
+	r.procs[r.rec.Coordinator].signal(syscall.SIGSTOP)
+	r.outlastWorkerTimeout("w1")
+	r.procs[r.rec.Coordinator].signal(syscall.SIGCONT)
 	after := r.atStep(before.Step + 100)
 	if after.View != before.View || after.Live() != 2 {
 		t.Errorf("view %d became view %d, %d workers are alive", before.View, after.View, after.Live())

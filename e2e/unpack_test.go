@@ -14,7 +14,7 @@ import (
 // then at the step of the backup.
 func TestBackupOverExistingJob(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, smallJob(t, "name=j", "servers=1", "shards=2", "workers=1", "steps=20", "checkpoint={every: 10, keep: 1}"))
+	r := newSteadyRig(t, smallJob(t, "name=j", "servers=1", "shards=2", "workers=1", "steps=20", "checkpoint={every: 10, keep: 1}"))
 	r.workers()
 	r.until("the job finishes", (*watch.Status).Ended)
 	file := filepath.Join(t.TempDir(), "j.tar")

@@ -116,11 +116,12 @@ func TestUnconfirmed(t *testing.T) {
 		away.Store(true)
 		s.live(time.Minute)
 		away.Store(false)
-		s.live(routeTTL - 2*time.Second)
+		const early, promised = routeTTL - 2*time.Second, 20 * time.Second // docs/security.md makes the promise.
+		s.live(early)
 		if s.over() {
 			t.Fatal("it ended though the broker was away")
 		}
-		s.live(2 * silence)
+		s.live(promised - early)
 		if !s.over() {
 			t.Fatal("it goes on though nobody confirms it")
 		}
