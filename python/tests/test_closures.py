@@ -383,15 +383,18 @@ class Processes(Base):
         settings = {"chunk": 16, "workers": processes, "timeouts": {"worker": "1s", "retry": "150ms"}}
         options = self.options(rule="sam", lr=0.1, steps=10, ranks=3, settings=settings)
 
-        def train(log, dies):
+        def train(log, is_victim):
             model = network(torch.nn.BatchNorm2d(2), torch.nn.Dropout(0.2))
             opt = tributary.Optimizer(model, **options)
             for x, y in opt.loader(data, batch_size=8):
                 def closure():
-                    if dies and opt._due.step >= 5 and opt._due.phase == 1:
+                    if is_victim and opt._due.step >= 5 and opt._due.phase == 1:
                         print("killed here", file=log)
+                        os.mkdir(f"{folder}/killed")
                         os.kill(opt.session._worker.process.pid, signal.SIGKILL)
                         os.kill(os.getpid(), signal.SIGKILL)
+                    if dies and opt._due.step > 5 and opt._due.phase == 1:  # A victim that has timed out must get its rank back.
+                        until(lambda: os.path.exists(f"{folder}/killed"))
                     return functional.cross_entropy(model(x), y)
 
                 opt.step(closure)

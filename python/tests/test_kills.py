@@ -1,5 +1,6 @@
 """Workers, their children and servers are killed, and it changes nothing."""
 
+import contextlib
 import os
 import pathlib
 import random
@@ -63,7 +64,8 @@ class Script:
     def kill(self, child=False):
         victim = self.lines("child")[-1:] if child else [[self.pid]]
         if victim and self.pid:
-            os.kill(int(victim[0][0]), signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):  # The child may have been killed before.
+                os.kill(int(victim[0][0]), signal.SIGKILL)
 
 
 class Kills(unittest.TestCase):
@@ -79,7 +81,7 @@ class Kills(unittest.TestCase):
         self.scripts.append(Script(train, self.dir.name))
         return self.scripts[-1]
 
-    def train(self, job, steps):
+    def train(self, job, steps, may_finish=lambda: True):
         def run(log):
             data, model = digits()
             opt = tributary.Optimizer(model, job, lr=3e-3, steps=steps, ranks=3, nats=self.cluster.nats,
@@ -87,6 +89,8 @@ class Kills(unittest.TestCase):
             print("child", opt.session._worker.process.pid, file=log)
             for x, y in opt.loader(data):
                 print("batch", *opt.unit, x.double().sum().item(), file=log)
+                if opt.unit[1] == steps - 1:
+                    until(may_finish)
                 loss = torch.nn.functional.cross_entropy(model(x), y)
                 opt.zero_grad()
                 loss.backward()
@@ -112,8 +116,9 @@ class Kills(unittest.TestCase):
         self.assertEqual(len(batches), 3 * steps)
         self.scripts.clear()
 
-        train, r = self.train("killed", steps), random.Random(1)
-        running = [self.start(train) for _ in range(3)]
+        all_killed = pathlib.Path(self.dir.name, "all-killed")  # The job cannot finish before, however late the kills are.
+        train, r = self.train("killed", steps, all_killed.exists), random.Random(1)
+        running, victims = [self.start(train) for _ in range(3)], []
         for i in range(kills):
             def far():
                 for j, s in enumerate(running):
@@ -127,8 +132,12 @@ class Kills(unittest.TestCase):
                 self.cluster.kill(name)
                 self.cluster.serve(name)
             else:
-                r.choice(running).kill(child=i % 3 == 0)
+                victims.append(r.choice(running))
+                victims[-1].kill(child=i % 3 == 0)
+        all_killed.touch()
         until(lambda: all([s.ended() for s in running]))
+        if all(s in victims for s in running):  # Late kills follow each other so quickly that no script is left.
+            until(self.start(train).ended)
         models = [m for s in self.scripts for m in s.lines("model")]
         self.assertTrue(models)
         for m in models:
@@ -140,7 +149,8 @@ class Kills(unittest.TestCase):
         def train(log):
             data, model = digits()
             inner = torch.optim.AdamW(model.parameters(), lr=1e-3)
-            sync = tributary.DiLoCo(model, inner, "rounds", every=5, steps=60, ranks=2, nats=self.cluster.nats, settings={"timeouts": {"worker": "1s", "retry": "150ms"}})
+            sync = tributary.DiLoCo(model, inner, "rounds", every=5, steps=60, ranks=2, nats=self.cluster.nats,
+                                    settings={"workers": 2, "timeouts": {"worker": "1s", "retry": "150ms"}})
             for x, y in sync.loader(data):
                 print("batch", *sync.outer.unit, file=log)
                 loss = torch.nn.functional.cross_entropy(model(x), y)

@@ -205,11 +205,14 @@ class Overlap(unittest.TestCase):
                 if dies and opt.unit[1] >= 3:
                     opt.report("alive", 1)  # its answer follows the prefixes
                     print("sent", opt._loop.overlap._sent, file=log)
+                    os.mkdir(f"{folder}/killed")
                     os.kill(opt.session._worker.process.pid, signal.SIGKILL)
                     os.kill(os.getpid(), signal.SIGKILL)
 
             model.first.bias.register_hook(die)
             while not opt.ended:
+                if overlap and not dies and opt.unit[1] > 3:  # A victim that has timed out must get its rank back.
+                    until(lambda: os.path.exists(f"{folder}/killed"))
                 opt.zero_grad()
                 simple(model, opt, *opt.unit)
             print("model", *flat(t.float() for t in model.state_dict().values()).tolist(), file=log)
