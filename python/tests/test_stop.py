@@ -7,6 +7,7 @@ import pathlib
 import struct
 import threading
 import unittest
+from unittest import mock
 
 import numpy as np
 import torch
@@ -211,6 +212,7 @@ class Stop(unittest.TestCase):
                 self.assertLessEqual(after, before + 6)
 
     @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1" and os.path.isdir("/proc/self/fd"), "NOT RUN: it needs TRIBUTARY_LONG=1 and /proc")
+    @mock.patch.dict(os.environ, GOGC="100")  # By default the worker collects its garbage too seldom to tell it from a leak.
     def test_memory_is_level_over_failovers(self):
         """After 50 failovers the script and its worker process hold as much as after ten. A leak of one buffer each time would add 40 MiB."""
         settings = {"shards": 2, "checkpoint": {"every": 0}, "timeouts": {"failover": "750ms", "worker": "1m", "replace": "0s"}}
