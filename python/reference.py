@@ -20,12 +20,15 @@ INTRODUCTION = """# Python reference
 This page describes every public name of the package. The [tutorial](../tutorial.md) and [PyTorch](../pytorch.md) show
 how to use them. It uses these terms, and the [glossary](glossary.md) has others:
 
-* A *job* is one training run, whose parameters and optimizer state are on the servers.
-* A *rank* is one stream of training data, which gives one gradient per step. A process computes one or more ranks.
+* A *job* is one training run, whose parameters and optimizer state are on the servers. Its *settings* are listed under
+  [job fields](job-fields.md).
+* A *rank* is one stream of training data, which gives one gradient per step. Unlike in PyTorch, it is not a process: a
+  process computes one or more ranks, with one iteration of its training loop for each.
 * A *rule* is an optimization algorithm that the servers run, such as `adamw`.
 * The *launcher* is the program that starts your processes, such as `tributary run` or `torchrun`.
 * A *shadow* is a second copy of the parameters on the servers, such as a moving average or a reference model.
-* A *site* is a participant of a federated job, which runs a *client* on its own data.
+* In each *round* of a *federated job*, sites train the model locally and the servers combine the results. A *site* is
+  one participant, such as a hospital. Its *client* is the object that trains on its data.
 * A *worker* is a process that computes gradients. It *pulls* (fetches) parameters and *pushes* (sends) gradients.
 * The *broker* is the message server (NATS) through which workers and servers find each other.
 * A *rollback* returns a job to its latest checkpoint after a server has failed.

@@ -23,7 +23,7 @@ def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100
 
     Args:
         logits: A tensor of shape (…, classes).
-        labels: A tensor of shape (…).
+        labels: The class indexes, in the shape of `logits` without its last dimension.
         ignore_index: Examples with this label are left out.
         **columns: Further input tensors, such as `weights`, whose first dimensions are those of the labels.
     """
@@ -34,11 +34,11 @@ def classes(logits: torch.Tensor, labels: torch.Tensor, ignore_index: int = -100
 
 
 def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
-    """Returns the log-probability of each token, in float32 or better.
+    """Returns the log-probability of each token, in float32, or in float64 if the logits are float64.
 
     Args:
         logits: The scores over the vocabulary for each token. For a causal language model, pass `logits[:, :-1]`.
-        tokens: The tokens, such as `input_ids[:, 1:]`. Negative ones count as padding and get 0.
+        tokens: The token ids, such as `input_ids[:, 1:]`. Negative ids mark padding, where the result is 0.
     """
     if logits.shape[:-1] != tokens.shape:
         raise Invalid(
@@ -50,12 +50,14 @@ def token_logp(logits: torch.Tensor, tokens: torch.Tensor) -> torch.Tensor:
 
 
 def answers(mask: torch.Tensor, **columns: Any) -> Columns:
-    """Returns the input tensors of a loss over a language model's padded answers, as a dictionary.
+    """Removes prompts and padding from a batch of a language model's answers, and returns a dictionary for a loss.
 
     Args:
-        mask: Has the shape (answers, tokens). It is true for an answer's tokens, and false for its prompt and padding.
-        **columns: Input tensors with a value per token, such as `logp` and `ref`, have the first dimensions of `mask`.
-            Other tensors are returned unchanged.
+        mask: A boolean tensor of shape (answers, tokens). It is true for an answer's tokens, and false for its prompt
+            and padding.
+        **columns: The input tensors of the loss. Per-token inputs, such as the log-probabilities `logp` of the model
+            and `ref` of the reference model, must have the shape (answers, tokens, …). Other inputs are returned
+            unchanged.
     """
     if mask.dim() != 2:
         raise Invalid(f"the mask has the shape {tuple(mask.shape)}: want (answers, tokens)")
@@ -75,10 +77,11 @@ def pairs(
 
     Args:
         chosen, rejected: The log-probabilities of the tokens of both answers, of shape (pairs, tokens).
-        chosen_mask, rejected_mask: Their masks, as for `answers`.
-        **columns: Pass an input with values per token or per answer as a tuple of tensors for the chosen and the
-            rejected answers, such as `ref=(ref_chosen, ref_rejected)`. Pass an input with one value per pair as a
-            single tensor.
+        chosen_mask, rejected_mask: Boolean tensors of the same shapes as `chosen` and `rejected`, which are false for
+            prompt and padding tokens.
+        **columns: Further input tensors of the loss. If an input has separate values for the two answers, pass a tuple,
+            such as `ref=(ref_chosen, ref_rejected)` for the reference model's log-probabilities. If it has one value
+            per pair, pass a single tensor.
     """
     n = len(chosen_mask)
     if len(rejected_mask) != n:
@@ -108,7 +111,8 @@ def groups(
     """Returns the input tensors of a loss over several sampled answers per prompt, such as GRPO, as a dictionary.
 
     Args:
-        logp, mask: Tensors of shape (answers, tokens), with the answers to one prompt in consecutive rows.
+        logp, mask: The tokens' log-probabilities, and a mask that is false for prompt and padding tokens. Both have the
+            shape (answers, tokens), with the answers to one prompt in consecutive rows.
         rewards: A tensor of shape (prompts, answers per prompt).
         old: The tokens' log-probabilities under the model that sampled the answers, by default those of `logp`.
         **columns: Further input tensors, as for `answers`.
@@ -135,9 +139,9 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
     Args:
         rewards: A tensor of shape (steps, environments).
-        **columns: Tensors whose first dimensions are those of `rewards`. PPO needs `values`, `next_values`,
-            `terminated`, `truncated` and `old_logp`. Where an episode ends, `next_values` is the value of its final
-            observation.
+        **columns: Further tensors of shape (steps, environments, …). PPO needs `values`, `next_values`, `terminated`,
+            `truncated` and `old_logp`. Where an episode ends, `next_values` must hold the critic's estimate for that
+            episode's final observation, not for the observation after the reset.
     """
     if rewards.dim() != 2:
         raise Invalid(f"rewards have the shape {tuple(rewards.shape)}: want (steps, environments)")
@@ -150,12 +154,15 @@ def rollout(rewards: torch.Tensor, **columns: torch.Tensor) -> Columns:
 
 
 def minibatch(prepared: Mapping[str, Any], rows: torch.Tensor) -> Columns:
-    """Returns the selected transitions of a rollout, without `values`: recompute those with the current critic.
+    """Selects a minibatch of transitions from a rollout, and returns it as a dictionary for the loss.
+
+    The result omits the critic's old `values`. Compute new ones, and pass them as in `loss(batch, values=…)`.
 
     Args:
         prepared: The result of `Loss.prepare`.
-        rows: The indexes of the transitions. If the loss takes `episode_steps`, select whole sequences in order, and
-            pass `episode_steps` to the loss again.
+        rows: The indexes of the transitions. Step `t` of environment `e` has the index `e * steps + t`. If the loss
+            works on whole sequences, select all steps of each chosen environment in order, and pass
+            `episode_steps=steps` to the loss.
     """
     return {
         name: x[rows]

@@ -28,16 +28,17 @@ def submit(
     ca: Optional[str] = None,
     **fields: Any,
 ) -> bool:
-    """Creates a federated job for `run_client`, and returns whether it is new.
+    """Creates a federated job on a cluster, which sites then join with `run_client`.
 
-    Submitting the same job again changes nothing; a different job of that name raises `JobDiffers`.
+    It returns True if it created the job, and False if an identical job already exists. It raises `JobDiffers` if a job
+    with this name has a different model or different settings.
 
     Args:
         job: The job's name.
-        client: A client with the job's model. It is not trained here.
+        client: A client from which `submit` reads the model's shapes and initial parameters, without training it.
         initial_parameters: The model's initial parameters as a list of arrays, by default those of `client`.
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
-        **fields: Fields of the job, as in `simulate`.
+        **fields: The job's settings, as for `**job` of `simulate`.
     """
     job = job_name(job)
     if fields.setdefault("name", job) != job:
@@ -80,24 +81,29 @@ def run_client(
     """Takes part in a federated job until it has finished, and returns the final parameters as numpy arrays.
 
     If the job is stopped early, a warning is logged and its latest parameters are returned. If the client raises an
-    exception, or returns NaN or no examples, the error is logged here and the round continues without it. A client
-    whose model differs from the job's raises `Invalid`.
+    exception, returns NaN or reports 0 examples, this process logs the error, and the round continues without this
+    client. `run_client` raises `Invalid` if the client's model does not match the job's model.
 
     Args:
         job: The job's name.
-        client: A `TorchClient`, or any object with the methods of Flower's `NumPyClient`. A client without
-            `get_parameters` receives float32 and int64 arrays.
-        name: Identifies this site across restarts. It defaults to the name in the file `creds`.
-        number: The client number that this site gets when it first joins, by default the next free one.
-        replace: Whether to take over from a process with the same name, such as one whose machine has just failed.
-        reproducible: By default, `config["seed"]` never leaves this process, and a `TorchClient` is seeded by the
-            operating system. A `NumPyClient` that adds noise for privacy must seed it from the operating system, as
-            `np.random.default_rng()` does, because an attacker could try every value of the 31-bit `config["seed"]`.
-            With True, the client gets the same seed as in `simulate`, which every site and server can compute.
-        key, roster: For a job with `secure_sum`, the site's key file and its own copy of the roster, the file that
-            lists all sites' public keys. The site then refuses any other job, and a round in which it fails is
-            repeated.
-        wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
+        client: A `TorchClient`, or any object with the methods of Flower's `NumPyClient`. Parameters arrive in the
+            dtypes that its `get_parameters` returns, or as float32 and int64 if it lacks that method.
+        name: The site's name, by which the job recognizes it after a restart. The default is the name for which the
+            credentials file `creds` was issued.
+        number: The integer that identifies this client in the job, like the argument of `make_client` in `simulate`. It
+            is assigned when the site first joins, and defaults to the next unused number.
+        replace: Whether this process replaces a connected client with the same `name`. Use it to restart a site before
+            the job has noticed that the old process is gone.
+        reproducible: Whether the client gets the same random seed, `config["seed"]`, as in `simulate`. Every site and
+            server can compute that seed, so leave this False if the client adds noise for privacy. With False, the seed
+            is secret, and a `TorchClient` is seeded by the operating system. In a `NumPyClient`, draw privacy noise
+            from an unseeded `np.random.default_rng()`, because an attacker could try all 2³¹ values of
+            `config["seed"]`.
+        key, roster: Two file paths for secure aggregation (docs/secure-sum.md). `key` holds this site's secret key, and
+            `roster` lists the public keys of all sites. If you pass them, the site joins only a job that uses secure
+            aggregation with the same roster. In such a job, a round is repeated if a site fails during it.
+        wait: How many seconds to wait for the broker to be reachable and the job to exist, by default 30. `math.inf`
+            sets no limit.
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
     """
     job = job_name(job)

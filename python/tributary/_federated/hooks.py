@@ -123,20 +123,23 @@ def steer(
     creds: Optional[str] = None,
     ca: Optional[str] = None,
 ) -> list[np.ndarray]:
-    """Calls `hooks` around each round of a federated job, and returns its final model as float32 and int64 arrays.
+    """Controls a federated job on a cluster by calling your `hooks` before and after each round.
 
-    The job starts a round only after the hooks have returned for the previous round. If this process fails, the job
-    waits, and the next call of `steer` repeats the unfinished hook. Hooks are also called again for rounds that are
-    repeated after a server failure. If the job is stopped while `steer` is not running, the training metrics of its
-    last round may be lost, and a warning is logged before `after_round`.
+    It returns the job's final parameters as a list of float32 and int64 arrays.
+
+    The job starts a round only after the hooks have returned for the previous round. If this process crashes, the job
+    waits until you run `steer` again, which repeats the interrupted hook. Hooks are also called again for rounds that
+    are repeated after a server failure. If the job is stopped while `steer` is not running, the training metrics of its
+    last round may be lost. The next `steer` then logs a warning, and calls `after_round` without those metrics.
 
     Args:
-        job: The name of a job with the setting `federated.steered`.
-        hooks: An object with `configure` or `after_round`, as in `simulate`. `configure` receives the clients that are
-            connected.
-        wait: The seconds to wait for a broker and for the job, by default 30. `math.inf` sets no limit.
-        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. `creds` must be an
-            administrator's credentials file.
+        job: The name of a job that was submitted with `federated={"steered": True, …}`.
+        hooks: An object with `configure` or `after_round`, as in `simulate`. `configure` receives the numbers of the
+            connected clients. The hook `aggregate` works only in `simulate`, and raises `Invalid` here.
+        wait: How many seconds to wait for the broker to be reachable and the job to exist, by default 30. `math.inf`
+            sets no limit.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. If the cluster uses
+            credentials files, `creds` must have full access, as `operator.creds` from `tributary keys` does.
     """
     job = job_name(job)
     own = Hooks(hooks)

@@ -20,8 +20,9 @@ log = logging.getLogger("tributary")
 class SimulationResult:
     """The final model and the history of a federated run, as returned by `simulate`.
 
-    `arrays` are the final parameters, and `digest` is their hash, as `tributary model` prints it. `rounds` has a dict
-    for each round, as in rounds.jsonl. `dir` is the run's folder.
+    The attribute `arrays` is the list of final parameters. `digest` is a hash of these parameters, for checking that
+    two runs gave the same model. `rounds` has a dict of statistics for each round, which are also saved in the run's
+    file `rounds.jsonl`. `dir` is the run's folder.
     """
 
     arrays: list[np.ndarray] = dataclasses.field(repr=False)
@@ -45,26 +46,31 @@ def simulate(
     An exception in a client ends the simulation, as does a client's result that contains NaN or reports 0 examples. To
     customize the rounds, pass as `hooks` an object with any of these methods:
 
-    * `configure(round, clients)` returns `{number: config}`: the clients that train, with additions to their `config`.
-      If it returns None, the job chooses the clients.
-    * `aggregate(round, arrays, results)` returns new arrays in place of the built-in aggregate, or None. Each result
-      has `number`, `arrays`, `examples` and `metrics`. The job's optimizer treats the difference between the new and
-      the old arrays as the round's update.
-    * `after_round(round, arrays, metrics)` may return `{"stop": True}`. `metrics` has a dict for each client number:
-      `examples`, `loss` and the metrics of `fit` if the client trained, and the same under `evaluation` if it
-      evaluated.
+    * `configure(round, clients)` selects the clients that train in a round, from the list of client numbers `clients`.
+      Return a dict from each selected number to extra entries for that client's `config`, such as
+      `{0: {}, 3: {"lr": 0.01}}`. Return None to keep the default selection.
+    * `aggregate(round, arrays, results)` replaces the averaging of the clients' models. `arrays` is the global model
+      before the round, as a list of numpy arrays. `results` has one object per client, with the client's `number`, its
+      trained model `arrays`, its count of `examples` and its `metrics`. Return the combined model as a list of arrays,
+      or None to keep the built-in aggregation. With FedAvg, the model that you return becomes the global model. A
+      strategy with a server optimizer, such as FedAdam, instead takes a step with `arrays` minus your model as the
+      gradient.
+    * `after_round(round, arrays, metrics)` receives the new global model as `arrays`. If client `n` trained in the
+      round, `metrics[n]` holds its `examples`, `loss` and other training metrics. If client `n` evaluated the model,
+      those results are in `metrics[n]["evaluation"]`. Return `{"stop": True}` to end the job, or None to continue.
 
     Args:
-        make_client: Returns the client with a given number: a `TorchClient`, or any object with the methods of Flower's
-            `NumPyClient`. It is called in this thread whenever that client trains or evaluates, and the client is
-            dropped afterward.
-        evaluate: Evaluates the model centrally, as `evaluate(round, arrays)`. It returns a loss, a dict of metrics,
-            both as a pair, or None.
+        make_client: A function `make_client(number)` that returns a `TorchClient`, or any object with the methods of
+            Flower's `NumPyClient`. `simulate` calls it in the calling thread each time a client trains or evaluates, so
+            a client object keeps no state between rounds.
+        evaluate: A function `evaluate(round, arrays)` that evaluates the global model, for example on your test set. It
+            returns a loss, a dict of metrics, a tuple `(loss, metrics)`, or None.
         initial_parameters: The model's initial parameters as a list of arrays, by default those of client 0.
-        dir: The run's folder, which `tributary web` shows; by default runs/NAME-TIME.
-        resume: Whether an interrupted run in `dir` continues.
+        dir: The folder for the run's results, which you can view with `tributary web`. The default is a folder in
+            `runs` that is named after the job and the start time.
+        resume: Whether to resume the interrupted simulation that is saved in `dir`.
         hooks: An object with any of the three methods above.
-        **job: Fields of the job (docs/federated.md).
+        **job: The job's settings (docs/federated.md), such as `strategy="FedAdam", federated={"clients": 12}`.
     """
     if not callable(make_client):
         raise TypeError(

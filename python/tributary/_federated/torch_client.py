@@ -20,20 +20,23 @@ Loop = Callable[[Any, dict], Mapping[str, Any]]
 
 
 class TorchClient:
-    """A client for `simulate`, `submit` and `run_client`, with the methods of Flower's `NumPyClient`.
+    """Turns a torch model and its training function into a federated client for `simulate`, `submit` and `run_client`.
 
     Before your `train` or `evaluate` function runs, the model gets the job's parameters and is put in training or
-    evaluation mode. Torch, numpy and `random` are seeded with `config["seed"]`; under `run_client` they are by default
-    seeded by the operating system instead.
+    evaluation mode. Under `simulate`, torch, numpy and `random` are also seeded with `config["seed"]`. Under
+    `run_client` they get a seed from the operating system, unless you pass `reproducible=True`. The class has the
+    methods of Flower's `NumPyClient`.
 
     Args:
         model: The module to train. Its trainable parameters and buffers are exchanged as a list of arrays, in the order
-            of `state_dict()`. Frozen parameters are not sent, and a client whose frozen parameters differ from those of
-            the job's first model is refused.
-        train: Trains the model in place, as `train(model, config)`. It returns a dict with `examples`, the number of
-            examples, which is the client's weight in the average, and optionally `loss` and other metrics. Under
-            FedProx it has to add the proximal term with `config["proximal_mu"]`.
-        evaluate: Evaluates the model, as `evaluate(model, config)`. It returns a dict with `examples` and `loss`.
+            of `state_dict()`. Frozen parameters are not sent. They must equal the frozen parameters of the model that
+            the job was created with, or the client gets an error.
+        train: A function `train(model, config)` that trains the model in place; `config` is a dict of the round's
+            settings. It returns a dict such as `{"examples": 500, "loss": 0.3}`. Only `examples` is required: it
+            weights this client when the models are averaged. With the strategy FedProx, your function must add the
+            proximal term to its loss, with the coefficient `config["proximal_mu"]`.
+        evaluate: A function `evaluate(model, config)` that evaluates the model on this client's data. It returns a dict
+            with `examples` and `loss`.
     """
 
     def __init__(self, model: torch.nn.Module, train: Loop, evaluate: Optional[Loop] = None) -> None:
@@ -72,7 +75,7 @@ class TorchClient:
         """Returns the trainable parameters and buffers as numpy copies. bfloat16, which numpy lacks, becomes float32.
 
         Args:
-            config: Is ignored; Flower passes it.
+            config: Unused. It exists for compatibility with Flower.
         """
         tensors = [real(t.detach()) for t in self._tensors()]
         return [

@@ -15,17 +15,17 @@ ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later tha
 
 
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
-    """Makes `optimizer.leads` decide which process is the main one of Accelerate or of Lightning's Fabric.
+    """Makes Accelerate or Lightning Fabric treat the process in which `optimizer.leads` is true as its main process.
 
-    `is_main_process`, `is_global_zero` and all that depends on them, such as saving and logging, then follow
-    `optimizer.leads`. In the other processes, `wait_for_everyone()` and `barrier()` return when the main process has
-    reached the same call.
+    After this call, `accelerator.is_main_process` or `fabric.is_global_zero` equals `optimizer.leads`, so the framework
+    saves and logs only in that process. In the other processes, `wait_for_everyone()` and `barrier()` return when the
+    main process has reached the same call.
 
     Args:
         optimizer: The result of `wrap`. Every process calls `lead` right after `wrap`.
         framework: An `accelerate.Accelerator` or a `lightning.Fabric`.
-        folder: The folder for a hidden file that implements the barriers. Processes on other machines wait at a barrier
-            only if they share this folder.
+        folder: The folder in which the main process records, in a hidden file, which barrier it has reached. Processes
+            on other machines wait at a barrier only if they share this folder.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
         raise TypeError(

@@ -25,15 +25,16 @@ def export(
 ) -> int:
     """Writes a job's latest checkpoint, including embedding tables, to a model file, and returns its step number.
 
-    The job may be running. The call does the same as the command `tributary model`. Use it under `tributary run` or
-    `local`, where the servers exit when the script ends.
+    The job may be running. The call does the same as the command `tributary model`. Under `tributary run` or
+    `tributary.local`, call `export` before the script or the `with` block ends, because the servers exit then.
 
     Args:
         file: The safetensors file to write.
-        job: The job's name, by default the one from `tributary run`.
-        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. `creds` must be an
-            administrator's credentials file.
-        since: Exports only the embedding rows that have changed after this step.
+        job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
+        nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`. If the cluster uses
+            credentials files, `creds` must have full access, as `operator.creds` from `tributary keys` does.
+        since: A step number, such as the result of an earlier `export`. Embedding rows that have not changed since that
+            step are omitted.
         state: Whether to add the optimizer's state.
     """
     command = [

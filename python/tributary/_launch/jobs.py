@@ -57,10 +57,11 @@ def delete(
 ) -> bool:
     """Deletes a job with its parameters, checkpoints and metrics, so that the script starts over.
 
-    Returns whether the job existed. If this thread has an optimizer for the job, it is closed first.
+    Returns whether the job existed. If the calling thread has an open optimizer for the job, `delete` closes that
+    optimizer first.
 
     Args:
-        job: The job's name, by default the one from `tributary run`.
+        job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
         force: Whether to delete the job even while other processes train it.
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
     """

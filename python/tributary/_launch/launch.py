@@ -110,12 +110,12 @@ def local(
 ) -> Iterator[str]:
     """Runs a broker and a parameter server on this machine for a `with` block, and returns the broker's address.
 
-    Jobs in the block use this cluster, and so do processes that the block starts.
+    Inside the block, calls such as `wrap` connect to this server automatically, also in subprocesses.
 
     Args:
         dir: The folder for checkpoints, from which a later block resumes the jobs. It may be the folder of an earlier
-            `tributary run`. Without it, the jobs are deleted at the end of the block.
-        job: The default name of jobs.
+            `tributary run`. With None, the jobs are deleted at the end of the block.
+        job: The job name that calls such as `wrap` use inside the block if you pass them none.
         ranks: The default number of ranks of new jobs.
         fresh: Whether to start over instead of resuming.
         web: Whether to serve a web page that shows the jobs' progress.

@@ -6,12 +6,12 @@ from typing import Optional, SupportsFloat
 def report(score: Optional[SupportsFloat] = None, **measures: SupportsFloat) -> None:
     """Reports a trial's result to the hyper-parameter search `tributary tune`.
 
-    The search uses the last reported value of each metric, in preference to numbers that the script prints. Outside a
-    search the call only prints a line.
+    If you report a metric several times, the last value counts. Without this call, `tributary tune` looks for a result
+    such as `loss=0.25` in the script's output. Outside `tributary tune`, the call only prints the values.
 
     Args:
-        score: The value of the metric that the search optimizes. You may pass it by its name instead.
-        **measures: Numbers by name, such as `loss=0.25`.
+        score: The value of the metric that the search optimizes. Omit it if you pass that metric as a keyword argument.
+        **measures: Metrics as keyword arguments, such as `loss=0.25`.
     """
     if score is not None:
         measures = {**measures, "score": score}

@@ -26,10 +26,10 @@ def epoch_steps(
     Args:
         dataset: The data set, or the number of its examples.
         batch_size: The number of examples in one batch of one rank.
-        ranks: The job's number of ranks, by default the number that the launcher gives a new job. Each process of a
-            process group counts as a rank here.
-        accumulate: The number of batches that the loop reads before each `step()`.
-        drop_last: Whether the examples that do not fill a step are left out.
+        ranks: The job's number of ranks, by default `--ranks` of `tributary run` or the number of launched processes.
+            If each worker is a DDP or FSDP2 process group, pass the number of ranks times the size of a group.
+        accumulate: For gradient accumulation, the number of batches that your loop reads before each `step()`.
+        drop_last: Whether to drop an epoch's incomplete last step. Pass the same value as to `Optimizer.epochs`.
     """
     n = dataset if isinstance(dataset, int) else len(dataset)
     per_step = whole_number("batch_size", batch_size) * whole_number("accumulate", accumulate)

@@ -26,10 +26,13 @@ def loss(
 
     Args:
         name: The name of the loss. docs/reference/python-losses.md describes its input tensors.
-        classes: The number of classes or actions, which some losses with trainable parameters need.
-        inputs: The number of input features, which some losses with trainable parameters need.
-        continuous: Whether the logits of a policy are the means and then the log standard deviations of a Gaussian.
-        **hyper: The hyperparameters. Write `lambda_` for `lambda`.
+        classes: The number of classes or actions. Only losses with their own trainable parameters need it, as in
+            `loss("legendretron", classes=10)`.
+        inputs: The size of the feature vectors or observations that you pass to the loss. Most losses do not need it;
+            the others raise an error that asks for it.
+        continuous: For reinforcement learning, whether actions are continuous. If True, each row of `logits` holds the
+            means of a Gaussian policy, followed by its log standard deviations.
+        **hyper: The hyperparameters of the loss, such as `beta=2`. Write `lambda_` for `lambda`.
     """
     if not isinstance(name, str):
         raise TypeError(f'name is a {type(name).__name__}: want the name of a loss, such as "dpo"')
@@ -58,13 +61,15 @@ def loss(
 class Loss(torch.nn.Module):
     """A torch module that computes a built-in loss. `tributary.loss` creates it.
 
-    Call it with logits and labels, with a dictionary of named input tensors ("columns") from `tributary.columns`, with
-    such tensors as keyword arguments, or with a mixture: `loss(logits, labels, weights=w)`. Autograd can compute first
-    and second derivatives of the returned loss with respect to the input tensors.
+    Call a classification loss as `loss(logits, labels)`. For other losses, pass the dictionary that a function of
+    `tributary.columns` returns. You can add input tensors as keyword arguments, as in
+    `loss(logits, labels, weights=w)`. Autograd can compute first and second derivatives of the returned loss with
+    respect to the input tensors.
 
-    The attribute `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. If the loss needs
-    a reference model, `shadow` is the value to use for the job's setting `optimizer.shadow`; otherwise it is None. If
-    the loss has parameters or buffers, make it a part of the model before you make the optimizer.
+    The attribute `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. The attribute
+    `shadow` is None unless the loss needs a reference model. To keep that model on the servers, pass
+    `settings={"optimizer": {"shadow": loss.shadow}}` to `wrap`. If the loss has parameters or buffers, assign it to the
+    model (`model.loss = loss`) before you create the optimizer.
     """
 
     def __init__(self, settings: dict) -> None:
@@ -113,9 +118,9 @@ class Loss(torch.nn.Module):
         return {**rollout, **columns, **{name: _like_batch(x[:, 0], batch) for name, x in prepared}}
 
     def predict(self, logits: Optional[torch.Tensor] = None, **columns: Any) -> torch.Tensor:
-        """Returns the logits to predict or act with, without a gradient.
+        """Converts the model's logits into the logits to use at inference time, detached from autograd.
 
-        They differ from the model's logits if the loss transforms them for prediction, for example by calibration.
+        Most losses leave the values unchanged. A loss that learns a transformation, such as a calibration, applies it.
 
         Args:
             logits: The model's outputs.
@@ -125,12 +130,12 @@ class Loss(torch.nn.Module):
         return _like_batch(ask("predict", self._settings, _matrices(batch))[1][0][1], batch)
 
     def initialize(self, *args: Any, **columns: Any) -> None:
-        """Initializes the trainable tensors of a loss, such as `legendretron` or `meco`, from a first batch.
+        """Initializes the loss's own parameters and buffers, if it has any, from a first batch of data.
 
-        Call it before you make the optimizer.
+        Call it before you create the optimizer, for losses such as `"legendretron"` and `"meco"`.
 
         Args:
-            *args, **columns: The batch, as in a call of the loss.
+            *args, **columns: The same arguments that you would pass to compute the loss of that batch.
         """
         self._assign(ask("initialize", self._settings, _matrices(self._batch(args, columns)))[1])
 

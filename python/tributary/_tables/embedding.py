@@ -258,25 +258,27 @@ class Table(torch.nn.Module):
 class Embedding(Table):
     """An embedding layer that accepts any int64 id and keeps its vectors (rows) on the servers (docs/embeddings.md).
 
-    `tributary.Optimizer` and `wrap` find the module in the model, and name its table after its path in the model. Each
-    forward pass fetches the rows of its distinct ids from the servers. An id that has no stored row yet gives its
-    initial vector in training, and zeros after `eval()`.
+    `wrap` and `Optimizer` create a table on the servers for each such module, under the module's name in
+    `model.named_modules()`. Each forward pass fetches the rows that its input needs. For an id that has no stored row
+    yet, the module returns a vector initialized by `init` in training mode, and zeros in evaluation mode.
 
-    `Embedding.load(file, name=None)` returns a frozen module that reads a table from an exported file, without a
-    cluster. `module.load(file)` loads the table into an existing module, and `model.load_state_dict` loads all tables
-    from the file's tensors. `file` may be a list: a full export, followed by incremental exports from
-    `tributary.export(since=…)`. To train the loaded rows further in a new job, pass `freeze=False`. To keep them fixed
-    in a job without a warning, pass `freeze=True`.
+    `Embedding.load(file, name=None)` creates a module from a file that `tributary.export` wrote, and needs no servers.
+    `name` selects the table if the file has several. `file` may also be a list: a full export, followed by incremental
+    exports from `tributary.export(since=…)`. The loaded module is frozen by default, and `wrap` warns that it will not
+    be trained. Pass `freeze=False` to `load` to train it in a new job, or `freeze=True` to silence the warning.
+
+    To fill an existing module, call `module.load(file)`. To fill a whole model, including its tables, call
+    `model.load_state_dict(safetensors.torch.load_file(file))`.
 
     Args:
         dim: The size of each embedding vector.
         rule: The table's optimization algorithm: `adagrad`, `adam_lazy`, `ftrl` or `sgd`.
-        init: The initial values, by default `{"kind": "normal", "scale": 0.01}`.
+        init: The distribution from which new rows are initialized, by default `{"kind": "normal", "scale": 0.01}`.
         expire: A row is deleted this many steps after its last gradient; 0 means never.
-        padding_idx: An id that reads as zeros and never gets a row.
+        padding_idx: An id whose embedding is always zero, and is neither stored nor trained.
         admit: The probability that a new id gets a stored row when it receives a gradient. A low value keeps most rare
             ids out of the table.
-        **hyper: The hyper-parameters of that algorithm, such as `lr`.
+        **hyper: The hyper-parameters of `rule`, such as `lr`.
     """
 
     @_refuses_vocabulary_size
@@ -309,7 +311,7 @@ class EmbeddingBag(Table):
     Args:
         mode: `sum`, `mean` or `max`.
         include_last_offset: Whether `offsets` ends with the length of the input, as in torch.
-        padding_idx: An id that does not count in a bag.
+        padding_idx: An id that is excluded from each bag's sum, mean or maximum.
         dim, rule, init, expire, admit, **hyper: As for `Embedding`.
     """
 
@@ -341,7 +343,8 @@ class EmbeddingBag(Table):
         Args:
             input: Integer ids. Each row of a 2-D input is a bag.
             offsets: The positions at which the bags of a 1-D input begin.
-            per_sample_weights: A factor for each id, with the mode `sum`.
+            per_sample_weights: Weights by which the embeddings are multiplied, one for each id. They require
+                `mode="sum"`.
         """
         rows, index, padding = self._uncompiled_lookup()(input)
         offsets = None if offsets is None else torch.as_tensor(offsets, dtype=torch.int64, device=index.device)

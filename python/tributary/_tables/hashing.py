@@ -21,12 +21,12 @@ def ids(strings: Any, column: Any = None) -> torch.Tensor:
     The id is the 64-bit FNV-1a hash of the UTF-8 bytes, which is the same on every machine and in every version.
 
     Args:
-        strings: A string, a list or nested lists, a numpy array, or a column or frame of pandas. The result has its
-            shape. A missing value (None, NaN, NA) counts as the empty string, and a whole number as its decimal digits:
-            17, 17.0 and "17" have the same id.
+        strings: A string, a list or nested lists, a numpy array, or a column or frame of pandas. The result has the
+            same shape as `strings`. A missing value (None, NaN, NA) counts as the empty string, and a whole number as
+            its decimal digits: 17, 17.0 and "17" have the same id.
         column: A feature name that is hashed with each string, so that several features can share one embedding table:
-            `ids("17", column="user")` is `ids("user=17")`. It is one name, or a name for each position of the last
-            axis, as in `ids(frame, column=frame.columns)`.
+            `ids("17", column="user")` is `ids("user=17")`. For a data frame or 2-D array, you can pass one name per
+            column, as in `ids(frame, column=frame.columns)`.
     """
     cells = _cells(strings)
     hashes = np.empty(cells.shape, np.uint64)

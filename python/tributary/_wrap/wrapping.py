@@ -54,35 +54,44 @@ def wrap(
 ) -> Optimizer:
     """Moves a torch optimizer to the parameter servers, and returns the `Optimizer` that your loop uses instead.
 
-    The call creates the job, or joins it if it exists. Learning rates are read from `param_groups`, so torch's
-    schedulers work as usual, also after a restart. A scheduler that steps once per epoch needs a loop over
-    `Optimizer.epochs`. If the job has already finished, the model gets its final parameters, `loader` yields no batches
-    and `step()` changes nothing.
+    The call creates the job, or joins it if it exists. Learning rates are read from `param_groups` at each step, so
+    torch's schedulers work as usual, even after a restart. If you step a scheduler once per epoch, write the epoch loop
+    as `for epoch, batches in opt.epochs(dataset)`.
+
+    If the job has already finished, `wrap` loads the final parameters into the model. The returned optimizer's
+    `loader()` then yields no batches, and its `step()` does nothing.
 
     Args:
         model: The module that contains all of the optimizer's parameters.
-        optimizer: Torch's SGD, Adam, AdamW, Adamax, NAdam, RAdam, Adadelta, Adagrad, RMSprop, Adafactor, Muon or, for
-            embedding tables, SparseAdam, or a list of them over disjoint parameters. A new job copies its groups,
-            hyper-parameters and state. Options that the servers cannot reproduce raise `Invalid`.
-        job: The job's name, by default the one from `tributary run`.
+        optimizer: A torch optimizer, or a list of optimizers that share no parameters. SGD, Adam, AdamW, Adamax, NAdam,
+            RAdam, Adadelta, Adagrad, RMSprop, Adafactor and Muon are supported, and so is SparseAdam for
+            `tributary.Embedding`. A new job copies the optimizer's parameter groups, hyper-parameters and state. If the
+            optimizer has an option that the servers do not support, `wrap` raises `Invalid`.
+        job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
         steps: The total number of optimizer steps to train for. The default for a new job is 300.
-        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
-        clip: The largest norm of the gradient after it is averaged over the ranks.
-        rule: The name of an optimization algorithm that torch lacks. `"sam"` adds sharpness-aware minimization to
-            `optimizer`. For any other algorithm, pass a plain `torch.optim.SGD`, which supplies only the parameter
-            groups and learning rates.
-        schedule: A function that takes an optimizer and returns a torch scheduler. The job stores the resulting
-            learning rates, and then ignores any scheduler in your loop.
-        overlap: Whether to send gradients while `backward()` is still running. By default this happens only if the
-            statement after `backward()` is `step()` or `step(loss=…)`.
-        store: State of your loop that must survive a restart: tensors, modules such as a moving average, and other
-            objects with `state_dict` and `load_state_dict`. To restore it, a restarted process repeats the last
-            iteration of the loop without sending a gradient.
-        group: A torch process group whose members act as one worker. A model in DDP uses its own group by default.
-        recompute: Whether the loop computes the same gradient when a step is repeated after a failure.
-        settings: Further fields of the job, as a dictionary (docs/jobs.md).
-        **options: The hyper-parameters of `rule`, such as `rho`, and the arguments `worker`, `nats`, `join`, `token`,
-            `creds`, `ca` and `replicas` of `Optimizer`.
+        ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
+        clip: The maximum gradient norm. The servers clip the gradient after averaging it over the ranks.
+        rule: The name of an optimization algorithm that the servers have and torch lacks (docs/optimizers.md). `"sam"`
+            adds sharpness-aware minimization (SAM) to `optimizer`. With a rule that replaces the optimizer, such as
+            `"lion"`, `optimizer` must be `torch.optim.SGD(params, lr=…)`, which supplies only the parameter groups and
+            learning rates.
+        schedule: A function that takes an optimizer and returns a torch scheduler, such as
+            `lambda opt: StepLR(opt, 100)`. You rarely need it, because a scheduler in your loop works. If you pass it,
+            the learning rates of all steps are computed in advance, and `scheduler.step()` in your loop has no effect.
+        overlap: Whether to send gradients while `backward()` is still running. With None, Tributary inspects your loop,
+            and sends early only if `opt.step()` or `opt.step(loss=…)` directly follows `backward()`, so that nothing
+            can modify the gradients in between.
+        store: Extra state to save with the job and restore after a restart, as in `store=ema_model`. It accepts a
+            tensor, a module, any object with `state_dict` and `load_state_dict`, or a list of these. The state is saved
+            during `step()`, so a restarted process repeats one loop iteration to rerun your code after `step()`. That
+            iteration sends no gradient.
+        group: A `torch.distributed` process group whose processes compute each gradient together, and join the job as
+            one worker. For a `DistributedDataParallel` model, the default is the model's process group.
+        recompute: Set it to False if your loop cannot repeat a step with the same batch and random numbers, for example
+            because it reads a live stream. Training then still survives a crash, but the crash can change the result.
+        settings: A dictionary of other job settings (docs/jobs.md), such as `{"encoding": "int8"}` for compression.
+        **options: The hyper-parameters of `rule`, such as `rho=0.05` for `"sam"`. You can also pass `worker`, `nats`,
+            `join`, `token`, `creds`, `ca` and `replicas`, which are described under `Optimizer`.
     """
     options.update(steps=steps, ranks=ranks, clip=clip, schedule=schedule, overlap=overlap)
     options.update(store=parts_of(store), group=group, recompute=recompute, settings=settings)

@@ -39,17 +39,18 @@ log = logging.getLogger("tributary")
 
 
 class Trainer(transformers.Trainer):
-    """A `transformers.Trainer` whose processes train one job together.
+    """A replacement for `transformers.Trainer` that trains through Tributary's servers.
 
     The optimizer, its schedule, `max_grad_norm`, gradient accumulation and the number of training steps come from
     `TrainingArguments`. Each rank takes the batches that one process of DDP would take. The process that computes rank
-    0 logs, evaluates and saves. A restarted process continues at the job's step, and `resume_from_checkpoint` starts a
-    new job from a checkpoint folder.
+    0 logs, evaluates and saves. A restarted process resumes automatically. Use `resume_from_checkpoint` only to start a
+    new job from a Hugging Face checkpoint folder.
 
     Args:
-        job: The job's name, by default the one from `tributary run`.
-        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
-        diloco: The arguments of `DiLoCo`, such as `{"every": 50}`. The optimizer then runs in each process.
+        job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
+        ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
+        diloco: The arguments of `DiLoCo`, such as `{"every": 50}`. With them, the Trainer's optimizer runs locally as
+            DiLoCo's inner optimizer.
         job_options: Further arguments of `wrap` or `DiLoCo`, such as `nats` or `settings`.
         *args, **kwargs: The arguments of `transformers.Trainer`.
     """
@@ -95,7 +96,7 @@ class Trainer(transformers.Trainer):
         self._connection = job_queries.connection_of({**self._job_options, **(diloco or {})})
 
     def create_accelerator_and_postprocess(self) -> None:
-        """Gives each process of a launcher one GPU, where a plain Trainer would use all of them."""
+        """Overrides the Trainer's setup so that each launched process uses one GPU, instead of all visible GPUs."""
         index = launchers.local_index()
         if index is not None and self.args.n_gpu > 1:
             device = torch.device("cuda", index % self.args.n_gpu)
@@ -581,8 +582,9 @@ class Trainer(transformers.Trainer):
 def adopt(cls: type) -> type:
     """Adapts a trainer class to train with Tributary, as in `SFTTrainer = tributary.hf.adopt(SFTTrainer)`.
 
-    The class keeps its loss, its collator and its sampler, whose batches are dealt to the ranks as to the processes of
-    DDP. It also takes `job`, `ranks`, `diloco` and `job_options`, as `tributary.hf.Trainer` does.
+    The returned class uses the loss, the collator and the sampler of `cls`. The sampler's batches are divided among the
+    ranks, as DDP would divide them among processes. The constructor also takes `job`, `ranks`, `diloco` and
+    `job_options`, as `tributary.hf.Trainer` does.
 
     Args:
         cls: A subclass of `transformers.Trainer`.

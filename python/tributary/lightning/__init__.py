@@ -17,18 +17,18 @@ T = TypeVar("T")
 def adopt(
     trainer: T, job: Optional[str] = None, *, ranks: Optional[int] = None, seed: Optional[int] = None, **options: Any
 ) -> T:
-    """Makes `fit` of a Lightning `Trainer` train a job together with the other processes, and returns the trainer.
+    """Modifies a Lightning `Trainer` so that `trainer.fit` trains through Tributary, and returns the trainer.
 
     The job takes its optimizer and schedulers from your `configure_optimizers`. Gradient clipping, gradient
     accumulation and the number of training steps come from the Trainer's arguments. Each rank takes its share of the
     batches of the training `DataLoader`, as a process of DDP would. Every process validates; the one that computes rank
-    0 logs, saves checkpoints and decides when to stop early. A restarted process continues at the job's step, and
-    `ckpt_path` starts a new job from a checkpoint.
+    0 logs, saves checkpoints and decides when to stop early. A restarted process resumes automatically. Use
+    `fit(ckpt_path=…)` only to start a new job from a Lightning checkpoint.
 
     Args:
-        trainer: A Trainer with one device.
-        job: The job's name, by default the one from `tributary run`.
-        ranks: The number of data streams of a new job, by default one for each process that the launcher starts.
+        trainer: A Lightning `Trainer` that was created with `devices=1`.
+        job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
+        ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
         seed: Determines the order of the data and the random numbers of dropout. It defaults to the seed given to
             `seed_everything`.
         **options: Further arguments of `wrap`.
