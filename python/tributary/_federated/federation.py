@@ -80,7 +80,7 @@ def run_client(
 ) -> list[np.ndarray]:
     """Takes part in a federated job until it has finished, and returns the final parameters as numpy arrays.
 
-    If the job is stopped early, a warning is logged and its latest parameters are returned. If the client raises an
+    If the job is stopped early, the call logs a warning and returns the latest parameters. If the client raises an
     exception, returns NaN or reports 0 examples, this process logs the error, and the round continues without this
     client. `run_client` raises `Invalid` if the client's model does not match the job's model.
 
@@ -88,20 +88,20 @@ def run_client(
         job: The job's name.
         client: A `TorchClient`, or any object with the methods of Flower's `NumPyClient`. Parameters arrive in the
             dtypes that its `get_parameters` returns, or as float32 and int64 if it lacks that method.
-        name: The site's name, by which the job recognizes it after a restart. The default is the name for which the
-            credentials file `creds` was issued.
-        number: The integer that identifies this client in the job, like the argument of `make_client` in `simulate`. It
-            is assigned when the site first joins, and defaults to the next unused number.
+        name: The site's name, by which the job recognizes it after a restart. You must pass it unless `creds` is the
+            site's own credentials file, which contains the name.
+        number: The client's number in the job, counted from 0. If you omit it, the job assigns an unused one when the
+            site first joins. The site keeps that number: if you later pass a different one, or pass another site's
+            number, the call raises an error.
         replace: Whether this process replaces a connected client with the same `name`. Use it to restart a site before
             the job has noticed that the old process is gone.
-        reproducible: Whether the client gets the same random seed, `config["seed"]`, as in `simulate`. Every site and
-            server can compute that seed, so leave this False if the client adds noise for privacy. With False, the seed
-            is secret, and a `TorchClient` is seeded by the operating system. In a `NumPyClient`, draw privacy noise
-            from an unseeded `np.random.default_rng()`, because an attacker could try all 2³¹ values of
-            `config["seed"]`.
+        reproducible: If True, the client gets the same `config["seed"]` as in `simulate`, which every site and server
+            can compute. If your client adds noise for privacy, leave it False: a `TorchClient` then gets a secret seed
+            from the operating system. In a `NumPyClient`, also draw the noise from an unseeded
+            `np.random.default_rng()`, because an attacker could try all 2³¹ values of `config["seed"]`.
         key, roster: Two file paths for secure aggregation (docs/secure-sum.md). `key` holds this site's secret key, and
             `roster` lists the public keys of all sites. If you pass them, the site joins only a job that uses secure
-            aggregation with the same roster. In such a job, a round is repeated if a site fails during it.
+            aggregation with the same roster. If a site fails during a round, such a job repeats the round by itself.
         wait: How many seconds to wait for the broker to be reachable and the job to exist, by default 30. `math.inf`
             sets no limit.
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.

@@ -128,9 +128,10 @@ def steer(
     It returns the job's final parameters as a list of float32 and int64 arrays.
 
     The job starts a round only after the hooks have returned for the previous round. If this process crashes, the job
-    waits until you run `steer` again, which repeats the interrupted hook. Hooks are also called again for rounds that
-    are repeated after a server failure. If the job is stopped while `steer` is not running, the training metrics of its
-    last round may be lost. The next `steer` then logs a warning, and calls `after_round` without those metrics.
+    waits until you run `steer` again, which repeats the interrupted hook. If the job repeats rounds after a server
+    failure, `steer` calls your hooks for them again, so write hooks that are safe to run twice. If the job is stopped
+    while `steer` is not running, the training metrics of its last round may be lost. The next `steer` then logs a
+    warning, and calls `after_round` without those metrics.
 
     Args:
         job: The name of a job that was submitted with `federated={"steered": True, …}`.

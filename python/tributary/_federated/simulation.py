@@ -43,8 +43,8 @@ def simulate(
 ) -> SimulationResult:
     """Runs a federated job in this process, and returns a `SimulationResult`.
 
-    An exception in a client ends the simulation, as does a client's result that contains NaN or reports 0 examples. To
-    customize the rounds, pass as `hooks` an object with any of these methods:
+    If a client raises an exception, returns NaN or reports 0 examples, `simulate` ends with an exception. To customize
+    the rounds, pass as `hooks` an object with any of these methods:
 
     * `configure(round, clients)` selects the clients that train in a round, from the list of client numbers `clients`.
       Return a dict from each selected number to extra entries for that client's `config`, such as
@@ -61,10 +61,11 @@ def simulate(
 
     Args:
         make_client: A function `make_client(number)` that returns a `TorchClient`, or any object with the methods of
-            Flower's `NumPyClient`. `simulate` calls it in the calling thread each time a client trains or evaluates, so
-            a client object keeps no state between rounds.
-        evaluate: A function `evaluate(round, arrays)` that evaluates the global model, for example on your test set. It
-            returns a loss, a dict of metrics, a tuple `(loss, metrics)`, or None.
+            Flower's `NumPyClient`. `simulate` calls it anew, in your thread, each time a client trains or evaluates. To
+            keep a client's state between rounds, store it outside the client, such as in a dict by `number`.
+        evaluate: A function `evaluate(round, arrays)` that evaluates the global model, for example on your test set. By
+            default `simulate` calls it after every round. It must return a loss, a dict of metrics, a tuple
+            `(loss, metrics)`, or None.
         initial_parameters: The model's initial parameters as a list of arrays, by default those of client 0.
         dir: The folder for the run's results, which you can view with `tributary web`. The default is a folder in
             `runs` that is named after the job and the start time.

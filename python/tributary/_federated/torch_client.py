@@ -22,15 +22,15 @@ Loop = Callable[[Any, dict], Mapping[str, Any]]
 class TorchClient:
     """Turns a torch model and its training function into a federated client for `simulate`, `submit` and `run_client`.
 
-    Before your `train` or `evaluate` function runs, the model gets the job's parameters and is put in training or
-    evaluation mode. Under `simulate`, torch, numpy and `random` are also seeded with `config["seed"]`. Under
-    `run_client` they get a seed from the operating system, unless you pass `reproducible=True`. The class has the
-    methods of Flower's `NumPyClient`.
+    Before it calls your `train` or `evaluate` function, the client loads the job's parameters into the model, sets
+    training or evaluation mode, and seeds torch, numpy and `random`. Under `simulate`, the seed is `config["seed"]`.
+    Under `run_client`, it comes from the operating system, unless you pass `reproducible=True` to `run_client`. The
+    class has the methods of Flower's `NumPyClient`, which Tributary calls for you.
 
     Args:
         model: The module to train. Its trainable parameters and buffers are exchanged as a list of arrays, in the order
-            of `state_dict()`. Frozen parameters are not sent. They must equal the frozen parameters of the model that
-            the job was created with, or the client gets an error.
+            of `state_dict()`. Frozen parameters are not sent, so load the same frozen weights at every site. If they
+            differ from those that the job was created with, `run_client` or `simulate` raises an error.
         train: A function `train(model, config)` that trains the model in place; `config` is a dict of the round's
             settings. It returns a dict such as `{"examples": 500, "loss": 0.3}`. Only `examples` is required: it
             weights this client when the models are averaged. With the strategy FedProx, your function must add the

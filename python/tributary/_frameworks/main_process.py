@@ -17,15 +17,16 @@ ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later tha
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     """Makes Accelerate or Lightning Fabric treat the process in which `optimizer.leads` is true as its main process.
 
-    After this call, `accelerator.is_main_process` or `fabric.is_global_zero` equals `optimizer.leads`, so the framework
-    saves and logs only in that process. In the other processes, `wait_for_everyone()` and `barrier()` return when the
-    main process has reached the same call.
+    Call it in every process, right after `wrap`. From then on, `accelerator.is_main_process` or `fabric.is_global_zero`
+    equals `optimizer.leads`, so the framework saves and logs only in that process. In the other processes,
+    `wait_for_everyone()` and `barrier()` return when the main process has reached the same call.
 
     Args:
-        optimizer: The result of `wrap`. Every process calls `lead` right after `wrap`.
+        optimizer: The result of `wrap`.
         framework: An `accelerate.Accelerator` or a `lightning.Fabric`.
-        folder: The folder in which the main process records, in a hidden file, which barrier it has reached. Processes
-            on other machines wait at a barrier only if they share this folder.
+        folder: The folder in which the main process records, in a hidden file, which barrier it has reached. With
+            several machines, pass a folder on a shared file system; a process that cannot see the file does not wait at
+            barriers.
     """
     if not hasattr(type(optimizer), "leads") or not hasattr(optimizer, "register_step_post_hook"):
         raise TypeError(

@@ -117,7 +117,7 @@ def local(
             `tributary run`. With None, the jobs are deleted at the end of the block.
         job: The job name that calls such as `wrap` use inside the block if you pass them none.
         ranks: The default number of ranks of new jobs.
-        fresh: Whether to start over instead of resuming.
+        fresh: Whether to delete the jobs in `dir` and start over.
         web: Whether to serve a web page that shows the jobs' progress.
     """
     from .. import worker

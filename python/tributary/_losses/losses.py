@@ -68,8 +68,8 @@ class Loss(torch.nn.Module):
 
     The attribute `columns` names the inputs that the loss needs, and `hyper` has all hyperparameters. The attribute
     `shadow` is None unless the loss needs a reference model. To keep that model on the servers, pass
-    `settings={"optimizer": {"shadow": loss.shadow}}` to `wrap`. If the loss has parameters or buffers, assign it to the
-    model (`model.loss = loss`) before you create the optimizer.
+    `settings={"optimizer": {"shadow": loss.shadow}}` to `wrap`. If the loss has its own parameters or buffers, write
+    `model.loss = loss` before you create the optimizer, so that the job includes them.
     """
 
     def __init__(self, settings: dict) -> None:

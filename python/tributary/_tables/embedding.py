@@ -262,10 +262,10 @@ class Embedding(Table):
     `model.named_modules()`. Each forward pass fetches the rows that its input needs. For an id that has no stored row
     yet, the module returns a vector initialized by `init` in training mode, and zeros in evaluation mode.
 
-    `Embedding.load(file, name=None)` creates a module from a file that `tributary.export` wrote, and needs no servers.
-    `name` selects the table if the file has several. `file` may also be a list: a full export, followed by incremental
-    exports from `tributary.export(since=…)`. The loaded module is frozen by default, and `wrap` warns that it will not
-    be trained. Pass `freeze=False` to `load` to train it in a new job, or `freeze=True` to silence the warning.
+    `Embedding.load(file, name=None, freeze=…)` creates a module from a file that `tributary.export` wrote, and needs no
+    servers. `name` selects the table if the file has several. `file` may also be a list: a full export, followed by
+    incremental exports from `tributary.export(since=…)`. Pass `freeze=False` to train the loaded rows in a new job, or
+    `freeze=True` to keep them fixed. If you omit `freeze`, they stay fixed, and `wrap` logs a warning.
 
     To fill an existing module, call `module.load(file)`. To fill a whole model, including its tables, call
     `model.load_state_dict(safetensors.torch.load_file(file))`.
@@ -274,7 +274,7 @@ class Embedding(Table):
         dim: The size of each embedding vector.
         rule: The table's optimization algorithm: `adagrad`, `adam_lazy`, `ftrl` or `sgd`.
         init: The distribution from which new rows are initialized, by default `{"kind": "normal", "scale": 0.01}`.
-        expire: A row is deleted this many steps after its last gradient; 0 means never.
+        expire: The servers delete a row this many steps after its last gradient; 0 means never.
         padding_idx: An id whose embedding is always zero, and is neither stored nor trained.
         admit: The probability that a new id gets a stored row when it receives a gradient. A low value keeps most rare
             ids out of the table.

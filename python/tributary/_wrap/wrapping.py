@@ -54,9 +54,8 @@ def wrap(
 ) -> Optimizer:
     """Moves a torch optimizer to the parameter servers, and returns the `Optimizer` that your loop uses instead.
 
-    The call creates the job, or joins it if it exists. Learning rates are read from `param_groups` at each step, so
-    torch's schedulers work as usual, even after a restart. If you step a scheduler once per epoch, write the epoch loop
-    as `for epoch, batches in opt.epochs(dataset)`.
+    The call creates the job, or joins it if it exists. Each `step()` reads the learning rates from `param_groups`, so
+    torch's schedulers work as usual, even after a restart. With a per-epoch scheduler, loop over `opt.epochs`.
 
     If the job has already finished, `wrap` loads the final parameters into the model. The returned optimizer's
     `loader()` then yields no batches, and its `step()` does nothing.
@@ -68,23 +67,24 @@ def wrap(
             `tributary.Embedding`. A new job copies the optimizer's parameter groups, hyper-parameters and state. If the
             optimizer has an option that the servers do not support, `wrap` raises `Invalid`.
         job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
-        steps: The total number of optimizer steps to train for. The default for a new job is 300.
+        steps: The total number of optimizer steps, including any before a restart. The default for a new job is 300.
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
         clip: The maximum gradient norm. The servers clip the gradient after averaging it over the ranks.
         rule: The name of an optimization algorithm that the servers have and torch lacks (docs/optimizers.md). `"sam"`
-            adds sharpness-aware minimization (SAM) to `optimizer`. With a rule that replaces the optimizer, such as
-            `"lion"`, `optimizer` must be `torch.optim.SGD(params, lr=…)`, which supplies only the parameter groups and
-            learning rates.
+            adds sharpness-aware minimization (SAM) to `optimizer`, and your loop must then call `opt.step(closure)`.
+            With a rule that replaces the optimizer, such as `"lion"`, `optimizer` must be
+            `torch.optim.SGD(params, lr=…)`, which supplies only the parameter groups and learning rates.
         schedule: A function that takes an optimizer and returns a torch scheduler, such as
             `lambda opt: StepLR(opt, 100)`. You rarely need it, because a scheduler in your loop works. If you pass it,
-            the learning rates of all steps are computed in advance, and `scheduler.step()` in your loop has no effect.
-        overlap: Whether to send gradients while `backward()` is still running. With None, Tributary inspects your loop,
-            and sends early only if `opt.step()` or `opt.step(loss=…)` directly follows `backward()`, so that nothing
-            can modify the gradients in between.
+            `wrap` computes all learning rates in advance, and `scheduler.step()` in your loop has no effect.
+        overlap: Whether to send gradients while `backward()` is still running. With None, Tributary does so only if
+            `opt.step()` or `opt.step(loss=…)` directly follows `backward()` in your code. With True, you must not
+            modify the gradients between the two calls.
         store: Extra state to save with the job and restore after a restart, as in `store=ema_model`. It accepts a
-            tensor, a module, any object with `state_dict` and `load_state_dict`, or a list of these. The state is saved
-            during `step()`, so a restarted process repeats one loop iteration to rerun your code after `step()`. That
-            iteration sends no gradient.
+            tensor, a module, any object with `state_dict` and `load_state_dict`, or a list of these. After a restart,
+            `loader()` or `epochs()` yields the previous batch again. In that iteration, `step()` sends no gradient, and
+            resets the state to what it was in the original `step()`. An EMA that you update after `step()` therefore
+            includes each step exactly once.
         group: A `torch.distributed` process group whose processes compute each gradient together, and join the job as
             one worker. For a `DistributedDataParallel` model, the default is the model's process group.
         recompute: Set it to False if your loop cannot repeat a step with the same batch and random numbers, for example

@@ -96,7 +96,7 @@ class Trainer(transformers.Trainer):
         self._connection = job_queries.connection_of({**self._job_options, **(diloco or {})})
 
     def create_accelerator_and_postprocess(self) -> None:
-        """Overrides the Trainer's setup so that each launched process uses one GPU, instead of all visible GPUs."""
+        """Gives each launched process one GPU, instead of all visible GPUs. The constructor calls it for you."""
         index = launchers.local_index()
         if index is not None and self.args.n_gpu > 1:
             device = torch.device("cuda", index % self.args.n_gpu)
@@ -106,15 +106,15 @@ class Trainer(transformers.Trainer):
         super().create_accelerator_and_postprocess()
 
     def is_world_process_zero(self) -> bool:
-        """Whether this is the process that logs and saves for the job."""
+        """True in the one process of the job that logs and saves: the process that computes rank 0."""
         return self._leads and super().is_world_process_zero()
 
     def is_local_process_zero(self) -> bool:
-        """Whether this process prints the log."""
+        """True in the process that prints the log. Under `tributary run`, that is one per job, not one per machine."""
         return self._leads and super().is_local_process_zero()
 
     def save_model(self, *args: Any, **kwargs: Any) -> None:
-        """Saves the model, but only in the process that computes rank 0.
+        """Saves the model. Call it in every process; only the one that computes rank 0 writes the files.
 
         After the training, other processes that share `output_dir` wait in this call until the files are written.
 
