@@ -10,6 +10,11 @@ import (
 	"tributary/role"
 )
 
+// isOfAbortedAttempt reports whether m acknowledges a push to an earlier attempt at its round, which the shard drops.
+func (s *Session) isOfAbortedAttempt(m *wire.Message) bool {
+	return s.plan.Clients > 0 && int(m.Rank) < len(s.led.Since) && m.View < s.led.Since[m.Rank]
+}
+
 func (s *Session) acked(m *wire.Message) {
 	if n := int(m.Credit); n > 0 {
 		s.credit[m.Shard] = min(n, s.plan.Window)
@@ -79,7 +84,7 @@ func (s *Session) acked(m *wire.Message) {
 		if c.Rank == int(m.Rank) && c.Step == m.Step && int(m.Chunk) < len(c.state) {
 			if m.Level != wire.LevelStaged {
 				s.mark(c, int(m.Chunk), done)
-			} else if s.allStaged(c, m) {
+			} else if !s.isOfAbortedAttempt(m) && s.allStaged(c, m) {
 				s.mark(c, int(m.Chunk), safe)
 			}
 			return
