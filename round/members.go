@@ -68,6 +68,11 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 			switch _, counted := m.led.Counts(rank); {
 			case counted:
 			case !m.led.In(rank) && m.Lost(rank): // A lost client counts as failed, and does not lower the quorum.
+			case !m.led.In(rank) && m.invitesSite(rank): // The previous coordinator has lost it.
+				if m.places[rank].state != coming {
+					m.Ask(rank, now)
+				}
+				m.Lose(rank)
 			case !m.led.In(rank):
 				m.Drop(rank)
 			case m.led.Since[rank] == d.View && m.IsOpen():
@@ -75,6 +80,11 @@ func (m *Members) Decided(d *ledger.Decision, was *ledger.State, now time.Durati
 			}
 		}
 	}
+}
+
+// invitesSite reports whether the open round has a registered client at rank.
+func (m *Members) invitesSite(rank int) bool {
+	return m.led.Open && len(m.led.Clients) > 0 && m.places[rank].state != absent
 }
 
 // askAll opens the next step for all active ranks. It does nothing in a job that samples clients, where an Open

@@ -22,3 +22,15 @@ func TestFailingClients(t *testing.T) {
 		t.Error("no round was repeated")
 	}
 }
+
+// These seeds found rare faults of rounds that lose a client.
+func TestRareRoundFaults(t *testing.T) {
+	for seed, what := range map[uint64]string{
+		97003997: "a new coordinator lowers the quorum for a client that its predecessor has lost",
+		97005117: "a client takes an acknowledgement of the aborted attempt for one of the next",
+	} {
+		if r := Run(seed, nil); !r.OK {
+			t.Errorf("seed %d, in which %s: %s", seed, what, r.Fault)
+		}
+	}
+}
