@@ -97,7 +97,7 @@ def run_client(
             the job has noticed that the old process is gone.
         reproducible: If True, the client gets the same `config["seed"]` as in `simulate`, which every site and server
             can compute. If your client adds noise for privacy, leave it False: a `TorchClient` then gets a secret seed
-            from the operating system. In a `NumPyClient`, also draw the noise from an unseeded
+            from the operating system. A `NumPyClient` must draw its noise from an unseeded
             `np.random.default_rng()`, because an attacker could try all 2³¹ values of `config["seed"]`.
         key, roster: Two file paths for secure aggregation (docs/secure-sum.md). `key` holds this site's secret key, and
             `roster` lists the public keys of all sites. If you pass them, the site joins only a job that uses secure

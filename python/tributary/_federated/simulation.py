@@ -53,8 +53,8 @@ def simulate(
       before the round, as a list of numpy arrays. `results` has one object per client, with the client's `number`, its
       trained model `arrays`, its count of `examples` and its `metrics`. Return the combined model as a list of arrays,
       or None to keep the built-in aggregation. With FedAvg, the model that you return becomes the global model. A
-      strategy with a server optimizer, such as FedAdam, instead takes a step with `arrays` minus your model as the
-      gradient.
+      strategy with a server optimizer, such as FedAdam, instead takes an optimizer step. Its gradient is the old
+      global model minus the model that you return.
     * `after_round(round, arrays, metrics)` receives the new global model as `arrays`. If client `n` trained in the
       round, `metrics[n]` holds its `examples`, `loss` and other training metrics. If client `n` evaluated the model,
       those results are in `metrics[n]["evaluation"]`. Return `{"stop": True}` to end the job, or None to continue.

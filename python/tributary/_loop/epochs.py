@@ -27,8 +27,8 @@ def epoch_steps(
         dataset: The data set, or the number of its examples.
         batch_size: The number of examples in one batch of one rank.
         ranks: The job's number of ranks, by default `--ranks` of `tributary run` or the number of launched processes.
-            If you pass `ranks` to `wrap`, pass it here too. With DDP or FSDP2, pass `ranks` times the number of
-            processes in one process group.
+            If you pass `ranks` to `wrap`, pass it here too. With DDP or FSDP2, pass the job's ranks multiplied by the
+            number of processes in one process group.
         accumulate: For gradient accumulation, the number of batches that your loop reads before each `step()`.
         drop_last: Whether to drop an epoch's incomplete last step. Pass the same value as to `Optimizer.epochs`.
     """
