@@ -71,7 +71,6 @@ func start(t *testing.T, name, bin string, args ...string) *proc {
 	}()
 	t.Cleanup(func() {
 		p.kill()
-		<-p.ended
 		if t.Failed() {
 			t.Logf("output of %s (%s %s):\n%s", name, bin, strings.Join(args, " "), tail(p.output()))
 		}
@@ -105,11 +104,13 @@ func tail(s string) string {
 
 func (p *proc) pid() int { return p.cmd.Process.Pid }
 
-// kill sends SIGKILL to the process and what it started in its group.
+// kill sends SIGKILL to the process and what it started in its group. It waits for the process to end, so that a
+// successor finds its folder and ports free.
 func (p *proc) kill() {
 	if p.alive() {
 		syscall.Kill(-p.pid(), syscall.SIGKILL) // it may have ended just now
 	}
+	<-p.ended
 }
 
 func (p *proc) alive() bool {
