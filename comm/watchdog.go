@@ -47,7 +47,6 @@ func (w *watchdog) run(closed <-chan struct{}) {
 	go func() { <-closed; cancel() }()
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
-	w.noteBrokers()
 	go w.closeDeadSockets(ctx)
 	var watched *socket
 	var received uint64
