@@ -136,4 +136,7 @@ func TestStoreWithoutMajority(t *testing.T) {
 	}
 	c.start(1)
 	r.until("the job finishes", func(s *watch.Status) bool { return s.State == watch.Finished })
+	// The test's connection may have moved to the restarted broker, which the cleanup kills first.
+	closed(t, r.nats.FlushTimeout(patience))
+	r.nats.Close()
 }
