@@ -35,6 +35,12 @@ func (s *Session) welcome(m *wire.Message) {
 			s.cause, s.causeAt = m.Text, s.now
 		}
 		return
+	case wire.ErrForbidden:
+		// A deposed coordinator may lack the decision that has registered this client. Older ones do not set Known.
+		if _, registered := s.ClientNumber(); !registered || m.Known == 0 || m.Known >= s.led.N {
+			s.err = m.Err()
+		}
+		return
 	default:
 		s.err = m.Err()
 		return

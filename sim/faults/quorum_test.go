@@ -28,6 +28,8 @@ func TestRareRoundFaults(t *testing.T) {
 	for seed, what := range map[uint64]string{
 		97003997: "a new coordinator lowers the quorum for a client that its predecessor has lost",
 		97005117: "a client takes an acknowledgement of the aborted attempt for one of the next",
+
+		Registered | 98001308: "a deposed coordinator refuses a client that its successor has registered",
 	} {
 		if r := Run(seed, nil); !r.OK {
 			t.Errorf("seed %d, in which %s: %s", seed, what, r.Fault)

@@ -72,6 +72,7 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 func (c *Coordinator) refuse(m *wire.Message, code wire.Code, retryMillis uint32, why string) {
 	h := c.header(wire.Welcome)
 	h.Worker, h.Seq, h.Code, h.RetryMillis, h.Text = m.Worker, m.Seq, code, retryMillis, why
+	h.Known = c.led.N
 	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
 }
 
