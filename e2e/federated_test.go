@@ -113,6 +113,7 @@ func TestFederatedKilled(t *testing.T) {
 				t.Logf("killed %s, process %d, in round %d or later", victim, p.pid(), s.Step+1)
 				if strings.HasPrefix(victim, "ps-") {
 					r.server(victim)
+					r.resumes(s)
 				} else {
 					r.worker(victim, "--replace")
 				}

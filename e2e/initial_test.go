@@ -61,14 +61,15 @@ func TestInitialFile(t *testing.T) {
 	})
 	t.Run("death", func(t *testing.T) {
 		t.Parallel()
-		spec := smallJob(t, "name=begins", "model.init="+file, still, "steps=400", "servers=1", "workers=1", "ranks=1", "checkpoint.every=1000000")
+		spec := smallJob(t, "name=begins", "model.init="+file, still, "steps=1000000", "servers=1", "workers=1", "ranks=1", "checkpoint.every=1000000")
 		r := newRig(t, spec)
 		r.workers()
-		r.atStep(3)
+		before := r.atStep(3)
 		r.procs["ps-1"].kill()
 		r.server("ps-1")
-		r.until("the job begins again", func(s *watch.Status) bool { return s.Timeline > 1 })
-		if f := r.final(); !bytes.Equal(f.params, want) {
+		r.resumes(before)
+		r.command("stop", spec.Name).succeeds()
+		if f := r.result(r.until("the job stops", (*watch.Status).Ended)); !bytes.Equal(f.params, want) {
 			t.Errorf("the job did not begin again at %s: %s", file, firstDifference(f.params, want))
 		}
 	})

@@ -210,6 +210,7 @@ func (k *killer) kill(m moment, then string) {
 		k.worker(fmt.Sprintf("fresh-%d", len(k.all)))
 	case restart:
 		k.server(victim.name)
+		k.resumes(at)
 	case gone:
 		if k.workersAlive() == 0 {
 			k.worker(fmt.Sprintf("fresh-%d", len(k.all)))

@@ -28,9 +28,11 @@ func TestNear(t *testing.T) {
 	}
 	for i, name := range []string{"w1", "ps-1", "w2", "again-0", "ps-2"} {
 		next(5 + rng.Uint64N(20))
+		before := r.status()
 		r.procs[name].kill()
 		if name == "ps-1" || name == "ps-2" {
 			r.server(name)
+			r.resumes(before)
 		} else {
 			r.worker(fmt.Sprintf("again-%d", i))
 		}

@@ -168,6 +168,15 @@ func (r *rig) atStep(n uint64) watch.Status {
 	return r.until(fmt.Sprintf("step %d", n), func(s *watch.Status) bool { return s.Step >= n })
 }
 
+// resumes waits until the job trains in a later timeline than before a server was killed. A higher step alone
+// does not show this: the coordinator may learn of the server's last steps after its death.
+func (r *rig) resumes(before watch.Status) watch.Status {
+	r.t.Helper()
+	return r.until("the job trains in a new timeline", func(s *watch.Status) bool {
+		return s.State == watch.Running && s.Timeline > before.Timeline && s.Step > s.Cut.Step
+	})
+}
+
 // final waits until the job has finished and reads its model with the command
 // for that, and its last cut from the servers' folders.
 func (r *rig) final() *final {
