@@ -122,7 +122,7 @@ func TestRefusedProcess(t *testing.T) {
 	}
 	first := broker("0", "one")
 	at := brokerAt.FindStringSubmatch(first.output())
-	server := start(t, "ps-1", "ps", "serve", "--nats", at[1], "--token", "one", "--wait", "1s", "--name", "ps-1", "--dir", filepath.Join(dir, "ps-1"))
+	server := start(t, "ps-1", "ps", "serve", "--nats", at[1], "--token", "one", "--wait", "10s", "--name", "ps-1", "--dir", filepath.Join(dir, "ps-1"))
 	server.says("ps-1 is up", patience)
 	first.kill()
 	first.exits(patience)

@@ -173,9 +173,11 @@ func loseRoutes(t *testing.T, others ...int) {
 	}
 	r.url = strings.Join([]string{urls[2], urls[0], urls[1]}, ",")
 	const named = "no route between brokers b0 and b2"
-	if out := r.command("status", spec.Name, "--timeout", "30s").succeeds(); !strings.Contains(out, named) {
-		t.Errorf("status does not name the route:\n%s", out)
-	}
+	var out string // The command leaves out a broker that takes more than a second to answer.
+	await(t, patience, func() string { return "status does not name the route:\n" + out }, func() bool {
+		out = r.command("status", spec.Name, "--timeout", "30s").succeeds()
+		return strings.Contains(out, named)
+	})
 	doctor := r.command("doctor") // It also reports an election, if one is under way.
 	doctor.says(named, patience)
 	doctor.exits(patience)

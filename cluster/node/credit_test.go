@@ -15,6 +15,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/broker"
 	"tributary/comm/wire"
+	"tributary/job"
 	"tributary/job/plan"
 )
 
@@ -23,7 +24,11 @@ import (
 // the job was admitted with.
 func TestSlowShards(t *testing.T) {
 	const params, workers = 1 << 17, 2
-	p := newSlowPlace(t, params, 1<<12, broker.Options{}, workers, 100)
+	p := newSlowPlace(t, params, 1<<12, broker.Options{}, workers, 100, func(s *job.Spec) {
+		// If load made a rank move, its push would be sent twice.
+		s.Timeouts.Start = job.Duration(time.Hour)
+		s.Timeouts.Worker = job.Duration(time.Minute)
+	})
 	pipe, err := plan.Compile(p.rec)
 	if err != nil {
 		t.Fatal(err)
