@@ -153,11 +153,13 @@ class StoredRows:
 
     def read(self, ids: torch.Tensor, training: bool) -> torch.Tensor:
         """Returns the rows of the ids, with zeros for an id that has none."""
-        if not len(self.ids):
+        count = len(self.ids)
+        if not count:
             return self.rows.new_zeros(ids.shape[0], self.rows.shape[1])
         self._check_file()  # Reading beyond the end of a shorter file would kill the process.
-        at = torch.searchsorted(self.ids, ids).clamp_(max=len(self.ids) - 1)
-        rows = self.rows[at].masked_fill_((self.ids[at] != ids)[:, None], 0)
+        at = torch.searchsorted(self.ids, ids).clamp_(max=count - 1)
+        missing = self.ids.index_select(0, at).ne(ids)  # index_select is much faster than indexing.
+        rows = self.rows.index_select(0, at).masked_fill_(missing.unsqueeze(1), 0)
         self._check_file()
         return rows
 
