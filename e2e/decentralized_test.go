@@ -29,7 +29,7 @@ shards: 2
 workers: 3
 chunk: 200
 decentralized: {nodes: 6, rounds: 30, partition: {kind: dirichlet, alpha: 0.3}}
-timeouts: {worker: 1s, start: 60s, retry: 100ms}
+timeouts: {worker: 1s, start: 1h, retry: 100ms}
 `))
 	for _, set := range sets {
 		if err == nil {

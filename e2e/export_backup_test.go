@@ -164,7 +164,7 @@ func TestBackupFiles(t *testing.T) {
 	refused := func(backup []byte, want string) {
 		t.Helper()
 		_, run := r.runFrom(dir, backup, "--fresh")
-		if code, _ := run.exits(patience); code != 1 || !strings.Contains(run.output(), want) || strings.Count(run.output(), "\n") != 1 || !maps.Equal(before, contents(t, dir)) {
+		if code, _ := run.exits(patience); code != 1 || !strings.Contains(run.output(), want) || !isOneLine(run.output()) || !maps.Equal(before, contents(t, dir)) {
 			t.Fatalf("%d bytes: exit code %d, want one line with %q and an unchanged folder:\n%s", len(backup), code, want, run.output())
 		}
 	}

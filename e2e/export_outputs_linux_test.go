@@ -63,7 +63,7 @@ func TestExportOutputs(t *testing.T) {
 			{nil, "unlimited", "s3://bucket/ads", "there is no folder"},
 		} {
 			said, err := run(c.stdout, c.limit, command, "-o", c.out)
-			if fmt.Sprint(err) != "exit status 1" || !strings.Contains(said, c.want) || strings.Count(said, "\n") != 1 || !maps.Equal(before, contents(t, dir)) {
+			if fmt.Sprint(err) != "exit status 1" || !strings.Contains(said, c.want) || !isOneLine(said) || !maps.Equal(before, contents(t, dir)) {
 				t.Errorf("%s -o %s: %v, want one line with %q and unchanged files:\n%s", command, c.out, err, c.want, said)
 			}
 		}

@@ -59,7 +59,7 @@ func (r *rig) command(args ...string) *proc {
 func (r *rig) refuses(want string, args ...string) {
 	r.t.Helper()
 	p := r.command(args...)
-	if code, _ := p.exits(patience); code == 0 || !strings.Contains(p.output(), want) || strings.Count(p.output(), "\n") != 1 {
+	if code, _ := p.exits(patience); code == 0 || !strings.Contains(p.output(), want) || !isOneLine(p.output()) {
 		r.t.Errorf("ps %v: exit code %d, want one line with %q:\n%s", args, code, want, p.output())
 	}
 }

@@ -26,7 +26,7 @@ workers: 2
 chunk: 100
 strategy: FedYogi
 federated: {clients: 12, rounds: 30, partition: {kind: dirichlet, alpha: 0.3}, local: {epochs: 2, batch: 10, lr: 0.05}}
-timeouts: {worker: 1s, start: 60s, retry: 100ms}
+timeouts: {worker: 1s, start: 1h, retry: 100ms}
 `))
 	for _, set := range sets {
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -136,6 +137,14 @@ func (p *proc) output() string {
 		return err.Error()
 	}
 	return string(b)
+}
+
+// progressLine matches the lines that a command prints only if its work takes long.
+var progressLine = regexp.MustCompile(`(?m)^(tributary: )?(waiting for |reading the (model|backup|checkpoint): ).*\n`)
+
+// isOneLine reports whether output has exactly one line besides those about progress, which depend on the machine's load.
+func isOneLine(output string) bool {
+	return strings.Count(progressLine.ReplaceAllString(output, ""), "\n") == 1
 }
 
 // says waits until the output contains text, which must be before the process

@@ -79,7 +79,7 @@ func TestRefusals(t *testing.T) {
 		}
 		p := ps(args...)
 		code, took := p.exits(patience)
-		if out := strings.TrimSpace(p.output()); code != 1 || strings.Contains(out, "\n") || !regexp.MustCompile(c.want).MatchString(out) {
+		if out := strings.TrimSpace(p.output()); code != 1 || !isOneLine(p.output()) || !regexp.MustCompile(c.want).MatchString(out) {
 			t.Errorf("%s: exit code %d and %q, want 1 and one line with %q", c.name, code, out, c.want)
 		}
 		t.Logf("RESULT %-32s %.2f s", c.name, took.Seconds())

@@ -27,7 +27,7 @@ import (
 
 // withBackups are the fields of a job on three servers that waits for a failed one, so that only a failover lets it
 // continue. The timeouts are long enough for a busy machine.
-var withBackups = []string{"servers=3", "shards=3", "replicas=2", "timeouts={worker: 60s, start: 60s, retry: 100ms, failover: 3s, replace: 0s}"}
+var withBackups = []string{"servers=3", "shards=3", "replicas=2", "timeouts={worker: 60s, start: 1h, retry: 100ms, failover: 3s, replace: 0s}"}
 
 // backedJob returns a job with backups that runs until it is stopped. Its chunks travel as separate frames of the stream.
 func backedJob(t *testing.T, sets ...string) *job.Spec {

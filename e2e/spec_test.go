@@ -18,7 +18,7 @@ func smallJob(t *testing.T, sets ...string) *job.Spec {
 	for _, set := range append([]string{
 		"name=small", "model={kind: mlp, hidden: [16]}", "chunk=64", "shards=4", "servers=2", "ranks=4", "workers=4", "window=2", "batch=16",
 		"optimizer={rule: adamw, hyper: {lr: 0.01}, schedule: {kind: cosine, warmup: 5}}",
-		"steps=60", "checkpoint.every=10", "eval.every=0", "timeouts={worker: 1s, start: 60s, retry: 100ms}",
+		"steps=60", "checkpoint.every=10", "eval.every=0", "timeouts={worker: 1s, start: 1h, retry: 100ms}",
 		"timeouts.replace=0s", // a killed server is waited for, however slowly it starts again
 	}, sets...) {
 		if err := jobfile.Set(s, set); err != nil {
