@@ -19,7 +19,7 @@ import (
 	"tributary/comm/credentials"
 )
 
-// publishTimeout limits each request to a broker.
+// publishTimeout limits the one attempt to connect to a broker, and each request to it.
 const publishTimeout = 5 * time.Second
 
 // Unsent reports whether the revocations or roles have changed since a broker last confirmed them.
@@ -73,7 +73,8 @@ func (f *Folder) Publish(ctx context.Context, urls []string) (missed []error, er
 }
 
 func connectOptions(file *credentials.File, urls string) []nats.Option {
-	return slices.Concat(comm.CredsOptions(file, urls), comm.ProxyOptions(urls), []nats.Option{nats.Name("keys"), nats.NoReconnect()})
+	own := []nats.Option{nats.Name("keys"), nats.NoReconnect(), nats.Timeout(publishTimeout)}
+	return slices.Concat(comm.CredsOptions(file, urls), comm.ProxyOptions(urls), own)
 }
 
 // Connect returns an administrator's connection to a broker at urls, or at the cluster's addresses if urls is empty. Its
