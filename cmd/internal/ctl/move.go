@@ -67,6 +67,9 @@ func (c *DrainCmd) printWarnings(ctx context.Context, link *cli.Link, a authorit
 	}
 	for _, rec := range moved {
 		s := follow.NewPoller(link, rec).Status(ctx)
+		if s.State == watch.Unknown && admin.Sleep(ctx, roster.Gather) { // The new coordinator may start late.
+			s = follow.NewPoller(link, rec).Status(ctx)
+		}
 		backups, _ := s.BackupsVerdict()
 		for _, v := range slices.Compact([]watch.Verdict{s.Verdict(), backups}) {
 			if v.Level != watch.Fine {
