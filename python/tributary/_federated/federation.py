@@ -117,14 +117,19 @@ def run_client(
         calls = Calls(worker, own, secret_seeds=not reproducible)
         number = None if number is None else int(number)
         reply = worker.ask("client", name=job, worker=name or "", client=number, replace=bool(replace), **keys)
-        while "call" in reply:
-            call = reply["call"]
-            is_check = call["method"] == "check"
-            answer = _check_job(calls, client, call, job, bool(keys)) if is_check else _answer(calls, client, call)
-            reply = worker.ask("return", result=answer)
+        _answer_calls(calls, client, reply, job, bool(keys))
         return calls.parameters()
     finally:
         worker.close()
+
+
+def _answer_calls(calls: Calls, client: Any, reply: dict, job: str, secure: bool) -> None:
+    """Answers the call in `reply`, and each call that follows it, until the job has ended."""
+    while "call" in reply:
+        call = reply["call"]
+        is_check = call["method"] == "check"
+        answer = _check_job(calls, client, call, job, secure) if is_check else _answer(calls, client, call)
+        reply = calls.worker.ask("return", result=answer)
 
 
 def _check_job(calls: Calls, client: object, call: dict, job: str, secure: bool) -> dict:

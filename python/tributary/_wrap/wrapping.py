@@ -62,10 +62,8 @@ def wrap(
 
     Args:
         model: The module that contains all of the optimizer's parameters.
-        optimizer: A torch optimizer, or a list of optimizers that share no parameters. SGD, Adam, AdamW, Adamax, NAdam,
-            RAdam, Adadelta, Adagrad, RMSprop, Adafactor and Muon are supported, and so is SparseAdam for
-            `tributary.Embedding`. A new job copies the optimizer's parameter groups, hyper-parameters and state. If the
-            optimizer has an option that the servers do not support, `wrap` raises `Invalid`.
+        optimizer: A torch optimizer, or a list of optimizers that share no parameters. A new job copies their groups,
+            hyper-parameters and state. An optimizer or option that the servers lack (docs/pytorch.md) raises `Invalid`.
         job: The job's name. Under `tributary run` it defaults to the value of `--job`, or else the script's name.
         steps: The total number of optimizer steps, including any before a restart. The default for a new job is 300.
         ranks: The number of ranks (gradients per step) of a new job. The default is one for each launched process.
@@ -82,9 +80,7 @@ def wrap(
             modify the gradients between the two calls.
         store: Extra state to save with the job and restore after a restart, as in `store=ema_model`. It accepts a
             tensor, a module, any object with `state_dict` and `load_state_dict`, or a list of these. After a restart,
-            `loader()` or `epochs()` yields the previous batch again. In that iteration, `step()` sends no gradient, and
-            resets the state to what it was in the original `step()`. An EMA that you update after `step()` therefore
-            includes each step exactly once.
+            the loop sees the previous batch again, and its `step()` only loads the state (docs/reference/loops.md).
         group: A `torch.distributed` process group whose processes compute each gradient together, and join the job as
             one worker. For a `DistributedDataParallel` model, the default is the model's process group.
         recompute: Set it to False if your loop cannot repeat a step with the same batch and random numbers, for example
@@ -98,8 +94,7 @@ def wrap(
     if rule is not None:
         options["rule"] = rule
     _refuse_unknown(options)
-    optimizers = optimizers_of(optimizer)
-    return _join_or_load(model, optimizers, job_name(job), options)
+    return _join_or_load(model, optimizers_of(optimizer), job_name(job), options)
 
 
 def _refuse_unknown(options: dict) -> None:
