@@ -5,7 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"tributary/ledger"
 )
+
+// RemovePart deletes one shard's file of checkpoint id.
+func (d Dir) RemovePart(shard int, id ledger.CheckpointID) error { return os.Remove(d.file(shard, id)) }
 
 // Remove deletes all of the job's checkpoints, marker files and unfinished files. It keeps other files, because the
 // folder may predate the job, and keeps uploads of initial checkpoints, which may belong to the next job with this

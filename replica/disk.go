@@ -33,6 +33,9 @@ func (d *disk) note(outs []shard.Out) {
 	}
 }
 
+// completedFile reports whether this server has completed a file in the write whose result the shard still lacks.
+func (d *disk) completedFile() bool { return d.open && d.own.Number == d.n && d.own.Seal != 0 }
+
 // describe puts the backup's latest result into its acknowledgement h.
 func (d *disk) describe(h *wire.Header) {
 	if d.open {

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -130,6 +131,30 @@ func TestBackupDiskFull(t *testing.T) {
 	p.save(p.backup, 7, nil)
 	if p.save(p.primary, 7, nil); p.primary.last(wire.Saved).Step != 2 {
 		t.Error("the second attempt is not reported")
+	}
+}
+
+// A complete file is withdrawn if the other replica could not write its own, and in no other case.
+func TestFileWithoutSecondIsWithdrawn(t *testing.T) {
+	for _, fails := range [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}} {
+		p := saving(t)
+		sides := []*side{p.primary, p.backup}
+		for i, s := range sides {
+			if fails[i] {
+				p.save(s, 0, errors.New("no space left on device"))
+			} else {
+				p.save(s, 7, nil)
+			}
+		}
+		for i, s := range sides {
+			var want []uint64
+			if !fails[i] && fails[1-i] {
+				want = []uint64{2}
+			}
+			if !slices.Equal(s.removed, want) {
+				t.Errorf("failed writes %v: %s withdraws the files of steps %v, want %v", fails, s.cfg.Self.Node, s.removed, want)
+			}
+		}
 	}
 }
 

@@ -26,6 +26,7 @@ type side struct {
 	sent    []wire.Header     // to workers and to the coordinator
 	params  []byte            // the latest parameters of chunk 0 that its shard has output
 	disk    []shard.Out       // reads and writes that have not ended
+	removed []uint64          // the steps of the files that it has withdrawn
 	slow    bool              // it takes no steps
 }
 
@@ -146,6 +147,8 @@ func (p *pair) do(s *side, outs []shard.Out) {
 		case shard.SaveCheckpoint, shard.LoadCheckpoint:
 			s.disk = append(s.disk, o)
 		case shard.DropCheckpoints:
+		case Withdraw:
+			s.removed = append(s.removed, o.Cut.Step)
 		default:
 			s.sent = append(s.sent, o.H)
 		}

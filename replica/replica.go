@@ -53,6 +53,11 @@ func (l Limits) orDefault() Limits {
 // copied.
 const ToPeer shard.OutKind = 0x80
 
+// Withdraw is the kind of an output that tells the driver to remove its file of checkpoint [shard.Out.Cut] before the
+// next write, because the other replica could not write its own. The shard may later save other contents under the same
+// name, in a stop in place, and no copy of the first file may exist then.
+const Withdraw shard.OutKind = 0x81
+
 // Role is the part that a replica plays.
 type Role uint8
 

@@ -95,7 +95,7 @@ func (r *Replica) Step(now time.Duration) []shard.Out {
 		return outs
 	}
 	for i := range outs {
-		if k := outs[i].Kind; k == shard.SaveCheckpoint || k == shard.LoadCheckpoint || k == shard.DropCheckpoints {
+		if k := outs[i].Kind; k == shard.SaveCheckpoint || k == shard.LoadCheckpoint || k == shard.DropCheckpoints || k == Withdraw {
 			r.outs = append(r.outs, outs[i])
 		}
 	}
@@ -108,11 +108,13 @@ func (r *Replica) Step(now time.Duration) []shard.Out {
 // apply passes an input to the shard and returns all of its outputs.
 func (r *Replica) apply(in *input) []shard.Out {
 	r.buffer = in.buffer
+	withdraws := in.kind == notSaved && r.disk.completedFile()
 	if in.kind.endsDiskWork() {
 		r.disk.open = false
 	}
 	var outs []shard.Out
-	switch id := (ledger.CheckpointID{Timeline: in.x, Step: in.y}); in.kind {
+	id := ledger.CheckpointID{Timeline: in.x, Step: in.y}
+	switch in.kind {
 	case message:
 		outs = r.sh.Handle(in.msg, in.time)
 	case tick:
@@ -137,7 +139,11 @@ func (r *Replica) apply(in *input) []shard.Out {
 	case promotion:
 		outs = r.sh.Promote(r.epoch, in.time)
 	}
-	return r.handled(in.n, outs)
+	outs = r.handled(in.n, outs)
+	if withdraws {
+		return append([]shard.Out{{Kind: Withdraw, Cut: id}}, outs...)
+	}
+	return outs
 }
 
 // handled notes the outputs of the shard for input n, and returns them.

@@ -1,13 +1,16 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sync/errgroup"
 
+	"tributary/checkpoint"
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cluster/node/coord"
@@ -19,6 +22,7 @@ import (
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/protocol"
+	"tributary/replica"
 	"tributary/shard"
 )
 
@@ -46,6 +50,47 @@ func TestDropBesideTheShard(t *testing.T) {
 		t.Errorf("dropped by %+v and %+v", a, b)
 	}
 	noError(t, g.Wait())
+}
+
+// orderedDisk records the order of removals and new files. A removal lasts until release is closed.
+type orderedDisk struct {
+	checkpoint.Dir
+	release chan struct{}
+	done    chan string
+}
+
+func (d orderedDisk) RemovePart(shard int, id ledger.CheckpointID) error {
+	<-d.release
+	defer func() { d.done <- "remove" }()
+	return d.Dir.RemovePart(shard, id)
+}
+
+func (d orderedDisk) Create(int, ledger.CheckpointID) (*checkpoint.Writer, error) {
+	d.done <- "create"
+	return nil, errors.New("the disk is full")
+}
+
+// The removal of a withdrawn file must not hit the next file of that name.
+func TestWriteWaitsForWithdrawal(t *testing.T) {
+	dir, id := checkpoint.Dir{Path: t.TempDir()}, ledger.CheckpointID{Timeline: 1, Step: 2}
+	noError(t, dir.Mark(0))
+	noError(t, dir.Save(0, id, nil))
+	synctest.Test(t, func(t *testing.T) {
+		disk := orderedDisk{dir, make(chan struct{}), make(chan string, 2)}
+		d := &shardDriver{job: &jobRun{node: &Node{}, rec: &protocol.Job{}, log: slog.New(slog.DiscardHandler)}, store: disk}
+		g, ctx := errgroup.WithContext(t.Context())
+		d.do(ctx, g, []shard.Out{{Kind: replica.Withdraw, Cut: id}})
+		go d.write(&shard.Out{Cut: id}, false)
+		synctest.Wait()
+		close(disk.release)
+		if first := <-disk.done; first != "remove" {
+			t.Error("the next write begins before the removal")
+		}
+		noError(t, g.Wait())
+	})
+	if files, _ := checkpoint.Find(dir.Path); len(files) != 0 {
+		t.Errorf("the folder still has %v", files)
+	}
 }
 
 func noError(t *testing.T, err error) {

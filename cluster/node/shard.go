@@ -54,10 +54,11 @@ type shardDriver struct {
 	inflow  inflow
 	work    *fileWork
 
-	dropping  sync.Mutex         // held while old checkpoints are removed
-	endLoad   context.CancelFunc // ends the latest attempt to load a checkpoint
-	file      *checkpoint.Writer // the unfinished checkpoint file, or nil; only the write in progress uses it
-	fileSince time.Time
+	dropping    sync.Mutex         // held while old checkpoints are removed
+	withdrawing sync.WaitGroup     // counts the removal that must precede the next write
+	endLoad     context.CancelFunc // ends the latest attempt to load a checkpoint
+	file        *checkpoint.Writer // the unfinished checkpoint file, or nil; only the write in progress uses it
+	fileSince   time.Time
 
 	audience atomic.Pointer[audience]
 
@@ -262,6 +263,8 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 			err = o.Data.Publish(comm.ShardSubject(name, x.Shard, comm.ShardSender(d.id)), &x.H, x.Tail)
 		case replica.ToPeer:
 			err = d.toPeer(x)
+		case replica.Withdraw:
+			d.withdraw(g, x.Cut)
 		case shard.SaveCheckpoint:
 			d.save(ctx, g, *x)
 		case shard.LoadCheckpoint:

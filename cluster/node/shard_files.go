@@ -22,6 +22,7 @@ type checkpointStore interface {
 	Create(shard int, id ledger.CheckpointID) (*checkpoint.Writer, error)
 	Read(shard int, id ledger.CheckpointID, want func(checkpoint.Entry) bool, each func(snapshot.Section) error) error
 	Drop(shard int, kept *ledger.Kept) error
+	RemovePart(shard int, id ledger.CheckpointID) error
 }
 
 // drop removes the shard's obsolete checkpoint files in the background, because removing large files is slow. Running
@@ -32,6 +33,18 @@ func (d *shardDriver) drop(g *errgroup.Group, kept ledger.Kept) {
 		defer d.dropping.Unlock()
 		if err := d.store.Drop(d.id, &kept); err != nil {
 			d.job.log.Warn("old checkpoints not removed", "shard", d.id, "err", err)
+		}
+		return nil
+	})
+}
+
+// withdraw removes the shard's file of checkpoint id in the background. The next write waits for that.
+func (d *shardDriver) withdraw(g *errgroup.Group, id ledger.CheckpointID) {
+	d.withdrawing.Add(1)
+	g.Go(func() error {
+		defer d.withdrawing.Done()
+		if err := d.store.RemovePart(d.id, id); err != nil {
+			d.job.log.Debug("unused checkpoint not removed", "shard", d.id, "err", err)
 		}
 		return nil
 	})
@@ -71,6 +84,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) 
 // last. first means that the job has recorded no checkpoint yet. It returns the seal of a completed file.
 func (d *shardDriver) write(x *shard.Out, first bool) (seal uint32, err error) {
 	if !x.Continues {
+		d.withdrawing.Wait()
 		if d.file.Discard(); first {
 			if err := d.store.Mark(d.id); err != nil {
 				return 0, err
