@@ -105,7 +105,8 @@ func (s *server) fetch(p ledger.Part, from string) {
 			w.counts.BadCopies++
 		default:
 			s.node.disk[p], s.node.seals[p] = b, source.seals[p]
-			w.audit.copied[p] = true
+			w.log(s.node.name, "copies the file", p.Cut.Timeline, p.Cut.Step, uint64(p.Shard), uint64(source.seals[p]))
+			w.audit.copied[p], w.audit.fetched[p] = true, source.seals[p]
 			w.counts.Copies++
 		}
 		s.doHost(s.host.Fetched(roster.File{Part: p, Seal: s.node.seals[p]}, from, damaged, err, s.clock()))
