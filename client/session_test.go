@@ -418,6 +418,23 @@ func TestNoAlarmWithoutUnansweredProbe(t *testing.T) {
 	check("after the answers", false)
 }
 
+// A server may die at any point of a step, also when it has acknowledged the push and owes only the parameters.
+func TestSilentShardIsBlamedAfterItsAcknowledgement(t *testing.T) {
+	for _, broadcast := range []bool{false, true} {
+		for _, applied := range []byte{0, 0xff} {
+			x := pushing(t, func(p *plan.Worker) { p.Broadcast = broadcast })
+			x.tick(2 * retry)
+			x.arrived(x.said(wire.AskPush), 0xff, applied)
+			for range 20 {
+				x.tick(retry)
+			}
+			if w := x.s.Waiting(x.now); !strings.Contains(w, "waiting for shard 0: no answer") {
+				t.Errorf("broadcast %t, applied chunks %b: waiting %q", broadcast, applied, w)
+			}
+		}
+	}
+}
+
 // A worker that hears nothing asks each shard, once, how much of its push is there.
 // Nothing is sent again but what was lost.
 func TestLostPush(t *testing.T) {

@@ -68,13 +68,13 @@ func (s *Session) expects(k int) bool {
 	}
 	for _, c := range s.flight {
 		for i := s.ranges[k].Lo; i < s.ranges[k].Hi; i++ {
-			if c.state[i] == inFlight {
+			if c.state[i] == inFlight || c.state[i] == safe {
 				return true
 			}
 		}
 	}
-	for i := range s.vers {
-		if v := &s.vers[i]; v.used && v.left > 0 && !v.broadcast && slices.Contains(v.got[s.ranges[k].Lo:s.ranges[k].Hi], false) {
+	for d := range s.downloads {
+		if slices.Contains(d.got[s.ranges[k].Lo:s.ranges[k].Hi], false) {
 			return true
 		}
 	}
