@@ -111,8 +111,9 @@ const greetingWait = time.Second
 
 // attempt connects once. It returns errWantsTLS if the client began in plain text at a port that expects TLS.
 // timeouts is the number of earlier attempts that timed out. Each doubles the time that a busy broker gets to answer,
-// within the time left, and makes the test for TLS rarer, because it costs the broker another connection.
-func (o *Options) attempt(ctx context.Context, url string, timeouts int, left time.Duration) (*nats.Conn, error) {
+// within the time left. After a timeout only every fourth attempt tests for TLS, because that costs the broker another
+// connection. earlier is the number of all earlier attempts.
+func (o *Options) attempt(ctx context.Context, url string, earlier, timeouts int, left time.Duration) (*nats.Conn, error) {
 	dialer, patience := &redialer{find: o.Find}, max(dialTimeout, min(dialTimeout<<min(timeouts, 3), left))
 	opts := slices.Concat(ConnOptions(o.Name), []nats.Option{nats.Timeout(patience)}, dialer.options(url), o.Extra)
 	if o.Find != nil {
@@ -121,8 +122,9 @@ func (o *Options) attempt(ctx context.Context, url string, timeouts int, left ti
 	opts = append(opts, withoutFixedTimeouts)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	testsTLS := timeouts == 0 || earlier%4 == 0
 	defer time.AfterFunc(greetingWait, func() {
-		if s := dialer.current.Load(); s != nil && timeouts%4 == 0 && !credentials.IsWebSocket(url) && s.received.Load() == 0 && expectsTLS(ctx, s.address) {
+		if s := dialer.current.Load(); s != nil && testsTLS && !credentials.IsWebSocket(url) && s.received.Load() == 0 && expectsTLS(ctx, s.address) {
 			cancel(errWantsTLS)
 		}
 	}).Stop()
@@ -162,7 +164,7 @@ func (o *Options) firstRefusal(ctx context.Context, urls []string) error {
 	results := make(chan error, len(urls))
 	for _, url := range urls {
 		go func() {
-			nc, err := o.attempt(ctx, url, 0, 0)
+			nc, err := o.attempt(ctx, url, 0, 0, 0)
 			nc.Close() // nc may be nil
 			results <- err
 		}()

@@ -2,7 +2,11 @@ package comm_test
 
 import (
 	"context"
+	"errors"
+	"io"
+	"log"
 	"net"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -147,6 +151,21 @@ func TestBusyBrokerIsReached(t *testing.T) {
 	defer c.Close()
 	if got := comm.Raw(c).Opts.Timeout; got != 2*time.Second {
 		t.Errorf("a reconnecting client would wait %v for each broker", got)
+	}
+}
+
+// A port that expects TLS is recognized, although it was too busy to answer during the first attempt and hangs up on
+// the later ones before they time out.
+func TestBusyTLSPortIsRecognized(t *testing.T) {
+	t.Parallel()
+	var busy sync.Once
+	port := httptest.NewUnstartedServer(nil)
+	port.Config.ErrorLog, port.Config.ReadHeaderTimeout = log.New(io.Discard, "", 0), 1500*time.Millisecond
+	defer port.Close()
+	_, err := comm.DialNATS(t.Context(), comm.Options{URL: port.Listener.Addr().String(), Wait: patience,
+		OnWait: func(string) { busy.Do(port.StartTLS) }})
+	if !errors.Is(err, comm.ErrTLS) {
+		t.Errorf("the dial ends with %v", err)
 	}
 }
 
