@@ -73,10 +73,21 @@ func connect(t *testing.T, file *credentials.File, url string) (*nats.Conn, chan
 	return nc, ended, err
 }
 
+// refused reports whether the broker refuses the holder of file. A broker hangs up on a client that is slow to prove
+// who it is. That is no answer, so the client asks again.
 func refused(t *testing.T, file *credentials.File, url string) bool {
-	nc, _, err := connect(t, file, url)
-	nc.Close()
-	return errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthRevoked)
+	t.Helper()
+	var err error
+	for range 10 {
+		var nc *nats.Conn
+		nc, _, err = connect(t, file, url)
+		nc.Close()
+		if err == nil || errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthRevoked) {
+			return err != nil
+		}
+	}
+	t.Logf("the broker neither admits nor refuses: %v", err)
+	return false
 }
 
 func awaitEnd(t *testing.T, ended chan struct{}) {
@@ -140,6 +151,7 @@ func TestWaysToConnect(t *testing.T) {
 	}
 	other, _ := create(t, b.URL())
 	for name, o := range map[string]comm.Options{"an unknown proxy": {Creds: proxied.Path}, "another cluster": {Creds: other.Path(keys.Server)}} {
+		o.Wait = patience
 		if _, err := comm.DialNATS(t.Context(), o); !errors.As(err, new(*tls.CertificateVerificationError)) {
 			t.Errorf("%s: %v", name, err)
 		}
