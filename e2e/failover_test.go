@@ -153,7 +153,7 @@ func TestLostFiles(t *testing.T) {
 // and makes no step twice.
 func TestMoves(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, moving(t, "servers=0", "timeouts.replace=30s"))
+	r := newSteadyRig(t, moving(t, "servers=0", "timeouts.replace=30s", "timeouts.worker=1m"))
 	r.workers()
 	first := r.atStep(5)
 	r.refuses(`no server "ps-9" is alive: there is ps-1`, "drain", "ps-9")

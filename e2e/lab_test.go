@@ -128,7 +128,7 @@ func (l *lab) submit(t *testing.T, s *job.Spec) *job.Record {
 func (l *lab) run(t *testing.T, s *job.Spec, seed uint64) *final {
 	t.Helper()
 	rec := l.submit(t, s)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*patience) // A whole job takes longer than any single event.
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range s.Workers {
