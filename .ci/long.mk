@@ -53,7 +53,13 @@ long-kernels: ## the update and aggregation rules with the loops of other proces
 
 long-faults: faults ## make faults
 
-long-fuzz: fuzz ## make fuzz
+COMMANDS_AND_CONNECTIONS = tributary/cmd/% tributary/comm tributary/comm/%
+
+long-fuzz-1: ## make fuzz for commands and connections
+	$(MAKE) fuzz FUZZED="$(filter $(COMMANDS_AND_CONNECTIONS),$(PACKAGES))"
+
+long-fuzz-2: ## make fuzz for the other packages
+	$(MAKE) fuzz FUZZED="$(filter-out $(COMMANDS_AND_CONNECTIONS),$(PACKAGES))"
 
 long-pages: ## the commands of all pages
 	TRIBUTARY_LONG=1 $(MAKE) test-pages
