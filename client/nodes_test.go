@@ -62,6 +62,24 @@ func TestWorkerThatGainsNodesStartsTheStepAgain(t *testing.T) {
 	}
 }
 
+// A round whose messages were discarded must not continue, although the worker has its former nodes again.
+func TestWorkerThatBrieflyGainsNodesStartsTheStepAgain(t *testing.T) {
+	r, works := ringOfFour(t)
+	both, s, message := r.sessions, r.sessions[0], make([]float32, r.pipe.Layout.P)
+	r.sessions = both[:1]
+	r.assign(0)
+	sent := len(s.SendRound(&works[0], 1, [][]float32{message, message}, r.now))
+	r.sessions = both
+	r.assign(0)
+	if _, err := s.ReceiveRound(&works[0], 1, r.now); !errors.Is(err, ErrNotMine) {
+		t.Errorf("after sending %d messages, the old work gets %v", sent, err)
+	}
+	work, _ := r.take(s)
+	if outs := s.SendRound(&work, 1, [][]float32{message, message}, r.now); len(outs) != 2 {
+		t.Errorf("the new work sends %d messages, want 2", len(outs))
+	}
+}
+
 func TestDivergedNodeIsReported(t *testing.T) {
 	r, _ := ringOfFour(t)
 	err := r.push(r.sessions[0], Contribution{Rank: 2, Grad: make([]float32, r.pipe.Layout.P), Loss: math.Inf(1)})
