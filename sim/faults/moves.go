@@ -46,6 +46,9 @@ func (n *serverNode) leave(exits bool) {
 	}
 	s.leaving = true
 	deadline := w.now + 15*time.Second
+	if w.plan.Operator.Alone { // No step may be lost, so --leave-timeout must let a slow backup handle its backlog.
+		deadline += 50 * w.plan.Backups.Lag
+	}
 	if !exits && w.operating {
 		deadline = w.now + commandTime
 	}

@@ -83,3 +83,10 @@ func TestNoStepTwice(t *testing.T) {
 		}
 	}
 }
+
+// In this seed all servers get SIGTERM while a backup is 7 s behind its primary.
+func TestServersLeaveWithSlowBackup(t *testing.T) {
+	if r := Run(101000991, nil); !r.OK {
+		t.Error(r.Fault)
+	}
+}
