@@ -50,7 +50,9 @@ func TestJetStreamRestart(t *testing.T) {
 	a := open(t, b.connect(t), authority.JetStreamOptions{Limit: patience})
 	r1 := cas(t, a, authority.Op{Key: "k", Value: []byte("1")})
 	w := watch(t, a, "")
-	slow := watch(t, a, "") // takes nothing until the end
+	slow := watch(t, a, "") // takes no change until the end
+	wants(t, slow, "k", r1, false)
+	wants(t, slow, "", 0, false)
 	wants(t, w, "k", r1, false)
 	wants(t, w, "", 0, false)
 	l, err := a.Lease(t.Context(), "l", []byte("v"), 30*time.Second)
@@ -85,8 +87,6 @@ func TestJetStreamRestart(t *testing.T) {
 	}
 	wants(t, w, "k", last-1, true)
 	wants(t, w, "end", last, false)
-	wants(t, slow, "k", r1, false)
-	wants(t, slow, "", 0, false)
 	seen := map[string]authority.Entry{}
 	for seen["end"].Revision == 0 {
 		e, ok := next(t, slow)
