@@ -191,7 +191,12 @@ func (r *Restoration) Do(ctx context.Context, a authority.Authority) error {
 	if err != nil {
 		return err
 	}
-	ops := []authority.Op{refusal, {Key: RecordKey(name), Value: r.Decided.Encode()}, {Key: JobKey(name), Value: b}}
+	// A server of an earlier release may have written a record after the halt. The job's key protects a job that exists.
+	record, err := store.Overwrite(ctx, a, RecordKey(name), r.Decided.Encode())
+	if err != nil {
+		return err
+	}
+	ops := []authority.Op{refusal, record, {Key: JobKey(name), Value: b}}
 	if e, err := a.Get(ctx, LostKey(name)); err == nil {
 		ops = append(ops, authority.Op{Key: e.Key, Expect: e.Revision, Delete: true})
 	}

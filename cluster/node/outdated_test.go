@@ -178,6 +178,18 @@ func TestOldStoreUnderRunningJob(t *testing.T) {
 		t.Errorf("the job is not halted: %v", err)
 	}
 	h.await("the job ends here", func() bool { return n.run([]byte("j")) == nil })
+	if _, err := r.readDecided(t.Context()); err == nil {
+		t.Error("a server that has missed the halt takes the job for a new one")
+	}
+	h.putRecord(h.auth, &ledger.Record{State: ledger.State{N: 1}}) // Such a server of an earlier release writes this.
+	all, _ := h.planRestore(n)
+	if len(all) != 1 || all[0].Err != nil {
+		t.Fatalf("the plan: %+v", all)
+	}
+	noError(t, all[0].Do(t.Context(), h.auth))
+	if all[0].Do(t.Context(), h.auth) == nil {
+		t.Error("the job is restored twice")
+	}
 }
 
 // TestGiveUpAfterOldStore: `tributary delete --force` removes a folder whose label has a higher revision than the tombstone.

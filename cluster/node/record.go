@@ -26,6 +26,9 @@ func (r *jobRun) readDecided(ctx context.Context) (*store.Decided, error) {
 	if err == nil && s.Sum().N < known {
 		err = r.node.haltIfOutdated(ctx, r.rec.Name)
 	}
+	if err == nil && s.Revision == 0 { // A job that another server has just halted has no record either, but is not new.
+		_, err = r.node.opts.Auth.Get(ctx, store.JobKey(r.rec.Name))
+	}
 	return s, err
 }
 
