@@ -140,7 +140,7 @@ func (p *proc) output() string {
 }
 
 // progressLine matches the lines that a command prints only if its work takes long.
-var progressLine = regexp.MustCompile(`(?m)^(tributary: )?(waiting for a broker .*i/o timeout|reading the (model|backup|checkpoint): ).*\n`)
+var progressLine = regexp.MustCompile(`(?m)^(tributary: )?(waiting for a broker .*i/o timeout|reading the (model|backup|checkpoint): |counting the rows ).*\n`)
 
 // isOneLine reports whether output has exactly one line besides those about progress, which depend on the machine's load.
 func isOneLine(output string) bool {
