@@ -93,3 +93,35 @@ func TestReplace(t *testing.T) {
 		}
 	}
 }
+
+// busyStore calls beforeList before it lists keys.
+type busyStore struct {
+	authority.Authority
+	beforeList func()
+}
+
+func (s busyStore) List(ctx context.Context, prefix string) ([]authority.Entry, error) {
+	s.beforeList()
+	return s.Authority.List(ctx, prefix)
+}
+
+// The coordinator may write a job's first record just after a reader has found none.
+func TestReadWhileFirstRecordIsWritten(t *testing.T) {
+	for _, ds := range [][]*ledger.Decision{nil, {{Kind: ledger.Close}, {Kind: ledger.Close, Step: 1}, {Kind: ledger.Close, Step: 2}}} {
+		a, ctx := authority.NewMemory(nil), t.Context()
+		former(t, a, "j", ds...)
+		rec := ledger.Sum(ledger.State{}, append(ds, &ledger.Decision{N: uint64(len(ds)) + 1, Kind: ledger.Finish}))
+		write := func() {
+			s, err := ReadDecided(ctx, a, "j", ledger.State{})
+			if err == nil {
+				_, err = s.Replace(ctx, a, "j", rec.Encode())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if s, err := ReadDecided(ctx, busyStore{a, write}, "j", ledger.State{}); err != nil || !s.Sum().Finished {
+			t.Errorf("with %d former decisions, the reader misses the record: %v", len(ds), err)
+		}
+	}
+}

@@ -43,7 +43,14 @@ func (s *Decided) Sum() *ledger.State {
 func ReadDecided(ctx context.Context, a authority.Authority, job string, first ledger.State) (*Decided, error) {
 	e, err := a.Get(ctx, RecordKey(job))
 	if errors.Is(err, authority.ErrNotFound) {
-		return readFormer(ctx, a, job, first)
+		s, formerErr := readFormer(ctx, a, job, first)
+		if !errors.Is(formerErr, ledger.ErrDecision) {
+			return s, formerErr
+		}
+		// The first record may have been written meanwhile, with its marker in place of a former decision.
+		if e, err = a.Get(ctx, RecordKey(job)); errors.Is(err, authority.ErrNotFound) {
+			return s, formerErr
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read decisions of %q: %w", job, err)
