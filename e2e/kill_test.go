@@ -146,7 +146,7 @@ func (k *killer) goesOn() watch.Status {
 	k.t.Helper()
 	from := k.until("the coordinator answers", func(s *watch.Status) bool { return s.State == "running" })
 	return k.until("the job goes on", func(s *watch.Status) bool {
-		return s.State == "running" && (s.Step > from.Step || s.Timeline > from.Timeline && s.Step > s.Cut.Step)
+		return s.State == "running" && (s.Step > from.Step || s.Timeline > from.Timeline && s.Step > s.Checkpoint)
 	})
 }
 

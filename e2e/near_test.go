@@ -23,7 +23,7 @@ func TestNear(t *testing.T) {
 	next := func(n uint64) {
 		at := r.until("the job runs", func(s *watch.Status) bool { return s.State == "running" })
 		r.until("the job goes on", func(s *watch.Status) bool {
-			return s.Step >= at.Step+n || s.Timeline > at.Timeline && s.Step > s.Cut.Step
+			return s.Step >= at.Step+n || s.Timeline > at.Timeline && s.Step > s.Checkpoint
 		})
 	}
 	for i, name := range []string{"w1", "ps-1", "w2", "again-0", "ps-2"} {

@@ -173,7 +173,7 @@ func (r *rig) atStep(n uint64) watch.Status {
 func (r *rig) resumes(before watch.Status) watch.Status {
 	r.t.Helper()
 	return r.until("the job trains in a new timeline", func(s *watch.Status) bool {
-		return s.State == watch.Running && s.Timeline > before.Timeline && s.Step > s.Cut.Step
+		return s.State == watch.Running && s.Timeline > before.Timeline && s.Step > s.Checkpoint
 	})
 }
 
