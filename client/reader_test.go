@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"tributary/client"
@@ -50,6 +51,7 @@ func TestSubscriptionFollowsAJobToItsEnd(t *testing.T) {
 		j.check(w.Flush(j.ctx))
 		wantStep(1)
 		j.finish(w)
+		synctest.Wait() // The worker may learn of the end before the shards and the subscriber do.
 		wantStep(3)
 	})
 }
