@@ -17,6 +17,7 @@ import (
 	"tributary/cluster/node/metrics"
 	"tributary/comm"
 	"tributary/comm/wire"
+	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -75,7 +76,7 @@ func TestWriteWaitsForWithdrawal(t *testing.T) {
 	dir, id := checkpoint.Dir{Path: t.TempDir()}, ledger.CheckpointID{Timeline: 1, Step: 2}
 	noError(t, dir.Mark(0))
 	noError(t, dir.Save(0, id, nil))
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := orderedDisk{dir, make(chan struct{}), make(chan string, 2)}
 		d := &shardDriver{job: &jobRun{node: &Node{}, rec: &protocol.Job{}, log: slog.New(slog.DiscardHandler)}, store: disk}
 		g, ctx := errgroup.WithContext(t.Context())
