@@ -35,7 +35,7 @@ workers: 1
 servers: 3
 shards: 3
 checkpoint: {every: 5, keep: 2}
-timeouts: {worker: 1m}
+timeouts: {worker: 1m, start: 1h}
 embeddings:
   user: {dim: 4, rule: adagrad, hyper: {lr: 0.5}}
   tag: {dim: 2, rule: ftrl, hyper: {lr: 0.5}, expire: 7}

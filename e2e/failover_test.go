@@ -22,7 +22,7 @@ import (
 // moving is a job that runs until it is stopped, on three servers.
 func moving(t *testing.T, sets ...string) *job.Spec {
 	return smallJob(t, append([]string{"name=moves", "steps=1000000", "optimizer.schedule={kind: constant}", "servers=3", "shards=6", "chunk=160", "checkpoint.every=50",
-		"timeouts={worker: 5s, retry: 100ms, replace: 3s}"}, sets...)...)
+		"timeouts={worker: 5s, start: 1h, retry: 100ms, replace: 3s}"}, sets...)...)
 }
 
 func owners(s *watch.Status) (names []string) {
