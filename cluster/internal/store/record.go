@@ -16,6 +16,7 @@ import (
 // FormerKey returns the store key under which earlier releases kept a job's decision n.
 func FormerKey(job string, n uint64) string { return fmt.Sprintf("log.%s.%010d", job, n) }
 
+// FormerPrefix returns the prefix of every [FormerKey] of a job.
 func FormerPrefix(job string) string { return "log." + job + "." }
 
 // Refused is the marker that stops earlier releases. It is stored as decision 2, without a decision 1. An unreadable
