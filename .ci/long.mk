@@ -3,7 +3,7 @@
 
 LONG_STAGES := $(shell grep -o "^long-[a-z0-9-]*" .ci/long.mk)
 LONG_TEST = TRIBUTARY_LONG=1 $(PLAIN) $(TEST) -timeout 60m
-.PHONY: test-long test-race python-newest $(LONG_STAGES)
+.PHONY: test-long test-race python-newest rclone $(LONG_STAGES)
 
 test-long: ## all targets that begin with long-, one after the other, even if one fails
 	$(MAKE) -k -j1 $(LONG_STAGES)
@@ -26,8 +26,14 @@ long-cluster: ## brokers, connections and servers
 long-commands: ## commands, examples, and the advice in messages
 	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
 
-long-e2e-1: ## real processes: the tests from A to E
-	$(LONG_TEST) -run '^Test[A-E]' ./e2e
+RCLONE_ENV ?= $(dir $(CURRENT_ENV))rclone
+
+rclone:
+	micromamba create -y -q -p "$(RCLONE_ENV)" -c conda-forge rclone
+	"$(RCLONE_ENV)/bin/rclone" version
+
+long-e2e-1: rclone ## real processes: the tests from A to E; needs micromamba
+	PATH="$(RCLONE_ENV)/bin:$$PATH" $(LONG_TEST) -run '^Test[A-E]' ./e2e
 
 long-e2e-2: ## the tests that begin with F
 	$(LONG_TEST) -run '^TestF' ./e2e

@@ -42,7 +42,7 @@ jobs:
         with:
           fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
       - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
-      - if: contains(matrix.stage, 'python')
+      - if: contains(matrix.stage, 'python') || matrix.stage == 'long-e2e-1'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
