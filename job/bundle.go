@@ -26,6 +26,17 @@ func (s *Spec) checkBundle(c *checker) {
 	}
 }
 
+// WhyNoBundle returns the reason why the job cannot have bundles of the given number of ranks, or "" if it can.
+func (s *Spec) WhyNoBundle(size int) string {
+	if need, setting := s.bundleConflict(); need != "" {
+		return fmt.Sprintf("bundles need %s, and the job has %s", need, setting)
+	}
+	if size > 1 && s.RankCount()%size != 0 {
+		return fmt.Sprintf("bundles of %d do not divide the job's %d ranks", size, s.RankCount())
+	}
+	return ""
+}
+
 // bundleConflict returns the first need of bundles that the job does not meet, and the setting that is responsible.
 // Both are empty if there is no conflict.
 func (s *Spec) bundleConflict() (need, setting string) {

@@ -38,6 +38,7 @@ type Options struct {
 	Patience      time.Duration // the longest wait for servers and the job's coordinator
 	Logger        *slog.Logger
 	WorkerFile    *WorkerFile // nil unless the process has only a worker's credentials
+	Machines      Machines    // sets the defaults of a new job
 }
 
 // protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you

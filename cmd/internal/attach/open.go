@@ -95,7 +95,7 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	if err := s.checkExperiment(ctx, rec, q.Script, made); err != nil {
 		return nil, err
 	}
-	if !made {
+	if !made || s.Machines.Count > 0 {
 		if spec, err = inheritRanks(spec, rec.Spec, q); err != nil {
 			return nil, err
 		}
@@ -235,7 +235,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	if q.Saved != "" {
 		return nil, false, refuseForNewJob(q.Saved, spec.Name)
 	}
-	rec = job.NewRecord(spec, nil)
+	rec = s.Machines.newRecord(spec, q, s.warn)
 	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
 	var values *admin.First
 	if q.Values {

@@ -26,7 +26,8 @@ import (
 // flags name an existing cluster.
 type Cmd struct {
 	Nproc        int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
-	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: N × K)." placeholder:"R"`
+	Machines     string   `help:"Number of machines that train the job together. Each sends one gradient." placeholder:"M" env:"-"`
+	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: M × N × K)." placeholder:"R"`
 	Bundle       int      `help:"Give each process K ranks, which it pushes as one gradient. Others share them if it is missing." placeholder:"K"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
 	Dir          string   `help:"Folder for checkpoints and the broker's store (default: runs/JOB)." placeholder:"DIR"`
@@ -45,7 +46,8 @@ type Cmd struct {
 	webcmd.PageFlags
 	cli.Broker
 
-	named bool // --job was given
+	named    bool // --job was given
+	trainers int  // machines that train, by --machines; 0 without that flag
 }
 
 // joins reports whether the flags name an existing cluster, which `tributary run` then uses instead of starting one.
@@ -70,6 +72,9 @@ func (c *Cmd) ignoredFlags() string {
 func (c *Cmd) complete() error {
 	if len(c.Script) > 0 && c.Script[0] == "--" {
 		c.Script = c.Script[1:]
+	}
+	if err := c.parseMachines(); err != nil {
+		return err
 	}
 	switch {
 	case len(c.Script) == 0 && !c.EOF:
@@ -101,7 +106,7 @@ func (c *Cmd) complete() error {
 	if c.named = c.Job != ""; !c.named && len(c.Script) > 0 {
 		c.Job = jobNameOf(strings.TrimSuffix(filepath.Base(c.Script[0]), filepath.Ext(c.Script[0])))
 	}
-	c.Ranks = cmp.Or(c.Ranks, c.localRanks())
+	c.Ranks = cmp.Or(c.Ranks, max(1, c.trainers)*c.localRanks())
 	c.Dir = cmp.Or(c.Dir, filepath.Join("runs", c.Job))
 	return c.checkDrill()
 }
@@ -143,10 +148,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	if warning != "" {
 		l.out.say("%s", warning)
 	}
-	if c.Bundle > 1 {
-		l.out.say("a step has %d batches: %[1]d ranks in bundles of %d, unless the script or an existing job sets ranks",
-			c.Ranks, c.Bundle)
-	}
+	l.sayRanks()
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)
 		if err != nil {
@@ -217,6 +219,9 @@ func (l *launcher) invite() {
 		l.out.say("other machines need a copy of %s", l.cluster.secretFile)
 	}
 	flags, perProcess := l.cluster.workerFlags, ""
+	if c.trainers > 0 {
+		flags += fmt.Sprintf(" --machines %d", c.trainers)
+	}
 	if c.Bundle > 1 {
 		flags += fmt.Sprintf(" --bundle %d", c.Bundle)
 		perProcess = fmt.Sprintf(" times %d", c.Bundle)

@@ -64,9 +64,6 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		env = append(env, "TRIBUTARY_WORKER="+filepath.Join(filepath.Dir(self), "worker"))
 	}
 	env = append(env, inherited...)
-	if c.Bundle > 0 {
-		env = append(env, "TRIBUTARY_BUNDLE="+strconv.Itoa(c.Bundle))
-	}
 	script, _ := json.Marshal(map[string]any{ // Strings always encode.
 		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
 	})
@@ -78,6 +75,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
 		"RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
+		"BUNDLE": c.bundleVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
 		if env = slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, prefix) }); value != "" {

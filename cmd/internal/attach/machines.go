@@ -1,0 +1,78 @@
+package attach
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+
+	"tributary/job"
+)
+
+// MachinesVariable is the environment variable in which `tributary run --machines` passes [Machines] to its scripts.
+const MachinesVariable = "TRIBUTARY_RUN_MACHINES"
+
+// Machines describes a launch with `tributary run --machines`. The zero value stands for any other launch.
+type Machines struct {
+	Count     int `json:"count"`     // machines that train
+	Processes int `json:"processes"` // scripts on this machine
+	Bundle    int `json:"bundle"`    // ranks of this machine
+	Ranks     int `json:"ranks"`     // ranks of a new job whose script sets none
+	// Prefix starts the names of this machine's workers, if --machines is a list. Ranks are dealt in the order of names.
+	Prefix string `json:"prefix,omitempty"`
+}
+
+// MachinesOfLauncher returns what the launcher of this process has put into [MachinesVariable].
+func MachinesOfLauncher() (m Machines) {
+	_ = json.Unmarshal([]byte(os.Getenv(MachinesVariable)), &m) // Other launchers do not set the variable.
+	return m
+}
+
+// Variable returns the value of [MachinesVariable], which is empty for the zero value.
+func (m Machines) Variable() string {
+	if m.Count == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(m) // Numbers and strings always encode.
+	return string(text)
+}
+
+// newRecord returns the record of a new job that a script has described.
+func (m Machines) newRecord(described *job.Spec, q *request, warn func(string)) *job.Record {
+	if m.Count == 0 || described.Kind().HasRounds() {
+		return job.NewRecord(described, nil)
+	}
+	rec := job.NewRecord(m.withDefaults(*described, q, warn), nil)
+	// The defaults count like changes by a command, so a script that does not name them never differs from its job.
+	own := *described
+	own.Model = job.Model{}
+	rec.Amendment.Described = &own
+	return rec
+}
+
+// withDefaults sets all defaults in which a new job of --machines differs from other jobs.
+func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.Spec {
+	if q.AnyRanks && s.Ranks == 0 {
+		s.Ranks = m.Ranks
+	}
+	s.Ranks = s.RankCount()
+	s.Workers = min(s.Ranks, m.Count*min(s.Workers, m.Processes))
+	if m.Bundle > 1 && !q.names("bundle") {
+		if why := s.WhyNoBundle(m.Bundle); why != "" {
+			warn(fmt.Sprintf("job %q has no bundles, so each process sends its own gradients: %s", s.Name, why))
+		} else {
+			s.Bundle = m.Bundle
+		}
+	}
+	return &s
+}
+
+// names reports whether the script has set the job's field with the given path.
+func (q *request) names(path ...string) bool {
+	value := q.Job
+	for _, key := range path {
+		var fields map[string]json.RawMessage
+		_ = json.Unmarshal(value, &fields) // A value that is not a section has no fields.
+		value = fields[key]
+	}
+	return value != nil
+}

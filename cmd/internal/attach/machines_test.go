@@ -1,0 +1,42 @@
+package attach
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestNewJobOfMachines(t *testing.T) {
+	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]},"workers":2,`
+	for _, c := range []struct {
+		fields, warning string
+		ranks, bundle   int
+	}{
+		{`"ranks":12`, "", 12, 4},
+		{`"timeouts":{"worker":"9s"},"checkpoint":{"keep":3}`, "", 12, 4},
+		{`"ranks":12,"bundle":2`, "", 12, 2},
+		{`"ranks":6`, "do not divide the job's 6 ranks", 6, 0},
+		{`"ranks":12,"staleness":-1`, "staleness -1", 12, 0},
+	} {
+		q := &request{}
+		q.Job = []byte(model + c.fields + "}")
+		q.AnyRanks = !q.names("ranks")
+		spec, err := parseJob(q.Job)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var warning string
+		rec := Machines{Count: 3, Processes: 2, Bundle: 4, Ranks: 12}.newRecord(spec, q, func(s string) { warning = s })
+		if s := rec.Spec; s.Ranks != c.ranks || s.Bundle != c.bundle || s.Validate() != nil {
+			t.Errorf("%s: %d ranks in bundles of %d, %v", c.fields, s.Ranks, s.Bundle, s.Validate())
+		}
+		if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
+			t.Errorf("%s: the warning is %q, want %q", c.fields, warning, c.warning)
+		}
+		if spec, err = inheritRanks(spec, rec.Spec, q); err != nil {
+			t.Fatal(err)
+		}
+		if e, kept, err := editOf(rec, spec, q.Job); err != nil || len(e.changes)+len(kept) > 0 {
+			t.Errorf("%s: the script differs from its own job: %v, %v, %v", c.fields, e.changes, kept, err)
+		}
+	}
+}
