@@ -15,76 +15,43 @@ func (s *Session) isOfAbortedAttempt(m *wire.Message) bool {
 	return s.plan.Clients > 0 && int(m.Rank) < len(s.led.Since) && m.View < s.led.Since[m.Rank]
 }
 
-func (s *Session) acked(m *wire.Message) {
+// handleAck passes a shard's acknowledgement or refusal to the part that it concerns.
+func (s *Session) handleAck(m *wire.Message) {
+	s.updateCredit(m)
+	switch {
+	case m.Point != optim.Train:
+		s.handleEvalRefusal(m)
+	case m.Code == wire.ErrGone && m.Role == role.Residual:
+		s.zeroResidual(m)
+	case m.Code == wire.ErrGone: // The shard no longer holds the requested version.
+		s.forgetSteps()
+		s.dropIncomplete()
+	case m.Code == wire.OK, m.Code == wire.ErrDuplicate:
+		s.handleAccepted(m)
+	default:
+		s.handlePushRefusal(m)
+	}
+}
+
+// updateCredit takes the flow-control window that the acknowledgement m grants, if it grants one.
+func (s *Session) updateCredit(m *wire.Message) {
 	if n := int(m.Credit); n > 0 {
 		s.credit[m.Shard] = min(n, s.plan.Window)
 	}
-	if m.Point != optim.Train {
-		s.evalRefused(m)
-		return
-	}
-	if m.Role == role.Residual && m.Code == wire.ErrGone {
-		s.noResidual(m)
-		return
-	}
-	switch m.Code {
-	case wire.OK, wire.ErrDuplicate:
-	case wire.ErrLate: // no shard needs the contribution any more
-		if s.plan.Lag > 0 && m.Step >= s.closing { // it may count in the next step, as the commit decision will show
-			s.led.NoteMissing()
-			s.fetchDecisions()
-			return
-		}
-		for _, c := range s.flight {
-			c.late = c.late || c.Rank == int(m.Rank) && c.Step == m.Step && !c.counted
-		}
-		return
-	case wire.ErrGone:
-		// The shard no longer holds the requested version, so query each rank's next step again.
-		for _, r := range s.ranks {
-			r.known = false
-		}
-		// The download for an evaluation stays, because it would begin again at once and be refused again. The
-		// decisions that this worker has yet to receive end that evaluation.
-		model, due := s.dueEvaluation()
-		for i := range s.vers {
-			if v := &s.vers[i]; v.left > 0 && (!due || v.v != model.Step) {
-				v.used = false
-			}
-		}
-		return
-	case wire.ErrStaleView, wire.ErrNotInView, wire.ErrStaleInc, wire.ErrStaleTimeline, wire.ErrStaleEpoch, wire.ErrReadOnly, wire.ErrHalted:
-		s.led.NoteMissing()
-		s.fetchDecisions()
-		return
-	case wire.ErrNotFinite:
-		s.err = s.reportBad(int(m.Rank), m.Step, m.Text)
-		return
-	case wire.ErrBadShape, wire.ErrBadEncoding, wire.ErrTooLarge:
-		s.err = fmt.Errorf("shard %d refused rank %d, step %d: %w", m.Shard, m.Rank, s.updateCount(m.Step), m.Err())
-		return
-	case wire.ErrAhead:
-		// The shard has not yet seen the decision that assigned the rank to this worker. It soon will, so retry after
-		// the shortest delay.
-		for _, c := range s.flight {
-			if c.Rank == int(m.Rank) && c.Step == m.Step && c.again == 0 {
-				c.again = s.now + s.cfg.Retry
-			}
-		}
-		return
-	default:
-		for _, c := range s.flight { // the repair timer retries, sooner if the shard suggests it
-			if m.Code == wire.ErrBusy && s.plan.Tickets > 0 && c.Rank == int(m.Rank) && c.Step == m.Step {
-				c.wait = min(c.wait, time.Duration(m.RetryMillis)*time.Millisecond)
-			}
-		}
-		return
-	}
+}
+
+// isNamedBy reports whether m is about c's rank and step.
+func (c *contribution) isNamedBy(m *wire.Message) bool {
+	return c.Rank == int(m.Rank) && c.Step == m.Step
+}
+
+// handleAccepted records that a shard has staged or applied a chunk.
+func (s *Session) handleAccepted(m *wire.Message) {
 	for _, c := range s.flight {
-		if c.Rank == int(m.Rank) && c.Step == m.Step && int(m.Chunk) < len(c.state) {
+		if c.isNamedBy(m) && int(m.Chunk) < len(c.state) {
 			if m.Level != wire.LevelStaged {
 				s.mark(c, int(m.Chunk), done)
-			} else if !s.isOfAbortedAttempt(m) && s.allStaged(c, m) {
+			} else if !s.isOfAbortedAttempt(m) && c.noteStaged(m) {
 				s.mark(c, int(m.Chunk), safe)
 			}
 			return
@@ -92,9 +59,62 @@ func (s *Session) acked(m *wire.Message) {
 	}
 }
 
-// allStaged records the acknowledgement m and reports whether every role of its chunk is now staged. Each role is a
+// handlePushRefusal handles an acknowledgement with an error code. Unless it ends the session or the contribution, the
+// repair timer retries.
+func (s *Session) handlePushRefusal(m *wire.Message) {
+	switch m.Code {
+	case wire.ErrLate: // no shard needs the contribution any more
+		if s.plan.Lag > 0 && m.Step >= s.closing { // it may count in the next step, as the commit decision will show
+			s.led.NoteMissing()
+			s.fetchDecisions()
+			return
+		}
+		for _, c := range s.flight {
+			c.late = c.late || c.isNamedBy(m) && !c.counted
+		}
+	case wire.ErrStaleView, wire.ErrNotInView, wire.ErrStaleInc, wire.ErrStaleTimeline, wire.ErrStaleEpoch, wire.ErrReadOnly, wire.ErrHalted:
+		s.led.NoteMissing()
+		s.fetchDecisions()
+	case wire.ErrNotFinite:
+		s.err = s.reportBad(int(m.Rank), m.Step, m.Text)
+	case wire.ErrBadShape, wire.ErrBadEncoding, wire.ErrTooLarge:
+		s.err = fmt.Errorf("shard %d refused rank %d, step %d: %w", m.Shard, m.Rank, s.updateCount(m.Step), m.Err())
+	case wire.ErrAhead:
+		// The shard has not yet seen the decision that assigned the rank to this worker. It soon will, so retry after
+		// the shortest delay.
+		for _, c := range s.flight {
+			if c.isNamedBy(m) && c.again == 0 {
+				c.again = s.now + s.cfg.Retry
+			}
+		}
+	case wire.ErrBusy: // the shard may suggest an earlier retry
+		for _, c := range s.flight {
+			if s.plan.Tickets > 0 && c.isNamedBy(m) {
+				c.wait = min(c.wait, time.Duration(m.RetryMillis)*time.Millisecond)
+			}
+		}
+	}
+}
+
+// markHeldBefore records that every shard has rank's contributions before step. They may only be staged so far, except
+// in an asynchronous job, where they are applied.
+func (s *Session) markHeldBefore(rank int, step uint64) {
+	have := safe
+	if s.async() {
+		have = done
+	}
+	for _, c := range s.flight {
+		if c.Rank == rank && c.Step < step {
+			for ci := range c.state {
+				s.mark(c, ci, have)
+			}
+		}
+	}
+}
+
+// noteStaged records the acknowledgement m and reports whether every role of its chunk is now staged. Each role is a
 // separate message, which may be lost independently.
-func (s *Session) allStaged(c *contribution, m *wire.Message) bool {
+func (c *contribution) noteStaged(m *wire.Message) bool {
 	i := slices.Index(c.roles, m.Role)
 	if i < 0 {
 		return false
@@ -121,11 +141,9 @@ func (s *Session) mark(c *contribution, chunk int, to chunkState) {
 	}
 }
 
-func (s *Session) shardOf(chunk int) int { return shardOf(s.ranges, chunk) }
-
-// contains marks chunk ci as applied in each in-flight contribution that version m.Step must include: those of earlier
+// markIncluded marks chunk ci as applied in each in-flight contribution that version m.Step must include: those of earlier
 // steps, unless their step could commit without them.
-func (s *Session) contains(m *wire.Message, ci int) {
+func (s *Session) markIncluded(m *wire.Message, ci int) {
 	if s.async() {
 		return
 	}
@@ -136,13 +154,13 @@ func (s *Session) contains(m *wire.Message, ci int) {
 	}
 }
 
-// arrived handles a shard's report of which chunks of a contribution it holds and which it is done with. It marks the
+// handleArrived handles a shard's report of which chunks of a contribution it holds and which it is done with. It marks the
 // latter done, resends chunks that were sent before the probe and are missing, and, unless the job streams, marks held
 // chunks that are still in flight as safe.
-func (s *Session) arrived(m *wire.Message) {
+func (s *Session) handleArrived(m *wire.Message) {
 	rg := s.ranges[m.Shard]
 	n := (rg.Len() + 7) / 8
-	i := slices.IndexFunc(s.flight, func(c *contribution) bool { return c.Rank == int(m.Rank) && c.Step == m.Step })
+	i := slices.IndexFunc(s.flight, func(c *contribution) bool { return c.isNamedBy(m) })
 	if i < 0 || len(m.Tail) != 2*n {
 		return
 	}
@@ -170,7 +188,8 @@ func (s *Session) resend(c *contribution, chunk int) {
 	if c.state[chunk] == inFlight {
 		c.out[k]--
 	}
-	c.state[chunk], c.acked[chunk] = unsent, 0
+	c.state[chunk] = unsent
+	c.acked[chunk] = 0
 	c.next[k] = min(c.next[k], chunk)
 	s.stats.Repushed++
 }

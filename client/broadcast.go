@@ -31,9 +31,9 @@ func (s *Session) askIfMissed(v *version) {
 	}
 }
 
-// answersIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
+// handleIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
 // waiting for a broadcast to pulling.
-func (s *Session) answersIfMissed(m *wire.Message, v *version) bool {
+func (s *Session) handleIfMissed(m *wire.Message, v *version) bool {
 	if _, ok := wire.MissedProbeOf(&m.Header); !ok || s.async() {
 		return false
 	}

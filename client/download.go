@@ -70,6 +70,14 @@ func (d *download) lost(chunk int) {
 	}
 }
 
+// requestAgain treats the given chunks as lost, and restarts the timeout with duration wait.
+func (d *download) requestAgain(chunks layout.Range, now, wait time.Duration) {
+	for ci := chunks.Lo; ci < chunks.Hi; ci++ {
+		d.lost(ci)
+	}
+	d.since, d.wait = now, wait
+}
+
 const (
 	// askAbout is the maximum number of chunks per shard that are probed at once.
 	askAbout = 8
@@ -126,7 +134,7 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 		}
 	}
 	for _, r := range s.sortedRanks() {
-		if s.plan.Push.Feedback() && r.known && !r.issued && r.next < s.plan.Steps && !s.residualReady(r) {
+		if s.plan.Push.Feedback() && s.isDue(r) && !s.prepareResidual(r) {
 			h, f := pull, s.feedback[r.rank]
 			h.Rank, h.Role, h.Step = uint32(r.rank), role.Residual, f.next
 			if !yield(&f.download, h) {

@@ -28,16 +28,21 @@ type evaluation struct {
 // version of the current work, or protocol.Latest in an asynchronous job. The caller repeats the call until
 // [Session.Evaluated] returns the vector.
 func (s *Session) Evaluate(point optim.Point, v uint64, now time.Duration) []Out {
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	if s.plan == nil {
 		return nil
 	}
-	if e := &s.eval; !e.used || e.v != v || e.point != point {
-		*e = evaluation{used: true, point: point, v: v, data: make([]float32, s.plan.Layout.P)}
-		e.start(s.plan.Layout.Chunks(), now, s.cfg.Retry)
-	}
+	s.wantPoint(point, v)
 	s.pullChunks()
 	return s.outs
+}
+
+// wantPoint starts the download of the vector named by point at version v, unless it is under way.
+func (s *Session) wantPoint(point optim.Point, v uint64) {
+	if e := &s.eval; !e.used || e.v != v || e.point != point {
+		*e = evaluation{used: true, point: point, v: v, data: make([]float32, s.plan.Layout.P)}
+		e.start(s.plan.Layout.Chunks(), s.now, s.cfg.Retry)
+	}
 }
 
 // Evaluated returns, once, the vector that Evaluate requested; ok is false until it has arrived. The error is
@@ -47,6 +52,10 @@ func (s *Session) Evaluated(v uint64) (params []float32, ok bool, err error) {
 	if s.rewound {
 		return nil, true, wire.ErrGone
 	}
+	return s.takePoint(v)
+}
+
+func (s *Session) takePoint(v uint64) (params []float32, ok bool, err error) {
 	e := &s.eval
 	if !e.used || e.v != v || e.left > 0 && e.err == nil {
 		return nil, false, nil
@@ -56,8 +65,8 @@ func (s *Session) Evaluated(v uint64) (params []float32, ok bool, err error) {
 	return params, true, err
 }
 
-// evalChunk stores one received chunk of the vector that Evaluate requested.
-func (s *Session) evalChunk(m *wire.Message, ci int, r layout.Range) {
+// storeEvalChunk stores one received chunk of the vector that Evaluate requested.
+func (s *Session) storeEvalChunk(m *wire.Message, ci int, r layout.Range) {
 	e := &s.eval
 	if !e.used || e.left == 0 || e.got[ci] || m.Point != e.point || m.Step != e.v && e.v != math.MaxUint64 {
 		return
@@ -67,8 +76,8 @@ func (s *Session) evalChunk(m *wire.Message, ci int, r layout.Range) {
 	s.stats.BytesIn += uint64(len(m.Tail))
 }
 
-// evalRefused fails the pending Evaluate request if m says that the shard does not hold its version.
-func (s *Session) evalRefused(m *wire.Message) {
+// handleEvalRefusal fails the pending Evaluate request if m says that the shard does not hold its version.
+func (s *Session) handleEvalRefusal(m *wire.Message) {
 	if e := &s.eval; e.used && m.Point == e.point && m.Step == e.v && m.Code == wire.ErrGone {
 		e.err = m.Code
 	}

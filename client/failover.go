@@ -1,37 +1,35 @@
 package client
 
-// failedOver reacts to a failover. The shards whose epoch is above known, the number of decisions that the session had
+// handleFailover reacts to a failover. The shards whose epoch is above known, the number of decisions that the session had
 // before, have a new owner. It has everything that the old one acknowledged, but requests and replies may be lost, so
 // the session asks for them now instead of waiting for its timers.
-func (s *Session) failedOver(known uint64) {
+func (s *Session) handleFailover(known uint64) {
 	promoted := false
 	for k, chunks := range s.ranges {
 		if k >= len(s.led.Epochs) || s.led.Epochs[k] <= known {
 			continue
 		}
-		promoted, s.heard[k] = true, s.now
+		promoted = true
+		s.heard[k] = s.now
 		if s.learner != nil {
 			s.learner.link.lost(k)
 			continue
 		}
 		for d := range s.downloads {
-			for ci := chunks.Lo; ci < chunks.Hi; ci++ {
-				d.lost(ci)
-			}
-			d.since, d.wait = s.now, s.cfg.Retry
+			d.requestAgain(chunks, s.now, s.cfg.Retry)
 		}
 	}
 	if !promoted || s.learner != nil {
 		return
 	}
+	s.expireQueries()
+	s.probeLookupNow()
+	s.probeNewOwners()
+}
+
+// probeNewOwners asks about all contributions in flight after a failover, and retires their buffers.
+func (s *Session) probeNewOwners() {
 	s.buffers.retire()
-	for _, r := range s.ranks {
-		r.asked = s.now - s.cfg.Retry
-	}
-	if l := s.lookup; l != nil && l.requests != nil {
-		l.since, l.wait = s.now-s.cfg.Retry, s.cfg.Retry
-		s.repairLookup()
-	}
 	for _, c := range s.flight {
 		c.since, c.wait = s.now, s.cfg.Retry
 		s.repairPush(c)

@@ -25,10 +25,10 @@ type feedback struct {
 	download           // fetches e from the checkpoint that the job resumed from
 }
 
-// residualReady reports whether the error-feedback residual for r's next step is available, or none is needed. It
+// prepareResidual reports whether the error-feedback residual for r's next step is available, or none is needed. It
 // starts downloading the residual if the job resumed from a checkpoint at that step; otherwise a missing residual
 // starts at 0.
-func (s *Session) residualReady(r *rankState) bool {
+func (s *Session) prepareResidual(r *rankState) bool {
 	if !s.plan.Push.Feedback() {
 		return true
 	}
@@ -43,8 +43,8 @@ func (s *Session) residualReady(r *rankState) bool {
 	return f.left == 0
 }
 
-// residualChunk stores one received chunk of a rank's residual from the checkpoint that the job resumed from.
-func (s *Session) residualChunk(m *wire.Message, ci int, r layout.Range) {
+// storeResidualChunk stores one received chunk of a rank's residual from the checkpoint that the job resumed from.
+func (s *Session) storeResidualChunk(m *wire.Message, ci int, r layout.Range) {
 	f := s.feedback[int(m.Rank)]
 	if f == nil || f.left == 0 || m.Step != f.next || f.got[ci] {
 		return
@@ -54,8 +54,8 @@ func (s *Session) residualChunk(m *wire.Message, ci int, r layout.Range) {
 	f.zeroed = f.zeroed && f.left > 0
 }
 
-// noResidual resets a rank's whole residual to 0 after a shard replied that it has none.
-func (s *Session) noResidual(m *wire.Message) {
+// zeroResidual resets a rank's whole residual to 0 after a shard replied that it has none.
+func (s *Session) zeroResidual(m *wire.Message) {
 	if f := s.feedback[int(m.Rank)]; f != nil && f.left > 0 && m.Step == f.next {
 		clear(f.e)
 		f.left = 0
@@ -67,7 +67,8 @@ func (s *Session) noResidual(m *wire.Message) {
 func (s *Session) encodeWithFeedback(c *contribution) {
 	f := s.feedback[c.Rank]
 	if f.zeroed {
-		c.resets, f.zeroed = 1, false
+		c.resets = 1
+		f.zeroed = false
 	}
 	f.next = c.Step + 1
 	if !c.Null {
@@ -90,3 +91,9 @@ func (s *Session) encodeWithFeedback(c *contribution) {
 		c.tensors = append(slices.Clip(c.tensors), slices.Clone(f.e))
 	}
 }
+
+// dropResidual forgets the residual of a rank that has moved.
+func (s *Session) dropResidual(rank int) { delete(s.feedback, rank) }
+
+// resetEncoder forgets all residuals for a new timeline.
+func (s *Session) resetEncoder() { clear(s.feedback) }

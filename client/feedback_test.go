@@ -36,7 +36,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 		r := &rankState{rank: 0, known: true}
 		for step := range s.plan.Steps {
 			r.next = step
-			if !s.residualReady(r) {
+			if !s.prepareResidual(r) {
 				t.Fatalf("%v, step %d: what was held back is not known", e, step)
 			}
 			k := rng.New(1, "gradient").With(step)
@@ -85,10 +85,10 @@ func TestFeedbackAfterALoss(t *testing.T) {
 	}
 	r := &rankState{rank: 0, known: true, next: 7}
 	s.ranks[0] = r
-	if !s.residualReady(r) || push(7) != 1 {
+	if !s.prepareResidual(r) || push(7) != 1 {
 		t.Fatal("who takes a rank over in the middle does not begin at 0, and say so")
 	}
-	if r.next = 8; !s.residualReady(r) || push(8) != 0 {
+	if r.next = 8; !s.prepareResidual(r) || push(8) != 0 {
 		t.Fatal("a loss is counted twice")
 	}
 
@@ -103,22 +103,22 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		h := wire.Header{Kind: wire.Params, Role: role.Residual, Chunk: uint32(ci), Step: 20, Count: uint32(len(x)), CRC: wire.Checksum(wire.Bytes32(x))}
 		if h.Code = code; code != wire.OK {
 			h.Kind = wire.Ack
-			s.acked(wire.NewMessage(h, nil, nil))
+			s.handleAck(wire.NewMessage(h, nil, nil))
 			return
 		}
-		s.params(wire.NewMessage(h, wire.Bytes32(x), nil))
+		s.handleParams(wire.NewMessage(h, wire.Bytes32(x), nil))
 	}
 	for _, gone := range []bool{false, true} {
 		clear(s.feedback)
 		s.outs = nil
 		s.pullChunks()
-		if len(s.outs) != 2 || s.residualReady(r) { // as many as the window allows
+		if len(s.outs) != 2 || s.prepareResidual(r) { // as many as the window allows
 			t.Fatalf("asked %d times", len(s.outs))
 		}
 		answer(1, wire.OK)
 		s.pullChunks()
 		answer(0, wire.OK)
-		if s.residualReady(r) || len(s.outs) != 3 {
+		if s.prepareResidual(r) || len(s.outs) != 3 {
 			t.Fatalf("a part is missing, and %d were asked for", len(s.outs))
 		}
 		if gone {
@@ -126,7 +126,7 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		} else {
 			answer(2, wire.OK)
 		}
-		if !s.residualReady(r) {
+		if !s.prepareResidual(r) {
 			t.Fatal("still not known")
 		}
 		if got := s.feedback[0].e[299]; gone != (got == 0) {

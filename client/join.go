@@ -3,50 +3,23 @@ package client
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"tributary/comm/wire"
 	"tributary/job/plan"
-	"tributary/peers"
 	"tributary/protocol"
 )
 
-// welcome handles the coordinator's reply to a join request, which carries an incarnation and the job, or a refusal.
-func (s *Session) welcome(m *wire.Message) {
+// handleWelcome handles the coordinator's reply to a join request, which carries an incarnation and the job, or a refusal.
+func (s *Session) handleWelcome(m *wire.Message) {
 	if m.Worker != s.cfg.Worker || m.Seq != s.cfg.Nonce {
 		return
 	}
-	switch m.Code {
-	case wire.OK:
-	case wire.ErrStaleInc:
-		s.inc, s.joinAt = 0, 0 // the coordinator does not know this worker, so join again
-		return
-	case wire.ErrNameInUse:
-		if s.inc != 0 || s.plan != nil {
-			s.err = ErrReplaced
-		}
-		s.waitText = m.Text
-		return
-	case wire.ErrBusy: // the coordinator admits no workers at present, or the job waits for a disk
-		if s.inc == 0 {
-			s.waitText = m.Text
-		} else {
-			s.cause, s.causeAt = m.Text, s.now
-		}
-		return
-	case wire.ErrForbidden:
-		// A deposed coordinator may lack the decision that has registered this client. Older ones do not set Known.
-		if _, registered := s.ClientNumber(); !registered || m.Known == 0 || m.Known >= s.led.N {
-			s.err = m.Err()
-		}
-		return
-	default:
-		s.err = m.Err()
+	if m.Code != wire.OK {
+		s.handleJoinRefusal(m)
 		return
 	}
-	if s.inc == m.Incarnation || m.Incarnation < s.topInc {
-		// Never return to a lower incarnation: its discarded contributions could be mixed with recomputed ones (C8).
+	if !s.isNewIncarnation(m.Incarnation) {
 		return
 	}
 	if s.plan == nil {
@@ -54,11 +27,10 @@ func (s *Session) welcome(m *wire.Message) {
 			s.err = fmt.Errorf("job %q: %w", s.cfg.Job, err)
 			return
 		}
-		s.record = slices.Clone(m.Tail)
 	} else if s.checkAmended(m.Tail); s.err != nil {
 		return
 	}
-	s.inc, s.topInc, s.waitText = m.Incarnation, m.Incarnation, ""
+	s.admit(m)
 	s.applyAssignment()
 	s.led.NoteExists(m.Known)
 	s.fetchDecisions()
@@ -86,46 +58,17 @@ func (s *Session) open(record []byte, versions string) error {
 		s.learner = newLearner(s)
 		return nil
 	}
-	if p.Network != nil {
-		s.exchange = peers.NewExchange(p.Network, &s.led.State, s.cfg.Retry)
-	}
-	keep := 1 // as many as a shard keeps: two ranks served here may be that far apart
-	if !s.async() {
-		keep = 2*p.Staleness + 2 + len(p.Rule.Phases) - 1 + p.Rule.History()
-	}
-	if s.cfg.Alloc == nil {
-		s.cfg.Alloc = func(n int) []float32 { return make([]float32, n) }
-	}
-	if s.cfg.Place == nil {
-		s.cfg.Place = func(dst []float32, payload []byte) bool { wire.CopyFloat32s(dst, payload); return false }
-	}
-	if s.cfg.Buffer == nil {
-		s.cfg.Buffer = func(n int) Buffer { return Buffer{make([]float32, n), -1} }
-	}
-	if s.cfg.Drop == nil {
-		s.cfg.Drop = func(Buffer) {}
-	}
-	s.buffers.alloc, s.buffers.drop = func() Buffer { return s.cfg.Buffer(p.Layout.P) }, s.cfg.Drop
-	s.dest.mu.Lock()
-	defer s.dest.mu.Unlock()
-	s.dest.job, s.dest.submission, s.dest.layout, s.dest.async = s.cfg.Job, s.submission.id, p.Layout, s.async()
-	for range keep {
-		x := newLanding(s.cfg.Alloc(p.Layout.P), p.Layout.Chunks())
-		s.dest.landings = append(s.dest.landings, x)
-		s.vers = append(s.vers, version{landing: x})
-	}
+	s.openNodes()
+	s.openPulls()
+	s.openPushes()
 	return nil
 }
 
-// divide recomputes the shards' chunk ranges if the current timeline has a different number of shards.
+// divide adapts the session to the number of shards of the current timeline.
 func (s *Session) divide() {
-	if s.plan == nil || len(s.ranges) == s.led.Shards(s.plan.Shards) {
-		return
+	if s.divideChunks() {
+		s.resetCredit()
 	}
-	s.ranges = s.plan.Layout.Shards(s.led.Shards(s.plan.Shards))
-	s.heard = make([]time.Duration, len(s.ranges))
-	s.probed = make([]time.Duration, len(s.ranges))
-	s.credit = slices.Repeat([]int{s.plan.Window}, len(s.ranges))
 }
 
 // ownVersions is this program's version information. Every heartbeat carries it, because a new coordinator adopts
@@ -138,9 +81,8 @@ func (s *Session) Beat() (h wire.Header, ok bool) {
 	h = s.header(wire.Beat)
 	h.Seq, h.Known, h.Text = s.cfg.Nonce, s.led.N, ownVersions
 	s.offer(&h)
-	if s.inc != s.beatInc {
-		s.beatInc, s.beatFrom = s.inc, s.now
-	}
+	s.addSessionKey(&h)
+	s.noteBeat()
 	s.describeNodes(&h)
 	return h, s.inc != 0
 }
@@ -161,14 +103,12 @@ func (s *Session) Leave() []Out {
 	s.outs = s.outs[:0]
 	h := s.header(wire.Leave)
 	h.Seq = s.cfg.Nonce
-	if s.bad != nil {
-		s.toCoord(*s.bad, nil)
-	}
+	s.repeatReport()
 	s.toCoord(h, nil)
 	if s.err == nil {
 		s.err = errLeft
 	}
-	s.settle(func(*contribution) (bool, error) { return false, errLeft })
+	s.discardAll(errLeft)
 	return s.outs
 }
 

@@ -10,9 +10,9 @@ import (
 // every rank has pushed on the next one (C3). A worker that was paused and lost its ranks may therefore receive, or
 // compute on, an overwritten version. A version tag next to the memory reveals this.
 
-// remains reports whether the shared memory that m refers to still held m's version after it was copied. If the memory
-// is mapped instead (shown), remains saves its tag in v for later checks and returns true.
-func (s *Session) remains(v *version, m *wire.Message, shown bool) bool {
+// checkTag reports whether the shared memory that m refers to still held m's version after it was copied. If the memory
+// is mapped instead (shown), it saves its tag in v for later checks and returns true.
+func (s *Session) checkTag(v *version, m *wire.Message, shown bool) bool {
 	switch {
 	case m.Tag == nil:
 		return true

@@ -154,7 +154,7 @@ func (l *Learner) call() {
 // Stepped records one inner step over the given number of tokens or examples, and returns the messages to send. loss
 // may be 0.
 func (l *Learner) Stepped(tokens uint64, loss float64, now time.Duration) []Out {
-	l.s.outs, l.s.now = l.s.outs[:0], now
+	l.s.beginCall(now)
 	l.previous = l.state.Effort
 	l.state.add(tokens, loss)
 	p, took := &l.pace, (now - l.resumed).Seconds()
@@ -293,7 +293,7 @@ func (l *Learner) hasPendingUpdates() bool {
 // are due for them. It touches no other fragment. It returns the fragments that it changed and the messages to send.
 func (l *Learner) Exchange(x []float32, fragments []int, now time.Duration) (changed []int, outs []Out, err error) {
 	s := l.s
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	if len(x) != s.plan.Layout.P {
 		return nil, nil, fmt.Errorf("%d parameters, want %d: %w", len(x), s.plan.Layout.P, wire.ErrBadShape)
 	}

@@ -25,7 +25,7 @@ func TestWhyNoStream(t *testing.T) {
 
 // People count the passes of a job with fragments, not its rounds.
 func TestStepsOfLearners(t *testing.T) {
-	s := &Session{plan: &plan.Worker{Rule: &optim.Spec{Phases: make([]optim.Phase, 1)}}}
+	s := sessionWith(&plan.Worker{Rule: &optim.Spec{Phases: make([]optim.Phase, 1)}})
 	if s.plan.Closing.Fragments = 8; s.updateCount(24) != 3 {
 		t.Errorf("24 rounds are %d steps, want 3", s.updateCount(24))
 	}
@@ -38,7 +38,7 @@ func TestJoinFollowsTheLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	for takes, want := range map[time.Duration]int{8 * time.Second: 1, time.Millisecond: maxChunks} {
-		s := &Session{plan: &plan.Worker{Terms: protocol.Terms{Layout: l, Shards: 1, Phases: 1}}}
+		s := sessionWith(&plan.Worker{Terms: protocol.Terms{Layout: l, Shards: 1, Phases: 1}})
 		s.plan.Closing.Fragments, s.led.Epochs = 1, []uint64{1}
 		k, most := &newLearner(s).down, 0
 		for c := range l.Chunks() {

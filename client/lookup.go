@@ -57,7 +57,7 @@ func (w *Worker) lookup(ctx context.Context, work *Work, lookups []Lookup) error
 		return done
 	})
 	if werr != nil { // a late answer must not be written to the caller's memory
-		return errors.Join(werr, w.call(context.Background(), func() { w.ses.lookup = nil }))
+		return errors.Join(werr, w.call(context.Background(), w.ses.cancelLookup))
 	}
 	return err
 }
@@ -72,35 +72,69 @@ type lookup struct {
 // Lookup begins to read rows, and returns the messages to send. It reads them as [Worker.Lookup] does or, if work is
 // nil, as [Worker.LookupEval] does. The session owns lookups until [Session.LookedUp] reports the end.
 func (s *Session) Lookup(work *Work, lookups []Lookup, now time.Duration) ([]Out, error) {
-	s.outs, s.now, s.lookup = s.outs[:0], now, nil
+	s.beginCall(now)
+	err := s.beginLookup(work, lookups)
+	return s.outs, err
+}
+
+func (s *Session) beginLookup(work *Work, reads []Lookup) error {
+	s.cancelLookup()
 	if s.plan == nil {
-		return nil, ErrNotMine
+		return ErrNotMine
 	}
-	if err := prepareLookups(&s.plan.Terms, lookups, work == nil); err != nil {
-		return nil, err
+	if err := prepareLookups(&s.plan.Terms, reads, work == nil); err != nil {
+		return err
 	}
-	s.lookup = &lookup{work: work, lookups: lookups}
+	s.lookup = &lookup{work: work, lookups: reads}
 	s.askForRows()
-	return s.outs, nil
+	return nil
+}
+
+// cancelLookup ends the current lookup, so that no answer is written to its memory.
+func (s *Session) cancelLookup() { s.lookup = nil }
+
+// resetLookups drops the requests of the previous timeline.
+func (s *Session) resetLookups() {
+	if s.lookup != nil {
+		s.lookup.requests = nil
+	}
+}
+
+// awaitsRows reports whether shard k has yet to answer a request.
+func (s *Session) awaitsRows(k int) bool {
+	l := s.lookup
+	return l != nil && l.requests != nil && l.awaits(k)
+}
+
+// probeLookupNow probes the requests in flight without waiting for their timeout.
+func (s *Session) probeLookupNow() {
+	if l := s.lookup; l != nil && l.requests != nil {
+		l.since, l.wait = s.now-s.cfg.Retry, s.cfg.Retry
+		s.repairLookup()
+	}
 }
 
 // LookedUp reports whether the read that [Session.Lookup] began has ended, and why it failed if it did.
-func (s *Session) LookedUp() (done bool, err error) {
+func (s *Session) LookedUp() (done bool, err error) { return s.finishLookup(s.Err()) }
+
+// finishLookup implements [Session.LookedUp]. ended is the reason why the session has ended, or nil.
+func (s *Session) finishLookup(ended error) (done bool, err error) {
 	l := s.lookup
 	switch {
 	case l == nil:
 		return true, nil
 	case l.work != nil:
-		err = s.abandoned(l)
+		err = s.abandonIfLost(l, ended)
 	case s.err != nil:
 		err = s.err
-	case l.requests == nil && s.Err() != nil: // the job ended before it had any shards
-		err = s.Err()
+	case l.requests == nil && ended != nil: // the job ended before it had any shards
+		err = ended
 	}
 	if err == nil && (l.requests == nil || !l.done()) {
 		return false, nil
 	}
-	if s.lookup = nil; err == nil {
+	s.lookup = nil
+	if err == nil {
 		err = l.err
 	}
 	if err != nil {
@@ -111,10 +145,10 @@ func (s *Session) LookedUp() (done bool, err error) {
 	return true, err
 }
 
-// abandoned returns an error that wraps ErrNotMine if the work that l reads for can no longer be completed. It then
+// abandonIfLost returns an error that wraps ErrNotMine if the work that l reads for can no longer be completed. It then
 // makes sure that Push refuses the work.
-func (s *Session) abandoned(l *lookup) error {
-	why, gone := s.Err(), l.requests != nil && errors.Is(l.err, wire.ErrGone)
+func (s *Session) abandonIfLost(l *lookup, ended error) error {
+	why, gone := ended, l.requests != nil && errors.Is(l.err, wire.ErrGone)
 	switch {
 	case why != nil:
 	case gone:
@@ -127,8 +161,11 @@ func (s *Session) abandoned(l *lookup) error {
 		return nil
 	}
 	for _, rank := range l.work.Ranks {
-		if r := s.ranks[rank]; r != nil && r.issued && r.next == l.work.Step {
-			r.issued, r.known = false, r.known && !gone
+		if r := s.issuedFor(rank, l.work.Step); r != nil {
+			r.withdraw()
+			if gone {
+				r.forgetStep()
+			}
 		}
 	}
 	return fmt.Errorf("lookup for step %d: %w: %w", s.updateCount(l.work.Step), why, ErrNotMine)
@@ -136,10 +173,7 @@ func (s *Session) abandoned(l *lookup) error {
 
 // mayPush reports whether the application may still push for some rank of w.
 func (s *Session) mayPush(w *Work) bool {
-	return slices.ContainsFunc(w.Ranks, func(rank int) bool {
-		r := s.ranks[rank]
-		return r != nil && r.issued && r.next == w.Step
-	})
+	return slices.ContainsFunc(w.Ranks, func(rank int) bool { return s.issuedFor(rank, w.Step) != nil })
 }
 
 // askForRows sends the requests of the current lookup, as far as the windows allow.
@@ -182,8 +216,8 @@ func withRequest(h wire.Header, r *wire.Header) wire.Header {
 	return h
 }
 
-// found handles a shard's answer to a request of the current lookup.
-func (s *Session) found(m *wire.Message) {
+// handleFound handles a shard's answer to a request of the current lookup.
+func (s *Session) handleFound(m *wire.Message) {
 	if l := s.lookup; l != nil && l.requests != nil {
 		l.handle(m, s.now)
 		s.stats.BytesIn += uint64(len(m.Tail))

@@ -52,7 +52,7 @@ func (w *Worker) Revoke(ctx context.Context, rank int, why string) error {
 
 // PushPrefix accepts the first n values of a contribution and returns the messages to send; see [Worker.PushPrefix].
 func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, error) {
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	r := s.ranks[c.Rank]
 	if r == nil {
 		return nil, fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
@@ -63,31 +63,39 @@ func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, e
 	}
 	x := s.unfinished(c.Rank)
 	if x == nil || x.Step != c.Step {
-		if !s.plan.Prefixes || len(s.plan.Tables()) > 0 || !r.prefixes || c.Null || c.Runs != nil || n < s.plan.Layout.ChunkLen {
+		takesPrefixes := s.plan.Prefixes && len(s.plan.Tables()) == 0 && r.prefixes
+		if !takesPrefixes || c.Null || c.Runs != nil || n < s.plan.Layout.ChunkLen {
 			return nil, nil
 		}
 		c.Loss, c.Unused, c.Free = 0, nil, nil
-		return s.begin(c, n, now)
+		return s.advanceUnless(s.begin(c, n))
 	}
-	x.prefix = max(x.prefix, n)
+	x.extendPrefix(n)
 	s.advance()
 	return s.outs, nil
 }
 
 // Revoke halts the job if a prefix of rank's contribution is in flight; see [Worker.Revoke].
 func (s *Session) Revoke(rank int, why string, now time.Duration) ([]Out, error) {
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	x := s.unfinished(rank)
 	if x == nil {
 		return nil, nil
 	}
-	text := fmt.Sprintf("%s, step %d: %s", s.led.Round.Who(rank), s.updateCount(x.Step), why)
-	h := s.header(wire.Bad)
-	h.Rank, h.Step, h.Code, h.Text = uint32(rank), x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", s.cfg.Worker, text)
-	s.bad, s.err = &h, fmt.Errorf("%w: %s", ErrPrefixChanged, text)
-	s.toCoord(h, nil)
-	return s.outs, s.err
+	err := s.revoke(x, why)
+	return s.outs, err
 }
+
+// revoke ends the session and halts the job, because the prefix x was wrong.
+func (s *Session) revoke(x *contribution, why string) error {
+	text := fmt.Sprintf("%s, step %d: %s", s.led.Round.Who(x.Rank), s.updateCount(x.Step), why)
+	s.haltJob(x.Rank, x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", s.cfg.Worker, text))
+	s.err = fmt.Errorf("%w: %s", ErrPrefixChanged, text)
+	return s.err
+}
+
+// extendPrefix records that the first n values of c are final.
+func (c *contribution) extendPrefix(n int) { c.prefix = max(c.prefix, n) }
 
 // unfinished returns rank's contribution of which only a prefix was pushed, or nil.
 func (s *Session) unfinished(rank int) *contribution {
@@ -109,20 +117,20 @@ func (s *Session) maySend(c *contribution, ci int) bool {
 }
 
 // complete turns the prefix x into the whole contribution c.
-func (s *Session) complete(x *contribution, c Contribution) ([]Out, error) {
+func (s *Session) complete(x *contribution, c Contribution) error {
 	if what := s.changed(x, &c); what != "" {
-		return s.Revoke(c.Rank, what+" changed after a part of the gradient was sent", s.now)
+		return s.revoke(x, what+" changed after a part of the gradient was sent")
 	}
 	if err := s.check(&c); err != nil {
-		return s.outs, err
+		return err
 	}
-	x.Loss, x.Unused, x.Free, x.prefix = c.Loss, c.Unused, c.Free, allValues
+	x.Loss, x.Unused, x.Free = c.Loss, c.Unused, c.Free
+	x.prefix = allValues
 	x.since, x.wait = s.now, s.retryDelay()
 	if r := s.ranks[c.Rank]; r != nil && r.next == c.Step+1 {
-		r.own = true
+		r.continueAt(r.next, true)
 	}
-	s.advance()
-	return s.outs, nil
+	return nil
 }
 
 // changed names what c changes although it was sent with the prefix x, or returns "".
@@ -147,7 +155,7 @@ func (s *Session) changed(x *contribution, c *Contribution) string {
 func (s *Session) dropUnfinished() {
 	s.flight = slices.DeleteFunc(s.flight, func(x *contribution) bool {
 		if r := s.ranks[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
-			r.next, r.own = x.Step, false
+			r.continueAt(x.Step, false)
 		}
 		return x.prefix != allValues
 	})

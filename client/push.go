@@ -99,38 +99,46 @@ type contribution struct {
 // the latest when Take returns a version later than c.Step. Push fails with ErrNotMine if the rank was moved, or the
 // job was rolled back or stopped, since Take returned the work.
 func (s *Session) Push(c Contribution, now time.Duration) ([]Out, error) {
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	if s.plan == nil {
 		return nil, ErrNotMine
 	}
 	if x := s.unfinished(c.Rank); x != nil && x.Step == c.Step {
-		return s.complete(x, c)
+		return s.advanceUnless(s.complete(x, c))
 	}
-	return s.begin(c, allValues, now)
+	return s.advanceUnless(s.begin(c, allValues))
+}
+
+// advanceUnless returns the messages to send after a push, which has failed if err is not nil.
+func (s *Session) advanceUnless(err error) ([]Out, error) {
+	if err == nil {
+		s.advance()
+	}
+	return s.outs, err
 }
 
 // begin puts c in flight. prefix is the number of its values that are final, or allValues.
-func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, error) {
-	r := s.ranks[c.Rank]
-	if r == nil || !r.issued || r.next != c.Step {
-		return nil, fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+func (s *Session) begin(c Contribution, prefix int) error {
+	r := s.issuedFor(c.Rank, c.Step)
+	if r == nil {
+		return fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
 	if s.stopsBefore(c.Step) { // the stop was decided during the computation
-		return nil, fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+		return fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
 	if s.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
-		return nil, fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+		return fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
 	if c.Grad == nil && len(table.Unpadded(s.plan.Layout.Tensors)) == 0 {
 		c.Grad = make([]float32, s.plan.Layout.P)
 	}
 	first := c.Step
 	if !s.catchUp(&c) {
-		r.issued = false
-		return nil, fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
+		r.withdraw()
+		return fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
 	}
 	x := &contribution{Contribution: c, client: s.client(c.Rank), first: first, timeline: s.led.Timeline, prefix: prefix,
-		state: make([]chunkState, s.plan.Layout.Chunks()), since: now, wait: s.retryDelay(),
+		state: make([]chunkState, s.plan.Layout.Chunks()), since: s.now, wait: s.retryDelay(),
 		out: make([]int, len(s.ranges)), next: make([]int, len(s.ranges))}
 	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
 	x.left = len(x.state)
@@ -138,10 +146,10 @@ func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, e
 		x.next[i] = rg.Lo
 	}
 	if err := s.check(&x.Contribution); err != nil {
-		return s.outs, err
+		return err
 	}
 	if err := s.checkEmbeddings(x); err != nil {
-		return s.outs, err
+		return err
 	}
 	x.roles = s.plan.Roles(c.Step)
 	for _, ro := range x.roles {
@@ -151,7 +159,7 @@ func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, e
 		x.Examples = 1
 	}
 	if err := s.drawMasks(x); err != nil {
-		return s.outs, err
+		return err
 	}
 	s.buffers.push(&c)
 	if s.plan.Push.Feedback() {
@@ -162,18 +170,23 @@ func (s *Session) begin(c Contribution, prefix int, now time.Duration) ([]Out, e
 	}
 	// A step can commit before its prefix is completed, with the chunks of the rank's previous worker. The application's
 	// push is then refused, so it has to load the rank's state for the next step.
-	r.issued, r.own, r.next = false, prefix == allValues, c.Step+1
+	r.continueAt(c.Step+1, prefix == allValues)
+	r.withdraw()
 	s.flight = append(s.flight, x)
 	s.pushedTo = max(s.pushedTo, c.Step+1)
-	s.pushedIn, s.savedIn = s.led.Timeline, ledger.CheckpointID{}
+	s.pushedIn = s.led.Timeline
+	s.savedIn = ledger.CheckpointID{}
 	s.stats.Pushed++
-	s.seq++
-	s.lastPush = s.seq
+	s.expireLatest()
 	if s.plan.RankState {
-		s.pushState(r, x)
+		s.pushState(r, &x.Contribution)
 	}
-	s.advance()
-	return s.outs, nil
+	return nil
+}
+
+// isUnappliedIn reports whether one of the given chunks of c was sent and is not yet applied.
+func (c *contribution) isUnappliedIn(chunks layout.Range) bool {
+	return slices.ContainsFunc(c.state[chunks.Lo:chunks.Hi], func(x chunkState) bool { return x == inFlight || x == safe })
 }
 
 // tensor returns c's tensor for the given role.
@@ -190,46 +203,14 @@ func (s *Session) Unsendable(o *Out, why error) []Out {
 	if s.err != nil {
 		return nil
 	}
-	h := s.header(wire.Bad)
-	h.Rank, h.Step, h.Code = o.H.Rank, o.H.Step, wire.ErrTooLarge
-	h.Text = fmt.Sprintf("worker %s, rank %d, step %d: %v", s.cfg.Worker, h.Rank, s.updateCount(h.Step), why)
-	s.err = fmt.Errorf("rank %d, step %d: %w", h.Rank, s.updateCount(h.Step), why)
-	s.outs, s.bad = s.outs[:0], &h
-	s.toCoord(h, nil)
+	rank, step := int(o.H.Rank), o.H.Step
+	s.err = fmt.Errorf("rank %d, step %d: %w", rank, s.updateCount(step), why)
+	s.beginCall(s.now)
+	s.haltJob(rank, step, wire.ErrTooLarge, fmt.Sprintf("worker %s, %v", s.cfg.Worker, s.err))
 	return s.outs
 }
 
 // Flushed reports whether all pushed contributions have reached the job's durability level (applied, or in a recorded
 // checkpoint) or were discarded. The error reports a discarded one, once: it is a *Rewound, or ErrNotMine with the rank
 // and step.
-func (s *Session) Flushed() (bool, error) {
-	if len(s.flight) > 0 || s.discardErr == nil && s.plan != nil && s.plan.Durable && !s.pushesAreIn(s.led.Newest()) {
-		return false, nil
-	}
-	err := s.discardErr
-	s.discardErr = nil
-	return true, err
-}
-
-// settle calls f for each in-flight contribution, and removes and frees those for which f returns true (applied) or an
-// error (discarded). The others stay in flight.
-func (s *Session) settle(f func(c *contribution) (made bool, why error)) {
-	s.flight = slices.DeleteFunc(s.flight, func(c *contribution) bool {
-		made, why := f(c)
-		if !made && why == nil {
-			return false
-		}
-		if why != nil && s.discardErr == nil {
-			s.discardErr = why
-		}
-		if c.Free != nil {
-			c.Free(why)
-		}
-		return true
-	})
-}
-
-// notMine returns an error that wraps ErrNotMine and says why c was discarded.
-func (s *Session) notMine(c *contribution, why string) error {
-	return fmt.Errorf("rank %d, step %d: %s: %w", c.Rank, s.updateCount(c.Step), why, ErrNotMine)
-}
+func (s *Session) Flushed() (bool, error) { return s.takeOutcome() }

@@ -57,7 +57,7 @@ func (s *Session) first() int {
 func (s *Session) servesFirst() bool {
 	for rank := s.first(); rank < s.plan.Ranks; rank++ {
 		if m, ok := s.led.Member(rank); ok && s.led.In(rank) && s.taken(rank) {
-			return m == ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
+			return m == s.member()
 		}
 	}
 	return false
@@ -70,20 +70,31 @@ func (s *Session) skip(r *rankState) {
 	}
 }
 
-// counts marks the in-flight contributions that the Count decision d includes in the open round.
-func (s *Session) counts(d *ledger.Decision) {
-	me := ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
+// applyCount marks the in-flight contributions that the Count decision d includes in the open round.
+func (s *Session) applyCount(d *ledger.Decision) {
+	me := s.member()
 	for _, c := range s.flight {
 		c.counted = c.counted || c.Step == d.Step && d.Member(c.Rank) == me
 	}
 }
 
-// closed handles the decision d that commits a step. Each in-flight contribution is marked as counted, moved to the
-// next step, or marked as late.
-func (s *Session) closed(d *ledger.Decision) {
+// applyClose handles the decision d that commits a step.
+func (s *Session) applyClose(d *ledger.Decision) {
 	was := s.closing
-	s.closing = d.Step + 1
-	me := ledger.Member{Worker: s.cfg.Worker, Incarnation: s.inc}
+	s.commitStep(d.Step)
+	s.applyOutcomes(d, was)
+	for _, r := range s.ranks {
+		s.skip(r)
+	}
+}
+
+// commitStep records that a decision has committed the given step.
+func (s *Session) commitStep(step uint64) { s.closing = step + 1 }
+
+// applyOutcomes marks each contribution in flight as counted, moves it to the next step, or marks it as late, as the
+// commit decision d says. was is the first step that had not committed before d.
+func (s *Session) applyOutcomes(d *ledger.Decision, was uint64) {
+	me := s.member()
 	for _, c := range s.flight {
 		if c.Step < was {
 			continue
@@ -104,9 +115,6 @@ func (s *Session) closed(d *ledger.Decision) {
 			}
 		}
 	}
-	for _, r := range s.ranks {
-		s.skip(r)
-	}
 }
 
 // begun reports whether the application has started or finished computing step for rank. This can happen early, because
@@ -124,8 +132,7 @@ func (s *Session) stillCounts(version uint64) bool {
 // Wants reports whether rank's contribution to w can still count, as far as the session knows. Call it before a long
 // computation.
 func (s *Session) Wants(w *Work, rank int) bool {
-	r := s.ranks[rank]
-	return r != nil && r.issued && r.next == w.Step && (s.closing <= w.Step || s.stillCounts(w.Version))
+	return s.issuedFor(rank, w.Step) != nil && (s.closing <= w.Step || s.stillCounts(w.Version))
 }
 
 // moveUp reassigns the late contribution c to the open step and schedules all of its chunks to be sent again.
@@ -136,10 +143,10 @@ func (s *Session) moveUp(c *contribution) {
 		s.resend(c, ci)
 	}
 	if r := s.ranks[c.Rank]; r != nil {
-		r.next = max(r.next, c.Step+1)
+		r.continueAt(max(r.next, c.Step+1), r.own)
 	}
 	if s.plan.RankState {
-		s.sendState(c)
+		s.sendState(&c.Contribution)
 	}
 }
 

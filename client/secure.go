@@ -173,3 +173,10 @@ func (s *Session) maskedPayload(c *contribution, ci int) []byte {
 	}
 	return payload
 }
+
+// addSessionKey adds the site's session key to heartbeat h, in a job with a secure sum.
+func (s *Session) addSessionKey(h *wire.Header) {
+	if s.secure != nil {
+		h.SessionKey = s.secure.SessionKey()
+	}
+}

@@ -44,6 +44,13 @@ func newScript(t *testing.T, change func(*plan.Worker)) *script {
 	return x
 }
 
+// sessionWith returns a session that has the plan p and has not joined.
+func sessionWith(p *plan.Worker) *Session {
+	s := NewSession(SessionConfig{})
+	s.plan = p
+	return s
+}
+
 // member joins, and begins timeline 1 with this worker on the given ranks.
 func (x *script) member(ranks ...int) *script {
 	x.t.Helper()

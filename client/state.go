@@ -11,9 +11,10 @@ import (
 
 // pushState sends the rank's application state for the new contribution c. If the state is unchanged, it sends only its
 // identity; a shard that holds a different state then requests the whole.
-func (s *Session) pushState(r *rankState, c *contribution) {
+func (s *Session) pushState(r *rankState, c *Contribution) {
 	before := r.state
-	if r.state = protocol.IdentifyState(c.State); r.state != before || len(c.State) == 0 || s.plan.Clients > 0 {
+	r.state = protocol.IdentifyState(c.State)
+	if r.state != before || len(c.State) == 0 || s.plan.Clients > 0 {
 		s.sendState(c)
 		return
 	}
@@ -24,7 +25,7 @@ func (s *Session) pushState(r *rankState, c *contribution) {
 }
 
 // sendState sends all of c's application state to the shard that stores it.
-func (s *Session) sendState(c *contribution) {
+func (s *Session) sendState(c *Contribution) {
 	h := s.header(wire.State)
 	h.Rank, h.Step, h.CRC = uint32(c.Rank), c.Step+1, wire.Checksum(c.State)
 	s.toShard(s.keeper(c.Rank), h, c.State)
@@ -45,19 +46,24 @@ type loadedState struct {
 // rounds this is the state of the rank's current client, and is available only while the application holds the work.
 // The caller repeats the call until [Session.Loaded] returns the state.
 func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
-	s.outs, s.now = s.outs[:0], now
+	s.beginCall(now)
 	if s.plan == nil || rank < 0 || rank >= s.plan.Ranks {
 		return nil
 	}
+	s.requestState(rank, step)
+	return s.outs
+}
+
+func (s *Session) requestState(rank int, step uint64) {
 	for k := range s.loaded {
 		if k.rank == rank && k.step != step {
 			delete(s.loaded, k) // the caller abandoned that request
 		}
 	}
 	k := stateKey{rank, step}
-	if r := s.ranks[rank]; s.plan.Clients > 0 && (r == nil || !r.issued || r.next != step) {
+	if s.plan.Clients > 0 && s.issuedFor(rank, step) == nil {
 		s.loaded[k] = loadedState{come: true, code: wire.ErrGone} // another client took the rank
-		return nil
+		return
 	}
 	if !s.loaded[k].come {
 		s.loaded[k] = loadedState{}
@@ -65,12 +71,15 @@ func (s *Session) LoadState(rank int, step uint64, now time.Duration) []Out {
 		h.Rank, h.Step = uint32(rank), step
 		s.toShard(s.keeper(rank), h, nil)
 	}
-	return s.outs
 }
 
 // Loaded returns, once, the state that LoadState requested; ok is false until the reply has arrived. The error is
 // wire.ErrGone if the shard holds no such state.
 func (s *Session) Loaded(rank int, step uint64) (state []byte, ok bool, err error) {
+	return s.takeState(rank, step)
+}
+
+func (s *Session) takeState(rank int, step uint64) (state []byte, ok bool, err error) {
 	k := stateKey{rank, step}
 	x := s.loaded[k]
 	if !x.come {
@@ -83,7 +92,7 @@ func (s *Session) Loaded(rank int, step uint64) (state []byte, ok bool, err erro
 	return x.data, true, err
 }
 
-func (s *Session) gotState(m *wire.Message) {
+func (s *Session) handleState(m *wire.Message) {
 	k := stateKey{int(m.Rank), m.Step}
 	if r := s.ranks[k.rank]; s.plan.Clients > 0 && (r == nil || m.View < r.since) {
 		return // the state belongs to the rank's previous client

@@ -45,9 +45,9 @@ func (f *submissionFilter) pass(h *wire.Header, now time.Duration) (bool, error)
 	return false, nil
 }
 
-// accepts reports whether a message belongs to the session's submission. A session that was not configured with a
+// screen reports whether a message belongs to the session's submission. A session that was not configured with a
 // submission adopts the submission of the coordinator that admits it.
-func (s *Session) accepts(h *wire.Header) bool {
+func (s *Session) screen(h *wire.Header) bool {
 	if s.plan == nil && s.cfg.Submission == 0 && h.Submission != 0 {
 		if h.OtherSubmission(s.submission.id) {
 			s.led = ledger.Follower{} // these decisions belonged to another job
@@ -56,21 +56,11 @@ func (s *Session) accepts(h *wire.Header) bool {
 	}
 	ok, err := s.submission.pass(h, s.now)
 	if ok {
-		s.quietSince = s.now
+		s.noteMessage()
 	} else if err != nil {
 		s.abandon(err)
 	}
 	return ok
-}
-
-// askIfQuiet requests decisions when no message has arrived for a while. This detects a resubmitted job that has
-// already finished, whose coordinator answers requests but not heartbeats.
-func (s *Session) askIfQuiet() {
-	if s.inc != 0 && s.now-s.quietSince >= resubmittedAfter && s.Err() == nil {
-		h := s.header(wire.AskNews)
-		s.quietSince, h.Seq = s.now, s.led.N+1
-		s.toCoord(h, nil)
-	}
 }
 
 // checkAmended ends the session if the record with which it is admitted again has other settings for workers. Otherwise
@@ -95,7 +85,8 @@ func (s *Session) checkAmended(record []byte) {
 // abandon ends the session and its heartbeats, and gives up its contributions.
 func (s *Session) abandon(why error) {
 	if s.err == nil {
-		s.err, s.inc = why, 0
-		s.settle(func(*contribution) (bool, error) { return false, why })
+		s.err = why
+		s.inc = 0
+		s.discardAll(why)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"tributary/comm/wire"
+	"tributary/layout"
 	"tributary/optim"
 	"tributary/role"
 )
@@ -20,8 +21,11 @@ type version struct {
 	tags       []*atomic.Uint64 // version tags of the server memory that data maps
 }
 
-// params validates one received chunk of parameters and stores it in the buffer of its version.
-func (s *Session) params(m *wire.Message) {
+// lend keeps the version's memory unchanged while the application reads it.
+func (v *version) lend() { v.lent = true }
+
+// handleParams validates one received chunk of parameters and stores it in the buffer of its version.
+func (s *Session) handleParams(m *wire.Message) {
 	ci := int(m.Chunk)
 	if ci >= s.plan.Layout.Chunks() || ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
 		return
@@ -32,20 +36,28 @@ func (s *Session) params(m *wire.Message) {
 	}
 	switch {
 	case m.Role == role.Residual:
-		s.residualChunk(m, ci, r)
+		s.storeResidualChunk(m, ci, r)
 		return
 	case m.Point != optim.Train:
-		s.evalChunk(m, ci, r)
+		s.storeEvalChunk(m, ci, r)
 		return
 	}
-	s.contains(m, ci)
+	s.markIncluded(m, ci)
+	if v := s.storeChunk(m, ci, r); v != nil && v.left == 0 {
+		s.setWaitText("")
+		s.probeUncounted(v.v)
+	}
+}
+
+// storeChunk stores chunk ci, which holds the parameters r. It returns the chunk's version, or nil if it drops the chunk.
+func (s *Session) storeChunk(m *wire.Message, ci int, r layout.Range) *version {
 	v := s.buffer(m)
 	if v == nil || v.got[ci] {
-		return
+		return nil
 	}
 	here, ok := s.dest.accept(v.landing, ci, m.Tail)
 	if !ok {
-		return // another copy is being received, so treat this one as lost
+		return nil // another copy is being received, so treat this one as lost
 	}
 	if !here {
 		v.shows[ci] = false
@@ -55,21 +67,16 @@ func (s *Session) params(m *wire.Message) {
 			m.Encoding.Decode(v.data[r.Lo:r.Hi], m.Tail, r.Len(), 0)
 		}
 	}
-	if !s.remains(v, m, v.shows[ci]) {
-		return // treat the chunk as lost
+	if !s.checkTag(v, m, v.shows[ci]) {
+		return nil // treat the chunk as lost
 	}
 	v.have(ci, s.now, s.retryDelay())
 	s.partial = v.left > 0
 	s.stats.BytesIn += uint64(len(m.Tail))
 	if v.left == 0 {
-		s.waitText = ""
-		s.measure()
-		for _, c := range s.flight {
-			if s.plan.Shrink && !s.async() && c.Step < v.v && !c.counted {
-				s.repairPush(c) // the step has committed, with or without c
-			}
-		}
+		s.measurePace()
 	}
+	return v
 }
 
 // validEncoding reports whether the parameter chunk m has the encoding and length that the job prescribes.
@@ -81,9 +88,9 @@ func (s *Session) validEncoding(m *wire.Message) bool {
 	return m.Encoding == e && len(m.Tail) == e.Bytes(int(m.Count), nil)
 }
 
-// measure updates the estimate of the step duration when a version is complete. The estimate rises at once and falls
+// measurePace updates the estimate of the step duration when a version is complete. The estimate rises at once and falls
 // slowly.
-func (s *Session) measure() {
+func (s *Session) measurePace() {
 	if s.wholeAt != 0 {
 		took := s.now - s.wholeAt
 		s.pace = max(took, s.pace-(s.pace-took)/8)
@@ -91,25 +98,32 @@ func (s *Session) measure() {
 	s.wholeAt = max(s.now, 1)
 }
 
-// sentBefore handles a shard's reply that it had already sent a probed chunk. If the chunk has not arrived, it was
+// handleSent handles a shard's reply that it had already sent a probed chunk. If the chunk has not arrived, it was
 // lost, and it is pulled again with any other missing chunks.
-func (s *Session) sentBefore(m *wire.Message) {
+func (s *Session) handleSent(m *wire.Message) {
 	ci := int(m.Chunk)
 	if ci < s.ranges[m.Shard].Lo || ci >= s.ranges[m.Shard].Hi {
 		return
 	}
+	if m.Point == optim.Train {
+		s.markIncluded(m, ci)
+	}
+	s.markLost(m, ci)
+}
+
+// markLost schedules chunk ci of the download that the reply m names to be pulled again, unless it has arrived.
+func (s *Session) markLost(m *wire.Message, ci int) {
 	if e := &s.eval; m.Point != optim.Train {
 		if e.used && e.left > 0 && (m.Step == e.v || e.v == math.MaxUint64) {
 			e.lost(ci)
 		}
 		return
 	}
-	s.contains(m, ci)
 	v := &s.vers[0]
 	if !s.async() {
 		v = &s.vers[m.Step%uint64(len(s.vers))]
 	}
-	if v.used && (s.async() && v.v == m.Seq || !s.async() && v.v == m.Step) && !s.answersIfMissed(m, v) {
+	if v.used && (s.async() && v.v == m.Seq || !s.async() && v.v == m.Step) && !s.handleIfMissed(m, v) {
 		v.lost(ci)
 	}
 }
@@ -145,7 +159,9 @@ func (s *Session) assign(v *version, n uint64, pulling bool) {
 		i = int(n % uint64(len(s.vers)))
 	}
 	v.landing = s.dest.open(i, s.led.Timeline, n, func() []float32 { return s.cfg.Alloc(s.plan.Layout.P) })
-	v.v, v.used, v.questioned = n, true, false
+	v.v = n
+	v.used = true
+	v.questioned = false
 	v.tags = v.tags[:0]
 	v.start(s.plan.Layout.Chunks(), s.now, s.retryDelay())
 	v.broadcast = !pulling

@@ -63,15 +63,8 @@ func (s *Session) heardServerOf(k int) time.Duration {
 
 // expects reports whether the session is waiting for an acknowledgement, a parameter chunk or rows from shard k.
 func (s *Session) expects(k int) bool {
-	if l := s.lookup; l != nil && l.requests != nil && l.awaits(k) {
+	if s.awaitsRows(k) || s.awaitsAck(k) {
 		return true
-	}
-	for _, c := range s.flight {
-		for i := s.ranges[k].Lo; i < s.ranges[k].Hi; i++ {
-			if c.state[i] == inFlight || c.state[i] == safe {
-				return true
-			}
-		}
 	}
 	for d := range s.downloads {
 		if slices.Contains(d.got[s.ranges[k].Lo:s.ranges[k].Hi], false) {
@@ -81,8 +74,8 @@ func (s *Session) expects(k int) bool {
 	return false
 }
 
-// waiting handles a shard's report of which ranks a step is blocked on, and saves it as the text for [Session.Waiting].
-func (s *Session) waiting(m *wire.Message) {
+// handleWaiting handles a shard's report of which ranks a step is blocked on, and saves it as the text for [Session.Waiting].
+func (s *Session) handleWaiting(m *wire.Message) {
 	if len(m.Tail) != (s.plan.Ranks+7)/8 || int(m.Chunk) >= s.plan.Layout.Chunks() {
 		return
 	}
@@ -101,6 +94,6 @@ func (s *Session) waiting(m *wire.Message) {
 		}
 	}
 	if len(others) > 0 {
-		s.waitText = fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", "))
+		s.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", ")))
 	}
 }

@@ -50,12 +50,10 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	if s.plan == nil || s.err != nil {
 		return Work{}, false
 	}
-	for i := range s.vers {
-		s.vers[i].lent = false
-	}
+	s.endLoans()
 	s.forgetGone()
 	s.dropUnfinished()
-	if s.exchange != nil && !s.nodesReady() {
+	if s.exchange != nil && !s.restartNodes() {
 		return Work{}, false
 	}
 	if w, ok := s.takeEvaluation(); ok {
@@ -66,22 +64,27 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	// Shards answer for each rank separately. Waiting for all answers keeps the ranks of one step in one piece of work.
 	known := !slices.ContainsFunc(ranks, func(r *rankState) bool { return !r.known })
 	for _, r := range ranks {
-		r.issued = false
+		r.withdraw()
 		s.skip(r)
 		v, ok := s.ready(r)
-		if !ok || !known || !s.residualReady(r) || len(w.Ranks) > 0 && (r.next != w.Step || v.v != w.Version) {
+		awaitsOwnPush := s.async() && s.flying(r.rank)
+		if !ok || !known || awaitsOwnPush || !s.prepareResidual(r) {
+			continue
+		}
+		if len(w.Ranks) > 0 && (r.next != w.Step || v.v != w.Version) {
 			continue
 		}
 		if len(w.Ranks) == 0 {
 			w.Step, w.Version, w.Params = r.next, v.v, v.data
 			w.Roles, w.Update, w.Phase = s.plan.Roles(r.next), s.plan.Update(r.next), s.plan.Phase(r.next)
-			v.lent = true
+			v.lend()
 			if s.plan.WantsPrev(r.next) {
 				prev := s.held(v.v - 1)
-				w.Prev, prev.lent = prev.data, true
+				w.Prev = prev.data
+				prev.lend()
 			}
 		}
-		r.issued = true
+		r.issue()
 		w.Ranks, w.Clients = append(w.Ranks, r.rank), append(w.Clients, s.client(r.rank))
 		if !r.own {
 			w.Gained = append(w.Gained, r.rank)
@@ -95,17 +98,8 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return Work{}, false
 	}
 	s.worked = true
-	s.buffers.reclaim(&w, s.async(), s.flight)
+	s.reclaimBuffers(&w)
 	return w, true
-}
-
-func (s *Session) sortedRanks() []*rankState {
-	rs := make([]*rankState, 0, len(s.ranks))
-	for _, r := range s.ranks {
-		rs = append(rs, r)
-	}
-	slices.SortFunc(rs, func(a, b *rankState) int { return a.rank - b.rank })
-	return rs
 }
 
 // ready returns the parameters on which rank r can compute its next step.
@@ -116,7 +110,7 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 	if s.async() {
 		v := &s.vers[0]
 		// The version must have been requested after the rank's last push.
-		return v, v.used && v.left == 0 && !s.stale(v) && !s.flying(r.rank)
+		return v, v.used && v.left == 0 && !s.stale(v)
 	}
 	want := s.wants(r)
 	var best *version
@@ -130,28 +124,4 @@ func (s *Session) ready(r *rankState) (*version, bool) {
 		return nil, false
 	}
 	return best, best != nil
-}
-
-// stopsBefore reports whether a decided stop keeps the job from taking a step that it has not taken yet. After a stop in
-// place, the slower ranks of an asynchronous job take their remaining steps only when it resumes.
-func (s *Session) stopsBefore(step uint64) bool {
-	return s.led.Stopped && step >= s.led.StopAt || (s.led.StoppedInPlace() || s.led.AtStop()) && s.async()
-}
-
-// held returns the buffer of version v if the version is complete, and nil otherwise.
-func (s *Session) held(v uint64) *version {
-	if x := &s.vers[v%uint64(len(s.vers))]; x.used && x.v == v && x.left == 0 {
-		return x
-	}
-	return nil
-}
-
-// wants returns the oldest parameter version on which r may compute its next step.
-func (s *Session) wants(r *rankState) uint64 {
-	n := uint64(s.plan.Staleness)
-	return r.next - min(n, r.next)
-}
-
-func (s *Session) flying(rank int) bool {
-	return slices.ContainsFunc(s.flight, func(c *contribution) bool { return c.Rank == rank })
 }
