@@ -152,8 +152,8 @@ func (s *Session) pullChunks() {
 }
 
 // pull requests a chunk from a shard. If probe is not 0, it only asks whether the chunk was already sent.
-func (s *Session) pull(h wire.Header, shard, chunk int, probe uint8) {
+func (c *core) pull(h wire.Header, shard, chunk int, probe uint8) {
 	h.Chunk, h.Probe = uint32(chunk), probe
-	s.stats.Pulls++
-	s.toShard(shard, h, nil)
+	c.stats.Pulls++
+	c.toShard(shard, h, nil)
 }

@@ -54,7 +54,7 @@ func newLearner(s *Session) *Learner {
 	p := s.plan
 	l := &Learner{Overlap: -1, s: s, sent: make([]float32, p.Layout.P), pacer: round.Pacer{Every: p.DiLoCo.Every, Fragments: p.Phases, Rounds: p.Steps}}
 	l.state.Fragments = make([]FragmentState, p.Phases)
-	l.link.s, l.up.link = s, &l.link
+	l.link.s, l.up.link = s.core, &l.link
 	l.down = downlink{link: &l.link, shared: make([]float32, p.Layout.P), scratch: make([]float32, p.Layout.ChunkLen)}
 	l.restart()
 	return l

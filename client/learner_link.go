@@ -11,7 +11,7 @@ import (
 // link detects which of a learner's requests were lost or rejected. A shard replies in order, so a request that is
 // unanswered when a later Echo returns will never be answered. A slow link therefore never carries a tensor twice.
 type link struct {
-	s      *Session
+	s      *core
 	seq    uint64 // sequence number of the last Echo sent
 	shards []echoes
 	moved  time.Duration // when any shard last made progress

@@ -6,11 +6,11 @@ import (
 )
 
 // client returns the federated client that occupies rank in the latest round. In a job without rounds it returns rank.
-func (s *Session) client(rank int) int {
-	if s.plan.Clients == 0 {
+func (c *core) client(rank int) int {
+	if c.plan.Clients == 0 {
 		return rank
 	}
-	return s.led.Round.Client(rank)
+	return c.led.Round.Client(rank)
 }
 
 // taken reports whether a valid client occupies rank in the latest round. It is always true in a job without rounds.

@@ -49,10 +49,10 @@ func (s *Session) Waiting(now time.Duration) string {
 
 // heardServerOf returns when any shard on the server of shard k last sent a message. On a slow link one shard's
 // messages queue behind those of the others, so its silence alone is no sign of a failure.
-func (s *Session) heardServerOf(k int) time.Duration {
-	last := s.heard[k]
-	if owners := s.led.Owners; len(owners) == len(s.heard) {
-		for other, at := range s.heard {
+func (c *core) heardServerOf(k int) time.Duration {
+	last := c.heard[k]
+	if owners := c.led.Owners; len(owners) == len(c.heard) {
+		for other, at := range c.heard {
 			if owners[other] == owners[k] {
 				last = max(last, at)
 			}
