@@ -16,10 +16,10 @@ func (s *Session) handleWelcome(m *wire.Message) {
 		return
 	}
 	if m.Code != wire.OK {
-		s.handleJoinRefusal(m)
+		s.joining.handleRefusal(m)
 		return
 	}
-	if !s.isNewIncarnation(m.Incarnation) {
+	if !s.joining.isNewIncarnation(m.Incarnation) {
 		return
 	}
 	if s.plan == nil {
@@ -30,7 +30,7 @@ func (s *Session) handleWelcome(m *wire.Message) {
 	} else if s.checkAmended(m.Tail); s.err != nil {
 		return
 	}
-	s.admit(m)
+	s.joining.admit(m)
 	s.applyAssignment()
 	s.led.NoteExists(m.Known)
 	s.fetchDecisions()
@@ -80,9 +80,9 @@ var ownVersions = protocol.WorkerVersions()
 func (s *Session) Beat() (h wire.Header, ok bool) {
 	h = s.header(wire.Beat)
 	h.Seq, h.Known, h.Text = s.cfg.Nonce, s.led.N, ownVersions
-	s.offer(&h)
+	s.enrolled.offer(&h)
 	s.addSessionKey(&h)
-	s.noteBeat()
+	s.joining.noteBeat()
 	s.describeNodes(&h)
 	return h, s.inc != 0
 }
@@ -91,7 +91,7 @@ func (s *Session) Beat() (h wire.Header, ok bool) {
 // gets a rank only after a heartbeat shows that it has all decisions. It then grows, so that many idle workers do not
 // overload the coordinator.
 func (s *Session) BeatEvery() time.Duration {
-	if len(s.ranks) == 0 && (s.inc == 0 || s.led.Behind() || s.now-s.beatFrom < 5*s.cfg.Retry) {
+	if len(s.ranks) == 0 && (s.inc == 0 || s.led.Behind() || s.now-s.joining.beatFrom < 5*s.cfg.Retry) {
 		return s.cfg.Retry / 2
 	}
 	return 3 * s.cfg.Retry

@@ -7,91 +7,108 @@ import (
 	"tributary/comm/wire"
 )
 
+// joining obtains and keeps the session's incarnation, and holds what servers have said about its waits.
+type joining struct {
+	*core
+	enrolled *registration
+
+	topInc     uint64        // highest incarnation ever allotted to this process
+	record     []byte        // the job's record, as the worker first received it
+	quietSince time.Duration // time of the last message from this submission, or of the last probe for one
+	joinAt     time.Duration // time of the last join request; 0 if none was sent
+	joinWait   time.Duration // delay before the next join request
+	beatInc    uint64        // incarnation in the last heartbeat
+	beatFrom   time.Duration // when beatInc was allotted
+	waitText   string
+	cause      string // what blocks the whole job, as the coordinator last said
+	causeAt    time.Duration
+}
+
 // join sends a join request to the coordinator, with exponential backoff, because an unanswered worker is either early
 // or one of many.
-func (s *Session) join() {
-	if s.joinAt != 0 && s.now-s.joinAt < s.joinWait {
+func (j *joining) join() {
+	if j.joinAt != 0 && j.now-j.joinAt < j.joinWait {
 		return
 	}
-	if s.joinAt == 0 {
-		s.joinWait = s.cfg.Retry
+	if j.joinAt == 0 {
+		j.joinWait = j.cfg.Retry
 	}
-	s.joinAt = max(s.now, 1)
-	s.joinWait = min(2*s.joinWait, 16*s.cfg.Retry)
-	h := s.header(wire.Join)
-	h.Seq, h.Incarnation, h.Text = s.cfg.Nonce, s.topInc, ownVersions
-	if s.cfg.Replace && s.plan == nil {
+	j.joinAt = max(j.now, 1)
+	j.joinWait = min(2*j.joinWait, 16*j.cfg.Retry)
+	h := j.header(wire.Join)
+	h.Seq, h.Incarnation, h.Text = j.cfg.Nonce, j.topInc, ownVersions
+	if j.cfg.Replace && j.plan == nil {
 		h.Replace = 1
 	}
-	s.toCoord(h, nil)
+	j.toCoord(h, nil)
 }
 
 // askIfQuiet requests decisions when no message has arrived for a while. This detects a resubmitted job that has
 // already finished, whose coordinator answers requests but not heartbeats.
-func (s *Session) askIfQuiet() {
-	if s.inc != 0 && s.now-s.quietSince >= resubmittedAfter {
-		h := s.header(wire.AskNews)
-		h.Seq = s.led.N + 1
-		s.quietSince = s.now
-		s.toCoord(h, nil)
+func (j *joining) askIfQuiet() {
+	if j.inc != 0 && j.now-j.quietSince >= resubmittedAfter {
+		h := j.header(wire.AskNews)
+		h.Seq = j.led.N + 1
+		j.quietSince = j.now
+		j.toCoord(h, nil)
 	}
 }
 
-// handleJoinRefusal handles a Welcome message that carries an error code.
-func (s *Session) handleJoinRefusal(m *wire.Message) {
+// handleRefusal handles a Welcome message that carries an error code.
+func (j *joining) handleRefusal(m *wire.Message) {
 	switch m.Code {
 	case wire.ErrStaleInc: // the coordinator does not know this worker, so join again
-		s.inc = 0
-		s.joinAt = 0
+		j.inc = 0
+		j.joinAt = 0
 	case wire.ErrNameInUse:
-		if s.inc != 0 || s.plan != nil {
-			s.err = ErrReplaced
+		if j.inc != 0 || j.plan != nil {
+			j.err = ErrReplaced
 		}
-		s.waitText = m.Text
+		j.waitText = m.Text
 	case wire.ErrBusy: // the coordinator admits no workers at present, or the job waits for a disk
-		if s.inc == 0 {
-			s.waitText = m.Text
+		if j.inc == 0 {
+			j.waitText = m.Text
 		} else {
-			s.cause = m.Text
-			s.causeAt = s.now
+			j.cause = m.Text
+			j.causeAt = j.now
 		}
 	case wire.ErrForbidden:
 		// A deposed coordinator may lack the decision that has registered this client. Older ones do not set Known.
-		if _, registered := s.clientNumber(); !registered || m.Known == 0 || m.Known >= s.led.N {
-			s.err = m.Err()
+		if _, registered := j.enrolled.clientNumber(); !registered || m.Known == 0 || m.Known >= j.led.N {
+			j.err = m.Err()
 		}
 	default:
-		s.err = m.Err()
+		j.err = m.Err()
 	}
 }
 
 // isNewIncarnation reports whether the session may change to incarnation inc. It never returns to a lower one, whose
 // discarded contributions could be mixed with recomputed ones (C8).
-func (s *Session) isNewIncarnation(inc uint64) bool { return inc != s.inc && inc >= s.topInc }
+func (j *joining) isNewIncarnation(inc uint64) bool { return inc != j.inc && inc >= j.topInc }
 
 // admit takes the incarnation that the Welcome message m allots.
-func (s *Session) admit(m *wire.Message) {
-	if s.record == nil {
-		s.record = slices.Clone(m.Tail)
+func (j *joining) admit(m *wire.Message) {
+	if j.record == nil {
+		j.record = slices.Clone(m.Tail)
 	}
-	s.inc = m.Incarnation
-	s.topInc = m.Incarnation
-	s.waitText = ""
+	j.inc = m.Incarnation
+	j.topInc = m.Incarnation
+	j.waitText = ""
 }
 
 // noteMessage records that a message of the session's submission has arrived.
-func (s *Session) noteMessage() { s.quietSince = s.now }
+func (j *joining) noteMessage() { j.quietSince = j.now }
 
 // noteBeat records that a heartbeat carries the current incarnation.
-func (s *Session) noteBeat() {
-	if s.inc != s.beatInc {
-		s.beatInc = s.inc
-		s.hastenBeats(s.now)
+func (j *joining) noteBeat() {
+	if j.inc != j.beatInc {
+		j.beatInc = j.inc
+		j.hastenBeats(j.now)
 	}
 }
 
 // hastenBeats makes heartbeats frequent for a while, because the coordinator has to learn something from them.
-func (s *Session) hastenBeats(now time.Duration) { s.beatFrom = now }
+func (j *joining) hastenBeats(now time.Duration) { j.beatFrom = now }
 
 // setWaitText records what a server has said that the session waits for, or "" when that wait has ended.
-func (s *Session) setWaitText(text string) { s.waitText = text }
+func (j *joining) setWaitText(text string) { j.waitText = text }

@@ -375,7 +375,7 @@ func (l *Learner) send(x []float32, t uint64) error {
 // assigned returns the data streams that the rank assignment gives to this process, at their recorded positions.
 func (l *Learner) assigned() (streams ledger.Streams) {
 	for r, m := range l.s.led.Ranks {
-		if m.Worker == l.s.cfg.Worker && l.run != 0 && l.run <= m.Incarnation && m.Incarnation <= l.s.topInc {
+		if m.Worker == l.s.cfg.Worker && l.run != 0 && l.run <= m.Incarnation && m.Incarnation <= l.s.joining.topInc {
 			streams = append(streams, [2]uint64{uint64(r), l.s.led.Position(r)})
 		}
 	}

@@ -46,7 +46,7 @@ func (s *Session) endLoans() {
 // it would begin again at once and be refused again. The decisions that this worker has yet to receive end that
 // evaluation.
 func (s *Session) dropIncomplete() {
-	model, due := s.dueEvaluation()
+	model, due := s.enrolled.dueEvaluation()
 	for i := range s.vers {
 		if v := &s.vers[i]; v.left > 0 && (!due || v.v != model.Step) {
 			v.used = false

@@ -18,7 +18,7 @@ func (w *Worker) waitToReport() (text string, quiet bool) {
 	}
 	_ = w.call(context.Background(), func() { // If the worker has ended, the text says so.
 		s := w.ses
-		unanswered := s.inc == 0 && s.waitText == ""
+		unanswered := s.inc == 0 && s.joining.waitText == ""
 		if unanswered {
 			text = fmt.Sprintf("waiting for the coordinator of job %q", s.cfg.Job)
 		}

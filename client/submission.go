@@ -56,7 +56,7 @@ func (s *Session) screen(h *wire.Header) bool {
 	}
 	ok, err := s.submission.pass(h, s.now)
 	if ok {
-		s.noteMessage()
+		s.joining.noteMessage()
 	} else if err != nil {
 		s.abandon(err)
 	}
@@ -66,7 +66,7 @@ func (s *Session) screen(h *wire.Header) bool {
 // checkAmended ends the session if the record with which it is admitted again has other settings for workers. Otherwise
 // it would, for example, hold ranks for steps that it does not compute.
 func (s *Session) checkAmended(record []byte) {
-	was, errWas := job.DecodeRecord(s.record)
+	was, errWas := job.DecodeRecord(s.joining.record)
 	now, errNow := job.DecodeRecord(record)
 	var what string
 	if p, err := plan.Open(record); err == nil && p.Steps != s.plan.Steps {

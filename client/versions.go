@@ -44,7 +44,7 @@ func (s *Session) handleParams(m *wire.Message) {
 	}
 	s.markIncluded(m, ci)
 	if v := s.storeChunk(m, ci, r); v != nil && v.left == 0 {
-		s.setWaitText("")
+		s.joining.setWaitText("")
 		s.probeUncounted(v.v)
 	}
 }

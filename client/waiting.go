@@ -12,12 +12,12 @@ import (
 // Waiting returns a message for users that describes what blocks the session, or "" if nothing does.
 func (s *Session) Waiting(now time.Duration) string {
 	switch {
-	case s.inc == 0 && s.waitText != "":
-		return s.waitText
+	case s.inc == 0 && s.joining.waitText != "":
+		return s.joining.waitText
 	case s.inc == 0:
 		return fmt.Sprintf("waiting for the coordinator of job %q: nobody answers; was the job submitted?", s.cfg.Job)
-	case s.cause != "" && s.now-s.causeAt <= 6*s.cfg.Retry: // The coordinator repeats it for every heartbeat.
-		return s.cause
+	case s.joining.cause != "" && s.now-s.joining.causeAt <= 6*s.cfg.Retry: // The coordinator repeats it for every heartbeat.
+		return s.joining.cause
 	case s.plan.HasRegisteredClients() && s.clientWaiting() != "":
 		return s.clientWaiting()
 	case s.led.Timeline == 0:
@@ -27,7 +27,7 @@ func (s *Session) Waiting(now time.Duration) string {
 	case s.plan.HasRegisteredClients(), s.lookup != nil:
 	case len(s.ranks) == 0 && s.plan.Clients > 0:
 		return "waiting for a round that asks a client of this worker"
-	case len(s.ranks) == 0 && (s.beatInc != s.inc || now-s.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
+	case len(s.ranks) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
 		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
 	case len(s.ranks) == 0 && s.plan.Bundle > 1:
 		return fmt.Sprintf("waiting as a spare: each of the job's %d bundles has a worker", s.plan.Ranks/s.plan.Bundle)
@@ -44,7 +44,7 @@ func (s *Session) Waiting(now time.Duration) string {
 			return fmt.Sprintf("waiting for shard %d: no answer for %v", k, (now - at).Round(100*time.Millisecond))
 		}
 	}
-	return s.waitText
+	return s.joining.waitText
 }
 
 // heardServerOf returns when any shard on the server of shard k last sent a message. On a slow link one shard's
@@ -94,6 +94,6 @@ func (s *Session) handleWaiting(m *wire.Message) {
 		}
 	}
 	if len(others) > 0 {
-		s.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", ")))
+		s.joining.setWaitText(fmt.Sprintf("step %d waits for %s", s.updateCount(m.Step), strings.Join(others, ", ")))
 	}
 }
