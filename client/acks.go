@@ -24,7 +24,7 @@ func (s *Session) handleAck(m *wire.Message) {
 	case m.Code == wire.ErrGone && m.Role == role.Residual:
 		s.zeroResidual(m)
 	case m.Code == wire.ErrGone: // The shard no longer holds the requested version.
-		s.forgetSteps()
+		s.ranks.forgetSteps()
 		s.dropIncomplete()
 	case m.Code == wire.OK, m.Code == wire.ErrDuplicate:
 		s.handleAccepted(m)
@@ -64,7 +64,7 @@ func (s *Session) handleAccepted(m *wire.Message) {
 func (s *Session) handlePushRefusal(m *wire.Message) {
 	switch m.Code {
 	case wire.ErrLate: // no shard needs the contribution any more
-		if s.plan.Lag > 0 && m.Step >= s.closing { // it may count in the next step, as the commit decision will show
+		if s.plan.Lag > 0 && m.Step >= s.ranks.closing { // it may count in the next step, as the commit decision will show
 			s.led.NoteMissing()
 			s.fetchDecisions()
 			return

@@ -12,12 +12,12 @@ import (
 // served no rank when a version was published, for example between federated rounds, may therefore have missed it. It
 // probes the shards at once instead of waiting for its timer. The probe transfers no tensor.
 
-const noRanks = math.MaxUint64 // Session.servesFrom of a worker that serves no rank
+const noRanks = math.MaxUint64 // rankSet.servesFrom of a worker that serves no rank
 
 // askIfMissed asks each shard, once, about its first missing chunk of a version that may have been broadcast before
 // this worker served a rank.
 func (s *Session) askIfMissed(v *version) {
-	if !v.broadcast || v.questioned || v.v > s.servesFrom {
+	if !v.broadcast || v.questioned || v.v > s.ranks.servesFrom {
 		return
 	}
 	v.questioned = true

@@ -33,7 +33,7 @@ func (s *Session) bundleOf(c *contribution) (b bundle, pending bool) {
 		}
 	}
 	for i, x := range b {
-		switch r := s.ranks[ranks.Lo+i]; {
+		switch r := s.ranks.served[ranks.Lo+i]; {
 		case x == nil && r != nil && r.next <= c.Step:
 			pending = true
 		case x == nil || x.separate:

@@ -9,7 +9,7 @@ import (
 // Debug describes the session's state in one line, for traces.
 func (s *Session) Debug() string {
 	out := fmt.Sprintf("inc %d timeline %d n %d;", s.inc, s.led.Timeline, s.led.N)
-	for _, r := range s.sortedRanks() {
+	for _, r := range s.ranks.sorted() {
 		out += fmt.Sprintf(" rank %d next %d known %v issued %v;", r.rank, r.next, r.known, r.issued)
 	}
 	for i := range s.vers {

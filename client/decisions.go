@@ -53,7 +53,7 @@ func (s *Session) restart(base uint64) {
 	s.resetEncoder()
 	s.resetLookups()
 	s.resetPulls()
-	s.resetRanks(base)
+	s.ranks.reset(base)
 	s.applyAssignment()
 }
 
@@ -74,15 +74,15 @@ func (s *Session) applyAssignment() {
 		return
 	}
 	for rank := range s.plan.Ranks {
-		mine := s.isAssigned(rank)
-		if r := s.ranks[rank]; r != nil && (!mine || s.hasNewClient(r)) {
-			s.removeRank(rank)
+		mine := s.ranks.isAssigned(rank)
+		if r := s.ranks.served[rank]; r != nil && (!mine || s.ranks.hasNewClient(r)) {
+			s.ranks.remove(rank)
 			s.dropResidual(rank)
 			s.discardRank(rank)
 		}
 		if mine {
-			s.addRank(rank)
+			s.ranks.add(rank)
 		}
 	}
-	s.noteIfIdle()
+	s.ranks.noteIfIdle()
 }

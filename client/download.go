@@ -133,8 +133,8 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 			return
 		}
 	}
-	for _, r := range s.sortedRanks() {
-		if s.plan.Push.Feedback() && s.isDue(r) && !s.prepareResidual(r) {
+	for _, r := range s.ranks.sorted() {
+		if s.plan.Push.Feedback() && s.ranks.isDue(r) && !s.prepareResidual(r) {
 			h, f := pull, s.feedback[r.rank]
 			h.Rank, h.Role, h.Step = uint32(r.rank), role.Residual, f.next
 			if !yield(&f.download, h) {

@@ -22,7 +22,7 @@ func (s *Session) handleFailover(known uint64) {
 	if !promoted || s.learner != nil {
 		return
 	}
-	s.expireQueries()
+	s.ranks.expireQueries()
 	s.probeLookupNow()
 	s.probeNewOwners()
 }

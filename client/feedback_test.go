@@ -84,7 +84,7 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		return c.resets
 	}
 	r := &rankState{rank: 0, known: true, next: 7}
-	s.ranks[0] = r
+	s.ranks.served[0] = r
 	if !s.prepareResidual(r) || push(7) != 1 {
 		t.Fatal("who takes a rank over in the middle does not begin at 0, and say so")
 	}

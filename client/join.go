@@ -91,7 +91,7 @@ func (s *Session) Beat() (h wire.Header, ok bool) {
 // gets a rank only after a heartbeat shows that it has all decisions. It then grows, so that many idle workers do not
 // overload the coordinator.
 func (s *Session) BeatEvery() time.Duration {
-	if len(s.ranks) == 0 && (s.inc == 0 || s.led.Behind() || s.now-s.joining.beatFrom < 5*s.cfg.Retry) {
+	if len(s.ranks.served) == 0 && (s.inc == 0 || s.led.Behind() || s.now-s.joining.beatFrom < 5*s.cfg.Retry) {
 		return s.cfg.Retry / 2
 	}
 	return 3 * s.cfg.Retry

@@ -155,13 +155,13 @@ func (s *Session) abandonIfLost(l *lookup, ended error) error {
 		why = errors.New("the step has committed without this worker")
 	case l.requests != nil && errors.Is(l.err, wire.ErrHalted):
 		why = l.err
-	case !s.mayPush(l.work):
+	case !s.ranks.mayPush(l.work):
 		why = errors.New("its ranks were pushed or have moved, or the job was rolled back")
 	default:
 		return nil
 	}
 	for _, rank := range l.work.Ranks {
-		if r := s.issuedFor(rank, l.work.Step); r != nil {
+		if r := s.ranks.issuedFor(rank, l.work.Step); r != nil {
 			r.withdraw()
 			if gone {
 				r.forgetStep()
@@ -172,14 +172,14 @@ func (s *Session) abandonIfLost(l *lookup, ended error) error {
 }
 
 // mayPush reports whether the application may still push for some rank of w.
-func (s *Session) mayPush(w *Work) bool {
-	return slices.ContainsFunc(w.Ranks, func(rank int) bool { return s.issuedFor(rank, w.Step) != nil })
+func (rs *rankSet) mayPush(w *Work) bool {
+	return slices.ContainsFunc(w.Ranks, func(rank int) bool { return rs.issuedFor(rank, w.Step) != nil })
 }
 
 // askForRows sends the requests of the current lookup, as far as the windows allow.
 func (s *Session) askForRows() {
 	l := s.lookup
-	if l == nil || s.err != nil || s.led.Timeline == 0 || l.work != nil && !s.mayPush(l.work) {
+	if l == nil || s.err != nil || s.led.Timeline == 0 || l.work != nil && !s.ranks.mayPush(l.work) {
 		return
 	}
 	if l.requests == nil {

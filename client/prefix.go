@@ -53,7 +53,7 @@ func (w *Worker) Revoke(ctx context.Context, rank int, why string) error {
 // PushPrefix accepts the first n values of a contribution and returns the messages to send; see [Worker.PushPrefix].
 func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, error) {
 	s.beginCall(now)
-	r := s.ranks[c.Rank]
+	r := s.ranks.served[c.Rank]
 	if r == nil {
 		return nil, fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
@@ -127,7 +127,7 @@ func (s *Session) complete(x *contribution, c Contribution) error {
 	x.Loss, x.Unused, x.Free = c.Loss, c.Unused, c.Free
 	x.prefix = allValues
 	x.since, x.wait = s.now, s.retryDelay()
-	if r := s.ranks[c.Rank]; r != nil && r.next == c.Step+1 {
+	if r := s.ranks.served[c.Rank]; r != nil && r.next == c.Step+1 {
 		r.continueAt(r.next, true)
 	}
 	return nil
@@ -154,7 +154,7 @@ func (s *Session) changed(x *contribution, c *Contribution) string {
 // dropUnfinished discards the contributions that the application has not completed, so that it computes them again.
 func (s *Session) dropUnfinished() {
 	s.flight = slices.DeleteFunc(s.flight, func(x *contribution) bool {
-		if r := s.ranks[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
+		if r := s.ranks.served[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
 			r.continueAt(x.Step, false)
 		}
 		return x.prefix != allValues

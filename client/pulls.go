@@ -58,16 +58,16 @@ func (s *Session) dropIncomplete() {
 // the lower step gets it, because the other cannot commit first.
 func (s *Session) wantVersions() {
 	s.wantEvaluation()
-	ranks := s.sortedRanks()
+	ranks := s.ranks.sorted()
 	slices.SortStableFunc(ranks, func(a, b *rankState) int { return cmp.Compare(a.next, b.next) })
 	for i, r := range ranks {
-		if !s.isDue(r) {
+		if !s.ranks.isDue(r) {
 			continue
 		}
-		if s.plan.HasRegisteredClients() && !s.asked(r) {
+		if s.plan.HasRegisteredClients() && !s.ranks.asked(r) {
 			continue // The next round may not invite this client.
 		}
-		s.noteServing(r.next)
+		s.ranks.noteServing(r.next)
 		want := s.wants(r)
 		if s.plan.WantsPrev(r.next) && s.held(want-1) == nil {
 			s.wantPrev(want - 1)
@@ -109,7 +109,7 @@ func (s *Session) wantPrev(v uint64) {
 
 // claims reports whether rank r needs the buffer of version v for another version.
 func (s *Session) claims(r *rankState, v uint64) bool {
-	if !s.isDue(r) {
+	if !s.ranks.isDue(r) {
 		return false
 	}
 	want, n := s.wants(r), uint64(len(s.vers))
@@ -118,8 +118,8 @@ func (s *Session) claims(r *rankState, v uint64) bool {
 
 // wanted reports whether any rank needs version n for its next step.
 func (s *Session) wanted(n uint64) bool {
-	for _, r := range s.ranks {
-		if s.isDue(r) && (s.wants(r) == n || s.plan.WantsPrev(r.next) && s.wants(r) == n+1) {
+	for _, r := range s.ranks.served {
+		if s.ranks.isDue(r) && (s.wants(r) == n || s.plan.WantsPrev(r.next) && s.wants(r) == n+1) {
 			return true
 		}
 	}

@@ -119,7 +119,7 @@ func (s *Session) advanceUnless(err error) ([]Out, error) {
 
 // begin puts c in flight. prefix is the number of its values that are final, or allValues.
 func (s *Session) begin(c Contribution, prefix int) error {
-	r := s.issuedFor(c.Rank, c.Step)
+	r := s.ranks.issuedFor(c.Rank, c.Step)
 	if r == nil {
 		return fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
@@ -133,7 +133,7 @@ func (s *Session) begin(c Contribution, prefix int) error {
 		c.Grad = make([]float32, s.plan.Layout.P)
 	}
 	first := c.Step
-	if !s.catchUp(&c) {
+	if !s.ranks.catchUp(&c) {
 		r.withdraw()
 		return fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
 	}
@@ -179,7 +179,7 @@ func (s *Session) begin(c Contribution, prefix int) error {
 	s.stats.Pushed++
 	s.expireLatest()
 	if s.plan.RankState {
-		s.pushState(r, &x.Contribution)
+		s.ranks.pushState(r, &x.Contribution)
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func (s *Session) awaitsAck(k int) bool {
 func (s *Session) handleAskState(m *wire.Message) {
 	for _, c := range s.flight {
 		if c.Rank == int(m.Rank) && c.Step+1 == m.Step {
-			s.sendState(&c.Contribution)
+			s.ranks.sendState(&c.Contribution)
 		}
 	}
 }

@@ -9,6 +9,16 @@ import (
 	"tributary/protocol"
 )
 
+// rankSet holds the ranks that the session serves, with their next steps and their application state.
+type rankSet struct {
+	*core
+
+	served     map[int]*rankState
+	loaded     map[stateKey]loadedState // rank states that were requested or have arrived
+	closing    uint64                   // the first step that no decision has committed
+	servesFrom uint64                   // the step since which it has served a rank without a break, or noRanks
+}
+
 type rankState struct {
 	rank   int
 	since  uint64 // the assignment that gave the rank, or its current client, to this worker
@@ -49,75 +59,75 @@ func (r *rankState) locate(step uint64) {
 }
 
 // isAssigned reports whether the current rank assignment gives rank to this process.
-func (s *Session) isAssigned(rank int) bool {
-	m, ok := s.led.Member(rank)
-	return ok && m == s.member() && s.led.In(rank) && s.taken(rank)
+func (rs *rankSet) isAssigned(rank int) bool {
+	m, ok := rs.led.Member(rank)
+	return ok && m == rs.member() && rs.led.In(rank) && rs.taken(rank)
 }
 
 // hasNewClient reports whether a round has given r's rank to another federated client.
-func (s *Session) hasNewClient(r *rankState) bool {
-	return s.plan.Clients > 0 && r.since != s.led.Since[r.rank]
+func (rs *rankSet) hasNewClient(r *rankState) bool {
+	return rs.plan.Clients > 0 && r.since != rs.led.Since[r.rank]
 }
 
-// addRank begins to serve a rank, unless the session does so already.
-func (s *Session) addRank(rank int) {
-	if s.ranks[rank] == nil {
-		s.ranks[rank] = s.newRank(rank)
+// add begins to serve a rank, unless the session does so already.
+func (rs *rankSet) add(rank int) {
+	if rs.served[rank] == nil {
+		rs.served[rank] = rs.newRank(rank)
 	}
 }
 
-// removeRank stops serving a rank that has moved to another worker or client.
-func (s *Session) removeRank(rank int) {
-	delete(s.ranks, rank)
-	maps.DeleteFunc(s.loaded, func(k stateKey, _ loadedState) bool { return k.rank == rank })
+// remove stops serving a rank that has moved to another worker or client.
+func (rs *rankSet) remove(rank int) {
+	delete(rs.served, rank)
+	maps.DeleteFunc(rs.loaded, func(k stateKey, _ loadedState) bool { return k.rank == rank })
 }
 
-// resetRanks forgets all ranks for a timeline that begins at step base.
-func (s *Session) resetRanks(base uint64) {
-	clear(s.ranks)
-	clear(s.loaded)
-	s.closing = base
-	s.servesFrom = noRanks
+// reset forgets all ranks for a timeline that begins at step base.
+func (rs *rankSet) reset(base uint64) {
+	clear(rs.served)
+	clear(rs.loaded)
+	rs.closing = base
+	rs.servesFrom = noRanks
 }
 
 // noteServing records that the session serves a rank in the given step.
-func (s *Session) noteServing(step uint64) { s.servesFrom = min(s.servesFrom, step) }
+func (rs *rankSet) noteServing(step uint64) { rs.servesFrom = min(rs.servesFrom, step) }
 
 // noteIfIdle records a break in the session's service if it has no rank.
-func (s *Session) noteIfIdle() {
-	if len(s.ranks) == 0 {
-		s.servesFrom = noRanks
+func (rs *rankSet) noteIfIdle() {
+	if len(rs.served) == 0 {
+		rs.servesFrom = noRanks
 	}
 }
 
 // isDue reports whether r has a next step that the application has not taken.
-func (s *Session) isDue(r *rankState) bool { return r.known && !r.issued && r.next < s.plan.Steps }
+func (rs *rankSet) isDue(r *rankState) bool { return r.known && !r.issued && r.next < rs.plan.Steps }
 
 // issuedFor returns the state of rank if the application is computing the given step of it, and nil otherwise.
-func (s *Session) issuedFor(rank int, step uint64) *rankState {
-	if r := s.ranks[rank]; r != nil && r.issued && r.next == step {
+func (rs *rankSet) issuedFor(rank int, step uint64) *rankState {
+	if r := rs.served[rank]; r != nil && r.issued && r.next == step {
 		return r
 	}
 	return nil
 }
 
 // forgetSteps makes the session ask the shards for the next step of every rank again.
-func (s *Session) forgetSteps() {
-	for _, r := range s.ranks {
+func (rs *rankSet) forgetSteps() {
+	for _, r := range rs.served {
 		r.forgetStep()
 	}
 }
 
 // expireQueries makes askWhere repeat its unanswered queries at once.
-func (s *Session) expireQueries() {
-	for _, r := range s.ranks {
-		r.asked = s.now - s.cfg.Retry
+func (rs *rankSet) expireQueries() {
+	for _, r := range rs.served {
+		r.asked = rs.now - rs.cfg.Retry
 	}
 }
 
-func (s *Session) sortedRanks() []*rankState {
-	all := make([]*rankState, 0, len(s.ranks))
-	for _, r := range s.ranks {
+func (rs *rankSet) sorted() []*rankState {
+	all := make([]*rankState, 0, len(rs.served))
+	for _, r := range rs.served {
 		all = append(all, r)
 	}
 	slices.SortFunc(all, func(a, b *rankState) int { return a.rank - b.rank })
@@ -125,32 +135,32 @@ func (s *Session) sortedRanks() []*rankState {
 }
 
 // askWhere asks all shards for the next step of each newly assigned rank.
-func (s *Session) askWhere() {
-	for _, r := range s.sortedRanks() {
-		if r.known || r.heard != nil && s.now-r.asked < s.cfg.Retry {
+func (rs *rankSet) askWhere() {
+	for _, r := range rs.sorted() {
+		if r.known || r.heard != nil && rs.now-r.asked < rs.cfg.Retry {
 			continue
 		}
 		if r.heard == nil || r.left == 0 {
-			r.heard = make([]bool, len(s.ranges))
-			r.needs = make([]uint64, len(s.ranges))
-			r.left = len(s.ranges)
-			r.seq = s.nextSeq()
+			r.heard = make([]bool, len(rs.ranges))
+			r.needs = make([]uint64, len(rs.ranges))
+			r.left = len(rs.ranges)
+			r.seq = rs.nextSeq()
 			r.prefixes = true
 		}
-		r.asked = s.now
-		for k := range s.ranges {
+		r.asked = rs.now
+		for k := range rs.ranges {
 			if !r.heard[k] {
-				h := s.header(wire.Where)
+				h := rs.header(wire.Where)
 				h.Rank, h.Seq = uint32(r.rank), r.seq
-				s.toShard(k, h, nil)
+				rs.toShard(k, h, nil)
 			}
 		}
 	}
 }
 
 // collectHere records a shard's reply to askWhere. It returns the rank if all shards have now replied, and else nil.
-func (s *Session) collectHere(m *wire.Message) *rankState {
-	r := s.ranks[int(m.Rank)]
+func (rs *rankSet) collectHere(m *wire.Message) *rankState {
+	r := rs.served[int(m.Rank)]
 	if r == nil || r.known || m.Seq != r.seq || m.View < r.since || r.heard[m.Shard] {
 		return nil // the reply may be for an earlier process with this name
 	}

@@ -853,7 +853,7 @@ func TestStagedIsDropped(t *testing.T) {
 	x.fromShard(0, wire.Header{Kind: wire.Ack, Code: wire.ErrGone}, nil) // makes it ask where it stands
 	x.tick(retry)
 	x.here(1) // all shards hold step 0
-	if r := x.s.ranks[0]; !r.known || r.next != 1 {
+	if r := x.s.ranks.served[0]; !r.known || r.next != 1 {
 		t.Fatalf("next step %d, want 1", r.next)
 	}
 	// The coordinator started again and does not know the worker.
@@ -894,7 +894,7 @@ func TestWhereItStands(t *testing.T) {
 	x.fromShard(1, wire.Header{Kind: wire.Here, View: x.s.led.View - 1, Seq: hs[0].Seq, Step: 0}, nil) // that of the last process of this name
 	here(0, hs[0].Seq, 1)                                                                              // twice
 	here(2, hs[0].Seq, 4)
-	if x.s.ranks[0].known {
+	if x.s.ranks.served[0].known {
 		t.Fatal("known without shard 1")
 	}
 	x.tick(retry)
@@ -902,7 +902,7 @@ func TestWhereItStands(t *testing.T) {
 		t.Errorf("asked again %+v, want shard 1", again)
 	}
 	here(1, hs[0].Seq, 7)
-	if r := x.s.ranks[0]; !r.known || r.next != 4 {
+	if r := x.s.ranks.served[0]; !r.known || r.next != 4 {
 		t.Errorf("next step %d, want 4", r.next)
 	}
 	// A version that is gone makes it ask again.
@@ -1402,7 +1402,7 @@ func TestEvaluateGone(t *testing.T) {
 	if _, ok, err := x.s.Evaluated(1); !ok || !errors.Is(err, wire.ErrGone) {
 		t.Errorf("gone: %v, %v", ok, err)
 	}
-	if !x.s.ranks[0].known {
+	if !x.s.ranks.served[0].known {
 		t.Error("the worker lost its place")
 	}
 	x = evaluating(t)

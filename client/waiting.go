@@ -25,13 +25,13 @@ func (s *Session) Waiting(now time.Duration) string {
 	case s.learner != nil:
 		return s.learner.waiting()
 	case s.plan.HasRegisteredClients(), s.lookup != nil:
-	case len(s.ranks) == 0 && s.plan.Clients > 0:
+	case len(s.ranks.served) == 0 && s.plan.Clients > 0:
 		return "waiting for a round that asks a client of this worker"
-	case len(s.ranks) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
+	case len(s.ranks.served) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
 		return "waiting for a rank to serve: the coordinator first finds out whether the job's earlier workers are still alive"
-	case len(s.ranks) == 0 && s.plan.Bundle > 1:
+	case len(s.ranks.served) == 0 && s.plan.Bundle > 1:
 		return fmt.Sprintf("waiting as a spare: each of the job's %d bundles has a worker", s.plan.Ranks/s.plan.Bundle)
-	case len(s.ranks) == 0:
+	case len(s.ranks.served) == 0:
 		return fmt.Sprintf("waiting for a rank to serve: all ranks are with other workers; ranks=%d is the limit, and a new job may have more", s.plan.Ranks)
 	}
 	if text := s.neighbourWait(now); text != "" {
@@ -81,7 +81,7 @@ func (s *Session) handleWaiting(m *wire.Message) {
 	}
 	var others []string
 	for rank := range s.plan.Ranks {
-		if m.Tail[rank/8]&(1<<(rank%8)) != 0 && s.ranks[rank] == nil {
+		if m.Tail[rank/8]&(1<<(rank%8)) != 0 && s.ranks.served[rank] == nil {
 			if len(others) == 20 {
 				others = append(others, "and more")
 				break

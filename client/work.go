@@ -60,12 +60,12 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return w, true
 	}
 	var w Work
-	ranks := s.sortedRanks()
+	ranks := s.ranks.sorted()
 	// Shards answer for each rank separately. Waiting for all answers keeps the ranks of one step in one piece of work.
 	known := !slices.ContainsFunc(ranks, func(r *rankState) bool { return !r.known })
 	for _, r := range ranks {
 		r.withdraw()
-		s.skip(r)
+		s.ranks.skip(r)
 		v, ok := s.ready(r)
 		awaitsOwnPush := s.async() && s.flying(r.rank)
 		if !ok || !known || awaitsOwnPush || !s.prepareResidual(r) {
@@ -93,7 +93,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	if len(w.Ranks) == 0 {
 		return w, false
 	}
-	w.First, w.Config = slices.Contains(w.Ranks, s.first()), s.led.Round.Config(w.Ranks[0])
+	w.First, w.Config = slices.Contains(w.Ranks, s.ranks.first()), s.led.Round.Config(w.Ranks[0])
 	if s.secure != nil && !s.acceptSecureRound(&w) {
 		return Work{}, false
 	}
@@ -104,7 +104,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 
 // ready returns the parameters on which rank r can compute its next step.
 func (s *Session) ready(r *rankState) (*version, bool) {
-	if !s.asked(r) || !r.known || r.next >= s.plan.Steps || s.stopsBefore(r.next) || s.led.Finished || s.led.Halted {
+	if !s.ranks.asked(r) || !r.known || r.next >= s.plan.Steps || s.stopsBefore(r.next) || s.led.Finished || s.led.Halted {
 		return nil, false
 	}
 	if s.async() {
