@@ -20,12 +20,12 @@ func (s *Session) handleAck(m *wire.Message) {
 	s.updateCredit(m)
 	switch {
 	case m.Point != optim.Train:
-		s.handleEvalRefusal(m)
+		s.pulls.handleEvalRefusal(m)
 	case m.Code == wire.ErrGone && m.Role == role.Residual:
 		s.zeroResidual(m)
 	case m.Code == wire.ErrGone: // The shard no longer holds the requested version.
 		s.ranks.forgetSteps()
-		s.dropIncomplete()
+		s.pulls.dropIncomplete()
 	case m.Code == wire.OK, m.Code == wire.ErrDuplicate:
 		s.handleAccepted(m)
 	default:
@@ -134,7 +134,7 @@ func (s *Session) mark(c *contribution, chunk int, to chunkState) {
 		c.out[k]--
 	}
 	c.state[chunk] = to
-	c.since, c.wait = s.now, s.retryDelay()
+	c.since, c.wait = s.now, s.pulls.retryDelay()
 	if to == done {
 		c.left--
 		s.recycle(c, chunk)

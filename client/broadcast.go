@@ -16,25 +16,25 @@ const noRanks = math.MaxUint64 // rankSet.servesFrom of a worker that serves no 
 
 // askIfMissed asks each shard, once, about its first missing chunk of a version that may have been broadcast before
 // this worker served a rank.
-func (s *Session) askIfMissed(v *version) {
-	if !v.broadcast || v.questioned || v.v > s.ranks.servesFrom {
+func (p *pulls) askIfMissed(v *version) {
+	if !v.broadcast || v.questioned || v.v > p.ranks.servesFrom {
 		return
 	}
 	v.questioned = true
-	h := s.header(wire.Pull)
+	h := p.header(wire.Pull)
 	h.Step = v.v
 	wire.MissedProbe{}.Put(&h)
-	for k, r := range s.ranges {
+	for k, r := range p.ranges {
 		if i := slices.Index(v.got[r.Lo:r.Hi], false); i >= 0 {
-			s.pull(h, k, r.Lo+i, protocol.AskedFor)
+			p.pull(h, k, r.Lo+i, protocol.AskedFor)
 		}
 	}
 }
 
 // handleIfMissed reports whether m is a reply to askIfMissed. If the probed chunk is still missing, it switches v from
 // waiting for a broadcast to pulling.
-func (s *Session) handleIfMissed(m *wire.Message, v *version) bool {
-	if _, ok := wire.MissedProbeOf(&m.Header); !ok || s.async() {
+func (p *pulls) handleIfMissed(m *wire.Message, v *version) bool {
+	if _, ok := wire.MissedProbeOf(&m.Header); !ok || p.async() {
 		return false
 	}
 	v.broadcast = v.broadcast && v.got[m.Chunk]

@@ -12,8 +12,8 @@ func (s *Session) Debug() string {
 	for _, r := range s.ranks.sorted() {
 		out += fmt.Sprintf(" rank %d next %d known %v issued %v;", r.rank, r.next, r.known, r.issued)
 	}
-	for i := range s.vers {
-		v := &s.vers[i]
+	for i := range s.pulls.vers {
+		v := &s.pulls.vers[i]
 		out += fmt.Sprintf(" version %d used %v left %d lent %v;", v.v, v.used, v.left, v.lent)
 	}
 	for _, c := range s.flight {

@@ -52,7 +52,7 @@ func (s *Session) restart(base uint64) {
 	s.resetPushes(base)
 	s.resetEncoder()
 	s.resetLookups()
-	s.resetPulls()
+	s.pulls.reset()
 	s.ranks.reset(base)
 	s.applyAssignment()
 }

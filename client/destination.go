@@ -48,7 +48,7 @@ const (
 // Destination implements [comm.Destination]. It returns the memory into which to receive a message's n-byte payload, or
 // nil. It is the only Session method that may be called from any goroutine.
 func (s *Session) Destination(h *wire.Header, n int) (dst []byte, done func()) {
-	return s.dest.find(h, n)
+	return s.pulls.dest.find(h, n)
 }
 
 func (d *destinations) find(h *wire.Header, n int) (dst []byte, done func()) {

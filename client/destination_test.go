@@ -98,7 +98,7 @@ func TestShownIsNoDestination(t *testing.T) {
 	x.member(0)
 	x.here(0)
 	x.give(0, all()...)
-	again := func() { x.s.assign(&x.s.vers[0], 0, true) }
+	again := func() { x.s.pulls.assign(&x.s.pulls.vers[0], 0, true) }
 	again()
 	x.noPlace("it shows memory of a server", x.paramsOf(0, 0))
 	shown = false

@@ -114,8 +114,8 @@ func (d *download) overdue(shards []layout.Range, now, longest time.Duration, as
 // downloads yields each download that the session is waiting for, with the Pull header that requests its chunks.
 func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 	pull := s.header(wire.Pull)
-	for i := range s.vers {
-		if v := &s.vers[i]; v.used && v.left > 0 {
+	for i := range s.pulls.vers {
+		if v := &s.pulls.vers[i]; v.used && v.left > 0 {
 			h := pull
 			h.Step = v.v
 			if s.async() {
@@ -126,7 +126,7 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 			}
 		}
 	}
-	if e := &s.eval; e.used && e.left > 0 && e.err == nil {
+	if e := &s.pulls.eval; e.used && e.left > 0 && e.err == nil {
 		h := pull
 		h.Step, h.Point = e.v, e.point
 		if !yield(&e.download, h) {

@@ -32,16 +32,16 @@ func (s *Session) Evaluate(point optim.Point, v uint64, now time.Duration) []Out
 	if s.plan == nil {
 		return nil
 	}
-	s.wantPoint(point, v)
+	s.pulls.wantPoint(point, v)
 	s.pullChunks()
 	return s.outs
 }
 
 // wantPoint starts the download of the vector named by point at version v, unless it is under way.
-func (s *Session) wantPoint(point optim.Point, v uint64) {
-	if e := &s.eval; !e.used || e.v != v || e.point != point {
-		*e = evaluation{used: true, point: point, v: v, data: make([]float32, s.plan.Layout.P)}
-		e.start(s.plan.Layout.Chunks(), s.now, s.cfg.Retry)
+func (p *pulls) wantPoint(point optim.Point, v uint64) {
+	if e := &p.eval; !e.used || e.v != v || e.point != point {
+		*e = evaluation{used: true, point: point, v: v, data: make([]float32, p.plan.Layout.P)}
+		e.start(p.plan.Layout.Chunks(), p.now, p.cfg.Retry)
 	}
 }
 
@@ -52,11 +52,11 @@ func (s *Session) Evaluated(v uint64) (params []float32, ok bool, err error) {
 	if s.rewound {
 		return nil, true, wire.ErrGone
 	}
-	return s.takePoint(v)
+	return s.pulls.takePoint(v)
 }
 
-func (s *Session) takePoint(v uint64) (params []float32, ok bool, err error) {
-	e := &s.eval
+func (p *pulls) takePoint(v uint64) (params []float32, ok bool, err error) {
+	e := &p.eval
 	if !e.used || e.v != v || e.left > 0 && e.err == nil {
 		return nil, false, nil
 	}
@@ -66,19 +66,19 @@ func (s *Session) takePoint(v uint64) (params []float32, ok bool, err error) {
 }
 
 // storeEvalChunk stores one received chunk of the vector that Evaluate requested.
-func (s *Session) storeEvalChunk(m *wire.Message, ci int, r layout.Range) {
-	e := &s.eval
+func (p *pulls) storeEvalChunk(m *wire.Message, ci int, r layout.Range) {
+	e := &p.eval
 	if !e.used || e.left == 0 || e.got[ci] || m.Point != e.point || m.Step != e.v && e.v != math.MaxUint64 {
 		return
 	}
 	wire.CopyFloat32s(e.data[r.Lo:r.Hi], m.Tail)
-	e.have(ci, s.now, s.cfg.Retry)
-	s.stats.BytesIn += uint64(len(m.Tail))
+	e.have(ci, p.now, p.cfg.Retry)
+	p.stats.BytesIn += uint64(len(m.Tail))
 }
 
 // handleEvalRefusal fails the pending Evaluate request if m says that the shard does not hold its version.
-func (s *Session) handleEvalRefusal(m *wire.Message) {
-	if e := &s.eval; e.used && m.Point == e.point && m.Step == e.v && m.Code == wire.ErrGone {
+func (p *pulls) handleEvalRefusal(m *wire.Message) {
+	if e := &p.eval; e.used && m.Point == e.point && m.Step == e.v && m.Code == wire.ErrGone {
 		e.err = m.Code
 	}
 }

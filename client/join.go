@@ -59,7 +59,7 @@ func (s *Session) open(record []byte, versions string) error {
 		return nil
 	}
 	s.openNodes()
-	s.openPulls()
+	s.pulls.open()
 	s.openPushes()
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // checkTag reports whether the shared memory that m refers to still held m's version after it was copied. If the memory
 // is mapped instead (shown), it saves its tag in v for later checks and returns true.
-func (s *Session) checkTag(v *version, m *wire.Message, shown bool) bool {
+func (p *pulls) checkTag(v *version, m *wire.Message, shown bool) bool {
 	switch {
 	case m.Tag == nil:
 		return true
@@ -26,11 +26,11 @@ func (s *Session) checkTag(v *version, m *wire.Message, shown bool) bool {
 
 // forgetGone discards the versions whose shared memory a server has overwritten. It reports whether the application was
 // computing on one of them; the application must then pull its work again.
-func (s *Session) forgetGone() (lent bool) {
-	for i := range s.vers {
-		v := &s.vers[i]
+func (p *pulls) forgetGone() (lent bool) {
+	for i := range p.vers {
+		v := &p.vers[i]
 		for _, tag := range v.tags {
-			if !wire.Holds(tag, wire.VersionTag(s.led.Timeline, v.v)) {
+			if !wire.Holds(tag, wire.VersionTag(p.led.Timeline, v.v)) {
 				lent = lent || v.lent
 				v.used = false
 			}

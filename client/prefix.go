@@ -126,7 +126,7 @@ func (s *Session) complete(x *contribution, c Contribution) error {
 	}
 	x.Loss, x.Unused, x.Free = c.Loss, c.Unused, c.Free
 	x.prefix = allValues
-	x.since, x.wait = s.now, s.retryDelay()
+	x.since, x.wait = s.now, s.pulls.retryDelay()
 	if r := s.ranks.served[c.Rank]; r != nil && r.next == c.Step+1 {
 		r.continueAt(r.next, true)
 	}

@@ -126,7 +126,7 @@ func (s *Session) begin(c Contribution, prefix int) error {
 	if s.stopsBefore(c.Step) { // the stop was decided during the computation
 		return fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
-	if s.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
+	if s.pulls.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
 		return fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
 	}
 	if c.Grad == nil && len(table.Unpadded(s.plan.Layout.Tensors)) == 0 {
@@ -138,7 +138,7 @@ func (s *Session) begin(c Contribution, prefix int) error {
 		return fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
 	}
 	x := &contribution{Contribution: c, client: s.client(c.Rank), first: first, timeline: s.led.Timeline, prefix: prefix,
-		state: make([]chunkState, s.plan.Layout.Chunks()), since: s.now, wait: s.retryDelay(),
+		state: make([]chunkState, s.plan.Layout.Chunks()), since: s.now, wait: s.pulls.retryDelay(),
 		out: make([]int, len(s.ranges)), next: make([]int, len(s.ranges))}
 	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
 	x.left = len(x.state)
@@ -177,7 +177,7 @@ func (s *Session) begin(c Contribution, prefix int) error {
 	s.pushedIn = s.led.Timeline
 	s.savedIn = ledger.CheckpointID{}
 	s.stats.Pushed++
-	s.expireLatest()
+	s.pulls.expireLatest()
 	if s.plan.RankState {
 		s.ranks.pushState(r, &x.Contribution)
 	}

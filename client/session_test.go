@@ -680,7 +680,7 @@ func TestPace(t *testing.T) {
 	x.said(wire.AskPush)
 	for x.tick(0); len(x.said(wire.Pull)) == 0; x.tick(retry) {
 	}
-	if waited := x.now - x.s.wholeAt; waited != 20*retry {
+	if waited := x.now - x.s.pulls.wholeAt; waited != 20*retry {
 		t.Errorf("asked after %v, want twice the %v that steps take", waited, 10*retry)
 	}
 }
@@ -759,7 +759,7 @@ func TestLostParams(t *testing.T) {
 		h, k := good, 0
 		do(&h, &k)
 		x.fromShard(k, h, payload)
-		if x.s.vers[0].got[1] {
+		if x.s.pulls.vers[0].got[1] {
 			t.Errorf("%s: taken", name)
 		}
 	}
@@ -772,7 +772,7 @@ func TestLostParams(t *testing.T) {
 		h.Epoch, h.Timeline = 10, 1
 		do(&h)
 		x.hear(h, payload)
-		if x.s.vers[0].got[1] {
+		if x.s.pulls.vers[0].got[1] {
 			t.Errorf("%s: taken", name)
 		}
 	}
@@ -1385,7 +1385,7 @@ func TestEvaluate(t *testing.T) {
 		t.Error("handed out twice")
 	}
 	x.push(0, 1)
-	if w := x.s.held(1); w == nil || w.data[0] != 1 {
+	if w := x.s.pulls.held(1); w == nil || w.data[0] != 1 {
 		t.Error("the parameters were disturbed")
 	}
 }

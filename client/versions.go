@@ -31,7 +31,7 @@ func (s *Session) handleParams(m *wire.Message) {
 		return
 	}
 	r := s.plan.Layout.Chunk(ci)
-	if int(m.Count) != r.Len() || !s.validEncoding(m) || !m.Sound() {
+	if int(m.Count) != r.Len() || !s.pulls.validEncoding(m) || !m.Sound() {
 		return
 	}
 	switch {
@@ -39,49 +39,49 @@ func (s *Session) handleParams(m *wire.Message) {
 		s.storeResidualChunk(m, ci, r)
 		return
 	case m.Point != optim.Train:
-		s.storeEvalChunk(m, ci, r)
+		s.pulls.storeEvalChunk(m, ci, r)
 		return
 	}
 	s.markIncluded(m, ci)
-	if v := s.storeChunk(m, ci, r); v != nil && v.left == 0 {
+	if v := s.pulls.storeChunk(m, ci, r); v != nil && v.left == 0 {
 		s.joining.setWaitText("")
 		s.probeUncounted(v.v)
 	}
 }
 
 // storeChunk stores chunk ci, which holds the parameters r. It returns the chunk's version, or nil if it drops the chunk.
-func (s *Session) storeChunk(m *wire.Message, ci int, r layout.Range) *version {
-	v := s.buffer(m)
+func (p *pulls) storeChunk(m *wire.Message, ci int, r layout.Range) *version {
+	v := p.buffer(m)
 	if v == nil || v.got[ci] {
 		return nil
 	}
-	here, ok := s.dest.accept(v.landing, ci, m.Tail)
+	here, ok := p.dest.accept(v.landing, ci, m.Tail)
 	if !ok {
 		return nil // another copy is being received, so treat this one as lost
 	}
 	if !here {
 		v.shows[ci] = false
-		if m.Encoding == wire.F32 && s.plan.Lag == 0 { // late work can outlive the server's version, and needs a copy
-			v.shows[ci] = s.cfg.Place(v.data[r.Lo:r.Hi], m.Tail)
+		if m.Encoding == wire.F32 && p.plan.Lag == 0 { // late work can outlive the server's version, and needs a copy
+			v.shows[ci] = p.cfg.Place(v.data[r.Lo:r.Hi], m.Tail)
 		} else {
 			m.Encoding.Decode(v.data[r.Lo:r.Hi], m.Tail, r.Len(), 0)
 		}
 	}
-	if !s.checkTag(v, m, v.shows[ci]) {
+	if !p.checkTag(v, m, v.shows[ci]) {
 		return nil // treat the chunk as lost
 	}
-	v.have(ci, s.now, s.retryDelay())
-	s.partial = v.left > 0
-	s.stats.BytesIn += uint64(len(m.Tail))
+	v.have(ci, p.now, p.retryDelay())
+	p.partial = v.left > 0
+	p.stats.BytesIn += uint64(len(m.Tail))
 	if v.left == 0 {
-		s.measurePace()
+		p.measurePace()
 	}
 	return v
 }
 
 // validEncoding reports whether the parameter chunk m has the encoding and length that the job prescribes.
-func (s *Session) validEncoding(m *wire.Message) bool {
-	e := s.plan.Pull
+func (p *pulls) validEncoding(m *wire.Message) bool {
+	e := p.plan.Pull
 	if m.Point != optim.Train || m.Role == role.Residual {
 		e = wire.F32
 	}
@@ -90,12 +90,12 @@ func (s *Session) validEncoding(m *wire.Message) bool {
 
 // measurePace updates the estimate of the step duration when a version is complete. The estimate rises at once and falls
 // slowly.
-func (s *Session) measurePace() {
-	if s.wholeAt != 0 {
-		took := s.now - s.wholeAt
-		s.pace = max(took, s.pace-(s.pace-took)/8)
+func (p *pulls) measurePace() {
+	if p.wholeAt != 0 {
+		took := p.now - p.wholeAt
+		p.pace = max(took, p.pace-(p.pace-took)/8)
 	}
-	s.wholeAt = max(s.now, 1)
+	p.wholeAt = max(p.now, 1)
 }
 
 // handleSent handles a shard's reply that it had already sent a probed chunk. If the chunk has not arrived, it was
@@ -108,61 +108,61 @@ func (s *Session) handleSent(m *wire.Message) {
 	if m.Point == optim.Train {
 		s.markIncluded(m, ci)
 	}
-	s.markLost(m, ci)
+	s.pulls.markLost(m, ci)
 }
 
 // markLost schedules chunk ci of the download that the reply m names to be pulled again, unless it has arrived.
-func (s *Session) markLost(m *wire.Message, ci int) {
-	if e := &s.eval; m.Point != optim.Train {
+func (p *pulls) markLost(m *wire.Message, ci int) {
+	if e := &p.eval; m.Point != optim.Train {
 		if e.used && e.left > 0 && (m.Step == e.v || e.v == math.MaxUint64) {
 			e.lost(ci)
 		}
 		return
 	}
-	v := &s.vers[0]
-	if !s.async() {
-		v = &s.vers[m.Step%uint64(len(s.vers))]
+	v := &p.vers[0]
+	if !p.async() {
+		v = &p.vers[m.Step%uint64(len(p.vers))]
 	}
-	if v.used && (s.async() && v.v == m.Seq || !s.async() && v.v == m.Step) && !s.handleIfMissed(m, v) {
+	if v.used && (p.async() && v.v == m.Seq || !p.async() && v.v == m.Step) && !p.handleIfMissed(m, v) {
 		v.lost(ci)
 	}
 }
 
 // buffer returns the version buffer in which to store m's chunk, or nil if the session does not need the chunk.
-func (s *Session) buffer(m *wire.Message) *version {
-	if s.async() {
-		v := &s.vers[0]
+func (p *pulls) buffer(m *wire.Message) *version {
+	if p.async() {
+		v := &p.vers[0]
 		if v.lent || !v.used || m.Seq != v.v {
 			return nil
 		}
 		return v
 	}
-	v := &s.vers[m.Step%uint64(len(s.vers))]
+	v := &p.vers[m.Step%uint64(len(p.vers))]
 	switch {
 	case v.used && v.v == m.Step:
 		if v.lent && v.left > 0 {
 			return nil
 		}
 		return v
-	case v.lent || v.used && (v.v > m.Step || s.wanted(v.v)):
+	case v.lent || v.used && (v.v > m.Step || p.wanted(v.v)):
 		return nil
-	case s.plan.HasRegisteredClients(): // A client gets no broadcasts, so m is a reply to [Worker.Fetch] or is outdated.
+	case p.plan.HasRegisteredClients(): // A client gets no broadcasts, so m is a reply to [Worker.Fetch] or is outdated.
 		return nil
 	}
-	s.assign(v, m.Step, false)
+	p.assign(v, m.Step, false)
 	return v
 }
 
-func (s *Session) assign(v *version, n uint64, pulling bool) {
+func (p *pulls) assign(v *version, n uint64, pulling bool) {
 	i := 0
-	if !s.async() {
-		i = int(n % uint64(len(s.vers)))
+	if !p.async() {
+		i = int(n % uint64(len(p.vers)))
 	}
-	v.landing = s.dest.open(i, s.led.Timeline, n, func() []float32 { return s.cfg.Alloc(s.plan.Layout.P) })
+	v.landing = p.dest.open(i, p.led.Timeline, n, func() []float32 { return p.cfg.Alloc(p.plan.Layout.P) })
 	v.v = n
 	v.used = true
 	v.questioned = false
 	v.tags = v.tags[:0]
-	v.start(s.plan.Layout.Chunks(), s.now, s.retryDelay())
+	v.start(p.plan.Layout.Chunks(), p.now, p.retryDelay())
 	v.broadcast = !pulling
 }

@@ -50,13 +50,13 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	if s.plan == nil || s.err != nil {
 		return Work{}, false
 	}
-	s.endLoans()
-	s.forgetGone()
+	s.pulls.endLoans()
+	s.pulls.forgetGone()
 	s.dropUnfinished()
 	if s.exchange != nil && !s.restartNodes() {
 		return Work{}, false
 	}
-	if w, ok := s.takeEvaluation(); ok {
+	if w, ok := s.pulls.takeEvaluation(); ok {
 		return w, true
 	}
 	var w Work
@@ -66,7 +66,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	for _, r := range ranks {
 		r.withdraw()
 		s.ranks.skip(r)
-		v, ok := s.ready(r)
+		v, ok := s.pulls.ready(r)
 		awaitsOwnPush := s.async() && s.flying(r.rank)
 		if !ok || !known || awaitsOwnPush || !s.prepareResidual(r) {
 			continue
@@ -79,7 +79,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 			w.Roles, w.Update, w.Phase = s.plan.Roles(r.next), s.plan.Update(r.next), s.plan.Phase(r.next)
 			v.lend()
 			if s.plan.WantsPrev(r.next) {
-				prev := s.held(v.v - 1)
+				prev := s.pulls.held(v.v - 1)
 				w.Prev = prev.data
 				prev.lend()
 			}
@@ -103,24 +103,24 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 }
 
 // ready returns the parameters on which rank r can compute its next step.
-func (s *Session) ready(r *rankState) (*version, bool) {
-	if !s.ranks.asked(r) || !r.known || r.next >= s.plan.Steps || s.stopsBefore(r.next) || s.led.Finished || s.led.Halted {
+func (p *pulls) ready(r *rankState) (*version, bool) {
+	if !p.ranks.asked(r) || !r.known || r.next >= p.plan.Steps || p.stopsBefore(r.next) || p.led.Finished || p.led.Halted {
 		return nil, false
 	}
-	if s.async() {
-		v := &s.vers[0]
+	if p.async() {
+		v := &p.vers[0]
 		// The version must have been requested after the rank's last push.
-		return v, v.used && v.left == 0 && !s.stale(v)
+		return v, v.used && v.left == 0 && !p.stale(v)
 	}
-	want := s.wants(r)
+	want := p.wants(r)
 	var best *version
-	for i := range s.vers {
-		v := &s.vers[i]
-		if v.used && v.left == 0 && (v.v == want || !s.plan.Pinned && v.v > want) && v.v <= r.next && (best == nil || v.v > best.v) {
+	for i := range p.vers {
+		v := &p.vers[i]
+		if v.used && v.left == 0 && (v.v == want || !p.plan.Pinned && v.v > want) && v.v <= r.next && (best == nil || v.v > best.v) {
 			best = v
 		}
 	}
-	if best != nil && s.plan.WantsPrev(r.next) && s.held(best.v-1) == nil {
+	if best != nil && p.plan.WantsPrev(r.next) && p.held(best.v-1) == nil {
 		return nil, false
 	}
 	return best, best != nil
