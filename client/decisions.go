@@ -51,7 +51,7 @@ func (s *Session) restart(base uint64) {
 	s.divide()
 	s.resetPushes(base)
 	s.resetEncoder()
-	s.resetLookups()
+	s.lookups.reset()
 	s.pulls.reset()
 	s.ranks.reset(base)
 	s.applyAssignment()

@@ -23,7 +23,7 @@ func (s *Session) handleFailover(known uint64) {
 		return
 	}
 	s.ranks.expireQueries()
-	s.probeLookupNow()
+	s.lookups.probeNow()
 	s.probeNewOwners()
 }
 

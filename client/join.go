@@ -58,7 +58,7 @@ func (s *Session) open(record []byte, versions string) error {
 		s.learner = newLearner(s)
 		return nil
 	}
-	s.openNodes()
+	s.nodes.open()
 	s.pulls.open()
 	s.openPushes()
 	return nil
@@ -83,7 +83,7 @@ func (s *Session) Beat() (h wire.Header, ok bool) {
 	s.enrolled.offer(&h)
 	s.addSessionKey(&h)
 	s.joining.noteBeat()
-	s.describeNodes(&h)
+	s.nodes.describe(&h)
 	return h, s.inc != 0
 }
 

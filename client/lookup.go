@@ -57,9 +57,18 @@ func (w *Worker) lookup(ctx context.Context, work *Work, lookups []Lookup) error
 		return done
 	})
 	if werr != nil { // a late answer must not be written to the caller's memory
-		return errors.Join(werr, w.call(context.Background(), w.ses.cancelLookup))
+		return errors.Join(werr, w.call(context.Background(), w.ses.lookups.cancel))
 	}
 	return err
+}
+
+// lookups reads rows of embedding tables for the application.
+type lookups struct {
+	*core
+	ranks *rankSet
+
+	current   *lookup // nil unless the application waits for embedding rows
+	requested uint64  // number of requests for embedding rows so far
 }
 
 // lookup is the session's current read of rows.
@@ -73,67 +82,67 @@ type lookup struct {
 // nil, as [Worker.LookupEval] does. The session owns lookups until [Session.LookedUp] reports the end.
 func (s *Session) Lookup(work *Work, lookups []Lookup, now time.Duration) ([]Out, error) {
 	s.beginCall(now)
-	err := s.beginLookup(work, lookups)
+	err := s.lookups.begin(work, lookups)
 	return s.outs, err
 }
 
-func (s *Session) beginLookup(work *Work, reads []Lookup) error {
-	s.cancelLookup()
-	if s.plan == nil {
+func (ls *lookups) begin(work *Work, reads []Lookup) error {
+	ls.cancel()
+	if ls.plan == nil {
 		return ErrNotMine
 	}
-	if err := prepareLookups(&s.plan.Terms, reads, work == nil); err != nil {
+	if err := prepareLookups(&ls.plan.Terms, reads, work == nil); err != nil {
 		return err
 	}
-	s.lookup = &lookup{work: work, lookups: reads}
-	s.askForRows()
+	ls.current = &lookup{work: work, lookups: reads}
+	ls.askForRows()
 	return nil
 }
 
-// cancelLookup ends the current lookup, so that no answer is written to its memory.
-func (s *Session) cancelLookup() { s.lookup = nil }
+// cancel ends the current lookup, so that no answer is written to its memory.
+func (ls *lookups) cancel() { ls.current = nil }
 
-// resetLookups drops the requests of the previous timeline.
-func (s *Session) resetLookups() {
-	if s.lookup != nil {
-		s.lookup.requests = nil
+// reset drops the requests of the previous timeline.
+func (ls *lookups) reset() {
+	if ls.current != nil {
+		ls.current.requests = nil
 	}
 }
 
-// awaitsRows reports whether shard k has yet to answer a request.
-func (s *Session) awaitsRows(k int) bool {
-	l := s.lookup
+// awaits reports whether shard k has yet to answer a request.
+func (ls *lookups) awaits(k int) bool {
+	l := ls.current
 	return l != nil && l.requests != nil && l.awaits(k)
 }
 
-// probeLookupNow probes the requests in flight without waiting for their timeout.
-func (s *Session) probeLookupNow() {
-	if l := s.lookup; l != nil && l.requests != nil {
-		l.since, l.wait = s.now-s.cfg.Retry, s.cfg.Retry
-		s.repairLookup()
+// probeNow probes the requests in flight without waiting for their timeout.
+func (ls *lookups) probeNow() {
+	if l := ls.current; l != nil && l.requests != nil {
+		l.since, l.wait = ls.now-ls.cfg.Retry, ls.cfg.Retry
+		ls.repair()
 	}
 }
 
 // LookedUp reports whether the read that [Session.Lookup] began has ended, and why it failed if it did.
-func (s *Session) LookedUp() (done bool, err error) { return s.finishLookup(s.Err()) }
+func (s *Session) LookedUp() (done bool, err error) { return s.lookups.finish(s.Err()) }
 
-// finishLookup implements [Session.LookedUp]. ended is the reason why the session has ended, or nil.
-func (s *Session) finishLookup(ended error) (done bool, err error) {
-	l := s.lookup
+// finish implements [Session.LookedUp]. ended is the reason why the session has ended, or nil.
+func (ls *lookups) finish(ended error) (done bool, err error) {
+	l := ls.current
 	switch {
 	case l == nil:
 		return true, nil
 	case l.work != nil:
-		err = s.abandonIfLost(l, ended)
-	case s.err != nil:
-		err = s.err
+		err = ls.abandonIfLost(l, ended)
+	case ls.err != nil:
+		err = ls.err
 	case l.requests == nil && ended != nil: // the job ended before it had any shards
 		err = ended
 	}
 	if err == nil && (l.requests == nil || !l.done()) {
 		return false, nil
 	}
-	s.lookup = nil
+	ls.current = nil
 	if err == nil {
 		err = l.err
 	}
@@ -147,7 +156,7 @@ func (s *Session) finishLookup(ended error) (done bool, err error) {
 
 // abandonIfLost returns an error that wraps ErrNotMine if the work that l reads for can no longer be completed. It then
 // makes sure that Push refuses the work.
-func (s *Session) abandonIfLost(l *lookup, ended error) error {
+func (ls *lookups) abandonIfLost(l *lookup, ended error) error {
 	why, gone := ended, l.requests != nil && errors.Is(l.err, wire.ErrGone)
 	switch {
 	case why != nil:
@@ -155,20 +164,20 @@ func (s *Session) abandonIfLost(l *lookup, ended error) error {
 		why = errors.New("the step has committed without this worker")
 	case l.requests != nil && errors.Is(l.err, wire.ErrHalted):
 		why = l.err
-	case !s.ranks.mayPush(l.work):
+	case !ls.ranks.mayPush(l.work):
 		why = errors.New("its ranks were pushed or have moved, or the job was rolled back")
 	default:
 		return nil
 	}
 	for _, rank := range l.work.Ranks {
-		if r := s.ranks.issuedFor(rank, l.work.Step); r != nil {
+		if r := ls.ranks.issuedFor(rank, l.work.Step); r != nil {
 			r.withdraw()
 			if gone {
 				r.forgetStep()
 			}
 		}
 	}
-	return fmt.Errorf("lookup for step %d: %w: %w", s.updateCount(l.work.Step), why, ErrNotMine)
+	return fmt.Errorf("lookup for step %d: %w: %w", ls.updateCount(l.work.Step), why, ErrNotMine)
 }
 
 // mayPush reports whether the application may still push for some rank of w.
@@ -177,35 +186,35 @@ func (rs *rankSet) mayPush(w *Work) bool {
 }
 
 // askForRows sends the requests of the current lookup, as far as the windows allow.
-func (s *Session) askForRows() {
-	l := s.lookup
-	if l == nil || s.err != nil || s.led.Timeline == 0 || l.work != nil && !s.ranks.mayPush(l.work) {
+func (ls *lookups) askForRows() {
+	l := ls.current
+	if l == nil || ls.err != nil || ls.led.Timeline == 0 || l.work != nil && !ls.ranks.mayPush(l.work) {
 		return
 	}
 	if l.requests == nil {
 		h := wire.Header{Kind: wire.Lookup, Step: protocol.Latest}
 		if l.work == nil {
 			h.Point = optim.Eval
-		} else if !s.async() {
+		} else if !ls.async() {
 			h.Step = l.work.Version
 		}
-		all := lookupRequests(&s.plan.Terms, s.ranges, h, l.lookups)
+		all := lookupRequests(&ls.plan.Terms, ls.ranges, h, l.lookups)
 		// The nonce keeps the numbers apart from those of an earlier process with this name.
-		l.requests = newRequests(all, s.cfg.Nonce*0x9E3779B97F4A7C15+s.requested, s.now, s.cfg.Retry)
-		s.requested += uint64(len(all))
+		l.requests = newRequests(all, ls.cfg.Nonce*0x9E3779B97F4A7C15+ls.requested, ls.now, ls.cfg.Retry)
+		ls.requested += uint64(len(all))
 	}
-	l.send(s.sendRequest)
+	l.send(ls.sendRequest)
 }
 
-// repairLookup probes the overdue requests of the current lookup.
-func (s *Session) repairLookup() {
-	if l := s.lookup; l != nil && l.requests != nil && s.err == nil && l.probe(s.now, maxBackoff*s.cfg.Retry, s.sendRequest) {
-		s.stats.Repairs++
+// repair probes the overdue requests of the current lookup.
+func (ls *lookups) repair() {
+	if l := ls.current; l != nil && l.requests != nil && ls.err == nil && l.probe(ls.now, maxBackoff*ls.cfg.Retry, ls.sendRequest) {
+		ls.stats.Repairs++
 	}
 }
 
-func (s *Session) sendRequest(r wire.Header, payload []byte) {
-	s.toShard(int(r.Shard), withRequest(s.header(r.Kind), &r), payload)
+func (ls *lookups) sendRequest(r wire.Header, payload []byte) {
+	ls.toShard(int(r.Shard), withRequest(ls.header(r.Kind), &r), payload)
 }
 
 // withRequest returns h with the fields of the request r.
@@ -217,11 +226,11 @@ func withRequest(h wire.Header, r *wire.Header) wire.Header {
 }
 
 // handleFound handles a shard's answer to a request of the current lookup.
-func (s *Session) handleFound(m *wire.Message) {
-	if l := s.lookup; l != nil && l.requests != nil {
-		l.handle(m, s.now)
-		s.stats.BytesIn += uint64(len(m.Tail))
-		s.partial = !l.done()
+func (ls *lookups) handleFound(m *wire.Message) {
+	if l := ls.current; l != nil && l.requests != nil {
+		l.handle(m, ls.now)
+		ls.stats.BytesIn += uint64(len(m.Tail))
+		ls.partial = !l.done()
 	}
 }
 

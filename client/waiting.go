@@ -24,7 +24,7 @@ func (s *Session) Waiting(now time.Duration) string {
 		return fmt.Sprintf("waiting for job %q to start: too few workers or parameter servers so far", s.cfg.Job)
 	case s.learner != nil:
 		return s.learner.waiting()
-	case s.plan.HasRegisteredClients(), s.lookup != nil:
+	case s.plan.HasRegisteredClients(), s.lookups.current != nil:
 	case len(s.ranks.served) == 0 && s.plan.Clients > 0:
 		return "waiting for a round that asks a client of this worker"
 	case len(s.ranks.served) == 0 && (s.joining.beatInc != s.inc || now-s.joining.beatFrom < 2*s.plan.WorkerTimeout): // The ranks' workers may have ended.
@@ -34,7 +34,7 @@ func (s *Session) Waiting(now time.Duration) string {
 	case len(s.ranks.served) == 0:
 		return fmt.Sprintf("waiting for a rank to serve: all ranks are with other workers; ranks=%d is the limit, and a new job may have more", s.plan.Ranks)
 	}
-	if text := s.neighbourWait(now); text != "" {
+	if text := s.nodes.neighbourWait(now); text != "" {
 		return text
 	}
 	for k, at := range s.heard {
@@ -63,7 +63,7 @@ func (c *core) heardServerOf(k int) time.Duration {
 
 // expects reports whether the session is waiting for an acknowledgement, a parameter chunk or rows from shard k.
 func (s *Session) expects(k int) bool {
-	if s.awaitsRows(k) || s.awaitsAck(k) {
+	if s.lookups.awaits(k) || s.awaitsAck(k) {
 		return true
 	}
 	for d := range s.downloads {

@@ -53,7 +53,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	s.pulls.endLoans()
 	s.pulls.forgetGone()
 	s.dropUnfinished()
-	if s.exchange != nil && !s.restartNodes() {
+	if s.nodes.exchange != nil && !s.nodes.restart() {
 		return Work{}, false
 	}
 	if w, ok := s.pulls.takeEvaluation(); ok {
