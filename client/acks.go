@@ -22,7 +22,7 @@ func (s *Session) handleAck(m *wire.Message) {
 	case m.Point != optim.Train:
 		s.pulls.handleEvalRefusal(m)
 	case m.Code == wire.ErrGone && m.Role == role.Residual:
-		s.zeroResidual(m)
+		s.encoder.zeroResidual(m)
 	case m.Code == wire.ErrGone: // The shard no longer holds the requested version.
 		s.ranks.forgetSteps()
 		s.pulls.dropIncomplete()
@@ -76,7 +76,7 @@ func (s *Session) handlePushRefusal(m *wire.Message) {
 		s.led.NoteMissing()
 		s.fetchDecisions()
 	case wire.ErrNotFinite:
-		s.err = s.reportBad(int(m.Rank), m.Step, m.Text)
+		s.err = s.validator.reportBad(int(m.Rank), m.Step, m.Text)
 	case wire.ErrBadShape, wire.ErrBadEncoding, wire.ErrTooLarge:
 		s.err = fmt.Errorf("shard %d refused rank %d, step %d: %w", m.Shard, m.Rank, s.updateCount(m.Step), m.Err())
 	case wire.ErrAhead:
@@ -137,7 +137,7 @@ func (s *Session) mark(c *contribution, chunk int, to chunkState) {
 	c.since, c.wait = s.now, s.pulls.retryDelay()
 	if to == done {
 		c.left--
-		s.recycle(c, chunk)
+		s.encoder.recycle(c, chunk)
 	}
 }
 

@@ -66,7 +66,7 @@ func (s *Session) bundlePayload(b bundle, c *contribution, i int, h *wire.Header
 		return nil
 	}
 	if finite {
-		if mean := s.meanPayload(b, i, int(h.Chunk)); mean != nil {
+		if mean := s.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
 			h.Encoding, h.Source = wire.BundleMean, checksum
 			return mean
 		}
@@ -77,16 +77,16 @@ func (s *Session) bundlePayload(b bundle, c *contribution, i int, h *wire.Header
 
 // meanPayload returns the mean of chunk ci of the i-th role of b, or nil if it is not finite. The carrier keeps it like
 // a compressed payload, until the chunk is applied.
-func (s *Session) meanPayload(b bundle, i, ci int) []byte {
-	carrier, l := b.carrier(), s.plan.Layout
+func (enc *encoder) meanPayload(b bundle, i, ci int) []byte {
+	carrier, l := b.carrier(), enc.plan.Layout
 	if carrier.bytes == nil {
 		carrier.bytes = make([][]byte, len(carrier.roles)*l.Chunks())
 	}
 	payload := &carrier.bytes[i*l.Chunks()+ci]
 	if *payload == nil {
 		size := wire.F32.Bytes(l.Chunk(ci).Len(), nil)
-		mean := wire.ViewFloat32s(slices.Grow(s.sparePayload(), size)[:size])
-		s.takeMean(mean, b, i, ci)
+		mean := wire.ViewFloat32s(slices.Grow(enc.sparePayload(), size)[:size])
+		enc.takeMean(mean, b, i, ci)
 		if wire.FirstNonFinite(mean) < 0 {
 			*payload = wire.Bytes32(mean)
 		}
@@ -95,14 +95,14 @@ func (s *Session) meanPayload(b bundle, i, ci int) []byte {
 }
 
 // takeMean writes the mean of chunk ci of the i-th role of b to mean.
-func (s *Session) takeMean(mean []float32, b bundle, i, ci int) {
+func (enc *encoder) takeMean(mean []float32, b bundle, i, ci int) {
 	metas := make([]aggregate.Meta, len(b))
 	for j, x := range b {
 		metas[j] = aggregate.Meta{Rank: x.Rank, Examples: x.Examples}
 	}
 	var weights aggregate.Bundles
-	weights.Weigh(s.plan.WeighBy, s.plan.Bundle, metas)
-	l := s.plan.Layout
+	weights.Weigh(enc.plan.WeighBy, enc.plan.Bundle, metas)
+	l := enc.plan.Layout
 	at := l.Chunk(ci).Lo
 	rows := make([][]float32, len(b))
 	for _, block := range l.Blocks(nil, ci) {

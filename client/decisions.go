@@ -50,7 +50,7 @@ func (s *Session) applyDecision(d *ledger.Decision) {
 func (s *Session) restart(base uint64) {
 	s.divide()
 	s.resetPushes(base)
-	s.resetEncoder()
+	s.encoder.reset()
 	s.lookups.reset()
 	s.pulls.reset()
 	s.ranks.reset(base)
@@ -77,7 +77,7 @@ func (s *Session) applyAssignment() {
 		mine := s.ranks.isAssigned(rank)
 		if r := s.ranks.served[rank]; r != nil && (!mine || s.ranks.hasNewClient(r)) {
 			s.ranks.remove(rank)
-			s.dropResidual(rank)
+			s.encoder.dropResidual(rank)
 			s.discardRank(rank)
 		}
 		if mine {

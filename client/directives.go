@@ -10,13 +10,13 @@ import (
 )
 
 // checkDirectives validates the unused tensors and the learning rates of c.
-func (s *Session) checkDirectives(c *Contribution) error {
+func (v *validator) checkDirectives(c *Contribution) error {
 	for _, i := range c.Unused {
-		if i < 0 || i >= len(s.plan.Layout.Tensors) {
-			return fmt.Errorf("unused tensor %d: the model has %d tensors", i, len(s.plan.Layout.Tensors))
+		if i < 0 || i >= len(v.plan.Layout.Tensors) {
+			return fmt.Errorf("unused tensor %d: the model has %d tensors", i, len(v.plan.Layout.Tensors))
 		}
 	}
-	if len(c.Unused) > 0 && len(s.plan.Rule.Phases) > 1 {
+	if len(c.Unused) > 0 && len(v.plan.Rule.Phases) > 1 {
 		return errors.New("a rule with several pushes per update cannot skip unused tensors")
 	}
 	if !wire.RatesOf(c.Rates).Valid() {
@@ -27,10 +27,10 @@ func (s *Session) checkDirectives(c *Contribution) error {
 
 // holdBack zeroes the error-feedback residual e for c's unused tensors, and returns a function that adds it back. The
 // servers may skip these tensors, so any residual sent for them would be lost.
-func (s *Session) holdBack(c *contribution, e []float32) (restore func()) {
+func (enc *encoder) holdBack(c *contribution, e []float32) (restore func()) {
 	var parts, held [][]float32
 	for _, i := range c.Unused {
-		t := &s.plan.Layout.Tensors[i]
+		t := &enc.plan.Layout.Tensors[i]
 		part := e[t.Offset : t.Offset+t.Len]
 		parts, held = append(parts, part), append(held, slices.Clone(part))
 		clear(part)

@@ -134,8 +134,8 @@ func (s *Session) downloads(yield func(*download, wire.Header) bool) {
 		}
 	}
 	for _, r := range s.ranks.sorted() {
-		if s.plan.Push.Feedback() && s.ranks.isDue(r) && !s.prepareResidual(r) {
-			h, f := pull, s.feedback[r.rank]
+		if s.plan.Push.Feedback() && s.ranks.isDue(r) && !s.encoder.prepareResidual(r) {
+			h, f := pull, s.encoder.feedback[r.rank]
 			h.Rank, h.Role, h.Step = uint32(r.rank), role.Residual, f.next
 			if !yield(&f.download, h) {
 				return

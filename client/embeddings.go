@@ -120,15 +120,15 @@ func encodeEmbeddings(t *protocol.Terms, grads []EmbeddingGrad) (payloads [][]by
 	return payloads, "", nil
 }
 
-// checkEmbeddings validates and encodes the gradients of x's rows. It treats a non-finite one as [Session.check] does.
-func (s *Session) checkEmbeddings(x *contribution) error {
-	if x.Null || len(s.plan.Tables()) == 0 && len(x.Embeddings) == 0 {
+// checkEmbeddings validates and encodes the gradients of x's rows. It treats a non-finite one as [validator.check] does.
+func (v *validator) checkEmbeddings(x *contribution) error {
+	if x.Null || len(v.plan.Tables()) == 0 && len(x.Embeddings) == 0 {
 		return nil
 	}
-	payloads, bad, err := encodeEmbeddings(&s.plan.Terms, x.Embeddings)
+	payloads, bad, err := encodeEmbeddings(&v.plan.Terms, x.Embeddings)
 	if err != nil {
-		return fmt.Errorf("rank %d, step %d: %w", x.Rank, s.updateCount(x.Step), err)
+		return fmt.Errorf("rank %d, step %d: %w", x.Rank, v.updateCount(x.Step), err)
 	}
 	x.rows, x.Embeddings = payloads, nil
-	return s.rejectIfBad(&x.Contribution, bad)
+	return v.rejectIfBad(&x.Contribution, bad)
 }

@@ -28,35 +28,35 @@ type feedback struct {
 // prepareResidual reports whether the error-feedback residual for r's next step is available, or none is needed. It
 // starts downloading the residual if the job resumed from a checkpoint at that step; otherwise a missing residual
 // starts at 0.
-func (s *Session) prepareResidual(r *rankState) bool {
-	if !s.plan.Push.Feedback() {
+func (enc *encoder) prepareResidual(r *rankState) bool {
+	if !enc.plan.Push.Feedback() {
 		return true
 	}
-	f := s.feedback[r.rank]
+	f := enc.feedback[r.rank]
 	if f == nil || f.next != r.next {
-		f = &feedback{next: r.next, zeroed: r.next > 0, e: make([]float32, s.plan.Layout.P)}
-		if base := s.led.Base.Step; r.next > 0 && r.next == base {
-			f.start(s.plan.Layout.Chunks(), s.now, s.cfg.Retry)
+		f = &feedback{next: r.next, zeroed: r.next > 0, e: make([]float32, enc.plan.Layout.P)}
+		if base := enc.led.Base.Step; r.next > 0 && r.next == base {
+			f.start(enc.plan.Layout.Chunks(), enc.now, enc.cfg.Retry)
 		}
-		s.feedback[r.rank] = f
+		enc.feedback[r.rank] = f
 	}
 	return f.left == 0
 }
 
 // storeResidualChunk stores one received chunk of a rank's residual from the checkpoint that the job resumed from.
-func (s *Session) storeResidualChunk(m *wire.Message, ci int, r layout.Range) {
-	f := s.feedback[int(m.Rank)]
+func (enc *encoder) storeResidualChunk(m *wire.Message, ci int, r layout.Range) {
+	f := enc.feedback[int(m.Rank)]
 	if f == nil || f.left == 0 || m.Step != f.next || f.got[ci] {
 		return
 	}
 	wire.CopyFloat32s(f.e[r.Lo:r.Hi], m.Tail)
-	f.have(ci, s.now, s.cfg.Retry)
+	f.have(ci, enc.now, enc.cfg.Retry)
 	f.zeroed = f.zeroed && f.left > 0
 }
 
 // zeroResidual resets a rank's whole residual to 0 after a shard replied that it has none.
-func (s *Session) zeroResidual(m *wire.Message) {
-	if f := s.feedback[int(m.Rank)]; f != nil && f.left > 0 && m.Step == f.next {
+func (enc *encoder) zeroResidual(m *wire.Message) {
+	if f := enc.feedback[int(m.Rank)]; f != nil && f.left > 0 && m.Step == f.next {
 		clear(f.e)
 		f.left = 0
 	}
@@ -64,8 +64,8 @@ func (s *Session) zeroResidual(m *wire.Message) {
 
 // encodeWithFeedback adds the rank's residual to c, encodes all chunks, and keeps the compression error as the new
 // residual. It cannot encode lazily, because with staleness a chunk of the next step may be sent first.
-func (s *Session) encodeWithFeedback(c *contribution) {
-	f := s.feedback[c.Rank]
+func (enc *encoder) encodeWithFeedback(c *contribution) {
+	f := enc.feedback[c.Rank]
 	if f.zeroed {
 		c.resets = 1
 		f.zeroed = false
@@ -73,27 +73,27 @@ func (s *Session) encodeWithFeedback(c *contribution) {
 	f.next = c.Step + 1
 	if !c.Null {
 		c.tensors[0] = f.e // until it has been encoded
-		restore := s.holdBack(c, f.e)
+		restore := enc.holdBack(c, f.e)
 		var back []float32
-		for ci := range s.plan.Layout.Chunks() {
-			r := s.plan.Layout.Chunk(ci)
+		for ci := range enc.plan.Layout.Chunks() {
+			r := enc.plan.Layout.Chunk(ci)
 			p := f.e[r.Lo:r.Hi]
 			vec.Add(p, p, c.Grad[r.Lo:r.Hi])
-			s.encoded(c, 0, ci)
+			enc.encoded(c, 0, ci)
 			back = slices.Grow(back[:0], r.Len())[:r.Len()]
-			protocol.DecodePush(back, s.plan.Layout, ci, s.plan.Push, c.bytes[ci], 0)
+			protocol.DecodePush(back, enc.plan.Layout, ci, enc.plan.Push, c.bytes[ci], 0)
 			vec.Sub(p, p, back)
 		}
 		restore()
 	}
-	if protocol.SendsResidual(c.Step, s.plan.Steps, s.plan.CutEvery) {
+	if protocol.SendsResidual(c.Step, enc.plan.Steps, enc.plan.CutEvery) {
 		c.roles = append(slices.Clip(c.roles), role.Residual)
 		c.tensors = append(slices.Clip(c.tensors), slices.Clone(f.e))
 	}
 }
 
 // dropResidual forgets the residual of a rank that has moved.
-func (s *Session) dropResidual(rank int) { delete(s.feedback, rank) }
+func (enc *encoder) dropResidual(rank int) { delete(enc.feedback, rank) }
 
-// resetEncoder forgets all residuals for a new timeline.
-func (s *Session) resetEncoder() { clear(s.feedback) }
+// reset forgets all residuals for a new timeline.
+func (enc *encoder) reset() { clear(enc.feedback) }

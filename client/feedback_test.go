@@ -36,7 +36,7 @@ func TestFeedbackLosesNothing(t *testing.T) {
 		r := &rankState{rank: 0, known: true}
 		for step := range s.plan.Steps {
 			r.next = step
-			if !s.prepareResidual(r) {
+			if !s.encoder.prepareResidual(r) {
 				t.Fatalf("%v, step %d: what was held back is not known", e, step)
 			}
 			k := rng.New(1, "gradient").With(step)
@@ -46,27 +46,27 @@ func TestFeedbackLosesNothing(t *testing.T) {
 				sum[i] += float64(g[i])
 			}
 			c := &contribution{Contribution: Contribution{Step: step, Grad: g}, roles: []optim.Role{optim.Grad}, tensors: [][]float32{g}, state: make([]chunkState, l.Chunks())}
-			s.encodeWithFeedback(c)
+			s.encoder.encodeWithFeedback(c)
 			if wants := (step+1)%10 == 0; len(c.roles) == 2 != wants {
 				t.Fatalf("%v, step %d: roles %v", e, step, c.roles)
 			}
 			for ci := range l.Chunks() {
 				part := l.Chunk(ci)
 				x := make([]float32, part.Len())
-				protocol.DecodePush(x, l, ci, e, s.encoded(c, 0, ci), 0)
+				protocol.DecodePush(x, l, ci, e, s.encoder.encoded(c, 0, ci), 0)
 				for i, v := range x {
 					arrived[part.Lo+i] += float64(v)
 				}
-				s.recycle(c, ci)
+				s.encoder.recycle(c, ci)
 			}
 			for i := range sum {
-				if off := math.Abs(sum[i] - arrived[i] - float64(s.feedback[0].e[i])); off > 1e-4 {
+				if off := math.Abs(sum[i] - arrived[i] - float64(s.encoder.feedback[0].e[i])); off > 1e-4 {
 					t.Fatalf("%v, step %d: of parameter %d %v is missing", e, step, i, off)
 				}
 			}
 			for i := 700; i < 705; i++ {
-				if s.feedback[0].e[i] != 0 {
-					t.Fatalf("%v: %v of buffer element %d is held back", e, s.feedback[0].e[i], i)
+				if s.encoder.feedback[0].e[i] != 0 {
+					t.Fatalf("%v: %v of buffer element %d is held back", e, s.encoder.feedback[0].e[i], i)
 				}
 			}
 		}
@@ -80,15 +80,15 @@ func TestFeedbackAfterALoss(t *testing.T) {
 	s.plan.Window = 2
 	push := func(step uint64) uint64 {
 		c := &contribution{Contribution: Contribution{Step: step, Grad: make([]float32, s.plan.Layout.P)}, roles: []optim.Role{optim.Grad}, tensors: make([][]float32, 1), state: make([]chunkState, s.plan.Layout.Chunks())}
-		s.encodeWithFeedback(c)
+		s.encoder.encodeWithFeedback(c)
 		return c.resets
 	}
 	r := &rankState{rank: 0, known: true, next: 7}
 	s.ranks.served[0] = r
-	if !s.prepareResidual(r) || push(7) != 1 {
+	if !s.encoder.prepareResidual(r) || push(7) != 1 {
 		t.Fatal("who takes a rank over in the middle does not begin at 0, and say so")
 	}
-	if r.next = 8; !s.prepareResidual(r) || push(8) != 0 {
+	if r.next = 8; !s.encoder.prepareResidual(r) || push(8) != 0 {
 		t.Fatal("a loss is counted twice")
 	}
 
@@ -109,16 +109,16 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		s.handleParams(wire.NewMessage(h, wire.Bytes32(x), nil))
 	}
 	for _, gone := range []bool{false, true} {
-		clear(s.feedback)
+		clear(s.encoder.feedback)
 		s.outs = nil
 		s.pullChunks()
-		if len(s.outs) != 2 || s.prepareResidual(r) { // as many as the window allows
+		if len(s.outs) != 2 || s.encoder.prepareResidual(r) { // as many as the window allows
 			t.Fatalf("asked %d times", len(s.outs))
 		}
 		answer(1, wire.OK)
 		s.pullChunks()
 		answer(0, wire.OK)
-		if s.prepareResidual(r) || len(s.outs) != 3 {
+		if s.encoder.prepareResidual(r) || len(s.outs) != 3 {
 			t.Fatalf("a part is missing, and %d were asked for", len(s.outs))
 		}
 		if gone {
@@ -126,10 +126,10 @@ func TestFeedbackAfterALoss(t *testing.T) {
 		} else {
 			answer(2, wire.OK)
 		}
-		if !s.prepareResidual(r) {
+		if !s.encoder.prepareResidual(r) {
 			t.Fatal("still not known")
 		}
-		if got := s.feedback[0].e[299]; gone != (got == 0) {
+		if got := s.encoder.feedback[0].e[299]; gone != (got == 0) {
 			t.Errorf("gone: %v, element 299 is %v", gone, got)
 		}
 		if resets := push(20); (resets == 1) != gone {

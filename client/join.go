@@ -46,7 +46,7 @@ func (s *Session) open(record []byte, versions string) error {
 	if err := plan.ReadVersions(versions).Check("the server", "this worker", p.Federated); err != nil {
 		return err
 	}
-	if err := s.openSecureSum(p, record); err != nil {
+	if err := s.encoder.openSecureSum(p, record); err != nil {
 		return err
 	}
 	s.plan = p
@@ -81,7 +81,7 @@ func (s *Session) Beat() (h wire.Header, ok bool) {
 	h = s.header(wire.Beat)
 	h.Seq, h.Known, h.Text = s.cfg.Nonce, s.led.N, ownVersions
 	s.enrolled.offer(&h)
-	s.addSessionKey(&h)
+	s.encoder.addSessionKey(&h)
 	s.joining.noteBeat()
 	s.nodes.describe(&h)
 	return h, s.inc != 0
@@ -103,7 +103,7 @@ func (s *Session) Leave() []Out {
 	s.outs = s.outs[:0]
 	h := s.header(wire.Leave)
 	h.Seq = s.cfg.Nonce
-	s.repeatReport()
+	s.validator.repeatReport()
 	s.toCoord(h, nil)
 	if s.err == nil {
 		s.err = errLeft

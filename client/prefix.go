@@ -89,7 +89,7 @@ func (s *Session) Revoke(rank int, why string, now time.Duration) ([]Out, error)
 // revoke ends the session and halts the job, because the prefix x was wrong.
 func (s *Session) revoke(x *contribution, why string) error {
 	text := fmt.Sprintf("%s, step %d: %s", s.led.Round.Who(x.Rank), s.updateCount(x.Step), why)
-	s.haltJob(x.Rank, x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", s.cfg.Worker, text))
+	s.validator.haltJob(x.Rank, x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", s.cfg.Worker, text))
 	s.err = fmt.Errorf("%w: %s", ErrPrefixChanged, text)
 	return s.err
 }
@@ -121,7 +121,7 @@ func (s *Session) complete(x *contribution, c Contribution) error {
 	if what := s.changed(x, &c); what != "" {
 		return s.revoke(x, what+" changed after a part of the gradient was sent")
 	}
-	if err := s.check(&c); err != nil {
+	if err := s.validator.check(&c); err != nil {
 		return err
 	}
 	x.Loss, x.Unused, x.Free = c.Loss, c.Unused, c.Free

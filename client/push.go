@@ -145,10 +145,10 @@ func (s *Session) begin(c Contribution, prefix int) error {
 	for i, rg := range s.ranges {
 		x.next[i] = rg.Lo
 	}
-	if err := s.check(&x.Contribution); err != nil {
+	if err := s.validator.check(&x.Contribution); err != nil {
 		return err
 	}
-	if err := s.checkEmbeddings(x); err != nil {
+	if err := s.validator.checkEmbeddings(x); err != nil {
 		return err
 	}
 	x.roles = s.plan.Roles(c.Step)
@@ -158,12 +158,12 @@ func (s *Session) begin(c Contribution, prefix int) error {
 	if x.Examples == 0 && !x.Null {
 		x.Examples = 1
 	}
-	if err := s.drawMasks(x); err != nil {
+	if err := s.encoder.drawMasks(x); err != nil {
 		return err
 	}
 	s.buffers.push(&c)
 	if s.plan.Push.Feedback() {
-		s.encodeWithFeedback(x)
+		s.encoder.encodeWithFeedback(x)
 	}
 	if len(s.plan.Tables()) > 0 {
 		x.roles = append(slices.Clip(x.roles), role.Embeddings)
@@ -206,7 +206,7 @@ func (s *Session) Unsendable(o *Out, why error) []Out {
 	rank, step := int(o.H.Rank), o.H.Step
 	s.err = fmt.Errorf("rank %d, step %d: %w", rank, s.updateCount(step), why)
 	s.beginCall(s.now)
-	s.haltJob(rank, step, wire.ErrTooLarge, fmt.Sprintf("worker %s, %v", s.cfg.Worker, s.err))
+	s.validator.haltJob(rank, step, wire.ErrTooLarge, fmt.Sprintf("worker %s, %v", s.cfg.Worker, s.err))
 	return s.outs
 }
 

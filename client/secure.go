@@ -63,8 +63,8 @@ type maskedUpdate struct {
 }
 
 // openSecureSum compares the job with the site's keys, and draws the session key if both ask for a secure sum.
-func (s *Session) openSecureSum(p *plan.Worker, record []byte) error {
-	keys := s.cfg.SiteKeys
+func (enc *encoder) openSecureSum(p *plan.Worker, record []byte) error {
+	keys := enc.cfg.SiteKeys
 	switch masked := p.Push == wire.Masked; {
 	case keys == nil && !masked:
 		return nil
@@ -86,11 +86,11 @@ func (s *Session) openSecureSum(p *plan.Worker, record []byte) error {
 	if err != nil {
 		return err
 	}
-	site, err := mask.NewSite(s.cfg.Worker, keys.Key, roster, cmp.Or(s.cfg.Random, rand.Reader))
+	site, err := mask.NewSite(enc.cfg.Worker, keys.Key, roster, cmp.Or(enc.cfg.Random, rand.Reader))
 	if err != nil {
 		return err
 	}
-	s.secure = &secureSite{Site: site, round: mask.Round{Job: digest}}
+	enc.secure = &secureSite{Site: site, round: mask.Round{Job: digest}}
 	return nil
 }
 
@@ -110,45 +110,45 @@ func sameRoster(ownLines, jobLines []string) (mask.Roster, error) {
 
 // acceptSecureRound binds the next masks to the work w, and reports whether the application may train. It ends the
 // session if the round could single out this site.
-func (s *Session) acceptSecureRound(w *Work) bool {
-	r := &s.secure.round
-	r.Timeline, r.Step, r.Try = s.led.Timeline, w.Step, s.led.Round.Try
+func (enc *encoder) acceptSecureRound(w *Work) bool {
+	r := &enc.secure.round
+	r.Timeline, r.Step, r.Try = enc.led.Timeline, w.Step, enc.led.Round.Try
 	r.Params, r.Sessions = sha256.Sum256(wire.Bytes32(w.Params)), map[string]string{}
-	for rank, key := range s.led.Round.Sessions {
-		member, _ := s.led.Member(rank)
+	for rank, key := range enc.led.Round.Sessions {
+		member, _ := enc.led.Member(rank)
 		r.Sessions[member.Worker] = key
 	}
-	err := s.secure.Check(r)
+	err := enc.secure.Check(r)
 	if w.Config != "" {
 		err = errors.New("the servers have given this site a config of its own")
 	}
 	if err != nil {
-		s.refuseRound(err)
+		enc.refuseRound(err)
 	}
 	return err == nil
 }
 
-func (s *Session) refuseRound(why error) {
-	s.err = fmt.Errorf("job %q: secure_sum: this site refuses round %d: %w", s.cfg.Job, s.secure.round.Step+1, why)
+func (enc *encoder) refuseRound(why error) {
+	enc.err = fmt.Errorf("job %q: secure_sum: this site refuses round %d: %w", enc.cfg.Job, enc.secure.round.Step+1, why)
 }
 
 // drawMasks gives c the masks of its round, in a job with a secure sum. A site without an update sends no masks,
 // because the sum would then be that of fewer sites.
-func (s *Session) drawMasks(c *contribution) error {
-	if s.secure == nil || c.Null {
+func (enc *encoder) drawMasks(c *contribution) error {
+	if enc.secure == nil || c.Null {
 		return nil
 	}
-	if err := s.plan.CheckSummand(c.tensors[0], c.Examples); err != nil {
+	if err := enc.plan.CheckSummand(c.tensors[0], c.Examples); err != nil {
 		return err
 	}
-	factor, err := aggregate.Factor(s.plan.SecureSum.Rule, aggregate.Meta{Examples: c.Examples})
+	factor, err := aggregate.Factor(enc.plan.SecureSum.Rule, aggregate.Meta{Examples: c.Examples})
 	if err != nil {
 		return err
 	}
-	masks, err := s.secure.Masks(&s.secure.round)
+	masks, err := enc.secure.Masks(&enc.secure.round)
 	if err != nil {
-		s.refuseRound(err)
-		return s.err
+		enc.refuseRound(err)
+		return enc.err
 	}
 	c.masked = &maskedUpdate{masks, factor}
 	return nil
@@ -156,27 +156,27 @@ func (s *Session) drawMasks(c *contribution) error {
 
 // maskedPayload returns chunk ci of c in fixed point, followed by a zero, and masked. It returns nil and ends the
 // session if the chunk has been masked before.
-func (s *Session) maskedPayload(c *contribution, ci int) []byte {
-	l := s.plan.Layout
+func (enc *encoder) maskedPayload(c *contribution, ci int) []byte {
+	l := enc.plan.Layout
 	chunk := l.Chunk(ci)
-	words := slices.Grow(s.secure.words[:0], chunk.Len()+1)[:chunk.Len()+1]
-	s.secure.words = words
+	words := slices.Grow(enc.secure.words[:0], chunk.Len()+1)[:chunk.Len()+1]
+	enc.secure.words = words
 	clear(words)
 	for _, b := range l.Blocks(nil, ci) {
 		if protocol.IsSummed(&l.Tensors[b.Tensor]) {
 			vec.AddRounded(words[b.Lo-chunk.Lo:b.Hi-chunk.Lo], c.tensors, b.Lo, []float64{c.masked.factor})
 		}
 	}
-	payload, err := c.masked.Append(s.sparePayload(), ci, words)
+	payload, err := c.masked.Append(enc.sparePayload(), ci, words)
 	if err != nil {
-		s.refuseRound(err)
+		enc.refuseRound(err)
 	}
 	return payload
 }
 
 // addSessionKey adds the site's session key to heartbeat h, in a job with a secure sum.
-func (s *Session) addSessionKey(h *wire.Header) {
-	if s.secure != nil {
-		h.SessionKey = s.secure.SessionKey()
+func (enc *encoder) addSessionKey(h *wire.Header) {
+	if enc.secure != nil {
+		h.SessionKey = enc.secure.SessionKey()
 	}
 }

@@ -36,7 +36,7 @@ func (s *Session) handleParams(m *wire.Message) {
 	}
 	switch {
 	case m.Role == role.Residual:
-		s.storeResidualChunk(m, ci, r)
+		s.encoder.storeResidualChunk(m, ci, r)
 		return
 	case m.Point != optim.Train:
 		s.pulls.storeEvalChunk(m, ci, r)

@@ -68,7 +68,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		s.ranks.skip(r)
 		v, ok := s.pulls.ready(r)
 		awaitsOwnPush := s.async() && s.flying(r.rank)
-		if !ok || !known || awaitsOwnPush || !s.prepareResidual(r) {
+		if !ok || !known || awaitsOwnPush || !s.encoder.prepareResidual(r) {
 			continue
 		}
 		if len(w.Ranks) > 0 && (r.next != w.Step || v.v != w.Version) {
@@ -94,7 +94,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return w, false
 	}
 	w.First, w.Config = slices.Contains(w.Ranks, s.ranks.first()), s.led.Round.Config(w.Ranks[0])
-	if s.secure != nil && !s.acceptSecureRound(&w) {
+	if s.encoder.secure != nil && !s.encoder.acceptSecureRound(&w) {
 		return Work{}, false
 	}
 	s.worked = true
