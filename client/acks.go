@@ -11,13 +11,13 @@ import (
 )
 
 // isOfAbortedAttempt reports whether m acknowledges a push to an earlier attempt at its round, which the shard drops.
-func (s *Session) isOfAbortedAttempt(m *wire.Message) bool {
-	return s.plan.Clients > 0 && int(m.Rank) < len(s.led.Since) && m.View < s.led.Since[m.Rank]
+func (p *pushes) isOfAbortedAttempt(m *wire.Message) bool {
+	return p.plan.Clients > 0 && int(m.Rank) < len(p.led.Since) && m.View < p.led.Since[m.Rank]
 }
 
 // handleAck passes a shard's acknowledgement or refusal to the part that it concerns.
 func (s *Session) handleAck(m *wire.Message) {
-	s.updateCredit(m)
+	s.pushes.updateCredit(m)
 	switch {
 	case m.Point != optim.Train:
 		s.pulls.handleEvalRefusal(m)
@@ -27,16 +27,16 @@ func (s *Session) handleAck(m *wire.Message) {
 		s.ranks.forgetSteps()
 		s.pulls.dropIncomplete()
 	case m.Code == wire.OK, m.Code == wire.ErrDuplicate:
-		s.handleAccepted(m)
+		s.pushes.handleAccepted(m)
 	default:
-		s.handlePushRefusal(m)
+		s.pushes.handleRefusal(m)
 	}
 }
 
 // updateCredit takes the flow-control window that the acknowledgement m grants, if it grants one.
-func (s *Session) updateCredit(m *wire.Message) {
+func (p *pushes) updateCredit(m *wire.Message) {
 	if n := int(m.Credit); n > 0 {
-		s.credit[m.Shard] = min(n, s.plan.Window)
+		p.credit[m.Shard] = min(n, p.plan.Window)
 	}
 }
 
@@ -46,50 +46,50 @@ func (c *contribution) isNamedBy(m *wire.Message) bool {
 }
 
 // handleAccepted records that a shard has staged or applied a chunk.
-func (s *Session) handleAccepted(m *wire.Message) {
-	for _, c := range s.flight {
+func (p *pushes) handleAccepted(m *wire.Message) {
+	for _, c := range p.flight {
 		if c.isNamedBy(m) && int(m.Chunk) < len(c.state) {
 			if m.Level != wire.LevelStaged {
-				s.mark(c, int(m.Chunk), done)
-			} else if !s.isOfAbortedAttempt(m) && c.noteStaged(m) {
-				s.mark(c, int(m.Chunk), safe)
+				p.mark(c, int(m.Chunk), done)
+			} else if !p.isOfAbortedAttempt(m) && c.noteStaged(m) {
+				p.mark(c, int(m.Chunk), safe)
 			}
 			return
 		}
 	}
 }
 
-// handlePushRefusal handles an acknowledgement with an error code. Unless it ends the session or the contribution, the
+// handleRefusal handles an acknowledgement with an error code. Unless it ends the session or the contribution, the
 // repair timer retries.
-func (s *Session) handlePushRefusal(m *wire.Message) {
+func (p *pushes) handleRefusal(m *wire.Message) {
 	switch m.Code {
 	case wire.ErrLate: // no shard needs the contribution any more
-		if s.plan.Lag > 0 && m.Step >= s.ranks.closing { // it may count in the next step, as the commit decision will show
-			s.led.NoteMissing()
-			s.fetchDecisions()
+		if p.plan.Lag > 0 && m.Step >= p.ranks.closing { // it may count in the next step, as the commit decision will show
+			p.led.NoteMissing()
+			p.fetchDecisions()
 			return
 		}
-		for _, c := range s.flight {
+		for _, c := range p.flight {
 			c.late = c.late || c.isNamedBy(m) && !c.counted
 		}
 	case wire.ErrStaleView, wire.ErrNotInView, wire.ErrStaleInc, wire.ErrStaleTimeline, wire.ErrStaleEpoch, wire.ErrReadOnly, wire.ErrHalted:
-		s.led.NoteMissing()
-		s.fetchDecisions()
+		p.led.NoteMissing()
+		p.fetchDecisions()
 	case wire.ErrNotFinite:
-		s.err = s.validator.reportBad(int(m.Rank), m.Step, m.Text)
+		p.err = p.validator.reportBad(int(m.Rank), m.Step, m.Text)
 	case wire.ErrBadShape, wire.ErrBadEncoding, wire.ErrTooLarge:
-		s.err = fmt.Errorf("shard %d refused rank %d, step %d: %w", m.Shard, m.Rank, s.updateCount(m.Step), m.Err())
+		p.err = fmt.Errorf("shard %d refused rank %d, step %d: %w", m.Shard, m.Rank, p.updateCount(m.Step), m.Err())
 	case wire.ErrAhead:
 		// The shard has not yet seen the decision that assigned the rank to this worker. It soon will, so retry after
 		// the shortest delay.
-		for _, c := range s.flight {
+		for _, c := range p.flight {
 			if c.isNamedBy(m) && c.again == 0 {
-				c.again = s.now + s.cfg.Retry
+				c.again = p.now + p.cfg.Retry
 			}
 		}
 	case wire.ErrBusy: // the shard may suggest an earlier retry
-		for _, c := range s.flight {
-			if s.plan.Tickets > 0 && c.isNamedBy(m) {
+		for _, c := range p.flight {
+			if p.plan.Tickets > 0 && c.isNamedBy(m) {
 				c.wait = min(c.wait, time.Duration(m.RetryMillis)*time.Millisecond)
 			}
 		}
@@ -98,15 +98,15 @@ func (s *Session) handlePushRefusal(m *wire.Message) {
 
 // markHeldBefore records that every shard has rank's contributions before step. They may only be staged so far, except
 // in an asynchronous job, where they are applied.
-func (s *Session) markHeldBefore(rank int, step uint64) {
+func (p *pushes) markHeldBefore(rank int, step uint64) {
 	have := safe
-	if s.async() {
+	if p.async() {
 		have = done
 	}
-	for _, c := range s.flight {
+	for _, c := range p.flight {
 		if c.Rank == rank && c.Step < step {
 			for ci := range c.state {
-				s.mark(c, ci, have)
+				p.mark(c, ci, have)
 			}
 		}
 	}
@@ -124,8 +124,8 @@ func (c *contribution) noteStaged(m *wire.Message) bool {
 }
 
 // mark advances the delivery state of a pushed chunk to the state to. It never moves the state backwards.
-func (s *Session) mark(c *contribution, chunk int, to chunkState) {
-	k := s.shardOf(chunk)
+func (p *pushes) mark(c *contribution, chunk int, to chunkState) {
+	k := p.shardOf(chunk)
 	was := c.state[chunk]
 	if was >= to {
 		return
@@ -134,22 +134,22 @@ func (s *Session) mark(c *contribution, chunk int, to chunkState) {
 		c.out[k]--
 	}
 	c.state[chunk] = to
-	c.since, c.wait = s.now, s.pulls.retryDelay()
+	c.since, c.wait = p.now, p.pulls.retryDelay()
 	if to == done {
 		c.left--
-		s.encoder.recycle(c, chunk)
+		p.encoder.recycle(c, chunk)
 	}
 }
 
 // markIncluded marks chunk ci as applied in each in-flight contribution that version m.Step must include: those of earlier
 // steps, unless their step could commit without them.
-func (s *Session) markIncluded(m *wire.Message, ci int) {
-	if s.async() {
+func (p *pushes) markIncluded(m *wire.Message, ci int) {
+	if p.async() {
 		return
 	}
-	for _, c := range s.flight {
-		if c.Step < m.Step && (!s.plan.Shrink || c.counted) {
-			s.mark(c, ci, done)
+	for _, c := range p.flight {
+		if c.Step < m.Step && (!p.plan.Shrink || c.counted) {
+			p.mark(c, ci, done)
 		}
 	}
 }
@@ -157,39 +157,39 @@ func (s *Session) markIncluded(m *wire.Message, ci int) {
 // handleArrived handles a shard's report of which chunks of a contribution it holds and which it is done with. It marks the
 // latter done, resends chunks that were sent before the probe and are missing, and, unless the job streams, marks held
 // chunks that are still in flight as safe.
-func (s *Session) handleArrived(m *wire.Message) {
-	rg := s.ranges[m.Shard]
+func (p *pushes) handleArrived(m *wire.Message) {
+	rg := p.ranges[m.Shard]
 	n := (rg.Len() + 7) / 8
-	i := slices.IndexFunc(s.flight, func(c *contribution) bool { return c.isNamedBy(m) })
+	i := slices.IndexFunc(p.flight, func(c *contribution) bool { return c.isNamedBy(m) })
 	if i < 0 || len(m.Tail) != 2*n {
 		return
 	}
-	c := s.flight[i]
+	c := p.flight[i]
 	for ci := rg.Lo; ci < rg.Hi; ci++ {
 		at, bit := (ci-rg.Lo)/8, byte(1)<<((ci-rg.Lo)%8)
 		switch {
 		case m.Tail[n+at]&bit != 0:
-			s.mark(c, ci, done)
+			p.mark(c, ci, done)
 		case c.state[ci] == unsent || c.sent[ci] >= m.Seq:
 		case m.Tail[at]&bit == 0:
-			s.resend(c, ci)
-			s.resendMean(c, ci, m.Seq)
-		case !s.plan.Streaming && c.state[ci] == inFlight:
-			s.mark(c, ci, safe) // the acknowledgement was lost, and with it the credit
+			p.resend(c, ci)
+			p.resendMean(c, ci, m.Seq)
+		case !p.plan.Streaming && c.state[ci] == inFlight:
+			p.mark(c, ci, safe) // the acknowledgement was lost, and with it the credit
 		}
 	}
 }
 
-func (s *Session) resend(c *contribution, chunk int) {
+func (p *pushes) resend(c *contribution, chunk int) {
 	if c.state[chunk] == done {
 		return
 	}
-	k := s.shardOf(chunk)
+	k := p.shardOf(chunk)
 	if c.state[chunk] == inFlight {
 		c.out[k]--
 	}
 	c.state[chunk] = unsent
 	c.acked[chunk] = 0
 	c.next[k] = min(c.next[k], chunk)
-	s.stats.Repushed++
+	p.stats.Repushed++
 }

@@ -21,19 +21,19 @@ func (b bundle) carrier() *contribution { return b[len(b)-1] }
 
 // bundleOf returns the contributions that are pushed as one mean with c, or nil if c is pushed separately. pending is
 // true, and the bundle nil, if the application has yet to compute some of them.
-func (s *Session) bundleOf(c *contribution) (b bundle, pending bool) {
-	if s.plan.Bundle <= 1 || c.Null || c.separate {
+func (p *pushes) bundleOf(c *contribution) (b bundle, pending bool) {
+	if p.plan.Bundle <= 1 || c.Null || c.separate {
 		return nil, false
 	}
-	ranks := s.plan.BundleOf(c.Rank)
+	ranks := p.plan.BundleOf(c.Rank)
 	b = make(bundle, ranks.Len())
-	for _, x := range s.flight {
+	for _, x := range p.flight {
 		if x.Step == c.Step && ranks.Lo <= x.Rank && x.Rank < ranks.Hi {
 			b[x.Rank-ranks.Lo] = x
 		}
 	}
 	for i, x := range b {
-		switch r := s.ranks.served[ranks.Lo+i]; {
+		switch r := p.ranks.served[ranks.Lo+i]; {
 		case x == nil && r != nil && r.next <= c.Step:
 			pending = true
 		case x == nil || x.separate:
@@ -48,17 +48,17 @@ func (s *Session) bundleOf(c *contribution) (b bundle, pending bool) {
 
 // maySendInBundle reports whether chunk ci of c, a member of b, can be sent. The mean needs the final values of all
 // members. Headers follow the mean, because a shard reports a header without its mean as missing.
-func (s *Session) maySendInBundle(b bundle, c *contribution, ci int) bool {
+func (p *pushes) maySendInBundle(b bundle, c *contribution, ci int) bool {
 	if c != b.carrier() {
 		return b.carrier().state[ci] != unsent
 	}
-	return !slices.ContainsFunc(b, func(x *contribution) bool { return !s.maySend(x, ci) })
+	return !slices.ContainsFunc(b, func(x *contribution) bool { return !p.maySend(x, ci) })
 }
 
 // bundlePayload returns the payload for c's i-th role in the push with header h, and completes the header. c is a
 // member of b. If a value is not finite, the ranks are pushed separately, so that the shard names the right one.
-func (s *Session) bundlePayload(b bundle, c *contribution, i int, h *wire.Header) []byte {
-	chunk := s.plan.Layout.Chunk(int(h.Chunk))
+func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header) []byte {
+	chunk := p.plan.Layout.Chunk(int(h.Chunk))
 	own := wire.Bytes32(c.tensors[i][chunk.Lo:chunk.Hi])
 	checksum, finite := vec.Screen(0, own, false)
 	if finite && c != b.carrier() {
@@ -66,7 +66,7 @@ func (s *Session) bundlePayload(b bundle, c *contribution, i int, h *wire.Header
 		return nil
 	}
 	if finite {
-		if mean := s.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
+		if mean := p.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
 			h.Encoding, h.Source = wire.BundleMean, checksum
 			return mean
 		}
@@ -116,9 +116,9 @@ func (enc *encoder) takeMean(mean []float32, b bundle, i, ci int) {
 // resendMean schedules chunk ci of the mean of c's bundle to be sent again, after the reply to probe seq has reported
 // c's chunk as missing. The carrier's own probe does not reveal a lost mean if the shard holds that rank's values from
 // an earlier worker.
-func (s *Session) resendMean(c *contribution, ci int, seq uint64) {
-	b, _ := s.bundleOf(c)
+func (p *pushes) resendMean(c *contribution, ci int, seq uint64) {
+	b, _ := p.bundleOf(c)
 	if b != nil && b.carrier().state[ci] != unsent && b.carrier().sent[ci] < seq {
-		s.resend(b.carrier(), ci)
+		p.resend(b.carrier(), ci)
 	}
 }

@@ -36,20 +36,20 @@ func (s *Session) applyDecision(d *ledger.Decision) {
 	case ledger.View, ledger.Open:
 		s.applyAssignment()
 	case ledger.Count:
-		s.applyCount(d)
+		s.pushes.applyCount(d)
 	case ledger.Abort:
-		s.discardAborted(d.Step)
+		s.pushes.discardAborted(d.Step)
 	case ledger.Close:
 		s.applyClose(d)
 	case ledger.Stop:
-		s.discardAfterStop()
+		s.pushes.discardAfterStop()
 	}
 }
 
 // restart discards all state of the previous timeline after a rollback to step base.
 func (s *Session) restart(base uint64) {
 	s.divide()
-	s.resetPushes(base)
+	s.pushes.reset(base)
 	s.encoder.reset()
 	s.lookups.reset()
 	s.pulls.reset()
@@ -62,7 +62,7 @@ func (s *Session) restart(base uint64) {
 func (s *Session) Rewound() (to uint64, ok bool) {
 	to, ok = s.rewoundTo, s.rewound
 	if ok {
-		s.forgetRollback()
+		s.pushes.forgetRollback()
 	}
 	s.rewound = false
 	return to, ok
@@ -78,7 +78,7 @@ func (s *Session) applyAssignment() {
 		if r := s.ranks.served[rank]; r != nil && (!mine || s.ranks.hasNewClient(r)) {
 			s.ranks.remove(rank)
 			s.encoder.dropResidual(rank)
-			s.discardRank(rank)
+			s.pushes.discardRank(rank)
 		}
 		if mine {
 			s.ranks.add(rank)

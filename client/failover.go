@@ -24,15 +24,15 @@ func (s *Session) handleFailover(known uint64) {
 	}
 	s.ranks.expireQueries()
 	s.lookups.probeNow()
-	s.probeNewOwners()
+	s.pushes.probeNewOwners()
 }
 
 // probeNewOwners asks about all contributions in flight after a failover, and retires their buffers.
-func (s *Session) probeNewOwners() {
-	s.buffers.retire()
-	for _, c := range s.flight {
-		c.since, c.wait = s.now, s.cfg.Retry
-		s.repairPush(c)
+func (p *pushes) probeNewOwners() {
+	p.buffers.retire()
+	for _, c := range p.flight {
+		c.since, c.wait = p.now, p.cfg.Retry
+		p.probe(c)
 	}
 }
 

@@ -60,14 +60,14 @@ func (s *Session) open(record []byte, versions string) error {
 	}
 	s.nodes.open()
 	s.pulls.open()
-	s.openPushes()
+	s.pushes.open()
 	return nil
 }
 
 // divide adapts the session to the number of shards of the current timeline.
 func (s *Session) divide() {
 	if s.divideChunks() {
-		s.resetCredit()
+		s.pushes.resetCredit()
 	}
 }
 
@@ -108,7 +108,7 @@ func (s *Session) Leave() []Out {
 	if s.err == nil {
 		s.err = errLeft
 	}
-	s.discardAll(errLeft)
+	s.pushes.discardAll(errLeft)
 	return s.outs
 }
 

@@ -61,14 +61,14 @@ func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, e
 		return nil, fmt.Errorf("rank %d, step %d: a prefix of %d values, and the gradient has %d: %w", c.Rank, s.updateCount(c.Step), n, len(c.Grad),
 			wire.ErrBadShape)
 	}
-	x := s.unfinished(c.Rank)
+	x := s.pushes.unfinished(c.Rank)
 	if x == nil || x.Step != c.Step {
 		takesPrefixes := s.plan.Prefixes && len(s.plan.Tables()) == 0 && r.prefixes
 		if !takesPrefixes || c.Null || c.Runs != nil || n < s.plan.Layout.ChunkLen {
 			return nil, nil
 		}
 		c.Loss, c.Unused, c.Free = 0, nil, nil
-		return s.advanceUnless(s.begin(c, n))
+		return s.advanceUnless(s.pushes.begin(c, n))
 	}
 	x.extendPrefix(n)
 	s.advance()
@@ -78,28 +78,28 @@ func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, e
 // Revoke halts the job if a prefix of rank's contribution is in flight; see [Worker.Revoke].
 func (s *Session) Revoke(rank int, why string, now time.Duration) ([]Out, error) {
 	s.beginCall(now)
-	x := s.unfinished(rank)
+	x := s.pushes.unfinished(rank)
 	if x == nil {
 		return nil, nil
 	}
-	err := s.revoke(x, why)
+	err := s.pushes.revoke(x, why)
 	return s.outs, err
 }
 
 // revoke ends the session and halts the job, because the prefix x was wrong.
-func (s *Session) revoke(x *contribution, why string) error {
-	text := fmt.Sprintf("%s, step %d: %s", s.led.Round.Who(x.Rank), s.updateCount(x.Step), why)
-	s.validator.haltJob(x.Rank, x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", s.cfg.Worker, text))
-	s.err = fmt.Errorf("%w: %s", ErrPrefixChanged, text)
-	return s.err
+func (p *pushes) revoke(x *contribution, why string) error {
+	text := fmt.Sprintf("%s, step %d: %s", p.led.Round.Who(x.Rank), p.updateCount(x.Step), why)
+	p.validator.haltJob(x.Rank, x.Step, wire.ErrBadShape, fmt.Sprintf("worker %s: %s", p.cfg.Worker, text))
+	p.err = fmt.Errorf("%w: %s", ErrPrefixChanged, text)
+	return p.err
 }
 
 // extendPrefix records that the first n values of c are final.
 func (c *contribution) extendPrefix(n int) { c.prefix = max(c.prefix, n) }
 
 // unfinished returns rank's contribution of which only a prefix was pushed, or nil.
-func (s *Session) unfinished(rank int) *contribution {
-	for _, x := range s.flight {
+func (p *pushes) unfinished(rank int) *contribution {
+	for _, x := range p.flight {
 		if x.Rank == rank && x.prefix != allValues {
 			return x
 		}
@@ -112,30 +112,30 @@ const allValues = -1
 
 // maySend reports whether chunk ci of c is final. The last chunk of the first shard waits for the whole contribution:
 // it carries the loss, and keeps the step from completing.
-func (s *Session) maySend(c *contribution, ci int) bool {
-	return c.prefix == allValues || s.plan.Layout.Chunk(ci).Hi <= c.prefix && ci != s.ranges[0].Hi-1
+func (p *pushes) maySend(c *contribution, ci int) bool {
+	return c.prefix == allValues || p.plan.Layout.Chunk(ci).Hi <= c.prefix && ci != p.ranges[0].Hi-1
 }
 
 // complete turns the prefix x into the whole contribution c.
-func (s *Session) complete(x *contribution, c Contribution) error {
-	if what := s.changed(x, &c); what != "" {
-		return s.revoke(x, what+" changed after a part of the gradient was sent")
+func (p *pushes) complete(x *contribution, c Contribution) error {
+	if what := p.changed(x, &c); what != "" {
+		return p.revoke(x, what+" changed after a part of the gradient was sent")
 	}
-	if err := s.validator.check(&c); err != nil {
+	if err := p.validator.check(&c); err != nil {
 		return err
 	}
 	x.Loss, x.Unused, x.Free = c.Loss, c.Unused, c.Free
 	x.prefix = allValues
-	x.since, x.wait = s.now, s.pulls.retryDelay()
-	if r := s.ranks.served[c.Rank]; r != nil && r.next == c.Step+1 {
+	x.since, x.wait = p.now, p.pulls.retryDelay()
+	if r := p.ranks.served[c.Rank]; r != nil && r.next == c.Step+1 {
 		r.continueAt(r.next, true)
 	}
 	return nil
 }
 
 // changed names what c changes although it was sent with the prefix x, or returns "".
-func (s *Session) changed(x *contribution, c *Contribution) string {
-	tensors := s.plan.Layout.Tensors
+func (p *pushes) changed(x *contribution, c *Contribution) string {
+	tensors := p.plan.Layout.Tensors
 	switch {
 	case c.Null || c.Runs != nil || len(c.Grad) == 0 || &c.Grad[0] != &x.Grad[0]:
 		return "the gradient"
@@ -152,9 +152,9 @@ func (s *Session) changed(x *contribution, c *Contribution) string {
 }
 
 // dropUnfinished discards the contributions that the application has not completed, so that it computes them again.
-func (s *Session) dropUnfinished() {
-	s.flight = slices.DeleteFunc(s.flight, func(x *contribution) bool {
-		if r := s.ranks.served[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
+func (p *pushes) dropUnfinished() {
+	p.flight = slices.DeleteFunc(p.flight, func(x *contribution) bool {
+		if r := p.ranks.served[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
 			r.continueAt(x.Step, false)
 		}
 		return x.prefix != allValues

@@ -103,10 +103,10 @@ func (s *Session) Push(c Contribution, now time.Duration) ([]Out, error) {
 	if s.plan == nil {
 		return nil, ErrNotMine
 	}
-	if x := s.unfinished(c.Rank); x != nil && x.Step == c.Step {
-		return s.advanceUnless(s.complete(x, c))
+	if x := s.pushes.unfinished(c.Rank); x != nil && x.Step == c.Step {
+		return s.advanceUnless(s.pushes.complete(x, c))
 	}
-	return s.advanceUnless(s.begin(c, allValues))
+	return s.advanceUnless(s.pushes.begin(c, allValues))
 }
 
 // advanceUnless returns the messages to send after a push, which has failed if err is not nil.
@@ -118,68 +118,68 @@ func (s *Session) advanceUnless(err error) ([]Out, error) {
 }
 
 // begin puts c in flight. prefix is the number of its values that are final, or allValues.
-func (s *Session) begin(c Contribution, prefix int) error {
-	r := s.ranks.issuedFor(c.Rank, c.Step)
+func (p *pushes) begin(c Contribution, prefix int) error {
+	r := p.ranks.issuedFor(c.Rank, c.Step)
 	if r == nil {
-		return fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+		return fmt.Errorf("rank %d, step %d: %w", c.Rank, p.updateCount(c.Step), ErrNotMine)
 	}
-	if s.stopsBefore(c.Step) { // the stop was decided during the computation
-		return fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+	if p.stopsBefore(c.Step) { // the stop was decided during the computation
+		return fmt.Errorf("rank %d: the job stops before step %d: %w", c.Rank, p.updateCount(c.Step), ErrNotMine)
 	}
-	if s.pulls.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
-		return fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)
+	if p.pulls.forgetGone() { // check first: the gradient may have been computed on overwritten parameters
+		return fmt.Errorf("rank %d, step %d: others have computed it meanwhile: %w", c.Rank, p.updateCount(c.Step), ErrNotMine)
 	}
-	if c.Grad == nil && len(table.Unpadded(s.plan.Layout.Tensors)) == 0 {
-		c.Grad = make([]float32, s.plan.Layout.P)
+	if c.Grad == nil && len(table.Unpadded(p.plan.Layout.Tensors)) == 0 {
+		c.Grad = make([]float32, p.plan.Layout.P)
 	}
 	first := c.Step
-	if !s.ranks.catchUp(&c) {
+	if !p.ranks.catchUp(&c) {
 		r.withdraw()
-		return fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, s.updateCount(first), ErrNotMine)
+		return fmt.Errorf("rank %d, step %d: it comes too late: %w", c.Rank, p.updateCount(first), ErrNotMine)
 	}
-	x := &contribution{Contribution: c, client: s.client(c.Rank), first: first, timeline: s.led.Timeline, prefix: prefix,
-		state: make([]chunkState, s.plan.Layout.Chunks()), since: s.now, wait: s.pulls.retryDelay(),
-		out: make([]int, len(s.ranges)), next: make([]int, len(s.ranges))}
+	x := &contribution{Contribution: c, client: p.client(c.Rank), first: first, timeline: p.led.Timeline, prefix: prefix,
+		state: make([]chunkState, p.plan.Layout.Chunks()), since: p.now, wait: p.pulls.retryDelay(),
+		out: make([]int, len(p.ranges)), next: make([]int, len(p.ranges))}
 	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
 	x.left = len(x.state)
-	for i, rg := range s.ranges {
+	for i, rg := range p.ranges {
 		x.next[i] = rg.Lo
 	}
-	if err := s.validator.check(&x.Contribution); err != nil {
+	if err := p.validator.check(&x.Contribution); err != nil {
 		return err
 	}
-	if err := s.validator.checkEmbeddings(x); err != nil {
+	if err := p.validator.checkEmbeddings(x); err != nil {
 		return err
 	}
-	x.roles = s.plan.Roles(c.Step)
+	x.roles = p.plan.Roles(c.Step)
 	for _, ro := range x.roles {
 		x.tensors = append(x.tensors, x.tensor(ro))
 	}
 	if x.Examples == 0 && !x.Null {
 		x.Examples = 1
 	}
-	if err := s.encoder.drawMasks(x); err != nil {
+	if err := p.encoder.drawMasks(x); err != nil {
 		return err
 	}
-	s.buffers.push(&c)
-	if s.plan.Push.Feedback() {
-		s.encoder.encodeWithFeedback(x)
+	p.buffers.push(&c)
+	if p.plan.Push.Feedback() {
+		p.encoder.encodeWithFeedback(x)
 	}
-	if len(s.plan.Tables()) > 0 {
+	if len(p.plan.Tables()) > 0 {
 		x.roles = append(slices.Clip(x.roles), role.Embeddings)
 	}
 	// A step can commit before its prefix is completed, with the chunks of the rank's previous worker. The application's
 	// push is then refused, so it has to load the rank's state for the next step.
 	r.continueAt(c.Step+1, prefix == allValues)
 	r.withdraw()
-	s.flight = append(s.flight, x)
-	s.pushedTo = max(s.pushedTo, c.Step+1)
-	s.pushedIn = s.led.Timeline
-	s.savedIn = ledger.CheckpointID{}
-	s.stats.Pushed++
-	s.pulls.expireLatest()
-	if s.plan.RankState {
-		s.ranks.pushState(r, &x.Contribution)
+	p.flight = append(p.flight, x)
+	p.pushedTo = max(p.pushedTo, c.Step+1)
+	p.pushedIn = p.led.Timeline
+	p.savedIn = ledger.CheckpointID{}
+	p.stats.Pushed++
+	p.pulls.expireLatest()
+	if p.plan.RankState {
+		p.ranks.pushState(r, &x.Contribution)
 	}
 	return nil
 }
@@ -213,4 +213,4 @@ func (s *Session) Unsendable(o *Out, why error) []Out {
 // Flushed reports whether all pushed contributions have reached the job's durability level (applied, or in a recorded
 // checkpoint) or were discarded. The error reports a discarded one, once: it is a *Rewound, or ErrNotMine with the rank
 // and step.
-func (s *Session) Flushed() (bool, error) { return s.takeOutcome() }
+func (s *Session) Flushed() (bool, error) { return s.pushes.takeOutcome() }

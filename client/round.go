@@ -71,9 +71,9 @@ func (rs *rankSet) skip(r *rankState) {
 }
 
 // applyCount marks the in-flight contributions that the Count decision d includes in the open round.
-func (s *Session) applyCount(d *ledger.Decision) {
-	me := s.member()
-	for _, c := range s.flight {
+func (p *pushes) applyCount(d *ledger.Decision) {
+	me := p.member()
+	for _, c := range p.flight {
 		c.counted = c.counted || c.Step == d.Step && d.Member(c.Rank) == me
 	}
 }
@@ -82,7 +82,7 @@ func (s *Session) applyCount(d *ledger.Decision) {
 func (s *Session) applyClose(d *ledger.Decision) {
 	was := s.ranks.closing
 	s.ranks.commitStep(d.Step)
-	s.applyOutcomes(d, was)
+	s.pushes.applyOutcomes(d, was)
 	for _, r := range s.ranks.served {
 		s.ranks.skip(r)
 	}
@@ -93,23 +93,23 @@ func (rs *rankSet) commitStep(step uint64) { rs.closing = step + 1 }
 
 // applyOutcomes marks each contribution in flight as counted, moves it to the next step, or marks it as late, as the
 // commit decision d says. was is the first step that had not committed before d.
-func (s *Session) applyOutcomes(d *ledger.Decision, was uint64) {
-	me := s.member()
-	for _, c := range s.flight {
+func (p *pushes) applyOutcomes(d *ledger.Decision, was uint64) {
+	me := p.member()
+	for _, c := range p.flight {
 		if c.Step < was {
 			continue
 		}
 		if c.Step < d.Step {
 			c.counted = false // the round that had counted it may have been aborted
 		}
-		switch (round.Contribution{By: me, Rank: c.Rank, Step: c.Step, Asked: c.first}).Outcome(d, s.led.Round) {
+		switch (round.Contribution{By: me, Rank: c.Rank, Step: c.Step, Asked: c.first}).Outcome(d, p.led.Round) {
 		case round.Counted:
 			c.counted = true
 		case round.Replaced:
 			c.late = true
 		case round.Missed:
-			if s.ranks.stillCounts(c.Version) && !s.ranks.begun(c.Rank, s.ranks.closing) {
-				s.moveUp(c)
+			if p.ranks.stillCounts(c.Version) && !p.ranks.begun(c.Rank, p.ranks.closing) {
+				p.moveUp(c)
 			} else {
 				c.late = true
 			}
@@ -136,17 +136,17 @@ func (s *Session) Wants(w *Work, rank int) bool {
 }
 
 // moveUp reassigns the late contribution c to the open step and schedules all of its chunks to be sent again.
-func (s *Session) moveUp(c *contribution) {
-	s.buffers.move(c.Rank, c.Step, s.ranks.closing)
-	c.Step = s.ranks.closing
+func (p *pushes) moveUp(c *contribution) {
+	p.buffers.move(c.Rank, c.Step, p.ranks.closing)
+	c.Step = p.ranks.closing
 	for ci := range c.state {
-		s.resend(c, ci)
+		p.resend(c, ci)
 	}
-	if r := s.ranks.served[c.Rank]; r != nil {
+	if r := p.ranks.served[c.Rank]; r != nil {
 		r.continueAt(max(r.next, c.Step+1), r.own)
 	}
-	if s.plan.RankState {
-		s.ranks.sendState(&c.Contribution)
+	if p.plan.RankState {
+		p.ranks.sendState(&c.Contribution)
 	}
 }
 

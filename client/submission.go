@@ -87,6 +87,6 @@ func (s *Session) abandon(why error) {
 	if s.err == nil {
 		s.err = why
 		s.inc = 0
-		s.discardAll(why)
+		s.pushes.discardAll(why)
 	}
 }

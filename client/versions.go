@@ -42,10 +42,10 @@ func (s *Session) handleParams(m *wire.Message) {
 		s.pulls.storeEvalChunk(m, ci, r)
 		return
 	}
-	s.markIncluded(m, ci)
+	s.pushes.markIncluded(m, ci)
 	if v := s.pulls.storeChunk(m, ci, r); v != nil && v.left == 0 {
 		s.joining.setWaitText("")
-		s.probeUncounted(v.v)
+		s.pushes.probeUncounted(v.v)
 	}
 }
 
@@ -106,7 +106,7 @@ func (s *Session) handleSent(m *wire.Message) {
 		return
 	}
 	if m.Point == optim.Train {
-		s.markIncluded(m, ci)
+		s.pushes.markIncluded(m, ci)
 	}
 	s.pulls.markLost(m, ci)
 }

@@ -63,7 +63,7 @@ func (c *core) heardServerOf(k int) time.Duration {
 
 // expects reports whether the session is waiting for an acknowledgement, a parameter chunk or rows from shard k.
 func (s *Session) expects(k int) bool {
-	if s.lookups.awaits(k) || s.awaitsAck(k) {
+	if s.lookups.awaits(k) || s.pushes.awaits(k) {
 		return true
 	}
 	for d := range s.downloads {

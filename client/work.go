@@ -52,7 +52,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	}
 	s.pulls.endLoans()
 	s.pulls.forgetGone()
-	s.dropUnfinished()
+	s.pushes.dropUnfinished()
 	if s.nodes.exchange != nil && !s.nodes.restart() {
 		return Work{}, false
 	}
@@ -67,7 +67,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		r.withdraw()
 		s.ranks.skip(r)
 		v, ok := s.pulls.ready(r)
-		awaitsOwnPush := s.async() && s.flying(r.rank)
+		awaitsOwnPush := s.async() && s.pushes.flying(r.rank)
 		if !ok || !known || awaitsOwnPush || !s.encoder.prepareResidual(r) {
 			continue
 		}
@@ -98,7 +98,7 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return Work{}, false
 	}
 	s.worked = true
-	s.reclaimBuffers(&w)
+	s.pushes.reclaimBuffers(&w)
 	return w, true
 }
 
