@@ -10,12 +10,16 @@ const (
 	backupsFormat = 5 // An earlier program would run the job without backups, and misread its failovers.
 	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, lose the steps of rows, and skip steering and publish.
 	bundleFormat  = 7 // An earlier program would skip bundle and compute other bits, or secure_sum and send plain updates.
-	recordFormat  = bundleFormat
+	eighthFormat  = 8 // An earlier program would skip federated.holdout_by, and hold out other rows.
+	recordFormat  = eighthFormat
 )
 
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
 // so that earlier releases can still run them.
 func (s *Spec) format() int {
+	if s.HoldsOutByValues() {
+		return eighthFormat
+	}
 	if s.HasBundles() || s.HasSecureSum() {
 		return bundleFormat
 	}

@@ -65,8 +65,28 @@ func (f *Federated) UnmarshalJSON(b []byte) (err error) {
 // elements as a job with this limit does.
 const DefaultMaxDelta = 1e3
 
+// DefaultMaxExamples is the default of [Federated.MaxExamples].
+const DefaultMaxExamples = 1 << 20
+
+// DefaultCheckpointRounds is the default of checkpoint.every in a job with rounds. Private jobs and new jobs with
+// registered clients save every round.
+const DefaultCheckpointRounds = 10
+
+// The values of [Federated.HoldoutBy] say what decides whether a row is held out.
+const (
+	ByValues   = "values"   // the row's values
+	ByPosition = "position" // the row's position and the client's number
+)
+
+// HoldsOutByValues reports whether the job's clients hold out rows by their values. That applies to sites, and to the
+// tables from which a simulation rehearses them. No other data can change during a job.
+func (s *Spec) HoldsOutByValues() bool {
+	f := &s.Federated
+	return f.Holdout > 0 && f.HoldoutBy == ByValues && (s.HasRegisteredClients() || s.Data.IsTable())
+}
+
 // WithDefaultsOf returns a copy of s that has the values of old, a stored job, where the two differ only in the
-// defaults or the number types that releases up to 0.2.0 gave to registered clients and private jobs.
+// defaults or the number types that earlier releases gave to federated jobs.
 func (s *Spec) WithDefaultsOf(old *Spec) *Spec {
 	c := *s
 	f, was := &c.Federated, &old.Federated
@@ -78,6 +98,12 @@ func (s *Spec) WithDefaultsOf(old *Spec) *Spec {
 	}
 	if reflect.DeepEqual(exact.Floats(f.Config), was.Config) {
 		f.Config = was.Config
+	}
+	if was.HoldoutBy == "" {
+		f.HoldoutBy = ""
+	}
+	if s.HasRegisteredClients() && s.Checkpoint.Every == 1 && old.Checkpoint.Every == DefaultCheckpointRounds {
+		c.Checkpoint.Every = old.Checkpoint.Every
 	}
 	c.Privacy.LargeOrders = c.Privacy.LargeOrders && old.Privacy.LargeOrders
 	return &c

@@ -47,6 +47,9 @@ func (s *Spec) withDefaults() *Spec {
 	if !s.HasBackups() {
 		c.Replicas, c.Timeouts.Failover = 0, 0
 	}
+	if !s.HoldsOutByValues() {
+		c.Federated.HoldoutBy = ""
+	}
 	if !s.HasBundles() {
 		c.Bundle = 0
 	}

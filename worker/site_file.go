@@ -48,6 +48,7 @@ func submittedTask(s *job.Spec) (*Task, error) {
 // simulated client with the same number and examples.
 type fileSite struct {
 	task    *Task
+	log     *slog.Logger
 	clients *Clients // clients is nil until the client's number is known.
 }
 
@@ -72,11 +73,11 @@ func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Si
 		for _, note := range notes {
 			log.Warn(note, "file", path)
 		}
-		return &fileSite{task: task}, nil
+		return &fileSite{task: task, log: log.With("file", path)}, nil
 	}
 }
 
-// become makes all examples those of the given client, whose number determines which of them are held out.
+// become makes all examples those of the given client, and holds some of them out.
 func (s *fileSite) become(client int) (err error) {
 	if s.clients != nil {
 		return nil
@@ -87,6 +88,10 @@ func (s *fileSite) become(client int) (err error) {
 		t.Parts[client] = append(t.Parts[client], example)
 	}
 	t.holdOut(t.Spec.Federated.Holdout)
+	if t.Held != nil && len(t.Held[client]) == 0 {
+		s.log.Warn(fmt.Sprintf("federated.holdout is %v, and holds out none of this site's %d rows, so evaluations "+
+			"leave this site out: it needs more rows, or a job with a larger share", t.Spec.Federated.Holdout, t.Train.N))
+	}
 	if s.clients, err = t.NewClients(); err == nil && s.clients.lossAdapter != nil {
 		err = t.canDraw(s.clients.lossAdapter.loss, t.Parts[client:])
 	}

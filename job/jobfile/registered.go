@@ -1,6 +1,7 @@
 package jobfile
 
 import (
+	"cmp"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -8,10 +9,12 @@ import (
 	"tributary/job"
 )
 
-// expandRegistered sets the defaults that come with data.name: local. They keep one site from halting the job.
+// expandRegistered sets the defaults that come with data.name: local. They keep one site from halting the job,
+// and a failure from undoing rounds that may have taken hours.
 func expandRegistered(s *job.Spec, root *yaml.Node) {
 	if !s.HasRegisteredClients() && valueAt(root, "data", "name") == job.LocalData {
 		s.Timeouts.Worker, s.OnBad = job.Duration(time.Minute), "null"
+		s.Checkpoint.Every = 1
 	}
 	if !s.IsFederated() || !s.HasRegisteredClients() && valueAt(root, "data", "name") != job.LocalData {
 		return
@@ -23,5 +26,13 @@ func expandRegistered(s *job.Spec, root *yaml.Node) {
 	// A private job waits for all clients, because a round without them spends its share of the budget on noise.
 	if (s.IsPrivate() || nodeAt(root, "privacy") != nil) && !(s.IsPrivate() && s.HasRegisteredClients()) {
 		s.Federated.MinAvailableNodes = 0
+	}
+}
+
+// expandHoldout makes a job that is given its first holdout draw the rows by their values.
+func expandHoldout(s *job.Spec, root *yaml.Node) {
+	share := valueAt(root, "federated", "holdout")
+	if f := &s.Federated; f.Holdout == 0 && share != "" && share != "0" {
+		f.HoldoutBy = cmp.Or(f.HoldoutBy, job.ByValues)
 	}
 }

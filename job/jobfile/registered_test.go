@@ -69,3 +69,23 @@ func TestPrivateJobWaitsForAllSites(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredStudyKeepsItsDefaults(t *testing.T) {
+	fresh, err := Parse([]byte(builtInClients + "federated: {clients: 3, holdout: 0.2}"))
+	if err != nil || fresh.Checkpoint.Every != 1 || !fresh.HoldsOutByValues() || fresh.ReadableBy(7) {
+		t.Fatalf("a new job is %+v: %v", fresh, err)
+	}
+	old := *fresh
+	old.Checkpoint.Every, old.Federated.HoldoutBy = 10, ""
+	file, _ := Marshal(&old)
+	saved, err := ParseSaved(file)
+	if err == nil {
+		err = Apply(saved, "federated.holdout=0.2", "data.name=local")
+	}
+	if err != nil || saved.Checkpoint.Every != 10 || saved.HoldsOutByValues() || !saved.ReadableBy(7) {
+		t.Fatalf("a stored job is %+v: %v", saved, err)
+	}
+	if stored := job.NewRecord(saved, nil); !job.NewRecord(fresh, nil).Like(stored).Same(stored) {
+		t.Error("the job file differs from the job that an earlier release stored for it")
+	}
+}

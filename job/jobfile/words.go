@@ -37,6 +37,7 @@ func expand(s *job.Spec, root *yaml.Node) {
 	expandWorld(s, root)
 	expandData(s, root)
 	expandRegistered(s, root)
+	expandHoldout(s, root)
 	expandPrivacy(s, root)
 	expandSecureSum(s, root)
 	if !s.IsSearch() && nodeAt(root, "search") != nil {
@@ -134,12 +135,15 @@ func expandDecentralized(s *job.Spec, root *yaml.Node) {
 // intervals.
 func byRounds(s *job.Spec) {
 	s.Ranks, s.Steps, s.Batch, s.Staleness, s.World.Epochs = 0, 0, 0, 0, 0
-	s.Checkpoint.Every, s.Eval.Every = 10, 1
+	s.Checkpoint.Every, s.Eval.Every = job.DefaultCheckpointRounds, 1
+	if s.HasRegisteredClients() {
+		s.Checkpoint.Every = 1
+	}
 }
 
 // defaultFederated holds the defaults of the section federated.
 var defaultFederated = job.Federated{Clients: 10, Rounds: 30, FractionTrain: 1, MinTrainNodes: 2, Invite: 1, MinEvaluateNodes: 2,
-	MinAvailableNodes: 2, MaxDelta: job.DefaultMaxDelta, MaxExamples: 1 << 20,
+	MinAvailableNodes: 2, MaxDelta: job.DefaultMaxDelta, MaxExamples: job.DefaultMaxExamples,
 	Partition: job.Partition{Kind: "iid", Alpha: 0.5, Classes: 2, Shard: 20, MinSize: 1},
 	Local:     job.Local{Epochs: 1, Batch: job.DefaultLocalBatch, LR: 0.05, Loss: job.LossOfSteps}}
 
