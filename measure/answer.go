@@ -131,8 +131,8 @@ func DecodeAnswer(examples, loss float64, text string) Answer {
 
 // Average returns the total examples of the answers, and the means of their losses and metrics weighted by examples. It
 // also returns how many answers pass [Answer.Check]; the others are skipped. Each metric is averaged over the answers
-// that have it, and each list is summed unless [UnequalTables] names it. Of more than [MaxMetrics] names, those that
-// most answers have are kept.
+// that have it, and each list is summed over those that [CountLists] counts, unless [UnequalTables] names it. Of more
+// than [MaxMetrics] names, those that most answers have are kept.
 func Average(answers []Answer) (mean Answer, counted int) {
 	type running struct {
 		weight, mean float64

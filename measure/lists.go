@@ -82,3 +82,18 @@ func UnequalTables(answers []Answer) []string {
 	}
 	return slices.Sorted(maps.Keys(unequal))
 }
+
+// CountLists returns, for each name of a list, how many of the answers [Average] adds to its sum.
+func CountLists(answers []Answer) map[string]int {
+	counts := map[string]int{}
+	for _, a := range answers {
+		if a.Check() != nil {
+			continue
+		}
+		a.Trim()
+		for name := range a.Lists {
+			counts[name]++
+		}
+	}
+	return counts
+}

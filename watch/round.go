@@ -1,9 +1,6 @@
 package watch
 
 import (
-	"fmt"
-	"slices"
-
 	"tributary/measure"
 	"tributary/privacy"
 )
@@ -30,6 +27,8 @@ type Round struct {
 	// FitSums and ClientSums are the sums of those metrics that are lists.
 	FitSums    map[string][]float64 `json:"fit_sums,omitempty"`
 	ClientSums map[string][]float64 `json:"client_sums,omitempty"`
+	// PartialSums describes those sums that lack some of the clients that were counted.
+	PartialSums []PartialSum `json:"partial_sums,omitempty"`
 	// Unsummed names the metrics that have no sum, because the clients reported tables with different rows.
 	Unsummed []string        `json:"unsummed,omitempty"`
 	Privacy  *privacy.Report `json:"privacy,omitempty"` // nil unless the job is private; see [Round.SetPrivacy]
@@ -43,22 +42,22 @@ func (r *Round) Measured() []measure.Value {
 	return (&Status{Measures: r.Measures, Accuracy: r.Accuracy}).Measured()
 }
 
+// SetFit records the metrics that the counted clients reported about their training, and returns their mean loss.
+func (r *Round) SetFit(answers []measure.Answer) (loss float64) {
+	mean, n := measure.Average(answers)
+	r.FitMetrics, r.FitSums = mean.Metrics, mean.Lists
+	r.noteSums("fit", mean.Lists, answers, n)
+	return mean.Loss
+}
+
 // SetEvaluation records the clients' answers to an evaluation of the model after the round. Answers without examples
 // are skipped.
 func (r *Round) SetEvaluation(answers []measure.Answer) {
 	if mean, n := measure.Average(answers); n > 0 {
 		r.Judged = &Judged{Judges: n, ClientAccuracy: mean.Metrics[measure.Accuracy.Name], ClientLoss: mean.Loss}
 		r.ClientMetrics, r.ClientSums = mean.Metrics, mean.Lists
-		r.Unsummed = append(r.Unsummed, measure.UnequalTables(answers)...)
-		slices.Sort(r.Unsummed)
-		r.Unsummed = slices.Compact(r.Unsummed)
+		r.noteSums("evaluate", mean.Lists, answers, n)
 	}
-}
-
-// UnsummedWarning says why a metric of [Round.Unsummed] has no sum, and what to do about it.
-func UnsummedWarning(metric string) string {
-	return fmt.Sprintf("the metric %q is not summed, because its rows differ in length between clients: "+
-		"give it one shape at every client, such as a column for each class", metric)
 }
 
 // SetPrivacy adds the guarantee of a private job after the round, and clears everything that follows from the clients'
@@ -68,7 +67,7 @@ func (r *Round) SetPrivacy(report *privacy.Report) {
 		return
 	}
 	r.Privacy, r.Loss, r.FitMetrics, r.ClientMetrics, r.Judged = report, 0, nil, nil, nil
-	r.FitSums, r.ClientSums, r.Unsummed = nil, nil, nil
+	r.FitSums, r.ClientSums, r.PartialSums, r.Unsummed = nil, nil, nil, nil
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Took, c.Examples, c.Loss = 0, 0, 0

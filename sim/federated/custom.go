@@ -85,9 +85,7 @@ func (s *customClients) summarize(r *watch.Round) {
 			counted, s.report.Fit[c.Client] = append(counted, s.answers[c.Client]), s.answers[c.Client]
 		}
 	}
-	mean, _ := measure.Average(counted)
-	r.FitMetrics, r.FitSums = mean.Metrics, mean.Lists
-	r.Unsummed = measure.UnequalTables(counted)
+	r.SetFit(counted)
 	clear(s.answers)
 }
 
