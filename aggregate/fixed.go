@@ -94,11 +94,17 @@ func (r *fixed[T]) Solve(k *Step) {
 		k.Coef[k.M] = 0
 		return
 	}
-	_, exp := math.Frexp(float64(r.greatest(&in) * Traveled)) // also leaves room for what is rounded up
+	exp := fixedScale(r.greatest(&in))
 	for i, own := range k.Own {
-		factors[i] = math.Ldexp(own, 63-exp)
+		factors[i] = math.Ldexp(own, exp)
 	}
 	k.Coef[k.M] = k.Weights[top] / factors[top]
+}
+
+// fixedScale returns the largest s for which 2ˢ times a sum of the given magnitude fits into 64 bits.
+func fixedScale(greatest float64) int {
+	_, exp := math.Frexp(float64(greatest * Traveled)) // also leaves room for what is rounded up
+	return 63 - exp
 }
 
 // greatest returns an upper bound on the magnitude of any element of the weighted sum Σ ownᵢ·inᵢ.
@@ -128,6 +134,24 @@ func Factor(r Solver, m Meta) (float64, error) {
 		return 0, err
 	}
 	return k.Coef[0], nil
+}
+
+// Resolution returns the step to whose multiples r rounds the elements of the contribution m. It returns 0 unless r adds
+// in fixed point at a scale that its bound and its room set. If the weight of m depends on other contributions, the
+// result is that for a mean.
+func Resolution(r Rule[float32], m Meta) float64 {
+	f, ok := r.(*fixed[float32])
+	if !ok || f.spec.Shortens {
+		return 0
+	}
+	factor := math.Ldexp(f.spec.mass(&m), fixedScale(f.room*f.bound))
+	if f.spec.Early() {
+		factor, _ = Factor(f, m) // It is 0 after an error.
+	}
+	if factor == 0 {
+		return 0
+	}
+	return 1 / math.Abs(factor)
 }
 
 // fixedLen is how many parameters are added at a time: few enough that their sums stay in

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"tributary/aggregate"
+	"tributary/internal/vec"
 	"tributary/layout"
 )
 
@@ -28,18 +29,45 @@ func (t *Terms) CheckSummand(x []float32, examples float64) error {
 	if examples > t.MaxExamples {
 		return fmt.Errorf("%.0f examples exceed federated.max_examples, %.0f: raise that field", examples, t.MaxExamples)
 	}
-	bound := t.SecureSum.Bound
-	if t.SecureSum.Rule.Spec().By == aggregate.ByExamples {
-		bound *= t.MaxExamples / max(1, examples)
-	}
+	bound := t.SecureSum.Bound * t.headroom(examples)
 	for _, tensor := range t.Layout.Tensors {
 		values := x[tensor.Offset : tensor.Offset+tensor.Len]
 		if i := aggregate.Beyond(values, bound); i >= 0 && IsSummed(&tensor) {
-			return fmt.Errorf("the update of tensor %q has the value %v, and with %.0f examples secure_sum has room for %.6g: "+
-				"raise federated.max_delta", tensor.Name, values[i], examples, bound)
+			return fmt.Errorf("the update of tensor %q has the value %v, and with %.0f examples secure_sum has room for %.6g: %s",
+				tensor.Name, values[i], examples, bound, t.MaxDeltaAdvice(x, examples))
 		}
 	}
 	return nil
+}
+
+// headroom returns the factor by which the values of a site with the given examples may exceed [SecureSum.Bound].
+func (t *Terms) headroom(examples float64) float64 {
+	if t.SecureSum.Rule.Spec().By != aggregate.ByExamples {
+		return 1
+	}
+	return t.MaxExamples / max(1, examples)
+}
+
+// maxDeltaMargin leaves room for later rounds and other sites. It costs two bits of the sum.
+const maxDeltaMargin = 4
+
+// MaxDeltaAdvice names the smallest federated.max_delta that admits the update x of a client with the given examples,
+// with a margin. The text discloses the size of x, so it must not leave the site.
+func (t *Terms) MaxDeltaAdvice(x []float32, examples float64) string {
+	least := 0.0
+	for _, tensor := range t.Layout.Tensors {
+		largest := vec.MaxAbs(x[tensor.Offset : tensor.Offset+tensor.Len])
+		if !tensor.Buffer { // Once the field is set, it limits these values whatever their weight.
+			least = max(least, largest)
+		} else if t.SecureSum != nil && IsSummed(&tensor) {
+			least = max(least, largest/t.headroom(examples))
+		}
+	}
+	if !(maxDeltaMargin*least <= 1e30) {
+		return "no federated.max_delta has room for that, so check the client's data"
+	}
+	return fmt.Sprintf("raise federated.max_delta to %.2g, which is %d times what this update needs (far more would round "+
+		"updates away)", maxDeltaMargin*least, maxDeltaMargin)
 }
 
 // IsSummed reports whether a secure sum covers a tensor. Sites send masked zeros for buffers that servers do not merge.

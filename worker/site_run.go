@@ -64,14 +64,15 @@ func RunSite(ctx context.Context, o SiteOptions) (SiteResult, error) {
 
 // siteRunner connects a [Site] to a job. It is used by one goroutine.
 type siteRunner struct {
-	opts   SiteOptions
-	res    SiteResult
-	w      *client.Worker
-	rec    *job.Record
-	site   Site
-	local  fedopt.LocalWork
-	states states // states holds the client's state before the round, as the servers keep it.
-	warned bool   // warned is true once invalid metrics have been reported.
+	opts     SiteOptions
+	res      SiteResult
+	w        *client.Worker
+	rec      *job.Record
+	site     Site
+	local    fedopt.LocalWork
+	states   states // states holds the client's state before the round, as the servers keep it.
+	warned   bool   // warned is true once invalid metrics have been reported.
+	rounding *RoundingCheck
 }
 
 // join takes part in the job with its current record until the session ends.
@@ -136,6 +137,7 @@ func (r *siteRunner) register(ctx context.Context) (err error) {
 	if r.site, err = r.opts.Open(r.rec, r.w.Plan()); err != nil {
 		return fmt.Errorf("job %q: %w", r.opts.Job, err)
 	}
+	r.rounding = NewRoundingCheck(r.rec.Spec, r.w.Plan().Layout, func(text string) { r.opts.Logger.Warn(text) })
 	number := r.res.Client
 	if r.opts.Client != nil {
 		number = *r.opts.Client
@@ -221,6 +223,7 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 			con.Metrics = map[string]float64{public.Reason: 1}
 		}
 	default:
+		r.rounding.Check(call.Client, a.Examples, &x)
 		con.Examples, con.Loss, con.Metrics, con.LocalSteps, con.State = a.Examples, a.Loss, a.Metrics, uint64(x.Steps), wire.Bytes32(x.Next)
 		con.Lists, con.RowShapes = a.Lists, a.RowShapes
 	}
@@ -239,7 +242,8 @@ func checkUpdate(p *plan.Worker, x *fedopt.Round[float32], examples float64) err
 	case watch.NotFinite:
 		return &SiteError{watch.NotFinite, errors.New("the trained parameters are not finite: try a smaller learning rate")}
 	case watch.TooLarge:
-		return &SiteError{watch.TooLarge, fmt.Errorf("a parameter changed by more than federated.max_delta, %v: raise it, or try a smaller learning rate", p.MaxDelta)}
+		return &SiteError{watch.TooLarge, fmt.Errorf("a parameter changed by more than federated.max_delta, %v: %s, "+
+			"or try a smaller learning rate", p.MaxDelta, p.MaxDeltaAdvice(x.Delta, examples))}
 	}
 	if err := p.CheckSummand(x.Delta, examples); err != nil {
 		return &SiteError{"no room within federated.max_delta", err}

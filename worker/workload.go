@@ -41,7 +41,7 @@ type bufferFunc = func(rank int, role optim.Role) []float32
 func (t *Task) newWorkload(p *plan.Worker, buffer bufferFunc, log *slog.Logger) (workload, error) {
 	switch t.Spec.Kind() {
 	case job.KindFederated:
-		return newFederatedWorkload(t, p, buffer)
+		return newFederatedWorkload(t, p, buffer, log)
 	case job.KindDecentralized:
 		return newNodesWorkload(t, p)
 	case job.KindSearch:

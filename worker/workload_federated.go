@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"math"
 	"slices"
@@ -25,10 +26,11 @@ type federatedWorkload struct {
 	o         fedopt.LocalWork
 	reference []float32 // reference is the extra vector that the server keeps for clients, such as a control variate.
 	plan      *plan.Worker
+	rounding  *RoundingCheck
 	states    states // states holds the state of each stateful client before its next round.
 }
 
-func newFederatedWorkload(task *Task, p *plan.Worker, buffer bufferFunc) (*federatedWorkload, error) {
+func newFederatedWorkload(task *Task, p *plan.Worker, buffer bufferFunc, log *slog.Logger) (*federatedWorkload, error) {
 	evaluator, err := newBatch(task)
 	if err != nil {
 		return nil, err
@@ -38,7 +40,9 @@ func newFederatedWorkload(task *Task, p *plan.Worker, buffer bufferFunc) (*feder
 		return nil, err
 	}
 	o, err := task.Spec.LocalWork()
-	return &federatedWorkload{clients: clients, evaluator: evaluator, buffer: buffer, o: o, plan: p, states: states{}}, err
+	rounding := NewRoundingCheck(task.Spec, p.Layout, func(text string) { log.Warn(text) })
+	return &federatedWorkload{clients: clients, evaluator: evaluator, buffer: buffer, o: o, plan: p, rounding: rounding,
+		states: states{}}, err
 }
 
 // Prepare implements [workload]. It fetches the server's extra vector, and the states of clients that another worker
@@ -75,6 +79,7 @@ func (r *federatedWorkload) Contribute(_ context.Context, work *client.Work, ran
 	r.clients.Train(who, work.Update, &x)
 	con := client.Contribution{Rank: rank, Step: work.Step, Version: work.Version, Extra: map[optim.Role][]float32{optim.Delta: x.Delta},
 		Examples: float64(len(task.Parts[who])), Loss: x.Loss, LocalSteps: uint64(x.Steps)}
+	r.rounding.Check(who, con.Examples, &x)
 	if more {
 		con.Extra[extra] = x.Extra
 	}

@@ -130,6 +130,10 @@ func (f *federation) trainPlaces(ctx context.Context, d *decided, places []int) 
 			return err
 		}
 		why := worker.Refused(p, x)
+		if why == watch.TooLarge && p.SecureSum != nil {
+			return fmt.Errorf("round %d: the update of client %d is too large, and secure_sum needs every site: %s",
+				step+1, c.Client, p.MaxDeltaAdvice(x.Delta, float64(c.Examples)))
+		}
 		if why != "" && p.SecureSum != nil {
 			return fmt.Errorf("round %d: the update of client %d is %s, and secure_sum needs every site", step+1, c.Client, why)
 		}
@@ -158,6 +162,9 @@ func (f *federation) combine(d *decided) (optim.Input[float32], error) {
 		sent[i].Meta = aggregate.Meta{Rank: c.Client, Examples: float64(c.Examples), Loss: c.Loss, Steps: uint64(x.Steps), Staleness: d.open.Step - step}
 		if sent[i].G[optim.Delta] = x.Delta; more {
 			sent[i].G[extra] = x.Extra
+		}
+		if c.Outcome == watch.Counted {
+			f.rounding.Check(c.Client, float64(c.Examples), &x.Round)
 		}
 		if sent[i].Null = c.Outcome != watch.Counted; sent[i].Null && !f.pipe.NullBad && bad == nil {
 			why := ErrNotFinite

@@ -87,8 +87,8 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 	report := func(x *watch.Round) error {
 		last = *x
 		p.warnOfRejected(x)
-		for _, name := range x.Unsummed {
-			p.warnOnce("sum of "+name, watch.UnsummedWarning(name))
+		for subject, text := range x.SumWarnings() {
+			p.warnOnce(subject, text)
 		}
 		_, err := p.call(ctx, call{Method: "round", Round: x.Round, Result: x}, nil)
 		return err
@@ -98,7 +98,8 @@ func (p *parent) simulate(ctx context.Context, q *request) (r reply, err error) 
 		custom.Evaluate = p.evaluateCentrally
 	}
 	began := time.Now()
-	options := federated.Options{Cores: runtime.GOMAXPROCS(0), Dir: r.Dir, Resume: q.Simulation.Resume, Before: report}
+	options := federated.Options{Cores: runtime.GOMAXPROCS(0), Dir: r.Dir, Resume: q.Simulation.Resume, Before: report,
+		Warn: p.warn}
 	l, params, err := federated.RunCustom(ctx, custom, options, report)
 	if last.Round == 0 || err != nil && !errors.Is(err, context.Canceled) {
 		return r, err

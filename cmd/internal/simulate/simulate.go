@@ -161,6 +161,7 @@ func (c *Cmd) simulate(ctx context.Context, r *simulated) (err error) {
 		return nil
 	}
 	o := federated.Options{Cores: c.Cores, Dir: r.dir, Resume: c.Resume != "", Before: before, Replay: c.Replay}
+	o.Warn = func(text string) { show.Printf("warning        %s", text) }
 	o.Otherwise = func(made uint64, was int) {
 		fmt.Printf("numerics       version %d from round %d on, %d before: the result is not bitwise identical to a run with one version\n", r.spec.Numerics(), made+1, was)
 	}
