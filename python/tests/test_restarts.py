@@ -150,6 +150,28 @@ class Rates(Loops):
                     self.train(opt, model, until, lambda: opt.param_groups[0].update(lr=0.04 / (1 + (opt.version if sound else next(count)))))
                 self.assert_warned(lines, *[text] * (not sound))
 
+    def test_rates_loaded_before_wrap(self):
+        """They do not change the job's settings, so its tables keep their rates."""
+        def run(job, tables, saved=(), until=None, **options):
+            model = torch.nn.ModuleList([network(), *(tributary.Embedding(4) for _ in range(tables))])
+            groups = [{"params": [*model[0][0].parameters(), *model[1:2].parameters()]}, {"params": model[0][2].parameters(), "lr": 0.02}]
+            plain = [torch.optim.SGD(groups, lr=0.05), *(torch.optim.SparseAdam(list(m.parameters()), lr=0.03) for m in model[2:])]
+            for optimizer, state in zip(plain, saved):
+                optimizer.load_state_dict(state)
+            opt = tributary.wrap(model, plain, f"{job}-{tables}", steps=6, nats=self.cluster.nats, **options)
+            for x, ids in itertools.islice(opt.loader(numbered(8), 4, seed=0), until):
+                for group, base in zip(opt.param_groups, (0.05, 0.02, 0.03)):
+                    group["lr"] = base / (1 + opt.version)
+                opt.zero_grad()
+                opt.step(lambda: loss_of(model[0], x + sum(table(ids) for table in model[1:])).backward())
+            opt.close()
+            return flat(model[0]).tolist(), [optimizer.state_dict() for optimizer in plain]
+
+        for tables, options in (2, {}), (0, {"rule": "sam"}):
+            with self.subTest(options), warnings() as lines:
+                _, saved = run("loaded", tables, until=3, **options)
+                self.assertEqual((run("loaded", tables, saved, **options)[0], lines), (run("unloaded", tables, **options)[0], []))
+
     def test_schedulers_loaded_before_wrap(self):
         """The script's own checkpoint may be older than the job's, or newer."""
         def run(job, kinds, saved=None, until=None, **options):

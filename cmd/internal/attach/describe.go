@@ -20,7 +20,8 @@ func (s *server) describe(ctx context.Context, q *request) (reply, error) {
 		return reply{}, err
 	}
 	lr, err := rec.Spec.BaseLR()
-	return reply{opened: &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates, tableReply: tableReply{BaseLR: lr, Submission: submissionText(uint64(rec.SubmissionID()))}}}, err
+	return reply{opened: &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates,
+		ScriptFolder: rec.Folder, tableReply: tableReply{BaseLR: lr, Submission: submissionText(uint64(rec.SubmissionID()))}}}, err
 }
 
 // stop asks a job to stop at a checkpoint.

@@ -22,6 +22,10 @@ type request struct {
 	// AnyName says that the user did not choose Worker, so a name in the worker's credentials file takes precedence.
 	AnyName bool `json:"any_name"`
 	Frozen  int  `json:"frozen"` // the number of tensors in the parent's model that the job does not train
+	// Loaded names the hyper-parameters in Job for which an existing job keeps its own values.
+	Loaded loadedHypers `json:"loaded"`
+	// ScriptFolder becomes [job.Record.Folder] of a new job.
+	ScriptFolder string `json:"script_folder"`
 
 	// load: AsWorker says that the parent is one of the job's workers, so a worker's credentials are enough.
 	AsWorker bool `json:"as_worker"`

@@ -35,6 +35,8 @@ type opened struct {
 	Slots  []string `json:"slots"`
 	Before uint64   `json:"before,omitempty"` // the optimizer's step count when the job began, if it imported state
 	Prefix int      `json:"prefix,omitempty"` // the chunk length if the parent may push partial gradients, or else 0
+	// ScriptFolder is [job.Record.Folder]. Only "describe" returns it.
+	ScriptFolder string `json:"script_folder,omitempty"`
 	ruleReply
 	tableReply
 }
@@ -100,6 +102,7 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 			return nil, err
 		}
 	}
+	q.Loaded.inherit(spec, rec)
 	if rec, err = s.adopt(ctx, rec, spec, q.Job); err != nil {
 		return nil, err
 	}
@@ -237,6 +240,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	}
 	rec = s.Machines.newRecord(spec, q, s.warn)
 	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
+	rec.Folder = q.ScriptFolder
 	var values *admin.First
 	if q.Values {
 		values = &admin.First{Params: s.Memory, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.waiting}

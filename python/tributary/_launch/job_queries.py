@@ -15,6 +15,7 @@ class Description(NamedTuple):
     before: int  # the updates behind the optimizer state that it began with
     base_rate: float  # the learning rate to which its schedule and its tables' rates refer
     submission: str  # which tells it from other jobs of its name
+    folder: str = ""  # the output folder of the Lightning script that created it
 
 
 def connection_of(options: dict) -> dict:
@@ -33,6 +34,7 @@ def describe(job: str, connection: dict) -> Optional[Description]:
         answer.get("before", 0),
         answer.get("base_lr", 0.0),
         answer.get("submission", ""),
+        answer.get("script_folder", ""),
     )
 
 

@@ -52,6 +52,8 @@ class Member:
         buffers = description.tensors.buffers
         # Buffers are cloned, because torch cannot resize a tensor that numpy has seen.
         values = {name: first_value(t.clone() if name in buffers else t) for name, t in initial.items()}
+        options = dict(description.options)
+        request = options.pop("_open", {})
         self.session = session = Session(
             self.job,
             values,
@@ -61,9 +63,10 @@ class Member:
                 "frozen": len(description.tensors.kept),
                 "closures": self.kind.takes_closures and not self.site.sharded,
                 **description.tables.initial_rows(),
+                **request,
             },
             _group_size=self.site.size,
-            **description.options,
+            **options,
         )
         self.submission = session._submission
         return {

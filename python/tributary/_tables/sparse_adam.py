@@ -42,7 +42,17 @@ def configure(optimizers: Iterable[torch.optim.Optimizer], modules: dict[str, Ta
     return [g for o in optimizers if not isinstance(o, torch.optim.SparseAdam) for g in o.param_groups]
 
 
+def tables_in(optimizer: torch.optim.Optimizer, group: dict, modules: dict[str, Table]) -> list[str]:
+    """Returns the names of the tables that take their settings from a parameter group."""
+    return [name for name, module in modules.items() if any(g is group for g in _groups([optimizer], module))]
+
+
 def strays(optimizers: Iterable[torch.optim.Optimizer], module: Table, share: float) -> bool:
     """Reports whether the module's SparseAdam has another rate than the servers, which use `share` of the table's."""
-    rates = (float(group["lr"]) for group in _groups(optimizers, module))
-    return any(not math.isclose(rate, share * module._description["hyper"]["lr"], rel_tol=1e-3) for rate in rates)
+    for optimizer in optimizers:
+        for group in _groups([optimizer], module):
+            # If the script has loaded a checkpoint, only the defaults still have the table's rate.
+            bases = module._description["hyper"]["lr"], optimizer.defaults["lr"]
+            if not any(math.isclose(float(group["lr"]), share * base, rel_tol=1e-3) for base in bases):
+                return True
+    return False

@@ -22,6 +22,7 @@ class JobGroups:
         group_of: For each of torch's groups, the index of the job's group, or None if it trains nothing.
         translations: For each of torch's groups, how its optimizer becomes a rule.
         optimized: The ids of the parameters that are trained.
+        loaded: For the job's groups and tables, the hyper-parameters whose values may come from a checkpoint.
     """
 
     def __init__(self, model: torch.nn.Module, optimizers: Sequence[torch.optim.Optimizer], peak: bool) -> None:
@@ -46,6 +47,12 @@ class JobGroups:
         self.groups.sort(key=lambda g: -len(g["params"]))  # The default group's tensors need no list of names.
         index = {id(g): i for i, g in enumerate(self.groups)}
         self.group_of: list[Optional[int]] = [index.get(id(g)) for g in targets]
+        self.loaded: dict[str, Any] = {"groups": [[] for _ in self.groups], "tables": {}}
+        for (optimizer, group), i in zip(torch_groups, self.group_of):
+            names = _loaded_hypers(optimizer, group)
+            if i is not None:
+                self.loaded["groups"][i] += names
+            self.loaded["tables"].update(dict.fromkeys(sparse_adam.tables_in(optimizer, group, tables.modules), names))
 
     def _add(self, optimizer: torch.optim.Optimizer, group: dict, peak: bool, merge: bool) -> dict:
         """Translates one of torch's groups, and adds it if it has parameters. With `merge` it may join an equal one."""
@@ -70,6 +77,15 @@ class JobGroups:
             self.groups.append(new)
         target["params"] += params
         return target
+
+
+def _loaded_hypers(optimizer: torch.optim.Optimizer, group: dict) -> list[str]:
+    """Returns the hyper-parameters that the loop sets, and whose present values may be those of a later step.
+
+    Loading a checkpoint changes the groups, but not the defaults. A scheduler keeps the first rate as `initial_lr`.
+    """
+    is_setting = "initial_lr" in group or group["lr"] == optimizer.defaults["lr"]
+    return [] if is_setting else ["lr"]
 
 
 def with_rule(group: dict, rule: str, **hyper: Any) -> dict:

@@ -33,6 +33,7 @@ log = logging.getLogger("tributary")
 _DERIVED = ("buffers", "slots", "rule", "default_ranks")
 _OF_JOIN = [name for name in Session.__init__.__kwdefaults__ or () if name not in _DERIVED and name[0] != "_"]
 OWN_OPTIONS = (*_OF_JOIN, "schedule", "overlap", "group", "store")
+_NOT_OF_RULE = (*OWN_OPTIONS, "_open")  # With _open, an adapter adds fields to the worker's request "open".
 
 
 def wrap(
@@ -99,7 +100,7 @@ def wrap(
 
 def _refuse_unknown(options: dict) -> None:
     for name in options:
-        if name not in OWN_OPTIONS and "rule" not in options:
+        if name not in _NOT_OF_RULE and "rule" not in options:
             raise TypeError(
                 f"wrap() has no argument {name}=: hyper-parameters go to the torch optimizer, "
                 f"and wrap() takes {', '.join(OWN_OPTIONS)}"
@@ -139,7 +140,7 @@ class Wrapped(Optimizer):
         self._groups = JobGroups(unwrap(model), optimizers, peak)
         groups = self._groups.groups
         if "rule" in options:
-            outer = {k: options.pop(k) for k in list(options) if k not in OWN_OPTIONS}
+            outer = {k: options.pop(k) for k in list(options) if k not in _NOT_OF_RULE}
             groups = [with_rule(g, **outer) for g in groups]
         for name, t in stored_tensors(unwrap(model), options.get("store")).items():
             if id(t) in self._groups.optimized:
@@ -147,6 +148,9 @@ class Wrapped(Optimizer):
                     f"{name} is in the optimizer and in store=, which is for tensors that the loop changes itself: "
                     "leave it out of one"
                 )
+        has_schedule = options.get("schedule") or "schedule" in (options.get("settings") or {}).get("optimizer", {})
+        if not has_schedule:
+            options["_open"] = {**options.get("_open", {}), "loaded": self._groups.loaded}
         self._instance = uuid.uuid4().hex
         first = {
             k: v for k, v in groups[0].items() if k != "params" and (k != "maximize" or groups[0]["rule"] == "sgd")
