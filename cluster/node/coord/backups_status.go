@@ -10,7 +10,8 @@ import (
 
 // describeBackups adds the job's backups and failovers to s, whose shards are already listed.
 func (c *Coordinator) describeBackups(s *watch.Status, now time.Duration) {
-	if s.Failovers = c.led.Failovers; c.led.LastFailover != nil {
+	s.Failovers = c.led.Failovers
+	if c.led.LastFailover != nil {
 		f := c.led.LastFailover
 		took, step := time.Duration(f.Millis)*time.Millisecond, f.Step
 		if c.takeover.decision == f.Decision {
@@ -30,7 +31,8 @@ func (c *Coordinator) describeBackups(s *watch.Status, now time.Duration) {
 	if s.Ended() {
 		return
 	}
-	if s.WithoutBackup = c.unprotected(); s.WithoutBackup != nil {
+	s.WithoutBackup = c.unprotected()
+	if s.WithoutBackup != nil {
 		s.NoBackup = c.whyNoBackup(now)
 	}
 }
@@ -70,7 +72,8 @@ func (c *Coordinator) forBackup(now time.Duration) *watch.Wait {
 		default:
 			continue
 		}
-		if shards = append(shards, k); !slices.Contains(w.Names, b.Node) {
+		shards = append(shards, k)
+		if !slices.Contains(w.Names, b.Node) {
 			w.Names = append(w.Names, b.Node)
 		}
 	}
@@ -86,7 +89,8 @@ func (c *Coordinator) forBackup(now time.Duration) *watch.Wait {
 // failoverHint returns the advice for a job that waits for the silent primaries of the given shards, if their backups
 // will take over. Otherwise it returns "".
 func (c *Coordinator) failoverHint(shards []int, now time.Duration) string {
-	if c.led.Backups == nil || slices.ContainsFunc(shards, func(k int) bool { return !c.dispensable(c.led.Owner(k), now) }) {
+	needsOwner := func(k int) bool { return !c.dispensable(c.led.Owner(k), now) }
+	if c.led.Backups == nil || slices.ContainsFunc(shards, needsOwner) {
 		return ""
 	}
 	return fmt.Sprintf("It does not answer. After %s of silence its backups take over, and no step is repeated.", watch.Span(c.cfg.Failover.Seconds()))

@@ -42,9 +42,10 @@ func (c *Coordinator) beginFirst(now time.Duration) *ledger.Decision {
 // resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
 // usable.
 func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
-	c.stop.back = c.stop.back && c.saving()
+	c.reviewDiscard()
 	resumes := c.resume && (c.from != nil || !c.saving()) // A stop must first save its steps.
-	if c.damaged[c.led.Base] == "" && !resumes && !c.stop.back && !c.broken(now) && !c.moveDue(now) {
+	needed := c.damaged[c.led.Base] != "" || resumes || c.stop.back || c.broken(now) || c.moveDue(now)
+	if !needed {
 		return nil
 	}
 	from, ok := c.newestWhole()
@@ -67,7 +68,8 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		return nil
 	}
 	d.Paused = (c.led.Stopped || c.stop.back) && !c.resume
-	if c.led.Final && c.led.Slowest(from) != c.led.StopAt && !c.stop.back { // The workers repeat the lost steps, and ask again.
+	lostFinalSteps := c.led.Final && c.led.Slowest(from) != c.led.StopAt
+	if lostFinalSteps && !c.stop.back { // The workers repeat the lost steps, and ask again.
 		d.Paused = false
 	}
 	if d.Paused && c.moving() {
@@ -99,43 +101,41 @@ func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
 
 // applyBegin resets the coordinator's state for the new timeline that d starts.
 func (c *Coordinator) applyBegin(d *ledger.Decision) {
-	// A stop that was requested but not yet decided carries over to the new timeline.
-	c.stop.wanted, c.stop.at, c.stop.sent, c.stop.lead = c.stop.wanted && !c.stop.move && !c.resume && !d.Paused, d.Step, 0, 0
-	c.stop.wanted = c.stop.wanted && !c.stop.finishes()
-	c.stop.since, c.stop.givenUp, c.stop.asked, c.stop.back = 0, false, false, false
-	// So does a request to resume, if this timeline was already proposed as paused.
-	if c.resume, c.halt = c.resume && d.Paused, ""; !c.resume {
-		c.from = nil
+	c.carryStopOver(d, c.resume)
+	c.clearHalt()
+	if !d.Paused { // A request to resume outlasts a timeline that was already proposed as paused.
+		c.cancelResume()
 	}
-	if c.reshard == len(d.Owners) || c.led.Unevenness(c.led.Base).Split {
-		c.reshard = 0
-	}
-	c.mixed = mixture{}
+	c.applyPlacement(d)
 	if c.clients != nil {
 		c.clients.dropEvaluation()
 	}
-	c.forgetShards()
+	c.resetTimeline()
 }
 
-// forgetShards clears what the shards reported in the previous timeline, and adopts the current placement.
+// resetTimeline makes the parts forget what they knew about the previous timeline.
+func (c *Coordinator) resetTimeline() {
+	c.forgetShards()
+	c.resetPlacement()
+	c.resetPromises()
+	c.learners.reset()
+}
+
+// forgetShards clears what the shards reported in the previous timeline.
 func (c *Coordinator) forgetShards() {
-	if c.learners != nil {
-		c.learners.restart()
-	}
-	c.placed, c.replacedAt = c.led.Or(c.cfg.Owners), map[ledger.Server]time.Duration{}
 	c.shards = resize(c.shards, c.led.Shards(c.cfg.Shards))
 	for i := range c.shards {
 		s := &c.shards[i]
 		if i < len(c.led.Epochs) && s.epoch != c.led.Epochs[i] {
-			s.epoch, s.formerly, s.busy = c.led.Epochs[i], s.resets, 0
+			s.epoch = c.led.Epochs[i]
+			s.formerly = s.resets
+			s.busy = 0
 		}
-		if owner := c.servers.Get(c.owner(i)); owner != nil {
-			s.seen, s.present = owner.Heard, true
+		s.shardTimeline = shardTimeline{
+			lo:     c.led.Slowest(c.led.Base),
+			hi:     c.led.Base.Step,
+			saved:  map[ledger.CheckpointID]ledger.RankSteps{},
+			staged: map[stagedAt]staged{},
 		}
-		s.saved, s.staged = map[ledger.CheckpointID]ledger.RankSteps{}, map[stagedAt]staged{}
-		s.promised, s.held, s.missing, s.since, s.disk, s.full = 0, false, nil, 0, "", ""
-		s.lag, s.promoted, s.running = backupLag{}, false, false
-		s.tables.Rows = nil
-		s.lo, s.hi, s.noise, s.tablesFull = c.led.Slowest(c.led.Base), c.led.Base.Step, 0, 0
 	}
 }

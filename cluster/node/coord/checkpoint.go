@@ -11,39 +11,54 @@ import (
 	"tributary/ledger"
 )
 
-// dueCheckpoint returns a decision that records a checkpoint once every shard has saved it and each part has a second
-// copy, or nil. If no server makes copies for copyPatience, one copy is enough. After the final checkpoint it returns
-// the decision that finishes the job.
+// dueCheckpoint returns a decision that records a checkpoint which every shard has saved, or nil. After the final
+// checkpoint it returns the decision that finishes the job.
 func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 	if d := c.dueFinish(); d != nil {
 		return d
 	}
-	var saved []ledger.CheckpointID
-	// Take the lowest step first, so that checkpoints are recorded in order. Skip any that is older than the newest
-	// recorded checkpoint, because its data may already be gone.
+	delayed := func(id ledger.CheckpointID) bool { return c.clients.delaysCheckpoint(id.Step) }
+	return c.dueCopied(slices.DeleteFunc(c.recordable(), delayed), now)
+}
+
+// recordable returns the checkpoints that all shards have saved and that may be recorded, lowest step first. It skips
+// any that is older than the newest recorded checkpoint, because its data may already be gone.
+func (c *Coordinator) recordable() (saved []ledger.CheckpointID) {
 	for id := range c.shards[0].saved {
-		if roster.Pending(id, &c.led.State) && (!c.led.Stopped || id.Step <= c.led.StopAt) && c.allSaved(id) && !c.clients.delaysCheckpoint(id.Step) {
+		pastStop := c.led.Stopped && id.Step > c.led.StopAt
+		if roster.Pending(id, &c.led.State) && !pastStop && c.allSaved(id) {
 			saved = append(saved, id)
 		}
 	}
+	slices.SortFunc(saved, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
+	return saved
+}
+
+// dueCopied returns the decision that records the first of the saved checkpoints whose parts all have a second copy,
+// or nil. If no server makes copies for copyPatience, one copy is enough.
+func (c *Coordinator) dueCopied(saved []ledger.CheckpointID, now time.Duration) *ledger.Decision {
 	if len(saved) == 0 {
 		return nil
 	}
-	slices.SortFunc(saved, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
+	copied := func(holders []string) bool { return len(holders) >= roster.Copies || c.noOther(holders[0], now) }
 	for _, id := range saved {
-		if !c.cfg.Copies || c.everyPart(id, now, func(holders []string) bool { return len(holders) >= roster.Copies || c.noOther(holders[0], now) }) {
-			c.uncopied = 0
+		if !c.cfg.Copies || c.everyPart(id, now, copied) {
+			c.endCopyWait()
 			return c.checkpointDecision(id, false)
 		}
 	}
 	if c.uncopied == 0 {
 		c.uncopied = max(now, 1)
 	}
-	if last := saved[len(saved)-1]; now-c.uncopied > copyPatience && c.everyPart(last, now, func([]string) bool { return true }) {
+	last := saved[len(saved)-1]
+	if now-c.uncopied > copyPatience && c.everyPart(last, now, func([]string) bool { return true }) {
 		return c.checkpointDecision(last, true)
 	}
 	return nil
 }
+
+// endCopyWait stops counting the time in which no server makes a copy.
+func (c *Coordinator) endCopyWait() { c.uncopied = 0 }
 
 // checkpointDecision returns the decision that records checkpoint id, which all shards have saved.
 func (c *Coordinator) checkpointDecision(id ledger.CheckpointID, single bool) *ledger.Decision {
@@ -89,8 +104,9 @@ func (c *Coordinator) noOther(than string, now time.Duration) bool {
 // oneCopy explains why the latest checkpoint lacks a second copy although other servers exist. It returns "" if no copy
 // is missing.
 func (c *Coordinator) oneCopy(now time.Duration) string {
-	if !c.led.Single || c.led.Newest().Timeline != c.led.Timeline || c.led.Finished ||
-		c.everyPart(c.led.Newest(), now, func(holders []string) bool { return len(holders) >= roster.Copies }) {
+	single := c.led.Single && c.led.Newest().Timeline == c.led.Timeline && !c.led.Finished
+	copied := func(holders []string) bool { return len(holders) >= roster.Copies }
+	if !single || c.everyPart(c.led.Newest(), now, copied) {
 		return ""
 	}
 	for _, s := range c.servers.All() {

@@ -35,9 +35,9 @@ func (x *clients) evaluators(t uint64) []int {
 	return round.EvaluatorsWithout(x.absent(), cfg.Seed, (t+1)/cfg.Phases, cfg.Clients, cfg.Registration.Evaluators(x.available()))
 }
 
-// closed adds the clients' training metrics to the report r of the round that d closes, and starts the evaluation that d
+// applyClose adds the clients' training metrics to the report r of the round that d closes, and starts the evaluation that d
 // asks for. An earlier evaluation ends here.
-func (x *clients) closed(d *ledger.Decision, r *watch.Round) {
+func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 	x.endEvaluation()
 	x.steering.review(d.Step + 1)
 	var answers []measure.Answer
@@ -52,7 +52,9 @@ func (x *clients) closed(d *ledger.Decision, r *watch.Round) {
 	}
 	mean, _ := measure.Average(answers)
 	if r.Privacy == nil {
-		r.Loss, r.FitMetrics, r.FitSums = mean.Loss, mean.Metrics, mean.Lists
+		r.Loss = mean.Loss
+		r.FitMetrics = mean.Metrics
+		r.FitSums = mean.Lists
 		r.Unsummed = measure.UnequalTables(answers)
 	}
 	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.c.awake, asked: x.c.awake}
@@ -61,11 +63,11 @@ func (x *clients) closed(d *ledger.Decision, r *watch.Round) {
 	}
 }
 
-// answered records a client's answer to the evaluation, unless it was not asked or has already answered.
-func (x *clients) answered(m *wire.Message) {
-	e, w := x.evaluation, x.c.workers[m.Worker]
+// handleAnswer records a client's answer to the evaluation, unless it was not asked or has already answered.
+func (x *clients) handleAnswer(m *wire.Message) {
+	e := x.evaluation
 	number, registered := x.number(m.Worker)
-	if e == nil || !registered || w == nil || w.inc != m.Incarnation || m.Timeline != x.c.led.Timeline || m.Step != e.version {
+	if e == nil || !registered || !x.c.knowsSender(m) || m.Timeline != x.c.led.Timeline || m.Step != e.version {
 		return
 	}
 	if _, asked := slices.BinarySearch(e.clients, number); !asked || e.answers[number].Examples > 0 {
@@ -91,7 +93,7 @@ func (e *evaluation) missing() []int {
 
 // tickEvaluation gives up on lost clients, asks for missing answers, and ends an evaluation whose time is over.
 func (x *clients) tickEvaluation(now time.Duration) {
-	c, e := x.c, x.evaluation
+	e := x.evaluation
 	if e == nil {
 		return
 	}
@@ -103,16 +105,18 @@ func (x *clients) tickEvaluation(now time.Duration) {
 		if x.lost(number, now) {
 			e.answers[number] = measure.Answer{}
 		} else if ask {
-			h := c.header(wire.Answer)
+			h := x.c.header(wire.Answer)
 			h.Step = e.version
-			c.outs = append(c.outs, Out{Kind: ToWorker, Worker: c.led.ClientName(number), H: h})
+			x.c.output(Out{Kind: ToWorker, Worker: x.c.led.ClientName(number), H: h})
 		}
 	}
-	limit := c.cfg.Patience.Deadline
-	if limit == 0 && !x.patient() && (c.ends(e.version) || c.cfg.Steered) { // No later round will end the evaluation.
-		limit = c.cfg.WorkerTimeout
+	limit := x.c.cfg.Patience.Deadline
+	if limit == 0 && !x.patient() && (x.c.ends(e.version) || x.c.cfg.Steered) { // No later round will end the evaluation.
+		limit = x.c.cfg.WorkerTimeout
 	}
-	if len(e.answers) == len(e.clients) || limit > 0 && now-e.began >= limit || c.led.Halted || c.stop.givenUp && now-e.began > stopPatience {
+	overdue := limit > 0 && now-e.began >= limit
+	delaysStop := x.c.stop.givenUp && now-e.began > stopPatience
+	if len(e.answers) == len(e.clients) || overdue || x.c.led.Halted || delaysStop {
 		x.endEvaluation()
 	}
 }
@@ -130,7 +134,7 @@ func (x *clients) endEvaluation() {
 	e.round.SetEvaluation(answers)
 	x.steering.evaluations = e.answers
 	for _, v := range e.round.ClientValues() {
-		x.c.outs = append(x.c.outs, Out{Kind: NoteStep, Step: e.version / x.c.cfg.Phases, Text: v.Name, Losses: []float64{v.Value}})
+		x.c.output(Out{Kind: NoteStep, Step: e.version / x.c.cfg.Phases, Text: v.Name, Losses: []float64{v.Value}})
 	}
 	x.dropEvaluation()
 }
@@ -139,7 +143,7 @@ func (x *clients) endEvaluation() {
 // because a rollback may have undone the round.
 func (x *clients) dropEvaluation() {
 	if e := x.evaluation; e != nil && !e.inherited {
-		x.c.outs = append(x.c.outs, Out{Kind: NoteRound, Round: e.round})
+		x.c.output(Out{Kind: NoteRound, Round: e.round})
 		for _, name := range e.round.Unsummed {
 			if !slices.Contains(x.unsummed, name) {
 				x.c.note("%s", watch.UnsummedWarning(name))
@@ -162,5 +166,9 @@ func (x *clients) delaysClose() bool { return x != nil && x.evaluation != nil &&
 // delaysCheckpoint reports whether the checkpoint at step must wait for the evaluation of its model. The checkpoint may
 // end the job, and with it the clients. x may be nil.
 func (x *clients) delaysCheckpoint(step uint64) bool {
-	return x != nil && (x.awaitsAnswer(step) || x.evaluation != nil && x.evaluation.version == step && (x.patient() || x.c.ends(step)))
+	if x == nil {
+		return false
+	}
+	evaluating := x.evaluation != nil && x.evaluation.version == step
+	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.c.ends(step))
 }

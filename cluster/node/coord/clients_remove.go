@@ -16,30 +16,37 @@ const revocationDelay = 3 * time.Second
 // the name from registering again. A new coordinator forgets the request, so the caller repeats it until it is done.
 func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (outs []Out, done bool, err error) {
 	c.outs = c.outs[:0]
-	x := c.clients
-	if x == nil {
+	if c.clients == nil {
 		return nil, false, fmt.Errorf("job %q has no registered clients", c.cfg.Job)
 	}
-	number, registered := x.number(name)
-	switch {
-	case ban && c.cfg.SecureSum != nil:
-		return nil, false, fmt.Errorf("job %q needs every site of its roster: "+
-			"stop it, and resume it with --set secure_sum.roster=FILE", c.cfg.Job)
-	case !registered && ban && !slices.Contains(c.led.Study.Banned, name):
-		names := slices.DeleteFunc(slices.Clone(c.led.Clients), func(name string) bool { return name == "" })
-		return nil, false, fmt.Errorf("no site %.64q is registered in job %q, which has %d: %s", name, c.cfg.Job, len(names), watch.List(names))
-	case !registered:
-		return nil, true, nil
-	case c.led.Finished:
-		return nil, false, fmt.Errorf("job %q has finished: make it longer before you remove a site", c.cfg.Job)
+	if done, err := c.clients.requestRemove(name, ban, now); done || err != nil {
+		return nil, done, err
 	}
-	if w := c.workers[name]; w != nil && !ban { // Its file is revoked, so only delayed heartbeats can come.
-		w.alive, w.client, w.mutedUntil = false, false, now+revocationDelay
-		c.moves++
-	}
-	x.removal = &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}, Banned: ban}
 	c.decide(now)
 	return c.outs, false, nil
+}
+
+// requestRemove implements [Coordinator.RequestRemove].
+func (x *clients) requestRemove(name string, ban bool, now time.Duration) (done bool, err error) {
+	number, registered := x.number(name)
+	switch {
+	case ban && x.c.cfg.SecureSum != nil:
+		return false, fmt.Errorf("job %q needs every site of its roster: "+
+			"stop it, and resume it with --set secure_sum.roster=FILE", x.c.cfg.Job)
+	case !registered && ban && !slices.Contains(x.c.led.Study.Banned, name):
+		names := slices.DeleteFunc(slices.Clone(x.c.led.Clients), func(name string) bool { return name == "" })
+		return false, fmt.Errorf("no site %.64q is registered in job %q, which has %d: %s",
+			name, x.c.cfg.Job, len(names), watch.List(names))
+	case !registered:
+		return true, nil
+	case x.c.led.Finished:
+		return false, fmt.Errorf("job %q has finished: make it longer before you remove a site", x.c.cfg.Job)
+	}
+	if !ban { // Its file is revoked, so only delayed heartbeats can come.
+		x.c.mute(name, now+revocationDelay)
+	}
+	x.removal = &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}, Banned: ban}
+	return false, nil
 }
 
 // dueRemove returns the decision that frees the number of a client that is to be removed, or nil. x may be nil.
@@ -52,7 +59,7 @@ func (x *clients) dueRemove() *ledger.Decision {
 	}
 	if x.c.led.ClientName(x.removal.Number) != x.removal.Name {
 		x.removal = nil
-		x.c.moves++
+		x.c.noteChange()
 		return x.dueRemove()
 	}
 	return &ledger.Decision{Kind: ledger.Register, Removal: x.removal}

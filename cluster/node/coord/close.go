@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -82,7 +83,8 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 			return nil
 		}
 		if c.clients != nil {
-			d.Evaluators, d.Steered = c.clients.evaluators(t), c.cfg.Steered
+			d.Evaluators = c.clients.evaluators(t)
+			d.Steered = c.cfg.Steered
 		}
 		if c.members.Draws() {
 			return c.closeOrHalt(d)
@@ -102,7 +104,7 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 func (c *Coordinator) allHere() bool {
 	up, _ := c.members.At()
 	return !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < up }) &&
-		(c.clients != nil || !slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive && w.seen < up }))
+		(c.cfg.HasRegisteredClients() || !slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive && w.seen < up }))
 }
 
 // ends reports whether the job will finish or stop before step t closes.
@@ -113,19 +115,14 @@ func (c *Coordinator) ends(t uint64) bool {
 // applyClose updates the coordinator's state after d has closed a step, and drops that step's staged contributions.
 func (c *Coordinator) applyClose(d *ledger.Decision) {
 	if c.learners != nil {
-		c.learners.closed(d)
+		c.learners.applyClose(d)
 	}
 	if c.led.Round != nil && c.clients != nil {
-		c.clients.closed(d, c.outcomes(d))
+		c.clients.applyClose(d, c.outcomes(d))
 	} else if c.led.Round != nil {
-		c.outs = append(c.outs, Out{Kind: NoteRound, Round: c.outcomes(d)})
+		c.output(Out{Kind: NoteRound, Round: c.outcomes(d)})
 	}
-	if c.stop.wanted && c.stop.at <= d.Step { // the close was in flight when the stop was requested
-		c.stop.at, c.stop.sent = d.Step+1, 0
-		for i := range c.shards {
-			c.shards[i].held = false
-		}
-	}
+	c.passClose(d)
 	c.dropStaged(func(x stagedAt) bool { return x.step <= d.Step })
 }
 
@@ -143,4 +140,30 @@ func (c *Coordinator) dueCount() *ledger.Decision {
 		return nil
 	}
 	return c.members.Count(c.pulled)
+}
+
+// restoreMembers starts over from a stored record, which is nil if nothing has been decided.
+func (c *Coordinator) restoreMembers(rec *ledger.Record) {
+	expected := cmp.Or(rec, &ledger.Record{}).Expected
+	c.members = round.NewMembers(c.cfg.Patience, c.cfg.Cohorts, c.cfg.Ranks, &c.led.State, expected, c.awake)
+}
+
+// forgetTimes discards what replaying another coordinator's decision has measured.
+func (c *Coordinator) forgetTimes() { c.members.Forget() }
+
+// applyToRound tells the straggler policy about decision d. was is the state before it.
+func (c *Coordinator) applyToRound(d *ledger.Decision, was *ledger.State) {
+	c.members.Decided(d, was, c.awake)
+	if d.Kind == ledger.Open || d.Kind == ledger.Close {
+		c.replayStaged()
+	}
+}
+
+// markLost stops waiting for the client at rank in the open round.
+func (c *Coordinator) markLost(rank int) { c.members.Lose(rank) }
+
+// markBack waits again for a client that was lost, and counts its update if the shards have it.
+func (c *Coordinator) markBack(rank int, now time.Duration) {
+	c.members.Ask(rank, now)
+	c.arrived(rank, now)
 }

@@ -102,6 +102,9 @@ type Out struct {
 // decisions. At most one proposal is in flight, and no decision is announced before its compare-and-set has succeeded
 // (C4).
 type Coordinator struct {
+	clients  *clients  // nil without registered clients
+	learners *learners // nil without fragments
+
 	cfg            Config
 	led            ledger.Follower
 	revision       uint64 // of the record with the decisions so far
@@ -144,8 +147,6 @@ type Coordinator struct {
 	stop     stopping
 	resume   bool                           // a resume was requested after a stop or a halt
 	members  *round.Members                 // the participants of the next step that is closed by decision
-	learners *learners                      // nil without fragments
-	clients  *clients                       // nil without registered clients
 	from     *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
 	damaged  map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
 	halt     string
@@ -157,18 +158,53 @@ type Coordinator struct {
 // nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	cfg.Phases = max(1, cfg.Phases)
-	c := &Coordinator{cfg: cfg, workers: map[string]*worker{}, enlist: map[string]bool{}, started: now, awake: now, damaged: map[ledger.CheckpointID]string{}}
-	c.members = round.NewMembers(cfg.Patience, cfg.Cohorts, cfg.Ranks, &c.led.State, nil, now)
-	c.led.Keep, c.led.Recent, c.led.Numerics = cfg.Checkpoints, cfg.Recent(), cfg.Submitted
-	c.servers, c.listener, c.idle.since = roster.New(now), roster.NewListener(cfg.Echo, now), now
-	c.forgetShards()
-	c.learners, c.clients = newLearners(c), newClients(c)
+	c := &Coordinator{idle: idleState{since: now}}
+	c.cfg = cfg
+	c.started = now
+	c.awake = now
+	c.listener = roster.NewListener(cfg.Echo, now)
+	c.led.Keep = cfg.Checkpoints
+	c.led.Recent = cfg.Recent()
+	c.led.Numerics = cfg.Submitted
+	c.workers = map[string]*worker{}
+	c.enlist = map[string]bool{}
+	c.servers = roster.New(c.started)
+	c.damaged = map[ledger.CheckpointID]string{}
+	if cfg.HasRegisteredClients() {
+		c.clients = &clients{c: c}
+	}
+	if cfg.Closing.Fragments > 0 {
+		c.learners = newLearners(c)
+	}
+	c.restoreMembers(nil)
+	c.resetTimeline()
 	if rec != nil {
 		c.start(rec, revision)
 	}
-	c.before, c.inherited, c.former = cfg.Reached, c.led.N, c.leader()
+	c.inheritProgress()
+	c.inheritDecisions()
 	return c
 }
+
+// output adds an action to those that the current call returns.
+func (c *Coordinator) output(o Out) { c.outs = append(c.outs, o) }
+
+// requestHalt asks for the job to be halted, and reports whether this is the first reason for that.
+func (c *Coordinator) requestHalt(why string) bool {
+	if c.halt != "" || c.led.Halted {
+		return false
+	}
+	c.halt = why
+	return true
+}
+
+func (c *Coordinator) clearHalt() { c.halt = "" }
+
+// restartWaits gives workers and servers as much time to report as they have when a coordinator starts.
+func (c *Coordinator) restartWaits(now time.Duration) { c.started = now }
+
+// active reports whether the job has started, and has neither halted nor finished.
+func (c *Coordinator) active() bool { return c.led.Timeline > 0 && !c.led.Halted && !c.led.Finished }
 
 // Ledger returns the job's state after all decisions that the coordinator has applied.
 func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
@@ -177,7 +213,8 @@ func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
 // order.
 func (c *Coordinator) apply(d *ledger.Decision) bool {
 	was, reached := c.led.State, c.unsavedTo()
-	if d = c.fit(d); !c.led.Apply(d) {
+	d = c.fit(d)
+	if !c.led.Apply(d) {
 		return false
 	}
 	switch d.Kind {
@@ -190,20 +227,19 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Stop:
 		c.applyStop(d)
 	case ledger.Failover:
+		c.applyPromotions()
 		c.applyFailover(d)
+		c.resendHold() // The old primaries may not have passed on a hold.
 	case ledger.Finish:
-		c.placed = c.led.Or(c.cfg.Owners) // without its backups
+		c.adoptPlacement() // without its backups
 	case ledger.Lead:
-		c.started = c.awake
+		c.restartWaits(c.awake)
 	case ledger.Halt:
 		c.applyHalt()
 	case ledger.Checkpoint:
 		c.applyCheckpoint(d)
 	}
-	c.members.Decided(d, &was, c.awake)
-	if d.Kind == ledger.Open || d.Kind == ledger.Close {
-		c.replayStaged()
-	}
+	c.applyToRound(d, &was)
 	c.emitEvents(d, &was, reached)
 	return true
 }
@@ -216,7 +252,9 @@ func (c *Coordinator) fit(d *ledger.Decision) *ledger.Decision {
 		return d
 	}
 	x := *d
-	x.Ranks, x.Out, x.Round = resize(d.Ranks, n), d.Out[:min(len(d.Out), n)], d.Round.First(n)
+	x.Ranks = resize(d.Ranks, n)
+	x.Out = d.Out[:min(len(d.Out), n)]
+	x.Round = d.Round.First(n)
 	return &x
 }
 
@@ -249,7 +287,8 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	if !c.Leads() {
 		return
 	}
-	if c.resume && c.led.Timeline > 0 && m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.AskNews) {
+	joins := m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.AskNews)
+	if joins && c.resume && c.led.Timeline > 0 {
 		c.deferJoin(m, now)
 		return
 	}
@@ -257,7 +296,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	case wire.Join:
 		c.join(m, now)
 	case wire.Beat:
-		c.beat(m, now)
+		c.handleBeat(m, now)
 		c.observeNodes(m)
 	case wire.Call, wire.Offered:
 		if c.learners != nil {
@@ -265,31 +304,41 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		}
 	case wire.Answer:
 		if c.clients != nil {
-			c.clients.answered(m)
+			c.clients.handleAnswer(m)
 		}
 	case wire.Leave:
 		c.leave(m)
 	case wire.AskNews:
-		c.sendDecisions(m)
+		c.sendDecisions(m, c.record)
 	case wire.Bad:
-		if c.clients != nil && c.cfg.NullBad {
-			return // One site must not halt the job. It leaves, and then counts as failed.
-		}
-		if h, ok := c.led.Member(int(m.Rank)); ok && h == (ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}) &&
-			m.Timeline == c.led.Timeline && c.halt == "" && !c.led.Halted {
-			c.halt = m.Text
-		}
+		c.handleBad(m)
 	case wire.Metric:
-		if c.clients != nil && c.cfg.Privacy != nil {
-			return // A client's metric has no noise.
-		}
-		if w := c.workers[m.Worker]; w != nil && w.inc == m.Incarnation && m.Timeline == c.led.Timeline {
-			c.outs = append(c.outs, Out{Kind: NoteStep, Worker: m.Worker, Step: m.Step, Text: m.Text, Losses: []float64{m.Value}})
-		}
+		c.handleMetric(m)
 	default:
 		if int(m.Shard) < len(c.shards) {
-			c.fromShard(m, &c.shards[m.Shard], now)
+			c.handleShard(m, now)
 		}
+	}
+}
+
+// handleBad halts the job if the worker of a rank reports that it cannot compute a usable gradient.
+func (c *Coordinator) handleBad(m *wire.Message) {
+	if c.clients != nil && c.cfg.NullBad {
+		return // One site must not halt the job. It leaves, and then counts as failed.
+	}
+	holder, assigned := c.led.Member(int(m.Rank))
+	if assigned && holder == sender(m) && m.Timeline == c.led.Timeline {
+		c.requestHalt(m.Text)
+	}
+}
+
+// handleMetric records a value that a worker has measured.
+func (c *Coordinator) handleMetric(m *wire.Message) {
+	if c.clients != nil && c.cfg.Privacy != nil {
+		return // A client's metric has no noise.
+	}
+	if c.knowsSender(m) && m.Timeline == c.led.Timeline {
+		c.output(Out{Kind: NoteStep, Worker: m.Worker, Step: m.Step, Text: m.Text, Losses: []float64{m.Value}})
 	}
 }
 
@@ -298,7 +347,7 @@ func (c *Coordinator) header(k wire.Kind) wire.Header {
 }
 
 func (c *Coordinator) note(format string, args ...any) {
-	c.outs = append(c.outs, Out{Kind: Note, Text: fmt.Sprintf(format, args...)})
+	c.output(Out{Kind: Note, Text: fmt.Sprintf(format, args...)})
 }
 
 // Decided gives the coordinator the result of a [Propose]: the revision at which the record, with its newest decision,
@@ -306,16 +355,12 @@ func (c *Coordinator) note(format string, args ...any) {
 // so the driver should first pass the stored record to [Coordinator.Recalled] if it can read it.
 func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
-	d := c.pending
-	c.pending = nil
-	if revision > 0 {
-		c.unstored = ""
-		if d != nil && c.learn(d) { // otherwise it was already learned from the store
-			c.revision = revision
-			c.led.NoteCurrent() // the number was unused, so no later decision exists
-			if d.Kind == ledger.Close {
-				c.repair(d, now)
-			}
+	d := c.settle(revision > 0)
+	if revision > 0 && d != nil && c.learn(d) { // It may already have been learned from the store.
+		c.setRevision(revision)
+		c.led.NoteCurrent() // the number was unused, so no later decision exists
+		if d.Kind == ledger.Close {
+			c.repair(d, now)
 		}
 	}
 	c.decide(now)
@@ -324,7 +369,7 @@ func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 
 // Unstored tells the coordinator why the store currently rejects its decisions. The reason is broadcast, so that shards
 // skip checkpoints that could not be recorded. The next committed decision clears it.
-func (c *Coordinator) Unstored(why string) { c.unstored = why }
+func (c *Coordinator) Unstored(why string) { c.setUnstored(why) }
 
 // Tick advances the clock to now and returns the actions that are due. Call it about every 50 ms.
 func (c *Coordinator) Tick(now time.Duration) []Out {
@@ -337,29 +382,28 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 		c.decide(now)
 		return c.outs
 	}
-	for _, w := range c.order {
-		if w.alive && c.timedOut(w, now) {
-			w.alive = false
-			c.moves++
-			c.note("worker %s is silent for %v and counts as lost", w.name, (now - w.seen).Round(time.Millisecond))
-		}
-	}
+	c.expire(now)
 	c.forget(now)
 	if c.clients != nil {
 		c.clients.tick(now)
 	}
-	c.observeStore(now)
+	c.observeStore(c.incarnations(), len(c.enlist) > 0, now)
 	// The interval grows with the workers, because the broker writes each heartbeat to all of them.
-	if now-c.beacon >= time.Duration(min(max(200, len(c.order)), 400))*time.Millisecond || c.beacon == 0 {
+	interval := time.Duration(min(max(200, len(c.order)), 400)) * time.Millisecond
+	if now-c.beacon >= interval || c.beacon == 0 {
 		c.sendBeacon(now)
 	}
-	c.emitServerChanges(now)
+	if c.disconnectedAt == 0 && c.active() && c.state() != watch.Stopped {
+		c.emitServerChanges(c.updateSilent(now))
+	}
 	c.moveAway(now)
 	c.repair(nil, now)
 	c.stopAtBudget(now)
 	c.stopWhenFull(now)
-	c.stopInPlace(now)
-	c.askHold(now)
+	c.stopInPlace(c.deserted(now), now)
+	if c.Needed() { // The shards of a finished job may be idle.
+		c.askHold(now)
+	}
 	c.decide(now)
 	return c.outs
 }
@@ -368,9 +412,11 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 func (c *Coordinator) sendBeacon(now time.Duration) {
 	c.beacon = now
 	h := c.header(wire.News)
-	if h.Seq, h.Text = c.led.N, c.trouble(); c.unstored == "" && h.Text != "" {
+	h.Seq = c.led.N
+	h.Text = c.trouble()
+	if c.unstored == "" && h.Text != "" {
 		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
 	h.Same = c.sameData()
-	c.outs = append(c.outs, Out{Kind: ToAll, H: h})
+	c.output(Out{Kind: ToAll, H: h})
 }

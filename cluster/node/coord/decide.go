@@ -18,19 +18,12 @@ func (c *Coordinator) decide(now time.Duration) {
 	if d == nil {
 		// A previous coordinator, or one that does not know that it was replaced, may have made further decisions.
 		if c.led.Ask(now, recallAgain) > 0 {
-			c.outs = append(c.outs, Out{Kind: Recall})
+			c.output(Out{Kind: Recall})
 		}
 		return
 	}
-	d.N, d.Nonce = c.led.N+1, c.cfg.Nonce
-	if d.Kind == ledger.Stop {
-		c.stop.fence = d.N
-	}
-	if d.Timeline == 0 {
-		d.Timeline = c.led.Timeline
-	}
-	c.pending, c.asked = d, now
-	c.outs = append(c.outs, Out{Kind: Propose, Decision: d, Expect: c.revision, Tail: c.record(d).Encode()})
+	c.propose(d, c.record(d), now)
+	c.noteProposal(d)
 }
 
 // due returns the next decision that the current state requires, or nil. The order of the checks matters: a new

@@ -9,20 +9,22 @@ import (
 
 // sendDecisions replies to a process that lacks the decisions from m.Seq on. It sends the job's record, which
 // summarizes all decisions.
-func (c *Coordinator) sendDecisions(m *wire.Message) {
+func (c *Coordinator) sendDecisions(m *wire.Message, record func(*ledger.Decision) *ledger.Record) {
 	if c.led.N == 0 || m.Seq > c.led.N {
 		return
 	}
 	if c.answered != c.led.N {
-		c.answer, c.answered = c.record(nil).Encode(), c.led.N
+		c.answer = record(nil).Encode()
+		c.answered = c.led.N
 	}
 	h := c.header(wire.News)
 	h.Seq = c.led.N
 	o := Out{Kind: ToShard, Shard: int(m.Shard), H: h, Tail: c.answer}
 	if m.Worker != "" {
-		o.Kind, o.Worker = ToWorker, m.Worker
+		o.Kind = ToWorker
+		o.Worker = m.Worker
 	}
-	c.outs = append(c.outs, o)
+	c.output(o)
 }
 
 func (c *Coordinator) announcement(d *ledger.Decision) Out {
@@ -35,15 +37,18 @@ func (c *Coordinator) announcement(d *ledger.Decision) Out {
 // decision.
 func (c *Coordinator) learn(d *ledger.Decision) bool {
 	lost := ""
-	if reached := max(c.unsavedTo(), c.before, c.led.Newest().Step); d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
+	reached := max(c.unsavedTo(), c.before, c.led.Newest().Step)
+	if d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
 		lost = fmt.Sprintf("; the steps up to %d are rolled back", c.cfg.Progress(reached))
 	}
 	if !c.apply(d) {
 		return false
 	}
 	c.noteAuthor(d)
-	c.outs = append(c.outs, c.announcement(d))
-	if d.Kind != ledger.Open && d.Kind != ledger.Count && d.Kind != ledger.Close && (d.Kind != ledger.Steer || d.Ends) { // these occur in every step, and the journal has them
+	c.output(c.announcement(d))
+	routine := d.Kind == ledger.Open || d.Kind == ledger.Count || d.Kind == ledger.Close ||
+		d.Kind == ledger.Steer && !d.Ends
+	if !routine { // Those occur in every step, and the journal has them.
 		c.note("decision %d: %s%s", d.N, describe(d, c.cfg.Progress(c.slowestAt(d))), lost)
 	}
 	return true

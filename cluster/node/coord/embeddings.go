@@ -8,7 +8,8 @@ import (
 // observeTables stores the sizes of the shard's tables from the end of its report's payload, and returns the rest.
 func (c *Coordinator) observeTables(s *shardInfo, payload []byte) []byte {
 	if sizes, rest, ok := protocol.CutTableSizes(payload, len(c.cfg.Tables())); ok {
-		s.tables, payload = sizes, rest
+		s.tables = sizes
+		payload = rest
 	}
 	return payload
 }
@@ -31,7 +32,8 @@ func (c *Coordinator) embeddings() *watch.Embeddings {
 	}
 	for i := range e.Tables {
 		t := &e.Tables[i]
-		t.Name, t.Bytes = c.cfg.Tables()[i].Name, t.Rows*c.cfg.Tables()[i].RowBytes()
+		t.Name = c.cfg.Tables()[i].Name
+		t.Bytes = t.Rows * c.cfg.Tables()[i].RowBytes()
 		e.Bytes += t.Bytes
 	}
 	return e

@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"tributary/ledger"
 	"tributary/watch"
 )
 
 func (c *Coordinator) emit(kind watch.EventKind, step uint64, format string, args ...any) {
-	c.outs = append(c.outs, Out{Kind: NoteEvent, Event: watch.Event{Step: c.cfg.Progress(step), Kind: kind, Text: fmt.Sprintf(format, args...)}})
+	c.output(Out{Kind: NoteEvent, Event: watch.Event{Step: c.cfg.Progress(step), Kind: kind, Text: fmt.Sprintf(format, args...)}})
 }
 
 // emitEvents adds the events for decision d to the job's history. was is the state before d, and reached is the highest
@@ -67,7 +66,8 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 		c.emit(watch.Start, 0, "%d workers serve %d ranks", len(c.serving()), len(c.led.Ranks))
 		return
 	}
-	if (d.Paused && was.AtStop() || c.led.Finished) && d.Step == was.Newest().Step && c.led.ShardMoves > was.ShardMoves {
+	rests := d.Paused && was.AtStop() || c.led.Finished
+	if rests && d.Step == was.Newest().Step && c.led.ShardMoves > was.ShardMoves {
 		return // the job only moves, which is no rollback
 	}
 	if !d.Paused && was.Rests() {
@@ -94,7 +94,8 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 		names := watch.List(c.owners(restarted))
 		why = fmt.Sprintf("%s restarted: %s", cmp.Or(names, "shard "+numbers(restarted)), why)
 	}
-	reached, c.before = max(reached, c.before), 0
+	reached = max(reached, c.before)
+	c.forgetInherited()
 	if reached > d.Step {
 		why += fmt.Sprintf("; %d steps are repeated", c.cfg.Progress(reached-d.Step))
 	}
@@ -123,7 +124,7 @@ func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
 	for _, m := range order {
 		for _, k := range moved[m] {
-			c.shards[k].gone = false // do not report that its old server is back
+			c.forgetSilence(k)
 		}
 		c.emit(watch.Moved, c.slowestAt(d), "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
 	}
@@ -178,22 +179,8 @@ func (c *Coordinator) serving() []string {
 	return names
 }
 
-// emitServerChanges adds events for the servers that stopped responding, or responded again, since the last call.
-func (c *Coordinator) emitServerChanges(now time.Duration) {
-	if c.disconnectedAt != 0 || c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.state() == watch.Stopped {
-		return
-	}
-	var silent, back []int
-	for i := range c.shards {
-		x := &c.shards[i]
-		gone := x.present && c.absent(i, now)
-		if gone && !x.gone {
-			silent = append(silent, i)
-		} else if !gone && x.gone {
-			back = append(back, i)
-		}
-		x.gone = gone
-	}
+// emitServerChanges adds events for the servers of the shards that have stopped responding, or respond again.
+func (c *Coordinator) emitServerChanges(silent, back []int) {
 	if len(silent) > 0 {
 		c.emit(watch.Silent, c.reached(), "%s not responding (shard %s)", c.are(silent), numbers(silent))
 	}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -37,9 +38,11 @@ type backupLag struct {
 // silent backup from a silent broker.
 func (l *backupLag) observe(m *wire.Message, now time.Duration) {
 	if !l.current(now) || m.Seq > l.acked {
-		l.acked, l.since = m.Seq, now
+		l.acked = m.Seq
+		l.since = now
 	}
-	l.reported, l.oldest = max(now, 1), time.Duration(min(m.Nanos, math.MaxInt64))
+	l.reported = max(now, 1)
+	l.oldest = time.Duration(min(m.Nanos, math.MaxInt64))
 }
 
 func (l *backupLag) current(now time.Duration) bool {
@@ -84,10 +87,12 @@ func (c *Coordinator) dueFailover(now time.Duration) *ledger.Decision {
 	for _, o := range c.led.Servers {
 		f := ledger.Failure{Node: o.Node, Cause: ledger.Silent, Millis: c.serverSilence(o.Node, now).Milliseconds()}
 		if unfit := c.servers.UnfitFor(o.Node, now); unfit > 0 {
-			f.Cause, f.Millis = ledger.Unfit, unfit.Milliseconds()
+			f.Cause = ledger.Unfit
+			f.Millis = unfit.Milliseconds()
 		}
 		if c.restarted(o) {
-			f.Cause, f.Millis = ledger.Restarted, (now - c.lastHeard(o)).Milliseconds()
+			f.Cause = ledger.Restarted
+			f.Millis = (now - c.lastHeard(o)).Milliseconds()
 		} else if !c.suspected(o.Node, now) {
 			continue
 		}
@@ -97,10 +102,12 @@ func (c *Coordinator) dueFailover(now time.Duration) *ledger.Decision {
 	}
 	for k := range c.shards {
 		b, has := c.led.Backup(k)
-		if stalled := c.shards[k].lag.stalled(now); has && stalled >= stalledAfter && c.heard(c.led.Owner(k), now) {
+		stalled := c.shards[k].lag.stalled(now)
+		if has && stalled >= stalledAfter && c.heard(c.led.Owner(k), now) {
 			// One decision also removes the server's other stalled backups, whose reports may be a moment later.
 			return c.failover(ledger.Failure{Node: b.Node, Cause: ledger.Stalled, Millis: stalled.Milliseconds()}, func(k int, on ledger.Server) bool {
-				return on == b && on != c.led.Owner(k) && c.shards[k].lag.stalled(now) >= stalledAfter/2 && c.heard(c.led.Owner(k), now)
+				isBackup := on == b && on != c.led.Owner(k)
+				return isBackup && c.shards[k].lag.stalled(now) >= stalledAfter/2 && c.heard(c.led.Owner(k), now)
 			})
 		}
 	}
@@ -126,7 +133,9 @@ func (c *Coordinator) lastHeard(o ledger.Server) time.Duration {
 
 // noteReplaced remembers when a server of the current timeline was last heard, if heartbeat b comes from its successor.
 func (c *Coordinator) noteReplaced(b *roster.Beat) {
-	if s := c.servers.Get(b.Node); s != nil && b.After(s.Server) && c.led.Backups != nil && slices.Contains(c.led.Servers, s.Server) {
+	s := c.servers.Get(b.Node)
+	replaced := s != nil && b.After(s.Server)
+	if replaced && c.led.Backups != nil && slices.Contains(c.led.Servers, s.Server) {
 		c.replacedAt[s.Server] = s.Heard
 	}
 }
@@ -136,7 +145,10 @@ func (c *Coordinator) noteReplaced(b *roster.Beat) {
 func (c *Coordinator) dispensable(o ledger.Server, now time.Duration) bool {
 	for k := range c.led.Owners {
 		b, has := c.led.Backup(k)
-		if owner := c.led.Owner(k); owner == o && !(has && c.heard(b, now)) || has && b == o && !c.heard(owner, now) {
+		owner := c.led.Owner(k)
+		needsPrimary := owner == o && !(has && c.heard(b, now))
+		needsBackup := has && b == o && !c.heard(owner, now)
+		if needsPrimary || needsBackup {
 			return false
 		}
 	}
@@ -151,25 +163,47 @@ type takeover struct {
 	step     uint64        // the step in the first of these reports; a coordinator that has just started decides without knowing it
 }
 
-// applyFailover adopts the placement and the epochs of a failover. Everything that the old primaries reported stays
-// valid, because it followed from inputs that their backups hold.
+// applyFailover adopts the placement of a failover, and starts to time it.
 func (c *Coordinator) applyFailover(d *ledger.Decision) {
-	c.placed, c.takeover = c.led.Placement, takeover{decision: d.N, at: c.awake}
+	c.placed = c.led.Placement
+	c.takeover = takeover{decision: d.N, at: c.awake}
+	if d.Failure.Cause == ledger.Stalled {
+		c.stalls++
+	}
+}
+
+// applyPromotions adopts the epochs of a failover. Everything that the old primaries reported stays valid, because it
+// followed from inputs that their backups hold.
+func (c *Coordinator) applyPromotions() {
 	for k := range c.shards {
 		s := &c.shards[k]
 		if _, has := c.led.Backup(k); !has {
 			s.lag = backupLag{}
 		}
 		if s.epoch != c.led.Epochs[k] {
-			s.epoch, s.promoted, s.busy, s.gone = c.led.Epochs[k], true, 0, false
-			s.seen, s.present = c.awake, true
+			s.epoch = c.led.Epochs[k]
+			s.promoted = true
+			s.busy = 0
+			s.gone = false
+			c.markPresent(k, c.awake)
 		}
 	}
-	if d.Failure.Cause == ledger.Stalled {
-		c.stalls++
-	}
-	c.stop.sent = 0 // The old primaries may not have passed on a hold.
 }
+
+// confirmPromotion records that a promoted backup has reported as the primary.
+func (c *Coordinator) confirmPromotion(shard int) { c.shards[shard].promoted = false }
+
+// timeTakeover adds a shard's report to the duration of the latest failover, if it is the first since its promotion.
+func (c *Coordinator) timeTakeover(shard int, now time.Duration) {
+	if s := &c.shards[shard]; s.promoted {
+		c.confirmPromotion(shard)
+		c.takeover.took = now - c.takeover.at
+		c.takeover.step = cmp.Or(c.takeover.step, s.hi)
+	}
+}
+
+// forgetTakeover stops timing the latest failover. Only the coordinator that decided a failover can time it.
+func (c *Coordinator) forgetTakeover() { c.takeover = takeover{} }
 
 // emitFailover adds the event for a failover. was is the state before it.
 func (c *Coordinator) emitFailover(d *ledger.Decision, was *ledger.State) {

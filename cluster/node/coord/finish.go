@@ -20,19 +20,13 @@ func (c *Coordinator) RequestFinish(updates uint64, now time.Duration) []Out {
 
 // wantFinish implements [Coordinator.RequestFinish].
 func (c *Coordinator) wantFinish(updates uint64, now time.Duration) {
-	if c.led.Timeline == 0 || c.led.Finished || c.led.Halted || c.led.Stopped || c.stop.wanted {
+	if !c.trains() {
 		return
 	}
-	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, finishReason, false, 0
-	c.stop.at = max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.reached())
-	for i := range c.shards {
-		c.shards[i].held = false
-	}
+	at := max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.reached())
+	c.request(stopRequest{kind: stopToFinish, why: finishReason, at: at})
 	c.askHold(now)
 }
-
-// finishes reports whether the requested stop is one that finishes the job.
-func (s *stopping) finishes() bool { return s.why == finishReason }
 
 // dueFinish returns the decision that finishes a job whose last checkpoint is recorded, or nil.
 func (c *Coordinator) dueFinish() *ledger.Decision {

@@ -14,7 +14,7 @@ import (
 // stopWhenFull requests that stop once all shards have reached the lowest step at which one of them asks for it. No
 // shard can pass that step, so it depends neither on timing nor on the number of shards.
 func (c *Coordinator) stopWhenFull(now time.Duration) {
-	if len(c.cfg.Tables()) == 0 || c.stop.wanted || c.led.Stopped || c.state() != watch.Running {
+	if len(c.cfg.Tables()) == 0 || !c.trains() {
 		return
 	}
 	at := uint64(protocol.Latest)
@@ -28,11 +28,7 @@ func (c *Coordinator) stopWhenFull(now time.Duration) {
 			return
 		}
 	}
-	for i := range c.shards {
-		c.shards[i].held = false
-	}
-	c.stop.wanted, c.stop.why, c.stop.move, c.stop.lead = true, c.cfg.FullReason(), true, 0
-	c.stop.at = max(c.reached(), c.led.Next)
+	c.request(stopRequest{kind: stopToHalt, why: c.cfg.FullReason(), at: max(c.reached(), c.led.Next)})
 	c.askHold(now)
 }
 
@@ -45,7 +41,7 @@ func (s *shardInfo) observeFull(step uint64) {
 
 // dueFullHalt returns the decision that halts a job which has stopped because its tables are full, or nil.
 func (c *Coordinator) dueFullHalt() *ledger.Decision {
-	if !c.led.Moving || !protocol.Full(&c.led.State) || c.led.SavedSteps() >= c.cfg.Steps {
+	if !c.led.AtStop() || c.decidedKind() != stopToHalt || c.led.SavedSteps() >= c.cfg.Steps {
 		return nil
 	}
 	reason := c.led.Reason
@@ -57,7 +53,9 @@ func (c *Coordinator) dueFullHalt() *ledger.Decision {
 
 // describeFull corrects the status of a job that is stopping because its tables are full, since it will not move.
 func (c *Coordinator) describeFull(s *watch.Status) {
-	if s.State == watch.Running && s.Moving == c.cfg.FullReason() {
-		s.State, s.Moving, s.Reason = watch.Stopping, "", "the embedding tables are full"
+	if s.State == watch.Running && c.currentKind() == stopToHalt {
+		s.State = watch.Stopping
+		s.Moving = ""
+		s.Reason = "the embedding tables are full"
 	}
 }

@@ -10,8 +10,7 @@ import (
 // Unsendable halts the job because a message of the coordinator can never be sent.
 func (c *Coordinator) Unsendable(why error, now time.Duration) []Out {
 	c.outs = c.outs[:0]
-	if c.halt == "" && !c.led.Halted {
-		c.halt = fmt.Sprintf("the coordinator has a message that can never be sent: %v", why)
+	if c.requestHalt(fmt.Sprintf("the coordinator has a message that can never be sent: %v", why)) {
 		c.decide(now)
 	}
 	return c.outs
@@ -29,7 +28,10 @@ func (c *Coordinator) dueHalt() *ledger.Decision {
 }
 
 // applyHalt clears the halt reason and any earlier request to resume, so that the job waits for a new request.
-func (c *Coordinator) applyHalt() { c.halt, c.resume, c.from = "", false, nil }
+func (c *Coordinator) applyHalt() {
+	c.clearHalt()
+	c.cancelResume()
+}
 
 // dueWhileHalted returns the decision that takes a halted job off servers that have failed or are leaving, or nil. The
 // job stays halted. A new timeline loses nothing, because a resume starts from the same checkpoint.
@@ -39,7 +41,8 @@ func (c *Coordinator) dueWhileHalted(now time.Duration) *ledger.Decision {
 	}
 	if c.broken(now) || c.moveDue(now) {
 		if d := c.begin(c.led.Newest(), now); d != nil {
-			d.Paused, d.Halted = true, true
+			d.Paused = true
+			d.Halted = true
 			return c.addBackups(d, now)
 		}
 	}

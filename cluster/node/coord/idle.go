@@ -25,17 +25,21 @@ func (c *Coordinator) Idle(now time.Duration) bool {
 
 // settled reports whether the job is stopped or halted, and nothing is left to do for it.
 func (c *Coordinator) settled(now time.Duration) bool {
-	if c.cfg.RestAfter == 0 || !roster.MayIdle(&c.led.State) || !c.Leads() || c.led.Behind() || c.pending != nil || c.resume || c.HasWorkers() {
+	if c.cfg.RestAfter == 0 || !roster.MayIdle(&c.led.State) || !c.Leads() {
 		return false
 	}
-	if slices.ContainsFunc(c.servers.All(), func(s *roster.Server) bool { return s.Alive(now) && (s.Is(roster.Copying) || !s.Is(roster.Bundles)) }) {
+	deciding := c.led.Behind() || c.pending != nil || c.resume
+	if deciding || c.HasWorkers() {
+		return false
+	}
+	staysAwake := func(s *roster.Server) bool { return s.Alive(now) && (s.Is(roster.Copying) || !s.Is(roster.Bundles)) }
+	if slices.ContainsFunc(c.servers.All(), staysAwake) {
 		return false
 	}
 	if c.led.Finished || c.led.Timeline == 0 {
 		return true
 	}
-	loading := slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
-	return !loading && len(c.Unheard(now)) == 0 && !c.broken(now) && !c.moveDue(now)
+	return !c.waitForDisk() && len(c.Unheard(now)) == 0 && !c.broken(now) && !c.moveDue(now)
 }
 
 // tickIdle enters or leaves the idle state, and reports whether the job is idle. On entering it, a final heartbeat
@@ -45,10 +49,10 @@ func (c *Coordinator) tickIdle(now time.Duration) bool {
 	case !c.settled(now) || c.disconnectedAt != 0 && !c.idle.entered:
 		c.endIdle(now)
 	case !c.idle.entered && now-c.idle.since >= c.cfg.RestAfter:
-		c.idle.entered, c.idle.since = true, now
+		c.idle.enter(now)
 		h := c.header(wire.News)
 		wire.GoingIdle{Decision: c.led.N}.Put(&h)
-		c.outs = append(c.outs, Out{Kind: ToAll, H: h})
+		c.output(Out{Kind: ToAll, H: h})
 	}
 	return c.idle.entered
 }
@@ -63,13 +67,34 @@ func (c *Coordinator) noteActivity(kind wire.Kind, now time.Duration) {
 
 func (c *Coordinator) endIdle(now time.Duration) {
 	if c.idle.entered {
-		c.idle.wokeAt, c.beacon = now, 0
+		c.beacon = 0
 	}
-	c.idle.entered, c.idle.since = false, now
+	c.idle.leave(now)
 }
 
 // outdated reports whether the job is idle or some server's last heartbeat predates the idle period. No decision may be
 // based on such heartbeats.
 func (c *Coordinator) outdated(now time.Duration) bool {
 	return c.idle.entered || c.servers.Outdated(c.idle.wokeAt, now)
+}
+
+// delay postpones going idle by the excused time.
+func (s *idleState) delay(excused, now time.Duration) {
+	if !s.entered {
+		s.since = min(s.since+excused, now)
+	}
+}
+
+func (s *idleState) enter(now time.Duration) {
+	s.entered = true
+	s.since = now
+}
+
+// leave records that the job has work.
+func (s *idleState) leave(now time.Duration) {
+	if s.entered {
+		s.wokeAt = now
+	}
+	s.entered = false
+	s.since = now
 }

@@ -11,16 +11,21 @@ import (
 
 // Leads reports whether the decisions name this coordinator's node as the leader. Until they do, it is a candidate that
 // only proposes itself as leader.
-func (c *Coordinator) Leads() bool { return c.leader() == c.cfg.Node }
+func (c *Coordinator) Leads() bool { return c.leads() }
+
+func (c *Coordinator) leads() bool { return c.leader() == c.cfg.Node }
 
 func (c *Coordinator) leader() string { return cmp.Or(c.led.Leader, c.cfg.Leader, c.cfg.Node) }
 
 // Deposed reports whether another coordinator leads and has made a decision since this one started. The driver then
 // shuts this one down.
-func (c *Coordinator) Deposed() bool { return !c.Leads() && c.led.N > c.inherited }
+func (c *Coordinator) Deposed() bool { return c.deposed() }
+
+// deposed implements [Coordinator.Deposed].
+func (c *Coordinator) deposed() bool { return !c.leads() && c.led.N > c.inherited }
 
 func (c *Coordinator) dueLead() *ledger.Decision {
-	if c.Deposed() {
+	if c.deposed() {
 		return nil
 	}
 	return &ledger.Decision{Kind: ledger.Lead, Leader: c.cfg.Node}
@@ -29,7 +34,7 @@ func (c *Coordinator) dueLead() *ledger.Decision {
 // adopt registers the unknown worker that sent heartbeat m if the rank assignment names it, so that a change of
 // coordinator moves no ranks. It returns nil for any other worker, which must join.
 func (c *Coordinator) adopt(m *wire.Message, now time.Duration) *worker {
-	named := c.ranksOf()[ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}] != nil
+	named := c.ranksOf()[sender(m)] != nil
 	if !named || m.Worker == "" || protocol.ReadVersions(m.Text).Check("", "", c.cfg.Federated) != nil {
 		return nil
 	}

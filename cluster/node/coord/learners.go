@@ -29,19 +29,25 @@ type offered struct {
 	shards map[uint32]bool
 }
 
-// newLearners returns the round state for c's job, or nil if the job has no fragments.
 func newLearners(c *Coordinator) *learners {
-	if c.cfg.Closing.Fragments == 0 {
-		return nil
-	}
-	return &learners{c: c, calls: round.Calls{Patience: c.cfg.Patience, Fragments: c.cfg.Closing.Fragments},
+	return &learners{c: c,
+		calls:  round.Calls{Patience: c.cfg.Patience, Fragments: c.cfg.Closing.Fragments},
 		offers: map[ledger.Member]*offered{}, known: map[string]*learner{}}
 }
 
-// restart discards the calls and updates of the open round.
-func (l *learners) restart() {
-	l.calls.Restart(l.c.led.Next)
-	clear(l.offers)
+// reset discards the calls and updates of the open round. l may be nil.
+func (l *learners) reset() {
+	if l != nil {
+		l.calls.Restart(l.c.led.Next)
+		clear(l.offers)
+	}
+}
+
+// delay extends the deadline of the open round by the excused time. l may be nil.
+func (l *learners) delay(excused time.Duration) {
+	if l != nil {
+		l.calls.Delay(excused)
+	}
 }
 
 // handle processes a learner's Call message or a shard's Offered message, and ignores all others.
@@ -49,17 +55,17 @@ func (l *learners) handle(m *wire.Message, now time.Duration) {
 	switch led := &l.c.led; {
 	case m.Timeline != led.Timeline:
 	case m.Kind == wire.Call:
-		l.called(m, now)
+		l.handleCall(m, now)
 	case m.Kind == wire.Offered && int(m.Shard) < len(led.Epochs) && m.Epoch == led.Epochs[m.Shard]:
-		l.offered(m)
+		l.handleOffered(m)
 	}
 }
 
-// called handles a learner's request to start a round, and records the learner's pace. It broadcasts a new call to all
+// handleCall handles a learner's request to start a round, and records the learner's pace. It broadcasts a new call to all
 // learners; if the sender is behind, it sends only the sender the latest call.
-func (l *learners) called(m *wire.Message, now time.Duration) {
+func (l *learners) handleCall(m *wire.Message, now time.Duration) {
 	pace, ok := protocol.DecodePace(m.Tail)
-	if w := l.c.workers[m.Worker]; !ok || w == nil || w.inc != m.Incarnation {
+	if !ok || !l.c.knowsSender(m) {
 		return
 	}
 	x := l.learner(m.Worker, m.Run)
@@ -74,10 +80,10 @@ func (l *learners) called(m *wire.Message, now time.Duration) {
 		return
 	}
 	o.H.Step = l.calls.Called()
-	l.c.outs = append(l.c.outs, o)
+	l.c.output(o)
 }
 
-func (l *learners) offered(m *wire.Message) {
+func (l *learners) handleOffered(m *wire.Message) {
 	if m.Code != wire.OK {
 		l.learner(m.Worker, m.Run).drop(m.Step, m.Text)
 		return
@@ -95,7 +101,8 @@ func (l *learners) offered(m *wire.Message) {
 		if err != nil {
 			return
 		}
-		x.Offer, x.bytes = offer, len(offer.Encode())
+		x.Offer = offer
+		x.bytes = len(offer.Encode())
 	}
 	x.shards[m.Shard] = true
 }
@@ -144,7 +151,9 @@ func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	d, room := &ledger.Decision{Kind: ledger.Close, Step: led.Next, Positions: resize(led.Positions, ranks)}, ledger.MaxOffersBytes
 	for _, m := range arrived {
 		if x := l.offers[m]; x.bytes <= room && len(d.Ranks) < ranks {
-			d.Ranks, d.Updates, room = append(d.Ranks, m), append(d.Updates, x.Update), room-x.bytes
+			d.Ranks = append(d.Ranks, m)
+			d.Updates = append(d.Updates, x.Update)
+			room = room - x.bytes
 			for _, s := range x.Streams {
 				d.Positions[s[0]] = max(d.Positions[s[0]], s[1])
 			}
@@ -153,8 +162,8 @@ func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	return d
 }
 
-// closed records which learners took part in the round that d closed, and opens the next round.
-func (l *learners) closed(d *ledger.Decision) {
+// applyClose records which learners took part in the round that d closed, and opens the next round.
+func (l *learners) applyClose(d *ledger.Decision) {
 	l.calls.Closed(l.c.awake)
 	clear(l.offers)
 	l.count(d)

@@ -70,7 +70,9 @@ func (x *learner) needs() time.Duration {
 // rejected.
 func (x *learner) drop(round uint64, why string) {
 	if x.droppedIn != round+1 {
-		x.dropped, x.droppedIn, x.whyDropped = x.dropped+1, round+1, why
+		x.dropped = x.dropped + 1
+		x.droppedIn = round + 1
+		x.whyDropped = why
 	}
 }
 
@@ -82,7 +84,8 @@ func (l *learners) count(d *ledger.Decision) {
 		switch i := slices.Index(d.Ranks, ledger.Member{Worker: name, Incarnation: x.run}); {
 		case i >= 0 && i < len(d.Updates):
 			x.counted += float64(d.Updates[i].Steps) / float64(l.c.cfg.Phases)
-			x.streak, x.whyDropped = 0, ""
+			x.streak = 0
+			x.whyDropped = ""
 		case l.c.workers[name] == nil && x.streak >= l.c.cfg.Phases:
 			l.forget(name)
 		default:
@@ -97,7 +100,8 @@ func (l *learners) describe(s *watch.Status) {
 	all := l.former
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
 		x := l.known[name]
-		if all.add(x, l.c.lives(name)); !l.c.lives(name) {
+		all.add(x, l.c.lives(name))
+		if !l.c.lives(name) {
 			continue
 		}
 		p := &x.pace
@@ -139,11 +143,8 @@ func seconds(s float64) string {
 	return watch.Span(s)
 }
 
-// waiting returns the servers or learners that block an overdue round, or nil if the round is not blocked.
+// waiting returns the learners that block an overdue round, or nil if the round is not blocked.
 func (l *learners) waiting(now time.Duration) *watch.Wait {
-	if quiet := l.c.quietShards(now); len(quiet) > 0 {
-		return l.c.forServers(quiet, now)
-	}
 	live, names := l.attendees()
 	have, quorum, waited := len(l.arrived()), l.calls.Quorum(live), l.calls.Waited(now)
 	if waited == 0 {

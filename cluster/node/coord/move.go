@@ -38,11 +38,12 @@ func (c *Coordinator) stranded(now time.Duration) bool {
 
 // moveAway requests a stop for a move if the job is running and a server that owns shards is leaving.
 func (c *Coordinator) moveAway(now time.Duration) {
-	if c.state() != watch.Running || c.stop.wanted || c.led.Stopped {
+	if !c.trains() {
 		return
 	}
-	if leaving := c.ownersThat(roster.Leaving); len(leaving) > 0 && (c.canMove(now) || c.stranded(now)) {
-		c.wantStop(areNamed(leaving)+" leaving", true, now)
+	leaving := c.ownersThat(roster.Leaving)
+	if len(leaving) > 0 && (c.canMove(now) || c.stranded(now)) {
+		c.wantStop(stopToMove, areNamed(leaving)+" leaving", now)
 	}
 }
 
@@ -66,14 +67,14 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 	if state := c.state(); state != watch.Running {
 		return nil, false, fmt.Errorf("the job is %s: its shards are rebalanced whenever it starts or resumes", state)
 	}
-	if c.stop.wanted || c.led.Stopped || !c.servers.Gathered(now) || len(c.Unheard(now)) > 0 {
+	if c.underway() || !c.servers.Gathered(now) || len(c.unheard(now)) > 0 {
 		return nil, false, nil
 	}
 	nodes, err := c.fitShards(len(c.shards), c.led.Newest(), now)
 	if err != nil || slices.Equal(nodes, c.placed.Nodes()) {
 		return nil, err == nil, err
 	}
-	c.wantStop("asked to rebalance", true, now)
+	c.wantStop(stopToMove, "asked to rebalance", now)
 	return c.outs, false, nil
 }
 
@@ -81,22 +82,24 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 // validated. A running job stops at a checkpoint and resumes with the new number.
 func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
-	if _, err := c.fitShards(shards, c.led.Newest(), now); err != nil && !errors.Is(err, errNoServer) && c.servers.Gathered(now) {
+	_, err := c.fitShards(shards, c.led.Newest(), now)
+	if err != nil && !errors.Is(err, errNoServer) && c.servers.Gathered(now) {
 		return nil, err
 	}
 	if err := c.checkSplit(shards, from); err != nil {
 		return nil, err
 	}
 	was := c.reshard
-	if c.reshard = shards; from != "" || c.state() != watch.Running {
+	c.requestShards(shards)
+	if from != "" || c.state() != watch.Running {
 		outs, err := c.RequestResume(from, now)
 		if err != nil {
-			c.reshard = was
+			c.requestShards(was)
 		}
 		return outs, err
 	}
-	if shards != len(c.shards) && !c.stop.wanted && !c.led.Stopped {
-		c.wantStop(fmt.Sprintf("asked for %d shards", shards), true, now)
+	if shards != len(c.shards) && !c.underway() {
+		c.wantStop(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
 	}
 	return c.outs, nil
 }
@@ -117,7 +120,7 @@ func (c *Coordinator) checkSplit(shards int, from string) error {
 // forRoom returns a wait for another server if the job's shards must be placed but do not fit on the available servers.
 // Otherwise it returns nil.
 func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
-	gone := slices.DeleteFunc(c.Unheard(now), func(node string) bool { return !c.lost(node, now) })
+	gone := slices.DeleteFunc(c.unheard(now), func(node string) bool { return !c.lost(node, now) })
 	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.overfull() {
 		return nil
 	}

@@ -10,9 +10,6 @@ import (
 	"tributary/protocol"
 )
 
-// This file has the parts of a coordinator that only private jobs use. The ledger charges a round when it commits. The
-// coordinator opens no round that the budget does not pay for, and stops the job if rollbacks have used up the budget.
-
 // lastStep returns the step at which the current timeline runs out of budget, or [protocol.Latest] if the job is not
 // private.
 func (c *Coordinator) lastStep() uint64 {
@@ -30,15 +27,15 @@ func (c *Coordinator) budgetSpent() bool { return c.lastStep() == c.led.Next }
 // coordinator was given no key.
 func (c *Coordinator) stopAtBudget(now time.Duration) {
 	led := &c.led
-	if c.cfg.Privacy == nil || led.Timeline == 0 || led.Halted || led.Stopped || led.Finished || led.Next >= c.cfg.Steps {
+	if c.cfg.Privacy == nil || !c.active() || led.Stopped || led.Next >= c.cfg.Steps {
 		return
 	}
 	switch {
 	case c.cfg.Secret == privacy.Key{}:
-		c.halt = "the coordinator of this private job has no secret from which to sample clients"
+		c.requestHalt("the coordinator of this private job has no secret from which to sample clients")
 	case led.Next >= c.lastStep() && !c.stop.wanted:
-		c.wantStop(fmt.Sprintf("the privacy budget is spent: %d rounds were charged, of which rollbacks undid %d",
-			led.Spent.Charged(), led.Spent.Charged()-min(led.Spent.Charged(), led.Next)), false, now)
+		c.wantStop(stopToStay, fmt.Sprintf("the privacy budget is spent: %d rounds were charged, of which rollbacks undid %d",
+			led.Spent.Charged(), led.Spent.Charged()-min(led.Spent.Charged(), led.Next)), now)
 	}
 }
 
@@ -66,12 +63,13 @@ func (c *Coordinator) duePrivateView(alive []ledger.Member) *ledger.Decision {
 	if c.led.Open && len(alive) > 0 {
 		used := c.led.Ranks[:len(c.led.Round.Clients)]
 		if slices.ContainsFunc(used, func(m ledger.Member) bool { return !slices.Contains(alive, m) }) {
-			if ranks, out := c.withUnused(Assign(used, alive, c.cfg.OnLoss)); !slices.Equal(ranks, c.led.Ranks) || !slices.Equal(out, c.led.Out) {
+			ranks, out := c.withUnused(Assign(used, alive, c.cfg.OnLoss))
+			if !slices.Equal(ranks, c.led.Ranks) || !slices.Equal(out, c.led.Out) {
 				return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: ranks, Out: out}
 			}
 		}
 	}
-	c.viewed = c.moves
+	c.markViewed()
 	return nil
 }
 
@@ -86,6 +84,7 @@ func (c *Coordinator) withUnused(used []ledger.Member, out []bool) ([]ledger.Mem
 // shardsLag reports whether the Close decision d has no update, and some shard has not yet offered to commit the round
 // with noise alone.
 func (c *Coordinator) shardsLag(d *ledger.Decision) bool {
-	return c.cfg.Privacy != nil && !slices.ContainsFunc(d.Ranks, func(m ledger.Member) bool { return m.Worker != "" }) &&
+	hasUpdate := func(m ledger.Member) bool { return m.Worker != "" }
+	return c.cfg.Privacy != nil && !slices.ContainsFunc(d.Ranks, hasUpdate) &&
 		slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.noise != d.Step+1 })
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"tributary/ledger"
-	"tributary/round"
 )
 
 // record returns the job's record for the store: the state after all applied decisions, followed by d if it is not nil.
@@ -19,33 +18,43 @@ func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 // start resets the coordinator's state to a stored record. It is used by a new coordinator, and by one that has fallen
 // behind another.
 func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
-	c.led.State, c.revision = rec.State, revision
-	c.led.Keep, c.led.Recent = c.cfg.Checkpoints, c.cfg.Recent()
-	c.fitState()
-	c.forgetShards()
-	c.stop = stopping{wanted: c.stop.wanted && !c.stop.finishes(), why: c.stop.why, move: c.stop.move, at: c.led.Base.Step, hold: c.stop.hold}
-	c.halt, c.resume, c.from = "", false, nil
-	c.members = round.NewMembers(c.cfg.Patience, c.cfg.Cohorts, c.cfg.Ranks, &c.led.State, rec.Expected, c.awake)
-	c.moves++
+	c.restoreLedger(rec)
+	c.setRevision(revision)
+	c.resetTimeline()
+	c.restoreStop()
+	c.clearHalt()
+	c.cancelResume()
+	c.restoreMembers(rec)
+	c.noteChange()
 	told := len(c.outs)
 	if rec.Last != nil {
 		c.apply(rec.Last)
 	}
-	c.outs = c.outs[:told]  // these events were reported when the decision was made
-	c.takeover = takeover{} // Only the coordinator that decided a failover can time it.
-	c.members.Forget()
-	c.clients = newClients(c) // The answers to an evaluation went to the previous coordinator.
+	c.outs = c.outs[:told] // these events were reported when the decision was made
+	c.forgetTakeover()
+	c.forgetTimes()
+	c.clients.restore()
 }
 
-// fitState resizes the per-rank fields of the ledger state to the job's number of ranks, as [Coordinator.fit] does for
+// restoreLedger replaces the job's state by that of a stored record, without the record's newest decision.
+func (c *Coordinator) restoreLedger(rec *ledger.Record) {
+	c.led.State = rec.State
+	c.led.Keep = c.cfg.Checkpoints
+	c.led.Recent = c.cfg.Recent()
+	c.fitState()
+}
+
+// fitState resizes the per-rank fields of the ledger state to the job's number of ranks, as fit does for
 // a decision.
 func (c *Coordinator) fitState() {
 	s, n := &c.led.State, c.cfg.Ranks
 	if s.Ranks == nil || len(s.Ranks) == n {
 		return
 	}
-	s.Ranks, s.Since = resize(s.Ranks, n), resize(s.Since, n)
-	s.Out, s.Counted = s.Out[:min(len(s.Out), n)], s.Counted[:min(len(s.Counted), n)]
+	s.Ranks = resize(s.Ranks, n)
+	s.Since = resize(s.Since, n)
+	s.Out = s.Out[:min(len(s.Out), n)]
+	s.Counted = s.Counted[:min(len(s.Counted), n)]
 	s.Round = s.Round.First(n)
 }
 
@@ -63,14 +72,14 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 	case rec == nil || rec.Last == nil || rec.Last.N < last:
 		c.led.NoteCurrent() // the process that reported later decisions was wrong
 	case rec.Last.N == last:
-		c.revision = max(c.revision, revision)
+		c.setRevision(max(c.revision, revision))
 		c.led.NoteCurrent()
 	case rec.Last.N == last+1:
 		c.learn(rec.Last)
-		c.revision = revision
+		c.setRevision(revision)
 	default:
 		c.start(rec, revision)
-		c.outs = append(c.outs, c.announcement(rec.Last))
+		c.output(c.announcement(rec.Last))
 	}
 	c.decide(now)
 	return c.outs

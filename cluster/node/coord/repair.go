@@ -72,16 +72,12 @@ func (c *Coordinator) unprotected() (shards []int) {
 
 // needsRepair reports whether the job is running, wants backups, and has a shard without one.
 func (c *Coordinator) needsRepair() bool {
-	return c.cfg.Backups && c.state() == watch.Running && !c.stop.wanted && !c.led.Stopped && len(c.unprotected()) > 0
+	return c.cfg.Backups && c.trains() && len(c.unprotected()) > 0
 }
 
 // repairing reports whether the job is stopping only to get new backups.
 func (c *Coordinator) repairing() bool {
-	why := c.led.Reason
-	if c.stop.wanted {
-		why = c.stop.why
-	}
-	return c.moving() && why == repairReason && len(c.ownersThat(roster.Leaving)) == 0
+	return c.currentKind() == stopToRepair && len(c.ownersThat(roster.Leaving)) == 0
 }
 
 // repair starts a move if that would give more shards a backup. closed is the decision that has just committed a step,
@@ -89,11 +85,13 @@ func (c *Coordinator) repairing() bool {
 // step, because no other checkpoint holds the residuals. It does not wait for workers that are absent or hang.
 func (c *Coordinator) repair(closed *ledger.Decision, now time.Duration) {
 	due := closed == nil
-	if c.cfg.Push.Feedback() && !c.deserted(now) && now-c.lastAdvance() <= max(longStopPatience, longStepTimes*min(c.shards[0].took, time.Minute)) {
+	patience := max(longStopPatience, longStepTimes*min(c.shards[0].took, time.Minute))
+	keepsResiduals := c.cfg.Push.Feedback() && !c.deserted(now) && now-c.lastAdvance() <= patience
+	if keepsResiduals {
 		due = closed != nil && protocol.SendsResidual(closed.Step, 0, c.cfg.CutEvery)
 	}
 	if due && c.needsRepair() && c.repairObstacle(now) == "" {
-		c.wantStop(repairReason, true, now)
+		c.wantStop(stopToRepair, repairReason, now)
 	}
 }
 
@@ -102,7 +100,8 @@ func (c *Coordinator) repairObstacle(now time.Duration) string {
 	if why := c.awaitsFailedServer(now); why != "" {
 		return why
 	}
-	if !c.servers.Gathered(now) || slices.ContainsFunc(c.led.Servers, func(o ledger.Server) bool { return !c.heard(o, now) }) {
+	silent := func(o ledger.Server) bool { return !c.heard(o, now) }
+	if !c.servers.Gathered(now) || slices.ContainsFunc(c.led.Servers, silent) {
 		return "a server of the job does not answer"
 	}
 	from := c.led.Newest()

@@ -18,24 +18,45 @@ import (
 // running, has finished or is waiting for an unreadable checkpoint.
 func (c *Coordinator) RequestResume(from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
-	if !c.led.Halted && (c.led.Timeline == 0 && from != "" || from == "" && (c.led.Finished || !c.led.Stopped || c.led.Moving)) {
-		return nil, errors.New("the job is neither stopped nor halted")
+	if err := c.requestResume(from); err != nil {
+		return nil, err
 	}
-	if c.budgetSpent() && (c.led.AtStop() || c.led.Finished) && !c.led.Halted && len(c.damaged) == 0 && c.reshard == 0 && !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" }) {
-		return nil, errors.New(watch.NoBudget(c.cfg.Job))
+	c.restartWaits(now)
+	c.decide(now)
+	return c.outs, nil
+}
+
+// requestResume implements [Coordinator.RequestResume].
+func (c *Coordinator) requestResume(from string) error {
+	led := &c.led
+	resumable := led.Timeline > 0
+	if from == "" {
+		resumable = led.Stopped && !led.Moving && !led.Finished
+	}
+	if !resumable && !led.Halted {
+		return errors.New("the job is neither stopped nor halted")
+	}
+	ended := (led.AtStop() || led.Finished) && !led.Halted
+	needsTimeline := len(c.damaged) > 0 || c.reshard != 0 || c.waitForDisk()
+	if c.budgetSpent() && ended && !needsTimeline {
+		return errors.New(watch.NoBudget(c.cfg.Job))
 	}
 	if from != "" {
 		id, ok := c.checkpointAt(from)
 		if !ok {
-			return nil, fmt.Errorf("no checkpoint at step %s: resume --from %s", from, cmp.Or(c.choices(), FromStart))
+			return fmt.Errorf("no checkpoint at step %s: resume --from %s", from, cmp.Or(c.choices(), FromStart))
 		}
 		c.from = &id
 	}
 	c.resume = true
 	clear(c.damaged) // the files may have been repaired
-	c.started = now  // workers have the whole start timeout again
-	c.decide(now)
-	return c.outs, nil
+	return nil
+}
+
+// cancelResume forgets the request to resume.
+func (c *Coordinator) cancelResume() {
+	c.resume = false
+	c.from = nil
 }
 
 // deferJoin tells a worker to retry later if it joins before a resumed job has its new timeline. Otherwise the worker
@@ -44,13 +65,11 @@ func (c *Coordinator) deferJoin(m *wire.Message, now time.Duration) {
 	if m.Kind != wire.Join {
 		return
 	}
-	h := c.header(wire.Welcome)
-	h.Worker, h.Seq, h.Code, h.RetryMillis = m.Worker, m.Seq, wire.ErrBusy, 500
-	h.Text = fmt.Sprintf("waiting for job %q, which is being resumed", c.cfg.Job)
+	why := fmt.Sprintf("waiting for job %q, which is being resumed", c.cfg.Job)
 	if w := c.waiting(now); w != nil {
-		h.Text += " and waits for " + w.Text
+		why += " and waits for " + w.Text
 	}
-	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
+	c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 500, why)
 }
 
 // FromStart is the value of --from that resumes a job from its initial parameters instead of a checkpoint's step.

@@ -51,13 +51,15 @@ func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 		switch {
 		case d.Member(rank).Worker != "":
 			made := c.shards[0].staged[stagedAt{rank, d.Step}]
-			if x.Outcome = watch.Counted; made.examples == 0 {
+			x.Outcome = watch.Counted
+			if made.examples == 0 {
 				x.Outcome = watch.Failed // its update reports no examples
 			}
 			if why := c.failure(d, rank); rejects(why) {
 				x.Outcome = why
 			}
-			x.Examples, x.Loss = int(made.examples), made.loss
+			x.Examples = int(made.examples)
+			x.Loss = made.loss
 			examples += made.examples
 			out.Loss += float64(made.examples * made.loss)
 		case c.members.Stays(rank, d.Step+1):

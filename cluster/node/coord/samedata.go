@@ -1,8 +1,7 @@
 package coord
 
 import (
-	"time"
-
+	"tributary/comm/wire"
 	"tributary/protocol"
 	"tributary/watch"
 )
@@ -25,15 +24,15 @@ func (c *Coordinator) sameData() (pair string) {
 	return pair
 }
 
-// observeSameData records a shard's report of which ranks send identical contributions. A new warning is broadcast at
-// once, since a short job may end before the next heartbeat.
-func (c *Coordinator) observeSameData(s *shardInfo, found string, now time.Duration) {
-	if s.same == found {
-		return
+// observeSameData records a shard's report of which ranks send identical contributions, and reports whether that gives
+// a new warning.
+func (c *Coordinator) observeSameData(m *wire.Message) bool {
+	s := &c.shards[m.Shard]
+	if s.same == m.Same {
+		return false
 	}
-	if s.same = found; c.sameData() != "" {
-		c.sendBeacon(now)
-	}
+	s.same = m.Same
+	return c.sameData() != ""
 }
 
 // sameDataWarning returns the status warning that two ranks read the same data, or nil if none do.

@@ -55,18 +55,18 @@ func (x *clients) dueVoid() *ledger.Decision {
 	if x == nil || x.c.cfg.SecureSum == nil {
 		return nil
 	}
-	c, r := x.c, x.c.led.Round
+	r := x.c.led.Round
 	d, void := &ledger.Decision{Kind: ledger.Abort, Step: r.Step}, false
 	var failures []string
 	for rank := range r.Clients {
-		why := c.members.Failure(rank)
+		why := x.c.members.Failure(rank)
 		if why != "" {
 			listFailure(d, rank, why)
-			failures = append(failures, fmt.Sprintf("%s (%s)", c.led.Ranks[rank].Worker, why))
+			failures = append(failures, fmt.Sprintf("%s (%s)", x.c.led.Ranks[rank].Worker, why))
 		}
-		void = void || why != "" || c.members.Lost(rank) || x.restarted(rank)
+		void = void || why != "" || x.c.members.Lost(rank) || x.restarted(rank)
 	}
-	if len(failures) > 0 && c.led.Study.Empty+1 >= round.MaxEmpty {
+	if len(failures) > 0 && x.c.led.Study.Empty+1 >= round.MaxEmpty {
 		d.Kind = ledger.Halt
 		d.Reason = fmt.Sprintf("round %d failed %d times, and secure_sum needs every site: it had no update from %s; "+
 			"read the log there", r.Step+1, round.MaxEmpty, watch.List(failures))

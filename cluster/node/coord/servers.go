@@ -19,20 +19,21 @@ import (
 // fromServer records a server's heartbeat, and marks the shards that it owns as present.
 func (c *Coordinator) fromServer(m *wire.Message, now time.Duration) {
 	b, err := roster.Decode(&m.Header, m.Tail)
-	if err != nil || slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool { return o.Node == b.Node && o.After(b.Server) }) {
+	succeeds := func(o ledger.Server) bool { return o.Node == b.Node && o.After(b.Server) }
+	if err != nil || slices.ContainsFunc(c.placed.Servers, succeeds) {
 		return
 	}
 	c.noteReplaced(b)
 	c.servers.Observe(b, now)
 	if b.Is(roster.Copying) {
-		c.uncopied = 0
+		c.endCopyWait()
 	}
 	if b.Node == c.mixed.server {
 		c.mixed = mixture{}
 	}
 	for k := range c.shards {
-		if s := &c.shards[k]; c.owner(k) == b.Node && !c.led.Finished {
-			s.seen, s.present = now, true
+		if c.owner(k) == b.Node && !c.led.Finished {
+			c.markPresent(k, now)
 		}
 	}
 }
@@ -48,7 +49,9 @@ func (c *Coordinator) restarted(o ledger.Server) bool {
 // announced its exit and is gone.
 func (c *Coordinator) lost(node string, now time.Duration) bool {
 	s, silence := c.servers.Get(node), c.serverSilence(node, now)
-	return c.cfg.Replace > 0 && !s.Alive(now) && c.servers.Gathered(now) && (silence > c.cfg.Replace || s != nil && s.Is(roster.Exits))
+	gone := !s.Alive(now) && c.servers.Gathered(now)
+	exited := s != nil && s.Is(roster.Exits)
+	return c.cfg.Replace > 0 && gone && (silence > c.cfg.Replace || exited)
 }
 
 // broken reports whether a shard has no replica left, because each of its servers has restarted or is lost. At the
@@ -70,7 +73,10 @@ func (c *Coordinator) broken(now time.Duration) bool {
 }
 
 // Unheard returns the names of the servers that run primaries or backups and have sent no recent heartbeat.
-func (c *Coordinator) Unheard(now time.Duration) (nodes []string) {
+func (c *Coordinator) Unheard(now time.Duration) (nodes []string) { return c.unheard(now) }
+
+// unheard implements [Coordinator.Unheard].
+func (c *Coordinator) unheard(now time.Duration) (nodes []string) {
 	for _, o := range c.placed.Servers {
 		if !c.servers.Get(o.Node).Alive(now) {
 			nodes = append(nodes, o.Node)
@@ -147,7 +153,7 @@ func (c *Coordinator) room(s *roster.Server, shards int) int {
 // begin returns a decision that starts a new timeline from a checkpoint. It returns nil while a shard's server is
 // silent but not yet lost, or while shards that must be loaded fit on no server.
 func (c *Coordinator) begin(from ledger.CheckpointID, now time.Duration) *ledger.Decision {
-	unheard := c.Unheard(now)
+	unheard := c.unheard(now)
 	if slices.ContainsFunc(unheard, func(node string) bool { return !c.lost(node, now) }) {
 		return nil
 	}
@@ -176,4 +182,35 @@ func (c *Coordinator) begin(from ledger.CheckpointID, now time.Duration) *ledger
 	}
 	d.Placement = ledger.Place(owners)
 	return d
+}
+
+// adoptPlacement takes the servers of the shards from the decisions so far.
+func (c *Coordinator) adoptPlacement() { c.placed = c.led.Or(c.cfg.Owners) }
+
+// resetPlacement adopts the placement of a new timeline. A shard counts as heard when its server was.
+func (c *Coordinator) resetPlacement() {
+	c.adoptPlacement()
+	c.replacedAt = map[ledger.Server]time.Duration{}
+	for k := range c.shards {
+		if owner := c.servers.Get(c.owner(k)); owner != nil {
+			c.markPresent(k, owner.Heard)
+		}
+	}
+}
+
+// applyPlacement clears the request and the obstacle that the new timeline d settles.
+func (c *Coordinator) applyPlacement(d *ledger.Decision) {
+	if c.reshard == len(d.Owners) || c.led.Unevenness(c.led.Base).Split {
+		c.reshard = 0
+	}
+	c.mixed = mixture{}
+}
+
+// requestShards sets the number of shards of the next timeline. With 0, the number stays as it is.
+func (c *Coordinator) requestShards(shards int) { c.reshard = shards }
+
+// touchOwner records that a message has arrived from the owner of a shard.
+func (c *Coordinator) touchOwner(shard int, now time.Duration) {
+	c.markPresent(shard, now)
+	c.servers.Touch(c.placed.Owner(shard), now)
 }

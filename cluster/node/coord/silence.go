@@ -1,47 +1,81 @@
 package coord
 
-import "time"
+import (
+	"time"
+)
 
 // wake starts a call by advancing the clock to now. It extends every timeout by the time in which the coordinator could
 // not receive from its peers.
 func (c *Coordinator) wake(now time.Duration) {
-	c.awake = now
 	if c.disconnectedAt != 0 {
-		c.uncopied = 0
+		c.endCopyWait()
 	}
-	excused := c.listener.Advance(c.disconnectedAt == 0 && !c.idle.entered, now)
+	excused := c.advance(c.idle.entered, now)
 	if excused == 0 {
 		return
 	}
-	delay := func(t *time.Duration) { *t = min(*t+excused, now) }
-	delay(&c.started)
-	c.members.Delay(excused)
-	c.servers.Delay(excused)
-	if c.learners != nil {
-		c.learners.calls.Delay(excused)
+	c.delayWorkers(excused)
+	c.delayShards(excused)
+	c.delayServers(excused)
+	c.delayStop(excused)
+	c.delayRound(excused)
+	c.clients.delay(excused)
+	c.learners.delay(excused)
+	c.idle.delay(excused, now)
+}
+
+// advance sets the clock to now. It returns the excused time since the last call, in which the coordinator could not
+// receive from its peers.
+func (c *Coordinator) advance(idle bool, now time.Duration) (excused time.Duration) {
+	c.awake = now
+	excused = c.listener.Advance(c.disconnectedAt == 0 && !idle, now)
+	if excused != 0 {
+		c.postpone(&c.started, excused)
 	}
-	if c.clients != nil && c.clients.evaluation != nil {
-		delay(&c.clients.evaluation.began)
+	return excused
+}
+
+// postpone moves the start of a timeout ahead by the excused time, but not into the future.
+func (c *Coordinator) postpone(start *time.Duration, excused time.Duration) {
+	*start = min(*start+excused, c.awake)
+}
+
+// delayWorkers extends the workers' timeouts by the excused time.
+func (c *Coordinator) delayWorkers(excused time.Duration) {
+	for _, w := range c.order {
+		c.postpone(&w.seen, excused)
 	}
-	for _, t := range []*time.Duration{&c.uncopied, &c.stop.since} {
-		if *t != 0 {
-			delay(t)
-		}
-	}
-	if !c.idle.entered {
-		delay(&c.idle.since)
-	}
-	for _, w := range c.workers {
-		delay(&w.seen)
-	}
+}
+
+// delayShards extends the timeouts of the shards and their backups by the excused time.
+func (c *Coordinator) delayShards(excused time.Duration) {
 	for i := range c.shards {
-		delay(&c.shards[i].seen)
-		if lag := &c.shards[i].lag; lag.reported != 0 {
-			delay(&lag.reported)
-			delay(&lag.since)
+		s := &c.shards[i]
+		c.postpone(&s.seen, excused)
+		if s.lag.reported != 0 {
+			c.postpone(&s.lag.reported, excused)
+			c.postpone(&s.lag.since, excused)
 		}
 	}
 }
+
+// delayServers extends the servers' timeouts and the wait for a copy by the excused time.
+func (c *Coordinator) delayServers(excused time.Duration) {
+	c.servers.Delay(excused)
+	if c.uncopied != 0 {
+		c.postpone(&c.uncopied, excused)
+	}
+}
+
+// delayStop extends the wait for the step of a stop by the excused time.
+func (c *Coordinator) delayStop(excused time.Duration) {
+	if c.stop.since != 0 {
+		c.postpone(&c.stop.since, excused)
+	}
+}
+
+// delayRound extends the deadline of the open step by the excused time.
+func (c *Coordinator) delayRound(excused time.Duration) { c.members.Delay(excused) }
 
 // timedOut reports whether a worker has been silent for too long. A short timeout can pass before a dead connection is
 // noticed, so the connection must also have delivered something late in that time.

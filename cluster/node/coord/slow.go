@@ -20,7 +20,8 @@ const (
 
 // observeLate records a shard's report of which ranks it waited for, and for what fraction of the time.
 func (s *shardInfo) observeLate(m *wire.Message, ranks int, now time.Duration) {
-	s.late, s.lateAt = map[int]float64{}, now
+	s.late = map[int]float64{}
+	s.lateAt = now
 	x := make([]float64, min(len(m.Tail)/8, 2*ranks, 64))
 	wire.CopyFloat64s(x, m.Tail[:8*len(x)])
 	for i := 0; i+1 < len(x); i += 2 {
@@ -54,7 +55,8 @@ func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		w.Awaited = awaited[ledger.Member{Worker: w.Name, Incarnation: w.Incarnation}]
-		if w.Alive && w.Awaited > slowShare && w.Awaited*float64(step) > float64(slowAtLeast) && (s.Slow == nil || w.Awaited > s.Slow.Share) {
+		straggles := w.Alive && w.Awaited > slowShare && w.Awaited*float64(step) > float64(slowAtLeast)
+		if straggles && (s.Slow == nil || w.Awaited > s.Slow.Share) {
 			s.Slow = &watch.Slow{Worker: w.Name, Share: w.Awaited}
 		}
 	}

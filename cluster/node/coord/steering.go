@@ -32,7 +32,9 @@ const steeringTimeout = 4 * time.Second
 
 // review starts to collect the answers about the round that produces the given version.
 func (s *steering) review(version uint64) {
-	s.version, s.fits, s.evaluations = version, map[int]measure.Answer{}, nil
+	s.version = version
+	s.fits = map[int]measure.Answer{}
+	s.evaluations = nil
 }
 
 func (s staged) answer() measure.Answer { return measure.DecodeAnswer(s.examples, s.loss, s.metrics) }
@@ -50,7 +52,9 @@ func (x *clients) noteFit(rank int, step uint64, made staged) {
 	if x == nil || !x.unanswered() || x.steering.version != step+1 {
 		return
 	}
-	if last, ok := x.closedRound(); ok && last.Step == step && rank < len(last.Ranks) && last.Ranks[rank] == made.by && made.by.Worker != "" {
+	last, ok := x.closedRound()
+	counted := ok && last.Step == step && rank < len(last.Ranks) && last.Ranks[rank] == made.by
+	if counted && made.by.Worker != "" {
 		x.steering.fits[last.Round.Client(rank)] = made.answer()
 	}
 }
@@ -71,33 +75,35 @@ func (x *clients) steeringAlive(now time.Duration) bool {
 // tickSteering collects again what a previous coordinator knew about the unanswered round, and finishes the job if the
 // steering process has said so.
 func (x *clients) tickSteering(now time.Duration) {
-	c, s := x.c, &x.steering
-	if x.unanswered() && s.version != c.led.Next {
-		if s.review(c.led.Next); len(c.led.Evaluators) > 0 {
-			x.evaluation = &evaluation{round: &watch.Round{Round: c.led.Next}, inherited: true, version: c.led.Next, clients: c.led.Evaluators,
+	s := &x.steering
+	if x.unanswered() && s.version != x.c.led.Next {
+		s.review(x.c.led.Next)
+		if len(x.c.led.Evaluators) > 0 {
+			x.evaluation = &evaluation{round: &watch.Round{Round: x.c.led.Next}, inherited: true, version: x.c.led.Next, clients: x.c.led.Evaluators,
 				answers: map[int]measure.Answer{}, began: now, asked: now - askAnswerAgain}
 		}
 	}
 	if id := x.questionID(now); id != s.asking {
-		s.asking, s.since = id, now
+		s.asking = id
+		s.since = now
 	}
-	if c.led.Study.Ends && c.led.Next < c.cfg.Steps {
-		c.wantFinish(c.led.Next, now)
+	if x.c.led.Study.Ends && x.c.led.Next < x.c.cfg.Steps {
+		x.c.wantFinish(x.c.led.Next, now)
 	}
 }
 
 // questionID returns the ID of the question that the job has for its steering process, or "" if it has none.
 func (x *clients) questionID(now time.Duration) string {
-	c, s := x.c, &x.steering
+	s := &x.steering
 	switch last, closed := x.closedRound(); {
-	case !c.cfg.Steered || c.led.Timeline == 0 || c.led.Open || c.led.Halted || c.led.Finished || c.led.Study.Ends:
+	case !x.c.cfg.Steered || !x.c.active() || x.c.led.Open || x.c.led.Study.Ends:
 	case !x.unanswered():
-		if !c.ends(c.led.Next) && x.mayOpen(now) {
-			return fmt.Sprintf("%d/%d/%d", c.led.Timeline, c.led.Next, c.members.NextTry())
+		if !x.c.ends(x.c.led.Next) && x.mayOpen(now) {
+			return fmt.Sprintf("%d/%d/%d", x.c.led.Timeline, x.c.led.Next, x.c.members.NextTry())
 		}
-	case s.version != c.led.Next || x.evaluation != nil:
+	case s.version != x.c.led.Next || x.evaluation != nil:
 	case !closed || len(s.fits) == len((&ledger.Decision{Ranks: last.Ranks}).Updated()):
-		return fmt.Sprintf("%d/%d", c.led.Timeline, c.led.Next)
+		return fmt.Sprintf("%d/%d", x.c.led.Timeline, x.c.led.Next)
 	}
 	return ""
 }
@@ -114,7 +120,9 @@ func (x *clients) connectedNumbers() (numbers []int) {
 
 // replied returns the reply to the open question, or nil. A choice counts only while all its clients are connected.
 func (x *clients) replied(now time.Duration) *round.Reply {
-	if r := x.steering.reply; r != nil && r.ID != "" && r.ID == x.questionID(now) && r.Choice.Among(x.connectedNumbers()) {
+	r := x.steering.reply
+	current := r != nil && r.ID != "" && r.ID == x.questionID(now)
+	if current && r.Choice.Among(x.connectedNumbers()) {
 		return r
 	}
 	return nil
@@ -141,33 +149,55 @@ func (x *clients) dueSteer(now time.Duration) *ledger.Decision {
 // still open, or nil. The first reply to a question counts.
 func (c *Coordinator) RequestSteer(reply *round.Reply, now time.Duration) ([]Out, *round.Question, error) {
 	c.outs = c.outs[:0]
-	x := c.clients
-	if x == nil || !c.cfg.Steered {
+	if c.clients == nil || !c.cfg.Steered {
 		return nil, nil, fmt.Errorf("job %q is not steered", c.cfg.Job)
 	}
-	if x.steering.seen = max(now, 1); reply != nil && x.replied(now) == nil && c.pending == nil {
-		if err := reply.Choice.Check(c.cfg.Ranks, c.cfg.Patience, c.cfg.Privacy != nil); err != nil {
-			return nil, nil, err
-		}
-		if reply.Choice != nil && c.cfg.SecureSum != nil {
-			return nil, nil, protocol.ErrConfigureSecure
-		}
-		x.steering.reply = reply
+	taken, err := c.clients.takeReply(reply, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	if taken {
 		c.decide(now)
 	}
-	q := &round.Question{ID: x.questionID(now), Round: c.led.Next, Model: ledger.CheckpointID{Timeline: c.led.Timeline, Step: c.led.Next}}
-	switch invalid := func(_ int, a measure.Answer) bool { return a.Check() != nil }; {
-	case q.ID == "" || x.replied(now) != nil || c.pending != nil:
-		return c.outs, nil, nil
+	return c.outs, c.clients.question(now), nil
+}
+
+// takeReply records that the steering process has polled, and reports whether it keeps the reply, which may be nil.
+func (x *clients) takeReply(reply *round.Reply, now time.Duration) (bool, error) {
+	x.steering.seen = max(now, 1)
+	if reply == nil || x.replied(now) != nil || x.c.pending != nil {
+		return false, nil
+	}
+	if err := reply.Choice.Check(x.c.cfg.Ranks, x.c.cfg.Patience, x.c.cfg.Privacy != nil); err != nil {
+		return false, err
+	}
+	if reply.Choice != nil && x.c.cfg.SecureSum != nil {
+		return false, protocol.ErrConfigureSecure
+	}
+	x.steering.reply = reply
+	return true, nil
+}
+
+// question returns the question that the steering process has yet to answer, or nil.
+func (x *clients) question(now time.Duration) *round.Question {
+	model := ledger.CheckpointID{Timeline: x.c.led.Timeline, Step: x.c.led.Next}
+	q := &round.Question{ID: x.questionID(now), Round: x.c.led.Next, Model: model}
+	switch {
+	case q.ID == "" || x.replied(now) != nil || x.c.pending != nil:
+		return nil
 	case !x.unanswered():
-		q.Round, q.Clients = q.Round+1, x.connectedNumbers()
-	case c.cfg.Privacy == nil: // The clients' answers have no noise.
+		q.Round++
+		q.Clients = x.connectedNumbers()
+	case x.c.cfg.Privacy == nil: // The clients' answers have no noise.
 		_, closed := x.closedRound()
-		q.Fit, q.Evaluation, q.Lost = maps.Clone(x.steering.fits), maps.Clone(x.steering.evaluations), !closed && len(x.steering.fits) == 0
+		q.Fit = maps.Clone(x.steering.fits)
+		q.Evaluation = maps.Clone(x.steering.evaluations)
+		q.Lost = !closed && len(x.steering.fits) == 0
+		invalid := func(_ int, a measure.Answer) bool { return a.Check() != nil }
 		maps.DeleteFunc(q.Fit, invalid)
 		maps.DeleteFunc(q.Evaluation, invalid)
 	}
-	return c.outs, q, nil
+	return q
 }
 
 // forSteering returns the wait for the steering process, or nil if the job has no question for it.
@@ -181,7 +211,8 @@ func (x *clients) forSteering(now time.Duration) *watch.Wait {
 	}
 	w := &watch.Wait{Kind: watch.ForSteering, Seconds: (now - s.since).Seconds(), Text: "the steering process, which runs " + hook}
 	if s.seen == 0 || !x.steeringAlive(now) {
-		w.Text, w.Hint = "a steering process: none is connected", fmt.Sprintf("Start the program that calls tributary.steer(%q, hooks).", x.c.cfg.Job)
+		w.Text = "a steering process: none is connected"
+		w.Hint = fmt.Sprintf("Start the program that calls tributary.steer(%q, hooks).", x.c.cfg.Job)
 	}
 	return w
 }

@@ -23,35 +23,36 @@ const (
 	longestSettling = 4 * time.Second
 )
 
-// stopInPlace asks the shards to stop where they are, once a stopping job has given up on its workers.
-func (c *Coordinator) stopInPlace(now time.Duration) {
-	led, s := &c.led, &c.stop
-	if !led.Stopped || led.AtStop() || led.Timeline == 0 || led.Halted || led.Finished {
-		s.since = 0
-	} else if s.since == 0 || c.storeIsLate() { // Without the store, no worker can return and no step can be decided.
-		s.since = max(now, 1)
+// stopInPlace asks the shards to stop where they are, once a stopping job has given up on its workers. deserted is true
+// if the next step needs a worker that is absent.
+func (c *Coordinator) stopInPlace(deserted bool, now time.Duration) {
+	led := &c.led
+	if !led.Stopped || !c.saving() {
+		c.stop.since = 0
+	} else if c.stop.since == 0 || c.storeIsLate() { // Without the store, no worker can return and no step can be decided.
+		c.stop.since = max(now, 1)
 	}
-	s.givenUp = s.since != 0 && c.givesUp(now)
+	c.stop.givenUp = c.stop.since != 0 && (deserted || c.givesUp(now))
 	at := c.placeOfStop()
+	arrived := led.StoppedInPlace() || c.lowest() >= min(led.StopAt, c.cfg.Steps)
 	switch {
 	case c.stays():
-	case !s.givenUp || led.StoppedInPlace() || c.lowest() >= min(led.StopAt, c.cfg.Steps):
-		s.wanted = s.wanted && !led.Stopped
-	case !s.wanted || s.at != at:
-		s.wanted, s.why, s.move, s.at = true, led.Reason, led.Moving || c.finishesElsewhere(), at
-		s.hold.step = protocol.Latest // cancel any earlier promise for this step
-		for i := range c.shards {
-			c.shards[i].held = false
+	case !c.stop.givenUp || arrived:
+		c.stop.wanted = c.stop.wanted && !led.Stopped
+	case !c.stop.wanted || c.stop.at != at:
+		kind := c.decidedKind()
+		if c.finishesElsewhere() {
+			kind = stopToFinishElsewhere
 		}
+		c.request(stopRequest{kind: kind, why: led.Reason, at: at})
+		c.stop.hold.step = protocol.Latest // cancel any earlier promise for this step
 	}
 }
 
-// givesUp reports whether a stopping job no longer waits for its workers. They are absent or make no progress, or a
+// givesUp reports whether a stopping job no longer waits for workers that are alive. They make no progress, or a
 // server is about to exit.
 func (c *Coordinator) givesUp(now time.Duration) bool {
 	switch {
-	case c.deserted(now):
-		return true
 	case len(c.ownersThat(roster.Exits)) > 0:
 		return now-c.stop.since > stopPatience
 	case c.led.Final && !c.stop.asked: // The job's result depends on the step at which it finishes.
@@ -76,7 +77,7 @@ func (c *Coordinator) lastAdvance() time.Duration {
 // placeOfStop returns the step at which the job can stop without its workers.
 func (c *Coordinator) placeOfStop() uint64 {
 	switch {
-	case c.learners != nil: // Rounds without updates complete the cycle of the fragments.
+	case c.cfg.Closing.Fragments > 0: // Rounds without updates complete the cycle of the fragments.
 		return c.roundUp(c.led.Next)
 	case c.cfg.Closing.Who == round.Decided:
 		return c.led.Next
@@ -90,7 +91,7 @@ func (c *Coordinator) placeOfStop() uint64 {
 // synchronous job the promise of one shard is enough, because no step completes without it.
 func (c *Coordinator) dueStopInPlace() *ledger.Decision {
 	at, lowest := c.stop.at, c.lowest()
-	held := lowest == at && slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.held && s.heldAt == at })
+	held := lowest == at && slices.ContainsFunc(c.stop.promises, func(p promise) bool { return p.held && p.at == at })
 	if c.cfg.Closing.Who == round.Each {
 		held = c.allHeld() && at == c.reached()
 	}
@@ -98,21 +99,22 @@ func (c *Coordinator) dueStopInPlace() *ledger.Decision {
 		return nil
 	}
 	final := c.led.Final && lowest == at // A job does not finish while some ranks lack steps.
-	move := c.led.Moving || c.stop.move && !final
+	move := c.led.Moving || c.stop.kind.moves() && !final
 	return &ledger.Decision{Kind: ledger.Stop, Step: at, Reason: c.led.Reason, Move: move, Final: final, InPlace: true}
 }
 
 // finishesElsewhere reports whether a server's exit interrupts an asynchronous job that a worker has asked to finish.
 // The job then moves, so that its slow ranks can make their steps.
 func (c *Coordinator) finishesElsewhere() bool {
-	return c.led.Final && c.cfg.Closing.Who == round.Each && !c.stop.asked && len(c.ownersThat(roster.Exits)) > 0
+	finishing := c.led.Final && !c.stop.asked
+	return finishing && c.cfg.Closing.Who == round.Each && len(c.ownersThat(roster.Exits)) > 0
 }
 
 // cutsRoundsShort reports whether the open round of a job with fragments commits with the updates that it has, because
 // the job stops in place. Shards offer updates only when they are ready to commit, so here their reports must show that.
 func (c *Coordinator) cutsRoundsShort() bool {
 	return c.stop.givenUp && c.led.Next%c.cfg.Phases != 0 && c.lowest() == c.led.Next &&
-		!slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
+		!c.waitForDisk()
 }
 
 // deserted reports whether the next step needs a rank that has no live worker and cannot be reassigned.

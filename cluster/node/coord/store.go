@@ -22,17 +22,17 @@ type storeWrites struct {
 	last     time.Duration // when an attempt was last seen in flight
 }
 
-// observeStore updates c.writes. It is called on every tick.
-func (c *Coordinator) observeStore(now time.Duration) {
-	w, accepted := &c.writes, c.led.N
-	for _, worker := range c.order {
-		accepted += worker.inc
-	}
+// observeStore notes on every tick whether writes succeed. incarnations is the sum of the workers' incarnations, and
+// enlisting is true while another one is being written.
+func (c *Coordinator) observeStore(incarnations uint64, enlisting bool, now time.Duration) {
+	w, accepted := &c.writes, c.led.N+incarnations
 	if accepted != w.accepted || now-w.last > storeRetryGap {
-		w.accepted, w.since = accepted, 0
+		w.accepted = accepted
+		w.since = 0
 	}
-	if c.pending != nil || len(c.enlist) > 0 {
-		if w.last = now; w.since == 0 {
+	if c.pending != nil || enlisting {
+		w.last = now
+		if w.since == 0 {
 			w.since = max(now, 1)
 		}
 	}
@@ -51,7 +51,8 @@ func (c *Coordinator) storeBlocks(w *watch.Wait, now time.Duration) *watch.Wait 
 		return w
 	}
 	onlyCheckpoint := c.pending == nil || c.pending.Kind == ledger.Checkpoint
-	if w == nil && onlyCheckpoint && c.state() == watch.Running && c.reached() < c.cfg.Steps && !c.moving() {
+	advances := c.trains() && c.reached() < c.cfg.Steps
+	if w == nil && onlyCheckpoint && advances {
 		return nil
 	}
 	store := &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.writes.since).Seconds(), Text: "the brokers' store, which does not answer", Hint: storeHint}
@@ -62,3 +63,37 @@ func (c *Coordinator) storeBlocks(w *watch.Wait, now time.Duration) *watch.Wait 
 }
 
 const storeHint = "Check each broker with tributary health; the store needs room on the disks, and a majority of the brokers. The job then continues by itself."
+
+// propose numbers d and asks the driver to store rec, which is the job's record with d as its newest decision.
+func (c *Coordinator) propose(d *ledger.Decision, rec *ledger.Record, now time.Duration) {
+	d.N = c.led.N + 1
+	d.Nonce = c.cfg.Nonce
+	if d.Timeline == 0 {
+		d.Timeline = c.led.Timeline
+	}
+	c.pending = d
+	c.asked = now
+	c.output(Out{Kind: Propose, Decision: d, Expect: c.revision, Tail: rec.Encode()})
+}
+
+// settle ends the proposal in flight and returns its decision, or nil if there was none.
+func (c *Coordinator) settle(stored bool) *ledger.Decision {
+	d := c.pending
+	c.pending = nil
+	if stored {
+		c.unstored = ""
+	}
+	return d
+}
+
+// setRevision records the revision at which the store holds the decisions so far.
+func (c *Coordinator) setRevision(revision uint64) { c.revision = revision }
+
+// setUnstored records why the store rejects writes. An empty reason means that it has accepted one.
+func (c *Coordinator) setUnstored(why string) { c.unstored = why }
+
+// inheritDecisions records that the decisions so far are those of earlier coordinators.
+func (c *Coordinator) inheritDecisions() {
+	c.inherited = c.led.N
+	c.former = c.leader()
+}

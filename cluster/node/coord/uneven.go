@@ -21,7 +21,8 @@ func (c *Coordinator) uneven(s *watch.Status) *watch.Uneven {
 		u.Ranks += len(w.Ranks)
 		isStraggler := s.Slow != nil && s.Slow.Worker == w.Name
 		if len(w.Ranks) > u.Serves || len(w.Ranks) == u.Serves && isStraggler {
-			u.Worker, u.Serves = w.Name, len(w.Ranks)
+			u.Worker = w.Name
+			u.Serves = len(w.Ranks)
 		}
 	}
 	if u.Workers == 0 {

@@ -16,7 +16,8 @@ func (c *Coordinator) unfit(node string, now time.Duration) bool {
 // forUnfit returns a wait for an unfit server with a replica of the job, if the job should advance and does not.
 // Otherwise it returns nil.
 func (c *Coordinator) forUnfit(now time.Duration) *watch.Wait {
-	if c.led.Finished || c.led.Halted || c.state() == watch.Stopped || now-c.lastAdvance() <= quietAfter {
+	ended := c.led.Finished || c.led.Halted || c.state() == watch.Stopped
+	if ended || now-c.lastAdvance() <= quietAfter {
 		return nil
 	}
 	for _, o := range c.placed.Servers {

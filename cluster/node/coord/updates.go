@@ -64,9 +64,9 @@ func (c *Coordinator) abortOrHalt() *ledger.Decision {
 // haltForExamples halts the job because a site has more examples than the job allows, which would keep the site out of
 // every round. A private job goes on, because a halt would disclose a fact about the site's data without noise.
 func (c *Coordinator) haltForExamples(site string) {
-	if c.halt == "" && !c.led.Halted && c.cfg.Privacy == nil {
-		c.halt = fmt.Sprintf("site %s has more than the %.0f examples that the job allows, and its log has their number: "+
-			"resume the job with --set federated.max_examples=N, and restart the sites", site, c.cfg.MaxExamples)
+	if c.cfg.Privacy == nil {
+		c.requestHalt(fmt.Sprintf("site %s has more than the %.0f examples that the job allows, and its log has their number: "+
+			"resume the job with --set federated.max_examples=N, and restart the sites", site, c.cfg.MaxExamples))
 	}
 }
 
@@ -80,7 +80,8 @@ func (c *Coordinator) closeOrHalt(d *ledger.Decision) *ledger.Decision {
 		listFailure(d, rank, why)
 	}
 	study := &c.led.Study
-	never := d.Step+1 == c.cfg.Steps && (uint64(study.Empty) == d.Step || c.clients != nil && study.TookPart == 0 && study.Failed+study.Rejected > 0)
+	allSitesFailed := c.cfg.HasRegisteredClients() && study.TookPart == 0 && study.Failed+study.Rejected > 0
+	never := d.Step+1 == c.cfg.Steps && (uint64(study.Empty) == d.Step || allSitesFailed)
 	if len(reasons) == 0 || len(d.Updated()) > 0 || study.Empty+1 < round.MaxEmpty && !never {
 		return d
 	}
@@ -90,7 +91,8 @@ func (c *Coordinator) closeOrHalt(d *ledger.Decision) *ledger.Decision {
 // participation returns the counts for the status, or nil if the job's rounds invite no clients.
 func (c *Coordinator) participation() *watch.Participation {
 	study := &c.led.Study
-	if !c.members.Draws() || study.TookPart == 0 && c.led.Finished && study.Failed+study.Rejected == 0 { // Earlier releases did not count.
+	uncounted := c.led.Finished && study.TookPart == 0 && study.Failed+study.Rejected == 0 // by an earlier release
+	if !c.members.Draws() || uncounted {
 		return nil
 	}
 	p := &watch.Participation{TookPart: study.TookPart, Failed: study.Failed, Rejected: study.Rejected}

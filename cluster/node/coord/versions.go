@@ -21,12 +21,18 @@ type mixture struct {
 // to upgrade. The condition ends with that server's first heartbeat, or with a timeline that excludes it.
 func (c *Coordinator) Mixed(server string, why error, now time.Duration) []Out {
 	c.outs = c.outs[:0]
+	c.noteMixed(server, why, now)
+	return c.outs
+}
+
+// noteMixed implements [Coordinator.Mixed].
+func (c *Coordinator) noteMixed(server string, why error, now time.Duration) {
 	if c.mixed.server == "" {
 		c.mixed.since = now
 		c.note("the job waits for an upgrade: %v", why)
 	}
-	c.mixed.server, c.mixed.why = server, why.Error()
-	return c.outs
+	c.mixed.server = server
+	c.mixed.why = why.Error()
 }
 
 func (c *Coordinator) forUpgrade(now time.Duration) *watch.Wait {

@@ -22,12 +22,12 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 		return c.duePrivateView(alive)
 	}
 	if c.members.Draws() && !c.orphans(alive) { // a new worker takes part in the next round
-		c.viewed = c.moves
+		c.markViewed()
 		return nil
 	}
 	ranks, out := c.assign(c.led.Ranks, alive)
 	if len(alive) == 0 || slices.Equal(ranks, c.led.Ranks) && slices.Equal(out, c.led.Out) {
-		c.viewed = c.moves
+		c.markViewed()
 		return nil
 	}
 	return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: ranks, Out: out}
@@ -41,7 +41,8 @@ func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 	}
 	unmet := func(m ledger.Member) bool { return m.Worker != "" && c.workers[m.Worker] == nil }
 	since := now - c.started
-	return len(alive) < c.cfg.Workers && since < 2*c.cfg.WorkerTimeout || since < c.cfg.WorkerTimeout && slices.ContainsFunc(c.led.Ranks, unmet)
+	awaitsMore := len(alive) < c.cfg.Workers && since < 2*c.cfg.WorkerTimeout
+	return awaitsMore || since < c.cfg.WorkerTimeout && slices.ContainsFunc(c.led.Ranks, unmet)
 }
 
 // orphans reports whether any rank lacks a live worker.
@@ -51,7 +52,7 @@ func (c *Coordinator) orphans(alive []ledger.Member) bool {
 
 // applyView drops the staged contributions of the ranks that d reassigned, unless they were already counted.
 func (c *Coordinator) applyView(d *ledger.Decision) {
-	c.moves++
+	c.noteChange()
 	c.dropStaged(func(x stagedAt) bool {
 		_, counted := c.led.Counts(x.rank)
 		return c.led.Since[x.rank] == d.View && !counted

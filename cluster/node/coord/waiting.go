@@ -30,7 +30,9 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	if c.disconnectedAt != 0 && !c.led.Finished && !c.led.Halted {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.disconnectedAt).Seconds(), Text: "the broker", Hint: watch.BrokerHint}
 	}
-	if p := c.pending; c.unstored != "" && p != nil && p.Kind != ledger.Checkpoint && p.Kind != ledger.Finish { // training continues without these two
+	d := c.pending
+	blocksTraining := d != nil && d.Kind != ledger.Checkpoint && d.Kind != ledger.Finish
+	if c.unstored != "" && blocksTraining {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.asked).Seconds(), Text: "a decision that is not stored: " + c.unstored, Hint: storeHint}
 	}
 	if w := c.forUnfit(now); w != nil {
@@ -43,7 +45,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		}
 	}
 	alive, room, backup := len(c.alive()), c.forRoom(now), c.forBackup(now)
-	disk := slices.IndexFunc(c.shards, func(s shardInfo) bool { return s.disk != "" })
+	disk := c.firstAtDisk()
 	switch {
 	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // this also blocks reading the model of a job that has ended
 		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.owners([]int{disk}), Seconds: (now - c.shards[disk].diskAt).Seconds(), Text: c.shards[disk].disk}
@@ -86,10 +88,16 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		}
 	}
 	if c.learners != nil {
+		if quiet := c.quietShards(now); len(quiet) > 0 {
+			return c.forServers(quiet, now)
+		}
 		return c.learners.waiting(now)
 	}
 	if c.clients != nil {
-		return c.clients.waiting(now)
+		if w := c.clients.waiting(now); w != nil || !c.led.Open {
+			return w
+		}
+		return c.forRanks(now)
 	}
 	if w := c.forNeighbour(now); w != nil {
 		return w
@@ -126,7 +134,8 @@ func (c *Coordinator) Connected(ok bool, now time.Duration) {
 	case !ok && c.disconnectedAt == 0:
 		c.disconnectedAt = max(now, 1)
 	case ok && c.disconnectedAt != 0:
-		c.disconnectedAt, c.joined = 0, now
+		c.disconnectedAt = 0
+		c.joined = now
 	}
 }
 
@@ -154,7 +163,8 @@ func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
 	for _, i := range shards {
 		w.Seconds = max(w.Seconds, c.silence(i, now).Seconds())
 	}
-	if w.Text = watch.List(w.Names); w.Text == "" {
+	w.Text = watch.List(w.Names)
+	if w.Text == "" {
 		w.Text = "the owner of shard " + numbers(shards)
 	}
 	return w
@@ -247,12 +257,14 @@ func (c *Coordinator) addRestartHint(w *watch.Wait, names []string) {
 // addStartHint sets w's hint to why followed by hint, and its command to one that starts a worker, under name if that
 // is not empty. For a user's own program it gives advice instead of a command.
 func (c *Coordinator) addStartHint(w *watch.Wait, why, hint, name string) {
-	w.Hint, w.Command = why+hint, "tributary worker run --job "+c.cfg.Job
+	w.Hint = why + hint
+	w.Command = "tributary worker run --job " + c.cfg.Job
 	if name != "" {
 		w.Command += " --name " + name
 	}
 	if c.cfg.Own {
-		w.Hint, w.Command = why+watch.OwnWorkers, ""
+		w.Hint = why + watch.OwnWorkers
+		w.Command = ""
 		if name != "" {
 			w.Hint += ", as worker " + name
 		}

@@ -49,7 +49,10 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 		c.welcome(&worker{name: m.Worker})
 		return
 	case w != nil && w.nonce == m.Seq && w.inc != 0:
-		w.seen, w.alive, w.left, w.inc = now, true, false, max(w.inc, m.Incarnation)
+		w.seen = now
+		w.alive = true
+		w.left = false
+		w.inc = max(w.inc, m.Incarnation)
 		c.moves++
 		c.welcome(w)
 		return
@@ -64,91 +67,154 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	}
 	if !c.enlist[m.Worker] {
 		c.enlist[m.Worker] = true
-		c.outs = append(c.outs, Out{Kind: Enlist, Worker: m.Worker, Nonce: m.Seq})
+		c.output(Out{Kind: Enlist, Worker: m.Worker, Nonce: m.Seq})
 	}
 }
 
 // refuse rejects a worker's request with an error code, a retry delay and a reason.
 func (c *Coordinator) refuse(m *wire.Message, code wire.Code, retryMillis uint32, why string) {
 	h := c.header(wire.Welcome)
-	h.Worker, h.Seq, h.Code, h.RetryMillis, h.Text = m.Worker, m.Seq, code, retryMillis, why
+	h.Worker = m.Worker
+	h.Seq = m.Seq
+	h.Code = code
+	h.RetryMillis = retryMillis
+	h.Text = why
 	h.Known = c.led.N
-	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
+	c.output(Out{Kind: ToWorker, Worker: m.Worker, H: h})
 }
 
 // Enlisted gives the coordinator the result of an [Enlist]: the incarnation number that the store allocated to the
 // joining worker. 0 means that the write failed, and the worker will ask again.
 func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
-	delete(c.enlist, name)
 	if inc != 0 {
-		c.unstored = ""
+		c.setUnstored("")
 	} else if c.unstored != "" {
-		h := c.header(wire.Welcome)
-		h.Worker, h.Seq, h.Code, h.RetryMillis, h.Text = name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.unstored
-		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: name, H: h})
+		c.turnAway(name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.unstored)
 	}
-	if w := c.workers[name]; w != nil && w.nonce == nonce && !w.left && inc != 0 {
-		w.inc, w.alive, w.seen = max(w.inc, inc), true, now
-		c.moves++
-		w.since, w.ready = c.led.N, c.led.N == 0
-		c.note("worker %s joined (process number %d)", name, w.inc)
-		c.welcome(w)
+	if c.admit(name, nonce, inc, now) {
 		c.decide(now)
 	}
 	return c.outs
 }
 
-func (c *Coordinator) welcome(w *worker) {
-	h := c.header(wire.Welcome)
-	h.Worker, h.Seq, h.Incarnation, h.Known, h.Text = w.name, w.nonce, w.inc, c.led.N, protocol.OwnVersions().String()
-	c.outs = append(c.outs, Out{Kind: ToWorker, Worker: w.name, H: h, Tail: c.cfg.Spec})
+// admit completes a join with the incarnation that the store has allotted, or 0 if the write failed. It reports whether
+// the worker has joined.
+func (c *Coordinator) admit(name string, nonce, inc uint64, now time.Duration) bool {
+	delete(c.enlist, name)
+	w := c.workers[name]
+	if w == nil || w.nonce != nonce || w.left || inc == 0 {
+		return false
+	}
+	w.inc = max(w.inc, inc)
+	w.alive = true
+	w.seen = now
+	w.since = c.led.N
+	w.ready = c.led.N == 0
+	c.moves++
+	c.note("worker %s joined (process number %d)", name, w.inc)
+	c.welcome(w)
+	return true
 }
 
-func (c *Coordinator) beat(m *wire.Message, now time.Duration) {
+// turnAway tells a worker's process that it must wait or join again. Unlike a refusal, the reply names no decision.
+func (c *Coordinator) turnAway(name string, nonce uint64, code wire.Code, retryMillis uint32, why string) {
+	h := c.header(wire.Welcome)
+	h.Worker = name
+	h.Seq = nonce
+	h.Code = code
+	h.RetryMillis = retryMillis
+	h.Text = why
+	c.output(Out{Kind: ToWorker, Worker: name, H: h})
+}
+
+func (c *Coordinator) welcome(w *worker) {
+	h := c.header(wire.Welcome)
+	h.Worker = w.name
+	h.Seq = w.nonce
+	h.Incarnation = w.inc
+	h.Known = c.led.N
+	h.Text = protocol.OwnVersions().String()
+	c.output(Out{Kind: ToWorker, Worker: w.name, H: h, Tail: c.cfg.Spec})
+}
+
+// handleBeat processes a worker's heartbeat.
+func (c *Coordinator) handleBeat(m *wire.Message, now time.Duration) {
+	w := c.acceptBeat(m, now)
+	if w == nil {
+		return
+	}
+	if c.clients != nil {
+		c.observeClient(w, m, c.clients.refusal)
+	}
+	c.markAlive(w, now)
+	if k := c.firstAtDisk(); k >= 0 && !c.led.Halted { // The worker would otherwise report only the symptoms.
+		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, "waiting for "+c.shards[k].disk)
+	}
+}
+
+// acceptBeat records what the sender of heartbeat m knows, and returns that worker. It returns nil if the sender is not
+// a member of the job.
+func (c *Coordinator) acceptBeat(m *wire.Message, now time.Duration) *worker {
 	if err := c.checkKnowsUneven(m); err != nil { // The worker joined before the job had such a checkpoint.
 		c.refuse(m, wire.ErrForbidden, 0, err.Error())
-		return
+		return nil
 	}
 	w := c.workers[m.Worker]
 	if w == nil {
 		w = c.adopt(m, now)
 	}
-	if w != nil && w.nonce == m.Seq && w.left {
-		return
+	known := w != nil && w.nonce == m.Seq
+	if known && w.left {
+		return nil
 	}
-	if w != nil && w.nonce == m.Seq && w.inc != 0 {
-		defer func(was worker) {
-			if was.seen = w.seen; was != *w {
-				c.moves++
-			}
-		}(*w)
-		// Another coordinator, which does not know that it was replaced, may also have allocated an incarnation to this
-		// process. The higher one counts.
-		w.inc = max(w.inc, m.Incarnation)
-		if m.Incarnation < w.inc {
-			c.welcome(w)
-		}
-		c.led.NoteExists(m.Known)
-		w.ready = w.ready || m.Known >= w.since
-		if c.clients != nil {
-			c.clients.heartbeat(w, m)
-		}
-	} else {
+	if !known || w.inc == 0 {
 		// The worker had no rank when this coordinator started, or was replaced, so it must join again.
-		h := c.header(wire.Welcome)
-		h.Worker, h.Seq, h.Code = m.Worker, m.Seq, wire.ErrStaleInc
-		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
-		return
+		c.turnAway(m.Worker, m.Seq, wire.ErrStaleInc, 0, "")
+		return nil
 	}
+	// Another coordinator, which does not know that it was replaced, may also have allocated an incarnation to this
+	// process. The higher one counts.
+	if m.Incarnation > w.inc {
+		w.inc = m.Incarnation
+		c.moves++
+	} else if m.Incarnation < w.inc {
+		c.welcome(w)
+	}
+	c.led.NoteExists(m.Known)
+	if !w.ready && m.Known >= w.since {
+		w.ready = true
+		c.moves++
+	}
+	return w
+}
+
+// observeClient notes whether the worker that sent heartbeat m is ready to train as a registered client. It refuses the
+// worker if refusal returns a reason.
+func (c *Coordinator) observeClient(w *worker, m *wire.Message, refusal func(*worker) string) {
+	was, r := *w, wire.RegistrationOf(&m.Header)
+	w.session = m.SessionKey
+	w.asksFor = r.Number
+	w.client = r.Ready && c.awake >= w.mutedUntil
+	if w.client {
+		if why := refusal(w); why != "" {
+			c.note("worker %s cannot register: %s", w.name, why)
+			c.refuse(m, wire.ErrForbidden, 0, why)
+			w.client = false
+		}
+	}
+	if *w != was {
+		c.moves++
+	}
+}
+
+// markAlive records that w has sent a heartbeat.
+func (c *Coordinator) markAlive(w *worker, now time.Duration) {
+	w.seen = now
 	if !w.alive {
+		w.alive = true
+		c.moves++
 		c.note("worker %s is back", w.name)
-	}
-	w.seen, w.alive = now, true
-	if k := slices.IndexFunc(c.shards, func(s shardInfo) bool { return s.disk != "" }); k >= 0 && !c.led.Halted {
-		h := c.header(wire.Welcome) // The worker would otherwise report only the symptoms.
-		h.Worker, h.Seq, h.Code, h.Text = m.Worker, m.Seq, wire.ErrBusy, "waiting for "+c.shards[k].disk
-		c.outs = append(c.outs, Out{Kind: ToWorker, Worker: m.Worker, H: h})
 	}
 }
 
@@ -158,14 +224,16 @@ func (c *Coordinator) enter(w *worker) {
 	if !known {
 		c.order = slices.Insert(c.order, i, w)
 	}
-	c.workers[w.name], c.order[i] = w, w
+	c.workers[w.name] = w
+	c.order[i] = w
 	c.moves++
 }
 
 // leave records that a worker has left voluntarily.
 func (c *Coordinator) leave(m *wire.Message) {
 	if w := c.workers[m.Worker]; w != nil && w.nonce == m.Seq && !w.left {
-		w.alive, w.left = false, true
+		w.alive = false
+		w.left = true
 		c.moves++
 		c.note("worker %s left", w.name)
 	}
@@ -187,7 +255,9 @@ func (c *Coordinator) forget(now time.Duration) {
 }
 
 // HasWorkers reports whether some worker is alive.
-func (c *Coordinator) HasWorkers() bool {
+func (c *Coordinator) HasWorkers() bool { return c.anyAlive() }
+
+func (c *Coordinator) anyAlive() bool {
 	return slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive })
 }
 
@@ -199,4 +269,50 @@ func (c *Coordinator) alive() []ledger.Member {
 		}
 	}
 	return ms
+}
+
+// sender returns the worker process that m names.
+func sender(m *wire.Message) ledger.Member {
+	return ledger.Member{Worker: m.Worker, Incarnation: m.Incarnation}
+}
+
+// knowsSender reports whether m comes from the current process of a worker.
+func (c *Coordinator) knowsSender(m *wire.Message) bool {
+	w := c.workers[m.Worker]
+	return w != nil && w.inc == m.Incarnation
+}
+
+// noteChange makes the coordinator review the rank assignment.
+func (c *Coordinator) noteChange() { c.moves++ }
+
+// markViewed records that the rank assignment suits the workers as they are now.
+func (c *Coordinator) markViewed() { c.viewed = c.moves }
+
+// expire gives up on the workers that have been silent for too long.
+func (c *Coordinator) expire(now time.Duration) {
+	for _, w := range c.order {
+		if w.alive && c.timedOut(w, now) {
+			w.alive = false
+			c.moves++
+			c.note("worker %s is silent for %v and counts as lost", w.name, (now - w.seen).Round(time.Millisecond))
+		}
+	}
+}
+
+// mute gives up on the named client, and keeps its heartbeats from making it a client until the given time.
+func (c *Coordinator) mute(name string, until time.Duration) {
+	if w := c.workers[name]; w != nil {
+		w.alive = false
+		w.client = false
+		w.mutedUntil = until
+		c.moves++
+	}
+}
+
+// incarnations returns the sum of the workers' incarnations, which changes whenever the store allots one.
+func (c *Coordinator) incarnations() (sum uint64) {
+	for _, w := range c.order {
+		sum += w.inc
+	}
+	return sum
 }
