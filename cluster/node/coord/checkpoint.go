@@ -70,11 +70,6 @@ func (c *Coordinator) checkpointDecision(id ledger.CheckpointID, single bool) *l
 	return &ledger.Decision{Kind: ledger.Checkpoint, Step: id.Step, Single: single, Behind: u.Behind, Split: u.Split}
 }
 
-// userStep returns the step of checkpoint id that users see: the number of updates of its slowest rank.
-func (c *Coordinator) userStep(id ledger.CheckpointID) uint64 {
-	return c.cfg.Progress(c.led.Slowest(id))
-}
-
 // copyPatience is how long a checkpoint waits for a second copy that no server is making.
 const copyPatience = 10 * time.Second
 

@@ -3,7 +3,6 @@
 package coord
 
 import (
-	"fmt"
 	"time"
 
 	"tributary/cluster/roster"
@@ -102,36 +101,27 @@ type Out struct {
 // decisions. At most one proposal is in flight, and no decision is announced before its compare-and-set has succeeded
 // (C4).
 type Coordinator struct {
+	core
 	clients  *clients  // nil without registered clients
 	learners *learners // nil without fragments
 
-	cfg            Config
-	led            ledger.Follower
-	revision       uint64 // of the record with the decisions so far
-	answer         []byte // the encoded record, cached while the number of decisions equals answered
-	answered       uint64
-	workers        map[string]*worker
-	shards         []shardInfo
-	pending        *ledger.Decision
-	asked          time.Duration // when pending was proposed
-	unstored       string        // why the last proposal was not stored; else empty
-	writes         storeWrites
-	mixed          mixture
-	enlist         map[string]bool
-	started        time.Duration
-	beacon         time.Duration
-	awake          time.Duration           // time of the latest call
-	order          []*worker               // the workers, by name
-	moves          uint64                  // counts the workers' joins, departures and state changes
-	viewed         uint64                  // value of moves when the rank assignment was last found to be current
-	serves         map[ledger.Member][]int // cached ranks of each worker in assignment number servesIn
-	holders        map[string]bool         // the names of these workers
-	servesIn       uint64
-	disconnectedAt time.Duration // when the broker became unreachable; 0: it is reachable
-	joined         time.Duration // when the broker became reachable again
-	before         uint64        // cfg.Reached, until a rollback has been reported
+	revision uint64 // of the record with the decisions so far
+	answer   []byte // the encoded record, cached while the number of decisions equals answered
+	answered uint64
+	workers  map[string]*worker
+	shards   []shardInfo
+	pending  *ledger.Decision
+	asked    time.Duration // when pending was proposed
+	unstored string        // why the last proposal was not stored; else empty
+	writes   storeWrites
+	mixed    mixture
+	enlist   map[string]bool
+	beacon   time.Duration
+	order    []*worker // the workers, by name
+	moves    uint64    // counts the workers' joins, departures and state changes
+	viewed   uint64    // value of moves when the rank assignment was last found to be current
+	before   uint64    // cfg.Reached, until a rollback has been reported
 
-	listener  roster.Listener
 	idle      idleState
 	servers   *roster.Roster
 	placed    ledger.Placement // of the current timeline, or as submitted
@@ -149,23 +139,13 @@ type Coordinator struct {
 	members  *round.Members                 // the participants of the next step that is closed by decision
 	from     *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
 	damaged  map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
-	halt     string
 	lossNext uint64
-	outs     []Out
 }
 
 // New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
 // nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
-	cfg.Phases = max(1, cfg.Phases)
-	c := &Coordinator{idle: idleState{since: now}}
-	c.cfg = cfg
-	c.started = now
-	c.awake = now
-	c.listener = roster.NewListener(cfg.Echo, now)
-	c.led.Keep = cfg.Checkpoints
-	c.led.Recent = cfg.Recent()
-	c.led.Numerics = cfg.Submitted
+	c := &Coordinator{core: newCore(cfg, now), idle: idleState{since: now}}
 	c.workers = map[string]*worker{}
 	c.enlist = map[string]bool{}
 	c.servers = roster.New(c.started)
@@ -185,26 +165,6 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.inheritDecisions()
 	return c
 }
-
-// output adds an action to those that the current call returns.
-func (c *Coordinator) output(o Out) { c.outs = append(c.outs, o) }
-
-// requestHalt asks for the job to be halted, and reports whether this is the first reason for that.
-func (c *Coordinator) requestHalt(why string) bool {
-	if c.halt != "" || c.led.Halted {
-		return false
-	}
-	c.halt = why
-	return true
-}
-
-func (c *Coordinator) clearHalt() { c.halt = "" }
-
-// restartWaits gives workers and servers as much time to report as they have when a coordinator starts.
-func (c *Coordinator) restartWaits(now time.Duration) { c.started = now }
-
-// active reports whether the job has started, and has neither halted nor finished.
-func (c *Coordinator) active() bool { return c.led.Timeline > 0 && !c.led.Halted && !c.led.Finished }
 
 // Ledger returns the job's state after all decisions that the coordinator has applied.
 func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
@@ -242,20 +202,6 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	c.applyToRound(d, &was)
 	c.emitEvents(d, &was, reached)
 	return true
-}
-
-// fit returns d unchanged, unless d assigns a different number of ranks than the job has, which no coordinator of this
-// job would decide. It then returns a copy that is resized to the job's ranks.
-func (c *Coordinator) fit(d *ledger.Decision) *ledger.Decision {
-	n := c.cfg.Ranks
-	if d.Kind != ledger.View && d.Kind != ledger.Open || len(d.Ranks) == n {
-		return d
-	}
-	x := *d
-	x.Ranks = resize(d.Ranks, n)
-	x.Out = d.Out[:min(len(d.Out), n)]
-	x.Round = d.Round.First(n)
-	return &x
 }
 
 // Handle processes one message, releases it, and returns the resulting actions.
@@ -340,14 +286,6 @@ func (c *Coordinator) handleMetric(m *wire.Message) {
 	if c.knowsSender(m) && m.Timeline == c.led.Timeline {
 		c.output(Out{Kind: NoteStep, Worker: m.Worker, Step: m.Step, Text: m.Text, Losses: []float64{m.Value}})
 	}
-}
-
-func (c *Coordinator) header(k wire.Kind) wire.Header {
-	return wire.Header{Kind: k, Job: c.cfg.Job, Submission: c.cfg.Submission, Timeline: c.led.Timeline, View: c.led.View}
-}
-
-func (c *Coordinator) note(format string, args ...any) {
-	c.output(Out{Kind: Note, Text: fmt.Sprintf(format, args...)})
 }
 
 // Decided gives the coordinator the result of a [Propose]: the revision at which the record, with its newest decision,

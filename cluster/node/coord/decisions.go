@@ -27,12 +27,6 @@ func (c *Coordinator) sendDecisions(m *wire.Message, record func(*ledger.Decisio
 	c.output(o)
 }
 
-func (c *Coordinator) announcement(d *ledger.Decision) Out {
-	h := c.header(wire.News)
-	h.Seq = d.N
-	return Out{Kind: ToAll, H: h, Tail: d.Encode()}
-}
-
 // learn applies, broadcasts and logs a committed decision. It returns false, and does nothing, if d is not the next
 // decision.
 func (c *Coordinator) learn(d *ledger.Decision) bool {

@@ -9,10 +9,6 @@ import (
 	"tributary/watch"
 )
 
-func (c *Coordinator) emit(kind watch.EventKind, step uint64, format string, args ...any) {
-	c.output(Out{Kind: NoteEvent, Event: watch.Event{Step: c.cfg.Progress(step), Kind: kind, Text: fmt.Sprintf(format, args...)}})
-}
-
 // emitEvents adds the events for decision d to the job's history. was is the state before d, and reached is the highest
 // step that any shard had reached.
 func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached uint64) {

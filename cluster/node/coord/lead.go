@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"cmp"
 	"time"
 
 	"tributary/comm/wire"
@@ -12,10 +11,6 @@ import (
 // Leads reports whether the decisions name this coordinator's node as the leader. Until they do, it is a candidate that
 // only proposes itself as leader.
 func (c *Coordinator) Leads() bool { return c.leads() }
-
-func (c *Coordinator) leads() bool { return c.leader() == c.cfg.Node }
-
-func (c *Coordinator) leader() string { return cmp.Or(c.led.Leader, c.cfg.Leader, c.cfg.Node) }
 
 // Deposed reports whether another coordinator leads and has made a decision since this one started. The driver then
 // shuts this one down.

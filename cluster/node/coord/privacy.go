@@ -7,21 +7,7 @@ import (
 
 	"tributary/ledger"
 	"tributary/privacy"
-	"tributary/protocol"
 )
-
-// lastStep returns the step at which the current timeline runs out of budget, or [protocol.Latest] if the job is not
-// private.
-func (c *Coordinator) lastStep() uint64 {
-	p := c.cfg.Privacy
-	if p == nil {
-		return protocol.Latest
-	}
-	return c.led.Next + p.MaxRounds - min(p.MaxRounds, c.led.Spent.Charged())
-}
-
-// budgetSpent reports whether the job is private, and its budget pays for no further round.
-func (c *Coordinator) budgetSpent() bool { return c.lastStep() == c.led.Next }
 
 // stopAtBudget starts to stop a job whose budget does not pay for its next round. It halts a private job whose
 // coordinator was given no key.

@@ -36,34 +36,6 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.clients.restore()
 }
 
-// restoreLedger replaces the job's state by that of a stored record, without the record's newest decision.
-func (c *Coordinator) restoreLedger(rec *ledger.Record) {
-	c.led.State = rec.State
-	c.led.Keep = c.cfg.Checkpoints
-	c.led.Recent = c.cfg.Recent()
-	c.fitState()
-}
-
-// fitState resizes the per-rank fields of the ledger state to the job's number of ranks, as fit does for
-// a decision.
-func (c *Coordinator) fitState() {
-	s, n := &c.led.State, c.cfg.Ranks
-	if s.Ranks == nil || len(s.Ranks) == n {
-		return
-	}
-	s.Ranks = resize(s.Ranks, n)
-	s.Since = resize(s.Since, n)
-	s.Out = s.Out[:min(len(s.Out), n)]
-	s.Counted = s.Counted[:min(len(s.Counted), n)]
-	s.Round = s.Round.First(n)
-}
-
-func resize[T any](x []T, n int) []T {
-	y := make([]T, n)
-	copy(y, x)
-	return y
-}
-
 // Recalled gives the coordinator the job's current record from the store, with its revision. The driver calls it after
 // a [Recall], and when the outcome of a proposal is unknown. rec is nil if there is no record.
 func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Duration) []Out {

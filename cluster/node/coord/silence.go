@@ -24,22 +24,6 @@ func (c *Coordinator) wake(now time.Duration) {
 	c.idle.delay(excused, now)
 }
 
-// advance sets the clock to now. It returns the excused time since the last call, in which the coordinator could not
-// receive from its peers.
-func (c *Coordinator) advance(idle bool, now time.Duration) (excused time.Duration) {
-	c.awake = now
-	excused = c.listener.Advance(c.disconnectedAt == 0 && !idle, now)
-	if excused != 0 {
-		c.postpone(&c.started, excused)
-	}
-	return excused
-}
-
-// postpone moves the start of a timeout ahead by the excused time, but not into the future.
-func (c *Coordinator) postpone(start *time.Duration, excused time.Duration) {
-	*start = min(*start+excused, c.awake)
-}
-
 // delayWorkers extends the workers' timeouts by the excused time.
 func (c *Coordinator) delayWorkers(excused time.Duration) {
 	for _, w := range c.order {

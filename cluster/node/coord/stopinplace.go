@@ -151,8 +151,3 @@ func (c *Coordinator) lowest() uint64 {
 	}
 	return max(step, c.led.SavedSteps())
 }
-
-// roundUp returns the first step from the given one on at which an update begins.
-func (c *Coordinator) roundUp(step uint64) uint64 {
-	return step + (c.cfg.Phases-step%c.cfg.Phases)%c.cfg.Phases
-}

@@ -71,18 +71,6 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 	}
 }
 
-// refuse rejects a worker's request with an error code, a retry delay and a reason.
-func (c *Coordinator) refuse(m *wire.Message, code wire.Code, retryMillis uint32, why string) {
-	h := c.header(wire.Welcome)
-	h.Worker = m.Worker
-	h.Seq = m.Seq
-	h.Code = code
-	h.RetryMillis = retryMillis
-	h.Text = why
-	h.Known = c.led.N
-	c.output(Out{Kind: ToWorker, Worker: m.Worker, H: h})
-}
-
 // Enlisted gives the coordinator the result of an [Enlist]: the incarnation number that the store allocated to the
 // joining worker. 0 means that the write failed, and the worker will ask again.
 func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
@@ -115,17 +103,6 @@ func (c *Coordinator) admit(name string, nonce, inc uint64, now time.Duration) b
 	c.note("worker %s joined (process number %d)", name, w.inc)
 	c.welcome(w)
 	return true
-}
-
-// turnAway tells a worker's process that it must wait or join again. Unlike a refusal, the reply names no decision.
-func (c *Coordinator) turnAway(name string, nonce uint64, code wire.Code, retryMillis uint32, why string) {
-	h := c.header(wire.Welcome)
-	h.Worker = name
-	h.Seq = nonce
-	h.Code = code
-	h.RetryMillis = retryMillis
-	h.Text = why
-	c.output(Out{Kind: ToWorker, Worker: name, H: h})
 }
 
 func (c *Coordinator) welcome(w *worker) {
