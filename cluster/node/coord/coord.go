@@ -102,33 +102,25 @@ type Out struct {
 // (C4).
 type Coordinator struct {
 	core
+	store    *proposals
 	clients  *clients  // nil without registered clients
 	learners *learners // nil without fragments
 
-	revision uint64 // of the record with the decisions so far
-	answer   []byte // the encoded record, cached while the number of decisions equals answered
-	answered uint64
-	workers  map[string]*worker
-	shards   []shardInfo
-	pending  *ledger.Decision
-	asked    time.Duration // when pending was proposed
-	unstored string        // why the last proposal was not stored; else empty
-	writes   storeWrites
-	mixed    mixture
-	enlist   map[string]bool
-	beacon   time.Duration
-	order    []*worker // the workers, by name
-	moves    uint64    // counts the workers' joins, departures and state changes
-	viewed   uint64    // value of moves when the rank assignment was last found to be current
-	before   uint64    // cfg.Reached, until a rollback has been reported
+	workers map[string]*worker
+	shards  []shardInfo
+	mixed   mixture
+	enlist  map[string]bool
+	beacon  time.Duration
+	order   []*worker // the workers, by name
+	moves   uint64    // counts the workers' joins, departures and state changes
+	viewed  uint64    // value of moves when the rank assignment was last found to be current
+	before  uint64    // cfg.Reached, until a rollback has been reported
 
-	idle      idleState
-	servers   *roster.Roster
-	placed    ledger.Placement // of the current timeline, or as submitted
-	reshard   int              // requested number of shards; 0: unchanged
-	uncopied  time.Duration    // since when a checkpoint has waited for a copy that no server is making; 0: none is waiting
-	inherited uint64           // number of decisions when this coordinator started
-	former    string           // the leader at that time
+	idle     idleState
+	servers  *roster.Roster
+	placed   ledger.Placement // of the current timeline, or as submitted
+	reshard  int              // requested number of shards; 0: unchanged
+	uncopied time.Duration    // since when a checkpoint has waited for a copy that no server is making; 0: none is waiting
 
 	takeover   takeover
 	replacedAt map[ledger.Server]time.Duration // the last message of each restarted server of this timeline
@@ -146,6 +138,7 @@ type Coordinator struct {
 // nil if nothing has been decided yet.
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	c := &Coordinator{core: newCore(cfg, now), idle: idleState{since: now}}
+	c.store = &proposals{core: &c.core}
 	c.workers = map[string]*worker{}
 	c.enlist = map[string]bool{}
 	c.servers = roster.New(c.started)
@@ -162,7 +155,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 		c.start(rec, revision)
 	}
 	c.inheritProgress()
-	c.inheritDecisions()
+	c.store.inherit()
 	return c
 }
 
@@ -255,7 +248,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	case wire.Leave:
 		c.leave(m)
 	case wire.AskNews:
-		c.sendDecisions(m, c.record)
+		c.store.sendDecisions(m, c.record)
 	case wire.Bad:
 		c.handleBad(m)
 	case wire.Metric:
@@ -293,9 +286,9 @@ func (c *Coordinator) handleMetric(m *wire.Message) {
 // so the driver should first pass the stored record to [Coordinator.Recalled] if it can read it.
 func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
-	d := c.settle(revision > 0)
+	d := c.store.settle(revision > 0)
 	if revision > 0 && d != nil && c.learn(d) { // It may already have been learned from the store.
-		c.setRevision(revision)
+		c.store.setRevision(revision)
 		c.led.NoteCurrent() // the number was unused, so no later decision exists
 		if d.Kind == ledger.Close {
 			c.repair(d, now)
@@ -307,7 +300,7 @@ func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
 
 // Unstored tells the coordinator why the store currently rejects its decisions. The reason is broadcast, so that shards
 // skip checkpoints that could not be recorded. The next committed decision clears it.
-func (c *Coordinator) Unstored(why string) { c.setUnstored(why) }
+func (c *Coordinator) Unstored(why string) { c.store.setUnstored(why) }
 
 // Tick advances the clock to now and returns the actions that are due. Call it about every 50 ms.
 func (c *Coordinator) Tick(now time.Duration) []Out {
@@ -325,7 +318,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	if c.clients != nil {
 		c.clients.tick(now)
 	}
-	c.observeStore(c.incarnations(), len(c.enlist) > 0, now)
+	c.store.observe(c.incarnations(), len(c.enlist) > 0, now)
 	// The interval grows with the workers, because the broker writes each heartbeat to all of them.
 	interval := time.Duration(min(max(200, len(c.order)), 400)) * time.Millisecond
 	if now-c.beacon >= interval || c.beacon == 0 {
@@ -352,7 +345,7 @@ func (c *Coordinator) sendBeacon(now time.Duration) {
 	h := c.header(wire.News)
 	h.Seq = c.led.N
 	h.Text = c.trouble()
-	if c.unstored == "" && h.Text != "" {
+	if c.store.unstored == "" && h.Text != "" {
 		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
 	h.Same = c.sameData()

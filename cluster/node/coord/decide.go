@@ -11,7 +11,7 @@ const recallAgain = time.Second
 
 // decide proposes the first decision that is due, if none is in flight.
 func (c *Coordinator) decide(now time.Duration) {
-	if c.pending != nil || c.outdated(now) {
+	if c.store.pending != nil || c.outdated(now) {
 		return
 	}
 	d := c.due(now)
@@ -22,7 +22,7 @@ func (c *Coordinator) decide(now time.Duration) {
 		}
 		return
 	}
-	c.propose(d, c.record(d), now)
+	c.store.propose(d, c.record(d), now)
 	c.noteProposal(d)
 }
 
@@ -30,7 +30,7 @@ func (c *Coordinator) decide(now time.Duration) {
 // timeline takes precedence over any decision that would act on the old one.
 func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if !c.Leads() {
-		return c.dueLead()
+		return c.store.dueLead()
 	}
 	if d := c.clients.dueRemove(); d != nil {
 		return d

@@ -3,29 +3,8 @@ package coord
 import (
 	"fmt"
 
-	"tributary/comm/wire"
 	"tributary/ledger"
 )
-
-// sendDecisions replies to a process that lacks the decisions from m.Seq on. It sends the job's record, which
-// summarizes all decisions.
-func (c *Coordinator) sendDecisions(m *wire.Message, record func(*ledger.Decision) *ledger.Record) {
-	if c.led.N == 0 || m.Seq > c.led.N {
-		return
-	}
-	if c.answered != c.led.N {
-		c.answer = record(nil).Encode()
-		c.answered = c.led.N
-	}
-	h := c.header(wire.News)
-	h.Seq = c.led.N
-	o := Out{Kind: ToShard, Shard: int(m.Shard), H: h, Tail: c.answer}
-	if m.Worker != "" {
-		o.Kind = ToWorker
-		o.Worker = m.Worker
-	}
-	c.output(o)
-}
 
 // learn applies, broadcasts and logs a committed decision. It returns false, and does nothing, if d is not the next
 // decision.

@@ -61,7 +61,7 @@ func (l *backupLag) stalled(now time.Duration) time.Duration {
 // includes the time before this coordinator started.
 func (c *Coordinator) serverSilence(node string, now time.Duration) time.Duration {
 	silence := c.servers.Silence(node, now)
-	if c.servers.Get(node) == nil && node == c.former {
+	if c.servers.Get(node) == nil && node == c.store.former {
 		silence += c.cfg.Silent
 	}
 	return silence

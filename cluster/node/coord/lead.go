@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"tributary/comm/wire"
-	"tributary/ledger"
 	"tributary/protocol"
 )
 
@@ -14,17 +13,7 @@ func (c *Coordinator) Leads() bool { return c.leads() }
 
 // Deposed reports whether another coordinator leads and has made a decision since this one started. The driver then
 // shuts this one down.
-func (c *Coordinator) Deposed() bool { return c.deposed() }
-
-// deposed implements [Coordinator.Deposed].
-func (c *Coordinator) deposed() bool { return !c.leads() && c.led.N > c.inherited }
-
-func (c *Coordinator) dueLead() *ledger.Decision {
-	if c.deposed() {
-		return nil
-	}
-	return &ledger.Decision{Kind: ledger.Lead, Leader: c.cfg.Node}
-}
+func (c *Coordinator) Deposed() bool { return c.store.deposed() }
 
 // adopt registers the unknown worker that sent heartbeat m if the rank assignment names it, so that a change of
 // coordinator moves no ranks. It returns nil for any other worker, which must join.

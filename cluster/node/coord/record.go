@@ -19,7 +19,7 @@ func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 // behind another.
 func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.restoreLedger(rec)
-	c.setRevision(revision)
+	c.store.setRevision(revision)
 	c.resetTimeline()
 	c.restoreStop()
 	c.clearHalt()
@@ -44,11 +44,11 @@ func (c *Coordinator) Recalled(rec *ledger.Record, revision uint64, now time.Dur
 	case rec == nil || rec.Last == nil || rec.Last.N < last:
 		c.led.NoteCurrent() // the process that reported later decisions was wrong
 	case rec.Last.N == last:
-		c.setRevision(max(c.revision, revision))
+		c.store.setRevision(max(c.store.revision, revision))
 		c.led.NoteCurrent()
 	case rec.Last.N == last+1:
 		c.learn(rec.Last)
-		c.setRevision(revision)
+		c.store.setRevision(revision)
 	default:
 		c.start(rec, revision)
 		c.output(c.announcement(rec.Last))

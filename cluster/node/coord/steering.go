@@ -165,7 +165,7 @@ func (c *Coordinator) RequestSteer(reply *round.Reply, now time.Duration) ([]Out
 // takeReply records that the steering process has polled, and reports whether it keeps the reply, which may be nil.
 func (x *clients) takeReply(reply *round.Reply, now time.Duration) (bool, error) {
 	x.steering.seen = max(now, 1)
-	if reply == nil || x.replied(now) != nil || x.c.pending != nil {
+	if reply == nil || x.replied(now) != nil || x.c.store.pending != nil {
 		return false, nil
 	}
 	if err := reply.Choice.Check(x.c.cfg.Ranks, x.c.cfg.Patience, x.c.cfg.Privacy != nil); err != nil {
@@ -183,7 +183,7 @@ func (x *clients) question(now time.Duration) *round.Question {
 	model := ledger.CheckpointID{Timeline: x.c.led.Timeline, Step: x.c.led.Next}
 	q := &round.Question{ID: x.questionID(now), Round: x.c.led.Next, Model: model}
 	switch {
-	case q.ID == "" || x.replied(now) != nil || x.c.pending != nil:
+	case q.ID == "" || x.replied(now) != nil || x.c.store.pending != nil:
 		return nil
 	case !x.unanswered():
 		q.Round++

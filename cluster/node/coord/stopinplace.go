@@ -29,7 +29,7 @@ func (c *Coordinator) stopInPlace(deserted bool, now time.Duration) {
 	led := &c.led
 	if !led.Stopped || !c.saving() {
 		c.stop.since = 0
-	} else if c.stop.since == 0 || c.storeIsLate() { // Without the store, no worker can return and no step can be decided.
+	} else if c.stop.since == 0 || c.store.isLate() { // Without the store, no worker can return and no step can be decided.
 		c.stop.since = max(now, 1)
 	}
 	c.stop.givenUp = c.stop.since != 0 && (deserted || c.givesUp(now))

@@ -30,10 +30,10 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	if c.disconnectedAt != 0 && !c.led.Finished && !c.led.Halted {
 		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.disconnectedAt).Seconds(), Text: "the broker", Hint: watch.BrokerHint}
 	}
-	d := c.pending
+	d := c.store.pending
 	blocksTraining := d != nil && d.Kind != ledger.Checkpoint && d.Kind != ledger.Finish
-	if c.unstored != "" && blocksTraining {
-		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.asked).Seconds(), Text: "a decision that is not stored: " + c.unstored, Hint: storeHint}
+	if c.store.unstored != "" && blocksTraining {
+		return &watch.Wait{Kind: watch.ForBroker, Seconds: (now - c.store.asked).Seconds(), Text: "a decision that is not stored: " + c.store.unstored, Hint: storeHint}
 	}
 	if w := c.forUnfit(now); w != nil {
 		return w

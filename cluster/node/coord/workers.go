@@ -76,9 +76,9 @@ func (c *Coordinator) join(m *wire.Message, now time.Duration) {
 func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	if inc != 0 {
-		c.setUnstored("")
-	} else if c.unstored != "" {
-		c.turnAway(name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.unstored)
+		c.store.setUnstored("")
+	} else if c.store.unstored != "" {
+		c.turnAway(name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.store.unstored)
 	}
 	if c.admit(name, nonce, inc, now) {
 		c.decide(now)
