@@ -7,14 +7,6 @@ import (
 	"tributary/protocol"
 )
 
-// assign returns the job's next rank assignment after prev; see [Assign].
-func (c *Coordinator) assign(prev, alive []ledger.Member) (ranks []ledger.Member, out []bool) {
-	if c.cfg.Bundle > 1 {
-		return assignBundles(prev, alive, c.cfg.OnLoss, c.cfg.Bundle), nil
-	}
-	return Assign(prev, alive, c.cfg.OnLoss, c.cfg.Needed...)
-}
-
 // assignBundles is [Assign] for a job whose ranks form bundles of the given size. It deals whole bundles as long as no
 // worker gets more than an even share of the ranks, and divides the bundles that are left over. Workers beyond the
 // number of bundles stay spares, because dividing a bundle for them would multiply its traffic.

@@ -15,10 +15,10 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		return c.clients.dueStart(now)
 	}
 	patient := now-c.started < c.cfg.StartTimeout || c.cfg.StartTimeout == 0
-	if patient && len(c.order) < c.cfg.Workers {
+	if patient && len(c.workers.order) < c.cfg.Workers {
 		return nil
 	}
-	alive := c.alive()
+	alive := c.workers.alive()
 	if patient && len(alive) < c.cfg.Workers {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("no worker came within %v", c.cfg.StartTimeout)}
 	}
 	if c.led.View == 0 {
-		ranks, out := c.assign(make([]ledger.Member, c.cfg.Ranks), alive)
+		ranks, out := c.workers.assign(make([]ledger.Member, c.cfg.Ranks), alive)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
 	return c.beginFirst(now)

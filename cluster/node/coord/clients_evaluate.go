@@ -67,7 +67,7 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 func (x *clients) handleAnswer(m *wire.Message) {
 	e := x.evaluation
 	number, registered := x.number(m.Worker)
-	if e == nil || !registered || !x.c.knowsSender(m) || m.Timeline != x.c.led.Timeline || m.Step != e.version {
+	if e == nil || !registered || !x.c.workers.knowsSender(m) || m.Timeline != x.c.led.Timeline || m.Step != e.version {
 		return
 	}
 	if _, asked := slices.BinarySearch(e.clients, number); !asked || e.answers[number].Examples > 0 {

@@ -43,7 +43,7 @@ func (x *clients) requestRemove(name string, ban bool, now time.Duration) (done 
 		return false, fmt.Errorf("job %q has finished: make it longer before you remove a site", x.c.cfg.Job)
 	}
 	if !ban { // Its file is revoked, so only delayed heartbeats can come.
-		x.c.mute(name, now+revocationDelay)
+		x.c.workers.mute(name, now+revocationDelay)
 	}
 	x.removal = &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}, Banned: ban}
 	return false, nil
@@ -59,7 +59,7 @@ func (x *clients) dueRemove() *ledger.Decision {
 	}
 	if x.c.led.ClientName(x.removal.Number) != x.removal.Name {
 		x.removal = nil
-		x.c.noteChange()
+		x.c.workers.noteChange()
 		return x.dueRemove()
 	}
 	return &ledger.Decision{Kind: ledger.Register, Removal: x.removal}

@@ -23,7 +23,7 @@ func (x *clients) describe(s *watch.Status, now time.Duration) {
 			continue
 		}
 		one := watch.Client{Number: number, Name: name, State: watch.ClientIdle}
-		w := x.c.workers[name]
+		w := x.c.workers.byName[name]
 		if w != nil {
 			one.Silent = (now - w.seen).Seconds()
 		}

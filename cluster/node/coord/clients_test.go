@@ -29,7 +29,7 @@ func registry(t *testing.T, change func(*Config)) *office {
 // offer sends a heartbeat of a client that asks for a number, or for any if it is −1.
 func (o *office) offer(name string, number int) {
 	o.t.Helper()
-	w := o.c.workers[name]
+	w := o.c.workers.byName[name]
 	o.hear(wire.Header{Kind: wire.Beat, Worker: name, Incarnation: w.inc, Seq: w.nonce, Known: o.c.Ledger().N, Count: 1, Rank: uint32(number + 1)}, nil)
 }
 
@@ -76,7 +76,7 @@ func (o *office) recorded() (rounds []*watch.Round) {
 
 func (o *office) evaluated(name string, version uint64, examples float64, metrics string) {
 	o.t.Helper()
-	o.hear(wire.Header{Kind: wire.Answer, Worker: name, Incarnation: o.c.workers[name].inc, Timeline: 1, Step: version, Examples: examples, Loss: 1, Text: metrics}, nil)
+	o.hear(wire.Header{Kind: wire.Answer, Worker: name, Incarnation: o.c.workers.byName[name].inc, Timeline: 1, Step: version, Examples: examples, Loss: 1, Text: metrics}, nil)
 }
 
 func TestRegistration(t *testing.T) {
@@ -133,7 +133,7 @@ func TestOnlyItsOwnProcessTrainsAClient(t *testing.T) {
 		t.Errorf("after b was lost: %+v", d)
 	}
 	o.wantStates("a training, b lost, c training")
-	o.hear(wire.Header{Kind: wire.Bad, Worker: "a", Incarnation: o.c.workers["a"].inc, Timeline: 1, Text: "too large"}, nil)
+	o.hear(wire.Header{Kind: wire.Bad, Worker: "a", Incarnation: o.c.workers.byName["a"].inc, Timeline: 1, Text: "too large"}, nil)
 	if o.c.Ledger().Halted {
 		t.Error("one client halted the job")
 	}

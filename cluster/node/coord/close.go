@@ -104,7 +104,7 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 func (c *Coordinator) allHere() bool {
 	up, _ := c.members.At()
 	return !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < up }) &&
-		(c.cfg.HasRegisteredClients() || !slices.ContainsFunc(c.order, func(w *worker) bool { return w.alive && w.seen < up }))
+		(c.cfg.HasRegisteredClients() || !slices.ContainsFunc(c.workers.order, func(w *worker) bool { return w.alive && w.seen < up }))
 }
 
 // ends reports whether the job will finish or stop before step t closes.

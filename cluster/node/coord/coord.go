@@ -103,18 +103,14 @@ type Out struct {
 type Coordinator struct {
 	core
 	store    *proposals
+	workers  *workerSet
 	clients  *clients  // nil without registered clients
 	learners *learners // nil without fragments
 
-	workers map[string]*worker
-	shards  []shardInfo
-	mixed   mixture
-	enlist  map[string]bool
-	beacon  time.Duration
-	order   []*worker // the workers, by name
-	moves   uint64    // counts the workers' joins, departures and state changes
-	viewed  uint64    // value of moves when the rank assignment was last found to be current
-	before  uint64    // cfg.Reached, until a rollback has been reported
+	shards []shardInfo
+	mixed  mixture
+	beacon time.Duration
+	before uint64 // cfg.Reached, until a rollback has been reported
 
 	idle     idleState
 	servers  *roster.Roster
@@ -139,8 +135,7 @@ type Coordinator struct {
 func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Coordinator {
 	c := &Coordinator{core: newCore(cfg, now), idle: idleState{since: now}}
 	c.store = &proposals{core: &c.core}
-	c.workers = map[string]*worker{}
-	c.enlist = map[string]bool{}
+	c.workers = newWorkerSet(&c.core)
 	c.servers = roster.New(c.started)
 	c.damaged = map[ledger.CheckpointID]string{}
 	if cfg.HasRegisteredClients() {
@@ -202,13 +197,13 @@ func (c *Coordinator) Handle(m *wire.Message, now time.Duration) []Out {
 	c.outs = c.outs[:0]
 	c.wake(now)
 	c.listener.Received()
-	kind, moves := m.Kind, c.moves
+	kind, moves := m.Kind, c.workers.moves
 	if m.Job == c.cfg.Job {
 		c.noteActivity(kind, now)
 		c.handle(m, now)
 	}
 	m.Release()
-	if kind != wire.Beat || c.moves != moves { // a heartbeat that changes nothing needs no decision
+	if kind != wire.Beat || c.workers.moves != moves { // a heartbeat that changes nothing needs no decision
 		c.decide(now)
 	}
 	return c.outs
@@ -233,10 +228,10 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	}
 	switch m.Kind {
 	case wire.Join:
-		c.join(m, now)
+		c.workers.join(m, now)
 	case wire.Beat:
 		c.handleBeat(m, now)
-		c.observeNodes(m)
+		c.workers.observeNodes(m)
 	case wire.Call, wire.Offered:
 		if c.learners != nil {
 			c.learners.handle(m, now)
@@ -246,7 +241,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 			c.clients.handleAnswer(m)
 		}
 	case wire.Leave:
-		c.leave(m)
+		c.workers.leave(m)
 	case wire.AskNews:
 		c.store.sendDecisions(m, c.record)
 	case wire.Bad:
@@ -276,7 +271,7 @@ func (c *Coordinator) handleMetric(m *wire.Message) {
 	if c.clients != nil && c.cfg.Privacy != nil {
 		return // A client's metric has no noise.
 	}
-	if c.knowsSender(m) && m.Timeline == c.led.Timeline {
+	if c.workers.knowsSender(m) && m.Timeline == c.led.Timeline {
 		c.output(Out{Kind: NoteStep, Worker: m.Worker, Step: m.Step, Text: m.Text, Losses: []float64{m.Value}})
 	}
 }
@@ -313,14 +308,14 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 		c.decide(now)
 		return c.outs
 	}
-	c.expire(now)
-	c.forget(now)
+	c.workers.expire(now)
+	c.workers.forget(now)
 	if c.clients != nil {
 		c.clients.tick(now)
 	}
-	c.store.observe(c.incarnations(), len(c.enlist) > 0, now)
+	c.store.observe(c.workers.incarnations(), len(c.workers.enlist) > 0, now)
 	// The interval grows with the workers, because the broker writes each heartbeat to all of them.
-	interval := time.Duration(min(max(200, len(c.order)), 400)) * time.Millisecond
+	interval := time.Duration(min(max(200, len(c.workers.order)), 400)) * time.Millisecond
 	if now-c.beacon >= interval || c.beacon == 0 {
 		c.sendBeacon(now)
 	}

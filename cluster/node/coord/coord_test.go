@@ -183,7 +183,7 @@ func (o *office) join(name string, nonce uint64) {
 func (o *office) beat(names ...string) {
 	o.t.Helper()
 	for _, n := range names {
-		w := o.c.workers[n]
+		w := o.c.workers.byName[n]
 		o.hear(wire.Header{Kind: wire.Beat, Worker: n, Incarnation: w.inc, Seq: w.nonce, Known: o.c.Ledger().N}, nil)
 	}
 }
@@ -437,7 +437,7 @@ func TestEnlist(t *testing.T) {
 		t.Errorf("%d compare-and-sets under way", n)
 	}
 	o.do(o.c.Enlisted("a", 1, 0, o.now)) // failed
-	if len(o.said(ToWorker, wire.Welcome)) != 0 || len(o.c.alive()) != 0 {
+	if len(o.said(ToWorker, wire.Welcome)) != 0 || len(o.c.workers.alive()) != 0 {
 		t.Error("welcome without an incarnation")
 	}
 	o.join("a", 1)
@@ -447,7 +447,7 @@ func TestEnlist(t *testing.T) {
 	// Another process takes the name over meanwhile: the answer is not its own.
 	o.hear(wire.Header{Kind: wire.Join, Worker: "a", Seq: 2, Replace: 1}, nil)
 	o.do(o.c.Enlisted("a", 1, 7, o.now))
-	if hs := o.said(ToWorker, wire.Welcome); len(hs) != 0 || len(o.c.alive()) != 0 {
+	if hs := o.said(ToWorker, wire.Welcome); len(hs) != 0 || len(o.c.workers.alive()) != 0 {
 		t.Errorf("welcome %+v to a process that was replaced", hs)
 	}
 	o.do(o.c.Enlisted("nobody", 1, 8, o.now))
@@ -533,7 +533,7 @@ func TestLoss(t *testing.T) {
 			t.Errorf("%s: b is back and the view is %s, want %s", policy, got, back)
 		}
 		o.hear(wire.Header{Kind: wire.Leave, Worker: "b", Seq: 2}, nil) // of the process before
-		if len(o.c.alive()) != 2 {
+		if len(o.c.workers.alive()) != 2 {
 			t.Errorf("%s: the goodbye of an earlier process counts", policy)
 		}
 		before = len(o.decided)
@@ -1233,7 +1233,7 @@ func TestOtherVersion(t *testing.T) {
 	other.Wire++
 	o.hear(wire.Header{Kind: wire.Join, Worker: "a", Seq: 1, Text: other.String()}, nil)
 	hs := o.said(ToWorker, wire.Welcome)
-	if len(hs) != 1 || hs[0].Code != wire.ErrForbidden || hs[0].Seq != 1 || !strings.Contains(hs[0].Text, "upgrade the servers") || len(o.c.order) != 0 {
+	if len(hs) != 1 || hs[0].Code != wire.ErrForbidden || hs[0].Seq != 1 || !strings.Contains(hs[0].Text, "upgrade the servers") || len(o.c.workers.order) != 0 {
 		t.Errorf("a newer worker got %+v", hs)
 	}
 }

@@ -31,14 +31,14 @@ func TestStoodStill(t *testing.T) {
 		o.beat("a")
 		o.report(1, 1)
 		o.tick(timeout / 2)
-		if len(o.decided) != n || len(o.c.alive()) != 2 {
-			t.Errorf("%s first: decided %+v, alive %v", first, o.last(), o.c.alive())
+		if len(o.decided) != n || len(o.c.workers.alive()) != 2 {
+			t.Errorf("%s first: decided %+v, alive %v", first, o.last(), o.c.workers.alive())
 		}
 		o.status("")
 		o.beat("a")
 		o.tick(timeout) // awake again, it counts
-		if len(o.c.alive()) != 1 {
-			t.Errorf("%s first: alive %v after b was silent", first, o.c.alive())
+		if len(o.c.workers.alive()) != 1 {
+			t.Errorf("%s first: alive %v after b was silent", first, o.c.workers.alive())
 		}
 	}
 	// Nor does it give up a job that waits for workers.
@@ -133,8 +133,8 @@ func BenchmarkBeats(b *testing.B) {
 					c.Progress()
 				}
 			}
-			if len(c.alive()) != workers || c.led.View != 1 {
-				b.Fatalf("%d workers alive in view %d", len(c.alive()), c.led.View)
+			if len(c.workers.alive()) != workers || c.led.View != 1 {
+				b.Fatalf("%d workers alive in view %d", len(c.workers.alive()), c.led.View)
 			}
 		})
 	}

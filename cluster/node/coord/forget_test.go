@@ -16,7 +16,7 @@ import (
 // worker back: others take its ranks at once.
 func TestBeatAfterLeaving(t *testing.T) {
 	o := running(t, nil)
-	late := wire.Header{Kind: wire.Beat, Worker: "b", Incarnation: o.c.workers["b"].inc, Seq: o.c.workers["b"].nonce, Known: o.c.Ledger().N}
+	late := wire.Header{Kind: wire.Beat, Worker: "b", Incarnation: o.c.workers.byName["b"].inc, Seq: o.c.workers.byName["b"].nonce, Known: o.c.Ledger().N}
 	o.leave("b")
 	o.hear(late, nil)
 	o.tick(0)
@@ -27,8 +27,8 @@ func TestBeatAfterLeaving(t *testing.T) {
 		t.Errorf("told that %s", o.outs[i].Text)
 	}
 	o.join("b", 22) // the next process of the name
-	if len(o.c.alive()) != 2 {
-		t.Errorf("alive: %v after b came again", o.c.alive())
+	if len(o.c.workers.alive()) != 2 {
+		t.Errorf("alive: %v after b came again", o.c.workers.alive())
 	}
 }
 
@@ -52,12 +52,12 @@ func TestForget(t *testing.T) {
 		o.tick(timeout)
 		o.beat("a", "b")
 	}
-	if s := o.c.Status(o.now); len(s.Workers) != 2 || len(o.c.workers) != 2 {
-		t.Errorf("the status has %d workers, %d are known, and a and b live", len(s.Workers), len(o.c.workers))
+	if s := o.c.Status(o.now); len(s.Workers) != 2 || len(o.c.workers.byName) != 2 {
+		t.Errorf("the status has %d workers, %d are known, and a and b live", len(s.Workers), len(o.c.workers.byName))
 	}
 	o.join("w7", 107) // the same process, after a long sleep
-	if len(o.c.alive()) != 3 {
-		t.Errorf("alive: %v", o.c.alive())
+	if len(o.c.workers.alive()) != 3 {
+		t.Errorf("alive: %v", o.c.workers.alive())
 	}
 }
 

@@ -65,7 +65,7 @@ func (l *learners) handle(m *wire.Message, now time.Duration) {
 // learners; if the sender is behind, it sends only the sender the latest call.
 func (l *learners) handleCall(m *wire.Message, now time.Duration) {
 	pace, ok := protocol.DecodePace(m.Tail)
-	if !ok || !l.c.knowsSender(m) {
+	if !ok || !l.c.workers.knowsSender(m) {
 		return
 	}
 	x := l.learner(m.Worker, m.Run)
@@ -123,7 +123,7 @@ func (l *learners) has(m ledger.Member) bool {
 
 // attendees returns the round status and the names of the live learners that have data streams (ranks).
 func (l *learners) attendees() (live []round.Attendee, names []string) {
-	for _, m := range l.c.alive() {
+	for _, m := range l.c.workers.alive() {
 		if len(l.c.ranksOf()[m]) == 0 {
 			continue
 		}
@@ -175,7 +175,7 @@ const rejoinTime = 3 * time.Second
 
 func (l *learners) gathers(now time.Duration) bool {
 	return now-l.c.started < rejoinTime && slices.ContainsFunc(l.c.led.Ranks, func(m ledger.Member) bool {
-		w := l.c.workers[m.Worker]
+		w := l.c.workers.byName[m.Worker]
 		return w == nil || !w.ready && !w.left
 	})
 }

@@ -26,7 +26,7 @@ func twoLearners(t *testing.T, quorum int) *office {
 
 // callRound lets a learner call the open round.
 func (o *office) callRound(name string, pace protocol.Pace) {
-	inc := o.c.workers[name].inc
+	inc := o.c.workers.byName[name].inc
 	h := wire.Header{Kind: wire.Call, Timeline: 1, Worker: name, Incarnation: inc, Run: inc, Step: o.c.led.Next + 1}
 	o.hear(h, pace.Encode())
 }
@@ -34,7 +34,7 @@ func (o *office) callRound(name string, pace protocol.Pace) {
 // offerUpdate lets shards report a learner's update of four inner steps.
 func (o *office) offerUpdate(name string, step uint64, streams ledger.Streams, shards ...int) {
 	offer := (&ledger.Offer{Update: ledger.Update{Steps: 4}, Streams: streams}).Encode()
-	h := wire.Header{Kind: wire.Offered, Step: step, Worker: name, Run: o.c.workers[name].inc}
+	h := wire.Header{Kind: wire.Offered, Step: step, Worker: name, Run: o.c.workers.byName[name].inc}
 	h.CRC = wire.Checksum(offer)
 	for _, k := range shards {
 		o.fromShard(k, h, offer)
@@ -86,7 +86,7 @@ func TestStatusSaysWhyALearnerMissesRounds(t *testing.T) {
 			o.callRound("a", protocol.Pace{Steps: 6, Counted: 6, Tokens: 60, Seconds: 2, Busy: 2, Step: 0.01})
 			o.callRound("b", protocol.Pace{Steps: 2, Lost: 2, Step: c.step, Upload: c.upload})
 			for k := range int(c.dropped) { // Both shards refuse the update, which counts once.
-				o.fromShard(k, wire.Header{Kind: wire.Offered, Step: step, Worker: "b", Run: o.c.workers["b"].inc,
+				o.fromShard(k, wire.Header{Kind: wire.Offered, Step: step, Worker: "b", Run: o.c.workers.byName["b"].inc,
 					Code: wire.ErrNotFinite, Text: "not finite"}, nil)
 			}
 			o.offerUpdate("a", step, nil, 0, 1)

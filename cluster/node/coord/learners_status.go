@@ -86,7 +86,7 @@ func (l *learners) count(d *ledger.Decision) {
 			x.counted += float64(d.Updates[i].Steps) / float64(l.c.cfg.Phases)
 			x.streak = 0
 			x.whyDropped = ""
-		case l.c.workers[name] == nil && x.streak >= l.c.cfg.Phases:
+		case l.c.workers.byName[name] == nil && x.streak >= l.c.cfg.Phases:
 			l.forget(name)
 		default:
 			x.missed++
@@ -100,8 +100,8 @@ func (l *learners) describe(s *watch.Status) {
 	all := l.former
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
 		x := l.known[name]
-		all.add(x, l.c.lives(name))
-		if !l.c.lives(name) {
+		all.add(x, l.c.workers.lives(name))
+		if !l.c.workers.lives(name) {
 			continue
 		}
 		p := &x.pace

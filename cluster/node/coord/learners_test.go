@@ -11,7 +11,7 @@ import (
 func TestWaitingForInnerSteps(t *testing.T) {
 	o := running(t, func(c *Config) { c.Closing.Fragments, c.Phases = 2, 2 })
 	pace := func(name string, steps float64) {
-		inc := o.c.workers[name].inc
+		inc := o.c.workers.byName[name].inc
 		h := wire.Header{Kind: wire.Call, Job: "job", Timeline: 1, Worker: name, Incarnation: inc, Run: inc}
 		o.c.learners.handle(wire.NewMessage(h, protocol.Pace{Steps: steps, Step: 1}.Encode(), nil), o.now)
 	}

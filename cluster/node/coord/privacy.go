@@ -39,32 +39,9 @@ func (c *Coordinator) privateOpening(absent map[int]bool) *ledger.Decision {
 func (c *Coordinator) duePrivateOpen(alive []ledger.Member) *ledger.Decision {
 	d := c.privateOpening(nil)
 	if d != nil {
-		d.Ranks, d.Out = c.withUnused(AssignRound(d.Step, make([]ledger.Member, len(d.Round.Clients)), alive, d.Round.Lags), nil)
+		d.Ranks, d.Out = c.workers.withUnused(AssignRound(d.Step, make([]ledger.Member, len(d.Round.Clients)), alive, d.Round.Lags), nil)
 	}
 	return d
-}
-
-// duePrivateView returns the decision that reassigns the ranks of lost workers in the open private round, or nil.
-func (c *Coordinator) duePrivateView(alive []ledger.Member) *ledger.Decision {
-	if c.led.Open && len(alive) > 0 {
-		used := c.led.Ranks[:len(c.led.Round.Clients)]
-		if slices.ContainsFunc(used, func(m ledger.Member) bool { return !slices.Contains(alive, m) }) {
-			ranks, out := c.withUnused(Assign(used, alive, c.cfg.OnLoss))
-			if !slices.Equal(ranks, c.led.Ranks) || !slices.Equal(out, c.led.Out) {
-				return &ledger.Decision{Kind: ledger.View, View: c.led.View + 1, Ranks: ranks, Out: out}
-			}
-		}
-	}
-	c.markViewed()
-	return nil
-}
-
-// withUnused extends an assignment of the first ranks to all ranks of the job, and marks the added ones as out.
-func (c *Coordinator) withUnused(used []ledger.Member, out []bool) ([]ledger.Member, []bool) {
-	if unused := c.cfg.Ranks - len(used); unused > 0 {
-		out = append(resize(out, len(used)), slices.Repeat([]bool{true}, unused)...)
-	}
-	return resize(used, c.cfg.Ranks), out
 }
 
 // shardsLag reports whether the Close decision d has no update, and some shard has not yet offered to commit the round

@@ -25,7 +25,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.clearHalt()
 	c.cancelResume()
 	c.restoreMembers(rec)
-	c.noteChange()
+	c.workers.noteChange()
 	told := len(c.outs)
 	if rec.Last != nil {
 		c.apply(rec.Last)

@@ -9,7 +9,7 @@ import (
 // A Join without a nonce gets the job's record and admits no worker, also under the name of a live worker.
 func TestJoinWithoutNonceAsksForRecord(t *testing.T) {
 	o := running(t, nil)
-	live, decisions := *o.c.workers["a"], len(o.decided)
+	live, decisions := *o.c.workers.byName["a"], len(o.decided)
 	for _, name := range []string{"a", "new"} {
 		o.outs = nil
 		o.join(name, 0)
@@ -20,7 +20,7 @@ func TestJoinWithoutNonceAsksForRecord(t *testing.T) {
 			t.Errorf("%s: got %+v, want a Welcome with the record and no incarnation", name, x)
 		}
 	}
-	if o.c.workers["new"] != nil || *o.c.workers["a"] != live || len(o.decided) != decisions {
-		t.Errorf("the request changed the job: workers %v, %d decisions after %d", o.c.workers, len(o.decided), decisions)
+	if o.c.workers.byName["new"] != nil || *o.c.workers.byName["a"] != live || len(o.decided) != decisions {
+		t.Errorf("the request changed the job: workers %v, %d decisions after %d", o.c.workers.byName, len(o.decided), decisions)
 	}
 }

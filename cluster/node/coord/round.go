@@ -18,7 +18,7 @@ func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	if c.clients != nil {
 		return c.clients.dueOpen(now)
 	}
-	alive := c.alive()
+	alive := c.workers.alive()
 	if len(alive) == 0 || c.gathers(alive, now) {
 		return nil
 	}

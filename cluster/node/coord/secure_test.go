@@ -25,7 +25,7 @@ func (o *office) keyedSites(names ...string) {
 	o.t.Helper()
 	for _, name := range names {
 		o.hear(wire.Header{Kind: wire.Join, Worker: name, Seq: o.inc + 1, Replace: 1}, nil)
-		w := o.c.workers[name]
+		w := o.c.workers.byName[name]
 		o.hear(wire.Header{Kind: wire.Beat, Worker: name, Incarnation: w.inc, Seq: w.nonce, Known: o.c.Ledger().N, Count: 1,
 			SessionKey: fmt.Sprintf("%042dA=", w.inc)}, nil)
 	}

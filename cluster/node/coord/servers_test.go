@@ -110,8 +110,8 @@ func TestAdopt(t *testing.T) {
 	}
 	for i, h := range []wire.Header{{Incarnation: 1}, {Incarnation: 9, Text: plan.Own().String()}, {Incarnation: 1, Text: plan.Own().String()}} {
 		h.Kind, h.Worker, h.Seq = wire.Beat, "a", 1
-		if o.hear(h, nil); o.c.lives("a") != (i == 2) {
-			t.Errorf("heartbeat %d: adopted: %t", i, o.c.lives("a"))
+		if o.hear(h, nil); o.c.workers.lives("a") != (i == 2) {
+			t.Errorf("heartbeat %d: adopted: %t", i, o.c.workers.lives("a"))
 		}
 	}
 	o.do(o.c.Recalled(o.record().With(&ledger.Decision{Kind: ledger.Lead, Leader: "ps-1"}), o.revision+1, o.now))

@@ -14,7 +14,7 @@ func (c *Coordinator) wake(now time.Duration) {
 	if excused == 0 {
 		return
 	}
-	c.delayWorkers(excused)
+	c.workers.delay(excused)
 	c.delayShards(excused)
 	c.delayServers(excused)
 	c.delayStop(excused)
@@ -22,13 +22,6 @@ func (c *Coordinator) wake(now time.Duration) {
 	c.clients.delay(excused)
 	c.learners.delay(excused)
 	c.idle.delay(excused, now)
-}
-
-// delayWorkers extends the workers' timeouts by the excused time.
-func (c *Coordinator) delayWorkers(excused time.Duration) {
-	for _, w := range c.order {
-		c.postpone(&w.seen, excused)
-	}
 }
 
 // delayShards extends the timeouts of the shards and their backups by the excused time.
@@ -60,9 +53,3 @@ func (c *Coordinator) delayStop(excused time.Duration) {
 
 // delayRound extends the deadline of the open step by the excused time.
 func (c *Coordinator) delayRound(excused time.Duration) { c.members.Delay(excused) }
-
-// timedOut reports whether a worker has been silent for too long. A short timeout can pass before a dead connection is
-// noticed, so the connection must also have delivered something late in that time.
-func (c *Coordinator) timedOut(w *worker, now time.Duration) bool {
-	return now-w.seen > c.cfg.WorkerTimeout && c.listener.WorkedAfter(w.seen+c.cfg.WorkerTimeout/2)
-}

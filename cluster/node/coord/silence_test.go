@@ -21,8 +21,8 @@ func TestSilentConnection(t *testing.T) {
 		o.tick(time.Minute)
 		o.beat("a")
 		o.hear((&roster.Beat{Server: ps1}).Encode("job"))
-		if o.tick(longestGap); len(o.decided) != decided || !o.c.lives("b") {
-			t.Fatalf("timeouts.worker %v: decided %+v; worker b lives: %t", timeout, o.last(), o.c.lives("b"))
+		if o.tick(longestGap); len(o.decided) != decided || !o.c.workers.lives("b") {
+			t.Fatalf("timeouts.worker %v: decided %+v; worker b lives: %t", timeout, o.last(), o.c.workers.lives("b"))
 		}
 		if o.serve(4*time.Second, roster.Beat{Server: ps1}); o.c.led.Has("ps-2") {
 			t.Error("a server that is silent on a working connection is not replaced")

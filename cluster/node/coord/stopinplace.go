@@ -128,7 +128,7 @@ func (c *Coordinator) deserted(now time.Duration) bool {
 		return !c.HasWorkers()
 	}
 	for r, m := range c.led.Ranks {
-		if w := c.workers[m.Worker]; c.led.In(r) && (w == nil || !w.alive) {
+		if w := c.workers.byName[m.Worker]; c.led.In(r) && (w == nil || !w.alive) {
 			return true
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func (o *office) leave(names ...string) {
 	o.t.Helper()
 	for _, n := range names {
-		o.hear(wire.Header{Kind: wire.Leave, Worker: n, Seq: o.c.workers[n].nonce}, nil)
+		o.hear(wire.Header{Kind: wire.Leave, Worker: n, Seq: o.c.workers.byName[n].nonce}, nil)
 	}
 }
 

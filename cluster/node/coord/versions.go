@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"tributary/comm/wire"
 	"tributary/ledger"
-	"tributary/protocol"
 	"tributary/watch"
 )
 
@@ -56,22 +54,4 @@ func (c *Coordinator) numericsNote(was *ledger.State) string {
 		return ""
 	}
 	return fmt.Sprintf("; its steps from here on are computed with numerics version %d, those before with version %d", c.led.Numerics, was.Numerics)
-}
-
-// checkVersions returns an error that says what to upgrade if the worker that sent m cannot work on the job.
-func (c *Coordinator) checkVersions(m *wire.Message) error {
-	if err := protocol.ReadVersions(m.Text).Check("worker "+m.Worker, "the servers", c.cfg.Federated); err != nil {
-		return err
-	}
-	return c.checkKnowsUneven(m)
-}
-
-// checkKnowsUneven returns an error if the job has an uneven checkpoint and the worker that sent m is too old for it.
-// Such a worker cannot read the job's record, and would take pushes for saved that the checkpoint lacks.
-func (c *Coordinator) checkKnowsUneven(m *wire.Message) error {
-	if len(c.led.Uneven) == 0 || protocol.KnowsUneven(m.Text) {
-		return nil
-	}
-	return fmt.Errorf("the job has a checkpoint whose ranks are at different steps, "+
-		"which versions up to 0.3.0 cannot use: upgrade worker %s", m.Worker)
 }

@@ -75,7 +75,7 @@ func TestOldWorkerIsRefusedOnlyWithAnUnevenCheckpoint(t *testing.T) {
 		o := running(t, func(*Config) {})
 		refused := func(versions string) bool {
 			o.outs = nil
-			o.hear(wire.Header{Kind: kind, Worker: "a", Seq: o.c.workers["a"].nonce, Text: versions}, nil)
+			o.hear(wire.Header{Kind: kind, Worker: "a", Seq: o.c.workers.byName["a"].nonce, Text: versions}, nil)
 			return slices.ContainsFunc(o.outs, func(x Out) bool {
 				return x.H.Code == wire.ErrForbidden && strings.HasSuffix(x.H.Text, "upgrade worker a")
 			})

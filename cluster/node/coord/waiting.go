@@ -44,7 +44,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 			absent = append(absent, i)
 		}
 	}
-	alive, room, backup := len(c.alive()), c.forRoom(now), c.forBackup(now)
+	alive, room, backup := len(c.workers.alive()), c.forRoom(now), c.forBackup(now)
 	disk := c.firstAtDisk()
 	switch {
 	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // this also blocks reading the model of a job that has ended
@@ -74,7 +74,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return w
 	case alive == 0:
 		heard := c.started
-		for _, w := range c.workers {
+		for _, w := range c.workers.byName {
 			heard = max(heard, w.seen)
 		}
 		w := &watch.Wait{Kind: watch.ForWorker, Seconds: (now - heard).Seconds(), Text: "a worker: none is alive"}
@@ -214,7 +214,7 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	switch {
 	case len(names) == 0:
 		w.Text = "a worker to take over " + c.describeRanks(x.missing)
-	case !slices.ContainsFunc(names, c.lives):
+	case !slices.ContainsFunc(names, c.workers.lives):
 		w.Text += ", lost"
 	}
 	c.addRestartHint(w, names)
@@ -231,15 +231,10 @@ func (c *Coordinator) quietShards(now time.Duration) (quiet []int) {
 	return quiet
 }
 
-func (c *Coordinator) lives(worker string) bool {
-	w := c.workers[worker]
-	return w != nil && w.alive
-}
-
 // addRestartHint adds to w how to restart the lost workers among names, if the job reserves their ranks for them. The
 // hint includes a worker's name, because it may have been generated.
 func (c *Coordinator) addRestartHint(w *watch.Wait, names []string) {
-	lost := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == "" || c.lives(n) })
+	lost := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == "" || c.workers.lives(n) })
 	if c.cfg.OnLoss != protocol.Wait || len(lost) == 0 {
 		return
 	}

@@ -165,7 +165,7 @@ func TestEvents(t *testing.T) {
 	if !slices.Equal(kinds, []watch.EventKind{watch.Checkpoint, watch.Rollback}) || !strings.Contains(text, "ps-2 restarted: back to the checkpoint at step 10; 14 steps are repeated") {
 		t.Errorf("%v:\n%s", kinds, text)
 	}
-	o.hear(wire.Header{Kind: wire.Leave, Worker: "b", Seq: o.c.workers["b"].nonce}, nil)
+	o.hear(wire.Header{Kind: wire.Leave, Worker: "b", Seq: o.c.workers.byName["b"].nonce}, nil)
 	if kinds, text := o.events(); !slices.Equal(kinds, []watch.EventKind{watch.Moved}) || !strings.Contains(text, "moved from b to a") {
 		t.Errorf("%v:\n%s", kinds, text)
 	}
@@ -195,7 +195,7 @@ func TestEvents(t *testing.T) {
 	}
 	o.report(o.c.cfg.Steps, o.c.cfg.Steps)
 	o.saved(o.c.cfg.Steps)
-	o.hear(wire.Header{Kind: wire.Leave, Worker: "a", Seq: o.c.workers["a"].nonce}, nil)
+	o.hear(wire.Header{Kind: wire.Leave, Worker: "a", Seq: o.c.workers.byName["a"].nonce}, nil)
 	if kinds, text := o.events(); !slices.Equal(kinds, []watch.EventKind{watch.Checkpoint, watch.End}) {
 		t.Errorf("at the end %v:\n%s", kinds, text)
 	}
