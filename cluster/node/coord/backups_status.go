@@ -60,9 +60,9 @@ func (c *Coordinator) whyNoBackup(now time.Duration) string {
 func (c *Coordinator) forBackup(now time.Duration) *watch.Wait {
 	w := &watch.Wait{Kind: watch.ForServer}
 	var shards []int
-	for k := range c.shards {
+	for k := range c.shards.all {
 		b, has := c.led.Backup(k)
-		switch lag := &c.shards[k].lag; {
+		switch lag := &c.shards.all[k].lag; {
 		case !has:
 			continue
 		case c.suspected(b.Node, now): // Its primary cannot report it, or a failover would have removed it.

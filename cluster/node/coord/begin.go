@@ -77,7 +77,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		d.Move = d.Paused
 	}
 	if c.stop.back && d.Paused {
-		d.Reason = fmt.Sprintf("%s; the steps up to %d could not be saved", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.reached()))
+		d.Reason = fmt.Sprintf("%s; the steps up to %d could not be saved", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.shards.reached()))
 	}
 	return c.withNumerics(c.addBackups(d, now))
 }
@@ -115,27 +115,8 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 
 // resetTimeline makes the parts forget what they knew about the previous timeline.
 func (c *Coordinator) resetTimeline() {
-	c.forgetShards()
+	c.shards.reset()
 	c.resetPlacement()
 	c.resetPromises()
 	c.learners.reset()
-}
-
-// forgetShards clears what the shards reported in the previous timeline.
-func (c *Coordinator) forgetShards() {
-	c.shards = resize(c.shards, c.led.Shards(c.cfg.Shards))
-	for i := range c.shards {
-		s := &c.shards[i]
-		if i < len(c.led.Epochs) && s.epoch != c.led.Epochs[i] {
-			s.epoch = c.led.Epochs[i]
-			s.formerly = s.resets
-			s.busy = 0
-		}
-		s.shardTimeline = shardTimeline{
-			lo:     c.led.Slowest(c.led.Base),
-			hi:     c.led.Base.Step,
-			saved:  map[ledger.CheckpointID]ledger.RankSteps{},
-			staged: map[stagedAt]staged{},
-		}
-	}
 }

@@ -1,9 +1,7 @@
 package coord
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -18,20 +16,7 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 		return d
 	}
 	delayed := func(id ledger.CheckpointID) bool { return c.clients.delaysCheckpoint(id.Step) }
-	return c.dueCopied(slices.DeleteFunc(c.recordable(), delayed), now)
-}
-
-// recordable returns the checkpoints that all shards have saved and that may be recorded, lowest step first. It skips
-// any that is older than the newest recorded checkpoint, because its data may already be gone.
-func (c *Coordinator) recordable() (saved []ledger.CheckpointID) {
-	for id := range c.shards[0].saved {
-		pastStop := c.led.Stopped && id.Step > c.led.StopAt
-		if roster.Pending(id, &c.led.State) && !pastStop && c.allSaved(id) {
-			saved = append(saved, id)
-		}
-	}
-	slices.SortFunc(saved, func(a, b ledger.CheckpointID) int { return cmp.Compare(a.Step, b.Step) })
-	return saved
+	return c.dueCopied(slices.DeleteFunc(c.shards.recordable(), delayed), now)
 }
 
 // dueCopied returns the decision that records the first of the saved checkpoints whose parts all have a second copy,
@@ -44,7 +29,7 @@ func (c *Coordinator) dueCopied(saved []ledger.CheckpointID, now time.Duration) 
 	for _, id := range saved {
 		if !c.cfg.Copies || c.everyPart(id, now, copied) {
 			c.endCopyWait()
-			return c.checkpointDecision(id, false)
+			return c.shards.checkpointDecision(id, false)
 		}
 	}
 	if c.uncopied == 0 {
@@ -52,7 +37,7 @@ func (c *Coordinator) dueCopied(saved []ledger.CheckpointID, now time.Duration) 
 	}
 	last := saved[len(saved)-1]
 	if now-c.uncopied > copyPatience && c.everyPart(last, now, func([]string) bool { return true }) {
-		return c.checkpointDecision(last, true)
+		return c.shards.checkpointDecision(last, true)
 	}
 	return nil
 }
@@ -60,23 +45,13 @@ func (c *Coordinator) dueCopied(saved []ledger.CheckpointID, now time.Duration) 
 // endCopyWait stops counting the time in which no server makes a copy.
 func (c *Coordinator) endCopyWait() { c.uncopied = 0 }
 
-// checkpointDecision returns the decision that records checkpoint id, which all shards have saved.
-func (c *Coordinator) checkpointDecision(id ledger.CheckpointID, single bool) *ledger.Decision {
-	parts := make([]ledger.RankSteps, len(c.shards))
-	for k := range parts {
-		parts[k] = c.shards[k].saved[id]
-	}
-	u := ledger.CombineRankSteps(id, parts)
-	return &ledger.Decision{Kind: ledger.Checkpoint, Step: id.Step, Single: single, Behind: u.Behind, Split: u.Split}
-}
-
 // copyPatience is how long a checkpoint waits for a second copy that no server is making.
 const copyPatience = 10 * time.Second
 
 // everyPart reports whether every part of checkpoint id is on at least one live server, and enough accepts the list of
 // those servers.
 func (c *Coordinator) everyPart(id ledger.CheckpointID, now time.Duration, enough func(holders []string) bool) bool {
-	for k := range c.shards {
+	for k := range c.shards.all {
 		if holders := c.holdersOf(id, k, now); len(holders) == 0 || !enough(holders) {
 			return false
 		}
@@ -110,20 +85,4 @@ func (c *Coordinator) oneCopy(now time.Duration) string {
 		}
 	}
 	return "no other server has taken a copy"
-}
-
-func (c *Coordinator) allSaved(id ledger.CheckpointID) bool {
-	for i := range c.shards {
-		if _, ok := c.shards[i].saved[id]; !ok {
-			return false
-		}
-	}
-	return true
-}
-
-// applyCheckpoint forgets the shards' saved checkpoints up to the step of the one that d records.
-func (c *Coordinator) applyCheckpoint(d *ledger.Decision) {
-	for i := range c.shards {
-		maps.DeleteFunc(c.shards[i].saved, func(id ledger.CheckpointID, _ ledger.RankSteps) bool { return id.Step <= d.Step })
-	}
 }

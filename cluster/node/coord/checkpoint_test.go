@@ -40,7 +40,7 @@ func TestUnevenCheckpointFinishesNoJob(t *testing.T) {
 		}
 		o.do(outs)
 		o.is("running")
-		o.savedBehind(50, make([]uint64, len(o.c.shards))...)
+		o.savedBehind(50, make([]uint64, len(o.c.shards.all))...)
 		o.is("finished")
 	}
 }

@@ -43,7 +43,7 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 	var answers []measure.Answer
 	for rank := range r.Clients {
 		if d.Member(rank).Worker != "" {
-			made := x.c.shards[0].staged[stagedAt{rank, d.Step}]
+			made := x.c.shards.all[0].staged[stagedAt{rank, d.Step}]
 			answers = append(answers, made.answer())
 			x.noteFit(rank, d.Step, made)
 		} else if x.c.members.Lost(rank) {

@@ -2,7 +2,6 @@ package coord
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -10,30 +9,12 @@ import (
 	"tributary/round"
 )
 
-type stagedAt struct {
-	rank int
-	step uint64
-}
-
-// staged describes a contribution that a shard has received completely.
-type staged struct {
-	by             ledger.Member
-	pulled         uint64 // the parameter version that it was computed on
-	examples, loss float64
-	metrics        string // as [measure.EncodeMetrics] wrote them
-}
-
 // replayStaged counts toward the quorum the contributions that were staged before the step opened: late ones and, with
 // staleness, early ones.
 func (c *Coordinator) replayStaged() {
 	for rank := range c.cfg.Ranks {
 		c.arrived(rank, c.awake)
 	}
-}
-
-// pulled returns the parameter version on which rank computed its contribution to the open step.
-func (c *Coordinator) pulled(rank int) uint64 {
-	return c.shards[0].staged[stagedAt{rank, c.led.Next}].pulled
 }
 
 // arrived counts rank's contribution toward the quorum of the open step, if every shard has received all of it from the
@@ -44,12 +25,12 @@ func (c *Coordinator) arrived(rank int, now time.Duration) {
 	}
 	at := stagedAt{rank, c.led.Next}
 	m, ok := c.led.Member(rank)
-	for i := range c.shards {
-		if !ok || !c.led.In(rank) || c.shards[i].staged[at].by != m {
+	for i := range c.shards.all {
+		if !ok || !c.led.In(rank) || c.shards.all[i].staged[at].by != m {
 			return
 		}
 	}
-	why := c.shards[0].staged[at].failure()
+	why := c.shards.all[0].staged[at].failure()
 	if why == "" || !c.members.Draws() {
 		c.members.Arrive(rank, now)
 		return
@@ -78,8 +59,8 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 		if c.clients.delaysClose() {
 			return nil
 		}
-		d := c.members.Close(c.pulled)
-		if c.shardsLag(d) {
+		d := c.members.Close(c.shards.pulled)
+		if c.shards.lackNoise(d) {
 			return nil
 		}
 		if c.clients != nil {
@@ -103,7 +84,7 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 // lost. A silent registered client is itself the cause, so the round does not wait for it.
 func (c *Coordinator) allHere() bool {
 	up, _ := c.members.At()
-	return !slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < up }) &&
+	return !slices.ContainsFunc(c.shards.all, func(s shardInfo) bool { return s.seen < up }) &&
 		(c.cfg.HasRegisteredClients() || !slices.ContainsFunc(c.workers.order, func(w *worker) bool { return w.alive && w.seen < up }))
 }
 
@@ -123,14 +104,7 @@ func (c *Coordinator) applyClose(d *ledger.Decision) {
 		c.output(Out{Kind: NoteRound, Round: c.outcomes(d)})
 	}
 	c.passClose(d)
-	c.dropStaged(func(x stagedAt) bool { return x.step <= d.Step })
-}
-
-// dropStaged removes from every shard's record the staged contributions for which the given function returns true.
-func (c *Coordinator) dropStaged(which func(stagedAt) bool) {
-	for i := range c.shards {
-		maps.DeleteFunc(c.shards[i].staged, func(x stagedAt, _ staged) bool { return which(x) })
-	}
+	c.shards.dropStaged(func(x stagedAt) bool { return x.step <= d.Step })
 }
 
 // dueCount returns a decision that lets the shards accumulate the updates received so far, or nil. It applies to jobs
@@ -139,7 +113,7 @@ func (c *Coordinator) dueCount() *ledger.Decision {
 	if c.cfg.Tickets == 0 || !c.led.Open || c.ends(c.led.Next) {
 		return nil
 	}
-	return c.members.Count(c.pulled)
+	return c.members.Count(c.shards.pulled)
 }
 
 // restoreMembers starts over from a stored record, which is nil if nothing has been decided.

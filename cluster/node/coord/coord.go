@@ -104,13 +104,12 @@ type Coordinator struct {
 	core
 	store    *proposals
 	workers  *workerSet
+	shards   *shardReports
 	clients  *clients  // nil without registered clients
 	learners *learners // nil without fragments
 
-	shards []shardInfo
 	mixed  mixture
 	beacon time.Duration
-	before uint64 // cfg.Reached, until a rollback has been reported
 
 	idle     idleState
 	servers  *roster.Roster
@@ -122,12 +121,11 @@ type Coordinator struct {
 	replacedAt map[ledger.Server]time.Duration // the last message of each restarted server of this timeline
 	stalls     int                             // failovers of stalled backups that this coordinator has applied
 
-	stop     stopping
-	resume   bool                           // a resume was requested after a stop or a halt
-	members  *round.Members                 // the participants of the next step that is closed by decision
-	from     *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
-	damaged  map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
-	lossNext uint64
+	stop    stopping
+	resume  bool                           // a resume was requested after a stop or a halt
+	members *round.Members                 // the participants of the next step that is closed by decision
+	from    *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
+	damaged map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
 }
 
 // New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
@@ -136,6 +134,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c := &Coordinator{core: newCore(cfg, now), idle: idleState{since: now}}
 	c.store = &proposals{core: &c.core}
 	c.workers = newWorkerSet(&c.core)
+	c.shards = &shardReports{core: &c.core}
 	c.servers = roster.New(c.started)
 	c.damaged = map[ledger.CheckpointID]string{}
 	if cfg.HasRegisteredClients() {
@@ -149,7 +148,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	if rec != nil {
 		c.start(rec, revision)
 	}
-	c.inheritProgress()
+	c.shards.inherit()
 	c.store.inherit()
 	return c
 }
@@ -160,7 +159,7 @@ func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
 // apply applies a committed decision to the coordinator's state. It returns false if d is not the next decision in
 // order.
 func (c *Coordinator) apply(d *ledger.Decision) bool {
-	was, reached := c.led.State, c.unsavedTo()
+	was, reached := c.led.State, c.shards.unsavedTo()
 	d = c.fit(d)
 	if !c.led.Apply(d) {
 		return false
@@ -175,7 +174,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Stop:
 		c.applyStop(d)
 	case ledger.Failover:
-		c.applyPromotions()
+		c.shards.applyFailover()
 		c.applyFailover(d)
 		c.resendHold() // The old primaries may not have passed on a hold.
 	case ledger.Finish:
@@ -185,7 +184,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Halt:
 		c.applyHalt()
 	case ledger.Checkpoint:
-		c.applyCheckpoint(d)
+		c.shards.applyCheckpoint(d)
 	}
 	c.applyToRound(d, &was)
 	c.emitEvents(d, &was, reached)
@@ -249,7 +248,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 	case wire.Metric:
 		c.handleMetric(m)
 	default:
-		if int(m.Shard) < len(c.shards) {
+		if int(m.Shard) < len(c.shards.all) {
 			c.handleShard(m, now)
 		}
 	}
@@ -320,7 +319,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 		c.sendBeacon(now)
 	}
 	if c.disconnectedAt == 0 && c.active() && c.state() != watch.Stopped {
-		c.emitServerChanges(c.updateSilent(now))
+		c.emitServerChanges(c.shards.updateSilent(now))
 	}
 	c.moveAway(now)
 	c.repair(nil, now)
@@ -343,6 +342,6 @@ func (c *Coordinator) sendBeacon(now time.Duration) {
 	if c.store.unstored == "" && h.Text != "" {
 		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
-	h.Same = c.sameData()
+	h.Same = c.shards.sameData()
 	c.output(Out{Kind: ToAll, H: h})
 }

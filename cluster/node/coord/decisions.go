@@ -10,7 +10,7 @@ import (
 // decision.
 func (c *Coordinator) learn(d *ledger.Decision) bool {
 	lost := ""
-	reached := max(c.unsavedTo(), c.before, c.led.Newest().Step)
+	reached := max(c.shards.unsavedTo(), c.shards.before, c.led.Newest().Step)
 	if d.Kind == ledger.Begin && c.led.Timeline > 0 && reached > d.Step {
 		lost = fmt.Sprintf("; the steps up to %d are rolled back", c.cfg.Progress(reached))
 	}

@@ -19,7 +19,7 @@ func (c *Coordinator) emitEvents(d *ledger.Decision, was *ledger.State, reached 
 	case ledger.Failover:
 		c.emitFailover(d, was)
 	case ledger.Lead:
-		c.emit(watch.Moved, max(reached, c.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
+		c.emit(watch.Moved, max(reached, c.shards.before, c.led.Newest().Step), "the coordinator moved from %s to %s", cmp.Or(was.Leader, c.cfg.Leader), d.Leader)
 	case ledger.View:
 		c.emitRankMoves(was, reached)
 	case ledger.Register:
@@ -44,7 +44,7 @@ func (c *Coordinator) slowestAt(d *ledger.Decision) uint64 {
 	case d.Kind == ledger.Checkpoint:
 		return c.led.SavedSteps()
 	case d.InPlace:
-		return min(d.Step, c.lowest())
+		return min(d.Step, c.shards.lowest())
 	}
 	return d.Step
 }
@@ -90,8 +90,8 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 		names := watch.List(c.owners(restarted))
 		why = fmt.Sprintf("%s restarted: %s", cmp.Or(names, "shard "+numbers(restarted)), why)
 	}
-	reached = max(reached, c.before)
-	c.forgetInherited()
+	reached = max(reached, c.shards.before)
+	c.shards.forgetInherited()
 	if reached > d.Step {
 		why += fmt.Sprintf("; %d steps are repeated", c.cfg.Progress(reached-d.Step))
 	}
@@ -120,7 +120,7 @@ func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
 	for _, m := range order {
 		for _, k := range moved[m] {
-			c.forgetSilence(k)
+			c.shards.forgetSilence(k)
 		}
 		c.emit(watch.Moved, c.slowestAt(d), "shard %s moved from %s to %s", numbers(moved[m]), m.from, m.to)
 	}
@@ -178,10 +178,10 @@ func (c *Coordinator) serving() []string {
 // emitServerChanges adds events for the servers of the shards that have stopped responding, or respond again.
 func (c *Coordinator) emitServerChanges(silent, back []int) {
 	if len(silent) > 0 {
-		c.emit(watch.Silent, c.reached(), "%s not responding (shard %s)", c.are(silent), numbers(silent))
+		c.emit(watch.Silent, c.shards.reached(), "%s not responding (shard %s)", c.are(silent), numbers(silent))
 	}
 	if len(back) > 0 {
-		c.emit(watch.Back, c.reached(), "%s responding again (shard %s)", c.are(back), numbers(back))
+		c.emit(watch.Back, c.shards.reached(), "%s responding again (shard %s)", c.are(back), numbers(back))
 	}
 }
 

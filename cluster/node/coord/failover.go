@@ -3,12 +3,10 @@ package coord
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
 	"tributary/cluster/roster"
-	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/watch"
 )
@@ -25,37 +23,6 @@ const (
 	// lagFor is how long a primary's report of unacknowledged inputs stays valid. The primary repeats it twice a second.
 	lagFor = 2 * time.Second
 )
-
-// backupLag holds what a primary has reported about a backup that is slow to acknowledge its inputs.
-type backupLag struct {
-	reported time.Duration // when the latest report arrived; 0: there was none
-	acked    uint64        // the last input that the backup had acknowledged then
-	since    time.Duration // when acked was first reported
-	oldest   time.Duration // how long the oldest input had been waiting
-}
-
-// observe records a primary's [wire.Unacked]. The coordinator times a stall itself, because the primary cannot tell a
-// silent backup from a silent broker.
-func (l *backupLag) observe(m *wire.Message, now time.Duration) {
-	if !l.current(now) || m.Seq > l.acked {
-		l.acked = m.Seq
-		l.since = now
-	}
-	l.reported = max(now, 1)
-	l.oldest = time.Duration(min(m.Nanos, math.MaxInt64))
-}
-
-func (l *backupLag) current(now time.Duration) bool {
-	return l.reported != 0 && now-l.reported <= lagFor
-}
-
-// stalled returns how long the backup is known to have acknowledged nothing.
-func (l *backupLag) stalled(now time.Duration) time.Duration {
-	if !l.current(now) {
-		return 0
-	}
-	return l.reported - l.since
-}
 
 // serverSilence returns the time since the last message of a node. For the node of the previous coordinator, that
 // includes the time before this coordinator started.
@@ -100,14 +67,14 @@ func (c *Coordinator) dueFailover(now time.Duration) *ledger.Decision {
 			return c.failover(f, func(_ int, on ledger.Server) bool { return on == o })
 		}
 	}
-	for k := range c.shards {
+	for k := range c.shards.all {
 		b, has := c.led.Backup(k)
-		stalled := c.shards[k].lag.stalled(now)
+		stalled := c.shards.all[k].lag.stalled(now)
 		if has && stalled >= stalledAfter && c.heard(c.led.Owner(k), now) {
 			// One decision also removes the server's other stalled backups, whose reports may be a moment later.
 			return c.failover(ledger.Failure{Node: b.Node, Cause: ledger.Stalled, Millis: stalled.Milliseconds()}, func(k int, on ledger.Server) bool {
 				isBackup := on == b && on != c.led.Owner(k)
-				return isBackup && c.shards[k].lag.stalled(now) >= stalledAfter/2 && c.heard(c.led.Owner(k), now)
+				return isBackup && c.shards.all[k].lag.stalled(now) >= stalledAfter/2 && c.heard(c.led.Owner(k), now)
 			})
 		}
 	}
@@ -117,7 +84,7 @@ func (c *Coordinator) dueFailover(now time.Duration) *ledger.Decision {
 func (c *Coordinator) failover(f ledger.Failure, lost func(int, ledger.Server) bool) *ledger.Decision {
 	d := c.led.FailoverOf(f, lost)
 	if d != nil {
-		d.Step = max(c.reached(), c.before, c.led.Newest().Step)
+		d.Step = max(c.shards.reached(), c.shards.before, c.led.Newest().Step)
 	}
 	return d
 }
@@ -172,31 +139,10 @@ func (c *Coordinator) applyFailover(d *ledger.Decision) {
 	}
 }
 
-// applyPromotions adopts the epochs of a failover. Everything that the old primaries reported stays valid, because it
-// followed from inputs that their backups hold.
-func (c *Coordinator) applyPromotions() {
-	for k := range c.shards {
-		s := &c.shards[k]
-		if _, has := c.led.Backup(k); !has {
-			s.lag = backupLag{}
-		}
-		if s.epoch != c.led.Epochs[k] {
-			s.epoch = c.led.Epochs[k]
-			s.promoted = true
-			s.busy = 0
-			s.gone = false
-			c.markPresent(k, c.awake)
-		}
-	}
-}
-
-// confirmPromotion records that a promoted backup has reported as the primary.
-func (c *Coordinator) confirmPromotion(shard int) { c.shards[shard].promoted = false }
-
 // timeTakeover adds a shard's report to the duration of the latest failover, if it is the first since its promotion.
 func (c *Coordinator) timeTakeover(shard int, now time.Duration) {
-	if s := &c.shards[shard]; s.promoted {
-		c.confirmPromotion(shard)
+	if s := &c.shards.all[shard]; s.promoted {
+		c.shards.confirmPromotion(shard)
 		c.takeover.took = now - c.takeover.at
 		c.takeover.step = cmp.Or(c.takeover.step, s.hi)
 	}

@@ -54,7 +54,7 @@ func (o *office) reachStop(on ...roster.Beat) {
 	o.t.Helper()
 	step := o.c.stop.hold.step
 	for _, kind := range []wire.Kind{wire.Held, wire.Saved} {
-		for k := range o.c.shards {
+		for k := range o.c.shards.all {
 			o.fromPrimary(k, wire.Header{Kind: kind, Step: step, Seq: o.c.stop.hold.n})
 		}
 	}

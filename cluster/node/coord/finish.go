@@ -23,7 +23,7 @@ func (c *Coordinator) wantFinish(updates uint64, now time.Duration) {
 	if !c.trains() {
 		return
 	}
-	at := max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.reached())
+	at := max(min(updates, c.cfg.Steps)*c.cfg.Phases, c.led.Next, c.shards.reached())
 	c.request(stopRequest{kind: stopToFinish, why: finishReason, at: at})
 	c.askHold(now)
 }

@@ -18,25 +18,18 @@ func (c *Coordinator) stopWhenFull(now time.Duration) {
 		return
 	}
 	at := uint64(protocol.Latest)
-	for i := range c.shards {
-		if s := &c.shards[i]; s.tablesFull > 0 {
+	for i := range c.shards.all {
+		if s := &c.shards.all[i]; s.tablesFull > 0 {
 			at = min(at, s.tablesFull-1)
 		}
 	}
-	for i := range c.shards {
-		if c.shards[i].lo < at {
+	for i := range c.shards.all {
+		if c.shards.all[i].lo < at {
 			return
 		}
 	}
-	c.request(stopRequest{kind: stopToHalt, why: c.cfg.FullReason(), at: max(c.reached(), c.led.Next)})
+	c.request(stopRequest{kind: stopToHalt, why: c.cfg.FullReason(), at: max(c.shards.reached(), c.led.Next)})
 	c.askHold(now)
-}
-
-// observeFull notes the step at which a shard's report asks the job to halt.
-func (s *shardInfo) observeFull(step uint64) {
-	if s.tablesFull == 0 || step+1 < s.tablesFull {
-		s.tablesFull = step + 1
-	}
 }
 
 // dueFullHalt returns the decision that halts a job which has stopped because its tables are full, or nil.
@@ -45,7 +38,7 @@ func (c *Coordinator) dueFullHalt() *ledger.Decision {
 		return nil
 	}
 	reason := c.led.Reason
-	if e := c.embeddings(); e != nil && c.cfg.IsFullReason(reason) { // The last steps may have added many rows.
+	if e := c.shards.embeddings(); e != nil && c.cfg.IsFullReason(reason) { // The last steps may have added many rows.
 		reason = c.cfg.FullReasonFor(e.Needed())
 	}
 	return &ledger.Decision{Kind: ledger.Halt, Reason: reason}

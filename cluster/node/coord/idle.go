@@ -39,7 +39,7 @@ func (c *Coordinator) settled(now time.Duration) bool {
 	if c.led.Finished || c.led.Timeline == 0 {
 		return true
 	}
-	return !c.waitForDisk() && len(c.Unheard(now)) == 0 && !c.broken(now) && !c.moveDue(now)
+	return !c.shards.blockedOnDisk() && len(c.Unheard(now)) == 0 && !c.broken(now) && !c.moveDue(now)
 }
 
 // tickIdle enters or leaves the idle state, and reports whether the job is idle. On entering it, a final heartbeat

@@ -15,7 +15,7 @@ import (
 
 // canMove reports whether the live servers that are not leaving have enough memory for the job's shards.
 func (c *Coordinator) canMove(now time.Duration) bool {
-	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	_, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
 	return err == nil
 }
 
@@ -25,7 +25,7 @@ func (c *Coordinator) cannotMove(now time.Duration) string {
 	if len(c.ownersThat(roster.Leaving)) == 0 || !c.servers.Gathered(now) {
 		return ""
 	}
-	if _, err := c.fitShards(len(c.shards), c.led.Newest(), now); err != nil {
+	if _, err := c.fitShards(len(c.shards.all), c.led.Newest(), now); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -70,7 +70,7 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 	if c.underway() || !c.servers.Gathered(now) || len(c.unheard(now)) > 0 {
 		return nil, false, nil
 	}
-	nodes, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	nodes, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
 	if err != nil || slices.Equal(nodes, c.placed.Nodes()) {
 		return nil, err == nil, err
 	}
@@ -98,7 +98,7 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 		}
 		return outs, err
 	}
-	if shards != len(c.shards) && !c.underway() {
+	if shards != len(c.shards.all) && !c.underway() {
 		c.wantStop(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
 	}
 	return c.outs, nil
@@ -124,7 +124,7 @@ func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
 	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.overfull() {
 		return nil
 	}
-	_, err := c.fitShards(len(c.shards), c.led.Newest(), now)
+	_, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
 	if err == nil {
 		return nil
 	}

@@ -43,11 +43,3 @@ func (c *Coordinator) duePrivateOpen(alive []ledger.Member) *ledger.Decision {
 	}
 	return d
 }
-
-// shardsLag reports whether the Close decision d has no update, and some shard has not yet offered to commit the round
-// with noise alone.
-func (c *Coordinator) shardsLag(d *ledger.Decision) bool {
-	hasUpdate := func(m ledger.Member) bool { return m.Worker != "" }
-	return c.cfg.Privacy != nil && !slices.ContainsFunc(d.Ranks, hasUpdate) &&
-		slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.noise != d.Step+1 })
-}

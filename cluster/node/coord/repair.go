@@ -85,8 +85,8 @@ func (c *Coordinator) repairing() bool {
 // step, because no other checkpoint holds the residuals. It does not wait for workers that are absent or hang.
 func (c *Coordinator) repair(closed *ledger.Decision, now time.Duration) {
 	due := closed == nil
-	patience := max(longStopPatience, longStepTimes*min(c.shards[0].took, time.Minute))
-	keepsResiduals := c.cfg.Push.Feedback() && !c.deserted(now) && now-c.lastAdvance() <= patience
+	patience := max(longStopPatience, longStepTimes*min(c.shards.all[0].took, time.Minute))
+	keepsResiduals := c.cfg.Push.Feedback() && !c.deserted(now) && now-c.shards.lastAdvance() <= patience
 	if keepsResiduals {
 		due = closed != nil && protocol.SendsResidual(closed.Step, 0, c.cfg.CutEvery)
 	}
@@ -105,14 +105,14 @@ func (c *Coordinator) repairObstacle(now time.Duration) string {
 		return "a server of the job does not answer"
 	}
 	from := c.led.Newest()
-	owners, err := c.fitShards(len(c.shards), from, now)
+	owners, err := c.fitShards(len(c.shards.all), from, now)
 	if err != nil {
 		return err.Error()
 	}
 	backups := slices.DeleteFunc(c.fitBackups(owners, from, now), func(node string) bool { return node == "" })
 	switch {
-	case len(backups) > len(c.shards)-len(c.unprotected()):
-	case len(c.candidates(len(c.shards), from, now)) < 2:
+	case len(backups) > len(c.shards.all)-len(c.unprotected()):
+	case len(c.candidates(len(c.shards.all), from, now)) < 2:
 		return "no second server is available"
 	default:
 		return "the servers have no memory left for more"

@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"slices"
 	"time"
 
 	"tributary/ledger"
@@ -12,7 +11,7 @@ import (
 // each sampled client a rank and assigns the ranks to live workers.
 func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	t := c.led.Next
-	if !c.members.Draws() || c.led.Open || c.ends(t) || c.loadsCheckpoint() {
+	if !c.members.Draws() || c.led.Open || c.ends(t) || c.shards.loading() {
 		return nil
 	}
 	if c.clients != nil {
@@ -30,13 +29,6 @@ func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	return d
 }
 
-// loadsCheckpoint reports whether a shard has yet to load the checkpoint that the timeline starts from. A round that
-// opened now would use up its deadline, and a client's pull could be lost because the shard does not exist yet.
-func (c *Coordinator) loadsCheckpoint() bool {
-	return c.led.Base.Timeline != 0 && c.led.Next == c.led.Base.Step &&
-		slices.ContainsFunc(c.shards, func(s shardInfo) bool { return !s.running })
-}
-
 // outcomes returns the report of the round that d closes, with each client's outcome and the mean loss.
 func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 	r := c.led.Round
@@ -50,7 +42,7 @@ func (c *Coordinator) outcomes(d *ledger.Decision) *watch.Round {
 		}
 		switch {
 		case d.Member(rank).Worker != "":
-			made := c.shards[0].staged[stagedAt{rank, d.Step}]
+			made := c.shards.all[0].staged[stagedAt{rank, d.Step}]
 			x.Outcome = watch.Counted
 			if made.examples == 0 {
 				x.Outcome = watch.Failed // its update reports no examples

@@ -31,9 +31,9 @@ func (c *Coordinator) fromServer(m *wire.Message, now time.Duration) {
 	if b.Node == c.mixed.server {
 		c.mixed = mixture{}
 	}
-	for k := range c.shards {
+	for k := range c.shards.all {
 		if c.owner(k) == b.Node && !c.led.Finished {
-			c.markPresent(k, now)
+			c.shards.markPresent(k, now)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (c *Coordinator) overfull() bool {
 	}
 	return slices.ContainsFunc(c.placed.Servers, func(o ledger.Server) bool {
 		s := c.servers.Get(o.Node)
-		return s != nil && (c.led.Timeline == 0 || c.restarted(o)) && c.room(s, len(c.shards)) < held[o.Node]
+		return s != nil && (c.led.Timeline == 0 || c.restarted(o)) && c.room(s, len(c.shards.all)) < held[o.Node]
 	})
 }
 
@@ -158,14 +158,14 @@ func (c *Coordinator) begin(from ledger.CheckpointID, now time.Duration) *ledger
 		return nil
 	}
 	d := &ledger.Decision{Kind: ledger.Begin, Timeline: c.led.Timeline + 1, CutTimeline: from.Timeline, Step: from.Step}
-	shards := cmp.Or(c.reshard, len(c.shards))
+	shards := cmp.Or(c.reshard, len(c.shards.all))
 	split := c.led.Unevenness(from).Split
 	if split {
 		shards = c.led.Parts(from, c.cfg.Shards)
 	}
 	nodes, err := c.fitShards(shards, from, now)
 	if err != nil {
-		if len(unheard) > 0 || c.overfull() || split && shards != len(c.shards) {
+		if len(unheard) > 0 || c.overfull() || split && shards != len(c.shards.all) {
 			return nil
 		}
 		nodes = c.placed.Nodes()
@@ -191,9 +191,9 @@ func (c *Coordinator) adoptPlacement() { c.placed = c.led.Or(c.cfg.Owners) }
 func (c *Coordinator) resetPlacement() {
 	c.adoptPlacement()
 	c.replacedAt = map[ledger.Server]time.Duration{}
-	for k := range c.shards {
+	for k := range c.shards.all {
 		if owner := c.servers.Get(c.owner(k)); owner != nil {
-			c.markPresent(k, owner.Heard)
+			c.shards.markPresent(k, owner.Heard)
 		}
 	}
 }
@@ -211,6 +211,6 @@ func (c *Coordinator) requestShards(shards int) { c.reshard = shards }
 
 // touchOwner records that a message has arrived from the owner of a shard.
 func (c *Coordinator) touchOwner(shard int, now time.Duration) {
-	c.markPresent(shard, now)
+	c.shards.markPresent(shard, now)
 	c.servers.Touch(c.placed.Owner(shard), now)
 }

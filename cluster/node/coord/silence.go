@@ -15,25 +15,13 @@ func (c *Coordinator) wake(now time.Duration) {
 		return
 	}
 	c.workers.delay(excused)
-	c.delayShards(excused)
+	c.shards.delay(excused)
 	c.delayServers(excused)
 	c.delayStop(excused)
 	c.delayRound(excused)
 	c.clients.delay(excused)
 	c.learners.delay(excused)
 	c.idle.delay(excused, now)
-}
-
-// delayShards extends the timeouts of the shards and their backups by the excused time.
-func (c *Coordinator) delayShards(excused time.Duration) {
-	for i := range c.shards {
-		s := &c.shards[i]
-		c.postpone(&s.seen, excused)
-		if s.lag.reported != 0 {
-			c.postpone(&s.lag.reported, excused)
-			c.postpone(&s.lag.since, excused)
-		}
-	}
 }
 
 // delayServers extends the servers' timeouts and the wait for a copy by the excused time.

@@ -3,7 +3,6 @@ package coord
 import (
 	"time"
 
-	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/watch"
 )
@@ -18,19 +17,6 @@ const (
 	lateFor = 3 * time.Second
 )
 
-// observeLate records a shard's report of which ranks it waited for, and for what fraction of the time.
-func (s *shardInfo) observeLate(m *wire.Message, ranks int, now time.Duration) {
-	s.late = map[int]float64{}
-	s.lateAt = now
-	x := make([]float64, min(len(m.Tail)/8, 2*ranks, 64))
-	wire.CopyFloat64s(x, m.Tail[:8*len(x)])
-	for i := 0; i+1 < len(x); i += 2 {
-		if rank, share := x[i], x[i+1]; rank >= 0 && rank < float64(ranks) && share > 0 && share <= 1 {
-			s.late[int(rank)] = share
-		}
-	}
-}
-
 // slow sets each worker's straggler time in s, taken from the shard that waited longest for it, and names the worst
 // straggler in s.Slow.
 func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
@@ -38,8 +24,8 @@ func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
 		return
 	}
 	awaited, step := map[ledger.Member]float64{}, time.Duration(0)
-	for i := range c.shards {
-		x := &c.shards[i]
+	for i := range c.shards.all {
+		x := &c.shards.all[i]
 		step = max(step, x.took)
 		if len(x.late) == 0 || now-x.lateAt > lateFor {
 			continue

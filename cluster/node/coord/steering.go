@@ -37,8 +37,6 @@ func (s *steering) review(version uint64) {
 	s.evaluations = nil
 }
 
-func (s staged) answer() measure.Answer { return measure.DecodeAnswer(s.examples, s.loss, s.metrics) }
-
 // closedRound returns the round that the job has closed last. ok is false if that was in an earlier timeline.
 func (x *clients) closedRound() (last ledger.Closed, ok bool) {
 	if n := len(x.c.led.Closed); n > 0 && x.c.led.Closed[n-1].Round != nil {

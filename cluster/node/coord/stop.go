@@ -100,7 +100,7 @@ func (c *Coordinator) moving() bool { return c.currentKind().moves() }
 
 // wantStop requests a stop at the first step that no shard is known to have begun, and asks for the promises.
 func (c *Coordinator) wantStop(kind stopKind, why string, now time.Duration) {
-	at := max(c.stop.at, c.reached()+1)
+	at := max(c.stop.at, c.shards.reached()+1)
 	if c.cfg.Closing.Who == round.Decided {
 		at = max(at, c.led.Next)
 	}
@@ -301,7 +301,7 @@ func (c *Coordinator) voidPromises() {
 
 // resetPromises forgets the replies of the previous timeline's shards.
 func (c *Coordinator) resetPromises() {
-	c.stop.promises = make([]promise, len(c.shards))
+	c.stop.promises = make([]promise, len(c.shards.all))
 }
 
 // resendHold makes the next tick ask the shards that have not answered.

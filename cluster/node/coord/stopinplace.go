@@ -34,7 +34,7 @@ func (c *Coordinator) stopInPlace(deserted bool, now time.Duration) {
 	}
 	c.stop.givenUp = c.stop.since != 0 && (deserted || c.givesUp(now))
 	at := c.placeOfStop()
-	arrived := led.StoppedInPlace() || c.lowest() >= min(led.StopAt, c.cfg.Steps)
+	arrived := led.StoppedInPlace() || c.shards.lowest() >= min(led.StopAt, c.cfg.Steps)
 	switch {
 	case c.stays():
 	case !c.stop.givenUp || arrived:
@@ -62,16 +62,7 @@ func (c *Coordinator) givesUp(now time.Duration) bool {
 	if c.repairing() {
 		patience = longStopPatience
 	}
-	return now-max(c.stop.since, c.lastAdvance()) > patience
-}
-
-// lastAdvance returns when a shard last completed a step, or when this coordinator started.
-func (c *Coordinator) lastAdvance() time.Duration {
-	at := c.started
-	for i := range c.shards {
-		at = max(at, c.shards[i].advanced)
-	}
-	return at
+	return now-max(c.stop.since, c.shards.lastAdvance()) > patience
 }
 
 // placeOfStop returns the step at which the job can stop without its workers.
@@ -82,18 +73,18 @@ func (c *Coordinator) placeOfStop() uint64 {
 	case c.cfg.Closing.Who == round.Decided:
 		return c.led.Next
 	case c.cfg.Closing.Who == round.Each:
-		return c.reached()
+		return c.shards.reached()
 	}
-	return c.lowest()
+	return c.shards.lowest()
 }
 
 // dueStopInPlace returns the decision that stops the job in place, or nil if the shards have not promised that. In a
 // synchronous job the promise of one shard is enough, because no step completes without it.
 func (c *Coordinator) dueStopInPlace() *ledger.Decision {
-	at, lowest := c.stop.at, c.lowest()
+	at, lowest := c.stop.at, c.shards.lowest()
 	held := lowest == at && slices.ContainsFunc(c.stop.promises, func(p promise) bool { return p.held && p.at == at })
 	if c.cfg.Closing.Who == round.Each {
-		held = c.allHeld() && at == c.reached()
+		held = c.allHeld() && at == c.shards.reached()
 	}
 	if !held || c.stop.hold.step != at {
 		return nil
@@ -113,8 +104,8 @@ func (c *Coordinator) finishesElsewhere() bool {
 // cutsRoundsShort reports whether the open round of a job with fragments commits with the updates that it has, because
 // the job stops in place. Shards offer updates only when they are ready to commit, so here their reports must show that.
 func (c *Coordinator) cutsRoundsShort() bool {
-	return c.stop.givenUp && c.led.Next%c.cfg.Phases != 0 && c.lowest() == c.led.Next &&
-		!c.waitForDisk()
+	return c.stop.givenUp && c.led.Next%c.cfg.Phases != 0 && c.shards.lowest() == c.led.Next &&
+		!c.shards.blockedOnDisk()
 }
 
 // deserted reports whether the next step needs a rank that has no live worker and cannot be reassigned.
@@ -133,21 +124,4 @@ func (c *Coordinator) deserted(now time.Duration) bool {
 		}
 	}
 	return false
-}
-
-// reached returns the highest step that any shard has reached.
-func (c *Coordinator) reached() (step uint64) {
-	for i := range c.shards {
-		step = max(step, c.shards[i].hi)
-	}
-	return step
-}
-
-// lowest returns the highest step that all chunks and ranks are known to have reached.
-func (c *Coordinator) lowest() uint64 {
-	step := c.cfg.Steps
-	for i := range c.shards {
-		step = min(step, c.shards[i].lo)
-	}
-	return max(step, c.led.SavedSteps())
 }

@@ -17,7 +17,7 @@ func (c *Coordinator) unfit(node string, now time.Duration) bool {
 // Otherwise it returns nil.
 func (c *Coordinator) forUnfit(now time.Duration) *watch.Wait {
 	ended := c.led.Finished || c.led.Halted || c.state() == watch.Stopped
-	if ended || now-c.lastAdvance() <= quietAfter {
+	if ended || now-c.shards.lastAdvance() <= quietAfter {
 		return nil
 	}
 	for _, o := range c.placed.Servers {

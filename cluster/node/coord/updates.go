@@ -3,18 +3,15 @@ package coord
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 
 	"tributary/ledger"
-	"tributary/measure"
 	"tributary/round"
 	"tributary/watch"
 )
 
 // failure returns why the client at rank has no update in the round that d closes, or "" if it has one or is only late.
 func (c *Coordinator) failure(d *ledger.Decision, rank int) string {
-	made, member := c.shards[0].staged[stagedAt{rank, d.Step}], d.Member(rank)
+	made, member := c.shards.all[0].staged[stagedAt{rank, d.Step}], d.Member(rank)
 	switch {
 	case c.members.Failure(rank) != "":
 		return c.members.Failure(rank)
@@ -24,17 +21,6 @@ func (c *Coordinator) failure(d *ledger.Decision, rank int) string {
 		return ""
 	}
 	return made.failure()
-}
-
-// failure returns why a federated client's contribution holds no update, or "" if it holds one.
-func (s staged) failure() string {
-	if s.examples > 0 {
-		return ""
-	}
-	for _, reason := range slices.Sorted(maps.Keys(measure.DecodeMetrics(s.metrics))) {
-		return cmp.Or(reason, watch.Failed)
-	}
-	return watch.Failed
 }
 
 // rejects reports whether a failure is an update that the job does not take.

@@ -48,7 +48,7 @@ func (c *Coordinator) gathers(alive []ledger.Member, now time.Duration) bool {
 // applyView drops the staged contributions of the ranks that d reassigned, unless they were already counted.
 func (c *Coordinator) applyView(d *ledger.Decision) {
 	c.workers.noteChange()
-	c.dropStaged(func(x stagedAt) bool {
+	c.shards.dropStaged(func(x stagedAt) bool {
 		_, counted := c.led.Counts(x.rank)
 		return c.led.Since[x.rank] == d.View && !counted
 	})

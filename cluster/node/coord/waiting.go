@@ -39,17 +39,17 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return w
 	}
 	var absent []int
-	for i := range c.shards {
-		if c.absent(i, now) {
+	for i := range c.shards.all {
+		if c.shards.absent(i, now) {
 			absent = append(absent, i)
 		}
 	}
 	alive, room, backup := len(c.workers.alive()), c.forRoom(now), c.forBackup(now)
-	disk := c.firstAtDisk()
+	disk := c.shards.firstAtDisk()
 	switch {
 	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // this also blocks reading the model of a job that has ended
-		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.owners([]int{disk}), Seconds: (now - c.shards[disk].diskAt).Seconds(), Text: c.shards[disk].disk}
-		if c.shards[disk].full != "" {
+		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.owners([]int{disk}), Seconds: (now - c.shards.all[disk].diskAt).Seconds(), Text: c.shards.all[disk].disk}
+		if c.shards.all[disk].full != "" {
 			w.Hint = "The job continues by itself once the checkpoint can be written."
 		}
 		return w
@@ -65,7 +65,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return nil
 	case backup != nil:
 		return backup
-	case c.uncopied != 0 && (c.led.Stopped || c.reached() >= c.cfg.Steps):
+	case c.uncopied != 0 && (c.led.Stopped || c.shards.reached() >= c.cfg.Steps):
 		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server makes a copy within 10 s, the checkpoint is recorded with one."}
 	case c.clients != nil: // It names the missing clients below.
 	case c.led.Timeline == 0 && alive < c.cfg.Workers:
@@ -82,13 +82,13 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		c.addRestartHint(w, slices.Sorted(maps.Keys(c.holders)))
 		return w
 	}
-	for i := range c.shards {
-		if x := &c.shards[i]; x.busy >= reportBusyAfter {
+	for i := range c.shards.all {
+		if x := &c.shards.all[i]; x.busy >= reportBusyAfter {
 			return &watch.Wait{Kind: watch.ForServer, Names: c.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which is still computing", i)}
 		}
 	}
 	if c.learners != nil {
-		if quiet := c.quietShards(now); len(quiet) > 0 {
+		if quiet := c.shards.quiet(now); len(quiet) > 0 {
 			return c.forServers(quiet, now)
 		}
 		return c.learners.waiting(now)
@@ -116,16 +116,6 @@ func (c *Coordinator) startTimeoutHint(alive int) string {
 		return "After " + limit + " without a worker, the job halts. "
 	}
 	return "After " + limit + " the job starts with fewer workers. "
-}
-
-// absent reports whether a shard has never reported, or has been silent for longer than the worker timeout.
-func (c *Coordinator) absent(shard int, now time.Duration) bool {
-	return !c.shards[shard].present || c.silence(shard, now) > c.cfg.WorkerTimeout
-}
-
-// silence returns the time since a shard's last message, counted at most from the coordinator's start or reconnection.
-func (c *Coordinator) silence(shard int, now time.Duration) time.Duration {
-	return now - max(c.shards[shard].seen, c.started, c.joined)
 }
 
 // Connected tells the coordinator whether it is connected to the broker. While it is not, silent peers do not time out.
@@ -161,7 +151,7 @@ func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
 		w.Hint = "The job was submitted just now."
 	}
 	for _, i := range shards {
-		w.Seconds = max(w.Seconds, c.silence(i, now).Seconds())
+		w.Seconds = max(w.Seconds, c.shards.silence(i, now).Seconds())
 	}
 	w.Text = watch.List(w.Names)
 	if w.Text == "" {
@@ -175,19 +165,19 @@ func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
 // shard has sent a message since the wait began.
 func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	lacking := -1
-	for i := range c.shards {
-		if x := &c.shards[i]; len(x.missing) > 0 && (lacking < 0 || x.lo < c.shards[lacking].lo) {
+	for i := range c.shards.all {
+		if x := &c.shards.all[i]; len(x.missing) > 0 && (lacking < 0 || x.lo < c.shards.all[lacking].lo) {
 			lacking = i
 		}
 	}
 	if lacking < 0 {
 		return nil
 	}
-	x := &c.shards[lacking]
-	if quiet := c.quietShards(now); len(quiet) > 0 {
+	x := &c.shards.all[lacking]
+	if quiet := c.shards.quiet(now); len(quiet) > 0 {
 		return c.forServers(quiet, now)
 	}
-	if slices.ContainsFunc(c.shards, func(s shardInfo) bool { return s.seen < x.since }) {
+	if slices.ContainsFunc(c.shards.all, func(s shardInfo) bool { return s.seen < x.since }) {
 		return nil
 	}
 	var names []string
@@ -219,16 +209,6 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 	}
 	c.addRestartHint(w, names)
 	return w
-}
-
-// quietShards returns the shards whose heartbeats are overdue.
-func (c *Coordinator) quietShards(now time.Duration) (quiet []int) {
-	for i := range c.shards {
-		if c.silence(i, now) > quietAfter {
-			quiet = append(quiet, i)
-		}
-	}
-	return quiet
 }
 
 // addRestartHint adds to w how to restart the lost workers among names, if the job reserves their ranks for them. The

@@ -183,8 +183,8 @@ func (c *Coordinator) handleBeat(m *wire.Message, now time.Duration) {
 		c.workers.observeClient(w, m, c.clients.refusal)
 	}
 	c.workers.markAlive(w, now)
-	if k := c.firstAtDisk(); k >= 0 && !c.led.Halted { // The worker would otherwise report only the symptoms.
-		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, "waiting for "+c.shards[k].disk)
+	if k := c.shards.firstAtDisk(); k >= 0 && !c.led.Halted { // The worker would otherwise report only the symptoms.
+		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, "waiting for "+c.shards.all[k].disk)
 	}
 }
 
