@@ -14,8 +14,8 @@ func (c *Coordinator) describeBackups(s *watch.Status, now time.Duration) {
 	if c.led.LastFailover != nil {
 		f := c.led.LastFailover
 		took, step := time.Duration(f.Millis)*time.Millisecond, f.Step
-		if c.takeover.decision == f.Decision {
-			took, step = took+c.takeover.took, max(step, c.takeover.step)
+		if c.placement.takeover.decision == f.Decision {
+			took, step = took+c.placement.takeover.took, max(step, c.placement.takeover.step)
 		}
 		s.LastFailover = &watch.Failover{Node: f.Node, Cause: string(f.Cause), Text: describeFailure(&f.Failure), Step: c.cfg.Progress(step),
 			Seconds: took.Seconds(), Promoted: f.Promoted, Removed: f.Removed}
@@ -31,7 +31,7 @@ func (c *Coordinator) describeBackups(s *watch.Status, now time.Duration) {
 	if s.Ended() {
 		return
 	}
-	s.WithoutBackup = c.unprotected()
+	s.WithoutBackup = c.placement.unprotected()
 	if s.WithoutBackup != nil {
 		s.NoBackup = c.whyNoBackup(now)
 	}
@@ -45,7 +45,7 @@ func (c *Coordinator) whyNoBackup(now time.Duration) string {
 		}
 		return "the job is stopping"
 	}
-	switch why := c.repairObstacle(now); {
+	switch why := c.placement.repairObstacle(now); {
 	case why != "":
 		return why
 	case !c.cfg.Push.Feedback():
@@ -65,8 +65,8 @@ func (c *Coordinator) forBackup(now time.Duration) *watch.Wait {
 		switch lag := &c.shards.all[k].lag; {
 		case !has:
 			continue
-		case c.suspected(b.Node, now): // Its primary cannot report it, or a failover would have removed it.
-			w.Seconds = max(w.Seconds, c.serverSilence(b.Node, now).Seconds())
+		case c.placement.suspected(b.Node, now): // Its primary cannot report it, or a failover would have removed it.
+			w.Seconds = max(w.Seconds, c.placement.serverSilence(b.Node, now).Seconds())
 		case lag.current(now) && now-lag.reported <= quietAfter:
 			w.Seconds = max(w.Seconds, lag.oldest.Seconds())
 		default:
@@ -89,7 +89,7 @@ func (c *Coordinator) forBackup(now time.Duration) *watch.Wait {
 // failoverHint returns the advice for a job that waits for the silent primaries of the given shards, if their backups
 // will take over. Otherwise it returns "".
 func (c *Coordinator) failoverHint(shards []int, now time.Duration) string {
-	needsOwner := func(k int) bool { return !c.dispensable(c.led.Owner(k), now) }
+	needsOwner := func(k int) bool { return !c.placement.dispensable(c.led.Owner(k), now) }
 	if c.led.Backups == nil || slices.ContainsFunc(shards, needsOwner) {
 		return ""
 	}
@@ -98,7 +98,7 @@ func (c *Coordinator) failoverHint(shards []int, now time.Duration) string {
 
 // describeDisk names the disk, or the two disks, that a shard writes its checkpoints to.
 func (c *Coordinator) describeDisk(shard int) string {
-	owner := c.owner(shard)
+	owner := c.placement.owner(shard)
 	if b, has := c.led.Backup(shard); has {
 		return fmt.Sprintf("a disk of shard %d (primary on %s, backup on %s)", shard, owner, b.Node)
 	}

@@ -29,12 +29,7 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 		ranks, out := c.workers.assign(make([]ledger.Member, c.cfg.Ranks), alive)
 		return &ledger.Decision{Kind: ledger.View, View: 1, Ranks: ranks, Out: out}
 	}
-	return c.beginFirst(now)
-}
-
-// beginFirst returns the decision that starts the job's first timeline, or nil while it waits for servers.
-func (c *Coordinator) beginFirst(now time.Duration) *ledger.Decision {
-	return c.withNumerics(c.addBackups(c.begin(ledger.CheckpointID{}, now), now))
+	return c.placement.beginFirst(now)
 }
 
 // dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when all of a
@@ -44,7 +39,7 @@ func (c *Coordinator) beginFirst(now time.Duration) *ledger.Decision {
 func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	c.reviewDiscard()
 	resumes := c.resume && (c.from != nil || !c.saving()) // A stop must first save its steps.
-	needed := c.damaged[c.led.Base] != "" || resumes || c.stop.back || c.broken(now) || c.moveDue(now)
+	needed := c.damaged[c.led.Base] != "" || resumes || c.stop.back || c.placement.broken(now) || c.placement.moveDue(now)
 	if !needed {
 		return nil
 	}
@@ -63,7 +58,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		}
 		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("%s damaged: %s. Put a copy of the file in its place and resume the job%s", what, c.damaged[last], or)}
 	}
-	d := c.begin(from, now)
+	d := c.placement.begin(from, now)
 	if d == nil {
 		return nil
 	}
@@ -73,13 +68,13 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 		d.Paused = false
 	}
 	if d.Paused && c.moving() {
-		d.Paused = c.stranded(now)
+		d.Paused = c.placement.stranded(now)
 		d.Move = d.Paused
 	}
 	if c.stop.back && d.Paused {
 		d.Reason = fmt.Sprintf("%s; the steps up to %d could not be saved", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.shards.reached()))
 	}
-	return c.withNumerics(c.addBackups(d, now))
+	return c.placement.withNumerics(c.placement.addBackups(d, now))
 }
 
 // newestWhole returns the newest undamaged checkpoint to resume from. It skips damaged checkpoints, but ok is false if
@@ -106,7 +101,7 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 	if !d.Paused { // A request to resume outlasts a timeline that was already proposed as paused.
 		c.cancelResume()
 	}
-	c.applyPlacement(d)
+	c.placement.applyBegin(d)
 	if c.clients != nil {
 		c.clients.dropEvaluation()
 	}
@@ -116,7 +111,7 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 // resetTimeline makes the parts forget what they knew about the previous timeline.
 func (c *Coordinator) resetTimeline() {
 	c.shards.reset()
-	c.resetPlacement()
+	c.placement.reset()
 	c.resetPromises()
 	c.learners.reset()
 }

@@ -5,7 +5,6 @@ package coord
 import (
 	"time"
 
-	"tributary/cluster/roster"
 	"tributary/comm/wire"
 	"tributary/ledger"
 	"tributary/privacy"
@@ -102,24 +101,16 @@ type Out struct {
 // (C4).
 type Coordinator struct {
 	core
-	store    *proposals
-	workers  *workerSet
-	shards   *shardReports
-	clients  *clients  // nil without registered clients
-	learners *learners // nil without fragments
+	store     *proposals
+	workers   *workerSet
+	shards    *shardReports
+	placement *placement
+	clients   *clients  // nil without registered clients
+	learners  *learners // nil without fragments
 
-	mixed  mixture
 	beacon time.Duration
 
-	idle     idleState
-	servers  *roster.Roster
-	placed   ledger.Placement // of the current timeline, or as submitted
-	reshard  int              // requested number of shards; 0: unchanged
-	uncopied time.Duration    // since when a checkpoint has waited for a copy that no server is making; 0: none is waiting
-
-	takeover   takeover
-	replacedAt map[ledger.Server]time.Duration // the last message of each restarted server of this timeline
-	stalls     int                             // failovers of stalled backups that this coordinator has applied
+	idle idleState
 
 	stop    stopping
 	resume  bool                           // a resume was requested after a stop or a halt
@@ -135,7 +126,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.store = &proposals{core: &c.core}
 	c.workers = newWorkerSet(&c.core)
 	c.shards = &shardReports{core: &c.core}
-	c.servers = roster.New(c.started)
+	c.placement = newPlacement(&c.core, c.store, c.shards)
 	c.damaged = map[ledger.CheckpointID]string{}
 	if cfg.HasRegisteredClients() {
 		c.clients = &clients{c: c}
@@ -175,10 +166,10 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 		c.applyStop(d)
 	case ledger.Failover:
 		c.shards.applyFailover()
-		c.applyFailover(d)
+		c.placement.applyFailover(d)
 		c.resendHold() // The old primaries may not have passed on a hold.
 	case ledger.Finish:
-		c.adoptPlacement() // without its backups
+		c.placement.adopt() // without its backups
 	case ledger.Lead:
 		c.restartWaits(c.awake)
 	case ledger.Halt:
@@ -214,7 +205,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		return
 	}
 	if m.Kind == wire.Serving {
-		c.fromServer(m, now)
+		c.placement.handleBeat(m, now)
 		return
 	}
 	if !c.Leads() {

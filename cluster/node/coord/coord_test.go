@@ -191,7 +191,7 @@ func (o *office) beat(names ...string) {
 func (o *office) fromShard(k int, h wire.Header, tail []byte) {
 	o.t.Helper()
 	h.Shard = uint32(k)
-	who := ledger.Server{Node: o.c.owner(k), Process: cmp.Or(h.Epoch, o.epochs[k%len(o.epochs)])}
+	who := ledger.Server{Node: o.c.placement.owner(k), Process: cmp.Or(h.Epoch, o.epochs[k%len(o.epochs)])}
 	if o.hear((&roster.Beat{Server: who}).Encode("job")); h.Kind == wire.Ready {
 		return
 	}

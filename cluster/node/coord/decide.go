@@ -51,7 +51,7 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if d := c.dueTimeline(now); d != nil || c.led.Finished {
 		return d
 	}
-	if d := c.dueFailover(now); d != nil {
+	if d := c.placement.dueFailover(now); d != nil {
 		return d
 	}
 	if d := c.dueView(now); d != nil {

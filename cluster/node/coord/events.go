@@ -87,7 +87,7 @@ func (c *Coordinator) emitBegin(d *ledger.Decision, was *ledger.State, reached u
 		why = fmt.Sprintf("%s replaced: %s", areNamed(lost), why)
 	}
 	if len(restarted) > 0 {
-		names := watch.List(c.owners(restarted))
+		names := watch.List(c.placement.owners(restarted))
 		why = fmt.Sprintf("%s restarted: %s", cmp.Or(names, "shard "+numbers(restarted)), why)
 	}
 	reached = max(reached, c.shards.before)
@@ -117,7 +117,7 @@ func (c *Coordinator) emitShardMoves(d *ledger.Decision, was *ledger.State) {
 		c.emit(watch.Moved, c.slowestAt(d), "the number of shards changed from %d to %d", len(before), len(d.Owners))
 		return
 	}
-	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.owner(k)} })
+	order, moved := movesOf(len(before), func(k int) move { return move{before[k], c.placement.owner(k)} })
 	for _, m := range order {
 		for _, k := range moved[m] {
 			c.shards.forgetSilence(k)
@@ -186,7 +186,7 @@ func (c *Coordinator) emitServerChanges(silent, back []int) {
 }
 
 // are returns the start of a sentence about the servers that own shards, such as "ps-1 is" or "ps-1 and ps-2 are".
-func (c *Coordinator) are(shards []int) string { return areNamed(c.owners(shards)) }
+func (c *Coordinator) are(shards []int) string { return areNamed(c.placement.owners(shards)) }
 
 func areNamed(names []string) string {
 	if len(names) > 1 {

@@ -39,12 +39,12 @@ func (c *Coordinator) dueWhileHalted(now time.Duration) *ledger.Decision {
 	if c.led.Timeline == 0 || c.led.Finished {
 		return nil
 	}
-	if c.broken(now) || c.moveDue(now) {
-		if d := c.begin(c.led.Newest(), now); d != nil {
+	if c.placement.broken(now) || c.placement.moveDue(now) {
+		if d := c.placement.begin(c.led.Newest(), now); d != nil {
 			d.Paused = true
 			d.Halted = true
-			return c.addBackups(d, now)
+			return c.placement.addBackups(d, now)
 		}
 	}
-	return c.dueFailover(now)
+	return c.placement.dueFailover(now)
 }

@@ -33,13 +33,13 @@ func (c *Coordinator) settled(now time.Duration) bool {
 		return false
 	}
 	staysAwake := func(s *roster.Server) bool { return s.Alive(now) && (s.Is(roster.Copying) || !s.Is(roster.Bundles)) }
-	if slices.ContainsFunc(c.servers.All(), staysAwake) {
+	if slices.ContainsFunc(c.placement.servers.All(), staysAwake) {
 		return false
 	}
 	if c.led.Finished || c.led.Timeline == 0 {
 		return true
 	}
-	return !c.shards.blockedOnDisk() && len(c.Unheard(now)) == 0 && !c.broken(now) && !c.moveDue(now)
+	return !c.shards.blockedOnDisk() && len(c.Unheard(now)) == 0 && !c.placement.broken(now) && !c.placement.moveDue(now)
 }
 
 // tickIdle enters or leaves the idle state, and reports whether the job is idle. On entering it, a final heartbeat
@@ -75,7 +75,7 @@ func (c *Coordinator) endIdle(now time.Duration) {
 // outdated reports whether the job is idle or some server's last heartbeat predates the idle period. No decision may be
 // based on such heartbeats.
 func (c *Coordinator) outdated(now time.Duration) bool {
-	return c.idle.entered || c.servers.Outdated(c.idle.wokeAt, now)
+	return c.idle.entered || c.placement.servers.Outdated(c.idle.wokeAt, now)
 }
 
 // delay postpones going idle by the excused time.

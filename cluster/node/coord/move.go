@@ -10,54 +10,15 @@ import (
 	"tributary/watch"
 )
 
-// A move is a stop after which the job resumes automatically with its shards on other servers. Its workers stay, and no
-// step is repeated.
-
-// canMove reports whether the live servers that are not leaving have enough memory for the job's shards.
-func (c *Coordinator) canMove(now time.Duration) bool {
-	_, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
-	return err == nil
-}
-
-// cannotMove explains why the job's shards cannot leave a server that is being drained. It returns "" if they can, or
-// need not.
-func (c *Coordinator) cannotMove(now time.Duration) string {
-	if len(c.ownersThat(roster.Leaving)) == 0 || !c.servers.Gathered(now) {
-		return ""
-	}
-	if _, err := c.fitShards(len(c.shards.all), c.led.Newest(), now); err != nil {
-		return err.Error()
-	}
-	return ""
-}
-
-// stranded reports whether a server that owns shards is about to exit, and no other server can take them.
-func (c *Coordinator) stranded(now time.Duration) bool {
-	return len(c.ownersThat(roster.Exits)) > 0 && !c.canMove(now)
-}
-
 // moveAway requests a stop for a move if the job is running and a server that owns shards is leaving.
 func (c *Coordinator) moveAway(now time.Duration) {
 	if !c.trains() {
 		return
 	}
-	leaving := c.ownersThat(roster.Leaving)
-	if len(leaving) > 0 && (c.canMove(now) || c.stranded(now)) {
+	leaving := c.placement.ownersThat(roster.Leaving)
+	if len(leaving) > 0 && (c.placement.canMove(now) || c.placement.stranded(now)) {
 		c.wantStop(stopToMove, areNamed(leaving)+" leaving", now)
 	}
-}
-
-// moveDue reports whether a stopped, halted or finished job needs a new timeline to move its shards to other servers.
-func (c *Coordinator) moveDue(now time.Duration) bool {
-	switch {
-	case !c.led.AtStop() && !c.led.Finished && !c.led.Halted:
-		return false
-	case c.led.Moving:
-		return !c.stranded(now)
-	case c.led.Finished && len(c.ownersThat(roster.Exits)) > 0: // the server may only be restarting
-		return false
-	}
-	return len(c.ownersThat(roster.Leaving)) > 0 && c.canMove(now)
 }
 
 // RequestRebalance starts spreading a running job's shards evenly over the current servers. done is true if they are
@@ -67,11 +28,11 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 	if state := c.state(); state != watch.Running {
 		return nil, false, fmt.Errorf("the job is %s: its shards are rebalanced whenever it starts or resumes", state)
 	}
-	if c.underway() || !c.servers.Gathered(now) || len(c.unheard(now)) > 0 {
+	if c.underway() || !c.placement.servers.Gathered(now) || len(c.placement.unheard(now)) > 0 {
 		return nil, false, nil
 	}
-	nodes, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
-	if err != nil || slices.Equal(nodes, c.placed.Nodes()) {
+	nodes, err := c.placement.fitShards(len(c.shards.all), c.led.Newest(), now)
+	if err != nil || slices.Equal(nodes, c.placement.placed.Nodes()) {
 		return nil, err == nil, err
 	}
 	c.wantStop(stopToMove, "asked to rebalance", now)
@@ -82,19 +43,19 @@ func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool
 // validated. A running job stops at a checkpoint and resumes with the new number.
 func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) ([]Out, error) {
 	c.outs = c.outs[:0]
-	_, err := c.fitShards(shards, c.led.Newest(), now)
-	if err != nil && !errors.Is(err, errNoServer) && c.servers.Gathered(now) {
+	_, err := c.placement.fitShards(shards, c.led.Newest(), now)
+	if err != nil && !errors.Is(err, errNoServer) && c.placement.servers.Gathered(now) {
 		return nil, err
 	}
 	if err := c.checkSplit(shards, from); err != nil {
 		return nil, err
 	}
-	was := c.reshard
-	c.requestShards(shards)
+	was := c.placement.reshard
+	c.placement.requestShards(shards)
 	if from != "" || c.state() != watch.Running {
 		outs, err := c.RequestResume(from, now)
 		if err != nil {
-			c.requestShards(was)
+			c.placement.requestShards(was)
 		}
 		return outs, err
 	}
@@ -120,17 +81,17 @@ func (c *Coordinator) checkSplit(shards int, from string) error {
 // forRoom returns a wait for another server if the job's shards must be placed but do not fit on the available servers.
 // Otherwise it returns nil.
 func (c *Coordinator) forRoom(now time.Duration) *watch.Wait {
-	gone := slices.DeleteFunc(c.unheard(now), func(node string) bool { return !c.lost(node, now) })
-	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.overfull() {
+	gone := slices.DeleteFunc(c.placement.unheard(now), func(node string) bool { return !c.placement.lost(node, now) })
+	if len(gone) == 0 && !(c.led.Moving && c.led.AtStop()) && !c.placement.overfull() {
 		return nil
 	}
-	_, err := c.fitShards(len(c.shards.all), c.led.Newest(), now)
+	_, err := c.placement.fitShards(len(c.shards.all), c.led.Newest(), now)
 	if err == nil {
 		return nil
 	}
 	w := &watch.Wait{Kind: watch.ForServer, Names: gone, Text: "another server: " + err.Error(), Hint: "The job continues by itself when there is one:", Command: "tributary serve"}
 	for _, node := range gone {
-		w.Seconds = max(w.Seconds, c.servers.Silence(node, now).Seconds())
+		w.Seconds = max(w.Seconds, c.placement.servers.Silence(node, now).Seconds())
 	}
 	return w
 }

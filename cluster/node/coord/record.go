@@ -31,7 +31,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 		c.apply(rec.Last)
 	}
 	c.outs = c.outs[:told] // these events were reported when the decision was made
-	c.forgetTakeover()
+	c.placement.forgetTakeover()
 	c.forgetTimes()
 	c.clients.restore()
 }

@@ -37,7 +37,7 @@ func (c *Coordinator) requestResume(from string) error {
 		return errors.New("the job is neither stopped nor halted")
 	}
 	ended := (led.AtStop() || led.Finished) && !led.Halted
-	needsTimeline := len(c.damaged) > 0 || c.reshard != 0 || c.shards.blockedOnDisk()
+	needsTimeline := len(c.damaged) > 0 || c.placement.reshard != 0 || c.shards.blockedOnDisk()
 	if c.budgetSpent() && ended && !needsTimeline {
 		return errors.New(watch.NoBudget(c.cfg.Job))
 	}

@@ -45,7 +45,7 @@ func TestReplace(t *testing.T) {
 		o.serve(10*time.Second, roster.Beat{Server: ps1})
 		o.status("ps-2")
 		o.serve(time.Second, roster.Beat{Server: ps1})
-		if got := o.c.owner(1); got != want {
+		if got := o.c.placement.owner(1); got != want {
 			t.Errorf("timeouts.replace %v: shard 1 is on %s", replace, got)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 // not receive from its peers.
 func (c *Coordinator) wake(now time.Duration) {
 	if c.disconnectedAt != 0 {
-		c.endCopyWait()
+		c.placement.endCopyWait()
 	}
 	excused := c.advance(c.idle.entered, now)
 	if excused == 0 {
@@ -16,20 +16,12 @@ func (c *Coordinator) wake(now time.Duration) {
 	}
 	c.workers.delay(excused)
 	c.shards.delay(excused)
-	c.delayServers(excused)
+	c.placement.delay(excused)
 	c.delayStop(excused)
 	c.delayRound(excused)
 	c.clients.delay(excused)
 	c.learners.delay(excused)
 	c.idle.delay(excused, now)
-}
-
-// delayServers extends the servers' timeouts and the wait for a copy by the excused time.
-func (c *Coordinator) delayServers(excused time.Duration) {
-	c.servers.Delay(excused)
-	if c.uncopied != 0 {
-		c.postpone(&c.uncopied, excused)
-	}
 }
 
 // delayStop extends the wait for the step of a stop by the excused time.

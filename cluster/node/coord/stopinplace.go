@@ -53,7 +53,7 @@ func (c *Coordinator) stopInPlace(deserted bool, now time.Duration) {
 // server is about to exit.
 func (c *Coordinator) givesUp(now time.Duration) bool {
 	switch {
-	case len(c.ownersThat(roster.Exits)) > 0:
+	case len(c.placement.ownersThat(roster.Exits)) > 0:
 		return now-c.stop.since > stopPatience
 	case c.led.Final && !c.stop.asked: // The job's result depends on the step at which it finishes.
 		return false
@@ -98,7 +98,7 @@ func (c *Coordinator) dueStopInPlace() *ledger.Decision {
 // The job then moves, so that its slow ranks can make their steps.
 func (c *Coordinator) finishesElsewhere() bool {
 	finishing := c.led.Final && !c.stop.asked
-	return finishing && c.cfg.Closing.Who == round.Each && len(c.ownersThat(roster.Exits)) > 0
+	return finishing && c.cfg.Closing.Who == round.Each && len(c.placement.ownersThat(roster.Exits)) > 0
 }
 
 // cutsRoundsShort reports whether the open round of a job with fragments commits with the updates that it has, because

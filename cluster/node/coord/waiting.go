@@ -48,14 +48,14 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	disk := c.shards.firstAtDisk()
 	switch {
 	case disk >= 0 && len(absent) == 0 && !c.led.Halted: // this also blocks reading the model of a job that has ended
-		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.owners([]int{disk}), Seconds: (now - c.shards.all[disk].diskAt).Seconds(), Text: c.shards.all[disk].disk}
+		w := &watch.Wait{Kind: watch.ForCheckpoint, Names: c.placement.owners([]int{disk}), Seconds: (now - c.shards.all[disk].diskAt).Seconds(), Text: c.shards.all[disk].disk}
 		if c.shards.all[disk].full != "" {
 			w.Hint = "The job continues by itself once the checkpoint can be written."
 		}
 		return w
-	case c.led.Finished || c.led.Halted && c.mixed.server == "":
+	case c.led.Finished || c.led.Halted && c.placement.mixed.server == "":
 		return nil
-	case c.mixed.server != "":
+	case c.placement.mixed.server != "":
 		return c.forUpgrade(now)
 	case room != nil:
 		return room
@@ -65,8 +65,8 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return nil
 	case backup != nil:
 		return backup
-	case c.uncopied != 0 && (c.led.Stopped || c.shards.reached() >= c.cfg.Steps):
-		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server makes a copy within 10 s, the checkpoint is recorded with one."}
+	case c.placement.uncopied != 0 && (c.led.Stopped || c.shards.reached() >= c.cfg.Steps):
+		return &watch.Wait{Kind: watch.ForCheckpoint, Seconds: (now - c.placement.uncopied).Seconds(), Text: "a second copy of its checkpoint", Hint: "If no server makes a copy within 10 s, the checkpoint is recorded with one."}
 	case c.clients != nil: // It names the missing clients below.
 	case c.led.Timeline == 0 && alive < c.cfg.Workers:
 		w := &watch.Wait{Kind: watch.ForStart, Seconds: (now - c.started).Seconds(), Text: fmt.Sprintf("workers: %d of %d have joined", alive, c.cfg.Workers)}
@@ -84,7 +84,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 	}
 	for i := range c.shards.all {
 		if x := &c.shards.all[i]; x.busy >= reportBusyAfter {
-			return &watch.Wait{Kind: watch.ForServer, Names: c.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which is still computing", i)}
+			return &watch.Wait{Kind: watch.ForServer, Names: c.placement.owners([]int{i}), Seconds: x.busy.Seconds(), Text: fmt.Sprintf("shard %d, which is still computing", i)}
 		}
 	}
 	if c.learners != nil {
@@ -129,20 +129,8 @@ func (c *Coordinator) Connected(ok bool, now time.Duration) {
 	}
 }
 
-// owners returns the sorted names of the nodes that hold the given shards, omitting unknown ones.
-func (c *Coordinator) owners(shards []int) []string {
-	var names []string
-	for _, i := range shards {
-		if name := c.owner(i); name != "" && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 func (c *Coordinator) forServers(shards []int, now time.Duration) *watch.Wait {
-	w := &watch.Wait{Kind: watch.ForServer, Names: c.owners(shards), Hint: "It does not answer. " + watch.ReplaceHint(c.cfg.Job, c.cfg.Replace)}
+	w := &watch.Wait{Kind: watch.ForServer, Names: c.placement.owners(shards), Hint: "It does not answer. " + watch.ReplaceHint(c.cfg.Job, c.cfg.Replace)}
 	if !c.cfg.Copies {
 		w.Hint = "It does not answer. " + watch.ServerHint
 	}
