@@ -39,8 +39,8 @@ func (c *Coordinator) describeBackups(s *watch.Status, now time.Duration) {
 
 // whyNoBackup explains why some shards of a job that has not ended have no backup.
 func (c *Coordinator) whyNoBackup(now time.Duration) string {
-	if !c.needsRepair() {
-		if c.moving() {
+	if !c.stop.needsRepair() {
+		if c.stop.moving() {
 			return repairReason
 		}
 		return "the job is stopping"

@@ -37,8 +37,8 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 // resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
 // usable.
 func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
-	c.reviewDiscard()
-	resumes := c.resume && (c.from != nil || !c.saving()) // A stop must first save its steps.
+	c.stop.reviewDiscard()
+	resumes := c.resume && (c.from != nil || !c.stop.saving()) // A stop must first save its steps.
 	needed := c.damaged[c.led.Base] != "" || resumes || c.stop.back || c.placement.broken(now) || c.placement.moveDue(now)
 	if !needed {
 		return nil
@@ -67,7 +67,7 @@ func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
 	if lostFinalSteps && !c.stop.back { // The workers repeat the lost steps, and ask again.
 		d.Paused = false
 	}
-	if d.Paused && c.moving() {
+	if d.Paused && c.stop.moving() {
 		d.Paused = c.placement.stranded(now)
 		d.Move = d.Paused
 	}
@@ -96,7 +96,7 @@ func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
 
 // applyBegin resets the coordinator's state for the new timeline that d starts.
 func (c *Coordinator) applyBegin(d *ledger.Decision) {
-	c.carryStopOver(d, c.resume)
+	c.stop.applyBegin(d, c.resume)
 	c.clearHalt()
 	if !d.Paused { // A request to resume outlasts a timeline that was already proposed as paused.
 		c.cancelResume()
@@ -112,6 +112,6 @@ func (c *Coordinator) applyBegin(d *ledger.Decision) {
 func (c *Coordinator) resetTimeline() {
 	c.shards.reset()
 	c.placement.reset()
-	c.resetPromises()
+	c.stop.reset()
 	c.learners.reset()
 }

@@ -12,7 +12,7 @@ import (
 // dueCheckpoint returns a decision that records a checkpoint which every shard has saved, or nil. After the final
 // checkpoint it returns the decision that finishes the job.
 func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
-	if d := c.dueFinish(); d != nil {
+	if d := c.stop.dueFinish(); d != nil {
 		return d
 	}
 	delayed := func(id ledger.CheckpointID) bool { return c.clients.delaysCheckpoint(id.Step) }

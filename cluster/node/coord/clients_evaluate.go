@@ -111,7 +111,7 @@ func (x *clients) tickEvaluation(now time.Duration) {
 		}
 	}
 	limit := x.c.cfg.Patience.Deadline
-	if limit == 0 && !x.patient() && (x.c.ends(e.version) || x.c.cfg.Steered) { // No later round will end the evaluation.
+	if limit == 0 && !x.patient() && (x.c.stop.ends(e.version) || x.c.cfg.Steered) { // No later round will end the evaluation.
 		limit = x.c.cfg.WorkerTimeout
 	}
 	overdue := limit > 0 && now-e.began >= limit
@@ -170,5 +170,5 @@ func (x *clients) delaysCheckpoint(step uint64) bool {
 		return false
 	}
 	evaluating := x.evaluation != nil && x.evaluation.version == step
-	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.c.ends(step))
+	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.c.stop.ends(step))
 }

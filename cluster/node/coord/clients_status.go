@@ -40,7 +40,7 @@ func (x *clients) describe(s *watch.Status, now time.Duration) {
 
 // waiting returns the clients that an evaluation or the next round is waiting for, or nil.
 func (x *clients) waiting(now time.Duration) *watch.Wait {
-	if e := x.evaluation; e != nil && now-e.began >= longStep && (x.patient() || x.c.ends(e.version)) {
+	if e := x.evaluation; e != nil && now-e.began >= longStep && (x.patient() || x.c.stop.ends(e.version)) {
 		var names []string
 		for _, number := range e.missing() {
 			names = append(names, x.c.led.ClientName(number))
@@ -54,7 +54,7 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	if w := x.forSteering(now); w != nil {
 		return w
 	}
-	if !x.tooFew() || x.c.led.Timeline > 0 && x.c.ends(x.c.led.Next) {
+	if !x.tooFew() || x.c.led.Timeline > 0 && x.c.stop.ends(x.c.led.Next) {
 		return nil
 	}
 	if x.c.cfg.SecureSum != nil {

@@ -48,7 +48,7 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 		return c.learners.dueClose(now)
 	}
 	t := c.led.Next
-	if c.cfg.Closing.Who != round.Decided || !c.members.IsOpen() || c.ends(t) {
+	if c.cfg.Closing.Who != round.Decided || !c.members.IsOpen() || c.stop.ends(t) {
 		return nil
 	}
 	if d := c.clients.dueVoid(); d != nil {
@@ -88,11 +88,6 @@ func (c *Coordinator) allHere() bool {
 		(c.cfg.HasRegisteredClients() || !slices.ContainsFunc(c.workers.order, func(w *worker) bool { return w.alive && w.seen < up }))
 }
 
-// ends reports whether the job will finish or stop before step t closes.
-func (c *Coordinator) ends(t uint64) bool {
-	return t >= min(c.cfg.Steps, c.lastStep()) || c.led.Stopped && t >= c.led.StopAt || c.stop.wanted && t >= c.stop.at
-}
-
 // applyClose updates the coordinator's state after d has closed a step, and drops that step's staged contributions.
 func (c *Coordinator) applyClose(d *ledger.Decision) {
 	if c.learners != nil {
@@ -103,14 +98,14 @@ func (c *Coordinator) applyClose(d *ledger.Decision) {
 	} else if c.led.Round != nil {
 		c.output(Out{Kind: NoteRound, Round: c.outcomes(d)})
 	}
-	c.passClose(d)
+	c.stop.applyClose(d)
 	c.shards.dropStaged(func(x stagedAt) bool { return x.step <= d.Step })
 }
 
 // dueCount returns a decision that lets the shards accumulate the updates received so far, or nil. It applies to jobs
 // whose rounds do not fit into memory, and frees room for further uploads.
 func (c *Coordinator) dueCount() *ledger.Decision {
-	if c.cfg.Tickets == 0 || !c.led.Open || c.ends(c.led.Next) {
+	if c.cfg.Tickets == 0 || !c.led.Open || c.stop.ends(c.led.Next) {
 		return nil
 	}
 	return c.members.Count(c.shards.pulled)

@@ -105,6 +105,7 @@ type Coordinator struct {
 	workers   *workerSet
 	shards    *shardReports
 	placement *placement
+	stop      *stopping
 	clients   *clients  // nil without registered clients
 	learners  *learners // nil without fragments
 
@@ -112,7 +113,6 @@ type Coordinator struct {
 
 	idle idleState
 
-	stop    stopping
 	resume  bool                           // a resume was requested after a stop or a halt
 	members *round.Members                 // the participants of the next step that is closed by decision
 	from    *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
@@ -127,6 +127,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.workers = newWorkerSet(&c.core)
 	c.shards = &shardReports{core: &c.core}
 	c.placement = newPlacement(&c.core, c.store, c.shards)
+	c.stop = &stopping{core: &c.core, store: c.store, shards: c.shards, placement: c.placement}
 	c.damaged = map[ledger.CheckpointID]string{}
 	if cfg.HasRegisteredClients() {
 		c.clients = &clients{c: c}
@@ -163,11 +164,11 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Close:
 		c.applyClose(d)
 	case ledger.Stop:
-		c.applyStop(d)
+		c.stop.applyStop(d)
 	case ledger.Failover:
 		c.shards.applyFailover()
 		c.placement.applyFailover(d)
-		c.resendHold() // The old primaries may not have passed on a hold.
+		c.stop.resendHold() // The old primaries may not have passed on a hold.
 	case ledger.Finish:
 		c.placement.adopt() // without its backups
 	case ledger.Lead:
@@ -309,16 +310,16 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	if now-c.beacon >= interval || c.beacon == 0 {
 		c.sendBeacon(now)
 	}
-	if c.disconnectedAt == 0 && c.active() && c.state() != watch.Stopped {
+	if c.disconnectedAt == 0 && c.active() && c.stop.jobState() != watch.Stopped {
 		c.emitServerChanges(c.shards.updateSilent(now))
 	}
-	c.moveAway(now)
+	c.stop.moveAway(now)
 	c.repair(nil, now)
-	c.stopAtBudget(now)
-	c.stopWhenFull(now)
-	c.stopInPlace(c.deserted(now), now)
+	c.stop.requestAtBudget(now)
+	c.stop.requestWhenFull(now)
+	c.stop.requestInPlace(c.deserted(now), now)
 	if c.Needed() { // The shards of a finished job may be idle.
-		c.askHold(now)
+		c.stop.askHold(now)
 	}
 	c.decide(now)
 	return c.outs

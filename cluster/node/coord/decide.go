@@ -23,7 +23,7 @@ func (c *Coordinator) decide(now time.Duration) {
 		return
 	}
 	c.store.propose(d, c.record(d), now)
-	c.noteProposal(d)
+	c.stop.noteProposal(d)
 }
 
 // due returns the next decision that the current state requires, or nil. The order of the checks matters: a new
@@ -42,7 +42,7 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 		return d
 	}
 	if c.led.Timeline == 0 {
-		if d := c.dueStop(); d != nil || c.led.Stopped && !c.resume {
+		if d := c.stop.due(); d != nil || c.led.Stopped && !c.resume {
 			return d
 		}
 		return c.dueStart(now)
@@ -63,7 +63,7 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if d := c.dueCheckpoint(now); d != nil {
 		return d
 	}
-	if d := c.dueStop(); d != nil {
+	if d := c.stop.due(); d != nil {
 		return d
 	}
 	if d := c.dueClose(now); d != nil {
@@ -75,5 +75,5 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if d := c.dueOpen(now); d != nil {
 		return d
 	}
-	return c.dueFence()
+	return c.stop.dueFence()
 }

@@ -17,7 +17,7 @@ func (c *Coordinator) learn(d *ledger.Decision) bool {
 	if !c.apply(d) {
 		return false
 	}
-	c.noteAuthor(d)
+	c.stop.noteAuthor(d)
 	c.output(c.announcement(d))
 	routine := d.Kind == ledger.Open || d.Kind == ledger.Count || d.Kind == ledger.Close ||
 		d.Kind == ledger.Steer && !d.Ends

@@ -91,7 +91,7 @@ func TestFailoverAndRepair(t *testing.T) {
 		!slices.Equal(s.WithoutBackup, []int{0, 1}) || !strings.Contains(s.NoBackup, "when ps-2 is back") || s.WaitingFor != nil {
 		t.Errorf("%+v, %+v", s, f)
 	}
-	if o.serve(time.Minute, beat1); o.c.moving() || o.c.Status(o.now).NoBackup != "no second server is available" {
+	if o.serve(time.Minute, beat1); o.c.stop.moving() || o.c.Status(o.now).NoBackup != "no second server is available" {
 		t.Errorf("with one server: %+v", o.c.Status(o.now))
 	}
 	o.serve(time.Second, beat1, restarted2)
@@ -104,7 +104,7 @@ func TestFailoverAndRepair(t *testing.T) {
 
 func TestRepairWaitsForTheFailedServer(t *testing.T) {
 	o := replicated(t, nil)
-	if o.serve(9*time.Second, beat1, beat3); o.c.moving() {
+	if o.serve(9*time.Second, beat1, beat3); o.c.stop.moving() {
 		t.Fatal("the repair began before timeouts.replace")
 	}
 	o.serve(2*time.Second, beat1, beat3)
@@ -184,10 +184,10 @@ func TestStalledBackup(t *testing.T) {
 	o.placed("ps-1 ps-2", "ps-2 ps-1")
 	lag(2*time.Second, 0)
 	o.placed("ps-1 ps-2", "ps-1")
-	if o.serve(8*time.Second, beat1, beat2); o.c.moving() || o.c.led.LastFailover.Cause != ledger.Stalled {
+	if o.serve(8*time.Second, beat1, beat2); o.c.stop.moving() || o.c.led.LastFailover.Cause != ledger.Stalled {
 		t.Errorf("%+v", o.c.Status(o.now))
 	}
-	if o.serve(2*time.Second, beat1, beat2); !o.c.repairing() {
+	if o.serve(2*time.Second, beat1, beat2); !o.c.stop.repairing() {
 		t.Errorf("no repair: %+v", o.c.Status(o.now))
 	}
 }
@@ -215,7 +215,7 @@ func TestRepairNeverRollsBack(t *testing.T) {
 		o.hear(restarted2.Encode("job"))
 		o.tick(longestGap)
 	}
-	if !o.c.repairing() || o.c.led.Timeline != 1 {
+	if !o.c.stop.repairing() || o.c.led.Timeline != 1 {
 		t.Errorf("%+v", o.last())
 	}
 }
@@ -232,7 +232,7 @@ func TestRepairKeepsResiduals(t *testing.T) {
 			o.fromPrimary(i%2, wire.Header{Kind: wire.Staged, Step: step, Rank: uint32(i / 2), Worker: m.Worker, Incarnation: m.Incarnation, View: o.c.led.View})
 		}
 	}
-	if !o.c.repairing() || o.c.stop.at != 3 {
+	if !o.c.stop.repairing() || o.c.stop.at != 3 {
 		t.Errorf("after step %d: %+v", o.c.led.Next, o.c.stop)
 	}
 }

@@ -22,7 +22,7 @@ func (c *Coordinator) dueHalt() *ledger.Decision {
 	case c.led.Finished:
 		return nil
 	case c.halt == "":
-		return c.dueFullHalt()
+		return c.stop.dueFullHalt()
 	}
 	return &ledger.Decision{Kind: ledger.Halt, Reason: c.halt}
 }

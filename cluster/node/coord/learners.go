@@ -139,8 +139,8 @@ func (l *learners) attendees() (live []round.Attendee, names []string) {
 // dueClose returns the decision that closes the open round, or nil if it is not time yet.
 func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 	led, ranks := &l.c.led, l.c.cfg.Ranks
-	short := l.c.cutsRoundsShort()
-	if len(l.offers) == 0 && !short || l.c.ends(led.Next) {
+	short := l.c.stop.cutsRoundsShort()
+	if len(l.offers) == 0 && !short || l.c.stop.ends(led.Next) {
 		return nil
 	}
 	arrived := l.arrived()

@@ -6,36 +6,24 @@ import (
 	"slices"
 	"time"
 
-	"tributary/cluster/roster"
 	"tributary/watch"
 )
-
-// moveAway requests a stop for a move if the job is running and a server that owns shards is leaving.
-func (c *Coordinator) moveAway(now time.Duration) {
-	if !c.trains() {
-		return
-	}
-	leaving := c.placement.ownersThat(roster.Leaving)
-	if len(leaving) > 0 && (c.placement.canMove(now) || c.placement.stranded(now)) {
-		c.wantStop(stopToMove, areNamed(leaving)+" leaving", now)
-	}
-}
 
 // RequestRebalance starts spreading a running job's shards evenly over the current servers. done is true if they are
 // already balanced; otherwise the caller should repeat the request until it is.
 func (c *Coordinator) RequestRebalance(now time.Duration) (outs []Out, done bool, err error) {
 	c.outs = c.outs[:0]
-	if state := c.state(); state != watch.Running {
+	if state := c.stop.jobState(); state != watch.Running {
 		return nil, false, fmt.Errorf("the job is %s: its shards are rebalanced whenever it starts or resumes", state)
 	}
-	if c.underway() || !c.placement.servers.Gathered(now) || len(c.placement.unheard(now)) > 0 {
+	if c.stop.underway() || !c.placement.servers.Gathered(now) || len(c.placement.unheard(now)) > 0 {
 		return nil, false, nil
 	}
 	nodes, err := c.placement.fitShards(len(c.shards.all), c.led.Newest(), now)
 	if err != nil || slices.Equal(nodes, c.placement.placed.Nodes()) {
 		return nil, err == nil, err
 	}
-	c.wantStop(stopToMove, "asked to rebalance", now)
+	c.stop.requestSoon(stopToMove, "asked to rebalance", now)
 	return c.outs, false, nil
 }
 
@@ -52,15 +40,15 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 	}
 	was := c.placement.reshard
 	c.placement.requestShards(shards)
-	if from != "" || c.state() != watch.Running {
+	if from != "" || c.stop.jobState() != watch.Running {
 		outs, err := c.RequestResume(from, now)
 		if err != nil {
 			c.placement.requestShards(was)
 		}
 		return outs, err
 	}
-	if shards != len(c.shards.all) && !c.underway() {
-		c.wantStop(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
+	if shards != len(c.shards.all) && !c.stop.underway() {
+		c.stop.requestSoon(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
 	}
 	return c.outs, nil
 }

@@ -21,7 +21,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.restoreLedger(rec)
 	c.store.setRevision(revision)
 	c.resetTimeline()
-	c.restoreStop()
+	c.stop.restore()
 	c.clearHalt()
 	c.cancelResume()
 	c.restoreMembers(rec)

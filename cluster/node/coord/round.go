@@ -11,7 +11,7 @@ import (
 // each sampled client a rank and assigns the ranks to live workers.
 func (c *Coordinator) dueOpen(now time.Duration) *ledger.Decision {
 	t := c.led.Next
-	if !c.members.Draws() || c.led.Open || c.ends(t) || c.shards.loading() {
+	if !c.members.Draws() || c.led.Open || c.stop.ends(t) || c.shards.loading() {
 		return nil
 	}
 	if c.clients != nil {

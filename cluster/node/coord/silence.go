@@ -17,18 +17,11 @@ func (c *Coordinator) wake(now time.Duration) {
 	c.workers.delay(excused)
 	c.shards.delay(excused)
 	c.placement.delay(excused)
-	c.delayStop(excused)
+	c.stop.delay(excused)
 	c.delayRound(excused)
 	c.clients.delay(excused)
 	c.learners.delay(excused)
 	c.idle.delay(excused, now)
-}
-
-// delayStop extends the wait for the step of a stop by the excused time.
-func (c *Coordinator) delayStop(excused time.Duration) {
-	if c.stop.since != 0 {
-		c.postpone(&c.stop.since, excused)
-	}
 }
 
 // delayRound extends the deadline of the open step by the excused time.

@@ -86,7 +86,7 @@ func (x *clients) tickSteering(now time.Duration) {
 		s.since = now
 	}
 	if x.c.led.Study.Ends && x.c.led.Next < x.c.cfg.Steps {
-		x.c.wantFinish(x.c.led.Next, now)
+		x.c.stop.requestFinish(x.c.led.Next, now)
 	}
 }
 
@@ -96,7 +96,7 @@ func (x *clients) questionID(now time.Duration) string {
 	switch last, closed := x.closedRound(); {
 	case !x.c.cfg.Steered || !x.c.active() || x.c.led.Open || x.c.led.Study.Ends:
 	case !x.unanswered():
-		if !x.c.ends(x.c.led.Next) && x.mayOpen(now) {
+		if !x.c.stop.ends(x.c.led.Next) && x.mayOpen(now) {
 			return fmt.Sprintf("%d/%d/%d", x.c.led.Timeline, x.c.led.Next, x.c.members.NextTry())
 		}
 	case s.version != x.c.led.Next || x.evaluation != nil:

@@ -15,7 +15,7 @@ func (c *Coordinator) storeBlocks(w *watch.Wait, now time.Duration) *watch.Wait 
 		return w
 	}
 	onlyCheckpoint := c.store.pending == nil || c.store.pending.Kind == ledger.Checkpoint
-	advances := c.trains() && c.shards.reached() < c.cfg.Steps
+	advances := c.stop.trains() && c.shards.reached() < c.cfg.Steps
 	if w == nil && onlyCheckpoint && advances {
 		return nil
 	}

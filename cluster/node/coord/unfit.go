@@ -9,7 +9,7 @@ import (
 // forUnfit returns a wait for an unfit server with a replica of the job, if the job should advance and does not.
 // Otherwise it returns nil.
 func (c *Coordinator) forUnfit(now time.Duration) *watch.Wait {
-	ended := c.led.Finished || c.led.Halted || c.state() == watch.Stopped
+	ended := c.led.Finished || c.led.Halted || c.stop.jobState() == watch.Stopped
 	if ended || now-c.shards.lastAdvance() <= quietAfter {
 		return nil
 	}

@@ -61,7 +61,7 @@ func (c *Coordinator) waiting(now time.Duration) *watch.Wait {
 		return room
 	case len(absent) > 0:
 		return c.forServers(absent, now)
-	case c.state() == watch.Stopped:
+	case c.stop.jobState() == watch.Stopped:
 		return nil
 	case backup != nil:
 		return backup
