@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -32,74 +31,12 @@ func (c *Coordinator) dueStart(now time.Duration) *ledger.Decision {
 	return c.placement.beginFirst(now)
 }
 
-// dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when all of a
-// shard's servers restarted or were lost (with their in-memory state), when the base checkpoint is damaged, when a stopped job
-// resumes or moves, or when an operator gives up the checkpoint of a stop. It returns a halt if no checkpoint is
-// usable.
-func (c *Coordinator) dueTimeline(now time.Duration) *ledger.Decision {
-	c.stop.reviewDiscard()
-	resumes := c.resume && (c.from != nil || !c.stop.saving()) // A stop must first save its steps.
-	needed := c.damaged[c.led.Base] != "" || resumes || c.stop.back || c.placement.broken(now) || c.placement.moveDue(now)
-	if !needed {
-		return nil
-	}
-	from, ok := c.newestWhole()
-	if c.from != nil {
-		from, ok = *c.from, true
-	}
-	if !ok {
-		last := c.led.Newest()
-		what, or := fmt.Sprintf("the last checkpoint, at step %d, is", c.userStep(last)), ""
-		if last == (ledger.CheckpointID{}) {
-			what = "the initial parameters are"
-		}
-		if steps := c.choices(); steps != "" {
-			or = "; or resume it from another checkpoint with --from " + steps
-		}
-		return &ledger.Decision{Kind: ledger.Halt, Reason: fmt.Sprintf("%s damaged: %s. Put a copy of the file in its place and resume the job%s", what, c.damaged[last], or)}
-	}
-	d := c.placement.begin(from, now)
-	if d == nil {
-		return nil
-	}
-	d.Paused = (c.led.Stopped || c.stop.back) && !c.resume
-	lostFinalSteps := c.led.Final && c.led.Slowest(from) != c.led.StopAt
-	if lostFinalSteps && !c.stop.back { // The workers repeat the lost steps, and ask again.
-		d.Paused = false
-	}
-	if d.Paused && c.stop.moving() {
-		d.Paused = c.placement.stranded(now)
-		d.Move = d.Paused
-	}
-	if c.stop.back && d.Paused {
-		d.Reason = fmt.Sprintf("%s; the steps up to %d could not be saved", cmp.Or(c.stop.why, c.led.Reason), c.cfg.Progress(c.shards.reached()))
-	}
-	return c.placement.withNumerics(c.placement.addBackups(d, now))
-}
-
-// newestWhole returns the newest undamaged checkpoint to resume from. It skips damaged checkpoints, but ok is false if
-// all retained ones are damaged: the operator may have a copy, or may not want to start over. ok is also false if a
-// finished job's last checkpoint, which is its model, is damaged.
-func (c *Coordinator) newestWhole() (from ledger.CheckpointID, ok bool) {
-	checkpoints := c.led.Cuts
-	for len(checkpoints) > 0 && c.damaged[checkpoints[len(checkpoints)-1]] != "" {
-		checkpoints = checkpoints[:len(checkpoints)-1]
-	}
-	switch {
-	case len(c.led.Cuts) == 0: // user-supplied initial parameters can be damaged too
-		return ledger.CheckpointID{}, c.damaged[ledger.CheckpointID{}] == ""
-	case len(checkpoints) == 0, c.led.Finished && len(checkpoints) < len(c.led.Cuts):
-		return ledger.CheckpointID{}, false
-	}
-	return checkpoints[len(checkpoints)-1], true
-}
-
 // applyBegin resets the coordinator's state for the new timeline that d starts.
 func (c *Coordinator) applyBegin(d *ledger.Decision) {
-	c.stop.applyBegin(d, c.resume)
+	c.stop.applyBegin(d, c.recovery.resume)
 	c.clearHalt()
 	if !d.Paused { // A request to resume outlasts a timeline that was already proposed as paused.
-		c.cancelResume()
+		c.recovery.cancelResume()
 	}
 	c.placement.applyBegin(d)
 	if c.clients != nil {

@@ -106,6 +106,7 @@ type Coordinator struct {
 	shards    *shardReports
 	placement *placement
 	stop      *stopping
+	recovery  *recovery
 	clients   *clients  // nil without registered clients
 	learners  *learners // nil without fragments
 
@@ -113,10 +114,7 @@ type Coordinator struct {
 
 	idle idleState
 
-	resume  bool                           // a resume was requested after a stop or a halt
-	members *round.Members                 // the participants of the next step that is closed by decision
-	from    *ledger.CheckpointID           // the checkpoint to resume from, if the user named one
-	damaged map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
+	members *round.Members // the participants of the next step that is closed by decision
 }
 
 // New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
@@ -128,7 +126,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.shards = &shardReports{core: &c.core}
 	c.placement = newPlacement(&c.core, c.store, c.shards)
 	c.stop = &stopping{core: &c.core, store: c.store, shards: c.shards, placement: c.placement}
-	c.damaged = map[ledger.CheckpointID]string{}
+	c.recovery = newRecovery(&c.core, c.shards, c.placement, c.stop)
 	if cfg.HasRegisteredClients() {
 		c.clients = &clients{c: c}
 	}
@@ -213,7 +211,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		return
 	}
 	joins := m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.AskNews)
-	if joins && c.resume && c.led.Timeline > 0 {
+	if joins && c.recovery.resume && c.led.Timeline > 0 {
 		c.deferJoin(m, now)
 		return
 	}

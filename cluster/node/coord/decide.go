@@ -35,20 +35,20 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if d := c.clients.dueRemove(); d != nil {
 		return d
 	}
-	if c.led.Halted && !c.resume {
-		return c.dueWhileHalted(now)
+	if c.led.Halted && !c.recovery.resume {
+		return c.recovery.dueWhileHalted(now)
 	}
-	if d := c.dueHalt(); d != nil {
+	if d := c.recovery.dueHalt(); d != nil {
 		return d
 	}
 	if c.led.Timeline == 0 {
-		if d := c.stop.due(); d != nil || c.led.Stopped && !c.resume {
+		if d := c.stop.due(); d != nil || c.led.Stopped && !c.recovery.resume {
 			return d
 		}
 		return c.dueStart(now)
 	}
 	// A finished job also gets a new timeline when a server is lost, so that its model stays readable.
-	if d := c.dueTimeline(now); d != nil || c.led.Finished {
+	if d := c.recovery.dueTimeline(now); d != nil || c.led.Finished {
 		return d
 	}
 	if d := c.placement.dueFailover(now); d != nil {

@@ -28,7 +28,7 @@ func (c *Coordinator) settled(now time.Duration) bool {
 	if c.cfg.RestAfter == 0 || !roster.MayIdle(&c.led.State) || !c.Leads() {
 		return false
 	}
-	deciding := c.led.Behind() || c.store.pending != nil || c.resume
+	deciding := c.led.Behind() || c.store.pending != nil || c.recovery.resume
 	if deciding || c.HasWorkers() {
 		return false
 	}

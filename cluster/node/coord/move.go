@@ -35,7 +35,7 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 	if err != nil && !errors.Is(err, errNoServer) && c.placement.servers.Gathered(now) {
 		return nil, err
 	}
-	if err := c.checkSplit(shards, from); err != nil {
+	if err := c.recovery.checkSplit(shards, from); err != nil {
 		return nil, err
 	}
 	was := c.placement.reshard
@@ -51,19 +51,6 @@ func (c *Coordinator) RequestShards(shards int, from string, now time.Duration) 
 		c.stop.requestSoon(stopToMove, fmt.Sprintf("asked for %d shards", shards), now)
 	}
 	return c.outs, nil
-}
-
-// checkSplit returns an error if the checkpoint that from selects cannot be divided into the given number of shards.
-func (c *Coordinator) checkSplit(shards int, from string) error {
-	id := c.led.Newest()
-	if from != "" {
-		id, _ = c.checkpointAt(from)
-	}
-	if !c.led.Unevenness(id).Split || shards == c.led.Parts(id, c.cfg.Shards) {
-		return nil
-	}
-	return fmt.Errorf("the number of shards cannot change at step %d, because the job stopped when only some shards had "+
-		"applied a push: let it train to its next checkpoint, or stop it while its workers run, and try again", c.userStep(id))
 }
 
 // forRoom returns a wait for another server if the job's shards must be placed but do not fit on the available servers.

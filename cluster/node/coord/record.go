@@ -23,7 +23,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.resetTimeline()
 	c.stop.restore()
 	c.clearHalt()
-	c.cancelResume()
+	c.recovery.cancelResume()
 	c.restoreMembers(rec)
 	c.workers.noteChange()
 	told := len(c.outs)
