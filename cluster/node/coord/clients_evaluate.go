@@ -46,7 +46,7 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 			made := x.c.shards.all[0].staged[stagedAt{rank, d.Step}]
 			answers = append(answers, made.answer())
 			x.noteFit(rank, d.Step, made)
-		} else if x.c.members.Lost(rank) {
+		} else if x.c.rounds.members.Lost(rank) {
 			r.Clients[rank].Outcome = watch.Failed
 		}
 	}
@@ -74,7 +74,7 @@ func (x *clients) handleAnswer(m *wire.Message) {
 		return
 	}
 	if m.Examples > x.c.cfg.MaxExamples {
-		x.c.haltForExamples(m.Worker)
+		x.c.rounds.haltForExamples(m.Worker)
 		return
 	}
 	e.answers[number] = measure.DecodeAnswer(m.Examples, m.Loss, m.Text)

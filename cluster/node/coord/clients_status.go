@@ -13,7 +13,7 @@ func (x *clients) describe(s *watch.Status, now time.Duration) {
 	if x.c.led.Open {
 		for rank, number := range x.c.led.Round.Clients {
 			inRound[number] = watch.ClientTraining
-			if x.c.members.Counts(rank) {
+			if x.c.rounds.members.Counts(rank) {
 				inRound[number] = watch.ClientCounted
 			}
 		}

@@ -107,14 +107,13 @@ type Coordinator struct {
 	placement *placement
 	stop      *stopping
 	recovery  *recovery
+	rounds    *roundState
 	clients   *clients  // nil without registered clients
 	learners  *learners // nil without fragments
 
 	beacon time.Duration
 
 	idle idleState
-
-	members *round.Members // the participants of the next step that is closed by decision
 }
 
 // New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
@@ -127,13 +126,14 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.placement = newPlacement(&c.core, c.store, c.shards)
 	c.stop = &stopping{core: &c.core, store: c.store, shards: c.shards, placement: c.placement}
 	c.recovery = newRecovery(&c.core, c.shards, c.placement, c.stop)
+	c.rounds = &roundState{core: &c.core, workers: c.workers, shards: c.shards, stop: c.stop}
 	if cfg.HasRegisteredClients() {
 		c.clients = &clients{c: c}
 	}
 	if cfg.Closing.Fragments > 0 {
 		c.learners = newLearners(c)
 	}
-	c.restoreMembers(nil)
+	c.rounds.restore(nil)
 	c.resetTimeline()
 	if rec != nil {
 		c.start(rec, revision)
@@ -176,7 +176,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 	case ledger.Checkpoint:
 		c.shards.applyCheckpoint(d)
 	}
-	c.applyToRound(d, &was)
+	c.rounds.apply(d, &was)
 	c.emitEvents(d, &was, reached)
 	return true
 }

@@ -69,7 +69,7 @@ func (c *Coordinator) due(now time.Duration) *ledger.Decision {
 	if d := c.dueClose(now); d != nil {
 		return d
 	}
-	if d := c.dueCount(); d != nil {
+	if d := c.rounds.dueCount(); d != nil {
 		return d
 	}
 	if d := c.dueOpen(now); d != nil {

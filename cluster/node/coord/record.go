@@ -10,7 +10,7 @@ import (
 func (c *Coordinator) record(d *ledger.Decision) *ledger.Record {
 	r := &ledger.Record{State: c.led.State, Last: d}
 	if c.cfg.Patience.Late {
-		r.Expected = c.members.Expected()
+		r.Expected = c.rounds.members.Expected()
 	}
 	return r
 }
@@ -24,7 +24,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	c.stop.restore()
 	c.clearHalt()
 	c.recovery.cancelResume()
-	c.restoreMembers(rec)
+	c.rounds.restore(rec)
 	c.workers.noteChange()
 	told := len(c.outs)
 	if rec.Last != nil {
@@ -32,7 +32,7 @@ func (c *Coordinator) start(rec *ledger.Record, revision uint64) {
 	}
 	c.outs = c.outs[:told] // these events were reported when the decision was made
 	c.placement.forgetTakeover()
-	c.forgetTimes()
+	c.rounds.forgetTimes()
 	c.clients.restore()
 }
 

@@ -59,12 +59,12 @@ func (x *clients) dueVoid() *ledger.Decision {
 	d, void := &ledger.Decision{Kind: ledger.Abort, Step: r.Step}, false
 	var failures []string
 	for rank := range r.Clients {
-		why := x.c.members.Failure(rank)
+		why := x.c.rounds.members.Failure(rank)
 		if why != "" {
 			listFailure(d, rank, why)
 			failures = append(failures, fmt.Sprintf("%s (%s)", x.c.led.Ranks[rank].Worker, why))
 		}
-		void = void || why != "" || x.c.members.Lost(rank) || x.restarted(rank)
+		void = void || why != "" || x.c.rounds.members.Lost(rank) || x.restarted(rank)
 	}
 	if len(failures) > 0 && x.c.led.Study.Empty+1 >= round.MaxEmpty {
 		d.Kind = ledger.Halt
@@ -81,7 +81,7 @@ func (x *clients) dueVoid() *ledger.Decision {
 func (x *clients) restarted(rank int) bool {
 	led := &x.c.led
 	w := x.connected(led.Round.Clients[rank])
-	return w != nil && w.inc != led.Ranks[rank].Incarnation && !x.c.members.Counts(rank)
+	return w != nil && w.inc != led.Ranks[rank].Incarnation && !x.c.rounds.members.Counts(rank)
 }
 
 // forRoster returns the wait for the sites of the roster that are not connected.

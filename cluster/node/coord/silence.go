@@ -18,11 +18,8 @@ func (c *Coordinator) wake(now time.Duration) {
 	c.shards.delay(excused)
 	c.placement.delay(excused)
 	c.stop.delay(excused)
-	c.delayRound(excused)
+	c.rounds.delay(excused)
 	c.clients.delay(excused)
 	c.learners.delay(excused)
 	c.idle.delay(excused, now)
 }
-
-// delayRound extends the deadline of the open step by the excused time.
-func (c *Coordinator) delayRound(excused time.Duration) { c.members.Delay(excused) }

@@ -97,7 +97,7 @@ func (x *clients) questionID(now time.Duration) string {
 	case !x.c.cfg.Steered || !x.c.active() || x.c.led.Open || x.c.led.Study.Ends:
 	case !x.unanswered():
 		if !x.c.stop.ends(x.c.led.Next) && x.mayOpen(now) {
-			return fmt.Sprintf("%d/%d/%d", x.c.led.Timeline, x.c.led.Next, x.c.members.NextTry())
+			return fmt.Sprintf("%d/%d/%d", x.c.led.Timeline, x.c.led.Next, x.c.rounds.members.NextTry())
 		}
 	case s.version != x.c.led.Next || x.evaluation != nil:
 	case !closed || len(s.fits) == len((&ledger.Decision{Ranks: last.Ranks}).Updated()):

@@ -21,7 +21,7 @@ func (c *Coordinator) dueView(now time.Duration) *ledger.Decision {
 	if c.cfg.Privacy != nil {
 		return c.workers.duePrivateView(alive)
 	}
-	if c.members.Draws() && !c.workers.orphans(alive) { // a new worker takes part in the next round
+	if c.rounds.members.Draws() && !c.workers.orphans(alive) { // a new worker takes part in the next round
 		c.workers.markViewed()
 		return nil
 	}

@@ -184,7 +184,7 @@ func (c *Coordinator) forRanks(now time.Duration) *watch.Wait {
 		return nil // all workers are still computing
 	}
 	lacks := "Step %d lacks %s."
-	if c.members.Draws() || c.cfg.Stride > 0 {
+	if c.rounds.members.Draws() || c.cfg.Stride > 0 {
 		lacks = "Round %d lacks %s."
 	}
 	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(names),
