@@ -28,7 +28,7 @@ const askAnswerAgain = 2 * time.Second
 
 // evaluators samples the connected clients that evaluate the model after step t.
 func (x *clients) evaluators(t uint64) []int {
-	cfg := &x.c.cfg
+	cfg := &x.cfg
 	if due := cfg.EvalEvery > 0 && (t+1)%cfg.EvalEvery == 0 || t+1 == cfg.Steps; !due {
 		return nil
 	}
@@ -43,10 +43,10 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 	var answers []measure.Answer
 	for rank := range r.Clients {
 		if d.Member(rank).Worker != "" {
-			made := x.c.shards.all[0].staged[stagedAt{rank, d.Step}]
+			made := x.shards.all[0].staged[stagedAt{rank, d.Step}]
 			answers = append(answers, made.answer())
 			x.noteFit(rank, d.Step, made)
-		} else if x.c.rounds.members.Lost(rank) {
+		} else if x.rounds.members.Lost(rank) {
 			r.Clients[rank].Outcome = watch.Failed
 		}
 	}
@@ -57,7 +57,7 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 		r.FitSums = mean.Lists
 		r.Unsummed = measure.UnequalTables(answers)
 	}
-	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.c.awake, asked: x.c.awake}
+	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.awake, asked: x.awake}
 	if len(d.Evaluators) == 0 {
 		x.endEvaluation()
 	}
@@ -67,14 +67,14 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 func (x *clients) handleAnswer(m *wire.Message) {
 	e := x.evaluation
 	number, registered := x.number(m.Worker)
-	if e == nil || !registered || !x.c.workers.knowsSender(m) || m.Timeline != x.c.led.Timeline || m.Step != e.version {
+	if e == nil || !registered || !x.workers.knowsSender(m) || m.Timeline != x.led.Timeline || m.Step != e.version {
 		return
 	}
 	if _, asked := slices.BinarySearch(e.clients, number); !asked || e.answers[number].Examples > 0 {
 		return
 	}
-	if m.Examples > x.c.cfg.MaxExamples {
-		x.c.rounds.haltForExamples(m.Worker)
+	if m.Examples > x.cfg.MaxExamples {
+		x.rounds.haltForExamples(m.Worker)
 		return
 	}
 	e.answers[number] = measure.DecodeAnswer(m.Examples, m.Loss, m.Text)
@@ -105,18 +105,18 @@ func (x *clients) tickEvaluation(now time.Duration) {
 		if x.lost(number, now) {
 			e.answers[number] = measure.Answer{}
 		} else if ask {
-			h := x.c.header(wire.Answer)
+			h := x.header(wire.Answer)
 			h.Step = e.version
-			x.c.output(Out{Kind: ToWorker, Worker: x.c.led.ClientName(number), H: h})
+			x.output(Out{Kind: ToWorker, Worker: x.led.ClientName(number), H: h})
 		}
 	}
-	limit := x.c.cfg.Patience.Deadline
-	if limit == 0 && !x.patient() && (x.c.stop.ends(e.version) || x.c.cfg.Steered) { // No later round will end the evaluation.
-		limit = x.c.cfg.WorkerTimeout
+	limit := x.cfg.Patience.Deadline
+	if limit == 0 && !x.patient() && (x.stop.ends(e.version) || x.cfg.Steered) { // No later round will end the evaluation.
+		limit = x.cfg.WorkerTimeout
 	}
 	overdue := limit > 0 && now-e.began >= limit
-	delaysStop := x.c.stop.givenUp && now-e.began > stopPatience
-	if len(e.answers) == len(e.clients) || overdue || x.c.led.Halted || delaysStop {
+	delaysStop := x.stop.givenUp && now-e.began > stopPatience
+	if len(e.answers) == len(e.clients) || overdue || x.led.Halted || delaysStop {
 		x.endEvaluation()
 	}
 }
@@ -134,7 +134,7 @@ func (x *clients) endEvaluation() {
 	e.round.SetEvaluation(answers)
 	x.steering.evaluations = e.answers
 	for _, v := range e.round.ClientValues() {
-		x.c.output(Out{Kind: NoteStep, Step: e.version / x.c.cfg.Phases, Text: v.Name, Losses: []float64{v.Value}})
+		x.output(Out{Kind: NoteStep, Step: e.version / x.cfg.Phases, Text: v.Name, Losses: []float64{v.Value}})
 	}
 	x.dropEvaluation()
 }
@@ -143,10 +143,10 @@ func (x *clients) endEvaluation() {
 // because a rollback may have undone the round.
 func (x *clients) dropEvaluation() {
 	if e := x.evaluation; e != nil && !e.inherited {
-		x.c.output(Out{Kind: NoteRound, Round: e.round})
+		x.output(Out{Kind: NoteRound, Round: e.round})
 		for _, name := range e.round.Unsummed {
 			if !slices.Contains(x.unsummed, name) {
-				x.c.note("%s", watch.UnsummedWarning(name))
+				x.note("%s", watch.UnsummedWarning(name))
 			}
 		}
 		x.unsummed = e.round.Unsummed
@@ -156,8 +156,8 @@ func (x *clients) dropEvaluation() {
 
 // patient reports whether the job waits for every live client, however slow it is.
 func (x *clients) patient() bool {
-	p := &x.c.cfg.Patience
-	return p.Quorum == 0 && p.Deadline == 0 && !p.Late && x.c.cfg.Registration.Invite <= 1
+	p := &x.cfg.Patience
+	return p.Quorum == 0 && p.Deadline == 0 && !p.Late && x.cfg.Registration.Invite <= 1
 }
 
 // delaysClose reports whether the open round must wait for the evaluation of the previous one. x may be nil.
@@ -170,5 +170,5 @@ func (x *clients) delaysCheckpoint(step uint64) bool {
 		return false
 	}
 	evaluating := x.evaluation != nil && x.evaluation.version == step
-	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.c.stop.ends(step))
+	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.stop.ends(step))
 }

@@ -30,20 +30,20 @@ func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (o
 func (x *clients) requestRemove(name string, ban bool, now time.Duration) (done bool, err error) {
 	number, registered := x.number(name)
 	switch {
-	case ban && x.c.cfg.SecureSum != nil:
+	case ban && x.cfg.SecureSum != nil:
 		return false, fmt.Errorf("job %q needs every site of its roster: "+
-			"stop it, and resume it with --set secure_sum.roster=FILE", x.c.cfg.Job)
-	case !registered && ban && !slices.Contains(x.c.led.Study.Banned, name):
-		names := slices.DeleteFunc(slices.Clone(x.c.led.Clients), func(name string) bool { return name == "" })
+			"stop it, and resume it with --set secure_sum.roster=FILE", x.cfg.Job)
+	case !registered && ban && !slices.Contains(x.led.Study.Banned, name):
+		names := slices.DeleteFunc(slices.Clone(x.led.Clients), func(name string) bool { return name == "" })
 		return false, fmt.Errorf("no site %.64q is registered in job %q, which has %d: %s",
-			name, x.c.cfg.Job, len(names), watch.List(names))
+			name, x.cfg.Job, len(names), watch.List(names))
 	case !registered:
 		return true, nil
-	case x.c.led.Finished:
-		return false, fmt.Errorf("job %q has finished: make it longer before you remove a site", x.c.cfg.Job)
+	case x.led.Finished:
+		return false, fmt.Errorf("job %q has finished: make it longer before you remove a site", x.cfg.Job)
 	}
 	if !ban { // Its file is revoked, so only delayed heartbeats can come.
-		x.c.workers.mute(name, now+revocationDelay)
+		x.workers.mute(name, now+revocationDelay)
 	}
 	x.removal = &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}, Banned: ban}
 	return false, nil
@@ -57,9 +57,9 @@ func (x *clients) dueRemove() *ledger.Decision {
 	if x == nil || x.removal == nil {
 		return nil
 	}
-	if x.c.led.ClientName(x.removal.Number) != x.removal.Name {
+	if x.led.ClientName(x.removal.Number) != x.removal.Name {
 		x.removal = nil
-		x.c.workers.noteChange()
+		x.workers.noteChange()
 		return x.dueRemove()
 	}
 	return &ledger.Decision{Kind: ledger.Register, Removal: x.removal}
@@ -67,6 +67,6 @@ func (x *clients) dueRemove() *ledger.Decision {
 
 // removed reports whether the client that the open round invited at rank has lost its number since.
 func (x *clients) removed(rank int) bool {
-	led := &x.c.led
+	led := &x.led
 	return led.Ranks[rank].Worker != led.ClientName(led.Round.Clients[rank])
 }

@@ -10,20 +10,20 @@ import (
 // describe lists the registered clients in s.
 func (x *clients) describe(s *watch.Status, now time.Duration) {
 	inRound := map[int]watch.ClientState{}
-	if x.c.led.Open {
-		for rank, number := range x.c.led.Round.Clients {
+	if x.led.Open {
+		for rank, number := range x.led.Round.Clients {
 			inRound[number] = watch.ClientTraining
-			if x.c.rounds.members.Counts(rank) {
+			if x.rounds.members.Counts(rank) {
 				inRound[number] = watch.ClientCounted
 			}
 		}
 	}
-	for number, name := range x.c.led.Clients {
+	for number, name := range x.led.Clients {
 		if name == "" {
 			continue
 		}
 		one := watch.Client{Number: number, Name: name, State: watch.ClientIdle}
-		w := x.c.workers.byName[name]
+		w := x.workers.byName[name]
 		if w != nil {
 			one.Silent = (now - w.seen).Seconds()
 		}
@@ -40,28 +40,28 @@ func (x *clients) describe(s *watch.Status, now time.Duration) {
 
 // waiting returns the clients that an evaluation or the next round is waiting for, or nil.
 func (x *clients) waiting(now time.Duration) *watch.Wait {
-	if e := x.evaluation; e != nil && now-e.began >= longStep && (x.patient() || x.c.stop.ends(e.version)) {
+	if e := x.evaluation; e != nil && now-e.began >= longStep && (x.patient() || x.stop.ends(e.version)) {
 		var names []string
 		for _, number := range e.missing() {
-			names = append(names, x.c.led.ClientName(number))
+			names = append(names, x.led.ClientName(number))
 		}
 		return &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: (now - e.began).Seconds(), Text: watch.List(names),
 			Hint: fmt.Sprintf("The evaluation of round %d lacks their answers. closing.deadline limits this wait.", e.round.Round)}
 	}
-	if x.c.led.Open { // The shards know which updates are missing.
+	if x.led.Open { // The shards know which updates are missing.
 		return nil
 	}
 	if w := x.forSteering(now); w != nil {
 		return w
 	}
-	if !x.tooFew() || x.c.led.Timeline > 0 && x.c.stop.ends(x.c.led.Next) {
+	if !x.tooFew() || x.led.Timeline > 0 && x.stop.ends(x.led.Next) {
 		return nil
 	}
-	if x.c.cfg.SecureSum != nil {
+	if x.cfg.SecureSum != nil {
 		return x.forRoster(now)
 	}
 	w := x.forClients(now)
-	for number, name := range x.c.led.Clients {
+	for number, name := range x.led.Clients {
 		if name != "" && x.connected(number) == nil {
 			w.Names = append(w.Names, name)
 		}
@@ -69,26 +69,26 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 	if len(w.Names) > 0 {
 		w.Hint = "Registered, but not connected: " + watch.List(w.Names) + ". "
 	}
-	tooFewRegistered := x.c.cfg.Registration.MinAvailable > len(x.numbers)
-	if n := x.available(); tooFewRegistered && n > 0 && (x.c.led.Timeline > 0 || x.c.cfg.Privacy != nil) {
+	tooFewRegistered := x.cfg.Registration.MinAvailable > len(x.numbers)
+	if n := x.available(); tooFewRegistered && n > 0 && (x.led.Timeline > 0 || x.cfg.Privacy != nil) {
 		w.Hint += fmt.Sprintf("To go on with these, stop the job and resume it with --set federated.min_available_nodes=%d. ", n)
 	}
-	if x.c.cfg.Own {
+	if x.cfg.Own {
 		w.Hint += watch.OwnClients + "."
 		return w
 	}
 	w.Hint += "Start one at each site with:"
-	w.Command = "tributary worker run --job " + x.c.cfg.Job + " --name SITE --data FILE"
+	w.Command = "tributary worker run --job " + x.cfg.Job + " --name SITE --data FILE"
 	return w
 }
 
 // forClients returns the wait for enough connected clients, without names or advice.
 func (x *clients) forClients(now time.Duration) *watch.Wait {
-	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), x.c.cfg.Registration.MinAvailable)}
+	w := &watch.Wait{Kind: watch.ForWorker, Text: fmt.Sprintf("clients: %d of the %d that a round needs are connected", x.available(), x.cfg.Registration.MinAvailable)}
 	if x.short != 0 {
 		w.Seconds = (now - x.short).Seconds()
 	}
-	if x.c.led.Timeline == 0 {
+	if x.led.Timeline == 0 {
 		w.Kind = watch.ForStart
 	}
 	return w

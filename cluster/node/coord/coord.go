@@ -128,7 +128,8 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.recovery = newRecovery(&c.core, c.shards, c.placement, c.stop)
 	c.rounds = &roundState{core: &c.core, workers: c.workers, shards: c.shards, stop: c.stop}
 	if cfg.HasRegisteredClients() {
-		c.clients = &clients{c: c}
+		c.clients = &clients{core: &c.core, store: c.store, workers: c.workers, shards: c.shards, placement: c.placement,
+			stop: c.stop, rounds: c.rounds}
 	}
 	if cfg.Closing.Fragments > 0 {
 		c.learners = newLearners(c)

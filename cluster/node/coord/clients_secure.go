@@ -16,7 +16,7 @@ import (
 
 // rosterRefusal returns the reason why w cannot be a site of the job's secure sum, or "" if it can or there is none.
 func (x *clients) rosterRefusal(w *worker) string {
-	secure := x.c.cfg.SecureSum
+	secure := x.cfg.SecureSum
 	if secure == nil || slices.Contains(secure.Sites, w.name) && mask.IsPublicKey(w.session) {
 		return ""
 	}
@@ -26,11 +26,11 @@ func (x *clients) rosterRefusal(w *worker) string {
 // outsideRoster returns the removal of a registration that a change of the roster has made invalid, or nil. A remaining
 // site whose number is too high for the new roster registers again.
 func (x *clients) outsideRoster() *ledger.Removal {
-	secure := x.c.cfg.SecureSum
+	secure := x.cfg.SecureSum
 	if secure == nil {
 		return nil
 	}
-	for number, name := range x.c.led.Clients {
+	for number, name := range x.led.Clients {
 		if _, listed := slices.BinarySearch(secure.Sites, name); name != "" && (!listed || number >= len(secure.Sites)) {
 			return &ledger.Removal{Registration: ledger.Registration{Name: name, Number: number}}
 		}
@@ -40,7 +40,7 @@ func (x *clients) outsideRoster() *ledger.Removal {
 
 // sessionKeys returns the session keys of the given connected clients, or nil if the job has no secure sum.
 func (x *clients) sessionKeys(numbers []int) (keys []string) {
-	if x.c.cfg.SecureSum == nil {
+	if x.cfg.SecureSum == nil {
 		return nil
 	}
 	for _, number := range numbers {
@@ -52,21 +52,21 @@ func (x *clients) sessionKeys(numbers []int) (keys []string) {
 // dueVoid returns the decision that ends the open round of a secure sum because a site's update will not come, or nil.
 // x may be nil.
 func (x *clients) dueVoid() *ledger.Decision {
-	if x == nil || x.c.cfg.SecureSum == nil {
+	if x == nil || x.cfg.SecureSum == nil {
 		return nil
 	}
-	r := x.c.led.Round
+	r := x.led.Round
 	d, void := &ledger.Decision{Kind: ledger.Abort, Step: r.Step}, false
 	var failures []string
 	for rank := range r.Clients {
-		why := x.c.rounds.members.Failure(rank)
+		why := x.rounds.members.Failure(rank)
 		if why != "" {
 			listFailure(d, rank, why)
-			failures = append(failures, fmt.Sprintf("%s (%s)", x.c.led.Ranks[rank].Worker, why))
+			failures = append(failures, fmt.Sprintf("%s (%s)", x.led.Ranks[rank].Worker, why))
 		}
-		void = void || why != "" || x.c.rounds.members.Lost(rank) || x.restarted(rank)
+		void = void || why != "" || x.rounds.members.Lost(rank) || x.restarted(rank)
 	}
-	if len(failures) > 0 && x.c.led.Study.Empty+1 >= round.MaxEmpty {
+	if len(failures) > 0 && x.led.Study.Empty+1 >= round.MaxEmpty {
 		d.Kind = ledger.Halt
 		d.Reason = fmt.Sprintf("round %d failed %d times, and secure_sum needs every site: it had no update from %s; "+
 			"read the log there", r.Step+1, round.MaxEmpty, watch.List(failures))
@@ -79,15 +79,15 @@ func (x *clients) dueVoid() *ledger.Decision {
 
 // restarted reports whether the site at rank has a new process, and the old one has not delivered its update.
 func (x *clients) restarted(rank int) bool {
-	led := &x.c.led
+	led := &x.led
 	w := x.connected(led.Round.Clients[rank])
-	return w != nil && w.inc != led.Ranks[rank].Incarnation && !x.c.rounds.members.Counts(rank)
+	return w != nil && w.inc != led.Ranks[rank].Incarnation && !x.rounds.members.Counts(rank)
 }
 
 // forRoster returns the wait for the sites of the roster that are not connected.
 func (x *clients) forRoster(now time.Duration) *watch.Wait {
 	w := x.forClients(now)
-	w.Names = slices.DeleteFunc(slices.Clone(x.c.cfg.SecureSum.Sites), func(name string) bool {
+	w.Names = slices.DeleteFunc(slices.Clone(x.cfg.SecureSum.Sites), func(name string) bool {
 		number, registered := x.number(name)
 		return registered && x.connected(number) != nil
 	})

@@ -39,8 +39,8 @@ func (s *steering) review(version uint64) {
 
 // closedRound returns the round that the job has closed last. ok is false if that was in an earlier timeline.
 func (x *clients) closedRound() (last ledger.Closed, ok bool) {
-	if n := len(x.c.led.Closed); n > 0 && x.c.led.Closed[n-1].Round != nil {
-		return x.c.led.Closed[n-1], true
+	if n := len(x.led.Closed); n > 0 && x.led.Closed[n-1].Round != nil {
+		return x.led.Closed[n-1], true
 	}
 	return last, false
 }
@@ -58,26 +58,26 @@ func (x *clients) noteFit(rank int, step uint64, made staged) {
 }
 
 // unanswered reports whether the job waits for the answer about its last round.
-func (x *clients) unanswered() bool { return x.c.cfg.Steered && x.c.led.Study.Unanswered }
+func (x *clients) unanswered() bool { return x.cfg.Steered && x.led.Study.Unanswered }
 
 // awaitsAnswer reports whether the checkpoint at step must wait for the answer about its round, whose metrics would not
 // survive a rollback. A job without a steering process can still stop.
 func (x *clients) awaitsAnswer(step uint64) bool {
-	return x.unanswered() && step == x.c.led.Next && (!x.c.led.Stopped || x.steeringAlive(x.c.awake))
+	return x.unanswered() && step == x.led.Next && (!x.led.Stopped || x.steeringAlive(x.awake))
 }
 
 func (x *clients) steeringAlive(now time.Duration) bool {
-	return now-max(x.steering.seen, x.c.started) < steeringTimeout
+	return now-max(x.steering.seen, x.started) < steeringTimeout
 }
 
 // tickSteering collects again what a previous coordinator knew about the unanswered round, and finishes the job if the
 // steering process has said so.
 func (x *clients) tickSteering(now time.Duration) {
 	s := &x.steering
-	if x.unanswered() && s.version != x.c.led.Next {
-		s.review(x.c.led.Next)
-		if len(x.c.led.Evaluators) > 0 {
-			x.evaluation = &evaluation{round: &watch.Round{Round: x.c.led.Next}, inherited: true, version: x.c.led.Next, clients: x.c.led.Evaluators,
+	if x.unanswered() && s.version != x.led.Next {
+		s.review(x.led.Next)
+		if len(x.led.Evaluators) > 0 {
+			x.evaluation = &evaluation{round: &watch.Round{Round: x.led.Next}, inherited: true, version: x.led.Next, clients: x.led.Evaluators,
 				answers: map[int]measure.Answer{}, began: now, asked: now - askAnswerAgain}
 		}
 	}
@@ -85,8 +85,8 @@ func (x *clients) tickSteering(now time.Duration) {
 		s.asking = id
 		s.since = now
 	}
-	if x.c.led.Study.Ends && x.c.led.Next < x.c.cfg.Steps {
-		x.c.stop.requestFinish(x.c.led.Next, now)
+	if x.led.Study.Ends && x.led.Next < x.cfg.Steps {
+		x.stop.requestFinish(x.led.Next, now)
 	}
 }
 
@@ -94,21 +94,21 @@ func (x *clients) tickSteering(now time.Duration) {
 func (x *clients) questionID(now time.Duration) string {
 	s := &x.steering
 	switch last, closed := x.closedRound(); {
-	case !x.c.cfg.Steered || !x.c.active() || x.c.led.Open || x.c.led.Study.Ends:
+	case !x.cfg.Steered || !x.active() || x.led.Open || x.led.Study.Ends:
 	case !x.unanswered():
-		if !x.c.stop.ends(x.c.led.Next) && x.mayOpen(now) {
-			return fmt.Sprintf("%d/%d/%d", x.c.led.Timeline, x.c.led.Next, x.c.rounds.members.NextTry())
+		if !x.stop.ends(x.led.Next) && x.mayOpen(now) {
+			return fmt.Sprintf("%d/%d/%d", x.led.Timeline, x.led.Next, x.rounds.members.NextTry())
 		}
-	case s.version != x.c.led.Next || x.evaluation != nil:
+	case s.version != x.led.Next || x.evaluation != nil:
 	case !closed || len(s.fits) == len((&ledger.Decision{Ranks: last.Ranks}).Updated()):
-		return fmt.Sprintf("%d/%d", x.c.led.Timeline, x.c.led.Next)
+		return fmt.Sprintf("%d/%d", x.led.Timeline, x.led.Next)
 	}
 	return ""
 }
 
 // connectedNumbers returns the numbers of the connected clients in ascending order.
 func (x *clients) connectedNumbers() (numbers []int) {
-	for number := range x.c.led.Clients {
+	for number := range x.led.Clients {
 		if x.connected(number) != nil {
 			numbers = append(numbers, number)
 		}
@@ -129,10 +129,10 @@ func (x *clients) replied(now time.Duration) *round.Reply {
 // choice returns the clients that the steering process has chosen for the next round, which is nil for the job's own
 // sample. ok is false while the job waits for that process.
 func (x *clients) choice() (choice round.Choice, ok bool) {
-	if r := x.replied(x.c.awake); r != nil && !x.unanswered() {
+	if r := x.replied(x.awake); r != nil && !x.unanswered() {
 		return r.Choice, true
 	}
-	return nil, !x.c.cfg.Steered && !x.c.led.Study.Ends
+	return nil, !x.cfg.Steered && !x.led.Study.Ends
 }
 
 // dueSteer returns the decision that records the answer about the last round, or nil. x may be nil.
@@ -140,7 +140,7 @@ func (x *clients) dueSteer(now time.Duration) *ledger.Decision {
 	if x == nil || !x.unanswered() || x.replied(now) == nil {
 		return nil
 	}
-	return &ledger.Decision{Kind: ledger.Steer, Step: x.c.led.Next, Ends: x.steering.reply.Stop}
+	return &ledger.Decision{Kind: ledger.Steer, Step: x.led.Next, Ends: x.steering.reply.Stop}
 }
 
 // RequestSteer takes a reply of the steering process, unless it is nil or outdated, and returns the question that is
@@ -163,13 +163,13 @@ func (c *Coordinator) RequestSteer(reply *round.Reply, now time.Duration) ([]Out
 // takeReply records that the steering process has polled, and reports whether it keeps the reply, which may be nil.
 func (x *clients) takeReply(reply *round.Reply, now time.Duration) (bool, error) {
 	x.steering.seen = max(now, 1)
-	if reply == nil || x.replied(now) != nil || x.c.store.pending != nil {
+	if reply == nil || x.replied(now) != nil || x.store.pending != nil {
 		return false, nil
 	}
-	if err := reply.Choice.Check(x.c.cfg.Ranks, x.c.cfg.Patience, x.c.cfg.Privacy != nil); err != nil {
+	if err := reply.Choice.Check(x.cfg.Ranks, x.cfg.Patience, x.cfg.Privacy != nil); err != nil {
 		return false, err
 	}
-	if reply.Choice != nil && x.c.cfg.SecureSum != nil {
+	if reply.Choice != nil && x.cfg.SecureSum != nil {
 		return false, protocol.ErrConfigureSecure
 	}
 	x.steering.reply = reply
@@ -178,15 +178,15 @@ func (x *clients) takeReply(reply *round.Reply, now time.Duration) (bool, error)
 
 // question returns the question that the steering process has yet to answer, or nil.
 func (x *clients) question(now time.Duration) *round.Question {
-	model := ledger.CheckpointID{Timeline: x.c.led.Timeline, Step: x.c.led.Next}
-	q := &round.Question{ID: x.questionID(now), Round: x.c.led.Next, Model: model}
+	model := ledger.CheckpointID{Timeline: x.led.Timeline, Step: x.led.Next}
+	q := &round.Question{ID: x.questionID(now), Round: x.led.Next, Model: model}
 	switch {
-	case q.ID == "" || x.replied(now) != nil || x.c.store.pending != nil:
+	case q.ID == "" || x.replied(now) != nil || x.store.pending != nil:
 		return nil
 	case !x.unanswered():
 		q.Round++
 		q.Clients = x.connectedNumbers()
-	case x.c.cfg.Privacy == nil: // The clients' answers have no noise.
+	case x.cfg.Privacy == nil: // The clients' answers have no noise.
 		_, closed := x.closedRound()
 		q.Fit = maps.Clone(x.steering.fits)
 		q.Evaluation = maps.Clone(x.steering.evaluations)
@@ -200,17 +200,17 @@ func (x *clients) question(now time.Duration) *round.Question {
 
 // forSteering returns the wait for the steering process, or nil if the job has no question for it.
 func (x *clients) forSteering(now time.Duration) *watch.Wait {
-	s, hook := &x.steering, fmt.Sprintf("configure for round %d", x.c.led.Next+1)
+	s, hook := &x.steering, fmt.Sprintf("configure for round %d", x.led.Next+1)
 	if s.asking == "" || s.asking != x.questionID(now) {
 		return nil
 	}
 	if x.unanswered() {
-		hook = fmt.Sprintf("after_round for round %d", x.c.led.Next)
+		hook = fmt.Sprintf("after_round for round %d", x.led.Next)
 	}
 	w := &watch.Wait{Kind: watch.ForSteering, Seconds: (now - s.since).Seconds(), Text: "the steering process, which runs " + hook}
 	if s.seen == 0 || !x.steeringAlive(now) {
 		w.Text = "a steering process: none is connected"
-		w.Hint = fmt.Sprintf("Start the program that calls tributary.steer(%q, hooks).", x.c.cfg.Job)
+		w.Hint = fmt.Sprintf("Start the program that calls tributary.steer(%q, hooks).", x.cfg.Job)
 	}
 	return w
 }
