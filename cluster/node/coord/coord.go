@@ -132,7 +132,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 			stop: c.stop, rounds: c.rounds}
 	}
 	if cfg.Closing.Fragments > 0 {
-		c.learners = newLearners(c)
+		c.learners = newLearners(&c.core, c.workers, c.stop)
 	}
 	c.rounds.restore(nil)
 	c.resetTimeline()

@@ -15,7 +15,10 @@ import (
 // learners is the part of a coordinator that runs the rounds of a job with fragments, whose workers (learners) train
 // locally and synchronize one model fragment per round.
 type learners struct {
-	c      *Coordinator
+	*core
+	workers *workerSet
+	stop    *stopping
+
 	calls  round.Calls
 	offers map[ledger.Member]*offered // for the open round
 	known  map[string]*learner
@@ -29,8 +32,8 @@ type offered struct {
 	shards map[uint32]bool
 }
 
-func newLearners(c *Coordinator) *learners {
-	return &learners{c: c,
+func newLearners(c *core, workers *workerSet, stop *stopping) *learners {
+	return &learners{core: c, workers: workers, stop: stop,
 		calls:  round.Calls{Patience: c.cfg.Patience, Fragments: c.cfg.Closing.Fragments},
 		offers: map[ledger.Member]*offered{}, known: map[string]*learner{}}
 }
@@ -38,7 +41,7 @@ func newLearners(c *Coordinator) *learners {
 // reset discards the calls and updates of the open round. l may be nil.
 func (l *learners) reset() {
 	if l != nil {
-		l.calls.Restart(l.c.led.Next)
+		l.calls.Restart(l.led.Next)
 		clear(l.offers)
 	}
 }
@@ -52,7 +55,7 @@ func (l *learners) delay(excused time.Duration) {
 
 // handle processes a learner's Call message or a shard's Offered message, and ignores all others.
 func (l *learners) handle(m *wire.Message, now time.Duration) {
-	switch led := &l.c.led; {
+	switch led := &l.led; {
 	case m.Timeline != led.Timeline:
 	case m.Kind == wire.Call:
 		l.handleCall(m, now)
@@ -65,7 +68,7 @@ func (l *learners) handle(m *wire.Message, now time.Duration) {
 // learners; if the sender is behind, it sends only the sender the latest call.
 func (l *learners) handleCall(m *wire.Message, now time.Duration) {
 	pace, ok := protocol.DecodePace(m.Tail)
-	if !ok || !l.c.workers.knowsSender(m) {
+	if !ok || !l.workers.knowsSender(m) {
 		return
 	}
 	x := l.learner(m.Worker, m.Run)
@@ -73,14 +76,14 @@ func (l *learners) handleCall(m *wire.Message, now time.Duration) {
 		x.stepped = now
 	}
 	x.pace = pace
-	o := Out{Kind: ToWorker, Worker: m.Worker, H: l.c.header(wire.Call)}
+	o := Out{Kind: ToWorker, Worker: m.Worker, H: l.header(wire.Call)}
 	if l.calls.Call(m.Step, now) {
 		o.Kind = ToAll
 	} else if m.Step >= l.calls.Called() {
 		return
 	}
 	o.H.Step = l.calls.Called()
-	l.c.output(o)
+	l.output(o)
 }
 
 func (l *learners) handleOffered(m *wire.Message) {
@@ -88,7 +91,7 @@ func (l *learners) handleOffered(m *wire.Message) {
 		l.learner(m.Worker, m.Run).drop(m.Step, m.Text)
 		return
 	}
-	if m.Step != l.c.led.Next || !m.Sound() {
+	if m.Step != l.led.Next || !m.Sound() {
 		return
 	}
 	by := ledger.Member{Worker: m.Worker, Incarnation: m.Run}
@@ -97,7 +100,7 @@ func (l *learners) handleOffered(m *wire.Message) {
 	}
 	x := l.offers[by]
 	if m.Shard == 0 && x.Offer == nil {
-		offer, err := ledger.DecodeOffer(m.Tail, l.c.cfg.Ranks)
+		offer, err := ledger.DecodeOffer(m.Tail, l.cfg.Ranks)
 		if err != nil {
 			return
 		}
@@ -118,13 +121,13 @@ func (l *learners) arrived() []ledger.Member {
 
 func (l *learners) has(m ledger.Member) bool {
 	x := l.offers[m]
-	return x != nil && len(x.shards) == len(l.c.led.Epochs)
+	return x != nil && len(x.shards) == len(l.led.Epochs)
 }
 
 // attendees returns the round status and the names of the live learners that have data streams (ranks).
 func (l *learners) attendees() (live []round.Attendee, names []string) {
-	for _, m := range l.c.workers.alive() {
-		if len(l.c.ranksOf()[m]) == 0 {
+	for _, m := range l.workers.alive() {
+		if len(l.ranksOf()[m]) == 0 {
 			continue
 		}
 		var a round.Attendee
@@ -138,9 +141,9 @@ func (l *learners) attendees() (live []round.Attendee, names []string) {
 
 // dueClose returns the decision that closes the open round, or nil if it is not time yet.
 func (l *learners) dueClose(now time.Duration) *ledger.Decision {
-	led, ranks := &l.c.led, l.c.cfg.Ranks
-	short := l.c.stop.cutsRoundsShort()
-	if len(l.offers) == 0 && !short || l.c.stop.ends(led.Next) {
+	led, ranks := &l.led, l.cfg.Ranks
+	short := l.stop.cutsRoundsShort()
+	if len(l.offers) == 0 && !short || l.stop.ends(led.Next) {
 		return nil
 	}
 	arrived := l.arrived()
@@ -164,7 +167,7 @@ func (l *learners) dueClose(now time.Duration) *ledger.Decision {
 
 // applyClose records which learners took part in the round that d closed, and opens the next round.
 func (l *learners) applyClose(d *ledger.Decision) {
-	l.calls.Closed(l.c.awake)
+	l.calls.Closed(l.awake)
 	clear(l.offers)
 	l.count(d)
 }
@@ -174,8 +177,8 @@ func (l *learners) applyClose(d *ledger.Decision) {
 const rejoinTime = 3 * time.Second
 
 func (l *learners) gathers(now time.Duration) bool {
-	return now-l.c.started < rejoinTime && slices.ContainsFunc(l.c.led.Ranks, func(m ledger.Member) bool {
-		w := l.c.workers.byName[m.Worker]
+	return now-l.started < rejoinTime && slices.ContainsFunc(l.led.Ranks, func(m ledger.Member) bool {
+		w := l.workers.byName[m.Worker]
 		return w == nil || !w.ready && !w.left
 	})
 }

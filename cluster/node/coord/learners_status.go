@@ -83,10 +83,10 @@ func (l *learners) count(d *ledger.Decision) {
 		x := l.known[name]
 		switch i := slices.Index(d.Ranks, ledger.Member{Worker: name, Incarnation: x.run}); {
 		case i >= 0 && i < len(d.Updates):
-			x.counted += float64(d.Updates[i].Steps) / float64(l.c.cfg.Phases)
+			x.counted += float64(d.Updates[i].Steps) / float64(l.cfg.Phases)
 			x.streak = 0
 			x.whyDropped = ""
-		case l.c.workers.byName[name] == nil && x.streak >= l.c.cfg.Phases:
+		case l.workers.byName[name] == nil && x.streak >= l.cfg.Phases:
 			l.forget(name)
 		default:
 			x.missed++
@@ -100,14 +100,14 @@ func (l *learners) describe(s *watch.Status) {
 	all := l.former
 	for _, name := range slices.Sorted(maps.Keys(l.known)) {
 		x := l.known[name]
-		all.add(x, l.c.workers.lives(name))
-		if !l.c.workers.lives(name) {
+		all.add(x, l.workers.lives(name))
+		if !l.workers.lives(name) {
 			continue
 		}
 		p := &x.pace
 		s.Learners = append(s.Learners, watch.Learner{Name: name, Tokens: ratio(p.Tokens, p.Seconds),
 			Up: ratio(p.Sent, p.Seconds), Down: ratio(p.Received, p.Seconds),
-			Counted: ratio(p.Counted, p.Counted+p.Lost), Missed: x.missed, Dropped: x.dropped, Why: l.why(name, x), Absent: x.streak > 2*l.c.cfg.Phases})
+			Counted: ratio(p.Counted, p.Counted+p.Lost), Missed: x.missed, Dropped: x.dropped, Why: l.why(name, x), Absent: x.streak > 2*l.cfg.Phases})
 	}
 	s.Goodput = ratio(all.counted, all.possible)
 }
@@ -117,12 +117,12 @@ func (l *learners) why(name string, x *learner) string {
 	if x.streak < 2 {
 		return ""
 	}
-	cfg, p := &l.c.cfg, &x.pace
+	cfg, p := &l.cfg, &x.pace
 	text, interval := fmt.Sprintf("%s was in none of the last %d rounds: ", name, x.streak), l.calls.Cycle().Seconds()/float64(cfg.Phases)
 	switch {
 	case x.whyDropped != "":
 		return text + "its update was dropped: " + x.whyDropped
-	case !l.c.holds(name):
+	case !l.holds(name):
 		return text + fmt.Sprintf("other learners have all %d ranks; submit the job with more ranks", cfg.Ranks)
 	case p.Upload > max(p.Step, interval/2):
 		advice := "use encoding int4 or more fragments"
@@ -150,7 +150,7 @@ func (l *learners) waiting(now time.Duration) *watch.Wait {
 	if waited == 0 {
 		return l.forSteps(names, now)
 	}
-	if have >= quorum || l.calls.Called() == l.c.led.Next+1 && waited < max(longStep, l.calls.Cycle()) {
+	if have >= quorum || l.calls.Called() == l.led.Next+1 && waited < max(longStep, l.calls.Cycle()) {
 		return nil
 	}
 	var missing []string
@@ -160,7 +160,7 @@ func (l *learners) waiting(now time.Duration) *watch.Wait {
 		}
 	}
 	return &watch.Wait{Kind: watch.ForWorker, Names: missing, Seconds: waited.Seconds(), Text: watch.List(missing),
-		Hint: fmt.Sprintf("Round %d has %d updates and needs %d.", l.c.led.Next+1, have, quorum)}
+		Hint: fmt.Sprintf("Round %d has %d updates and needs %d.", l.led.Next+1, have, quorum)}
 }
 
 // forSteps returns a wait for the named learners if all of them have stopped making inner steps, so that none starts a
