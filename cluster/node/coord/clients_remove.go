@@ -12,20 +12,6 @@ import (
 // revocationDelay is how long the heartbeats of a revoked site may still arrive.
 const revocationDelay = 3 * time.Second
 
-// RequestRemove requests that the named client's number is freed, and reports whether that has been decided. ban keeps
-// the name from registering again. A new coordinator forgets the request, so the caller repeats it until it is done.
-func (c *Coordinator) RequestRemove(name string, ban bool, now time.Duration) (outs []Out, done bool, err error) {
-	c.outs = c.outs[:0]
-	if c.clients == nil {
-		return nil, false, fmt.Errorf("job %q has no registered clients", c.cfg.Job)
-	}
-	if done, err := c.clients.requestRemove(name, ban, now); done || err != nil {
-		return nil, done, err
-	}
-	c.decide(now)
-	return c.outs, false, nil
-}
-
 // requestRemove implements [Coordinator.RequestRemove].
 func (x *clients) requestRemove(name string, ban bool, now time.Duration) (done bool, err error) {
 	number, registered := x.number(name)

@@ -143,23 +143,6 @@ func (x *clients) dueSteer(now time.Duration) *ledger.Decision {
 	return &ledger.Decision{Kind: ledger.Steer, Step: x.led.Next, Ends: x.steering.reply.Stop}
 }
 
-// RequestSteer takes a reply of the steering process, unless it is nil or outdated, and returns the question that is
-// still open, or nil. The first reply to a question counts.
-func (c *Coordinator) RequestSteer(reply *round.Reply, now time.Duration) ([]Out, *round.Question, error) {
-	c.outs = c.outs[:0]
-	if c.clients == nil || !c.cfg.Steered {
-		return nil, nil, fmt.Errorf("job %q is not steered", c.cfg.Job)
-	}
-	taken, err := c.clients.takeReply(reply, now)
-	if err != nil {
-		return nil, nil, err
-	}
-	if taken {
-		c.decide(now)
-	}
-	return c.outs, c.clients.question(now), nil
-}
-
 // takeReply records that the steering process has polled, and reports whether it keeps the reply, which may be nil.
 func (x *clients) takeReply(reply *round.Reply, now time.Duration) (bool, error) {
 	x.steering.seen = max(now, 1)

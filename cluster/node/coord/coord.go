@@ -3,102 +3,21 @@
 package coord
 
 import (
+	"fmt"
 	"time"
 
 	"tributary/comm/wire"
 	"tributary/ledger"
-	"tributary/privacy"
 	"tributary/protocol"
-	"tributary/round"
 	"tributary/watch"
 )
-
-// Config describes the job and the node that a [Coordinator] runs for.
-type Config struct {
-	protocol.Terms
-	Workers       int                   // number of workers to wait for before the first step
-	Numerics      int                   // this program's version of the job's arithmetic
-	Submitted     int                   // the same version for the program that submitted the job
-	Patience      round.StragglerPolicy // straggler policy for steps that are closed by decision
-	Cohorts       round.Cohorts         // how rounds sample clients; with zero Places, every step includes every rank
-	OnLoss        protocol.OnLoss
-	Needed        []int         // ranks without which no step closes, even where others may be missing
-	WorkerTimeout time.Duration // silence after which a worker counts as lost
-	StartTimeout  time.Duration // longest wait for workers before the first step
-	Spec          []byte        // the job as JSON, sent to workers that join
-	Amendments    int           // number of changes to that job; only the status reports it
-	Nonce         uint64        // identifies this process after an ambiguous compare-and-set
-	Secret        privacy.Key   // from which a private job samples its clients; it must never leave the process
-	Reached       uint64        // steps completed before this coordinator started; used only in messages
-	Node          string        // where this coordinator runs
-	Own           bool          // the workers are the user's own programs; affects only messages
-	Owners        []string      // the node of each shard when the job was submitted
-	Leader        string        // the node of the first coordinator; empty: Node
-	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
-	Servers       int           // maximum number of servers that hold shards; 0: all
-	Replace       time.Duration // silence after which a server counts as lost; 0: never
-	Backups       bool          // every shard gets a backup, as far as the servers have room
-	Failover      time.Duration // with Backups, the silence after which a server's replicas are given up
-	Copies        bool          // a checkpoint is recorded when two servers have every part
-	Echo          bool          // it receives its own server's heartbeats, see [roster.Listener]
-	RestAfter     time.Duration // how long a stopped or halted job must have no work before it goes idle; 0: never
-	// Takes returns the bytes of memory that a server needs to hold held of the job's shards. If it is nil, memory is
-	// not considered.
-	Takes func(held, shards int) int64
-}
-
-// ConfigOf returns the configuration of a job's coordinator. The driver must still set the nonce, the record and the
-// names of the nodes.
-func ConfigOf(p *protocol.Plan) Config {
-	var needed []int
-	for _, n := range p.Agg.Spec().Named {
-		needed = append(needed, n.Rank)
-	}
-	return Config{
-		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
-		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers,
-		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes, Backups: p.Backups, Failover: p.FailoverTimeout,
-	}
-}
-
-// OutKind identifies the action that an [Out] requests from the driver, the code that does a coordinator's I/O.
-type OutKind uint8
-
-// The kinds of output.
-const (
-	ToWorker OutKind = iota
-	ToShard
-	ToAll     // send to every shard and worker
-	Propose   // replace the job's record, of revision Expect, by Tail, then call Decided
-	Recall    // read the job's record and call Recalled
-	Enlist    // allot an incarnation to Worker by compare-and-set, then call Enlisted
-	NoteLoss  // record Losses, of the steps from Step on, in the metrics
-	NoteStep  // record the metric named Text for Step
-	NoteEvent // add Event to the job's history; the driver adds the time
-	NoteRound // Round has closed; the driver adds the time
-	Note      // log Text
-)
-
-// Out is an action that the coordinator requests from its driver. Kind determines which fields are set.
-type Out struct {
-	Kind     OutKind
-	Worker   string
-	Shard    int
-	H        wire.Header
-	Tail     []byte
-	Decision *ledger.Decision // the newest one in the proposed record
-	Expect   uint64           // revision; 0: there is no record
-	Nonce    uint64
-	Step     uint64
-	Losses   []float64
-	Text     string
-	Event    watch.Event
-	Round    *watch.Round
-}
 
 // Coordinator is the coordinator of one job: a pure state machine that turns joins, heartbeats and reports into ordered
 // decisions. At most one proposal is in flight, and no decision is announced before its compare-and-set has succeeded
 // (C4).
+//
+// Its state is divided among parts. A part assigns only its own fields, and uses only the parts listed before it. The
+// coordinator passes each input to the parts that it concerns, and asks them in order for the next decision.
 type Coordinator struct {
 	core
 	store     *proposals
@@ -110,10 +29,10 @@ type Coordinator struct {
 	rounds    *roundState
 	clients   *clients  // nil without registered clients
 	learners  *learners // nil without fragments
+	report    *reporter
 
-	beacon time.Duration
-
-	idle idleState
+	beacon time.Duration // when the last heartbeat was sent
+	idle   idleState
 }
 
 // New returns a coordinator that continues from the job's record, which the store holds at the given revision. rec is
@@ -134,6 +53,8 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	if cfg.Closing.Fragments > 0 {
 		c.learners = newLearners(&c.core, c.workers, c.stop)
 	}
+	c.report = &reporter{core: &c.core, store: c.store, workers: c.workers, shards: c.shards, placement: c.placement,
+		stop: c.stop, recovery: c.recovery, rounds: c.rounds, clients: c.clients, learners: c.learners}
 	c.rounds.restore(nil)
 	c.resetTimeline()
 	if rec != nil {
@@ -147,145 +68,82 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 // Ledger returns the job's state after all decisions that the coordinator has applied.
 func (c *Coordinator) Ledger() *ledger.State { return &c.led.State }
 
-// apply applies a committed decision to the coordinator's state. It returns false if d is not the next decision in
-// order.
-func (c *Coordinator) apply(d *ledger.Decision) bool {
-	was, reached := c.led.State, c.shards.unsavedTo()
-	d = c.fit(d)
-	if !c.led.Apply(d) {
-		return false
+// Leads reports whether the decisions name this coordinator's node as the leader. Until they do, it is a candidate that
+// only proposes itself as leader.
+func (c *Coordinator) Leads() bool { return c.leads() }
+
+// Deposed reports whether another coordinator leads and has made a decision since this one started. The driver then
+// shuts this one down.
+func (c *Coordinator) Deposed() bool { return c.store.deposed() }
+
+// HasWorkers reports whether some worker is alive.
+func (c *Coordinator) HasWorkers() bool { return c.workers.anyAlive() }
+
+// Unheard returns the names of the servers that run primaries or backups and have sent no recent heartbeat.
+func (c *Coordinator) Unheard(now time.Duration) (nodes []string) { return c.placement.unheard(now) }
+
+// Needed reports whether the coordinator still has work to do, other than reporting the status of a finished job.
+func (c *Coordinator) Needed() bool {
+	if !c.led.Finished || c.led.Halted || c.recovery.resume || c.store.pending != nil || len(c.recovery.damaged) > 0 {
+		return true
 	}
-	switch d.Kind {
-	case ledger.Begin:
-		c.applyBegin(d)
-	case ledger.View, ledger.Open:
-		c.applyView(d)
-	case ledger.Close:
-		c.applyClose(d)
-	case ledger.Stop:
-		c.stop.applyStop(d)
-	case ledger.Failover:
-		c.shards.applyFailover()
-		c.placement.applyFailover(d)
-		c.stop.resendHold() // The old primaries may not have passed on a hold.
-	case ledger.Finish:
-		c.placement.adopt() // without its backups
-	case ledger.Lead:
-		c.restartWaits(c.awake)
-	case ledger.Halt:
-		c.applyHalt()
-	case ledger.Checkpoint:
-		c.shards.applyCheckpoint(d)
-	}
-	c.rounds.apply(d, &was)
-	c.emitEvents(d, &was, reached)
-	return true
+	replaces := c.cfg.Replace > 0 && len(c.placement.unheard(c.awake)) > 0
+	return !c.Leads() || replaces || c.placement.broken(c.awake) || c.shards.blockedOnDisk()
 }
 
-// Handle processes one message, releases it, and returns the resulting actions.
-func (c *Coordinator) Handle(m *wire.Message, now time.Duration) []Out {
-	c.outs = c.outs[:0]
-	c.wake(now)
-	c.listener.Received()
-	kind, moves := m.Kind, c.workers.moves
-	if m.Job == c.cfg.Job {
-		c.noteActivity(kind, now)
-		c.handle(m, now)
-	}
-	m.Release()
-	if kind != wire.Beat || c.workers.moves != moves { // a heartbeat that changes nothing needs no decision
-		c.decide(now)
-	}
-	return c.outs
-}
+// Status returns the job's status at now, including what is blocking it.
+func (c *Coordinator) Status(now time.Duration) watch.Status { return c.report.status(now) }
 
-func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
-	if m.OtherSubmission(c.cfg.Submission) {
-		c.refuseOtherSubmission(m)
-		return
-	}
-	if m.Kind == wire.Serving {
-		c.placement.handleBeat(m, now)
-		return
-	}
-	if !c.Leads() {
-		return
-	}
-	joins := m.Worker != "" && (m.Kind == wire.Join || m.Kind == wire.AskNews)
-	if joins && c.recovery.resume && c.led.Timeline > 0 {
-		c.deferJoin(m, now)
-		return
-	}
-	switch m.Kind {
-	case wire.Join:
-		c.workers.join(m, now)
-	case wire.Beat:
-		c.handleBeat(m, now)
-		c.workers.observeNodes(m)
-	case wire.Call, wire.Offered:
-		if c.learners != nil {
-			c.learners.handle(m, now)
-		}
-	case wire.Answer:
-		if c.clients != nil {
-			c.clients.handleAnswer(m)
-		}
-	case wire.Leave:
-		c.workers.leave(m)
-	case wire.AskNews:
-		c.store.sendDecisions(m, c.record)
-	case wire.Bad:
-		c.handleBad(m)
-	case wire.Metric:
-		c.handleMetric(m)
-	default:
-		if int(m.Shard) < len(c.shards.all) {
-			c.handleShard(m, now)
-		}
-	}
-}
+// Progress returns the number of updates that all shards have made, and the job's state. It is much cheaper than
+// [Coordinator.Status].
+func (c *Coordinator) Progress() (step uint64, state watch.State) { return c.report.progress() }
 
-// handleBad halts the job if the worker of a rank reports that it cannot compute a usable gradient.
-func (c *Coordinator) handleBad(m *wire.Message) {
-	if c.clients != nil && c.cfg.NullBad {
-		return // One site must not halt the job. It leaves, and then counts as failed.
+// Connected tells the coordinator whether it is connected to the broker. While it is not, silent peers do not time out.
+func (c *Coordinator) Connected(ok bool, now time.Duration) {
+	switch {
+	case !ok && c.disconnectedAt == 0:
+		c.disconnectedAt = max(now, 1)
+	case ok && c.disconnectedAt != 0:
+		c.disconnectedAt = 0
+		c.joined = now
 	}
-	holder, assigned := c.led.Member(int(m.Rank))
-	if assigned && holder == sender(m) && m.Timeline == c.led.Timeline {
-		c.requestHalt(m.Text)
-	}
-}
-
-// handleMetric records a value that a worker has measured.
-func (c *Coordinator) handleMetric(m *wire.Message) {
-	if c.clients != nil && c.cfg.Privacy != nil {
-		return // A client's metric has no noise.
-	}
-	if c.workers.knowsSender(m) && m.Timeline == c.led.Timeline {
-		c.output(Out{Kind: NoteStep, Worker: m.Worker, Step: m.Step, Text: m.Text, Losses: []float64{m.Value}})
-	}
-}
-
-// Decided gives the coordinator the result of a [Propose]: the revision at which the record, with its newest decision,
-// was committed. Revision 0 means that the write failed or its outcome is unknown. The coordinator then proposes again,
-// so the driver should first pass the stored record to [Coordinator.Recalled] if it can read it.
-func (c *Coordinator) Decided(revision uint64, now time.Duration) []Out {
-	c.outs = c.outs[:0]
-	d := c.store.settle(revision > 0)
-	if revision > 0 && d != nil && c.learn(d) { // It may already have been learned from the store.
-		c.store.setRevision(revision)
-		c.led.NoteCurrent() // the number was unused, so no later decision exists
-		if d.Kind == ledger.Close {
-			c.repair(d, now)
-		}
-	}
-	c.decide(now)
-	return c.outs
 }
 
 // Unstored tells the coordinator why the store currently rejects its decisions. The reason is broadcast, so that shards
 // skip checkpoints that could not be recorded. The next committed decision clears it.
 func (c *Coordinator) Unstored(why string) { c.store.setUnstored(why) }
+
+// Unsendable halts the job because a message of the coordinator can never be sent.
+func (c *Coordinator) Unsendable(why error, now time.Duration) []Out {
+	c.outs = c.outs[:0]
+	if c.requestHalt(fmt.Sprintf("the coordinator has a message that can never be sent: %v", why)) {
+		c.decide(now)
+	}
+	return c.outs
+}
+
+// Mixed notifies the coordinator that a server's version cannot share a timeline with this server's; why says which one
+// to upgrade. The condition ends with that server's first heartbeat, or with a timeline that excludes it.
+func (c *Coordinator) Mixed(server string, why error, now time.Duration) []Out {
+	c.outs = c.outs[:0]
+	c.placement.noteMixed(server, why, now)
+	return c.outs
+}
+
+// Enlisted gives the coordinator the result of an [Enlist]: the incarnation number that the store allocated to the
+// joining worker. 0 means that the write failed, and the worker will ask again.
+func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
+	c.outs = c.outs[:0]
+	if inc != 0 {
+		c.store.setUnstored("")
+	} else if c.store.unstored != "" {
+		c.turnAway(name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.store.unstored)
+	}
+	if c.workers.admit(name, nonce, inc, now) {
+		c.decide(now)
+	}
+	return c.outs
+}
 
 // Tick advances the clock to now and returns the actions that are due. Call it about every 50 ms.
 func (c *Coordinator) Tick(now time.Duration) []Out {
@@ -310,7 +168,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 		c.sendBeacon(now)
 	}
 	if c.disconnectedAt == 0 && c.active() && c.stop.jobState() != watch.Stopped {
-		c.emitServerChanges(c.shards.updateSilent(now))
+		c.report.emitServerChanges(c.shards.updateSilent(now))
 	}
 	c.stop.moveAway(now)
 	c.repair(nil, now)
@@ -324,15 +182,68 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	return c.outs
 }
 
+// wake starts a call by advancing the clock to now. It extends every timeout by the time in which the coordinator could
+// not receive from its peers.
+func (c *Coordinator) wake(now time.Duration) {
+	if c.disconnectedAt != 0 {
+		c.placement.endCopyWait()
+	}
+	excused := c.advance(c.idle.entered, now)
+	if excused == 0 {
+		return
+	}
+	c.workers.delay(excused)
+	c.shards.delay(excused)
+	c.placement.delay(excused)
+	c.stop.delay(excused)
+	c.rounds.delay(excused)
+	c.clients.delay(excused)
+	c.learners.delay(excused)
+	c.idle.delay(excused, now)
+}
+
 // sendBeacon broadcasts the coordinator's heartbeat, which carries the number of the newest decision and any warnings.
 func (c *Coordinator) sendBeacon(now time.Duration) {
 	c.beacon = now
 	h := c.header(wire.News)
 	h.Seq = c.led.N
-	h.Text = c.trouble()
+	h.Text = c.report.trouble()
 	if c.store.unstored == "" && h.Text != "" {
 		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
 	h.Same = c.shards.sameData()
 	c.output(Out{Kind: ToAll, H: h})
+}
+
+// repair starts a move if that would give more shards a backup. closed is the decision that has just committed a step,
+// or nil at a tick. If workers keep a compression residual, the move starts only when a regular checkpoint follows that
+// step, because no other checkpoint holds the residuals. It does not wait for workers that are absent or hang.
+func (c *Coordinator) repair(closed *ledger.Decision, now time.Duration) {
+	due := closed == nil
+	patience := max(longStopPatience, longStepTimes*min(c.shards.all[0].took, time.Minute))
+	keepsResiduals := c.cfg.Push.Feedback() && !c.deserted(now) && now-c.shards.lastAdvance() <= patience
+	if keepsResiduals {
+		due = closed != nil && protocol.SendsResidual(closed.Step, 0, c.cfg.CutEvery)
+	}
+	if due && c.stop.needsRepair() && c.placement.repairObstacle(now) == "" {
+		c.stop.requestSoon(stopToRepair, repairReason, now)
+	}
+}
+
+// deserted reports whether the next step needs a rank that has no live worker and cannot be reassigned.
+func (c *Coordinator) deserted(now time.Duration) bool {
+	switch {
+	case now-c.started < min(2*c.cfg.WorkerTimeout, longestSettling):
+		return false
+	case c.clients != nil:
+		return !c.led.Open && c.clients.tooFew()
+	case c.cfg.OnLoss != protocol.Wait:
+		return !c.HasWorkers()
+	}
+	for r, m := range c.led.Ranks {
+		if w := c.workers.byName[m.Worker]; c.led.In(r) && (w == nil || !w.alive) {
+			return true
+		}
+	}
+	return false
 }

@@ -16,6 +16,27 @@ type idleState struct {
 	wokeAt  time.Duration // when the job last woke from idle; 0: never
 }
 
+// delay postpones going idle by the excused time.
+func (s *idleState) delay(excused, now time.Duration) {
+	if !s.entered {
+		s.since = min(s.since+excused, now)
+	}
+}
+
+func (s *idleState) enter(now time.Duration) {
+	s.entered = true
+	s.since = now
+}
+
+// leave records that the job has work.
+func (s *idleState) leave(now time.Duration) {
+	if s.entered {
+		s.wokeAt = now
+	}
+	s.entered = false
+	s.since = now
+}
+
 // Idle reports whether the coordinator needs no ticks until its next message or request. After such a pause, the driver
 // must call Idle before any other method.
 func (c *Coordinator) Idle(now time.Duration) bool {
@@ -76,25 +97,4 @@ func (c *Coordinator) endIdle(now time.Duration) {
 // based on such heartbeats.
 func (c *Coordinator) outdated(now time.Duration) bool {
 	return c.idle.entered || c.placement.servers.Outdated(c.idle.wokeAt, now)
-}
-
-// delay postpones going idle by the excused time.
-func (s *idleState) delay(excused, now time.Duration) {
-	if !s.entered {
-		s.since = min(s.since+excused, now)
-	}
-}
-
-func (s *idleState) enter(now time.Duration) {
-	s.entered = true
-	s.since = now
-}
-
-// leave records that the job has work.
-func (s *idleState) leave(now time.Duration) {
-	if s.entered {
-		s.wokeAt = now
-	}
-	s.entered = false
-	s.since = now
 }

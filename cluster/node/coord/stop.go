@@ -165,26 +165,3 @@ func (st *stopping) jobState() watch.State {
 	}
 	return watch.Running
 }
-
-// RequestStop requests an orderly stop with a checkpoint: every shard promises not to close steps from some step on,
-// and the coordinator then decides to stop at that step. It returns false if the job has already finished or halted;
-// repeating the request is harmless. A job that has not started stops before its first step.
-func (c *Coordinator) RequestStop(why string, now time.Duration) ([]Out, bool) {
-	c.outs = c.outs[:0]
-	if c.led.Finished || c.led.Halted {
-		return nil, false
-	}
-	if c.stop.requestStay(why, now) {
-		c.decide(now)
-	}
-	return c.outs, true
-}
-
-// RequestDiscard makes a job that is stopping or moving give up its checkpoint, and with it the steps since the latest
-// one. It does nothing to any other job.
-func (c *Coordinator) RequestDiscard(now time.Duration) []Out {
-	c.outs = c.outs[:0]
-	c.stop.discard()
-	c.decide(now)
-	return c.outs
-}

@@ -29,7 +29,7 @@ func TestUneven(t *testing.T) {
 		if c.slow != "" {
 			s.Slow = &watch.Slow{Worker: c.slow}
 		}
-		s.Uneven = new(Coordinator).uneven(&s)
+		s.Uneven = (&reporter{core: &core{}}).uneven(&s)
 		if got := s.Verdict().Text; !strings.Contains(got, c.want) {
 			t.Errorf("ranks per worker %v: the verdict is %q, want %q", c.loads, got, c.want)
 		}

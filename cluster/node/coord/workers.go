@@ -157,36 +157,3 @@ func (ws *workerSet) incarnations() (sum uint64) {
 	}
 	return sum
 }
-
-// Enlisted gives the coordinator the result of an [Enlist]: the incarnation number that the store allocated to the
-// joining worker. 0 means that the write failed, and the worker will ask again.
-func (c *Coordinator) Enlisted(name string, nonce, inc uint64, now time.Duration) []Out {
-	c.outs = c.outs[:0]
-	if inc != 0 {
-		c.store.setUnstored("")
-	} else if c.store.unstored != "" {
-		c.turnAway(name, nonce, wire.ErrBusy, 500, "waiting to join: "+c.store.unstored)
-	}
-	if c.workers.admit(name, nonce, inc, now) {
-		c.decide(now)
-	}
-	return c.outs
-}
-
-// handleBeat processes a worker's heartbeat.
-func (c *Coordinator) handleBeat(m *wire.Message, now time.Duration) {
-	w := c.workers.acceptBeat(m, now)
-	if w == nil {
-		return
-	}
-	if c.clients != nil {
-		c.workers.observeClient(w, m, c.clients.refusal)
-	}
-	c.workers.markAlive(w, now)
-	if k := c.shards.firstAtDisk(); k >= 0 && !c.led.Halted { // The worker would otherwise report only the symptoms.
-		c.turnAway(m.Worker, m.Seq, wire.ErrBusy, 0, "waiting for "+c.shards.all[k].disk)
-	}
-}
-
-// HasWorkers reports whether some worker is alive.
-func (c *Coordinator) HasWorkers() bool { return c.workers.anyAlive() }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"tributary/ledger"
+	"tributary/round"
 	"tributary/watch"
 )
 
@@ -17,22 +18,22 @@ const (
 	lateFor = 3 * time.Second
 )
 
-// slow sets each worker's straggler time in s, taken from the shard that waited longest for it, and names the worst
+// describeSlow sets each worker's straggler time in s, taken from the shard that waited longest for it, and names the worst
 // straggler in s.Slow.
-func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
+func (rp *reporter) describeSlow(s *watch.Status, now time.Duration) {
 	if s.State != watch.Running && s.State != watch.Stopping {
 		return
 	}
 	awaited, step := map[ledger.Member]float64{}, time.Duration(0)
-	for i := range c.shards.all {
-		x := &c.shards.all[i]
+	for i := range rp.shards.all {
+		x := &rp.shards.all[i]
 		step = max(step, x.took)
 		if len(x.late) == 0 || now-x.lateAt > lateFor {
 			continue
 		}
 		here := map[ledger.Member]float64{}
 		for rank, share := range x.late {
-			if m, ok := c.led.Member(rank); ok {
+			if m, ok := rp.led.Member(rank); ok {
 				here[m] += share
 				awaited[m] = max(awaited[m], min(here[m], 1))
 			}
@@ -46,4 +47,34 @@ func (c *Coordinator) slow(s *watch.Status, now time.Duration) {
 			s.Slow = &watch.Slow{Worker: w.Name, Share: w.Awaited}
 		}
 	}
+}
+
+// uneven describes what uneven ranks cost the job with the status s, or returns nil if that is at most slowShare of
+// its speed. It considers only jobs whose steps wait for every worker.
+func (rp *reporter) uneven(s *watch.Status) *watch.Uneven {
+	waitsForAll := rp.cfg.Closing.Who != round.Each && rp.cfg.Patience.Quorum == 0 && rp.learners == nil
+	if s.State != watch.Running || rp.cfg.Federated || !waitsForAll {
+		return nil
+	}
+	u := watch.Uneven{Bundled: rp.cfg.Bundle > 1}
+	for _, w := range s.Workers {
+		if !w.Alive || len(w.Ranks) == 0 {
+			continue
+		}
+		u.Workers++
+		u.Ranks += len(w.Ranks)
+		isStraggler := s.Slow != nil && s.Slow.Worker == w.Name
+		if len(w.Ranks) > u.Serves || len(w.Ranks) == u.Serves && isStraggler {
+			u.Worker = w.Name
+			u.Serves = len(w.Ranks)
+		}
+	}
+	if u.Workers == 0 {
+		return nil
+	}
+	u.Cost = 1 - float64(u.Ranks)/float64(u.Workers*u.Serves)
+	if u.Cost <= slowShare {
+		return nil
+	}
+	return &u
 }
