@@ -267,4 +267,5 @@ var about = []Field{
 	{Path: "timeouts.retry", Range: "duration above 0", Meaning: "First retry interval of a worker that gets no answer; it doubles with every retry. With more than 200 workers it is at least a millisecond per worker."},
 	{Path: "timeouts.replace", Range: "duration, at least 2s; 0s: never", Meaning: "Silence after which other servers take the shards of a server, from the latest checkpoint. With replicas: 2 they start the missing backups then."},
 	{Path: "timeouts.failover", Range: "duration, at least 750ms; 0s: 1s", Meaning: "With replicas: 2, silence after which the backups of a server's shards take over."},
+	{Path: "timeouts.step", Range: "duration, at least 1s; 0s: never", Meaning: "Longest time that an application may hold work without pushing, or leave ready work untaken, before its ranks move. It must exceed the longest validation. A process's first step gets at least 10m."},
 }

@@ -14,7 +14,7 @@ import numpy as np
 import torch
 
 import tributary
-from cluster import Cluster
+from cluster import Cluster, long, until
 from tributary._base import launchers
 from tributary._launch.experiments import describe_script
 
@@ -106,10 +106,10 @@ class Jobs(unittest.TestCase):
 
     def test_tasks_of_one_launch_may_differ(self):
         with self.assertNoLogs("tributary"):
-            first = self.join("--gpu 0", srun(11, 0))
-            self.join("--gpu 1", srun(11, 1)).close()
+            first = self.join("--part 0", srun(11, 0))
+            self.join("--part 1", srun(11, 1)).close()
         finish(first)
-        for arguments, variables in ("--gpu 2", srun(11, 2)), ("--gpu 1", srun(12, 1)):
+        for arguments, variables in ("--part 2", srun(11, 2)), ("--part 1", srun(12, 1)):
             with self.assertRaises(tributary.Done):
                 self.join(arguments, variables).pull()
 
@@ -131,6 +131,52 @@ class Jobs(unittest.TestCase):
             self.assertIn(f"it had --lr {rate - 1} where this run has --lr {rate}", logs.output[0])
         self.assertIn("trains the same model: use another TRIBUTARY_JOB", logs.output[0])
 
+    def test_outputs_resources_and_parts_only_warn(self):
+        first = self.join("--data a --log-dir left", srun(11))
+        part = {"TRIBUTARY_RUN_SCRIPT": '{"arguments": ["--data", "b"], "accept": false, "part": true}', **srun(13)}
+        with self.assertRaisesRegex(tributary.Invalid, "--accept-result to join this one"):
+            self.join("", {**part, "SLURM_ARRAY_TASK_ID": "1"})
+        for arguments, variables in ("--data a --log-dir right --num-workers 2", srun(12)), ("", part):
+            with self.assertLogs("tributary"):
+                self.join(arguments, variables).close()
+        finish(first)
+        with self.assertLogs("tributary") as logs, self.assertRaises(tributary.Done):
+            self.join("--data a --log-dir 12:00", srun(14)).pull()
+        self.assertIn("this run gets its model", logs.output[0])
+
+    @long
+    def test_a_silent_launch_has_ended_and_is_refused_when_it_wakes(self):
+        for ranks in "1", "2":  # The old launch wakes up as a spare, or gets a rank.
+            with self.subTest(ranks), started("", {"TRIBUTARY_RANKS": ranks, "TRIBUTARY_JOB": "silent-" + ranks}):
+                old = self.join("--data 11", srun(11))
+                old.pull()
+                old._worker.process.send_signal(signal.SIGSTOP)
+                self.addCleanup(old._worker.process.kill)
+                until(lambda: '"alive":false' in self.cluster.ps("status", old.job, "--json"))
+                with self.assertLogs("tributary") as logs:
+                    new = self.join("--data 12", srun(12))
+                self.assertIn("continues with other arguments", logs.output[0])
+                new.pull()
+                old._worker.process.send_signal(signal.SIGCONT)
+                with old, self.assertRaisesRegex(tributary.Invalid, "taken over by another launch"):
+                    old.pull()
+                finish(new)
+
+    def test_a_job_that_the_script_names_keeps_its_epochs(self):
+        def join(ranks):
+            with started("", {"TRIBUTARY_RANKS": str(ranks)}):
+                return tributary.join("named", {"w": np.zeros(2)}, steps=tributary.epoch_steps(8, batch_size=1))
+
+        finish(join(ranks=2))
+        with self.assertRaisesRegex(tributary.Invalid, "another number of epochs: use tributary run --ranks 2"):
+            join(ranks=4)
+
+    def test_epoch_steps_stay_if_the_script_sets_other_ranks(self):
+        for launched in "2", "2", "1":
+            with started("", {"TRIBUTARY_RANKS": launched}):
+                with tributary.join(None, {"w": np.zeros(2)}, ranks=4, steps=tributary.epoch_steps(8, 1)) as session:
+                    self.assertEqual(session.steps, 4)
+
     def test_other_processes_do_not_change_the_epochs(self):
         def join(ranks, epochs):
             with started("", {"TRIBUTARY_RANKS": str(ranks)}):
@@ -138,9 +184,9 @@ class Jobs(unittest.TestCase):
 
         finish(join(ranks=2, epochs=1))
         for ranks in 1, 4:
-            with self.assertRaisesRegex(tributary.Invalid, "another number of epochs: use tributary run --ranks 2"):
-                join(ranks, epochs=1)
-        longer = join(ranks=2, epochs=2)
+            with self.assertRaises(tributary.Done):
+                join(ranks, epochs=1).pull()
+        longer = join(ranks=4, epochs=2)
         self.assertEqual((longer.steps, longer.pull().step), (8, 4))
         finish(longer)
         self.assertEqual(self.join(steps=9).ranks, 2)  # A length in steps suits any launch.

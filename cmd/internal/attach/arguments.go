@@ -25,6 +25,11 @@ type scriptArguments struct {
 	Denied bool `json:"denied,omitempty"`
 	// Script, in the requests "open" and "experiment", is compared with the job's experiment.
 	Script *script `json:"script,omitempty"`
+	// LaunchRanks is [job.Record.LaunchRanks], in the request "open" and in the reply to "describe".
+	LaunchRanks int `json:"launch_ranks,omitempty"`
+	// LedBy and FirstWorkers, in the reply to "describe", are the result of [server.lastLeader] and the field workers.
+	LedBy        []string `json:"led_by,omitempty"`
+	FirstWorkers int      `json:"first_workers,omitempty"`
 }
 
 // These suffixes of [admin.DataKey] name the keys of a job's experiment, and of the arguments that 0.3.0 stores.
@@ -32,15 +37,6 @@ const (
 	experimentKey = ".experiment"
 	argumentsKey  = ".arguments"
 )
-
-// launchPatience is how long a process waits for the other scripts of a job to name their launch. It waits only if all
-// of them are paused or cut off.
-const launchPatience = 5 * time.Second
-
-// launchSubject returns the subject on which the live scripts of a job answer with their launch.
-func launchSubject(rec *job.Record) string {
-	return "tb." + rec.Name + ".launch." + rec.SubmissionID().String()
-}
 
 // readExperiment returns the job's experiment, or nil if it has none, and the revision of its key.
 func readExperiment(ctx context.Context, auth authority.Authority, rec *job.Record) (*experiment, uint64, error) {
@@ -65,14 +61,14 @@ func readExperiment(ctx context.Context, auth authority.Authority, rec *job.Reco
 // and stores them if the task is new. Each task has its own key, so that the tasks of a large launch do not conflict.
 func isFirstOfTask(ctx context.Context, auth authority.Authority, rec *job.Record, given *script) (bool, error) {
 	key := fmt.Sprintf("%s%s.task-%x", admin.DataKey(rec), experimentKey, given.Task)
-	own := optionsDigest(given.Options)
+	own := optionsDigest(significant(given.Options))
 	for {
 		stored, err := auth.Get(ctx, key)
 		if err != nil && !errors.Is(err, authority.ErrNotFound) {
 			return false, err
 		}
 		if digest, launch, _ := strings.Cut(string(stored.Value), " "); launch == given.Launch {
-			return digest == own, nil
+			return digest == own || digest == optionsDigest(given.Options), nil // Earlier releases stored the latter.
 		}
 		_, err = auth.CAS(ctx, authority.Op{Key: key, Value: []byte(own + " " + given.Launch), Expect: stored.Revision})
 		if !errors.Is(err, authority.ErrConflict) {
@@ -84,10 +80,10 @@ func isFirstOfTask(ctx context.Context, auth authority.Authority, rec *job.Recor
 // checkExperiment refuses a script with other options while another launch trains the job. With enter, it also makes
 // the script part of the job's experiment. Other errors only cause a warning, because training needs no store.
 func (s *server) checkExperiment(ctx context.Context, rec *job.Record, given *script, enter bool) error {
-	if given == nil || s.WorkerFile != nil || s.launch != nil {
+	if given == nil || s.WorkerFile != nil || s.member.script != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.Patience+launchPatience)
+	ctx, cancel := context.WithTimeout(ctx, s.Patience+launchQuestions*launchPatience)
 	defer cancel()
 	err := s.tryExperiment(ctx, rec, given, enter)
 	for errors.Is(err, authority.ErrConflict) {
@@ -121,9 +117,10 @@ func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *scri
 	}
 	if difference != "" {
 		var launch string
-		if launch, together = s.liveLaunch(ctx, rec, e); together && launch != given.Launch && !given.Accept {
+		launch, together = s.liveLaunch(ctx, rec, e)
+		if conflict := e.conflict(given); conflict != "" && together && launch != given.Launch {
 			return errUsage.errorf("job %q is being trained by another launch with other arguments: %s; %s",
-				rec.Name, given.Advice, difference)
+				rec.Name, given.runningAdvice(), conflict)
 		}
 	}
 	if !enter {
@@ -141,38 +138,25 @@ func (s *server) tryExperiment(ctx context.Context, rec *job.Record, given *scri
 			return err
 		}
 	}
-	if err := s.enterExperiment(ctx, auth, rec, given.Launch, next, revision); err != nil {
+	if err := s.enterExperiment(ctx, auth, rec, given, next, revision); err != nil {
 		return err
 	}
-	if together && !given.Accept {
+	if together && e.conflict(given) != "" {
 		s.warn(fmt.Sprintf("job %q has live workers with other arguments, and this process trains the same model: %s; %s",
-			rec.Name, given.Advice, difference))
+			rec.Name, given.runningAdvice(), difference))
 	} else if difference != "" {
 		s.warn(fmt.Sprintf("job %q continues with other arguments: %s", rec.Name, difference))
 	}
 	return nil
 }
 
-// liveLaunch reports whether a script of the job is alive, and returns its launch. The coordinator's list of workers
-// would not do: it lacks a script that is about to join, and still has one that was killed a moment ago.
-func (s *server) liveLaunch(ctx context.Context, rec *job.Record, e *experiment) (launch string, alive bool) {
-	ctx, cancel := context.WithTimeout(ctx, launchPatience)
-	defer cancel()
-	answer, err := comm.Raw(s.Control).RequestWithContext(ctx, launchSubject(rec), nil)
-	if err == nil {
-		return string(answer.Data), true
-	}
-	// A script that stays silent has either lost its machine, or will train on when its pause ends.
-	return e.Launch, !errors.Is(err, nats.ErrNoResponders)
-}
-
 // enterExperiment starts to answer with the script's launch, and then stores next unless it is nil. In this order, a
 // process that reads the experiment also finds its script alive.
-func (s *server) enterExperiment(ctx context.Context, auth authority.Authority, rec *job.Record, launch string,
+func (s *server) enterExperiment(ctx context.Context, auth authority.Authority, rec *job.Record, given *script,
 	next *experiment, revision uint64) error {
 	nc := comm.Raw(s.Control)
 	sub, err := nc.Subscribe(launchSubject(rec), func(m *nats.Msg) {
-		_ = m.Respond([]byte(launch)) // Without an answer, the asking process goes by the stored launch.
+		_ = m.Respond([]byte(given.Launch)) // Without an answer, the asking process goes by the stored launch.
 	})
 	if err != nil {
 		return err
@@ -184,7 +168,10 @@ func (s *server) enterExperiment(ctx context.Context, auth authority.Authority, 
 	if err != nil {
 		return errors.Join(err, sub.Unsubscribe())
 	}
-	s.launch = sub
+	s.member.mu.Lock()
+	defer s.member.mu.Unlock()
+	s.member.script = given
+	s.member.answers = sub
 	return nil
 }
 
@@ -213,9 +200,12 @@ func (s *server) checkFinished(ctx context.Context, q *request) (r reply, err er
 			return r, err
 		}
 	}
-	if difference := e.difference(q.Script); difference != "" {
+	if conflict := e.conflict(q.Script); conflict != "" {
 		return r, errUsage.errorf("job %q finished with other arguments, so nothing would be trained: %s; %s",
-			q.Name, q.Script.Advice, difference)
+			q.Name, q.Script.Advice, conflict)
+	}
+	if difference := e.difference(q.Script); difference != "" {
+		r.Warning = fmt.Sprintf("job %q finished with other arguments, and this run gets its model: %s", q.Name, difference)
 	}
 	return r, nil
 }

@@ -7,6 +7,7 @@ package attach
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,8 +18,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"tributary/client"
 	"tributary/cluster/authority"
@@ -43,7 +42,7 @@ type Options struct {
 
 // protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you
 // add a request or a field.
-const protocol = 8
+const protocol = 9
 
 // maxLine limits a request's size in bytes. The largest requests hold a job file, or 1 MiB of rank state in base64.
 const maxLine = 4 << 20
@@ -52,12 +51,15 @@ const maxLine = 4 << 20
 func Serve(ctx context.Context, o Options) error {
 	s := &server{Options: o, out: json.NewEncoder(o.Socket), regions: map[*float32]region{}}
 	defer s.close()
+	ctx, s.dismiss = context.WithCancelCause(ctx)
+	defer s.dismiss(nil)
 	in := bufio.NewScanner(o.Socket)
 	in.Buffer(nil, maxLine)
 	for in.Scan() {
 		var q request
 		var r reply
 		op, err := s.admit(in.Bytes(), &q)
+		err = cmp.Or(err, context.Cause(ctx))
 		if err == nil && op.withCalls != nil {
 			s.serveCalls(ctx, in, &q, op.withCalls)
 			break
@@ -69,7 +71,7 @@ func Serve(ctx context.Context, o Options) error {
 			continue
 		}
 		if err != nil {
-			r = refusal(err)
+			r = refusal(cmp.Or(context.Cause(ctx), err))
 		}
 		if s.send(&r) != nil {
 			return nil
@@ -93,7 +95,9 @@ type server struct {
 	now    client.Work // the current work: the step, parameters and ranks that the latest pull returned
 	slots  []string    // the names of the rule's state tensors; see [slotsOf]
 
-	launch *nats.Subscription // answers on [launchSubject]; nil until the script is part of the job's experiment
+	member membership
+	// dismiss ends the parent's present request, and refuses it and all later ones with the given error.
+	dismiss context.CancelCauseFunc
 
 	skipsUnused bool // Tensors without a gradient are not updated; see [job.Record.SkipsUnused].
 

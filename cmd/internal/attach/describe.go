@@ -20,7 +20,8 @@ func (s *server) describe(ctx context.Context, q *request) (reply, error) {
 		return reply{}, err
 	}
 	lr, err := rec.Spec.BaseLR()
-	return reply{opened: &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates,
+	launch := scriptArguments{LaunchRanks: rec.LaunchRanks, FirstWorkers: rec.Spec.Workers, LedBy: s.lastLeader(ctx, rec)}
+	return reply{scriptArguments: launch, opened: &opened{Total: rec.Spec.Steps, Count: rec.Spec.RankCount(), Before: rec.Spec.Optimizer.Updates,
 		ScriptFolder: rec.Folder, tableReply: tableReply{BaseLR: lr, Submission: submissionText(uint64(rec.SubmissionID()))}}}, err
 }
 

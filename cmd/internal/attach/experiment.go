@@ -20,22 +20,32 @@ type script struct {
 	Task   string `json:"task"`
 	Accept bool   `json:"accept"` // The user has said that other options are the same experiment.
 	Advice string `json:"advice"` // A refusal includes this text, which depends on the launcher.
+	// JoinAdvice replaces Advice while the job is being trained.
+	JoinAdvice string `json:"join_advice"`
+	// Part says that the launcher has declared itself a part of a larger job, whose data may lie at other paths.
+	Part bool `json:"part"`
+	// Element is the script's index in a scheduler's job array, or "".
+	Element string `json:"element"`
 }
+
+// runningAdvice returns the advice for a job that is being trained.
+func (s *script) runningAdvice() string { return cmp.Or(s.JoinAdvice, s.Advice) }
 
 // experiment is what a job stores about the launch that trained it last.
 type experiment struct {
-	// These three fields describe the first process of the launch.
+	// These four fields describe the first process of the launch.
 	Options []string `json:"options"`
 	Launch  string   `json:"launch,omitempty"`
 	Task    string   `json:"task,omitempty"`
-	// Variants has a digest for each other set of options that the launch's processes had.
+	Element string   `json:"element,omitempty"`
+	// Variants has the digests of each other set of options that the launch's processes had, and of its significant part.
 	Variants []string `json:"variants,omitempty"`
 
 	released bool // Release 0.3.0 stored the options.
 }
 
 const (
-	maxVariants  = 4096
+	maxVariants  = 8192
 	shownOptions = 3 // A message names this many options of each side.
 )
 
@@ -48,17 +58,36 @@ func optionsDigest(options []string) string {
 // difference returns a phrase that names the options in which the script differs from the experiment. It is empty if
 // some process of the experiment had the script's options, or if e is nil.
 func (e *experiment) difference(s *script) string {
+	return e.compare(s, func(all []string) []string { return all })
+}
+
+// conflict is like [experiment.difference], but is empty unless the script is likely to be another experiment.
+func (e *experiment) conflict(s *script) string {
+	if e == nil || s.Accept {
+		return ""
+	}
+	if otherElement := s.Element != "" && s.Element != e.Element; s.Part && !otherElement {
+		return ""
+	}
+	if e.difference(s) == "" {
+		return ""
+	}
+	return e.compare(s, significant)
+}
+
+// compare returns the difference in those options that the function counted returns.
+func (e *experiment) compare(s *script, counted func([]string) []string) string {
 	if e == nil {
 		return ""
 	}
-	given := s.Options
+	had, given := counted(e.Options), counted(s.Options)
 	if e.released {
-		given = s.Released
+		given = counted(s.Released)
 	}
-	if digest := optionsDigest(given); digest == optionsDigest(e.Options) || slices.Contains(e.Variants, digest) {
+	if digest := optionsDigest(given); digest == optionsDigest(had) || slices.Contains(e.Variants, digest) {
 		return ""
 	}
-	return fmt.Sprintf("it had %s where this run has %s", listMissing(e.Options, given), listMissing(given, e.Options))
+	return fmt.Sprintf("it had %s where this run has %s", listMissing(had, given), listMissing(given, had))
 }
 
 // listMissing lists the options that others lacks.
@@ -80,12 +109,13 @@ func (e *experiment) hasSibling(s *script) bool {
 func (e *experiment) after(s *script, together bool) *experiment {
 	differs := e.difference(s) != ""
 	if e == nil || e.released || differs && !together && !e.hasSibling(s) {
-		return &experiment{Options: s.Options, Launch: s.Launch, Task: s.Task}
+		return &experiment{Options: s.Options, Launch: s.Launch, Task: s.Task, Element: s.Element}
 	}
 	if !differs {
 		return nil
 	}
 	next := *e
-	next.Variants = append(slices.Clone(e.Variants[max(0, len(e.Variants)+1-maxVariants):]), optionsDigest(s.Options))
+	next.Variants = append(slices.Clone(e.Variants[max(0, len(e.Variants)+2-maxVariants):]),
+		optionsDigest(s.Options), optionsDigest(significant(s.Options)))
 	return &next
 }

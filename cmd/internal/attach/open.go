@@ -116,7 +116,7 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 	}
 	s.record, s.name = rec, q.Worker
 	s.worker, err = client.Join(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: spec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
-		Logger: s.Logger, OnWait: s.waiting, JobExists: true, OnWarning: s.warn,
+		Logger: s.Logger, OnWait: s.onWait(ctx), JobExists: true, OnWarning: s.warn,
 		JoinTimeout: s.Patience, Mapped: true})
 	if err != nil {
 		return nil, err
@@ -241,6 +241,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	rec = s.Machines.newRecord(spec, q, s.warn)
 	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
 	rec.Folder = q.ScriptFolder
+	rec.LaunchRanks = max(0, q.LaunchRanks)
 	var values *admin.First
 	if q.Values {
 		values = &admin.First{Params: s.Memory, Slots: q.Slots, Ask: admin.NATSRequester(comm.Raw(s.Control)), Wait: s.Patience, Waiting: s.waiting}

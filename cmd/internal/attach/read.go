@@ -29,6 +29,9 @@ func (s *server) evalParams(ctx context.Context, _ *request) (reply, error) {
 // finalModel returns the final parameters of the joined job. The job must have ended.
 func (s *server) finalModel(ctx context.Context, q *request) (reply, error) {
 	leads := s.worker.First(ctx)
+	if leads {
+		s.noteLastLeader(ctx)
+	}
 	if q.Leave {
 		s.close()
 	}

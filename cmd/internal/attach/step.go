@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -12,7 +13,11 @@ import (
 func (s *server) pull(ctx context.Context, _ *request) (r reply, err error) {
 	s.dropEstimate()
 	s.dropDerivation()
-	if s.now, err = s.worker.Pull(ctx); err != nil {
+	s.now, err = s.worker.Pull(ctx)
+	if len(s.now.Gained) > 0 || errors.Is(err, client.ErrDone) {
+		err = cmp.Or(s.checkDisplaced(ctx), err)
+	}
+	if err != nil {
 		return r, err
 	}
 	if err = s.loadStates(ctx); err != nil {

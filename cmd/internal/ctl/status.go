@@ -138,6 +138,9 @@ func printRecovery(w io.Writer, s *watch.Status) {
 	if s.Rollbacks > 0 {
 		fmt.Fprintf(w, "rollbacks\t%d to a checkpoint\n", s.Rollbacks)
 	}
+	for _, t := range s.StepTimeouts[max(0, len(s.StepTimeouts)-3):] {
+		fmt.Fprintf(w, "timed out\t%.0f s ago, %v\n", t.Ago, t)
+	}
 	if s.Skipped > 0 {
 		fmt.Fprintf(w, "skipped\t%s\n", protocol.SkippedWarning(s.Skipped))
 	}

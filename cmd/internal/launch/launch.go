@@ -35,7 +35,7 @@ type Cmd struct {
 	From         string   `help:"Resume the job in this file of tributary backup, unless the folder has the same or a later step; - is standard input." placeholder:"FILE" env:"-"`
 	AcceptResult bool     `help:"Let the script use a job that has finished, or is being trained, with other arguments." env:"-"`
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
-	MaxRestarts  int      `help:"Maximum number of restarts of each process after a crash." default:"3"`
+	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3, counted anew after an hour of training)." placeholder:"N"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again." placeholder:"STEP" env:"-"`
 	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
 	Port         int      `help:"Port of the broker (default: the port of the last run in the folder, or a free one)." placeholder:"PORT"`
@@ -43,6 +43,10 @@ type Cmd struct {
 	Python       string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
 	EOF          bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
 	Script       []string `arg:"" optional:"" passthrough:"partial" help:"A Python script or another executable file, and its arguments."`
+
+	// StepTimeout is nil without the flag.
+	StepTimeout *time.Duration `help:"Restart a process that holds a step for this long, such as 30m; 0s means never. It sets timeouts.step of the job." placeholder:"TIME"`
+
 	webcmd.PageFlags
 	cli.Broker
 
@@ -90,8 +94,10 @@ func (c *Cmd) complete() error {
 		return fmt.Errorf("--bundle %d: want 1 or more", c.Bundle)
 	case c.Bundle > 0 && c.Ranks%c.Bundle != 0:
 		return fmt.Errorf("--bundle %d does not divide --ranks %d: want %[1]d ranks for each process", c.Bundle, c.Ranks)
-	case c.MaxRestarts < 0:
-		return fmt.Errorf("--max-restarts %d: want 0 or more", c.MaxRestarts)
+	case c.StepTimeout != nil && *c.StepTimeout != 0 && *c.StepTimeout < time.Second:
+		return fmt.Errorf("--step-timeout %v: want 1s or more, or 0s for never", *c.StepTimeout)
+	case c.maxRestarts() < 0:
+		return fmt.Errorf("--max-restarts %d: want 0 or more", c.maxRestarts())
 	case c.joins() && c.Host != "":
 		return errors.New("--host starts a cluster, and --nats, --join or --creds (or their TRIBUTARY_ variables) name one that exists: leave out one of them")
 	case c.joins() && c.From != "":

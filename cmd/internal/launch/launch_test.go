@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/rundir"
@@ -37,7 +38,8 @@ func TestRunRefusesMistakes(t *testing.T) {
 		"was not created by tributary run": func(c *Cmd) { c.Fresh, c.Dir = true, "mine" },
 		"--drill -1: want steps":           func(c *Cmd) { c.Drill = []int{3, -1} },
 		"run it on one machine":            func(c *Cmd) { c.Drill, c.Host = []int{3}, "127.0.0.1" },
-		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = -1 },
+		"--max-restarts -1: want 0":        func(c *Cmd) { c.MaxRestarts = new(-1) },
+		"--step-timeout 5ms: want 1s":      func(c *Cmd) { c.StepTimeout = new(5 * time.Millisecond) },
 	} {
 		c := &Cmd{Nproc: 1, Python: self, Script: []string{"train.py"}}
 		change(c)

@@ -66,6 +66,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 	env = append(env, inherited...)
 	script, _ := json.Marshal(map[string]any{ // Strings always encode.
 		"arguments": c.Script[min(1, len(c.Script)):], "accept": c.AcceptResult,
+		"part": c.Machines != "" || c.Ranks > c.localRanks(),
 	})
 	if len(script) > maxVariable {
 		script = nil
@@ -75,6 +76,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
 		"RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
+		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "",
 		"BUNDLE": c.bundleVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
 		prefix := "TRIBUTARY_" + name + "="
@@ -106,25 +108,37 @@ type scriptEnd struct {
 // the run's error, if there is one.
 func (l *launcher) startScripts(ctx context.Context, command []string) context.Context {
 	env := l.environment(os.Environ(), runtime.GOMAXPROCS(0))
+	ended, end := context.WithCancelCause(context.Background())
+	watcher, err := l.newWatcher()
+	if err != nil {
+		end(err)
+		return ended
+	}
 	ends := make([]scriptEnd, l.cmd.Nproc)
 	var running sync.WaitGroup
 	running.Add(len(ends))
 	for i := range ends {
 		l.parts.Run(fmt.Sprintf("process %d", i), true, func(work context.Context) error {
 			defer running.Done()
-			ends[i] = l.keepRunning(ctx, i, func() error {
-				return l.runOnce(work, i, command, append(env, l.cmd.ownVariables(i)...))
+			p := watcher.processes[i]
+			ends[i] = l.keepRunning(ctx, watcher, p, func() error {
+				return l.runOnce(work, p, command, append(env, l.cmd.ownVariables(i)...))
 			})
+			p.end(ends[i].err)
 			return nil
 		})
 	}
-	ended, end := context.WithCancelCause(context.Background())
-	go func() { running.Wait(); end(failureOf(ends)) }() // Wait returns, because l.parts stops the scripts at shutdown.
+	go watcher.run(ended)
+	go func() {
+		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
+		end(cmp.Or(watcher.close(ctx), failureOf(ends)))
+	}()
 	return ended
 }
 
 // keepRunning runs a process, and restarts it after a crash until ctx ends.
-func (l *launcher) keepRunning(ctx context.Context, index int, run func() error) scriptEnd {
+func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run func() error) scriptEnd {
+	index, most := p.index, l.cmd.maxRestarts()
 	for restarts := 0; ; restarts++ {
 		err := run()
 		for l.drill.killed(index) && ctx.Err() == nil {
@@ -134,7 +148,7 @@ func (l *launcher) keepRunning(ctx context.Context, index int, run func() error)
 			l.parts.Dismiss()
 			return scriptEnd{}
 		}
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || w.endsRun(ctx, err) {
 			return scriptEnd{}
 		}
 		if crash := new(scriptError); errors.As(err, &crash) && crash.is("JobDiffers") && !l.cmd.joins() {
@@ -145,11 +159,14 @@ func (l *launcher) keepRunning(ctx context.Context, index int, run func() error)
 		if l.trainingIsOver(ctx) {
 			return scriptEnd{err, restarts == 0}
 		}
-		if restarts == l.cmd.MaxRestarts {
+		if l.cmd.MaxRestarts == nil && p.trainedFor() >= forgiveAfter {
+			restarts = 0
+		}
+		if restarts == most {
 			l.out.say("process %d failed and is not restarted (--max-restarts %d): %v", index, restarts, err)
 			return scriptEnd{err: err}
 		}
-		l.out.say("process %d failed, restart %d of %d: %v", index, restarts+1, l.cmd.MaxRestarts, err)
+		l.out.say("process %d failed, restart %d of %d: %v", index, restarts+1, most, err)
 	}
 }
 
@@ -180,24 +197,25 @@ func (e *scriptError) is(class string) bool {
 // killAfter is how long a script may take to end after SIGTERM.
 const killAfter = 15 * time.Second
 
-// runOnce runs one copy of the script until it exits or ctx is canceled, then kills any child processes that it left.
-func (l *launcher) runOnce(ctx context.Context, index int, command, env []string) error {
+// runOnce runs one copy of the script until it exits, times out or ctx is canceled, then kills what is left of it.
+func (l *launcher) runOnce(ctx context.Context, p *process, command, env []string) error {
+	env = append(env, p.begin()...)
 	group, err := proc.NewProcessGroup()
 	if err != nil {
 		return err
 	}
-	prefix := fmt.Sprintf("[%d] ", index)
+	prefix := fmt.Sprintf("[%d] ", p.index)
 	stdout, outErr := l.out.capture(l.out.stdout, prefix)
 	stderr, errErr := l.out.capture(l.out.stderr, prefix)
 	if err = errors.Join(outErr, errErr); err == nil {
 		cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 		cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = env, stdout.pipe, stderr.pipe, group.Member()
 		cmd.Cancel, cmd.WaitDelay = group.Terminate, killAfter
-		err = cmd.Run()
+		err = p.run(cmd)
 	}
 	group.Kill()
 	stdout.finish()
-	if exception := stderr.finish(); err != nil && exception != "" {
+	if exception := stderr.finish(); err != nil && exception != "" && !errors.As(err, new(stepTimeout)) {
 		return &scriptError{err, exception}
 	}
 	return err

@@ -77,13 +77,16 @@ def _storable(option: str) -> str:
     return option if len(option) <= LONGEST else f"{option[:LONGEST]}…{_digest(option)}"
 
 
-def _advice(job: str, under_run: bool) -> str:
-    """Returns what the user can do about a refusal."""
+def _advice(job: str, under_run: bool, running: bool = False) -> str:
+    """Returns what the user can do about the refusal of a job that has finished, or is `running`."""
     other = "another job name in the script"
     if job == os.environ.get("TRIBUTARY_JOB"):
         other = "--job NAME" if under_run else "another TRIBUTARY_JOB"
     if "SLURM_JOB_ID" in os.environ:
         other += f" (in a job array, {job}-$SLURM_ARRAY_TASK_ID)"
+    if running:
+        switch = "tributary run --accept-result" if under_run else f"{ACCEPT}=1"
+        return f"use {other} for a new experiment, or {switch} to join this one"
     fresh = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
     accept = "or tributary run --accept-result to take the old model" if under_run else f"or {ACCEPT}=1 to use this job"
     return f"use {other} for a new experiment, {fresh}{accept}"
@@ -107,6 +110,9 @@ def describe_script(job: str, learner: bool = False) -> Optional[dict]:
         "task": launchers.task(),
         "accept": learner or accepted or bool(given and given["accept"]),
         "advice": _advice(job, given is not None),
+        "join_advice": _advice(job, given is not None, running=True),
+        "part": bool(given and given.get("part")),
+        "element": os.environ.get("SLURM_ARRAY_TASK_ID", ""),
     }
 
 

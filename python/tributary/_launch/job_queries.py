@@ -16,6 +16,9 @@ class Description(NamedTuple):
     base_rate: float  # the learning rate to which its schedule and its tables' rates refer
     submission: str  # which tells it from other jobs of its name
     folder: str = ""  # the output folder of the Lightning script that created it
+    launch_ranks: int = 0  # the ranks that `epoch_steps` assumed in its first script, if they are known
+    workers: int = 0  # the workers that it waited for at its start
+    led_by: tuple[str, ...] = ()  # the launch and the task that led its last step, if they are known
 
 
 def connection_of(options: dict) -> dict:
@@ -35,6 +38,9 @@ def describe(job: str, connection: dict) -> Optional[Description]:
         answer.get("base_lr", 0.0),
         answer.get("submission", ""),
         answer.get("script_folder", ""),
+        answer.get("launch_ranks", 0),
+        answer.get("first_workers", 0),
+        tuple(answer.get("led_by", ())),
     )
 
 

@@ -26,7 +26,8 @@ def epoch_steps(
     Args:
         dataset: The data set, or the number of its examples.
         batch_size: The number of examples in one batch of one rank.
-        ranks: The job's number of ranks, by default `--ranks` of `tributary run` or the number of launched processes.
+        ranks: The job's number of ranks, by default those of the launcher's job if that exists, or else `--ranks` of
+            `tributary run` or the number of launched processes.
             If you pass `ranks` to `wrap`, pass it here too. With DDP or FSDP2, pass the job's ranks multiplied by the
             number of processes in one process group.
         accumulate: For gradient accumulation, the number of batches that your loop reads before each `step()`.

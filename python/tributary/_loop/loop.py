@@ -6,7 +6,7 @@ from typing import Callable, Optional, SupportsFloat
 import torch
 
 from .._base.arguments import launcher_workers, plain
-from .._launch.leading import keep_lead
+from .._launch.last_leader import lead_last
 from ..errors import Done, Invalid
 from ..seeds import Draws, generators, seed_all, seed_of
 from .changes import Changes
@@ -101,7 +101,7 @@ class Loop:
         self.due.end = end
         self.drill.pulled()
         if member.leads and member.session is not None:
-            keep_lead(member.job, member.connection)
+            lead_last(member.job, member.connection, finished=type(end) is Done)
 
     @torch.no_grad()
     def _compare_start(self) -> None:

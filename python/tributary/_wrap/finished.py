@@ -8,7 +8,7 @@ import torch
 
 from .._launch.experiments import refuse_other_arguments, refuse_second_training
 from .._launch.job_queries import describe
-from .._launch.leading import leads_late
+from .._launch.last_leader import leads_finished
 from .._loop.sharded import AnySite
 from .._loop.siblings import siblings
 from ..batches import UntilEnd
@@ -41,7 +41,7 @@ class Finished(Optimizer):
         self.defaults = optimizers[0].defaults
         self._submission = found.submission
         self._due.version = version
-        self._due.leads = site.first(lambda: leads_late(job, connection))
+        self._due.leads = site.first(lambda: leads_finished(job, connection))
         self._connection = connection
         self._may_train = False
         how = (
@@ -106,7 +106,7 @@ class Finished(Optimizer):
 
     @property
     def leads(self) -> bool:
-        """Whether this is the launcher's first process, and no other process leads still."""
+        """Whether this is the launcher's first process, and no other process of the launch leads or has led."""
         return self._due.leads
 
     @contextlib.contextmanager

@@ -23,6 +23,7 @@ from .._frameworks.sampled import Sampled, check_loader
 from .._launch import job_queries
 from .._launch.barrier import Barrier
 from .._launch.experiments import refuse_other_arguments
+from .._launch.last_leader import has_had_leader, note_lead
 from .._launch.leading import beside, claim_folder
 from .._tables.tables import job_modules
 from .._wrap import schedulers
@@ -345,6 +346,7 @@ class Trainer(transformers.Trainer):
             setattr(self.callback_handler, name, getattr(self, name))
         if form is None:  # A finished job has no rank 0 to decide by.
             leads = not self.args.should_save or claim_folder(self.args.output_dir or ".")
+            leads = leads and not (self.args.should_save and has_had_leader(self.job, self._connection))
         else:
             leads = form.has_first_rank
         self._set_lead(leads, announced=False, running=form is not None)
@@ -555,6 +557,7 @@ class Trainer(transformers.Trainer):
     def _finish(self) -> TrainOutput:
         if self._leads and self.args.should_save:  # a process that arrives now must not save at the same time
             claim_folder(self.args.output_dir or ".")
+            note_lead(self.job)
         steps = self.state.global_step - self._joined_at
         loss = (self._total_loss_scalar + self._tr_loss.item()) / max(1, steps)
         self.store_flos()

@@ -1,0 +1,51 @@
+package attach
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"time"
+)
+
+// Journal is the path of a file in which a script's workers tell `tributary run` what happens to the script. It has one
+// [Entry] of JSON on each line. It is empty under other launchers.
+type Journal string
+
+// Event is the kind of an [Entry].
+type Event string
+
+// These are the events of a script.
+const (
+	Joined   Event = "joined"    // The script has joined the job.
+	Ended    Event = "ended"     // The script has learned that the job has finished or was stopped.
+	TimedOut Event = "timed out" // The script has held the step of the rank for too long.
+)
+
+// Entry is one line of a [Journal].
+type Entry struct {
+	Event   Event         `json:"event"`
+	Job     string        `json:"job"`
+	Timeout time.Duration `json:"timeout,omitempty"` // the value of timeouts.step for this script
+	Step    uint64        `json:"step,omitempty"`
+	Rank    int           `json:"rank,omitempty"`
+}
+
+// Add appends an entry, if the launcher has created the file. Without the entry, it takes a timeout for a crash.
+func (j Journal) Add(e Entry) {
+	if f, err := os.OpenFile(string(j), os.O_WRONLY|os.O_APPEND, 0); err == nil {
+		_ = json.NewEncoder(f).Encode(e)
+		f.Close()
+	}
+}
+
+// Entries returns the entries that have been written completely.
+func (j Journal) Entries() (entries []Entry) {
+	text, _ := os.ReadFile(string(j))
+	for line := range bytes.Lines(text) {
+		var e Entry
+		if json.Unmarshal(line, &e) == nil {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}

@@ -1,0 +1,189 @@
+package launch
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"tributary/cmd/internal/attach"
+)
+
+// Without --max-restarts, a process has defaultRestarts, and gets them back when it has trained for forgiveAfter.
+const (
+	defaultRestarts = 3
+	forgiveAfter    = time.Hour
+)
+
+func (c *Cmd) maxRestarts() int {
+	if c.MaxRestarts == nil {
+		return defaultRestarts
+	}
+	return *c.MaxRestarts
+}
+
+// stepTimeoutVariable returns the value of TRIBUTARY_STEP_TIMEOUT.
+func (c *Cmd) stepTimeoutVariable() string {
+	if c.StepTimeout == nil {
+		return ""
+	}
+	return c.StepTimeout.String()
+}
+
+// stepTimeout is the error of a process that was ended because it held a step for too long.
+type stepTimeout attach.Entry
+
+func (t stepTimeout) Error() string {
+	return fmt.Sprintf("rank %d timed out in step %d (timeouts.step is %v)", t.Rank, t.Step, t.Timeout)
+}
+
+// process is what the launcher knows about one copy of the script, through all of its restarts.
+type process struct {
+	index  int
+	folder string // has the journals, and the marks of python/tributary/_launch/last_leader.py
+	python bool   // The program is a Python script, so it has a journal when it trains.
+
+	// Only the goroutine that runs the process uses these fields.
+	starts   int
+	journal  attach.Journal
+	joinedAt time.Time // when the present start began to train; zero if it has not
+
+	mu    sync.Mutex
+	state processState // guarded by mu
+}
+
+// processState is the part of a [process] that the watcher reads.
+type processState struct {
+	jobs    map[string]attach.Entry // the latest entry about each job; the map is replaced, never changed
+	ended   bool                    // The process is not started again.
+	failure error                   // why it has ended
+}
+
+func (p *process) snapshot() processState {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state
+}
+
+// begin prepares a start of the process, and returns the environment variables of that start.
+func (p *process) begin() []string {
+	p.starts++
+	p.joinedAt = time.Time{}
+	if !p.python {
+		p.joinedAt = time.Now()
+	}
+	p.journal = attach.Journal(filepath.Join(p.folder, fmt.Sprintf("journal-%d-%d", p.index, p.starts)))
+	// A cleaner of temporary files may have removed the folder. The script also trains without a journal.
+	_ = os.MkdirAll(p.folder, 0o700)
+	_ = os.WriteFile(string(p.journal), nil, 0o600)
+	env := []string{"TRIBUTARY_RUN_FOLDER=" + p.folder, "TRIBUTARY_RUN_JOURNAL=" + string(p.journal)}
+	if p.starts > 1 {
+		env = append(env, "TRIBUTARY_RUN_RESTARTED=1")
+	}
+	return env
+}
+
+// exitPatience is how long the launcher waits for a process that has timed out to exit and free its GPU. The system
+// cannot end a process that is stuck in a driver, and a wrapper script may run on.
+const exitPatience = 5 * time.Second
+
+// run runs the command until it exits or has timed out.
+func (p *process) run(cmd *exec.Cmd) error {
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
+	err := p.await(exited)
+	if err != nil {
+		p.dropMarks()
+	}
+	return err
+}
+
+// await follows the journal until the process has exited or timed out.
+func (p *process) await(exited <-chan error) error {
+	tick := time.NewTicker(250 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-exited:
+			if timeout := p.readJournal(); timeout != nil {
+				return timeout
+			}
+			return err
+		case <-tick.C:
+		}
+		if timeout := p.readJournal(); timeout != nil {
+			select {
+			case <-exited:
+			case <-time.After(exitPatience):
+			}
+			return timeout
+		}
+	}
+}
+
+// readJournal brings the state up to date, and returns a [stepTimeout] if the process has timed out.
+func (p *process) readJournal() (timeout error) {
+	jobs := map[string]attach.Entry{}
+	for _, e := range p.journal.Entries() {
+		jobs[e.Job] = e
+		if e.Event == attach.TimedOut && timeout == nil {
+			timeout = stepTimeout(e)
+		}
+	}
+	if len(jobs) == 0 {
+		return nil
+	}
+	if p.joinedAt.IsZero() {
+		p.joinedAt = time.Now()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state.jobs = jobs
+	return timeout
+}
+
+// dropMarks lets another process lead the finished jobs that this one has led, since it may not have saved them.
+func (p *process) dropMarks() {
+	files, _ := os.ReadDir(p.folder)
+	for _, f := range files {
+		if !strings.HasPrefix(f.Name(), "led-") {
+			continue
+		}
+		path := filepath.Join(p.folder, f.Name())
+		if leader, _ := os.ReadFile(path); strings.HasPrefix(string(leader), fmt.Sprint(p.index, " ")) {
+			_ = os.Remove(path)
+		}
+	}
+}
+
+// trainedFor returns the time since the latest start of the process joined a job.
+func (p *process) trainedFor() time.Duration {
+	if p.joinedAt.IsZero() {
+		return 0
+	}
+	return time.Since(p.joinedAt)
+}
+
+// end takes note that the process is not started again.
+func (p *process) end(failure error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state.ended = true
+	p.state.failure = failure
+}
+
+// outlivesJobs reports whether the process still runs although all of its jobs have ended.
+func (s processState) outlivesJobs() bool {
+	for _, e := range s.jobs {
+		if e.Event != attach.Ended {
+			return false
+		}
+	}
+	return !s.ended && len(s.jobs) > 0
+}

@@ -1,0 +1,67 @@
+"""A launch has one last leader."""
+
+import subprocess
+import sys
+
+import test_run
+from cluster import long
+
+# Process 0 crashes near the end, and returns when the other process has gone. The script needs no torch, for speed.
+LATE = """
+import pathlib, time
+from tributary._launch import last_leader
+
+crashed, other = pathlib.Path("crashed"), pathlib.Path("other")
+if ME == 1 or os.environ.get("OTHER_MACHINE"):
+    train(lambda step: wait(pathlib.Path("back").exists) if step == 39 else None)
+    last_leader.lead_last("fit", {}, finished=True)
+    os.symlink(str(os.getpid()), other)
+    sys.exit(int(sys.argv[1]))
+if not crashed.exists():
+    crashed.touch()
+    train(lambda step: os._exit(3) if step == 5 else None)
+pathlib.Path("back").touch()
+wait(lambda: other.is_symlink() and not os.path.exists("/proc/" + os.readlink(other)))
+wait(lambda: sys.argv[1] == "0" or not os.path.exists(last_leader._mark("fit")))
+print("leads", last_leader.leads_finished("fit", {}))
+"""
+WAIT = """
+def wait(condition):
+    while not condition():
+        time.sleep(0.02)
+"""
+TORCHRUN = """
+import os, sys
+from tributary._launch import last_leader
+
+print(last_leader.leads_finished("fit", {}))
+assert sys.argv[1] == "succeeds"
+"""
+
+
+class LastLeader(test_run.Launch):
+    def test_a_restarted_process_does_not_lead_after_a_success(self):
+        self.script(WAIT + LATE)
+        self.assertIn("[0] leads False", self.finish(self.start("-n", "2", "fit.py", "0")))
+
+    @long
+    def test_it_leads_after_a_failure(self):
+        self.script(WAIT + LATE)
+        self.assertIn("[0] leads True", self.finish(self.start("-n", "2", "fit.py", "1"), code=1))
+
+    @long
+    def test_it_does_not_lead_after_another_machine(self):
+        self.script(WAIT + LATE)
+        self.env["TRIBUTARY_TOKEN"] = "shared"
+        first = self.start("--machines", "2", "--host", "127.0.0.1", "fit.py", "0")
+        address = self.read_until(first, r"on other machines: .*--nats (\S+)")[1]
+        self.env["OTHER_MACHINE"] = "1"
+        self.finish(self.start("--machines", "2", "--nats", address, "fit.py", "0"))
+        self.assertIn("[0] leads False", self.finish(first))
+
+    def test_attempts_of_torchrun(self):
+        env = {**self.env, "TMPDIR": str(self.dir), "TORCHELASTIC_RUN_ID": "none", "TORCHELASTIC_MAX_RESTARTS": "3"}
+        for attempt, (end, leads) in enumerate([("fails", True), ("succeeds", True), ("succeeds", False)]):
+            env["TORCHELASTIC_RESTART_COUNT"] = str(attempt)
+            done = subprocess.run([sys.executable, "-c", TORCHRUN, end], env=env, capture_output=True, text=True)
+            self.assertEqual(done.stdout.strip(), str(leads), done.stderr)

@@ -1,0 +1,83 @@
+"""Gives a launch one last leader for each job, so that a restarted process does not replace that leader's results.
+
+The leader's lock ends with its process. A mark in a file therefore says that the leader has exited with success.
+"""
+
+import atexit
+import contextlib
+import logging
+import os
+import sys
+import tempfile
+import zlib
+
+from .._base import launchers
+from .job_queries import describe
+from .leading import keep_lead, leads_late
+
+log = logging.getLogger("tributary")
+
+
+def _process() -> str:
+    """Names this process of the launch. The programs that one wrapper script starts in turn have the same name."""
+    torchrun = (os.environ.get(name, "") for name in ("RANK", "TORCHELASTIC_RESTART_COUNT"))
+    return " ".join((os.environ.get("TRIBUTARY_LOCAL_RANK", ""), *torchrun))
+
+
+def _mark(job: str) -> str:
+    """Returns the path of the job's mark, or "" if the launcher restarts no process."""
+    if folder := os.environ.get("TRIBUTARY_RUN_FOLDER"):
+        return os.path.join(folder, f"led-{job}")
+    if int(os.environ.get("TORCHELASTIC_MAX_RESTARTS") or 0) > 0:  # Two launches of torchrun can have one identity.
+        launch = zlib.crc32(f"{launchers.identity()} {os.getppid()}".encode())
+        return os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}-{launch:08x}-led-{job}")
+    return ""
+
+
+def _write_mark(path: str, pid: int) -> None:
+    if os.getpid() == pid and not hasattr(sys, "last_type"):  # Python sets that for an exception which ends the script.
+        with contextlib.suppress(OSError):
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
+                file.write(_process())
+
+
+def note_lead(job: str) -> None:
+    """Takes note that this process leads a job that has finished."""
+    if "TRIBUTARY_RUN_FOLDER" in os.environ:  # tributary run removes the marks of a process that fails.
+        _write_mark(_mark(job), os.getpid())
+    elif path := _mark(job):
+        atexit.register(_write_mark, path, os.getpid())
+
+
+def lead_last(job: str, connection: dict, finished: bool) -> None:
+    """Keeps the lead for the process that has led the last step before the job finished or was stopped."""
+    keep_lead(job, connection)
+    if finished:
+        note_lead(job)
+
+
+def _led_on_other_machine(job: str, connection: dict) -> bool:
+    """Reports whether the job finished under another launcher while `tributary run` restarted this process."""
+    restarted = "TRIBUTARY_RUN_RESTARTED" in os.environ
+    found = describe(job, connection) if restarted else None
+    return found is not None and found.led_by not in ((), (launchers.identity(), launchers.task()))
+
+
+def has_had_leader(job: str, connection: dict) -> bool:
+    """Reports whether another process of this launch has led the finished job."""
+    try:
+        with open(_mark(job)) as file:
+            led = file.read() != _process()
+    except OSError:
+        led = _led_on_other_machine(job, connection)
+    if led:
+        log.warning("job %r: another process of this launch has led to the end, so this one does not lead", job)
+    return led
+
+
+def leads_finished(job: str, connection: dict) -> bool:
+    """Reports whether this process leads a job that had finished before it came."""
+    leads = leads_late(job, connection) and not has_had_leader(job, connection)
+    if leads:
+        note_lead(job)
+    return leads
