@@ -157,6 +157,35 @@ torch: with torch.autocast('cpu', enabled={whole}, cache_enabled=False):
         {epoch_end}
 """
 
+TENTH = "if leads() and version() in (10, 12, 18): save(version(), {})"  # Step 12 begins an epoch.
+BEST = "if leads() and SCORES[epoch] > {0}: {0} = SCORES[epoch]; save('best', [epoch, *model.parameters()])"
+SCHEDULERS = "by_step, by_epoch = lr.ExponentialLR(inner[0], 0.95), lr.StepLR(inner[0], 1, 0.5)"
+SCHEDULED = Idiom(after_step="by_step.step()\n" + TENTH.format(f"[by_step.last_epoch, by_epoch.last_epoch, {RATE}]"), epoch_end="by_epoch.step()")
+
+
+def averaged(form):
+    return Idiom(optimizer=f"kept = options['store'] = keepers.{form}(model)", after_step="kept.update()\n" + TENTH.format("kept.values()"))
+
+
+# The forms of state in store=. What these scripts save() must depend on neither processes nor kills.
+STATES = {
+    "large object": averaged("Average"),
+    "object whose state_dict has copies": averaged("CopiedAverage"),
+    "object without state_dict": averaged("PlainAverage"),
+    "object that replaces its tensors": averaged("ReplacedAverage"),
+    "object around a module": averaged("AverageWithModule"),
+    "module with counters": averaged("CountingModule"),
+    "dictionary": Idiom(optimizer="kept = options['store'] = {'best': 0.0, 'n': 0, 'led': 0, 'mean': torch.zeros(2)}", epoch_end=BEST.format("kept['best']"),
+                        after_step="kept['n'] += 1; kept['mean'] = (kept['mean'] + model.head.bias.data) / 2\n"
+                                   "if leads(): kept['led'] += 1\n" + TENTH.format("kept.values()")),
+    "small object": Idiom(optimizer="kept = options['store'] = State(best=0.0, n=0)", epoch_end=BEST.format("kept.best"),
+                          after_step="kept.n += 1\n" + TENTH.format("[kept.best, kept.n]")),
+    "saver": Idiom(optimizer="kept = options['store'] = keepers.Saver(model, inner[0])", after_step=TENTH.format("[len(kept.files)]"),
+                   epoch_end="if leads() and kept.is_best(epoch): save('best', [epoch, *model.parameters()])"),
+    "stored schedulers": SCHEDULED._replace(optimizer=f"options['store'] = {SCHEDULERS}"),
+    "schedulers that the job finds": SCHEDULED._replace(setup=SCHEDULERS),
+}
+
 LOOPS = {
     "epochs": "opt.epochs(data, {size}, seed=5, accumulate={accumulate})",
     "epochs, drop_last": "opt.epochs(data, {size}, seed=5, accumulate={accumulate}, drop_last=True)",
@@ -189,7 +218,9 @@ def script(names, side, more=Idiom()):
         indent, place = template[:-len(template.lstrip())], template.strip().strip("{}")
         if side == "job" and len(indent) > 12:  # a job's loop has no loop over ranks
             indent = indent[4:]
-        for text in [getattr(idiom, place) for idiom in idioms] if place in Idiom._fields else [template.strip().format(**fields)]:
+        is_place = place in Idiom._fields
+        texts = [line for idiom in idioms for line in getattr(idiom, place).splitlines()] if is_place else [template.strip().format(**fields)]
+        for text in texts:
             only, _, rest = text.partition(": ")
             if only not in ("job", "torch") or only == side:
                 lines.append(indent + (rest if only == side else text))

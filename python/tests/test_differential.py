@@ -24,6 +24,7 @@ import torch
 from torch import nn, optim
 
 import idioms
+import keepers
 import tributary
 from cluster import LONG, Cluster, until
 from tributary import wrapping  # noqa: F401 (the forked processes must not import it each)
@@ -162,6 +163,13 @@ class Run:
         with open(self.folder / f"{os.getpid()}.{kind}", "a") as file:
             print(json.dumps(value), file=file)
 
+    def save(self, name, values):
+        (self.folder / f"{name}.saved").write_text(json.dumps(numbers_in(values)))
+
+    def saved(self):
+        """Returns what the script has saved last under each name."""
+        return {file.stem: json.loads(file.read_text()) for file in self.folder.glob("*.saved")}
+
     def reap(self):
         """Restarts the processes that were killed, and reports whether all have ended."""
         for pid, index in list(self.running.items()):
@@ -210,18 +218,26 @@ class Run:
                 yield x, numbers
 
         def may_die(opt, side):
-            if first and self.kill and index in self.kill[0] and opt.version >= self.kill[1] and side == self.kill[2] and not opt.ended:
+            if not first or not self.kill or opt.version < self.kill[1] or side != self.kill[2] or opt.ended:
+                return
+            if index in self.kill[0] or ("leader" in self.kill[0] and opt.leads and not self.read("died")):
+                self.write("died", True)
                 os.kill(os.getpid(), signal.SIGKILL)
 
         common = {"steps": self.case.steps, "ranks": idioms.RANKS, "nats": self.case.nats, "settings": {"workers": self.processes}}
         names = {"job": self.job, "common": common, "watched": watched, "may_die": may_die, "sizes": [], "ACCUMULATE": self.case.names["accumulate"]}
+        names["save"] = self.save
         self.case.execute("job", names)
         if names["opt"].leads and names["opt"].session is not None:
             self.write("result", weights(names["model"]))
 
 
 def weights(model):
-    return torch.cat([t.reshape(-1).double() for t in model.state_dict().values()]).tolist()
+    return numbers_in(model.state_dict().values())
+
+
+def numbers_in(values):
+    return torch.cat([torch.as_tensor(x, dtype=torch.float64).reshape(-1) for x in values]).tolist()
 
 
 class Case:
@@ -230,6 +246,7 @@ class Case:
     def __init__(self, seed, nats, folder, more=None):
         self.seed, self.nats, self.folder, self.names = seed, nats, folder, idioms.PLAIN if more else idioms.draw(seed)
         self.more = more or idioms.Idiom()
+        self.saved = {}  # by the script for plain torch
         n = self.names["examples"]
         self.data = torch.utils.data.TensorDataset(torch.randn(n, 4, generator=torch.Generator().manual_seed(seed)), torch.arange(n))
         self.epoch = tributary.epoch_steps(n, idioms.SIZE, idioms.RANKS, accumulate=self.names["accumulate"], drop_last="drop_last" in self.names["loop"])
@@ -238,7 +255,7 @@ class Case:
     def execute(self, side, names):
         names.update(torch=torch, nn=nn, optim=optim, lr=optim.lr_scheduler, copy=copy, io=io, tributary=tributary, data=self.data, steps=self.steps, Net=Net,
                      Centre=Centre, validate=validate, own_batches=own_batches, Together=Together, data_parallel=data_parallel,
-                     State=State, gc=gc, random=random, itertools=itertools)
+                     State=State, gc=gc, random=random, itertools=itertools, keepers=keepers, SCORES=keepers.SCORES)
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # of torch, about a scheduler that steps first
             exec(idioms.script(self.names, side, self.more), names)
@@ -254,7 +271,7 @@ class Case:
                 if not opt.stopped:
                     yield epoch, ([list(batches.items()) for batches in units[unit].values()] for unit in steps if not opt.stopped)
 
-        names = {"replay": replay}
+        names = {"replay": replay, "save": lambda name, values: self.saved.update({str(name): numbers_in(values)})}
         self.execute("torch", names)
         return weights(names["model"])
 
@@ -330,6 +347,23 @@ class Differential(unittest.TestCase):
                 for run in runs:
                     self.assertEqual(run.read("result"), runs[0].read("result"))
                     self.assertNotRegex(run.said, "--drill|lack|differs|resets it")
+
+    def test_saved_state(self):
+        """The model, the saved averages and the best weights are torch's: calm, in one process, in a drill and after a takeover."""
+        for i, name in enumerate(idioms.STATES if LONG else ["large object", "dictionary"]):
+            with self.subTest(name):
+                case = self.case(more=idioms.STATES[name])
+                calm = Run(case, f"calm-{i}")
+                plain = case.plain(calm.read("batch"))
+                torch.testing.assert_close((calm.read("result"), calm.saved()), ([plain], case.saved), atol=TOLERANCE, rtol=0)
+                self.assertNotIn("job '", calm.said)
+                ways = {"alone": {"processes": 1}, "killed": {"kill": (("leader",), 14, "before")}}
+                if LONG:
+                    ways.update(drilled={"drill": [6, 7]}, late={"drill": [13]}, unsaved={"kill": (("leader",), 10, "after")})
+                for way, options in ways.items():
+                    run = Run(case, f"{way}-{i}", **options)
+                    self.assertEqual((run.differs, run.saved(), run.read("result")), ("", calm.saved(), calm.read("result")), way)
+                    self.assertNotRegex(run.said, "--drill|lack|differ|resets it")
 
     def test_sound_draws_pass_the_drill(self):
         for seed in range(40 if LONG else 2):

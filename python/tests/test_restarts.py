@@ -124,8 +124,8 @@ class Store(Loops):
         self.assertEqual(repr(vars(other)), repr(values))
 
     def test_mistakes(self):
-        for store, text in ((State(bank=torch.zeros(99999)), r"State.state_dict\(\)\['bank'\] is too large"), (State(log=[0.5] * 99999), "too large"),
-                            (State(f=lambda: 0), r"\['f'\] has a function"), ({"count": 0}, "has a int")):
+        for store, text in ((State(bank=np.zeros(99999)), r"State.state_dict\(\)\['bank'\] is too large"), (State(log=[0.5] * 99999), "too large"),
+                            (State(f=lambda: 0), r"\['f'\] has a function"), ([0], "has a int")):
             with self.assertRaisesRegex(tributary.Invalid, text):
                 self.wrap(network(), store=store)
         model, state = network(), State()

@@ -88,8 +88,8 @@ class Changes:
                 tensors.install(self._member.work_values)  # The code after step() has run before any update.
             elif tensors.buffers_written():
                 tensors.reset_buffers()
-        for i, x in self._begun_with.items():
-            tensors.all[i].copy_(x)
+        if self._begun_with:
+            tensors.put_back(self._begun_with.items())
 
     @torch.no_grad()
     def undo_load(self, late: bool) -> None:
@@ -178,7 +178,7 @@ class Changes:
             self._member.warn(
                 "job %r: the loop changes %s, which the job does not train, so a restart resets it: %s",
                 self._member.job,
-                name,
+                self._member.in_words(name),
                 STORE,
             )
 
@@ -200,8 +200,11 @@ class Changes:
                     )
 
     def _find_copies(self) -> list[torch.Tensor]:
-        """Returns the first parameter of each other module that has the model's class and shapes."""
+        """Returns the copies of two trained parameters in each other module that has the model's class and shapes."""
         model = self._tensors.model
+        trained = {id(p) for p in self._tensors.parameters}
+        indexes = [i for i, p in enumerate(model.parameters()) if id(p) in trained]
+        ends = indexes[:1] + indexes[-1:]  # One of them may get no gradient, or only in a few rows.
         shapes = [p.shape for p in model.parameters()]
         known = {id(m) for m in model.modules()}
         cls = type(model)
@@ -210,9 +213,9 @@ class Changes:
             kinds = [k for k in cls.__bases__[-1].__subclasses__() if k.__name__ == cls.__name__]
         twins = [m for m in gc.get_referrers(*kinds) if type(m) in kinds and id(m) not in known]
         parameters = [list(m.parameters()) for m in twins if "_modules" in vars(m)]
-        firsts = [own[0] for own in parameters if own and [p.shape for p in own] == shapes]
+        watched = [own[i] for own in parameters if [p.shape for p in own] == shapes for i in ends]
         # The gathered parameters of a sharded module come and go, so they cannot be watched.
-        return [p for p in firsts if can_sample(p) and is_sharded(p) == self._site.sharded]
+        return [p for p in watched if can_sample(p) and is_sharded(p) == self._site.sharded]
 
 
 def _trained_in_jobs() -> set[int]:

@@ -11,9 +11,8 @@ from ..model import Named, groups_of
 from ..schedule import table
 from ..session import Session
 from ..state import Given
-from .objects import save_states
 from .sharded import AnySite
-from .store import Stateful, Store, outside_of, parts_of, stored_objects, stored_tensors
+from .store import Store, Stored, as_stored
 
 SESSION = inspect.signature(Session).parameters  # All other options are hyper-parameters of the rule.
 
@@ -73,14 +72,13 @@ class JobDescription:
     param_groups: list[dict]  # the groups as torch sees them
     rate_of: list[int]  # for each of these groups, the index of its learning rate in the job
     state: Optional[InitialState]
-    outside: torch.nn.Module  # holds the tensors of store= that are not the model's
-    objects: list[Stateful]  # the other parts of store=
+    store: Stored
 
     @property
     def stores_scheduler(self) -> bool:
         """Whether a stored object refers to an optimizer of the job's parameters, and so may set its rates."""
         trained = {id(p) for p in self.tensors.trained.values()}
-        fields = [field for x in self.objects for field in getattr(x, "__dict__", {}).values()]
+        fields = [field for x in self.store.objects for field in getattr(x, "__dict__", {}).values()]
         groups = [g for field in fields if isinstance(field, torch.optim.Optimizer) for g in field.param_groups]
         return any(id(p) in trained for g in groups for p in g["params"])
 
@@ -103,10 +101,8 @@ def describe_job(
     store: Store = None,
 ) -> JobDescription:
     """Returns the job for the keywords of `Optimizer`. `options` has the hyper-parameters and the other keywords."""
-    store = parts_of(store)
-    tensors = tensors.storing(stored_tensors(model, store))
-    objects = stored_objects(store)
-    save_states(objects)  # This refuses a state that cannot travel, before the job is made.
+    stored = as_stored(model, store)
+    tensors = tensors.storing(dict(stored.tensors))
     tables = Tables(model)
     hyper = {k: v for k, v in options.items() if k not in SESSION}
     groups = [_with_list(group) for group in param_groups]
@@ -131,7 +127,7 @@ def describe_job(
         optimizer["updates"] = state.updates
     if optimizer:
         settings["optimizer"] = {**optimizer, **settings.get("optimizer", {})}
-    return JobDescription(model, tensors, tables, options, groups, rate_of, state, outside_of(model, store), objects)
+    return JobDescription(model, tensors, tables, options, groups, rate_of, state, stored)
 
 
 def _with_list(group: dict) -> dict:

@@ -18,6 +18,7 @@ from .due import Assignment
 from .ending import finish
 from .gradient_check import GradientCheck
 from .member import Member
+from .mixing import Mixing
 from .notes import Notes
 from .overlap import Overlap
 from .rates import Rates
@@ -48,8 +49,9 @@ class Loop:
         self.tables = description.tables
         self.tensors = ModelTensors(member, description)
         self.changes = Changes(member, self.tensors)
-        self.overlap = Overlap(member, self.tensors, notes, rates)
+        self.mixing = Mixing(member, self.tensors, description.options["settings"])
         self.replay = Replay(member, description, self.tensors, notes, rates)
+        self.overlap = Overlap(member, self.tensors, notes, rates, self.replay)
         self.drill = Drill(member, self.tensors, self.tables, rates)
         self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
         self.generators = generators(self._devices())
@@ -78,6 +80,7 @@ class Loop:
             self.tensors.install(self.member.work_values, stored=True)
             # The parameters of a later phase are only for the closure.
             self.tensors.installed = None if work.phase else work.version
+            self.mixing.installed(work.version)
         elif self.tensors.buffer_indexes:
             self.tensors.reset_buffers()
         self.expect(work)
@@ -147,9 +150,11 @@ class Loop:
             self.changes.undo_load(late)
         if member.site.size == 1:
             self.notes.compare_workers()
+        self.rates.step_forward()
         self.replay.begin(late)
         if not late and member.kind.checks_changes:
             self.changes.begin()
+            self.mixing.begin()
 
     def _devices(self) -> set[torch.device]:
         return {p.device for p in (*self.tensors.parameters, *self.tables.anchors)}
@@ -267,6 +272,7 @@ class Loop:
             if self.member.kind.checks_changes:
                 self.changes.undo_load(late=True)
         self.changes.check()
+        self.mixing.before_push()
         self.replay.before_push()
         unused = None if null else write(self.due.rank)
         self.tensors.forget_backward()
@@ -283,6 +289,15 @@ class Loop:
                 embeddings=self.tables.take(),
             )
         )
+
+    def after_step(self, step: int) -> None:
+        """Lets the code after step() repeat what it did after the previous step, if the job is still at `step`.
+
+        A script that saves there thus writes the same state again, and not one that is a step ahead of its weights.
+        """
+        if self.due.step == step and self.due.left and not self.due.ended:
+            self.replay.step_back()
+            self.rates.step_back()
 
     def drop_unit(self) -> None:
         """Forgets the gradients of a rehearsed unit, and restores the state that the job has."""

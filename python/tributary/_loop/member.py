@@ -4,6 +4,7 @@ from typing import Callable, Optional, TypeVar
 
 from .._base.once import WarnOnce
 from .._launch.job_queries import connection_of
+from ..errors import TributaryError
 from ..model import Named, first_value, own_name
 from ..session import Session, Views
 from ..worker import Worker
@@ -29,6 +30,7 @@ class Member:
         self.site = site
         self.due = due
         self.warn = warn
+        self.in_words = description.store.in_words
         self.connection = connection_of(description.options)
         self.session: Optional[Session] = None
         self.submission = ""  # tells the job from others of its name; only the first process knows it
@@ -40,7 +42,7 @@ class Member:
             trained = dict(reversed(trained.items()))
         initial = wholes(site, {**trained, **description.tensors.buffers})
         state = description.state.gathered(site) if description.state else None
-        facts = site.first(lambda: self._open(description, initial, state))
+        facts = self._first(lambda: self._open(description, initial, state))
         self.names: list[str] = facts["names"]  # of the job's tensors, in the order of its layout
         self.ranks: int = facts["ranks"]
         self.steps: int = facts["steps"]
@@ -98,7 +100,14 @@ class Member:
 
     def ask(self, request: Callable[[Session], T]) -> T:
         """Makes a request in the first process, and returns its result in all. The result must have a form in JSON."""
-        return self.site.first(lambda: request(self.own_session))
+        return self._first(lambda: request(self.own_session))
+
+    def _first(self, call: Callable[[], T]) -> T:
+        try:
+            return self.site.first(call)
+        except TributaryError as e:  # The worker knows only the job's names for the tensors of store=.
+            e.args = tuple(self.in_words(x) if isinstance(x, str) else x for x in e.args)
+            raise
 
     def next_work(self) -> Assignment:
         """Waits for the next assignment. Raises `Done` when the job has ended."""

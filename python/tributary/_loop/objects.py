@@ -3,55 +3,94 @@
 import base64
 import collections
 import json
-from typing import Callable, Sequence
+import pathlib
+from typing import Any, Callable, Mapping, Protocol, Sequence, runtime_checkable
 
 import numpy as np
 import torch
 
 from ..errors import Invalid
 from ..session import MAX_STATE
-from .store import Stateful
 
 MOST_BYTES = MAX_STATE // 8  # A push carries two states, as strings within JSON, beside the rank's other notes.
 
 _MAPPINGS: dict[str, Callable] = {cls.__name__: cls for cls in (dict, collections.OrderedDict, collections.Counter)}
 _SEQUENCES: dict[str, Callable] = {cls.__name__: cls for cls in (list, tuple, set, bytes, torch.Size)}
+_FACTORIES: dict[str, Callable] = {cls.__name__: cls for cls in (list, dict, set, int, float)}  # of a defaultdict
+
+
+@runtime_checkable
+class Stateful(Protocol):
+    """An object that saves and loads its state, such as a module, a scheduler or a GradScaler."""
+
+    def state_dict(self) -> Mapping:
+        """Returns the state."""
+
+    def load_state_dict(self, state: dict, /) -> object:
+        """Continues from a state."""
+
+
+def too_large(where: str) -> Invalid:
+    """Returns the error for a value that does not fit into the notes."""
+    return Invalid(
+        f"store=: {where} is too large for the {MOST_BYTES} bytes that travel as JSON: "
+        "keep large values in tensors of an object's state_dict(), with their final shapes before wrap()"
+    )
 
 
 def save_states(objects: Sequence[Stateful]) -> list[str]:
     """Returns the state of each object. Raises `Invalid` for a state that cannot travel."""
-    states = [json.dumps(_encode(x.state_dict(), f"{type(x).__name__}.state_dict()")) for x in objects]
+    states = [to_text(x.state_dict(), f"{type(x).__name__}.state_dict()") for x in objects]
     if sum(map(len, states)) > MOST_BYTES:
         largest = objects[states.index(max(states, key=len))]
-        raise _too_large(f"{type(largest).__name__}.state_dict()")
+        raise too_large(f"{type(largest).__name__}.state_dict()")
     return states
 
 
 def load_state(target: Stateful, state: str, device: torch.device) -> None:
-    """Loads one result of `save_states`. Tensors that were not on the CPU go to `device`."""
-    target.load_state_dict(json.loads(state, object_hook=lambda tagged: _decode(tagged, device)))
+    """Loads one result of `save_states`."""
+    target.load_state_dict(from_text(state, device))
 
 
-def _too_large(where: str) -> Invalid:
-    return Invalid(
-        f"store=: {where} is too large, since all objects together may have {MOST_BYTES} bytes as JSON: "
-        "put its tensors into store= themselves"
-    )
+def to_text(x: object, where: str, held: Mapping[int, int] = {}) -> str:
+    """Returns a value as JSON. For a tensor whose id is in `held`, the text has only the number that is given there."""
+    return repr(x) if type(x) is int else json.dumps(_encode(x, where, held))
 
 
-def _encode(x: object, where: str) -> object:
+def from_text(text: str, device: torch.device, held: Sequence[torch.Tensor] = ()) -> Any:
+    """Returns the value for a result of `to_text`. Tensors that were not on the CPU go to `device`."""
+    return json.loads(text, object_hook=lambda x: held[x["index"]] if x["type"] == "held" else _decode(x, device))
+
+
+def is_plain(x: object) -> bool:
+    """Reports whether a value that is no list, tuple or dictionary is data, and not an object with its own state."""
+    if isinstance(x, set):
+        return all(is_plain(member) and not isinstance(member, torch.Tensor) or type(member) is tuple for member in x)
+    is_builtin = x is None or type(x) in (bool, int, float, str, bytes)
+    return is_builtin or isinstance(x, (torch.Tensor, np.ndarray, np.generic, pathlib.Path))
+
+
+def _encode(x: object, where: str, held: Mapping[int, int] = {}) -> object:
     kind = type(x).__name__
     if x is None or type(x) in (bool, int, float, str):
         return x
-    if isinstance(x, dict) and _MAPPINGS.get(kind) is type(x):
-        return {"type": kind, "items": [[_encode(k, where), _encode(v, f"{where}[{k!r}]")] for k, v in x.items()]}
+    if id(x) in held:
+        return {"type": "held", "index": held[id(x)]}
+    if isinstance(x, dict):
+        items = [[_encode(k, where), _encode(v, f"{where}[{k!r}]", held)] for k, v in x.items()]
+        if _MAPPINGS.get(kind) is type(x):
+            return {"type": kind, "items": items}
+        if type(x) is collections.defaultdict and x.default_factory in _FACTORIES.values():
+            return {"type": kind, "items": items, "factory": getattr(x.default_factory, "__name__")}
     if isinstance(x, (list, tuple, set, bytes)) and _SEQUENCES.get(kind) is type(x):
-        return {"type": kind, "items": [_encode(v, where) for v in x]}
+        return {"type": kind, "items": [_encode(v, where, held) for v in x]}
     if isinstance(x, collections.deque):
-        return {"type": "deque", "items": [_encode(v, where) for v in x], "maxlen": x.maxlen}
+        return {"type": "deque", "items": [_encode(v, where, held) for v in x], "maxlen": x.maxlen}
+    if isinstance(x, pathlib.Path):
+        return {"type": "path", "text": str(x)}
     if isinstance(x, (np.ndarray, np.generic)) and x.dtype.kind not in "OV":
         if x.nbytes > MOST_BYTES:
-            raise _too_large(where)
+            raise too_large(where)
         kind = "array" if isinstance(x, np.ndarray) else "scalar"
         return {"type": kind, "dtype": x.dtype.str, "shape": x.shape, "data": base64.b64encode(x.tobytes()).decode()}
     if isinstance(x, torch.Tensor) and kind in ("Tensor", "Parameter") and x.layout == torch.strided:
@@ -72,6 +111,10 @@ def _decode(tagged: dict, device: torch.device) -> object:
         return _SEQUENCES[kind](tagged["items"])
     if kind == "deque":
         return collections.deque(tagged["items"], tagged["maxlen"])
+    if kind == "defaultdict":
+        return collections.defaultdict(_FACTORIES[tagged["factory"]], tagged["items"])
+    if kind == "path":
+        return pathlib.Path(tagged["text"])
     if kind == "tensor":
         t = torch.from_numpy(tagged["array"])
         return t.to("cpu" if tagged["cpu"] else device, torch.bfloat16 if tagged["bfloat16"] else t.dtype)

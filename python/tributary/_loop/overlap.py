@@ -16,6 +16,7 @@ from .devices import to_host
 from .member import Member
 from .notes import Notes
 from .rates import Rates
+from .replay import Replay
 from .tensors import ModelTensors
 from .transfer import dense
 
@@ -36,12 +37,13 @@ class Overlap:
     of a process is a trial that sends nothing: the mistakes that a loop makes in every step then cost the job nothing.
     """
 
-    def __init__(self, member: Member, tensors: ModelTensors, notes: Notes, rates: Rates) -> None:
+    def __init__(self, member: Member, tensors: ModelTensors, notes: Notes, rates: Rates, replay: Replay) -> None:
         self._member = member
         self._due = member.due
         self._tensors = tensors
         self._notes = notes
         self._rates = rates
+        self._replay = replay
         self._optimizer: Callable[[], Optional[torch.optim.Optimizer]] = lambda: None
         self._chunk = 0  # the length of a chunk, if the job can take the start of a gradient early
         self._strict = False
@@ -155,6 +157,15 @@ class Overlap:
         if not (self._strict or self._promised or step_follows(optimizer, self._member.worker.thread)):
             return False
         if not self._strict and (getattr(optimizer, "_optimizer_step_pre_hooks", None) or _global_pre_hooks()):
+            return False
+        if not self._replay.notes_are_final():
+            self._paused += 1  # This lasts. Autograd is calling the hooks, so they cannot be removed here.
+            if self._strict:
+                self._member.warn(
+                    "job %r: overlap=True has no effect, because values in store= change before step(): "
+                    "change them after step()",
+                    self._member.job,
+                )
             return False
         try:
             if self._tested:

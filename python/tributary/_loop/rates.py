@@ -53,6 +53,16 @@ class Rates:
     def fix(self) -> None:
         """Decides `for_push`. It stays None for a job with its own schedule."""
 
+    def step_back(self) -> None:
+        """Gives the loop's schedulers the state of the previous step, until `step_forward`."""
+
+    def step_forward(self) -> None:
+        """Undoes `step_back`, if that has been called."""
+
+    def take_doubt(self) -> str:
+        """Returns why the loop's rates have seemed to depend on the process since the last call, or ""."""
+        return ""
+
     def put(self, rates: list[float]) -> None:
         """Puts an earlier result of `of_loop` back into `param_groups`."""
         for group, lr in zip(self._groups, rates):

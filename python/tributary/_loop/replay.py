@@ -3,6 +3,8 @@
 A push carries the state as step() sees it, but the loop changes the state after step() too. So a process that did not
 make the last step replays that iteration: its step() pushes nothing and loads the state that the real one saw. The
 loop's code after it, including the end of an epoch, then runs as it did the first time.
+
+A process with several ranks also runs that code between two ranks of a step. There it repeats the previous step's.
 """
 
 from typing import NamedTuple, Optional
@@ -15,14 +17,8 @@ from .member import Member
 from .notes import Notes
 from .objects import load_state, save_states
 from .rates import Rates
+from .snapshots import Snapshot
 from .tensors import ModelTensors
-
-
-class Snapshot(NamedTuple):
-    """The state of the stored objects at one moment."""
-
-    states: list[str]
-    rates: Optional[list[float]]  # A scheduler keeps a part of its state in the optimizer's groups.
 
 
 class Unit(NamedTuple):
@@ -44,15 +40,20 @@ class Replay:
         self._tensors = tensors
         self._notes = notes
         self._rates = rates
-        self._objects = description.objects
+        self._store = description.store
+        self._objects = description.store.small
         self._classes = [type(x).__name__ for x in self._objects]
-        self._active = bool(self._objects or tensors.stored)
+        self._active = bool(self._store)
         self._has_rates = description.stores_scheduler
         self._initial = self._save()
         self._begun = -1, self._initial  # a step, and the state with which all of its units begin
         self._pushed: dict[int, Snapshot] = {}  # by step, for the last two steps of this process
         self._missed: Optional[Unit] = None  # the unit after which the loop has to continue
-        self._inherited: dict[int, str] = {}  # by object, the states that only the last leading process had
+        # The state of an earlier push in this process and in the last leading one, until the next unit begins.
+        self._inherited: Optional[tuple[Snapshot, Snapshot]] = None
+        self._late = False  # whether the last unit was computed before `begin`
+        self._stepped_back = False  # whether `step_back` has loaded a state since then
+        self._steady = True  # whether no unit has changed the state so far
         self.allowed = True  # A framework that counts the steps itself cannot go back by one.
 
     def pulled(self, before: int) -> None:
@@ -68,12 +69,32 @@ class Replay:
         if joins or due.step - before not in (0, 1):
             self._continue_after(last, joins)
         elif last is not None and due.rank == 0 and last.step in self._pushed:
-            own = self._pushed[last.step].states
-            self._inherited = {i: state for i, state in enumerate(last.pushed.states) if state != own[i]}
+            self._inherit(last)
+
+    def _inherit(self, last: Unit) -> None:
+        """Takes the values that only the last leading process had, before the code after step() runs as the leader."""
+        own = self._pushed[last.step]
+        self._pushed[last.step] = last.pushed
+        self._load(self._save().updated(last.pushed, where=last.pushed, differs_from=own))
+        if self._begun[0] == self._due.step:
+            self._inherited = own, last.pushed
+
+    def _begin_as_leader(self, own: Snapshot, inherited: Snapshot) -> None:
+        """Adds the leader's values to the state with which this process has begun the step for another rank."""
+        step, begun = self._begun
+        now = self._save() if self._stepped_back else inherited
+        epochs = self._rates.epochs()
+        within_epoch = epochs is None or epochs.epoch_of(step) == epochs.epoch_of(step - 1)
+        if self._stepped_back and within_epoch:  # The loop has just repeated all that the leader did after its push.
+            begun = now.updated(begun, where=begun, differs_from=own)
+        self._load(begun.updated(now, where=inherited, differs_from=own))
+        self._begun = step, self._save()
+        self._pushed.pop(step, None)
 
     def _continue_after(self, last: Optional[Unit], joins: bool) -> None:
         due = self._due
         self._pushed.clear()
+        self._inherited = None
         self._begun = (0 if due.step == 0 and not joins else -1), self._initial
         due.rehearses = joins and due.step > 0
         if last is None or (last.step < due.step - 1 and not joins):  # Steps have gone on without a slow rank.
@@ -83,6 +104,7 @@ class Replay:
             self._begun = last.step, last.begun
         else:
             self._missed = last
+            self._pushed[last.step] = last.pushed
 
     def _read(self) -> Optional[Unit]:
         note = self._notes.of_rank().get("store")
@@ -111,19 +133,36 @@ class Replay:
         if not self._active:
             return
         step = self._due.step
-        if self._begun[0] == step and not late:
+        if self._begun[0] != step:
+            self._begun = step, self._save()
+            self._pushed.pop(step, None)
+        elif not late and self._inherited is not None:
+            self._begin_as_leader(*self._inherited)
+        elif not late:
             self._load(self._begun[1])
             if step == 0:  # After a rollback, the code after step() has run although there was no update.
                 self._tensors.reset_stored()
-        if self._begun[0] != step or self._inherited:
-            while self._inherited:
-                self._load_object(*self._inherited.popitem())
-            self._begun = step, self._save()
-            self._pushed.pop(step, None)
+        self._inherited = None
+        self._late = late
+        self._stepped_back = False
         if step == 0:
             self._initial = self._begun[1]
         if not self._due.rehearses:
             self._write(self._begun[1])  # With overlap, the notes leave before step().
+
+    def step_back(self) -> None:
+        """Loads the state that the previous step's step() saw, which is the one that the stored tensors have now."""
+        previous = self._pushed.get(self._due.step - 1)
+        if previous is not None and not self._late:
+            self._load(previous)
+            self._stepped_back = True
+
+    def notes_are_final(self) -> bool:
+        """Reports whether the notes can leave before step(), since the state changes only between two units."""
+        if not self._active:
+            return True
+        has_begun = self._due.begun == self._due.turn
+        return self._steady and self._store.save_fields() == (self._begun[1].fields if has_begun else {})
 
     def end_rehearsal(self) -> None:
         """Loads the state that the last real step() saw, in a step() that pushes nothing."""
@@ -145,28 +184,30 @@ class Replay:
         self._pushed.pop(step - 2, None)
         self._missed = None
         self._write(now)
-        for name in (name for name, a, b in zip(self._classes, first.states, now.states) if a != b):
+        self._steady = self._steady and now.fields == self._begun[1].fields
+        differing = [name for name, a, b in zip(self._classes, first.states, now.states) if a != b]
+        differing += [label for label, texts in now.fields.items() if texts != first.fields.get(label)]
+        for name in differing:
             self._member.warn(
                 "job %r: the state of %s in store= differs between the ranks of a step, so the result depends on the "
                 "number of processes: keep what follows the batch in a tensor of store=, which the job averages",
                 self._member.job,
-                name,
+                "the dictionary" if name == "store" else name,
             )
 
     def _write(self, pushed: Snapshot) -> None:
         step, begun = self._begun
-        changed = None if pushed == begun else pushed
-        self._notes.of_rank()["store"] = {"classes": self._classes, "step": step, "begun": begun, "pushed": changed}
+        changed = None if pushed == begun else pushed.note()
+        self._notes.of_rank()["store"] = {"classes": self._classes, "step": step, "begun": begun.note(), "pushed": changed}
 
     def _save(self) -> Snapshot:
-        return Snapshot(save_states(self._objects), self._rates.of_loop() if self._has_rates else None)
+        rates = self._rates.of_loop() if self._has_rates else None
+        return Snapshot(save_states(self._objects), rates, self._store.save_fields())
 
     def _load(self, snapshot: Snapshot) -> None:
-        for i, state in enumerate(snapshot.states):
-            self._load_object(i, state)
+        device = next((t.device for t in self._tensors.all), torch.device("cpu"))
+        for target, state in zip(self._objects, snapshot.states):
+            load_state(target, state, device)
+        self._store.load_fields(snapshot.fields, device)
         if snapshot.rates is not None:
             self._rates.put(snapshot.rates)
-
-    def _load_object(self, i: int, state: str) -> None:
-        device = next((t.device for t in self._tensors.all), torch.device("cpu"))
-        load_state(self._objects[i], state, device)

@@ -26,6 +26,14 @@ class Samples:
                 self._views.setdefault((t.device, t.dtype), {})[name] = sample(t)
         return [torch.cat(list(views.values())) for views in self._views.values()]
 
+    def values(self) -> torch.Tensor:
+        """Returns all present samples as one vector on the CPU."""
+        return torch.cat([x.to("cpu", torch.float32) for x in self._take()])
+
+    def name_at(self, index: int) -> str:
+        """Returns the name of the tensor that an element of `values` belongs to."""
+        return [name for views in self._views.values() for name, x in views.items() for _ in range(len(x))][index]
+
     def remember(self) -> None:
         """Makes the present values those that `changed` compares with."""
         self._values = self._take()

@@ -1,105 +1,130 @@
-"""Divides the argument `store=` into tensors, which become buffers of the job, and objects with a state_dict."""
+"""The state of a script that `store=` names: its tensors by their names in the job, and the rest as text."""
 
-from typing import Iterable, Mapping, Protocol, Union, runtime_checkable
+import collections
+import re
+from typing import Any
 
 import torch
 
 from ..errors import Invalid
-from ..model import Named, is_sharded, own_name
+from ..model import Named, own_name
+from .fields import Fields, Texts
+from .objects import MOST_BYTES
+from .parts import DICTIONARY, Parts, is_finite, tensors_in
 
 OUTSIDE = "tributary_store"  # The names of stored tensors that are not the model's begin with this.
 
-
-@runtime_checkable
-class Stateful(Protocol):
-    """An object that saves and loads its state, such as a module, a scheduler or a GradScaler."""
-
-    def state_dict(self) -> Mapping:
-        """Returns the state."""
-
-    def load_state_dict(self, state: dict, /) -> object:
-        """Continues from a state."""
+Store = Any  # a tensor, a module, a dictionary, another object, or a list of these
 
 
-Part = Union[torch.Tensor, Stateful]
-Store = Union[Part, Iterable["Store"], Mapping[str, "Store"], None]
+class Stored:
+    """All that a job keeps for a script beside its model.
+
+    Attributes:
+        tensors: The tensors that are buffers of the job, by name.
+        outside: A module that holds, and so names, those of them that are not the model's.
+        objects: The objects with a `state_dict` that are no modules.
+        small: Those of them whose whole state travels in the notes.
+    """
+
+    def __init__(self, model: torch.nn.Module, store: Store) -> None:
+        parts = Parts(model, store)
+        self.objects = parts.objects
+        self.small = parts.small
+        self._model = model
+        self._holder = torch.nn.Module()
+        self._labels: list[str] = []  # of the holder's parts
+        known = _names(model)
+        for label, part in parts.buffers:
+            if any(id(t) not in known for t in tensors_in(part)):
+                self._add_outside(label, part)
+        self.outside = torch.nn.ModuleDict({OUTSIDE: self._holder} if self._labels else {})
+        names = {**_names(self.outside), **known}
+        self.tensors: Named = {names[id(t)]: t for _, part in parts.buffers for t in tensors_in(part) if is_finite(t)}
+        self._held = {names[id(h.tensor)]: h for f in parts.fields for h in f.held if h.owner is None}
+        self._holding = [f for f in parts.fields if f.held]
+        self._fields: dict[str, Fields] = {}
+        count = collections.Counter[str]()
+        for f in parts.fields:
+            count[f.label] += 1
+            self._fields[f.label if count[f.label] == 1 else f"{f.label} number {count[f.label]}"] = f
+
+    def _add_outside(self, label: str, part: object) -> None:
+        key = str(len(self._labels))
+        self._labels.append(label)
+        if isinstance(part, torch.nn.Module):
+            self._holder.add_module(key, part)
+        elif isinstance(part, torch.Tensor) and is_finite(part):
+            self._holder.register_buffer(key, part)
+        else:
+            raise Invalid(
+                f"store= has a tensor with inf or NaN, which the job cannot average: keep such a number in {DICTIONARY}"
+            )
+
+    def __bool__(self) -> bool:
+        return bool(self.tensors or self.objects or self._fields)
+
+    def follow(self) -> Named:
+        """Returns the present tensors of dictionaries and objects, which the loop or a load may have replaced."""
+        for f in self._holding:
+            f.follow()
+        for name, h in self._held.items():
+            if h.tensor is not self.tensors[name]:
+                self.tensors[name] = h.tensor
+                self._holder._buffers[name.rpartition(".")[2]] = h.tensor
+        return {name: h.tensor for name, h in self._held.items()}
+
+    def publish(self) -> None:
+        """Makes the script's objects see what has been written to the tensors of `follow`."""
+        for f in self._holding:
+            f.publish()
+
+    def save_fields(self) -> dict[str, Texts]:
+        """Returns all that is neither a buffer nor a small object, by the name of its part."""
+        saved = {}
+        room = MOST_BYTES
+        for label, f in self._fields.items():
+            if texts := f.save(room):
+                saved[label] = texts
+                room -= sum(map(len, texts.values()))
+        return saved
+
+    def load_fields(self, saved: dict[str, Texts], device: torch.device) -> None:
+        """Loads a result of `save_fields`."""
+        for label, f in self._fields.items():
+            f.load(saved.get(label, {}), device)
+
+    def in_words(self, message: str) -> str:
+        """Replaces the job's names of stored tensors in a message by names that the user knows."""
+
+        def label(found: "re.Match[str]") -> str:
+            i = int(found[1])
+            return self._labels[i] if i < len(self._labels) else f"store[{i}]"
+
+        return re.sub(rf"{OUTSIDE}\.(\d+)", label, message)
+
+    def with_model(self) -> torch.nn.Module:
+        """Returns a module with all tensors of the job, into which their values can be loaded."""
+        model = self._model
+        if not self._labels:
+            return model
+        whole = torch.nn.Module()
+        for name, module in (*model.named_children(), *self.outside.named_children()):
+            whole.add_module(name, module)
+        for name, t in (*model.named_parameters(recurse=False), *model.named_buffers(recurse=False)):
+            whole.register_buffer(name, t)
+        return whole
 
 
-def parts_of(store: object) -> list[Part]:
-    """Returns the tensors, modules and other objects in `store`, which may be nested in lists and dictionaries."""
-    if store is None:
-        return []
-    if isinstance(store, (torch.Tensor, Stateful)):
-        return [store]
-    if not isinstance(store, Iterable) or isinstance(store, str):
-        raise Invalid(
-            f"store= has a {type(store).__name__}: "
-            "want tensors, modules, or objects with state_dict() and load_state_dict()"
-        )
-    return [part for inner in (store.values() if isinstance(store, Mapping) else store) for part in parts_of(inner)]
-
-
-def stored_objects(store: Store) -> list[Stateful]:
-    """Returns the parts of `store` that are neither tensors nor modules."""
-    return [part for part in parts_of(store) if not isinstance(part, (torch.Tensor, torch.nn.Module))]
+def as_stored(model: torch.nn.Module, store: Store) -> Stored:
+    """Divides the argument `store=`, unless that has been done. It may have iterators, which can be read only once."""
+    return store if isinstance(store, Stored) else Stored(model, store)
 
 
 def stored_tensors(model: torch.nn.Module, store: Store) -> Named:
     """Returns the tensors in `store` by the names that they have in the job."""
-    parts = parts_of(store)
-    names = {**_names(outside_of(model, parts)), **_names(model)}
-    return {names[id(t)]: t for part in parts for t in _tensors_in(part) if _is_finite(t)}
-
-
-def outside_of(model: torch.nn.Module, store: Store) -> torch.nn.Module:
-    """Returns a module that holds, and so names, the stored tensors and modules that are not part of the model."""
-    known = _names(model)
-    outside = [part for part in parts_of(store) if any(id(t) not in known for t in _tensors_in(part))]
-    for part in parts_of(store):
-        if isinstance(part, torch.nn.Module) and part not in model.modules():
-            _refuse_extra_state(part)
-    holder = torch.nn.Module()
-    for i, part in enumerate(outside):
-        if isinstance(part, torch.nn.Module):
-            holder.add_module(str(i), part)
-        elif isinstance(part, torch.Tensor) and _is_finite(part):
-            holder.register_buffer(str(i), part)
-        else:
-            raise Invalid("store= has a tensor with inf or NaN, which the job cannot average: use a large number")
-    return torch.nn.ModuleDict({OUTSIDE: holder} if outside else {})
-
-
-def with_outside(model: torch.nn.Module, store: Store) -> torch.nn.Module:
-    """Returns a module with all tensors of the job, into which their values can be loaded."""
-    outside = dict(outside_of(model, store).named_children())
-    if not outside:
-        return model
-    whole = torch.nn.Module()
-    for name, module in (*model.named_children(), *outside.items()):
-        whole.add_module(name, module)
-    for name, t in (*model.named_parameters(recurse=False), *model.named_buffers(recurse=False)):
-        whole.register_buffer(name, t)
-    return whole
-
-
-def _refuse_extra_state(module: torch.nn.Module) -> None:
-    known = _names(module)
-    for key, value in module.state_dict(keep_vars=True).items():
-        if id(value) not in known:
-            raise Invalid(
-                f"store= keeps the parameters and buffers of a module, and {key} of {type(module).__name__} "
-                "is neither: make it a buffer"
-            )
+    return as_stored(model, store).tensors
 
 
 def _names(module: torch.nn.Module) -> dict[int, str]:
     return {id(t): own_name(name) for name, t in (*module.named_parameters(), *module.named_buffers())}
-
-
-def _tensors_in(part: Part) -> list[torch.Tensor]:
-    saved = part.state_dict(keep_vars=True).values() if isinstance(part, torch.nn.Module) else [part]
-    return [t for t in saved if isinstance(t, torch.Tensor) and t.numel()]
-
-
-def _is_finite(t: torch.Tensor) -> bool:
-    return is_sharded(t) or bool(torch.isfinite(t).all())

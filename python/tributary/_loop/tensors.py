@@ -2,7 +2,7 @@
 
 import contextlib
 import dataclasses
-from typing import Any, Callable, Iterator, Optional, Sequence
+from typing import Any, Callable, Iterable, Iterator, Optional, Sequence
 
 import torch
 
@@ -71,7 +71,10 @@ class ModelTensors:
 
         self._unused = UnusedTensors(self.all)
         self._transfer = Transfer(member)
-        self._slots = {**_buffer_slots(model), **_buffer_slots(description.outside)}
+        self._store = description.store
+        self._slots = {**_buffer_slots(model), **_buffer_slots(self._store.outside)}
+        for name in self._store.follow():
+            self._slots.pop(name, None)
         self._shapes = {n: tuple(real(self.all[i]).shape) for n, i in self.buffer_indexes.items()}
         self._parameter_versions: list[int] = []
         self._buffer_versions: list[int] = []
@@ -107,6 +110,7 @@ class ModelTensors:
         self.find_buffers()
         chosen = [i for i in range(len(self.all)) if stored or i not in self.stored]
         self._transfer.read(fetched[0] if fetched else None, self.all, chosen)
+        self._store.publish()
         self._remember()
         self.evaluated = False
 
@@ -116,6 +120,7 @@ class ModelTensors:
         self.find_buffers()
         views = self._member.work_values() if self._member.session else None
         self._transfer.read(views, self.all, list(self.buffer_indexes.values()))
+        self._store.publish()
         self._buffer_versions = _versions(self.buffers)
 
     @torch.no_grad()
@@ -123,6 +128,14 @@ class ModelTensors:
         """Gives the tensors of `store=` the job's values."""
         self.find_buffers()
         self._transfer.read(self._member.work_values() if self._member.session else None, self.all, sorted(self.stored))
+        self._store.publish()
+
+    def put_back(self, saved: Iterable[tuple[int, torch.Tensor]]) -> None:
+        """Copies earlier values into the tensors with the given indexes."""
+        self.find_buffers()
+        for i, x in saved:
+            self.all[i].detach().copy_(x)
+        self._store.publish()
 
     def restore(self) -> None:
         """Undoes what the loop has written to the model of a single process."""
@@ -151,9 +164,7 @@ class ModelTensors:
             self.install(fetch)
             yield
         finally:
-            self.find_buffers()
-            for t, x in zip(self.all, saved):
-                t.copy_(x)
+            self.put_back(enumerate(saved))
             torch.clear_autocast_cache()
             self._remember()
             self.evaluated = evaluated
@@ -190,8 +201,7 @@ class ModelTensors:
         saved = [t.detach().clone() for t in self.buffers]
         yield
         if self._member.due.version == version:
-            for t, x in zip(self.buffers, saved):
-                t.detach().copy_(x)
+            self.put_back(zip(self.buffer_indexes.values(), saved))
 
     # From the model to the job.
 
@@ -295,6 +305,8 @@ class ModelTensors:
 
     def find_buffers(self) -> None:
         """Follows the buffers to which the model has assigned new tensors."""
+        for name, t in self._store.follow().items():
+            self.all[self.buffer_indexes[name]] = t
         for name, slot in self._slots.items():
             now = slot.buffers[slot.key] if slot.key in slot.buffers else None  # TorchScript's mapping has no get().
             if now is not slot.known:
@@ -304,8 +316,8 @@ class ModelTensors:
             there = self._shapes[name]
             if here != there:
                 raise Invalid(
-                    f"job {self._member.job!r}: the buffer {name} has changed its shape from {there} to {here}: "
-                    "run one forward pass before you make the optimizer, "
+                    f"job {self._member.job!r}: the buffer {self._store.in_words(name)} has changed its shape "
+                    f"from {there} to {here}: run one forward pass before you make the optimizer, "
                     "and start over with tributary run --fresh or tributary.delete(job)"
                 )
 
@@ -328,7 +340,7 @@ class ModelTensors:
                 "give the buffer its shape and finite values before you make the optimizer, "
                 "as one forward pass may do, or register it with persistent=False",
                 self._member.job,
-                name,
+                self._store.in_words(name),
             )
 
 

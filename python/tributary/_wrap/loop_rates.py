@@ -41,7 +41,7 @@ class LoopRates(Rates):
         self._schedulers: Optional[schedulers.Schedulers] = None
         self._plateaus: Optional[schedulers.Plateaus] = None
         self._loaded_step = 0  # the job's step in the state_dict that the script has loaded
-        self._stored = description.objects if description.stores_scheduler else []
+        self._stored = description.store.objects if description.stores_scheduler else []
         self._origin: Optional[dict] = None  # the schedulers' counts at step 0
         self._by_hand = False  # whether the search has found no scheduler, and none is stored
         self._check = RateCheck(member, notes, self.of_loop())
@@ -52,7 +52,16 @@ class LoopRates(Rates):
         else:
             self._shown = [g["lr"] for g in self._groups]
 
+    def step_back(self) -> None:
+        if self._schedulers is not None:
+            self._schedulers.step_back()
+
+    def step_forward(self) -> None:
+        if self._schedulers is not None:
+            self._schedulers.step_forward()
+
     def fix(self) -> None:
+        self.step_forward()
         self._refuse_changes()
         if not self._has_schedule:
             self._move_schedulers()
@@ -68,6 +77,9 @@ class LoopRates(Rates):
             epochs = None if self._member.pushed else self.epochs()
             epoch_begins = epochs is not None and epochs.epoch_of(due.step) != epochs.epoch_of(due.step - 1)
             self._check.note(rates, not self._by_hand, epoch_begins)
+
+    def take_doubt(self) -> str:
+        return self._check.take_doubt()
 
     def of_loop(self) -> Optional[list[float]]:
         return None if self._has_schedule else [float(g["lr"] or 0.0) for g in self._groups]
@@ -85,8 +97,7 @@ class LoopRates(Rates):
             self._find_schedulers()
         if self._origin is not None and self._due.step == 0:
             self._notes.of_rank()["schedulers"] = self._origin
-        again = len(self._due.left) > 1 or self._member.needs_closure
-        if self._schedulers is not None and not self._schedulers.follow(self._due.step, again):
+        if self._schedulers is not None and not self._schedulers.follow(self._due.step):
             self._schedulers = None
             self._member.warn(
                 "job %r: the loop does not step its scheduler once after every optimizer step, "

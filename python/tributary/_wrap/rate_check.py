@@ -26,6 +26,7 @@ class RateCheck:
         self._last: tuple[int, int, list[float]] = -1, -1, []  # the step, version and rates of the last unit
         self._confirmed = False  # whether a replay has computed the noted rates
         self._unset = False  # whether the loop had not set its rates yet in a replay
+        self._doubt = ""
 
     def replayed(self, rates: list[float]) -> None:
         """Compares the rates of a replayed step with those that the step had."""
@@ -57,15 +58,21 @@ class RateCheck:
                 self._compare(due.step - 1, before, rates, "for the next step")
         notes["rates"] = due.step, rates, None if noted_at is None else moved
 
+    def take_doubt(self) -> str:
+        """Returns the last difference that was found since the last call, or ""."""
+        doubt = self._doubt
+        self._doubt = ""
+        return doubt
+
     def _compare(self, step: int, had: list[float], rates: list[float], when: str) -> None:
         if pair := _differing(had, rates):
+            self._doubt = f"step {step} had the learning rate {pair[0]:.6g}, and this process computes {pair[1]:.6g}"
             self._member.warn(
-                "job %r: step %d had the learning rate %.6g, and this process computes %.6g %s: unless that is "
+                "job %r: %s %s: unless that is "
                 "intended, set the rate from opt.version before step(), or pass its scheduler as store=; "
                 "tributary run --drill STEP tests the script",
                 self._member.job,
-                step,
-                *pair,
+                self._doubt,
                 when,
             )
 

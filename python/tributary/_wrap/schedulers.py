@@ -111,6 +111,8 @@ class Schedulers(SchedulerReplay):
         super().__init__(schedulers, lambda: groups, step)
         self._expected: Optional[list] = None  # the counts after the loop's next scheduler.step()
         self._calls = 0
+        self._previous: Optional[_Saved] = None  # the state of the step before that of `_recent`
+        self._back: Optional[list] = None  # the counts after `step_back`, until `step_forward`
 
     def describe(self) -> dict:
         """Returns the schedulers' counts and the rates, in a form that can travel in the notes."""
@@ -147,8 +149,34 @@ class Schedulers(SchedulerReplay):
         """Returns how often the loop steps each scheduler before a step of the job."""
         return [step] * len(self._schedulers)
 
-    def follow(self, step: int, again: bool) -> bool:
-        """Gives the groups the rates of a step; `again` says that the step will be asked for once more.
+    def _remember(self) -> None:
+        if self._recent.step != self._step:
+            self._previous = self._recent
+        self._recent = self._save()
+
+    def step_back(self) -> None:
+        """Goes back by one step after `follow`, so that the loop's next scheduler.step() leads to the job's step."""
+        step = self._step - 1
+        if step < self._origin.step:
+            return
+        if self._previous is not None and self._previous.step == step:
+            self._restore(self._previous)
+        else:
+            self.move(step)
+        self._back = self._counts()
+
+    def step_forward(self) -> None:
+        """Gives the schedulers the state that they would have if `step_back` had not been called."""
+        if self._back is None:
+            return
+        moved = [now - before for now, before in zip(self._counts(), self._back)]
+        self._back = None
+        self._restore(self._recent)
+        for scheduler, count in zip(self._schedulers, moved):
+            advance([scheduler], count)
+
+    def follow(self, step: int, again: bool = True) -> bool:
+        """Gives the groups the rates of a step; `again` says that the step may be asked for once more.
 
         Returns False, and
         must not be called any more, if the loop has not stepped each scheduler once since the last call.
@@ -162,7 +190,7 @@ class Schedulers(SchedulerReplay):
             self._step += 1
         self.move(step)
         if again:
-            self._recent = self._save()
+            self._remember()
         self._expected = [count + 1 for count in self._counts()]
         return True
 
@@ -236,7 +264,7 @@ class EpochSchedulers(Schedulers):
         """Reports whether one iteration has to show how the loop steps its schedulers before they can be moved."""
         return self._kinds is None and self._expected is None and step != self._step
 
-    def follow(self, step: int, again: bool) -> bool:
+    def follow(self, step: int, again: bool = True) -> bool:
         step = self._step if self.must_watch(step) else step
         epoch_of = self._epochs.epoch_of
         ends = self._epochs.ends - self._ends
@@ -253,7 +281,7 @@ class EpochSchedulers(Schedulers):
                 self._restore(self._recent)
         self.move(step)
         self._step = step  # A rollback may go back further than the first saved state.
-        self._recent = self._save()
+        self._remember()
         self._expected = self._counts()
         return True
 

@@ -14,7 +14,7 @@ from .._loop.inner import optimizers_of
 from .._loop.member import Member
 from .._loop.notes import Notes
 from .._loop.sharded import fill, sharded_site
-from .._loop.store import Store, parts_of, stored_objects, stored_tensors, with_outside
+from .._loop.store import Store, Stored, stored_tensors
 from .._tables.tables import Tables
 from ..errors import Done, Invalid, OtherExperiment, Stopped, TributaryError
 from ..follower import read_model
@@ -80,7 +80,7 @@ def wrap(
             `opt.step()` or `opt.step(loss=…)` directly follows `backward()` in your code. With True, you must not
             modify the gradients between the two calls.
         store: Extra state to save with the job and restore after a restart, as in `store=ema_model`. It accepts a
-            tensor, a module, any object with `state_dict` and `load_state_dict`, or a list of these. After a restart,
+            tensor, a module, a dictionary such as `{"best": 0.0}`, another object, or a list of these. After a restart,
             the loop sees the previous batch again, and its `step()` only loads the state (docs/reference/loops.md).
         group: A `torch.distributed` process group whose processes compute each gradient together, and join the job as
             one worker. For a `DistributedDataParallel` model, the default is the model's process group.
@@ -91,7 +91,7 @@ def wrap(
             `join`, `token`, `creds`, `ca` and `replicas`, which are described under `Optimizer`.
     """
     options.update(steps=steps, ranks=ranks, clip=clip, schedule=schedule, overlap=overlap)
-    options.update(store=parts_of(store), group=group, recompute=recompute, settings=settings)
+    options.update(store=store, group=group, recompute=recompute, settings=settings)
     if rule is not None:
         options["rule"] = rule
     _refuse_unknown(options)
@@ -112,6 +112,7 @@ def _join_or_load(
 ) -> Optimizer:
     """Joins a job. If it has finished, the model gets its final parameters instead."""
     site = sharded_site(unwrap(model), options["group"], optimizers)
+    stored = options["store"] = Stored(unwrap(model), options["store"])
     try:
         return Wrapped(model, optimizers, job, **options)
     except Stopped:
@@ -120,10 +121,11 @@ def _join_or_load(
         connection = connection_of(options)
         version = getattr(end, "loaded", None)  # It is set if the job ended while this process waited for work.
         if version is None:
-            target = with_outside(unwrap(model), options["store"])
+            target = stored.with_model()
             version = fill(site, target, lambda whole: read_model(job, whole, connection, as_worker=True))
-        if stored_objects(options["store"]):
-            log.warning("job %r: a process that does not train gets the tensors of store=, but not its objects", job)
+            stored.publish()
+        if stored.objects or stored.save_fields():
+            log.warning("job %r: a process that does not train gets the tensors of store=, but not its objects or numbers", job)
         return Finished(model, optimizers, job, connection, version, site or Alone())
 
 

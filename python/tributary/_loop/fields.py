@@ -1,0 +1,311 @@
+"""Keeps the entries of a dictionary, the attributes of an object or the numbers of a module, one field at a time."""
+
+import collections
+import dataclasses
+import logging
+from typing import Any, Iterator, Mapping, MutableMapping, Optional
+
+import numpy as np
+import torch
+
+from ..errors import Invalid
+from ..model import local, own_name
+from .objects import MOST_BYTES, Stateful, from_text, is_plain, to_text, too_large
+
+log = logging.getLogger("tributary")
+
+Texts = dict[str, str]  # the saved values of some fields, by their saved keys
+GONE = ""  # the text of a field that the loop has deleted
+NUMBERS = (int, float, np.number, type(None))
+EXTRA = "_extra_state"  # torch's name for the result of a module's get_extra_state()
+
+
+def leaves(tree: object, path: tuple = ()) -> Iterator[tuple[tuple, Any]]:
+    """Yields the values in nested dictionaries, lists and tuples, each with the keys that lead to it."""
+    if not isinstance(tree, (dict, list, tuple, collections.deque)) or hasattr(type(tree), "load_state_dict"):
+        yield path, tree
+        return
+    for key, inner in tree.items() if isinstance(tree, dict) else enumerate(tree):
+        yield from leaves(inner, (*path, key))
+
+
+def is_data(tree: object) -> bool:
+    """Reports whether a value consists of numbers, text, tensors and arrays."""
+    return all(is_plain(leaf) for _, leaf in leaves(tree))
+
+
+def address(t: torch.Tensor) -> int:
+    """Returns a number that is equal for tensors that begin at the same place in memory."""
+    return local(t).data_ptr() if t.layout == torch.strided and t.numel() else id(t)
+
+
+@dataclasses.dataclass
+class Held:
+    """A tensor within a field whose values the job has, so that the notes only refer to it."""
+
+    path: tuple
+    tensor: torch.Tensor
+    owner: Optional[torch.Tensor] = None  # the tensor of a module, or of another part, that this one only points to
+
+    def find(self, values: Any) -> Optional[torch.Tensor]:
+        """Returns the tensor that is at this place now, or None if there is no such tensor."""
+        try:
+            for key in self.path:
+                values = values.get(key) if isinstance(values, Mapping) else values[key]
+        except (LookupError, TypeError):
+            return None
+        if not isinstance(values, torch.Tensor) or values.shape != self.tensor.shape:
+            return None
+        if self.owner is not None and address(values) != address(self.owner):
+            return None
+        return values if values.is_floating_point() == self.tensor.is_floating_point() else None
+
+
+class Fields:
+    """Named values that travel in the notes, except for their `held` tensors. A subclass says where the values are."""
+
+    refuses = False  # whether a field that cannot travel is an error before the job is joined
+
+    def __init__(self, label: str) -> None:
+        self.label = label
+        self.held: list[Held] = []
+        self.left_out: set = set()  # the keys of the fields that stay in this process
+        self._initial: dict[Any, str] = {}
+        self._implied: set = set()  # the keys of the fields that have their initial value unless the notes have them
+        self._noted: set = set()  # the keys that have come with notes, whose writer may have had other initial values
+        self._containers: dict[int, object] = {}  # the initial ones by id, to which the script may refer
+
+    def read(self) -> Mapping:
+        """Returns the present values."""
+        raise NotImplementedError
+
+    def _write(self, values: dict, deleted: list) -> None:
+        raise NotImplementedError
+
+    def name_of(self, key: object) -> str:
+        """Returns the name of a field for messages."""
+        return f"{self.label}.{key}"
+
+    def start(self) -> None:
+        """Takes note of the initial values, once `held` and `left_out` are complete."""
+        values = self.read()
+        self._initial = self._texts(values, self.refuses)
+        held = {h.path for h in self.held}
+        self._implied = {key for key in self._initial if self._is_implied(key, values[key], held)}
+        for key in self._initial:
+            self._note_containers(values[key])
+
+    def _is_implied(self, key: object, value: object, held: set[tuple]) -> bool:
+        return all(leaf is None or path in held for path, leaf in leaves(value, (key,)))
+
+    # The tensors that the job has.
+
+    def follow(self, values: Optional[Mapping] = None) -> None:
+        """Finds the tensors that have replaced held ones."""
+        for h, now in self._replaced(self.read() if values is None else values):
+            h.tensor = now if h.owner is not None or self._may_overwrite(now) else now.detach().clone()
+
+    def _may_overwrite(self, t: torch.Tensor) -> bool:
+        """Reports whether the job can write to a new tensor, which may share its memory with the data or the model."""
+        return False
+
+    def _replaced(self, values: Mapping) -> list[tuple[Held, torch.Tensor]]:
+        found = ((h, h.find(values)) for h in self.held)
+        return [(h, now) for h, now in found if now is not None and address(now) != address(h.tensor)]
+
+    def publish(self) -> None:
+        """Puts those held tensors into the fields that are copies, after the job has written to them."""
+        values = self.read()
+        if keys := {h.path[0] for h, _ in self._replaced(values)}:
+            texts = self._texts({key: values[key] for key in keys})
+            self._write(self._values(texts, self.held[0].tensor.device), [])
+
+    # The rest.
+
+    def save(self, room: int) -> Texts:
+        """Returns the fields for the notes. A field that does not fit into `room` bytes is left out, with a warning."""
+        values = self.read()
+        gone = {key: GONE for key in self._initial if key not in values}
+        texts = {**self._texts(values), **gone}
+        for key in self._implied - self._noted:
+            if texts.get(key) == self._initial[key]:
+                del texts[key]
+        while texts and sum(map(len, texts.values())) > room:
+            largest = max(texts, key=lambda key: len(texts[key]))
+            self._leave_out(largest, too_large(self.name_of(largest)))
+            del texts[largest]
+        return {to_text(key, self.label): text for key, text in texts.items()}
+
+    def load(self, saved: Texts, device: torch.device) -> None:
+        """Loads a result of `save`. Fields that were added to the script since then keep their values."""
+        noted = {from_text(key, device): text for key, text in saved.items()}
+        self._noted.update(noted)
+        wanted = {**{key: self._initial[key] for key in self._implied}, **noted}
+        values = self.read()
+        self.follow(values)
+        now = self._texts(values)
+        changed = {k: text for k, text in wanted.items() if text not in (GONE, now.get(k)) and k not in self.left_out}
+        deleted = [key for key in now if wanted.get(key, self._initial.get(key, GONE)) == GONE]
+        if changed or deleted:
+            self._write(self._values(changed, device), deleted)
+
+    def _texts(self, values: Mapping, refuse: bool = False) -> dict[Any, str]:
+        held = {id(now): i for i, h in enumerate(self.held) if (now := h.find(values)) is not None}
+        texts = {}
+        for key in (key for key in values if key not in self.left_out):
+            try:
+                text = to_text(values[key], self.name_of(key), held)
+                if len(text) > MOST_BYTES:
+                    raise too_large(self.name_of(key))
+                texts[key] = text
+            except Invalid as e:
+                if refuse:
+                    raise
+                self._leave_out(key, e)
+        return texts
+
+    def _leave_out(self, key: object, reason: Invalid) -> None:
+        self.left_out.add(key)
+        log.warning("%s; until then, a restart resets it", reason)
+
+    def _values(self, texts: dict[Any, str], device: torch.device) -> dict:
+        held = [h.tensor for h in self.held]
+        return {key: from_text(text, device, held) for key, text in texts.items()}
+
+    def _note_containers(self, value: object) -> None:
+        if isinstance(value, (dict, list, set, collections.deque, np.ndarray, torch.Tensor)):
+            self._containers[id(value)] = value
+        for inner in value.values() if isinstance(value, dict) else ():
+            self._note_containers(inner)
+
+    def _filled(self, old: Any, new: Any) -> Any:
+        """Returns `new`, or `old` with the content of `new` if the script may have another reference to `old`."""
+        if id(old) not in self._containers or not isinstance(old, type(new)):
+            return new
+        if isinstance(old, (np.ndarray, torch.Tensor)):
+            is_held = any(h.tensor is old or h.tensor is new for h in self.held)
+            if is_held or (old.shape, old.dtype) != (new.shape, new.dtype):
+                return new
+            (old.data if isinstance(old, torch.Tensor) else old)[...] = new
+            return old
+        if isinstance(old, dict):
+            new = {key: self._filled(old.get(key), inner) for key, inner in new.items()}
+        old.clear()
+        (old.update if isinstance(old, (dict, set)) else old.extend)(new)
+        return old
+
+
+class Attributes(Fields):
+    """The attributes of an object without `state_dict`."""
+
+    def __init__(self, label: str, values: MutableMapping) -> None:
+        super().__init__(label)
+        self._mapping = values
+
+    def read(self) -> Mapping:
+        return self._mapping
+
+    def _write(self, values: dict, deleted: list) -> None:
+        for key, value in values.items():
+            self._mapping[key] = self._filled(self._mapping.get(key), value)
+        for key in deleted:
+            del self._mapping[key]
+
+
+class Entries(Attributes):
+    """The entries of a dictionary."""
+
+    def name_of(self, key: object) -> str:
+        return f"{self.label}[{key!r}]"
+
+
+class LargeState(Fields):
+    """The `state_dict` of an object that is too large for the notes."""
+
+    refuses = True
+
+    def __init__(self, label: str, target: Stateful, model: torch.nn.Module) -> None:
+        super().__init__(label)
+        self._target = target
+        self._model = model
+        self._of_model: set[int] = set()  # the addresses of its tensors, during `follow`
+
+    def read(self) -> Mapping:
+        return self._target.state_dict()
+
+    def _write(self, values: dict, deleted: list) -> None:
+        self._target.load_state_dict({k: x for k, x in {**self.read(), **values}.items() if k not in deleted})
+
+    def _note_containers(self, value: object) -> None:
+        """Keeps nothing, because `load_state_dict` decides what is replaced."""
+
+    def follow(self, values: Optional[Mapping] = None) -> None:
+        self._of_model = set()
+        super().follow(values)
+
+    def _may_overwrite(self, t: torch.Tensor) -> bool:
+        # A copy would have to be loaded in every step, and each load may replace the tensor again.
+        self._of_model = self._of_model or {address(x) for x in (*self._model.parameters(), *self._model.buffers())}
+        return t.grad_fn is None and t._base is None and not t.is_inference() and address(t) not in self._of_model
+
+
+class Numbers(Fields):
+    """The numbers of an object or module and of its submodules, its own plain attributes, and their extra state.
+
+    Most of them are settings, such as the size of a layer, so only those that the loop has changed travel.
+    """
+
+    def __init__(self, label: str, target: object) -> None:
+        super().__init__(label)
+        owners = target.named_modules() if isinstance(target, torch.nn.Module) else [("", target)]
+        self._owners: dict[str, Any] = {own_name(f"{name}.") if name else "": owner for name, owner in owners}
+        self._with_extra = [prefix for prefix, owner in self._owners.items() if overrides(owner, "set_extra_state")]
+
+    def read(self) -> Mapping:
+        values = {prefix + EXTRA: self._owners[prefix].get_extra_state() for prefix in self._with_extra}
+        for prefix, owner in self._owners.items():
+            own = {name: x for name, x in vars(owner).items() if name not in _OF_TORCH}
+            if prefix and _has_cache(owner, own):  # Its numbers describe tensors that another process would lack.
+                continue
+            takes_data = not prefix and isinstance(owner, torch.nn.Module)
+            for name, x in own.items():
+                if isinstance(x, NUMBERS) or (takes_data and name[0] != "_" and _is_own_data(x)):
+                    values[prefix + name] = x
+        return values
+
+    def _is_implied(self, key: object, value: object, held: set[tuple]) -> bool:
+        return True
+
+    def _write(self, values: dict, deleted: list) -> None:
+        now = self.read()
+        for key in (*values, *deleted):
+            path, dot, name = key.rpartition(".")
+            owner = self._owners.get(path + dot)
+            if owner is None:
+                continue
+            if name == EXTRA:
+                owner.set_extra_state(values[key])
+            elif key in deleted and key not in self._initial:
+                del vars(owner)[name]
+            elif key in values and (key in now or not hasattr(owner, name)):
+                vars(owner)[name] = self._filled(now.get(key), values[key])
+
+
+_OF_TORCH = frozenset(vars(torch.nn.Module()))
+
+
+def overrides(module: object, method: str) -> bool:
+    """Reports whether the class of a module has its own version of a method."""
+    return isinstance(module, torch.nn.Module) and getattr(type(module), method) is not getattr(torch.nn.Module, method)
+
+
+def _has_cache(module: torch.nn.Module, attributes: dict) -> bool:
+    return bool(module._non_persistent_buffers_set) or any(isinstance(x, torch.Tensor) for x in attributes.values())
+
+
+def _is_own_data(value: object) -> bool:
+    """Reports whether a value is plain data, and has neither parameters nor tensors that were computed from some."""
+    return all(
+        is_plain(x) and not isinstance(x, torch.nn.Parameter) and not getattr(x, "requires_grad", False)
+        for _, x in leaves(value)
+    )
