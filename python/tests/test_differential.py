@@ -137,6 +137,7 @@ def data_parallel(model, ranks):
 
 class Run:
     """One drawn script as a job of two processes. `kill` has the victims, the step, and the side of step() on which they die.
+    The victim "leader" is not restarted, so that the other process has to take over.
 
     With the steps `drill`, this class plays the launcher's part of --drill, and `differs` has its message.
     """
@@ -178,7 +179,8 @@ class Run:
                 del self.running[pid]
                 if os.WIFSIGNALED(status):
                     self.kills += 1
-                    self.running[self.start(index, first=False)] = index
+                    if not self.kill or "leader" not in self.kill[0]:
+                        self.running[self.start(index, first=False)] = index
                 elif (self.folder / "differs").exists():
                     self.differs = (self.folder / "differs").read_text()
                     return True

@@ -198,7 +198,12 @@ class Replay:
     def _write(self, pushed: Snapshot) -> None:
         step, begun = self._begun
         changed = None if pushed == begun else pushed.note()
-        self._notes.of_rank()["store"] = {"classes": self._classes, "step": step, "begun": begun.note(), "pushed": changed}
+        self._notes.of_rank()["store"] = {
+            "classes": self._classes,
+            "step": step,
+            "begun": begun.note(),
+            "pushed": changed,
+        }
 
     def _save(self) -> Snapshot:
         rates = self._rates.of_loop() if self._has_rates else None

@@ -125,7 +125,9 @@ def _join_or_load(
             version = fill(site, target, lambda whole: read_model(job, whole, connection, as_worker=True))
             stored.publish()
         if stored.objects or stored.save_fields():
-            log.warning("job %r: a process that does not train gets the tensors of store=, but not its objects or numbers", job)
+            log.warning(
+                "job %r: a process that does not train gets the tensors of store=, but not its objects or numbers", job
+            )
         return Finished(model, optimizers, job, connection, version, site or Alone())
 
 
