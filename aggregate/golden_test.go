@@ -1,17 +1,17 @@
 package aggregate
 
 import (
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"tributary/internal/golden"
 )
 
 // elsewhere are the recorded cases that are of no rule of this package: the package
@@ -139,19 +139,12 @@ func (f *goldenFile) check(t *testing.T, fields map[string]json.RawMessage, repl
 }
 
 func readGolden(path string) (*goldenFile, error) {
-	file, err := os.Open(path)
+	b, err := golden.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	defer file.Close()
-	var r io.Reader = file
-	if strings.HasSuffix(path, ".gz") {
-		if r, err = gzip.NewReader(file); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-	}
 	f := &goldenFile{}
-	if err := json.NewDecoder(r).Decode(f); err != nil {
+	if err := json.Unmarshal(b, f); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if f.Tolerance.Rel <= 0 || len(f.Cases) == 0 {

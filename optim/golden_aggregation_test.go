@@ -1,17 +1,15 @@
 package optim
 
 import (
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
+	goldenfile "tributary/internal/golden"
 	"tributary/layout"
 )
 
@@ -209,21 +207,8 @@ func times(a [][]float64, x []float64) []float64 {
 }
 
 func readAggregation(t testing.TB, file string) *aggregationFile {
-	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	var r io.Reader = f
-	if strings.HasSuffix(file, ".gz") {
-		if r, err = gzip.NewReader(f); err != nil {
-			t.Fatal(err)
-		}
-	}
 	g := new(aggregationFile)
-	if err := json.NewDecoder(r).Decode(g); err != nil {
-		t.Fatalf("%s: %v", file, err)
-	}
+	goldenfile.Decode(t, file, g)
 	if g.Tolerance.Rel <= 0 || len(g.Cases) == 0 {
 		t.Fatalf("%s: tolerance %+v over %d cases is not understood", file, g.Tolerance, len(g.Cases))
 	}

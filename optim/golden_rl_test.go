@@ -1,14 +1,14 @@
 package optim
 
 import (
-	"compress/gzip"
 	"encoding/json"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	goldenfile "tributary/internal/golden"
 )
 
 // rlFile is a file of testdata/golden/rl: cases of one rule, each a trajectory.
@@ -28,20 +28,10 @@ func replayRL(rule string, f func(*testing.T, *rlFile, json.RawMessage)) {
 }
 
 func readRL(t *testing.T, file string) *rlFile {
-	r, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
-	var in io.Reader = r
-	if strings.HasSuffix(file, ".gz") {
-		if in, err = gzip.NewReader(r); err != nil {
-			t.Fatal(err)
-		}
-	}
 	f := new(rlFile)
-	if err := json.NewDecoder(in).Decode(f); err != nil || len(f.Cases) == 0 {
-		t.Fatalf("%s: %d cases, %v", file, len(f.Cases), err)
+	goldenfile.Decode(t, file, f)
+	if len(f.Cases) == 0 {
+		t.Fatalf("%s has no cases", file)
 	}
 	return f
 }

@@ -1,11 +1,9 @@
 package optim
 
 import (
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -13,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	goldenfile "tributary/internal/golden"
 	"tributary/layout"
 )
 
@@ -77,21 +76,8 @@ func goldenIn(t *testing.T, dir string) []string {
 }
 
 func readGolden(t testing.TB, file string) *golden {
-	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	var r io.Reader = f
-	if strings.HasSuffix(file, ".gz") {
-		if r, err = gzip.NewReader(f); err != nil {
-			t.Fatal(err)
-		}
-	}
 	g := new(golden)
-	if err := json.NewDecoder(r).Decode(g); err != nil {
-		t.Fatalf("%s: %v", file, err)
-	}
+	goldenfile.Decode(t, file, g)
 	return g
 }
 

@@ -1,40 +1,19 @@
 package privacy
 
 import (
-	"compress/gzip"
-	"encoding/json"
-	"io"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"tributary/aggregate"
+	"tributary/internal/golden"
 	"tributary/optim"
 )
 
 func readGolden(t *testing.T, name string, into any) {
 	t.Helper()
-	path := filepath.Join("testdata", "golden", name+".json.gz")
-	if dir := os.Getenv("TRIBUTARY_GOLDEN"); dir != "" {
-		path = filepath.Join(dir, "aggregation", name+".json")
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	var r io.Reader = f
-	if filepath.Ext(path) == ".gz" {
-		r, err = gzip.NewReader(f)
-	}
-	if err == nil {
-		err = json.NewDecoder(r).Decode(into)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	golden.Decode(t, filepath.Join(golden.Dir, name+".json.gz"), into)
 }
 
 func TestGoldenEpsilon(t *testing.T) {

@@ -106,6 +106,18 @@ func replayFile(t *testing.T, path string, replay func(c *Case)) {
 	}
 }
 
+// Decode decodes a golden file of any form into the value that into points to.
+func Decode(t testing.TB, path string, into any) {
+	t.Helper()
+	b, err := Open(path)
+	if err == nil {
+		err = json.Unmarshal(b, into)
+	}
+	if err != nil {
+		t.Fatalf("%s: %v", path, err)
+	}
+}
+
 // Open reads a golden file. In place of a packed one it reads that of the same name below the
 // folder in TRIBUTARY_GOLDEN, if that is set.
 func Open(path string) ([]byte, error) {
