@@ -10,17 +10,7 @@ import (
 )
 
 // ValidToken returns an error if s is not a valid name for a job, worker or node. Names become tokens of NATS subjects.
-func ValidToken(s string) error {
-	if s == "" || len(s) > wire.MaxTokenBytes {
-		return fmt.Errorf("%q must have 1 to %d characters", s, wire.MaxTokenBytes)
-	}
-	for _, c := range s {
-		if c != '-' && c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') && (c < 'a' || c > 'z') {
-			return fmt.Errorf("%q may hold only letters, digits, - and _", s)
-		}
-	}
-	return nil
-}
+func ValidToken(s string) error { return wire.CheckToken(s) }
 
 // The subjects of a job. All tokens are names that ValidToken accepts. The
 // sender's name is a token, so that a broker can bind it to the sender's key.

@@ -123,9 +123,9 @@ func (h *Header) Check() error {
 	switch {
 	case h.Kind == 0 || h.Kind >= NumKinds:
 		return fmt.Errorf("%w: unknown kind %d", ErrBadMessage, h.Kind)
-	case !validToken(h.Job):
+	case CheckToken(h.Job) != nil:
 		return fmt.Errorf("%w: invalid job name", ErrBadMessage)
-	case h.Worker != "" && !validToken(h.Worker):
+	case h.Worker != "" && CheckToken(h.Worker) != nil:
 		return fmt.Errorf("%w: invalid worker name", ErrBadMessage)
 	case !finite(h.Loss):
 		return fmt.Errorf("%w: loss %v", ErrNotFinite, h.Loss)
@@ -141,17 +141,17 @@ func (h *Header) Check() error {
 
 func finite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
-func validToken(s string) bool {
+// CheckToken returns an error if s is not a valid name for a job, worker or server.
+func CheckToken(s string) error {
 	if s == "" || len(s) > MaxTokenBytes {
-		return false
+		return fmt.Errorf("%q must have 1 to %d characters", s, MaxTokenBytes)
 	}
-	for i := range len(s) {
-		c := s[i]
+	for _, c := range []byte(s) {
 		if c != '-' && c != '_' && (c < '0' || c > '9') && (c < 'A' || c > 'Z') && (c < 'a' || c > 'z') {
-			return false
+			return fmt.Errorf("%q may hold only letters, digits, - and _", s)
 		}
 	}
-	return true
+	return nil
 }
 
 // Err returns nil if the message has no error code. Otherwise it returns an error that wraps the code and includes the
