@@ -46,11 +46,12 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 	}
 	w.printf("the same job without faults")
 	stopped, changes, changed := false, uint64(0), time.Duration(0)
+	complete := false
 	var watch func()
 	watch = func() {
 		made := w.stepsMade()
 		if made == w.plan.Steps {
-			w.queue = nil // End the run here: the check covers the steps, not the final checkpoint.
+			complete = true // The check covers the steps, not the final checkpoint.
 			return
 		}
 		if n := w.counts.Views + w.counts.Timelines; n != changes {
@@ -70,7 +71,8 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 	}
 	w.begin()
 	watch()
-	if w.run(); w.fault != "" && w.stepsMade() < w.plan.Steps {
+	w.runUntil(func() bool { return complete || w.finished() })
+	if w.fault != "" && w.stepsMade() < w.plan.Steps {
 		return fmt.Errorf("without faults: %s", w.fault)
 	}
 	return nil

@@ -199,8 +199,11 @@ func (w *world) after(d time.Duration, do func()) {
 func (w *world) quiet() bool { return w.now > w.plan.Faults.Until }
 
 // run processes events until the job has ended, a guarantee is violated, or the deadline passes.
-func (w *world) run() {
-	for w.fault == "" && !w.finished() {
+func (w *world) run() { w.runUntil(w.finished) }
+
+// runUntil processes events until done reports true, a guarantee is violated, or the deadline passes.
+func (w *world) runUntil(done func() bool) {
+	for w.fault == "" && !done() {
 		if len(w.queue) == 0 {
 			w.fail("nothing left to happen and the job has not ended")
 			return
