@@ -50,6 +50,10 @@ func (n *Node) Answer(what string, req []byte, out any) error {
 		if err != nil {
 			return ctl.Refusal(err.Error())
 		}
+		if into, binary := out.(*ctl.Binary); binary {
+			*into, _ = v.(ctl.Binary)
+			return nil
+		}
 		b, err := json.Marshal(v)
 		if err != nil || out == nil {
 			return err

@@ -47,7 +47,7 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 	if err := json.Unmarshal(req, &q); err != nil {
 		return nil, q, fmt.Errorf("request for a checkpoint file: %w", err)
 	}
-	run, all := n.run([]byte(q.Job)), &n.readers
+	run, all := n.readable(q.Job), &n.readers
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	switch h = all.of[q.Reader]; {
@@ -72,6 +72,20 @@ func (n *Node) holdOf(req []byte) (h *hold, q ctl.FileRequest, err error) {
 	h.expiry = time.AfterFunc(ctl.HoldTime, func() { all.release(func(name string) bool { return name == q.Reader }) })
 	all.of[q.Reader] = h
 	return h, q, nil
+}
+
+// readable returns the job whose files a reader asks for, or nil. A node without connections runs no job and only serves
+// [Node.Answer], so it takes the job from its folder.
+func (n *Node) readable(name string) *jobRun {
+	if run := n.run([]byte(name)); run != nil || n.opts.Control != nil {
+		return run
+	}
+	l := n.identify(n.folderOf(name), name)
+	if l.job == nil {
+		return nil
+	}
+	run, _ := newJobRun(n, l.job) // The reader has compiled the same record.
+	return run
 }
 
 // release closes the files of the readers whose names match.

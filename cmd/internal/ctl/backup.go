@@ -13,6 +13,7 @@ import (
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/rundir"
 )
 
@@ -28,6 +29,13 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 	c.Out, c.Timeout = cmp.Or(c.Out, c.Job+".tar"), max(c.Timeout, 30*time.Second)
 	if err := rundir.CheckOutput(&c.Out); err != nil {
 		return err
+	}
+	saved, err := useRun(ctx, &c.Broker, c.Job)
+	if err != nil {
+		return err
+	}
+	if saved != nil {
+		return c.writeSaved(ctx, saved)
 	}
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
@@ -46,11 +54,31 @@ func (c *BackupCmd) Run(ctx context.Context) error {
 			return err
 		}
 		defer files.Close()
-		cli.SaveMemory()
-		if err := rundir.WriteOutput(c.Out, func(w io.Writer) error { return export.Backup(ctx, files, stored.Value, w) }); err != nil {
-			return fmt.Errorf("save the backup: %w", err)
-		}
-		fmt.Fprintf(besides(c.Out), "backup of job %q at %s %d saved in %s\n", rec.Name, jobflags.StepUnit(rec.Spec), files.Step(), c.Out)
-		return nil
+		return c.write(ctx, files, stored.Value)
 	})
+}
+
+// writeSaved writes the backup of a job whose run has ended.
+func (c *BackupCmd) writeSaved(ctx context.Context, saved *localrun.SavedJob) error {
+	record, err := saved.Record.Encode()
+	if err != nil {
+		return err
+	}
+	files, err := saved.Checkpoint(ctx, newProgressPrinter())
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	return c.write(ctx, files, record)
+}
+
+// write saves an open checkpoint and the job's encoded record.
+func (c *BackupCmd) write(ctx context.Context, files *admin.Checkpoint, record []byte) error {
+	cli.SaveMemory()
+	if err := rundir.WriteOutput(c.Out, func(w io.Writer) error { return export.Backup(ctx, files, record, w) }); err != nil {
+		return fmt.Errorf("save the backup: %w", err)
+	}
+	rec := files.Record
+	fmt.Fprintf(besides(c.Out), "backup of job %q at %s %d saved in %s\n", rec.Name, jobflags.StepUnit(rec.Spec), files.Step(), c.Out)
+	return nil
 }

@@ -54,6 +54,9 @@ type DeleteCmd struct {
 
 // Run deletes the job and waits until the live servers have removed its files.
 func (c *DeleteCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	var d *admin.Deletion
 	var unknown bool
 	err := c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) (err error) {

@@ -41,6 +41,13 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 		}
 		return file.PrintOrigins()
 	}
+	saved, err := useRun(ctx, &c.Broker, c.Of)
+	if err != nil {
+		return err
+	}
+	if saved != nil {
+		return c.explain(saved.Record, nil)
+	}
 	return c.WithCluster(ctx, func(ctx context.Context, _ *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Of)
 		if err != nil {

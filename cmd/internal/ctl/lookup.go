@@ -26,6 +26,9 @@ type LookupCmd struct {
 
 // Run prints a line for each id: the id, a tab, and the row's weights or the words "no row".
 func (c *LookupCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	c.Timeout = max(c.Timeout, 30*time.Second)
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)

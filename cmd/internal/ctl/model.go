@@ -17,6 +17,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
 	"tributary/cmd/internal/results"
 	"tributary/cmd/internal/rundir"
 	"tributary/comm"
@@ -53,6 +54,13 @@ func (c *ModelCmd) Run(ctx context.Context) error {
 		return err
 	}
 	c.Timeout = max(c.Timeout, 30*time.Second)
+	saved, err := useRun(ctx, &c.Broker, c.Job)
+	if err != nil {
+		return err
+	}
+	if saved != nil {
+		return c.takeSaved(ctx, saved)
+	}
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
@@ -93,18 +101,50 @@ func (c *ModelCmd) take(ctx context.Context, link *cli.Link, a authority.Authori
 	return c.report(o, rec, task)
 }
 
+// takeSaved is [ModelCmd.take] for a job whose run has ended.
+func (c *ModelCmd) takeSaved(ctx context.Context, saved *localrun.SavedJob) error {
+	if err := c.check(saved.Record); err != nil {
+		return err
+	}
+	task, err := c.task(saved.Record)
+	if err != nil {
+		return err
+	}
+	files, err := saved.Checkpoint(ctx, newProgressPrinter())
+	if err != nil {
+		return err
+	}
+	defer files.Close()
+	warnOfSkippedSteps(files.State)
+	o, err := c.fromFiles(ctx, files, task)
+	if err != nil {
+		return err
+	}
+	return c.report(o, saved.Record, task)
+}
+
+func warnOfSkippedSteps(led *ledger.State) {
+	if led.Skipped > 0 {
+		cli.Waiting("warning: " + protocol.SkippedWarning(led.Skipped))
+	}
+}
+
 // newCheckpoint returns a reader of the job's latest checkpoint, which prints progress. The caller must call Open.
 func newCheckpoint(link *cli.Link, rec *job.Record, wait time.Duration) (*admin.Checkpoint, error) {
 	p, err := plan.Compile(rec)
+	return &admin.Checkpoint{Ask: admin.NATSRequester(link.NATS()), Record: rec, Plan: p, Wait: wait,
+		Progress: newProgressPrinter(), Received: func() uint64 { return comm.Received(link.Control) }}, err
+}
+
+// newProgressPrinter returns a function that prints at most one of its texts in two seconds.
+func newProgressPrinter() func(string) {
 	printed := time.Now()
-	progress := func(text string) {
+	return func(text string) {
 		if time.Since(printed) >= 2*time.Second {
 			printed = time.Now()
 			cli.Waiting(text)
 		}
 	}
-	return &admin.Checkpoint{Ask: admin.NATSRequester(link.NATS()), Record: rec, Plan: p, Wait: wait,
-		Progress: progress, Received: func() uint64 { return comm.Received(link.Control) }}, err
 }
 
 // check returns an error if the flags do not fit the job.
@@ -147,9 +187,7 @@ func (c *ModelCmd) open(ctx context.Context, a authority.Authority, files *admin
 		return false, err
 	}
 	led := decided.Sum()
-	if led.Skipped > 0 {
-		cli.Waiting("warning: " + protocol.SkippedWarning(led.Skipped))
-	}
+	warnOfSkippedSteps(led)
 	switch {
 	case c.Since != nil || c.State || led.Halted:
 	case led.Finished || led.AtStop() && !led.Moving:

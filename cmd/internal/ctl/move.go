@@ -93,6 +93,9 @@ type RebalanceCmd struct {
 
 // Run asks for a new placement of the job and waits until its shards have moved.
 func (c *RebalanceCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)

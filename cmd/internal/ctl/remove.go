@@ -20,6 +20,9 @@ type RemoveCmd struct {
 
 // Run removes the site from the job's registered clients, so that another site can register in its place.
 func (c *RemoveCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	if err := comm.ValidToken(c.Site); err != nil {
 		return fmt.Errorf("the site's name %w", err)
 	}

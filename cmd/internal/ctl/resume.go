@@ -36,6 +36,9 @@ type ResumeCmd struct {
 
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	if len(c.Set) > 0 || c.Shards != nil || c.Force {
 		c.Timeout = max(c.Timeout, 30*time.Second) // The servers must restart the job's shards and coordinator.
 	}

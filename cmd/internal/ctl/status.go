@@ -32,6 +32,13 @@ type StatusCmd struct {
 
 // Run prints the status.
 func (c *StatusCmd) Run(ctx context.Context) error {
+	saved, err := useRun(ctx, &c.Broker, c.Job)
+	if err != nil {
+		return err
+	}
+	if saved != nil {
+		return c.printSaved(saved.Status())
+	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil {
@@ -119,6 +126,24 @@ func (c *StatusCmd) print(out io.Writer, s *watch.Status, rec *job.Record) error
 			c.printShard(w, x)
 		}
 	}
+	return w.Flush()
+}
+
+// printSaved prints the status of a job whose run has ended.
+func (c *StatusCmd) printSaved(s watch.Status) error {
+	if c.JSON {
+		return json.NewEncoder(cli.Out).Encode(statusJSON(s))
+	}
+	w := tabwriter.NewWriter(cli.Out, 0, 8, 2, ' ', 0)
+	fmt.Fprintf(w, "job\t%s: %s, step %d of %d\n", s.Job, s.State, s.Step, s.Steps)
+	if s.Loss != 0 {
+		fmt.Fprintf(w, "progress\tloss %.4f\n", s.Loss)
+	}
+	if s.State != watch.Finished {
+		fmt.Fprintf(w, "reason\t%s\n\tThe command that started the run resumes it.\n", s.Reason)
+	}
+	printRecovery(w, &s)
+	fmt.Fprintf(w, "metrics\tin %s\n", s.Dir)
 	return w.Flush()
 }
 

@@ -21,6 +21,9 @@ type StopCmd struct {
 
 // Run asks the coordinator to stop and waits until the checkpoint is recorded.
 func (c *StopCmd) Run(ctx context.Context) error {
+	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+		return err
+	}
 	c.Timeout = max(c.Timeout, 30*time.Second)
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)

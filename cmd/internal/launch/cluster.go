@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -166,7 +165,7 @@ func (l *launcher) startBroker(listen, local, public string) (err error) {
 			return err
 		}
 		if r.broker, err = broker.Start(o); err == nil {
-			return rundir.WritePort(c.Dir, net.JoinHostPort(local, strconv.Itoa(o.Port)))
+			return errors.Join(rundir.WritePort(c.Dir, r.access.NATS), rundir.WriteBrokers(c.Dir, r.access.NATS))
 		} else if !errors.Is(err, broker.ErrPortInUse) || c.Port > 0 {
 			break
 		}

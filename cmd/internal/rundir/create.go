@@ -130,3 +130,13 @@ func Lock(dir string) (unlock func() error, err error) {
 	}
 	return l.Unlock, nil
 }
+
+// Locked reports whether a process holds the lock on the run folder dir.
+func Locked(dir string) bool {
+	l := flock.New(filepath.Join(dir, LockFile), flock.SetFlag(os.O_RDONLY))
+	mine, err := l.TryRLock()
+	if mine {
+		l.Unlock() // Unlock also closes the lock file.
+	}
+	return err == nil && !mine
+}

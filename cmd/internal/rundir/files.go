@@ -21,6 +21,7 @@ const (
 	LogFile     = "log.jsonl"         // LogFile is the log of `tributary up`.
 	LockFile    = "lock"              // LockFile is locked by the process that is using the folder.
 	PortFile    = "port"              // PortFile holds the port of the run's broker, so that `tributary web` can query the live job.
+	BrokersFile = "brokers"           // BrokersFile holds the value of --nats for the cluster of `tributary run`.
 
 	RoundsFile = watch.RoundsFile // RoundsFile has one JSON object per federated round.
 	StateFile  = "run.state"      // StateFile holds the state from which a simulation resumes.
@@ -42,4 +43,9 @@ func Exists(file string) bool {
 // WritePort writes the port of the broker at url to the [PortFile] in dir.
 func WritePort(dir, url string) error {
 	return checkpoint.WriteFile(filepath.Join(dir, PortFile), []byte(url[strings.LastIndexByte(url, ':')+1:]+"\n"))
+}
+
+// WriteBrokers writes the addresses of a run's brokers to the [BrokersFile] in dir.
+func WriteBrokers(dir, addresses string) error {
+	return checkpoint.WriteFile(filepath.Join(dir, BrokersFile), []byte(addresses+"\n"))
 }

@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofrs/flock"
-
 	"tributary/cmd/internal/rundir"
 	"tributary/internal/shell"
 	"tributary/watch"
@@ -69,12 +67,7 @@ func (f *folder) locked() (locked, known bool) {
 		return false, false
 	}
 	file.Close()
-	l := flock.New(filepath.Join(f.at(), rundir.LockFile), flock.SetFlag(os.O_RDONLY))
-	mine, err := l.TryRLock()
-	if mine {
-		l.Unlock() // Unlock also closes the lock file.
-	}
-	return err == nil && !mine, true
+	return rundir.Locked(f.at()), true
 }
 
 // find lists the runs in folders, newest first. A run may be one of the folders itself, or lie up to two levels below,

@@ -1,0 +1,94 @@
+// Package localrun finds the folder that `tributary run` keeps for a job. It connects commands to a run that is active,
+// and reads the checkpoints of a run that has ended.
+package localrun
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/rundir"
+	"tributary/comm"
+)
+
+// Run is the folder of a run.
+type Run struct {
+	Dir string
+}
+
+// Find returns the run in the default folder of a job, or nil if there is none. A script may name its job otherwise than
+// its folder, so Find also accepts another run in that place if it is the only one that has the job.
+func Find(job string) *Run {
+	if comm.ValidToken(job) != nil {
+		return nil
+	}
+	if r := (&Run{Dir: filepath.Join("runs", job)}); len(r.serverFolders()) > 0 {
+		return r
+	}
+	var found []*Run
+	for _, dir := range (&Run{Dir: "runs"}).match("*") {
+		if r := (&Run{Dir: dir}); r.has(job) {
+			found = append(found, r)
+		}
+	}
+	if len(found) != 1 {
+		return nil
+	}
+	return found[0]
+}
+
+func (r *Run) has(job string) bool {
+	return slices.ContainsFunc(r.serverFolders(), func(dir string) bool { return rundir.Exists(filepath.Join(dir, job)) })
+}
+
+// match returns the paths in the run's folder that match any of the patterns.
+func (r *Run) match(patterns ...string) (paths []string) {
+	for _, pattern := range patterns {
+		found, _ := fs.Glob(os.DirFS(r.Dir), pattern) // The patterns are valid.
+		for _, name := range found {
+			paths = append(paths, filepath.Join(r.Dir, name))
+		}
+	}
+	return paths
+}
+
+func (r *Run) serverFolders() []string { return r.match("cluster/ps-*", "machines/*/ps-*") }
+
+// Active reports whether a launcher is using the folder.
+func (r *Run) Active() bool {
+	return rundir.Locked(r.Dir) || slices.ContainsFunc(r.match("machines/*"), rundir.Locked)
+}
+
+// Access adds the address and the secrets of an active run to the connection flags. Secrets that the user gave stay.
+func (r *Run) Access(flags *cli.Broker) error {
+	address, err := r.read(rundir.BrokersFile)
+	if err != nil {
+		return fmt.Errorf("the run in %s has not recorded its address: add the connection flags that it printed at its start", r.Dir)
+	}
+	flags.NATS = address
+	switch {
+	case flags.Creds != "":
+	case strings.HasPrefix(address, "tls://"):
+		flags.Creds = filepath.Join(r.Dir, "keys", "operator.creds")
+	case flags.Token == "":
+		token, _ := r.read("token") // Most runs have no token.
+		flags.Token = cli.Secret(token)
+	}
+	return nil
+}
+
+// read returns the text of a small file in the run's folder.
+func (r *Run) read(name string) (string, error) {
+	file, err := os.Open(filepath.Join(r.Dir, name))
+	if err != nil {
+		return "", err
+	}
+	defer file.Close() // only read
+	text, err := io.ReadAll(io.LimitReader(file, 4<<10))
+	return strings.TrimSpace(string(text)), err
+}
