@@ -32,7 +32,7 @@ const released = "../testdata/released"
 
 // alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
 // tests train their jobs to the end.
-var alwaysResumed = []string{"84be7ef.tar.gz", "8176eb22.tar.gz"}
+var alwaysResumed = []string{"84be7ef.tar.gz", "7558248b.tar.gz"}
 
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
@@ -145,7 +145,7 @@ func (s *stored) oldStore(archive string) {
 // cluster starts the broker and the servers on the folders that they had, reads the model of
 // a job that had finished, and resumes those that were stopped.
 func (s *stored) cluster() {
-	names := slices.DeleteFunc([]string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables", "halfway"}, func(name string) bool {
+	names := slices.DeleteFunc([]string{"stopped", "given", "tensors", "rounds", "backups", "private", "tables", "halfway", "bundled", "uneven", "secure"}, func(name string) bool {
 		return !exists(s.final(name)) // That version had no such jobs.
 	})
 	numerics := map[string]int{}
@@ -176,14 +176,13 @@ func (s *stored) backupFile(name string) {
 
 // finish trains a resumed job to its end, and compares the result with that of the old program.
 func (s *stored) finish(url, name string, numerics int) {
-	workers := []*proc{s.worker(url, name, "worker-1"), s.worker(url, name, "worker-2")}
-	for _, w := range workers {
+	for _, w := range s.workers(url, name) {
 		w.succeeds()
 	}
 	switch file := s.model(url, name); name {
 	case "private":
 		s.spentBudget(url, name)
-	case "tables", "halfway":
+	case "tables", "halfway", "secure":
 		for _, tensor := range tensorNames(s.t, s.final(name)) { // The new file may have more tensors.
 			if got, want := tensorOf(s.t, file, tensor), tensorOf(s.t, s.final(name), tensor); !bytes.Equal(got, want) {
 				s.t.Errorf("%s: %s differs from the old program's: %d bytes, want %d", name, tensor, len(got), len(want))
@@ -192,6 +191,18 @@ func (s *stored) finish(url, name string, numerics int) {
 	default:
 		s.reached(name, file, numerics)
 	}
+}
+
+// workers starts two workers, or the three sites of the secure sum.
+func (s *stored) workers(url, job string) (all []*proc) {
+	if job != "secure" {
+		return []*proc{s.worker(url, job, "worker-1"), s.worker(url, job, "worker-2")}
+	}
+	for _, n := range []string{"0", "1", "2"} {
+		all = append(all, s.start("s"+n, "worker", "run", "--nats", url, "--job", job, "--name", "s"+n, "--client", n,
+			"--data", s.path("sites/client-"+n+".csv"), "--key", s.path("sites/s"+n+".key"), "--roster", s.path("sites/roster.txt")))
+	}
+	return all
 }
 
 // worker starts the job's own worker, or else the built-in one.
@@ -321,7 +332,7 @@ func numericsIn(t *testing.T, dir, job string) (version int) {
 }
 
 // buildOwnWorker has a function for each job with a worker of its own. It builds the worker in binDir, under the job's name.
-var buildOwnWorker = map[string]func() error{"tensors": buildOnce("tensors"), "tables": buildOnce("tables")}
+var buildOwnWorker = map[string]func() error{"tensors": buildOnce("tensors"), "tables": buildOnce("tables"), "uneven": buildOnce("uneven")}
 
 func buildOnce(name string) func() error {
 	return sync.OnceValue(func() error {

@@ -45,6 +45,16 @@ if ps fields replicas >/dev/null 2>&1; then
 	(cd "$checkout" && go build -o "$work/bin/tables" "$here/tables/main.go")
 fi
 if has backup; then jobs="$jobs halfway"; fi
+if ps fields bundle >/dev/null 2>&1; then
+	jobs="$jobs bundled uneven secure"
+	(cd "$checkout" && go build -o "$work/bin/uneven" "$here/uneven/main.go")
+	awk 'BEGIN { print "x,y,side"; for (i = 0; i < 90; i++) print i*37%71 "," i*53%101 "," (i*37%71 < i*53%101 ? "up" : "down") }' >all.csv
+	sed 's/^data:.*/data: all.csv/' secure.yaml >split.yaml
+	ps data all.csv --split split.yaml -o store/sites
+	(cd store/sites && for i in 0 1 2; do ps site-key "s$i"; done >roster.txt)
+	sed 's|^data:.*|data: {name: local, schema: store/sites/schema.json}|' "$here/jobs/secure.yaml" >secure.yaml
+	echo 'secure_sum: {roster: store/sites/roster.txt}' >>secure.yaml
+fi
 cp final/up.safetensors given.safetensors # what that job begins with
 cluster() { # FOLDER: in final, all jobs go to their end
 	ps broker --dir "$1/broker" --port "$port" &
@@ -56,18 +66,28 @@ cluster() { # FOLDER: in final, all jobs go to their end
 	for job in $jobs; do
 		ps submit "$job.yaml" --nats "$nats"
 		workers=
-		for i in 1 2; do
+		for i in $([ "$job" != secure ] || echo 0) 1 2; do
 			if [ "$job" = tensors ] || [ "$job" = tables ]; then
 				"$job" "$nats" "$job" "worker-$i" &
 			elif [ "$job" = halfway ]; then
 				tables "$nats" "$job" "worker-$i" $([ "$1" = whole ] || echo halfway) &
+			elif [ "$job" = uneven ]; then
+				uneven "$nats" "$job" "worker-$i" $([ "$1" = whole ] || echo pause) >>paused &
+			elif [ "$job" = secure ]; then
+				worker run --job "$job" --name "s$i" --client "$i" --data "store/sites/client-$i.csv" \
+					--key "store/sites/s$i.key" --roster store/sites/roster.txt --nats "$nats" &
 			else
 				worker run --job "$job" --name "worker-$i" --nats "$nats" &
 			fi
 			workers="$workers $!"
 		done
-		if [ "$1" = store ] && [ "$job" != finished ]; then
-			until_made "$(case $job in rounds | private) echo 3 ;; tables) echo 20 ;; halfway) echo 30 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
+		if [ "$1" = store ] && [ "$job" = uneven ]; then
+			until_made 2 paused
+			kill $workers
+			ps stop "$job" --nats "$nats"
+			ps status "$job" --nats "$nats" | grep "fastest rank" || { echo "$job has no uneven checkpoint" >&2 && exit 1; }
+		elif [ "$1" = store ] && [ "$job" != finished ]; then
+			until_made "$(case $job in rounds | private | secure) echo 3 ;; tables) echo 20 ;; halfway) echo 30 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
 				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi

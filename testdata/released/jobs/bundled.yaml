@@ -1,0 +1,13 @@
+name: bundled
+model: {kind: mlp, hidden: [8]}
+data: {name: digits}
+ranks: 4
+bundle: 2
+workers: 2
+servers: 2
+shards: 3
+chunk: 256
+batch: 16
+steps: 1000
+checkpoint: {every: 100, keep: 2}
+eval: {every: 500}
