@@ -51,7 +51,10 @@ func (w workingDir) expect(command string, texts ...string) string {
 func (w workingDir) train(flags string) *proc {
 	run := w.start("run --python sh " + flags + " train.sh")
 	run.says("start workers with", patience)
-	await(w.t, patience, run.output, func() bool { return w.start("backup digits").exits(patience) == 0 })
+	await(w.t, patience, run.output, func() bool {
+		code, _ := w.start("backup digits").exits(patience)
+		return code == 0
+	})
 	return run
 }
 

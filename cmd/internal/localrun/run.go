@@ -61,7 +61,7 @@ func (r *Run) serverFolders() []string { return r.match("cluster/ps-*", "machine
 
 // Active reports whether a launcher is using the folder.
 func (r *Run) Active() bool {
-	return rundir.Locked(r.Dir) || slices.ContainsFunc(r.match("machines/*"), rundir.Locked)
+	return rundir.Locked(r.Dir) || slices.ContainsFunc(r.serverFolders(), rundir.Locked)
 }
 
 // Access adds the address and the secrets of an active run to the connection flags. Secrets that the user gave stay.
