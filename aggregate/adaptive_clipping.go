@@ -15,7 +15,7 @@ func init() {
 	}
 	Register(Def{
 		Name:    "adaptive_clipping",
-		Doc:     "the mean without contributions far larger than most, the others shortened to a norm that follows theirs",
+		Doc:     "the mean after outliers are zeroed and the other contributions are clipped to an adaptive norm",
 		Paper:   "Andrew et al., NeurIPS 2021, arXiv:1905.03871; google-parfait/tensorflow-federated, robust_aggregator",
 		Formula: "The mean behind two guards whose thresholds follow the contributions, as TensorFlow Federated's robust_aggregator has them (the thresholds are Andrew et al.'s, arXiv:1905.03871). What has an element beyond 2·z + 1 becomes zeros, whose examples count; then what is longer than C is shortened to C. After a step z is multiplied by exp(−zero_rate·(part of the contributions within z − zero_quantile)), C likewise. Each guard can be left out.",
 		Notes: []string{

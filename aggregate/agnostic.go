@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "agnostic",
-		Doc:     "the mean for the worst mixture of the ranks' data: weights climb along the losses and stay a mixture",
+		Doc:     "the mean for the worst mixture of the ranks' data: the weights follow projected gradient ascent on the losses",
 		Paper:   "Mohri, Sivek and Suresh, Agnostic Federated Learning, ICML 2019, arXiv:1902.00146",
 		Formula: "Weights λ climb along the losses and stay a mixture: λ ← the point of the simplex nearest to λ + step_size·loss (Mohri, Sivek and Suresh, arXiv:1902.00146). It weighs by the λ before the step, in parts of those present.",
 		Notes: []string{

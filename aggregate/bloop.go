@@ -11,7 +11,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "bloop",
-		Doc:     "the mean, plus what an auxiliary rank adds to it at right angles to the mean's running average",
+		Doc:     "the mean, plus the component of an auxiliary rank's gradient that is orthogonal to the mean's running average",
 		Paper:   "Hsieh et al., Careful with that Scalpel, ICML 2024, arXiv:2402.02998",
 		Formula: "The mean g of the main loss, and λ times what the gradient a of an auxiliary loss has at right angles to e, the running average of g: g + λ·(a − (e·a)/(e·e)·e) (Hsieh et al., arXiv:2402.02998, algorithm 1). dynamic_barrier and pcgrad_ema are the variants of the authors' code.",
 		Notes: []string{

@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "bulyan",
-		Doc:     "krum again and again until m − 2f contributions are chosen, then the mean of every coordinate around their median",
+		Doc:     "selects m − 2f contributions by repeating krum, then averages each coordinate around their median",
 		Paper:   "El Mhamdi, Guerraoui and Rouault, The Hidden Vulnerability, ICML 2018, arXiv:1802.07927",
 		Formula: "Krum chooses m − 2f contributions, one after the other; then mean_around_median with m − 4f values (El Mhamdi, Guerraoui and Rouault, arXiv:1802.07927).",
 		Notes: []string{

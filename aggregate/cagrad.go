@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "cagrad",
-		Doc:     "the vector near the mean that serves the worst-served contribution best",
+		Doc:     "the vector near the mean whose smallest inner product with a contribution is largest",
 		Paper:   "Liu et al., Conflict-Averse Gradient Descent, NeurIPS 2021, arXiv:2110.14048",
 		Formula: "The x within c·‖ḡ‖ of the mean ḡ that maximises the least gᵢ·x (Liu et al., arXiv:2110.14048, algorithm 1). With s = c·‖ḡ‖ and the w on the simplex that minimises wᵀ·G·b + s·√(wᵀ·G·w): b + s/√(wᵀ·G·w)·w, where b is 1/m each. rescale divides by 1 + c², as the authors' code does.",
 		Notes: []string{

@@ -11,7 +11,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "centered_clipping",
-		Doc:     "the last combination, moved by what contributions differ from it, each clipped",
+		Doc:     "the previous aggregate, plus the mean of the contributions' clipped differences from it",
 		Paper:   "Karimireddy, He and Jaggi, ICML 2021, arXiv:2012.10333; byzfl aggregators.py",
 		Formula: "The last result v, moved by what contributions differ from it, each shortened to tau: v + Σ wᵢ·(gᵢ − v)·min(1, tau/‖gᵢ − v‖), L times (Karimireddy, He and Jaggi, arXiv:2012.10333).",
 		Notes: []string{

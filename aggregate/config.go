@@ -14,7 +14,7 @@ var configLengths = []string{"projection", "min", "max", "harmonic", "arithmetic
 func init() {
 	Register(Def{
 		Name:    "config",
-		Doc:     "the direction at the same angle to every contribution, so that none is harmed",
+		Doc:     "the direction at the same angle to every contribution, which conflicts with none",
 		Paper:   "Liu, Chu and Thuerey, ConFIG, ICLR 2025, arXiv:2408.11104",
 		Formula: aboutConfig.formula,
 		Notes:   aboutConfig.notes,

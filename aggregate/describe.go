@@ -10,7 +10,7 @@ import (
 func (s *Spec) Describe(ranks int) []string {
 	facts := []string{s.describeSolving()}
 	for _, p := range s.Passes {
-		what := [...]string{Own: "sums of its own", Norms: "the norm of each contribution", Dots: "the product of each two contributions", Distances: "the distance of each two contributions", Greatest: "the greatest element of each contribution"}[p.Sums]
+		what := [...]string{Own: "sums of its own", Norms: "the norm of each contribution", Dots: "the inner product of each pair of contributions", Distances: "the distance between each pair of contributions", Greatest: "the greatest element of each contribution"}[p.Sums]
 		over := "the model"
 		if p.ByTensor {
 			over = "each tensor"
@@ -18,29 +18,29 @@ func (s *Spec) Describe(ranks int) []string {
 		facts = append(facts, fmt.Sprintf("needs %s over %s: %d numbers per block", what, over, p.Len(ranks+s.SummedVectors(ranks))))
 	}
 	if s.Combines {
-		facts = append(facts, "combines by coordinate; each tensor of a contribution by itself")
+		facts = append(facts, "aggregates each coordinate of each pushed tensor separately")
 	} else {
-		facts = append(facts, "weighs by gradient or delta; what else a contribution carries takes the same weights")
+		facts = append(facts, "gives each contribution one weight, for its gradient or delta and all else that it carries")
 	}
 	if s.Fixed {
-		fact := "adds whole numbers of 64 bits: the same in any order"
+		fact := "adds 64-bit integers, so the order does not affect the sum"
 		if s.Bound > 0 {
 			fact += fmt.Sprintf("; with room for elements up to %v", s.Bound)
 		}
 		facts = append(facts, fact)
 	}
 	for _, n := range s.Named {
-		facts = append(facts, fmt.Sprintf("rank %d (%s) is no contribution; every step waits for it", n.Rank, n.Name))
+		facts = append(facts, fmt.Sprintf("rank %d (%s) is a separate input of the rule; every step waits for it", n.Rank, n.Name))
 	}
 	if s.Draws {
-		facts = append(facts, "draws a number for each parameter, the same however the model is cut")
+		facts = append(facts, "draws a random number for each parameter, independent of the sharding")
 	}
-	return append(facts, "keeps "+s.describeState(ranks), "folded: "+s.Fold.String())
+	return append(facts, "keeps "+s.describeState(ranks), "running sum: "+s.Fold.String())
 }
 
 func (s *Spec) describeSolving() string {
 	if s.Streams() {
-		return "weights follow from the headers of contributions: every shard has them at once"
+		return "needs no communication between shards"
 	}
 	return "solved once per step, by the owner of shard 0"
 }
@@ -58,7 +58,7 @@ func (s *Spec) describeState(ranks int) string {
 		parts = append(parts, fmt.Sprintf("%d numbers", s.State))
 	}
 	if len(parts) == 0 {
-		return "nothing from step to step"
+		return "no state between steps"
 	}
 	return strings.Join(parts, ", ") + " from step to step, in every checkpoint"
 }
@@ -67,7 +67,7 @@ func (s *Spec) describeState(ranks int) string {
 func (f Fold) String() string {
 	return [...]string{
 		NoFold:     "no, all contributions of a step are kept until it closes",
-		FoldByMeta: "yes, each contribution can be added as it comes",
+		FoldByMeta: "yes, each contribution can be added as it arrives",
 		FoldByNorm: "yes, each contribution can be added once its own norm is known",
 	}[f]
 }

@@ -5,7 +5,7 @@ import "tributary/optim"
 func init() {
 	Register(Def{
 		Name:    "fedbuff",
-		Doc:     "the mean of contributions that weigh less the older the parameters are that they were computed on",
+		Doc:     "a weighted mean in which stale contributions weigh less",
 		Paper:   "Nguyen et al., Federated Learning with Buffered Asynchronous Aggregation, AISTATS 2022, arXiv:2106.06639",
 		Formula: "Contributions that were computed on older parameters weigh less: Σ gᵢ/(1+sᵢ)^power/m for those that are sᵢ steps old (Nguyen et al., arXiv:2106.06639). Division is by their number, so that old ones move less, or with normalize: weight_sum by the sum of their weights. Losses are weighed likewise.",
 		Notes: []string{

@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "fednova",
-		Doc:     "the mean of the deltas per local step, times the mean number of local steps: who took more of them counts no more",
+		Doc:     "the mean of the deltas per local step, times the mean number of local steps, so that more steps give a client no more weight",
 		Paper:   "Wang et al., Tackling the Objective Inconsistency Problem, NeurIPS 2020, arXiv:2007.07481",
 		Formula: "Clients that take more local steps move further, and the mean of their deltas would lean to their minimum. Here each delta is divided by what its steps add up to, aₖ, and their mean multiplied by Σ pₖ·aₖ (Wang et al., arXiv:2007.07481). aₖ is the number of steps, which travels with the delta; with momentum or prox it is what a constant gradient would add up to. A federated job fills in both.",
 		Notes: []string{

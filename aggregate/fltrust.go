@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "fltrust",
-		Doc:     "the mean by trust: how well a contribution agrees with a trusted rank's, and all as long as that",
+		Doc:     "the mean of the contributions, each scaled to the norm of a trusted rank's and weighted by its cosine similarity to it",
 		Paper:   "Cao et al., FLTrust, NDSS 2021, arXiv:2012.13995",
 		Formula: "Each gᵢ weighs by max(0, cos(gᵢ, g₀)) and is made as long as g₀, the vector of a trusted rank (Cao et al., arXiv:2012.13995). If nobody is trusted, a step changes nothing.",
 		Notes: []string{

@@ -12,7 +12,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "gem",
-		Doc:     "the mean, turned as little as keeps it from harming what the memory ranks have learned before",
+		Doc:     "the mean, projected so that it conflicts with no memory rank's gradient",
 		Paper:   "Lopez-Paz and Ranzato, Gradient Episodic Memory, NeurIPS 2017, arXiv:1706.08840",
 		Formula: aboutGem.formula,
 		Notes:   aboutGem.notes,
@@ -31,7 +31,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "a_gem",
-		Doc:     "the mean, without what of it would undo a memory rank's gradient",
+		Doc:     "the mean, without its component that opposes a memory rank's gradient",
 		Paper:   "Chaudhry et al., Averaged GEM, ICLR 2019, arXiv:1812.00420",
 		Formula: aboutGem.formula,
 		Notes:   aboutGem.notes,

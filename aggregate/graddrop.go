@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "graddrop",
-		Doc:     "the sum of, in every coordinate, the positive or the negative entries, drawn by how much they outweigh the others",
+		Doc:     "sums either the positive or the negative entries of each coordinate, chosen at random in proportion to their magnitude",
 		Paper:   "Chen et al., Just Pick a Sign, NeurIPS 2020, arXiv:2010.06808",
 		Formula: "In every coordinate either the positive or the negative entries are kept and summed: the positive ones if (1 + Σx/Σ|x|)/2 is above a uniform draw (Chen et al., arXiv:2010.06808, algorithm 1). Draws go by the number of the parameter, so shards do not change them. leak keeps a part of a rank always.",
 		Notes: []string{

@@ -5,7 +5,7 @@ import "tributary/optim"
 func init() {
 	Register(Def{
 		Name:    "mgda",
-		Doc:     "the vector of least norm between the contributions, by Frank-Wolfe: none of them objects to a step along it",
+		Doc:     "the minimum-norm vector in the convex hull of the contributions, by Frank-Wolfe: a common descent direction",
 		Paper:   "Désidéri, C. R. Acad. Sci. 2012; Sener and Koltun, NeurIPS 2018, arXiv:1810.04650; TorchJD _mgda.py",
 		Formula: aboutMgda.formula,
 		Notes:   aboutMgda.notes,

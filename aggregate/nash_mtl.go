@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "nash_mtl",
-		Doc:     "the bargain between the contributions: the direction whose gains have the greatest product",
+		Doc:     "the Nash bargaining solution: the direction whose gains have the greatest product",
 		Paper:   "Navon et al., Multi-Task Learning as a Bargaining Game, ICML 2022, arXiv:2202.01017",
 		Formula: "The α > 0 with (G·α)ᵢ = 1/αᵢ, at which the product of all gains gᵢ·x is greatest (Navon et al., arXiv:2202.01017, claim 3.1), scaled down to max_norm.",
 		Notes: []string{

@@ -10,7 +10,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "norm_clipping",
-		Doc:     "the mean of the contributions, each shortened to a given norm if it is longer",
+		Doc:     "the mean of the contributions, each clipped to a given norm",
 		Paper:   "Sun et al., Can You Really Backdoor Federated Learning?, 2019, arXiv:1911.07963",
 		Formula: aboutNormClipping.formula,
 		Notes:   aboutNormClipping.notes,
@@ -25,7 +25,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "arc",
-		Doc:     "the mean of the contributions, of which the longest are shortened to the norm of the next: 2f·(m−f)/m of them",
+		Doc:     "the mean after the 2f·(m−f)/m largest contributions are clipped to the next largest norm",
 		Paper:   "Allouah et al., Adaptive Gradient Clipping for Robust Federated Learning, ICLR 2025, arXiv:2405.14432",
 		Formula: aboutNormClipping.formula,
 		Notes:   aboutNormClipping.notes,

@@ -11,7 +11,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "paretoda",
-		Doc:     "the mean that serves a validation rank best without harming the contributions that go against it",
+		Doc:     "the weighted mean that agrees best with a validation rank's gradient, constrained by the contributions that conflict with that gradient",
 		Paper:   "Lv et al., Pareto Domain Adaptation, NeurIPS 2021, arXiv:2112.04137",
 		Formula: "The mean with weights on the simplex that goes most along the gradient of a validation loss and does not harm the contributions that work against it, by a linear program. Once that loss is below eps, the contributions come first (Lv et al., arXiv:2112.04137). The authors multiply by m.",
 		Notes: []string{

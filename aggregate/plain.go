@@ -39,7 +39,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "random",
-		Doc:     "the mean with weights drawn anew in every step, the softmax of normal draws",
+		Doc:     "the mean with new random weights in every step, the softmax of normal draws",
 		Paper:   "Lin et al., Reasonable Effectiveness of Random Weighting, TMLR 2022, arXiv:2111.10603",
 		Formula: aboutSum.formula,
 		Notes:   aboutSum.notes,

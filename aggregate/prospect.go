@@ -9,7 +9,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "prospect",
-		Doc:     "spectral_risk with a memory of every rank's last gradient: ranks may take turns, and the noise of that goes to 0",
+		Doc:     "spectral_risk with a memory of every rank's last gradient: ranks may take turns, and the variance of their sampling goes to 0",
 		Paper:   "Mehta et al., Distributionally Robust Optimization with Bias and Variance Reduction, ICLR 2024, arXiv:2310.13863",
 		Formula: "spectral_risk with a memory of each rank's last gradient Gᵢ and its weight ρᵢ: Σ ρⱼ·Gⱼ + n/s·Σ (λᵢ·gᵢ − ρᵢ·Gᵢ), for s of n ranks that contribute (Mehta et al., arXiv:2310.13863, algorithm 1).",
 		Notes: []string{

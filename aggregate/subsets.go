@@ -11,7 +11,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "mda",
-		Doc:     "the mean of the m − f contributions with the least greatest distance between any two",
+		Doc:     "the mean of the m − f contributions with the smallest diameter",
 		Paper:   "Rousseeuw, 1985; El Mhamdi et al., Distributed Momentum for Byzantine-resilient SGD, ICLR 2021, arXiv:2003.00010",
 		Formula: aboutMda.formula,
 		Notes:   aboutMda.notes,
@@ -34,7 +34,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "smea",
-		Doc:     "the mean of the m − f contributions that vary least in the direction in which they vary most",
+		Doc:     "the mean of the m − f contributions whose covariance has the smallest top eigenvalue",
 		Paper:   "Allouah et al., On the Privacy-Robustness-Utility Trilemma, ICML 2023, arXiv:2302.04787",
 		Formula: aboutMda.formula,
 		Notes:   aboutMda.notes,

@@ -8,7 +8,7 @@ import (
 func init() {
 	Register(Def{
 		Name:    "upgrad",
-		Doc:     "the mean of the contributions, each turned as little as keeps it from harming any other",
+		Doc:     "the mean of the contributions, each projected so that it conflicts with no other",
 		Paper:   "Quinton and Rey, Jacobian Descent, arXiv:2406.16232",
 		Formula: "Each gᵢ is projected to the vectors that harm nobody, {x: J·x ≥ 0}; the result is their mean (Quinton and Rey, arXiv:2406.16232). With M = G/tr(G) + reg_eps·1, w = Σ argmin vᵀ·M·v with v ≥ uᵢ·eᵢ. Below a trace of norm_eps it is the mean.",
 		Notes: []string{
@@ -35,7 +35,7 @@ func init() {
 	})
 	Register(Def{
 		Name:    "dualproj",
-		Doc:     "the mean of the contributions, turned as little as keeps it from harming any of them",
+		Doc:     "the mean of the contributions, projected so that it conflicts with none of them",
 		Paper:   "Lopez-Paz and Ranzato, Gradient Episodic Memory, NeurIPS 2017, arXiv:1706.08840",
 		Formula: "The mean itself is projected, once: w = argmin vᵀ·M·v with v ≥ u (Lopez-Paz and Ranzato, arXiv:1706.08840, equation 11). M and u are those of upgrad.",
 		Notes: []string{

@@ -57,7 +57,7 @@ func (s *Spec) checkObjective(c *checker, rule optim.Rule[float32]) {
 	}
 	spec := rule.Spec()
 	if l.Draw != nil && s.wantsFull(spec) {
-		c.bad("objective.rule", "%s makes up its own batches, and a gradient over all examples at once is asked for: want another update rule, or another objective of clients", l.Name)
+		c.bad("objective.rule", "%s forms its own batches, and a gradient over all examples at once is asked for: want another update rule, or another objective of clients", l.Name)
 	}
 	second := slices.ContainsFunc(spec.AllRoles(), func(r optim.Role) bool { return r == optim.HessDiag || r == optim.HessGrad })
 	switch {

@@ -68,7 +68,7 @@ func TestMistakesAroundObjectives(t *testing.T) {
 		"objective=cross_entropy":                             "the loss of a job without an objective",
 		"objective=aldr":                                      "each rank keeps a state",
 		"objective={rule: aqc, hyper: {curvature: diagonal}}": "what the next task needs",
-		"objective=ldr; objective.ranks=[0]":                  "ranks [0] take it, the others cross-entropy",
+		"objective=ldr; objective.ranks=[0]":                  "ranks [0] use it, the others cross-entropy",
 		"objective=ldr; data.name=none; model={kind: tensors, tensors: [{name: a, shape: [1]}]}": "its workers bring their own loss",
 		"objective=ensloss; optimizer.rule=sania_adam_sqr":                                       "a value that is no loss",
 		"objective=ensloss; optimizer.rule=oasis":                                                "(adamw, lamb, sgd)",

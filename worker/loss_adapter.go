@@ -182,7 +182,7 @@ func checkColumns(l *objective.Loss, d *dataset.Examples) error {
 	}
 	if len(lacks) == 0 {
 		if l.Draw != nil && d.Column(dataset.Weights) != nil {
-			return fmt.Errorf("objective: %s makes up its own batches, and weights mean nothing there: leave out data.balance, or the column %s", l.Name, dataset.Weights)
+			return fmt.Errorf("objective: %s forms its own batches, and weights mean nothing there: leave out data.balance, or the column %s", l.Name, dataset.Weights)
 		}
 		return nil
 	}

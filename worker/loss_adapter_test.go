@@ -218,7 +218,7 @@ func TestCriterionRefuses(t *testing.T) {
 		{"objective=rationale_contrastive", "objective: rationale_contrastive needs rationale, digits does not have it: it is of whole examples, as in data.name=reviews"},
 		{"objective={rule: oko, hyper: {k: 10}}", "objective: oko finds too few classes or examples for a batch in the training part: want more classes than k, and two examples of one of them"},
 		{"objective=oko\nranks=10\ndata.partition.kind=classes\ndata.partition.classes=1", "objective: oko finds too few classes or examples for a batch in part 0 of 10: want"},
-		{"objective=oko\ndata.balance=true", "objective: oko makes up its own batches, and weights mean nothing there: leave out data.balance"},
+		{"objective=oko\ndata.balance=true", "objective: oko forms its own batches, and weights mean nothing there: leave out data.balance"},
 	} {
 		s := job.Default()
 		for _, set := range strings.Split(c.sets, "\n") {

@@ -57,7 +57,7 @@ func (p *Pipeline) encodings() string {
 		job.Int4:  "unbiased stochastic rounding to 15 levels, in blocks of 64; the same bits for the same seed",
 		job.TopK:  fmt.Sprintf("the %.4g %% of greatest magnitude in each chunk; a worker adds the rest to its next push", 100*p.how().Keep),
 		job.Seeds: fmt.Sprintf("the weights of %d random directions, which servers draw themselves", len(p.how().Sum.Weights)),
-		job.Sign:  "a sign each, and the mean magnitude of 256; a worker adds what that leaves out to its next push",
+		job.Sign:  "signs, and the mean magnitude of each 256 elements; a worker adds the residual to its next push",
 	}
 	if p.SecureSum != nil {
 		e.Push = "masked fixed point"

@@ -109,11 +109,11 @@ func (p *Pipeline) clients() string {
 	for _, x := range []struct {
 		on   bool
 		text string
-	}{{f.Local.Mu > 0, fmt.Sprintf("pulled back with mu %v", f.Local.Mu)}, {f.Local.Momentum > 0, fmt.Sprintf("with momentum %v", f.Local.Momentum)},
+	}{{f.Local.Mu > 0, fmt.Sprintf("with a proximal term, mu %v", f.Local.Mu)}, {f.Local.Momentum > 0, fmt.Sprintf("with momentum %v", f.Local.Momentum)},
 		{f.Local.Adapt > 0, fmt.Sprintf("at points that %d step(s) of rate %v lead to", max(1, f.Local.AdaptSteps), f.Local.Adapt)},
 		{f.Local.Surrogate > 0, fmt.Sprintf("each step %d steps on a surrogate of the loss", f.Local.Surrogate)},
 		{f.Local.Stragglers > 0, fmt.Sprintf("fewer epochs with a chance of %v", f.Local.Stragglers)},
-		{p.Spec.KeepsClients(), "with a state of its own that rounds change"}} {
+		{p.Spec.KeepsClients(), "with its own state, kept between rounds"}} {
 		if x.on {
 			more += ", " + x.text
 		}
@@ -132,7 +132,7 @@ func (p *Pipeline) Path() string {
 	s := p.Spec
 	bad := "stop the job if not"
 	if p.NullBad {
-		bad = "count as nothing if not"
+		bad = "ignore the gradient if not"
 	}
 	by := s.Aggregate.Weighs()
 	if s.HasFragments() {
@@ -164,13 +164,13 @@ func (p *Pipeline) Path() string {
 
 func (p *Pipeline) closing() string {
 	who := [...]string{
-		round.Everybody: "a step has every rank",
-		round.Decided:   "the coordinator decides which ranks a step has, because of " + p.whyDecision(),
+		round.Everybody: "a step includes every rank",
+		round.Decided:   "the coordinator decides which ranks a step includes, because of " + p.whyDecision(),
 		round.Each:      "there are no steps: a contribution is applied when a shard has all of it",
 	}[p.Closing.Who]
 	switch {
 	case p.Closing.Sums:
-		who += "; it waits for " + p.waitsFor() + ", which close it everywhere or nowhere"
+		who += "; it waits for " + p.waitsFor() + ", and commits on all shards or none"
 		if p.Preaggregate {
 			who += "\na chunk is aggregated as soon as every rank has pushed it, and only the aggregate waits for the sums"
 		}
@@ -183,7 +183,7 @@ func (p *Pipeline) closing() string {
 		who += "\n" + p.patience()
 	}
 	if p.Tickets > 0 {
-		who += fmt.Sprintf("\n%d clients push at a time; each is added to sums as soon as it is decided that it counts", p.Tickets)
+		who += fmt.Sprintf("\n%d clients push at a time; each update is added to the sum once the coordinator has accepted it", p.Tickets)
 	}
 	return strings.TrimSuffix(p.Closing.String()+": "+who+"\n"+p.Warning, "\n")
 }
@@ -311,7 +311,7 @@ func (p *Pipeline) pushed() string {
 		lines = append(lines, "workers get the shadow as their reference, "+when)
 	}
 	if !p.Dense {
-		lines = append(lines, "row-sparse contributions are taken: rows that no rank pushes keep their parameters and state")
+		lines = append(lines, "row-sparse contributions are supported: rows that no rank pushes keep their parameters and state")
 	}
 	return strings.Join(lines, "\n")
 }
@@ -331,17 +331,17 @@ func (p *Pipeline) level() string {
 		return "durable: when the step is in a recorded checkpoint"
 	}
 	if p.Spec.HasBackups() {
-		return "applied: when it is in the model in the primary's memory, and the backup holds it too; durable later, when a checkpoint is recorded"
+		return "applied: when the primary has applied it in memory, and the backup has received it; durable later, when a checkpoint is recorded"
 	}
-	return "applied: when it is in the model that the owner of the shard holds in memory (one replica); durable later, when a checkpoint is recorded"
+	return "applied: when the shard's server has applied it in memory (one replica); durable later, when a checkpoint is recorded"
 }
 
 func (p *Pipeline) checkpoints(unit string) string {
 	c := p.Spec.Checkpoint
 	if c.Every == 0 {
-		return "only at the end: " + p.onServerLoss() + " takes the job back to its start"
+		return "only at the end: " + p.onServerLoss() + " rolls the job back to its start"
 	}
-	return fmt.Sprintf("every %d %s without stopping, %d kept; %s takes the job back to the newest", c.Every, unit, c.Keep, p.onServerLoss())
+	return fmt.Sprintf("every %d %s without stopping, %d kept; %s rolls the job back to the latest one", c.Every, unit, c.Keep, p.onServerLoss())
 }
 
 func (p *Pipeline) onLoss() string {
@@ -375,7 +375,7 @@ func (p *Pipeline) reproducible() []string {
 		why = append(why, "no: a rank may compute on any of the last versions (pinned: true would fix which)")
 	}
 	if s.OnLoss == job.Shrink {
-		why = append(why, "while no worker is lost; with a loss the steps it missed lack its ranks")
+		why = append(why, "while no worker is lost; the steps that a lost worker misses lack its ranks")
 	}
 	if s.HasRegisteredClients() {
 		why = append(why, "given the clients' numbers and data, and which clients are connected when each round opens")
@@ -384,7 +384,7 @@ func (p *Pipeline) reproducible() []string {
 		why = append(why, "given the ranks that count in each step, which depend on timing and are recorded in decisions.jsonl")
 	}
 	if !s.Recompute {
-		why = append(why, "as far as workers push the same bits again after a loss (recompute: false says they may not)")
+		why = append(why, "only if workers compute the same gradients again after a failure (recompute: false says they may not)")
 	}
 	if s.Encoding.Feedback() {
 		why = append(why, "while no worker is lost between two checkpoints: the residuals of its ranks restart at 0 (ef_resets in tributary status)")

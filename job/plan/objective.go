@@ -21,10 +21,10 @@ func (p *Pipeline) objective() []string {
 		lines = append(lines, "needs "+strings.Join(l.Columns, " and ")+" of each example")
 	}
 	if l.Draw != nil {
-		lines = append(lines, fmt.Sprintf("makes up its own batches, of about %d examples", p.Spec.Batch))
+		lines = append(lines, fmt.Sprintf("forms its own batches, of about %d examples", p.Spec.Batch))
 	}
 	if l.Against != nil {
-		lines = append(lines, fmt.Sprintf("a gradient takes %d more by the features, which move adversarial copies", l.Hyper().Int("iterations")))
+		lines = append(lines, fmt.Sprintf("a gradient needs %d more with respect to the inputs, to find adversarial examples", l.Hyper().Int("iterations")))
 	}
 	if l.Encoder != nil {
 		lines = append(lines, fmt.Sprintf("the model puts out %d features, from which the objective makes the scores", l.Encoder.Features(l.Hyper())))
@@ -39,7 +39,7 @@ func (p *Pipeline) objective() []string {
 		lines = append(lines, "the model's file gets what the next task needs: past.*")
 	}
 	if ranks := p.Spec.Loss.Ranks; len(ranks) > 0 {
-		lines = append(lines, fmt.Sprintf("ranks %v take it, the others cross-entropy", ranks))
+		lines = append(lines, fmt.Sprintf("ranks %v use it, the others cross-entropy", ranks))
 	}
 	own := 0
 	for i := range p.Layout.Tensors {

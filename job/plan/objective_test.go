@@ -12,8 +12,8 @@ import (
 func TestExplainObjective(t *testing.T) {
 	for name, want := range map[string]string{
 		"":            "",
-		"ctr_welfare": "objective      ctr_welfare: click rates by which auctions show the ads that are worth most\n               needs bid and auction of each example\n               makes up its own batches, of about 32 examples\n",
-		"score":       "a gradient takes 10 more by the features, which move adversarial copies\n",
+		"ctr_welfare": "objective      ctr_welfare: click rates by which auctions show the ads that are worth most\n               needs bid and auction of each example\n               forms its own batches, of about 32 examples\n",
+		"score":       "a gradient needs 10 more with respect to the inputs, to find adversarial examples\n",
 		"road":        "12 parameters of its own: objective.*\n",
 	} {
 		s := job.Default()

@@ -22,7 +22,7 @@ func init() {
     exponential   b is a moving average
     critic        b is a value of the first observation
     rollout       b is the return of a greedy episode from the same start`,
-		Notes: []string{"The greedy episode is the shadow's, or the present policy's if a paired t-test on the rollout finds that better. The authors replace the older policy after such a test; the shadow moves every 100 updates."},
+		Notes: []string{"The greedy episode is the shadow's, or the present policy's if a paired t-test on the rollout finds that better. The authors replace the older policy after such a test; the shadow is updated every 100 updates."},
 		Hypers: append([]optim.Hyper{choice("baseline", "b", "shared", "exponential", "critic", "rollout"), choice("surrogate", "clip is PPO on the ratio of whole episodes", "reinforce", "clip"), clipHyper,
 			number("beta", 0.8, 0, 1, "decay of the moving average"), number("alpha", 0.05, 0, 1, "level of the t-test"), count("warmup", 0, 0, 1<<30, "rollouts over which b turns from the moving average to the chosen one"),
 			number("tanh_clipping", 10, 1e-3, 100, "bound of the logits"), entropyHyper}, networkHypers...),
