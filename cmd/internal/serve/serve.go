@@ -29,7 +29,7 @@ import (
 
 // Cmd is the command `serve`, which runs one parameter server.
 type Cmd struct {
-	Name         string        `help:"Name of this node, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
+	Name         string        `help:"Name of this server, unique in the cluster (default: the one it had in this folder, or the host's name and a number)." placeholder:"NAME"`
 	Dir          string        `help:"Folder for checkpoints; a restarted server needs its own again." default:"data" type:"path"`
 	Report       string        `help:"Where metrics of the jobs coordinated here are written (default: DIR/JOB)." type:"path" placeholder:"DIR"`
 	Embed        bool          `help:"Run a broker in this process, too."`
