@@ -90,9 +90,7 @@ func TestCommandsFindRun(t *testing.T) {
 
 	closed(t, os.RemoveAll(filepath.Join(w.dir, "runs")))
 	closed(t, os.WriteFile(filepath.Join(w.dir, "export.sh"), []byte("ps model digits\n"), 0o600))
-	if got := digestOf(t, w.expect("run --from digits.tar --python sh export.sh")); got != want {
-		t.Errorf("a server exports %.8s from the backup, and the folder gave %.8s", got, want)
-	}
+	w.expect("run --from digits.tar --python sh export.sh", "digest "+want) // A server exports the same model.
 }
 
 func TestCommandsReadKilledRun(t *testing.T) {
@@ -103,7 +101,7 @@ func TestCommandsReadKilledRun(t *testing.T) {
 	w.expect("status digits", "digits: stopped", "the run was killed")
 	w.expect("model digits", "digest ")
 	w.start("status train").says(`has no job "train", but digits`, patience)
-	w.start("stop digits").says("has ended, and this command needs a cluster", patience)
+	w.start("stop digits --wait 1ms").says("has ended, and this command needs a cluster", patience)
 
 	run := w.start("run --python sh train.sh")
 	run.says("resuming job", patience)

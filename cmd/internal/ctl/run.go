@@ -41,16 +41,21 @@ func connectTo(run *localrun.Run, flags *cli.Broker) error {
 	return run.Access(flags)
 }
 
-// useActiveRun points the flags at the job's run, if [findRun] finds one that is active. Otherwise the command waits for
-// the default broker, which may be starting.
-func useActiveRun(flags *cli.Broker, job string) error {
+// findActiveRun returns the result of [findRun] if that run is active. Otherwise the command waits for the default broker,
+// which may be starting.
+func findActiveRun(flags *cli.Broker, job string) *localrun.Run {
 	run := findRun(flags, job)
-	switch {
-	case run == nil:
-	case run.Active():
+	if run == nil || run.Active() {
+		return run
+	}
+	cli.Waiting(fmt.Sprintf("the run in %s has ended, and this command needs a cluster; the run's own command starts it again", run.Dir))
+	return nil
+}
+
+// useActiveRun points the flags at the job's active run, if there is one.
+func useActiveRun(flags *cli.Broker, job string) error {
+	if run := findActiveRun(flags, job); run != nil {
 		return connectTo(run, flags)
-	default:
-		cli.Waiting(fmt.Sprintf("the run in %s has ended, and this command needs a cluster; the run's own command starts it again", run.Dir))
 	}
 	return nil
 }

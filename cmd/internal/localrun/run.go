@@ -3,6 +3,7 @@
 package localrun
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"io/fs"
@@ -10,7 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/rundir"
 	"tributary/comm"
@@ -46,22 +49,31 @@ func (r *Run) has(job string) bool {
 	return slices.ContainsFunc(r.serverFolders(), func(dir string) bool { return rundir.Exists(filepath.Join(dir, job)) })
 }
 
-// match returns the paths in the run's folder that match any of the patterns.
-func (r *Run) match(patterns ...string) (paths []string) {
-	for _, pattern := range patterns {
-		found, _ := fs.Glob(os.DirFS(r.Dir), pattern) // The patterns are valid.
-		for _, name := range found {
-			paths = append(paths, filepath.Join(r.Dir, name))
-		}
+// match returns the paths in the run's folder that match the pattern.
+func (r *Run) match(pattern string) (paths []string) {
+	found, _ := fs.Glob(os.DirFS(r.Dir), pattern) // The patterns are valid.
+	for _, name := range found {
+		paths = append(paths, filepath.Join(r.Dir, name))
 	}
 	return paths
 }
 
-func (r *Run) serverFolders() []string { return r.match("cluster/ps-*", "machines/*/ps-*") }
+func (r *Run) serverFolders() []string { return r.match("cluster/ps-*") }
 
 // Active reports whether a launcher is using the folder.
 func (r *Run) Active() bool {
 	return rundir.Locked(r.Dir) || slices.ContainsFunc(r.serverFolders(), rundir.Locked)
+}
+
+// WhileActive returns a context that ends when the run has ended.
+func (r *Run) WhileActive(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for r.Active() && admin.Sleep(ctx, 100*time.Millisecond) {
+		}
+	}()
+	return ctx, cancel
 }
 
 // Access adds the address and the secrets of an active run to the connection flags. Secrets that the user gave stay.

@@ -36,7 +36,7 @@ func (r *Run) Open(ctx context.Context, name string) (*SavedJob, error) {
 	j := &SavedJob{run: r, store: authority.NewMemory(time.Now), servers: map[string]*cluster.Node{}}
 	err := j.restore(ctx, name)
 	if errors.Is(err, restore.ErrIncomplete) {
-		return nil, fmt.Errorf("%s has no whole checkpoint of job %q: if the run had several machines, copy their folders machines/N into it", r.Dir, name)
+		return nil, fmt.Errorf("%s has no whole checkpoint of job %q: if the run had several machines, copy their folders cluster/ps-N into it", r.Dir, name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.Dir, err)
