@@ -26,6 +26,9 @@ type Plan struct {
 	MaxServers    int           // limit on the servers that hold shards; 0 means none
 	ServerTimeout time.Duration // silence after which a server is replaced; 0 means never
 
+	// CheckpointAfter is the training time without a checkpoint after which one is taken; 0 means never.
+	CheckpointAfter time.Duration
+
 	// Backups gives every shard a backup on a second server (replicas: 2). FailoverTimeout is the silence after which a
 	// server's backups are removed and the backups of its primaries are promoted.
 	Backups         bool

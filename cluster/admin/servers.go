@@ -26,7 +26,7 @@ var (
 
 // EligibleServers returns the sorted names of the live nodes that have a compatible version for the job s and at least
 // the given bytes of memory. If there are fewer than need, the error wraps [ErrTooFewNodes], [ErrVersion] or
-// [ErrMemory].
+// [ErrMemory]. Nodes that stand by are among them only if the others are too few.
 func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, need int, bytes int64) ([]string, error) {
 	servers, err := Servers(ctx, a)
 	if err != nil {
@@ -41,6 +41,10 @@ func EligibleServers(ctx context.Context, a authority.Authority, s *job.Spec, ne
 		}
 		return x.Leaving || x.Unfit != ""
 	})
+	active := slices.DeleteFunc(slices.Clone(servers), func(x Server) bool { return x.Standby })
+	if able, err := eligibleAmong(active, s, need, bytes); err == nil {
+		return able, nil
+	}
 	able, err := eligibleAmong(servers, s, need, bytes)
 	if err != nil {
 		return nil, fmt.Errorf("%w%s", err, closed)

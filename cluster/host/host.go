@@ -25,6 +25,8 @@ type Config struct {
 	OneMachine bool
 	// Echo is true if the host receives its own heartbeats; see [roster.Listener].
 	Echo bool
+	// Standby makes the heartbeats say [roster.Standby].
+	Standby bool
 }
 
 // OutKind identifies the action that an [Out] requests from the driver, the code that does a host's I/O.
@@ -94,6 +96,9 @@ type Host struct {
 // New returns a host that requests the job's record at its first tick.
 func New(cfg Config, now time.Duration) *Host {
 	h := &Host{cfg: cfg, servers: roster.New(now), flags: roster.Reopens | roster.Bundles, shards: map[int]replica{}, now: now, called: now - lingers}
+	if cfg.Standby {
+		h.flags |= roster.Standby
+	}
 	h.led.Keep, h.led.Recent = cfg.Checkpoints, cfg.Recent()
 	h.listener = roster.NewListener(cfg.Echo, now)
 	h.election = election{heard: now, patience: firstPatience}

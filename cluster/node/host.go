@@ -69,7 +69,7 @@ func (r *jobRun) runHost(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	d := &hostDriver{job: r, ctx: ctx, start: time.Now(), stirred: make(chan struct{}, 1), shards: map[int]*task{}, files: newTransfers(r)}
 	d.h = host.New(host.Config{Terms: r.pipe.Terms, Self: r.node.nextRun(), Owners: r.rec.Owners,
-		Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true}, 0)
+		Coordinator: r.rec.Coordinator, OneMachine: o.OneMachine, Echo: true, Standby: o.Standby}, 0)
 	defer r.node.outbox.remove(d)
 	defer d.work.Wait()
 	defer d.look(func(*host.Host) { cancel() }) // under the lock, so that no task starts afterwards

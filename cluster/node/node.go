@@ -67,6 +67,8 @@ type Options struct {
 	// OneMachine is true if all servers share a disk and exit together, as in `tributary up`. Checkpoints then have one copy,
 	// and shards never move.
 	OneMachine bool
+	// Standby is true if the node takes shards only while the other nodes cannot hold them. It still takes copies.
+	Standby bool
 	// LostAt is the highest revision of a store that was lost while this process ran, or 0 if none was lost.
 	LostAt uint64
 	// Wait is how long a starting node waits for an unresponsive store. The default is four times LeaseTTL.
@@ -298,7 +300,7 @@ func (n *Node) says() []byte {
 		format = c.NewestFormat()
 	}
 	b, err := json.Marshal(store.Lease{Leaving: n.leaving.Load() != stays, Unfit: n.unfit(), Versions: protocol.OwnVersions(),
-		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format})
+		Memory: n.opts.Memory, Lock: n.lock, Where: n.where(), Release: n.opts.Release, Format: format, Standby: n.opts.Standby})
 	if err != nil {
 		panic(err) // this struct can always be encoded
 	}

@@ -21,6 +21,7 @@ type Lease struct {
 	Release string `json:"release,omitempty"` // of its program, for messages
 	Format  int    `json:"format,omitempty"`  // the newest format of job records that it reads; absent up to format 3
 	Unfit   string `json:"unfit,omitempty"`   // why it cannot work, if its disk or its link hangs
+	Standby bool   `json:"standby,omitempty"` // it takes shards only if the other servers cannot hold them
 }
 
 // Server is a live node, the versions of its program and the memory that it may use.
@@ -32,6 +33,7 @@ type Server struct {
 	Release  string // of its program; "" if unknown
 	Format   int    // see [Lease]
 	Unfit    string // why it cannot work and takes no jobs; "" if it is fit
+	Standby  bool   // see [Lease]
 	silent   bool   // the lease is empty, as in programs up to commit b13a6a2
 }
 
@@ -48,7 +50,7 @@ func Servers(ctx context.Context, a authority.Authority) ([]Server, error) {
 			l.Memory = 0 // an older program's text
 		}
 		servers = append(servers, Server{strings.TrimPrefix(e.Key, NodePrefix), protocol.ReadVersions(string(e.Value)),
-			l.Memory, l.Leaving, l.Release, l.Format, l.Unfit, string(e.Value) == "{}"})
+			l.Memory, l.Leaving, l.Release, l.Format, l.Unfit, l.Standby, string(e.Value) == "{}"})
 	}
 	return servers, nil
 }

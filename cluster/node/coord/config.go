@@ -35,6 +35,7 @@ type Config struct {
 	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
 	Servers       int           // maximum number of servers that hold shards; 0: all
 	Replace       time.Duration // silence after which a server counts as lost; 0: never
+	SaveAfter     time.Duration // training time without a checkpoint after which one is taken; 0: never
 	Backups       bool          // every shard gets a backup, as far as the servers have room
 	Failover      time.Duration // with Backups, the silence after which a server's replicas are given up
 	Copies        bool          // a checkpoint is recorded when two servers have every part
@@ -54,7 +55,7 @@ func ConfigOf(p *protocol.Plan) Config {
 	}
 	return Config{
 		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
-		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers,
+		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers, SaveAfter: p.CheckpointAfter,
 		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes, Backups: p.Backups, Failover: p.FailoverTimeout,
 	}
 }

@@ -174,6 +174,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	c.repair(nil, now)
 	c.stop.requestAtBudget(now)
 	c.stop.requestWhenFull(now)
+	c.stop.requestWhenUnsaved(now)
 	c.stop.requestInPlace(c.deserted(now), now)
 	if c.Needed() { // The shards of a finished job may be idle.
 		c.stop.askHold(now)

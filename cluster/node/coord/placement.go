@@ -103,7 +103,25 @@ func (p *placement) candidates(shards int, from ledger.CheckpointID, now time.Du
 	if p.cfg.Backups {
 		replicas *= 2
 	}
+	nodes = p.withoutStandby(nodes, replicas)
 	return place.Choose(p.cfg.Job, cmp.Or(p.cfg.Servers, len(nodes)), replicas, nodes, append(p.placed.Nodes(), p.placed.BackupNodes()...))
+}
+
+// withoutStandby returns the nodes that do not stand by, or all nodes if those are too few for the job or lack the room
+// for the given number of replicas.
+func (p *placement) withoutStandby(nodes []place.Node, replicas int) []place.Node {
+	var active []place.Node
+	room := 0
+	for _, n := range nodes {
+		if !p.servers.Get(n.Name).Is(roster.Standby) {
+			active = append(active, n)
+			room += n.Room
+		}
+	}
+	if room < replicas || len(active) < p.cfg.Servers {
+		return nodes
+	}
+	return active
 }
 
 // fitShards places the primaries of the given number of shards, preferring the servers that hold checkpoint from. It

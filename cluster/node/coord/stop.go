@@ -19,6 +19,7 @@ type stopping struct {
 	stopRequest
 	negotiation
 	stopWait
+	unsaved unsavedWork
 }
 
 // stopRequest is a stop that has not been decided yet.

@@ -21,6 +21,7 @@ const (
 	stopToMove                            // The job resumes on other servers, or with another number of shards.
 	stopToRepair                          // The job resumes with new backups.
 	stopToHalt                            // The job halts, because its embedding tables are full.
+	stopToSave                            // The job resumes as it is, because it only needs the checkpoint.
 )
 
 // moves reports whether such a stop is decided as a move, which the job's workers wait out.
@@ -47,6 +48,8 @@ func (st *stopping) decidedKind() stopKind {
 		return stopToStay
 	case led.Reason == repairReason:
 		return stopToRepair
+	case led.Reason == saveReason:
+		return stopToSave
 	case protocol.Full(&led.State) || st.cfg.IsFullReason(led.Reason):
 		return stopToHalt
 	}
