@@ -23,7 +23,7 @@ const (
 type Reach struct {
 	Broker string   `json:"broker"`
 	Size   int      `json:"size"`           // the configured number of brokers
-	Peers  []string `json:"peers"`          // the brokers to which it has a route
+	Peers  []string `json:"peers"`          // the brokers to which it has a route that makes progress
 	Lost   []string `json:"lost,omitempty"` // the brokers to which it had a route earlier
 }
 

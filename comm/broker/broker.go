@@ -151,18 +151,19 @@ func loopback(host string) bool {
 
 // Broker is a running server. Its methods may be called concurrently.
 type Broker struct {
-	opts   Options
-	srv    *server.Server
-	lock   *flock.Flock
-	remove string        // temporary store to remove at Close; empty: none
-	unused bool          // the store was new, and Start has not succeeded yet
-	own    *nats.Conn    // the connection on which answer replies
-	quit   chan struct{} // closed to end mend
-	mended chan struct{} // closed when mend has ended
-	keys   keysWatch     // used by Start and then by mend
-	peers  sync.Map      // the names of all brokers to which there has been a route
-	once   sync.Once
-	err    error // the result of Close
+	opts     Options
+	srv      *server.Server
+	lock     *flock.Flock
+	remove   string         // temporary store to remove at Close; empty: none
+	unused   bool           // the store was new, and Start has not succeeded yet
+	own      *nats.Conn     // the connection on which answer replies
+	quit     chan struct{}  // closed to end the watchers
+	watchers sync.WaitGroup // mend and watchRoutes
+	progress routeWatch
+	keys     keysWatch // used by Start and then by mend
+	peers    sync.Map  // the names of all brokers to which there has been a route
+	once     sync.Once
+	err      error // the result of Close
 }
 
 // Start runs a broker and returns once it accepts connections and JetStream is ready. It first reads the store, without
@@ -174,7 +175,7 @@ func Start(o Options) (*Broker, error) {
 	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
 	}
-	b := &Broker{opts: o, quit: make(chan struct{}), mended: make(chan struct{}), keys: keysWatch{logged: map[string]bool{}}}
+	b := &Broker{opts: o, quit: make(chan struct{}), keys: keysWatch{logged: map[string]bool{}}}
 	if err := b.openStore(); err != nil {
 		b.closeStore()
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
@@ -200,7 +201,10 @@ func Start(o Options) (*Broker, error) {
 		err = b.answer()
 		b.watchKeys(time.Now())
 	}
-	go b.mend() // until Close
+	b.watchers.Go(b.mend)
+	if o.Cluster.Name != "" {
+		b.watchers.Go(b.watchRoutes)
+	}
 	if err != nil {
 		b.Close()
 		return nil, fmt.Errorf("broker on %s: %w", addr, err)
@@ -397,7 +401,7 @@ func (b *Broker) Connect(opts ...nats.Option) (*nats.Conn, error) {
 func (b *Broker) Close() error {
 	b.once.Do(func() {
 		close(b.quit)
-		<-b.mended
+		b.watchers.Wait()
 		if b.own != nil {
 			b.own.Close()
 		}

@@ -36,13 +36,6 @@ type Cluster struct {
 // maxBrokers is the maximum size of a cluster. Brokers beyond the third only carry messages.
 const maxBrokers = 15
 
-// A silent route ends after routeTimeout, so that clients have moved to another broker before servers are replaced
-// (timeouts.replace, 10 s). Both of its ends notice within routePingEvery of each other.
-const (
-	routeTimeout   = 3 * time.Second
-	routePingEvery = 500 * time.Millisecond
-)
-
 // validate returns an error that lists all problems in c and in the broker's name.
 func (c Cluster) validate(broker string) error {
 	if c.Name == "" {
@@ -79,7 +72,7 @@ func (o Options) clustered(s *server.Options) *server.Options {
 	user, password := "broker", fmt.Sprintf("%x", sha256.Sum256([]byte(o.Token+o.Password)))
 	s.Cluster = server.ClusterOpts{Name: c.Name, Host: o.Host, Port: c.Port, Username: user, Password: password,
 		ConnectRetries: math.MaxInt32, PingInterval: routePingEvery, MaxPingsOut: int(routeTimeout / routePingEvery),
-		WriteDeadline: server.DEFAULT_FLUSH_DEADLINE} // A lost route is not dialled again while a write waits.
+		WriteDeadline: routeTimeout}
 	s.ReconnectErrorReports = 600 // attempts, one a second
 	// The server infers a new cluster's size from the number of routes, and drops routes to itself.
 	for i := range c.Size {
@@ -125,7 +118,7 @@ func (o Options) claimStore() error {
 // outvoted returns an error if this broker is not connected to a majority of its cluster.
 func (b *Broker) outvoted() error {
 	c := b.opts.Cluster
-	if n := b.srv.NumRemotes() + 1; c.Name != "" && n <= c.Size/2 {
+	if n := len(b.reach().Peers) + 1; c.Name != "" && n <= c.Size/2 {
 		return fmt.Errorf("only %d of the %d brokers of cluster %s can be reached, and the store needs %d: start the others", n, c.Size, c.Name, c.Size/2+1)
 	}
 	return nil

@@ -23,7 +23,6 @@ const (
 // mend reopens the store after a write failure, such as a full disk, as soon as there is space again. NATS would
 // otherwise disable the store permanently. Reopening loses no data. mend runs until the broker closes.
 func (b *Broker) mend() {
-	defer close(b.mended)
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	told := false

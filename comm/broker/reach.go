@@ -15,16 +15,10 @@ import (
 // reach returns the broker's report of its routes. It remembers the peers, so that it can name them when they are lost.
 func (b *Broker) reach() comm.Reach {
 	r := comm.Reach{Broker: b.opts.Name, Size: b.opts.Cluster.Size}
-	routes, err := b.srv.Routez(nil)
-	if err != nil {
-		return r // It never fails without options.
-	}
-	for _, route := range routes.Routes {
-		// A peer has several connections. Those that are tied to an account carry only NATS's own messages.
-		if route.Account == "" && !slices.Contains(r.Peers, route.RemoteName) {
-			r.Peers = append(r.Peers, route.RemoteName)
-			b.peers.Store(route.RemoteName, true)
-		}
+	routes := b.routes()
+	r.Peers = b.progress.livePeers(routes)
+	for _, route := range routes {
+		b.peers.Store(route.RemoteName, true)
 	}
 	for name := range b.peers.Range {
 		if !slices.Contains(r.Peers, name.(string)) {
