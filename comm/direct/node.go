@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"tributary/comm"
@@ -23,9 +22,11 @@ type node struct {
 	busy   bool  // attach is running
 	stop   context.CancelFunc
 	retry  time.Time     // earliest time of the next connection attempt
-	tried  chan struct{} // closed by ended when the first connection attempt finishes
+	tried  chan struct{} // closed by ended with the first connection, or when attach gives up
 	ended  func()
-	failed atomic.Bool // the latest connection attempt has failed
+	heard  time.Time // when the server last told this address
+	failed bool      // attach has given up, and there has been no connection since
+	reason string    // why the endpoint of a live server cannot be reached, or ""
 }
 
 func newNode() *node {
@@ -50,51 +51,6 @@ func (n *node) takes(subject string) bool {
 		}
 	}
 	return false
-}
-
-// attach connects to an endpoint and keeps the connection until it is lost, or ctx ends.
-func (r *Router) attach(ctx context.Context, n *node, addr string) {
-	defer func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		n.busy = false
-		n.stop()
-		n.ended()
-	}()
-	c, err := dial(ctx, addr, r.as(n), stretch(r.workers.Load()))
-	if n.failed.Store(err != nil); err != nil {
-		r.log.Debug("no direct connection: the broker carries tensors", "addr", addr, "err", err)
-		return
-	}
-	r.mu.Lock()
-	n.subs = c // later subscriptions add themselves
-	for m := range n.access {
-		r.showLocked(n, m)
-	}
-	r.joinLocked(n)
-	r.mu.Unlock()
-	// The endpoint must register the subscriptions before it receives any request.
-	if err := c.Flush(ctx); err == nil {
-		r.log.Info("direct connection", "addr", addr, "shared_memory", c.Near())
-		r.mu.Lock()
-		n.conn = c
-		r.mu.Unlock()
-		n.ended()
-		select {
-		case <-c.Lost():
-			r.log.Info("direct connection lost: the broker carries tensors", "addr", addr)
-		case <-ctx.Done():
-		}
-	}
-	r.mu.Lock()
-	n.subs, n.conn = nil, nil
-	for _, s := range r.subs {
-		delete(s.direct, c)
-	}
-	r.mu.Unlock()
-	if err := c.Close(); err != nil {
-		r.log.Warn("direct connection", "addr", addr, "err", err)
-	}
 }
 
 // as returns the identity with which to dial n: the router's own, plus one member's access token if there is any.
@@ -142,7 +98,9 @@ func (r *Router) SubscribeInto(subject string, into comm.Destination, f func(str
 		if m.Kind == wire.Address {
 			worker := subject[strings.LastIndexByte(subject, '.')+1:]
 			r.workers.Store(m.Ranks)
-			r.learn(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch, m.Text, string(m.Tail))
+			for _, at := range r.learn(place{member{m.Job, worker}, int(m.Shard)}, m.Epoch, m.Text, string(m.Tail)) {
+				r.ask(at)
+			}
 			m.Release()
 			return
 		}

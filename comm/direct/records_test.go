@@ -84,7 +84,6 @@ func TestTensorsWaitForBusyServer(t *testing.T) {
 	if send() == nil {
 		t.Error("a push went through the broker before the address was known")
 	}
-	r.workers.Store(1000)
 	r.learn(at, 0, mute.Addr().String(), "")
 	nc, err := mute.Accept()
 	if err != nil {
@@ -98,7 +97,7 @@ func TestTensorsWaitForBusyServer(t *testing.T) {
 	if err := send(); err != nil {
 		t.Errorf("a push to an unreachable server: %v", err)
 	}
-	if r.nodes[mute.Addr().String()].failed.Store(false); send() == nil {
-		t.Error("one of a thousand workers used the broker as soon as its connection was lost")
+	if r.nodes[mute.Addr().String()].failed = false; send() == nil {
+		t.Error("a worker used the broker as soon as its connection was lost")
 	}
 }

@@ -2,6 +2,7 @@ package direct
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,14 +48,28 @@ func (g *ServerConn) Share(subject string, h *wire.Header, payload []byte, liste
 }
 
 // Cast implements [comm.Caster]. It skips the broker only if every inbox is at the endpoint. Counting subscribers would
-// not do, because idle workers also subscribe to parameters.
+// not do, because idle workers also subscribe to parameters. If few are absent, each gets a copy in its inbox: the
+// broker would send a broadcast to all workers, including those that already have it.
 func (g *ServerConn) Cast(subject string, h *wire.Header, payload []byte, inboxes []string) error {
-	all := g.port.Listens(inboxes) // before sending: a worker that leaves meanwhile asks again
-	if _, err := g.directly(subject, h, payload, true); err != nil || all {
+	var absent []string
+	if !g.port.Listens(inboxes) { // before sending: a worker that leaves meanwhile asks again
+		absent = slices.DeleteFunc(slices.Clone(inboxes), func(inbox string) bool { return g.port.Listens([]string{inbox}) })
+	}
+	if _, err := g.directly(subject, h, payload, true); err != nil {
 		return err
 	}
-	return comm.Share(g.Conn, subject, h, payload, len(inboxes))
+	if len(absent) > min(len(inboxes)/2, fewAbsent) {
+		return comm.Share(g.Conn, subject, h, payload, len(inboxes))
+	}
+	var errs []error
+	for _, inbox := range absent {
+		errs = append(errs, comm.Share(g.Conn, inbox, h, payload, 1))
+	}
+	return errors.Join(errs...)
 }
+
+// fewAbsent is the most copies of a broadcast that a server sends to the broker.
+const fewAbsent = 8
 
 // directly publishes a message at the endpoint only, and returns the number of subscriptions that matched.
 func (g *ServerConn) directly(subject string, h *wire.Header, payload []byte, lend bool) (int, error) {

@@ -15,13 +15,14 @@ func TestCast(t *testing.T) {
 	inbox := func(worker string) string { return comm.WorkerSubject("j", worker) }
 	for name, c := range map[string]struct {
 		direct, serves []string
-		broker         bool
+		broker         int // the copies that the broker delivers
 	}{
-		"all are at the endpoint":                {[]string{"a", "b"}, []string{"a", "b"}, false},
-		"with an idle one":                       {[]string{"a", "b", "idle"}, []string{"a", "b"}, false},
-		"one is not, an idle one is":             {[]string{"a", "idle"}, []string{"a", "b"}, true},
-		"two are not, as many idle ones are":     {[]string{"idle", "idler"}, []string{"a", "b"}, true},
-		"nobody serves, so the broker is spared": {[]string{"a"}, nil, false},
+		"all are at the endpoint":                {[]string{"a", "b"}, []string{"a", "b"}, 0},
+		"with an idle one":                       {[]string{"a", "b", "idle"}, []string{"a", "b"}, 0},
+		"one is not, an idle one is":             {[]string{"a", "idle"}, []string{"a", "b"}, 1},
+		"two are not, as many idle ones are":     {[]string{"idle", "idler"}, []string{"a", "b"}, 2},
+		"one of four is not":                     {[]string{"a", "b", "c"}, []string{"a", "b", "c", "d"}, 1},
+		"nobody serves, so the broker is spared": {[]string{"a"}, nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			broker, inside := comm.NewMemory(), comm.NewMemory()
@@ -34,13 +35,14 @@ func TestCast(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			listen(far, comm.ParamsSubject("j"), throughBroker)
 			var inboxes []string
 			for _, w := range c.direct {
 				listen(near, comm.ParamsSubject("j"), directly)
 				listen(near, inbox(w), directly)
 			}
 			for _, w := range c.serves {
+				listen(far, comm.ParamsSubject("j"), throughBroker)
+				listen(far, inbox(w), throughBroker)
 				inboxes = append(inboxes, inbox(w))
 			}
 			if err := comm.Cast(gate, comm.ParamsSubject("j"), &wire.Header{Kind: wire.Params, Job: "j"}, make([]byte, 8), slices.Clone(inboxes)); err != nil {
@@ -51,8 +53,8 @@ func TestCast(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			if got := len(throughBroker) > 0; got != c.broker {
-				t.Errorf("through the broker: %t, want %t", got, c.broker)
+			if got := len(throughBroker); got != c.broker {
+				t.Errorf("through the broker: %d, want %d", got, c.broker)
 			}
 			if len(directly) != len(c.direct) {
 				t.Errorf("%d of %d workers at the endpoint heard it", len(directly), len(c.direct))

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package direct
+
+import "net"
+
+// onLAN reports false, because the system does not tell a connection's shortest round trip.
+func onLAN(net.Conn) bool { return false }
