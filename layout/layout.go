@@ -220,6 +220,14 @@ func (l *Layout) Shards(n int) []Range {
 	return out
 }
 
+// ShardSizes returns the number of chunks in each of [Layout.Shards].
+func (l *Layout) ShardSizes(n int) (sizes []int) {
+	for _, r := range l.Shards(n) {
+		sizes = append(sizes, r.Len())
+	}
+	return sizes
+}
+
 // Blocks appends the blocks of chunk c to dst in ascending order.
 func (l *Layout) Blocks(dst []Block, c int) []Block {
 	r := l.Chunk(c)

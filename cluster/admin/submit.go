@@ -91,7 +91,11 @@ func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job
 		return nil, nil, err
 	}
 	nodes = place.Ranked(rec.Name, place.Coordinator, nodes)[:pipe.Servers]
-	placed.Owners = place.Shards(rec.Name, pipe.Shards, nodes, nil)
+	var takers []place.Node
+	for _, name := range nodes {
+		takers = append(takers, place.Node{Name: name, Room: pipe.Shards})
+	}
+	placed.Owners = place.Stripes(rec.Name, pipe.Layout.ShardSizes(pipe.Shards), takers, nil)
 	placed.Coordinator = nodes[0]
 	return &placed, pipe, cmp.Or(checkJobSize(a, &placed), pipe.CheckLedgerSize())
 }
