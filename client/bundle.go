@@ -6,6 +6,7 @@ import (
 	"tributary/aggregate"
 	"tributary/comm/wire"
 	"tributary/internal/vec"
+	"tributary/optim"
 )
 
 // In a job with bundles, a worker that computes a step of all ranks of a bundle sends their mean in place of their
@@ -67,7 +68,7 @@ func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header)
 	}
 	if finite {
 		if mean := p.encoder.meanPayload(b, i, int(h.Chunk)); mean != nil {
-			h.Encoding, h.Source = wire.BundleMean, checksum
+			h.Encoding, h.Source = p.plan.MeanEncoding(), checksum
 			return mean
 		}
 	}
@@ -87,11 +88,25 @@ func (enc *encoder) meanPayload(b bundle, i, ci int) []byte {
 		size := wire.F32.Bytes(l.Chunk(ci).Len(), nil)
 		mean := wire.ViewFloat32s(slices.Grow(enc.sparePayload(), size)[:size])
 		enc.takeMean(mean, b, i, ci)
-		if wire.FirstNonFinite(mean) < 0 {
-			*payload = wire.Bytes32(mean)
-		}
+		*payload = packMean(mean, enc.plan.Push)
 	}
 	return *payload
+}
+
+// packMean encodes mean in its own memory as float32 or bfloat16. It returns nil if a value is not finite in e.
+func packMean(mean []float32, e wire.Encoding) []byte {
+	if e.FirstNonFinite(mean) >= 0 {
+		return nil
+	}
+	if e == wire.F32 {
+		return wire.Bytes32(mean)
+	}
+	payload, span := wire.Bytes32(mean)[:0], []byte(nil)
+	for values := range slices.Chunk(mean, optim.SpanLen) {
+		span = e.Append(span[:0], values, nil)
+		payload = append(payload, span...) // It overwrites only values that were read.
+	}
+	return payload
 }
 
 // takeMean writes the mean of chunk ci of the i-th role of b to mean.

@@ -26,7 +26,7 @@ func (s *Session) Debug() string {
 // with what arrives. It returns nil if there is no such chunk or the job pushes plain float32 values.
 func (s *Session) Encoded(rank int, step uint64, chunk int) []byte {
 	for _, c := range s.pushes.flight {
-		if c.Rank == rank && c.first == step && !c.Null && s.plan.Push != wire.F32 && c.state[chunk] != done {
+		if c.Rank == rank && c.first == step && !c.Null && s.plan.RankEncoding() != wire.F32 && c.state[chunk] != done {
 			return s.encoder.encoded(c, 0, chunk)
 		}
 	}

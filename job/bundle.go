@@ -42,7 +42,7 @@ func (s *Spec) WhyNoBundle(size int) string {
 func (s *Spec) bundleConflict() (need, setting string) {
 	const (
 		mean       = "the plain mean"
-		dense      = "dense pushes in f32"
+		dense      = "dense pushes in f32 or bf16"
 		allRanks   = "steps with the gradients of all ranks"
 		recomputed = "gradients that any worker can recompute"
 	)
@@ -65,7 +65,7 @@ func (s *Spec) bundleConflict() (need, setting string) {
 		return mean, "aggregate.rule " + s.Aggregate.Name()
 	case s.Aggregate.Clip > 0:
 		return mean, "aggregate.clip"
-	case s.Encoding.Push != F32:
+	case s.Encoding.Push != F32 && s.Encoding.Push != BF16:
 		return dense, fmt.Sprintf("encoding.push %s", s.Encoding.Push)
 	case s.Model.Kind == "sparse":
 		return dense, "model.kind sparse"

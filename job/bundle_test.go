@@ -14,7 +14,7 @@ func TestBundle(t *testing.T) {
 		"want 1 to":             func(s *Spec) { s.Bundle = -1 },
 		"aggregate.rule median": func(s *Spec) { s.Aggregate.Rule = "median" },
 		"aggregate.clip":        func(s *Spec) { s.Aggregate.Clip = 1 },
-		"encoding.push bf16":    func(s *Spec) { s.Encoding.Push = BF16 },
+		"encoding.push f16":     func(s *Spec) { s.Encoding.Push = F16 },
 		"model.kind sparse":     func(s *Spec) { s.Model.Kind = "sparse" },
 		"embeddings":            func(s *Spec) { s.Embeddings = map[string]Embedding{"user": {Dim: 2}} },
 		"diloco":                func(s *Spec) { s.DiLoCo.Fragments = 2 },
@@ -43,5 +43,8 @@ func TestOnlyBundlesNeedTheirFormat(t *testing.T) {
 		if s.Bundle = size; s.ReadableBy(bundleFormat-1) != readable {
 			t.Errorf("bundle %d: readable by an earlier server: want %v", size, readable)
 		}
+	}
+	if s.Encoding.Push = BF16; s.ReadableBy(bundleFormat) {
+		t.Error("an earlier server gets bundles in bf16")
 	}
 }

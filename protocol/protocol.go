@@ -70,6 +70,23 @@ func (t *Terms) BundleOf(rank int) layout.Range {
 	return layout.Range{Lo: first, Hi: first + size}
 }
 
+// RankEncoding returns the encoding in which a single rank is pushed. A job with bundles compresses only their means, so
+// that a shard which takes a mean starts from the same values as a worker.
+func (t *Terms) RankEncoding() wire.Encoding {
+	if t.Bundle > 1 {
+		return wire.F32
+	}
+	return t.Push
+}
+
+// MeanEncoding returns the encoding in which the mean of a bundle is pushed.
+func (t *Terms) MeanEncoding() wire.Encoding {
+	if t.Push == wire.BF16 {
+		return wire.BundleMeanBF16
+	}
+	return wire.BundleMean
+}
+
 // Tables returns the job's embedding tables in the order of their names. Every chunk owns a bucket of each.
 func (t *Terms) Tables() []table.Table {
 	if t.tables == nil {

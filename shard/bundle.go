@@ -12,7 +12,7 @@ import (
 func (g *staging) meanOf(ci int, t uint64, rank, ro int) *entry {
 	bundle := g.cfg.BundleOf(rank)
 	for r := bundle.Hi - 1; r >= bundle.Lo; r-- { // Workers push the mean under the highest rank that is not null.
-		if e := g.at(ci, t, r, ro); e.msg != nil && e.step == t && e.msg.Encoding == wire.BundleMean {
+		if e := g.at(ci, t, r, ro); e.msg != nil && e.step == t && e.msg.Encoding.IsBundleMean() {
 			return e
 		}
 	}
@@ -31,7 +31,7 @@ func (g *staging) valuesOf(ci int, e *entry) *entry {
 // ReadMean returns a part of the staged mean of rank's bundle, or nil if there is none.
 func (p *pushed) ReadMean(rank, ci, ro, lo, hi int) []float32 {
 	if e := p.meanOf(ci, p.t, rank, ro); e != nil {
-		return e.vals[lo:hi]
+		return p.read(e, rank/p.cfg.Bundle, lo, hi) // Single ranks are float32, and need no scratch buffer.
 	}
 	return nil
 }
@@ -42,7 +42,7 @@ func (g *staging) ranksCovered(m *wire.Message) int {
 	switch m.Encoding {
 	case wire.InBundle:
 		return 0
-	case wire.BundleMean:
+	case wire.BundleMean, wire.BundleMeanBF16:
 		return g.cfg.Bundle
 	}
 	return 1
@@ -50,7 +50,7 @@ func (g *staging) ranksCovered(m *wire.Message) int {
 
 // rankChecksum returns the checksum of the values of m's own rank, also if they were pushed as a part of a mean.
 func rankChecksum(m *wire.Message) uint32 {
-	if m.Encoding == wire.InBundle || m.Encoding == wire.BundleMean {
+	if m.Encoding == wire.InBundle || m.Encoding.IsBundleMean() {
 		return m.Source
 	}
 	return m.CRC

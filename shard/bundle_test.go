@@ -15,6 +15,9 @@ func (s *story) pushAs(encoding wire.Encoding, c contribution) {
 	for _, m := range s.messages(c) {
 		if m.h.Encoding = encoding; encoding == wire.InBundle {
 			m.h.Count, m.h.CRC, m.payload = 0, 0, nil
+		} else if encoding == wire.BundleMeanBF16 {
+			m.payload = wire.BF16.Append(nil, wire.ViewFloat32s(m.payload), nil)
+			m.h.CRC = wire.Checksum(m.payload)
 		}
 		s.send(m.to, m.h, m.payload)
 	}
@@ -38,7 +41,12 @@ func (s *story) withMean(a, b contribution) contribution {
 // Each sequence pushes the bundle of ranks 0 and 1, and completes the step only with its last push. All give the same
 // bits. "rest" is the other bundle.
 func TestBundleInAnyForm(t *testing.T) {
-	var want []float32
+	if slices.Equal(bundleInAnyForm(t, wire.F32), bundleInAnyForm(t, wire.BF16)) {
+		t.Error("bf16 rounds nothing")
+	}
+}
+
+func bundleInAnyForm(t *testing.T, push wire.Encoding) (want []float32) {
 	for _, sequence := range []string{
 		"rest 0 1",
 		"rest mean header",
@@ -51,14 +59,14 @@ func TestBundleInAnyForm(t *testing.T) {
 		"header mean 0 rest",
 	} {
 		cfg := sgdJob(t, 4, 10)
-		cfg.Bundle = 2
+		cfg.Bundle, cfg.Push = 2, push
 		s := newStory(t, cfg, 2)
 		a, b := s.contribute(0, 0), s.contribute(1, 0)
 		pushes := map[string]func(){
 			"0":      func() { s.push(a) },
 			"1":      func() { s.push(b) },
 			"header": func() { s.pushAs(wire.InBundle, a) },
-			"mean":   func() { s.pushAs(wire.BundleMean, s.withMean(a, b)) },
+			"mean":   func() { s.pushAs(cfg.MeanEncoding(), s.withMean(a, b)) },
 			"rest":   func() { s.push(s.contribute(2, 0), s.contribute(3, 0)) },
 		}
 		t.Log(sequence)
@@ -74,6 +82,7 @@ func TestBundleInAnyForm(t *testing.T) {
 			t.Errorf("%q gives other parameters than separate pushes", sequence)
 		}
 	}
+	return want
 }
 
 func TestMalformedBundles(t *testing.T) {
@@ -85,6 +94,7 @@ func TestMalformedBundles(t *testing.T) {
 	}{
 		{0, wire.InBundle, nil, wire.ErrBadEncoding},
 		{0, wire.BundleMean, make([]byte, 32), wire.ErrBadEncoding},
+		{2, wire.BundleMeanBF16, make([]byte, 16), wire.ErrBadEncoding},
 		{2, wire.InBundle, make([]byte, 32), wire.ErrBadShape},
 		{2, wire.BundleMean, make([]byte, 28), wire.ErrBadShape},
 		{2, wire.BundleMean, slices.Repeat([]byte{0xff}, 32), wire.ErrNotFinite},

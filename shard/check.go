@@ -22,10 +22,8 @@ func (g *staging) check(m *wire.Message) (wire.Code, string) {
 	switch {
 	case m.Encoding == wire.Masked:
 		return g.checkMasked(m)
-	case m.Encoding == wire.BundleMean:
-		return g.checkValues(m, wire.F32)
 	case m.Encoding != wire.InBundle:
-		return g.checkValues(m, m.Encoding)
+		return g.checkValues(m, m.Encoding.Values())
 	case len(m.Tail) != 0:
 		return wire.ErrBadShape, "a rank that is in the mean of its bundle must have no values"
 	}
@@ -71,12 +69,12 @@ func (g *staging) takes(e wire.Encoding, r role.Role) bool {
 	switch {
 	case r == role.Residual:
 		return e == wire.F32
-	case e == wire.BundleMean, e == wire.InBundle:
+	case e == g.cfg.MeanEncoding(), e == wire.InBundle:
 		return g.cfg.Bundle > 1
 	case e == wire.Rows:
 		return g.cfg.Rule.Spec().Runs && g.cfg.Push == wire.F32 && !g.cfg.Dense
 	}
-	return e == g.cfg.Push
+	return e == g.cfg.RankEncoding()
 }
 
 // beyond returns the index, within its chunk, of the first value in m that exceeds the aggregation rule's bound, or −1.

@@ -8,7 +8,7 @@ var about = []Field{
 	{Path: "steps", Range: "1 to 2^50 updates", Meaning: "Length of the job. In an asynchronous job, the steps of each rank."},
 	{Path: "batch", Range: "1 to 2^24 examples", Meaning: "Batch size of each rank; the global batch is ranks × batch. Workers with a custom model choose their own."},
 	{Path: "ranks", Range: "0 to 4096; 0: as many as workers", Meaning: "Data streams, each with one gradient per step. Results depend on their number, not on the number of workers."},
-	{Path: "bundle", Range: "a divisor of ranks; 0: 1", Meaning: "Consecutive ranks whose mean is taken first, which changes the last bits. A worker with a whole bundle pushes only that mean. Needs the mean, dense f32 pushes and recomputable steps of all ranks."},
+	{Path: "bundle", Range: "a divisor of ranks; 0: 1", Meaning: "Consecutive ranks whose mean is taken first, which changes the last bits. A worker with a whole bundle pushes only that mean. Needs the mean, dense f32 or bf16 pushes and recomputable steps of all ranks."},
 	{Path: "workers", Range: "1 to 4096", Meaning: "Worker processes to wait for before the first step. After timeouts.start the job begins with those that joined, and halts if none did. Later any number may join and leave."},
 	{Path: "servers", Range: "0 to 2048; 0: all, also later ones", Meaning: "Servers that hold the shards. As many must be alive when the job is submitted; submit waits 30 s for them. With 0, tributary up starts one for each replica."},
 	{Path: "shards", Range: "0 to 16384; 0: 8 per server", Meaning: "Parts of the model that are placed one by one; at most one per chunk. Does not change results."},

@@ -70,6 +70,9 @@ func (p *Pipeline) encodings() string {
 	}
 	if p.Spec.HasBundles() {
 		s += fmt.Sprintf("\na worker that serves a whole bundle of %d ranks pushes only their mean", p.Bundle)
+		if e.Push != job.F32 {
+			s += "; only means are rounded, and the ranks of a divided bundle travel in f32"
+		}
 	}
 	if e.Feedback() {
 		s += fmt.Sprintf("\neach rank's residual, %s, goes to the servers with the step before each checkpoint", Rounded(int64(bytesF32*p.Layout.P)))

@@ -195,6 +195,9 @@ func (p *Pipeline) stagedBytes() int64 {
 	if !p.Dense {
 		return int64(p.Layout.ChunkLen) * protocol.RowsBytes
 	}
+	if p.Spec.HasBundles() { // The ranks of a divided bundle are not compressed.
+		return int64(p.Layout.ChunkLen) * bytesF32 * int64(len(p.Rule.Spec().AllRoles()))
+	}
 	return p.chunkBytes()
 }
 

@@ -2,6 +2,8 @@ package model
 
 import (
 	"tributary/aggregate"
+	"tributary/comm/wire"
+	"tributary/internal/vec"
 	"tributary/optim"
 )
 
@@ -36,8 +38,18 @@ func (m *Model) combineBundles(out []float32, in StagedBundles, ci, ro, lo int, 
 			mean = c.divided[divided][:len(out)]
 			divided++
 			aggregate.BundleMean(tensor, within, c.rows, mean)
+			if m.cfg.Push == wire.BF16 {
+				roundToHalf(mean)
+			}
 		}
 		c.means = append(c.means, mean)
 	}
 	aggregate.BundleMean(tensor, &sc.bundles.Over, c.means, out)
+}
+
+// roundToHalf gives x, which is no longer than a span, the values that a push in bfloat16 would deliver.
+func roundToHalf(x []float32) {
+	var half [optim.SpanLen]uint16
+	vec.EncodeHalf(half[:len(x)], x)
+	vec.DecodeHalf(x, half[:len(x)])
 }
