@@ -14,7 +14,7 @@ func (s *Session) Debug() string {
 	}
 	for i := range s.pulls.vers {
 		v := &s.pulls.vers[i]
-		out += fmt.Sprintf(" version %d used %v left %d lent %v;", v.v, v.used, v.left, v.lent)
+		out += fmt.Sprintf(" version %d used %v left %d lent %v;", v.v, v.used, v.left, v.isLent())
 	}
 	for _, c := range s.pushes.flight {
 		out += fmt.Sprintf(" flight rank %d step %d left %d %v;", c.Rank, c.Step, c.left, c.state)

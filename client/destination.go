@@ -34,7 +34,7 @@ type landing struct {
 	// Guarded by mu of destinations.
 	timeline, version uint64
 	chunks            []progress
-	reading           int // unreleased messages whose payload is in data
+	reading           int // unreleased messages whose payload is in data, and pins
 }
 
 type progress uint8
@@ -110,6 +110,13 @@ func (d *destinations) open(i int, timeline, version uint64, alloc func() []floa
 		}
 	}
 	return x
+}
+
+// pin adds n users of x outside of the ring of versions. While it has any, open puts other memory in its place.
+func (d *destinations) pin(x *landing, n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	x.reading += n
 }
 
 func newLanding(data []float32, chunks int) *landing {

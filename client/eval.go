@@ -141,7 +141,13 @@ func (w *Worker) point(ctx context.Context, point optim.Point, v uint64) ([]floa
 	var x []float32
 	var err error
 	asked := time.Duration(-1)
+	var rewinds uint64
 	werr := w.wait(ctx, func() bool {
+		if asked >= 0 && rewinds != w.ses.stats.Rewinds { // Another seat may have taken the report of the rollback.
+			err = wire.ErrGone
+			return true
+		}
+		rewinds = w.ses.stats.Rewinds
 		var ok bool
 		if x, ok, err = w.ses.Evaluated(v); ok {
 			return true

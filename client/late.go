@@ -28,13 +28,20 @@ func (p *pulls) checkTag(v *version, m *wire.Message, shown bool) bool {
 // computing on one of them; the application must then pull its work again.
 func (p *pulls) forgetGone() (lent bool) {
 	for i := range p.vers {
-		v := &p.vers[i]
-		for _, tag := range v.tags {
-			if !wire.Holds(tag, wire.VersionTag(p.led.Timeline, v.v)) {
-				lent = lent || v.lent
-				v.used = false
-			}
+		if v := &p.vers[i]; p.isOverwritten(v) {
+			lent = lent || v.lent
+			v.used = false
 		}
 	}
 	return lent
+}
+
+// isOverwritten reports whether a server has reused shared memory that v maps.
+func (p *pulls) isOverwritten(v *version) bool {
+	for _, tag := range v.tags {
+		if !wire.Holds(tag, wire.VersionTag(p.led.Timeline, v.v)) {
+			return true
+		}
+	}
+	return false
 }

@@ -76,7 +76,7 @@ func TestBuffersOfDoubt(t *testing.T) {
 	made, dropped := 0, 0
 	b := buffers{alloc: func() Buffer { made++; return Buffer{make([]float32, 1), -1} }, drop: func(Buffer) { dropped++ }}
 	push := func(step uint64) *float32 {
-		x := b.find(held, 0, optim.Grad, 0)
+		x := b.find(nil, held, 0, optim.Grad, 0)
 		b.push(&Contribution{Rank: 0, Step: step, Grad: x.Data})
 		return &x.Data[0]
 	}
@@ -84,13 +84,13 @@ func TestBuffersOfDoubt(t *testing.T) {
 	if again := push(3); again == first {
 		t.Error("a step that is computed again is written over what shards may read")
 	}
-	b.reclaim(&Work{Step: 3, Version: 3}, false, nil)
+	b.reclaim(nil, &Work{Step: 3, Version: 3}, false, nil)
 	third := push(3)
-	b.reclaim(&Work{Step: 4, Version: 4}, false, []*contribution{{Contribution: Contribution{Rank: 0, Step: 3}}})
+	b.reclaim(nil, &Work{Step: 4, Version: 4}, false, []*contribution{{Contribution: Contribution{Rank: 0, Step: 3}}})
 	if x := push(4); x == first || x == third {
 		t.Error("a buffer that is still being sent is written again")
 	}
-	b.reclaim(&Work{Step: 5, Version: 5}, false, nil)
+	b.reclaim(nil, &Work{Step: 5, Version: 5}, false, nil)
 	if len(b.all) != made || slices.ContainsFunc(b.all, func(x *buffer) bool { return x.use != free }) {
 		t.Errorf("%d buffers made, now %+v", made, b.all)
 	}

@@ -151,12 +151,15 @@ func (p *pushes) changed(x *contribution, c *Contribution) string {
 	return ""
 }
 
-// dropUnfinished discards the contributions that the application has not completed, so that it computes them again.
-func (p *pushes) dropUnfinished() {
+// dropUnfinished discards the incomplete contributions of the selected ranks, so that they are computed again.
+func (p *pushes) dropUnfinished(selects func(rank int) bool) {
 	p.flight = slices.DeleteFunc(p.flight, func(x *contribution) bool {
-		if r := p.ranks.served[x.Rank]; x.prefix != allValues && r != nil && r.next == x.Step+1 {
+		if x.prefix == allValues || !selects(x.Rank) {
+			return false
+		}
+		if r := p.ranks.served[x.Rank]; r != nil && r.next == x.Step+1 {
 			r.continueAt(x.Step, false)
 		}
-		return x.prefix != allValues
+		return true
 	})
 }

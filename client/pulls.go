@@ -99,7 +99,7 @@ func (p *pulls) wantVersions() {
 			p.askIfMissed(v)
 			continue
 		}
-		if v.lent || v.used && v.v < want && p.wanted(v.v) {
+		if v.isLent() || v.used && v.v < want && p.wanted(v.v) {
 			continue // the rank that is further behind goes first
 		}
 		// In a broadcast job the next version arrives without a request. An already published version must be pulled.
@@ -112,7 +112,7 @@ func (p *pulls) wantVersions() {
 // A worker that computed the previous step already has it.
 func (p *pulls) wantPrev(v uint64) {
 	x := &p.vers[v%uint64(len(p.vers))]
-	if x.lent || x.used && x.v == v && !x.broadcast || x.used && x.v > v {
+	if x.isLent() || x.used && x.v == v && !x.broadcast || x.used && x.v > v {
 		return
 	}
 	if x.used && x.v == v {
@@ -154,7 +154,7 @@ func (p *pulls) inStep(v uint64) bool {
 // wantLatest starts pulling the latest parameters in an asynchronous job, unless their buffer is busy.
 func (p *pulls) wantLatest() {
 	v := &p.vers[0]
-	if busy := v.lent || v.used && (v.left > 0 || !p.stale(v)); !busy {
+	if busy := v.isLent() || v.used && (v.left > 0 || !p.stale(v)); !busy {
 		p.assign(v, p.nextSeq(), true)
 	}
 }
@@ -174,4 +174,13 @@ func (p *pulls) held(v uint64) *version {
 func (p *pulls) wants(r *rankState) uint64 {
 	n := uint64(p.plan.Staleness)
 	return r.next - min(n, r.next)
+}
+
+// inTheWayOf returns the version that occupies the buffer which r's next version needs, or nil.
+func (p *pulls) inTheWayOf(r *rankState) *version {
+	want := p.wants(r)
+	if v := &p.vers[want%uint64(len(p.vers))]; !v.used || v.v != want {
+		return v
+	}
+	return nil
 }

@@ -124,8 +124,9 @@ func (p *pushes) handleAskState(m *wire.Message) {
 	}
 }
 
-// reclaimBuffers frees the buffers that are no longer needed now that the application has taken w.
-func (p *pushes) reclaimBuffers(w *Work) { p.buffers.reclaim(w, p.async(), p.flight) }
+// reclaimBuffers frees the buffers that are no longer needed now that an application has taken w. by is its seat, or
+// nil unless the worker is shared.
+func (p *pushes) reclaimBuffers(by *seat, w *Work) { p.buffers.reclaim(by, w, p.async(), p.flight) }
 
 // areIn reports whether checkpoint id holds all pushes of this session that were applied and not rolled back.
 func (p *pushes) areIn(id ledger.CheckpointID) bool {

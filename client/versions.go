@@ -18,11 +18,18 @@ type version struct {
 	download
 	questioned bool             // see askIfMissed
 	lent       bool             // the application is reading data
+	readers    int              // the seats of a shared worker that are reading data
 	tags       []*atomic.Uint64 // version tags of the server memory that data maps
 }
 
 // lend keeps the version's memory unchanged while the application reads it.
 func (v *version) lend() { v.lent = true }
+
+// addReaders lends the version to n more seats.
+func (v *version) addReaders(n int) { v.readers += n }
+
+// isLent reports whether an application may be reading the version.
+func (v *version) isLent() bool { return v.lent || v.readers > 0 }
 
 // handleParams validates one received chunk of parameters and stores it in the buffer of its version.
 func (s *Session) handleParams(m *wire.Message) {
@@ -132,7 +139,7 @@ func (p *pulls) markLost(m *wire.Message, ci int) {
 func (p *pulls) buffer(m *wire.Message) *version {
 	if p.async() {
 		v := &p.vers[0]
-		if v.lent || !v.used || m.Seq != v.v {
+		if v.isLent() || !v.used || m.Seq != v.v {
 			return nil
 		}
 		return v
@@ -140,11 +147,11 @@ func (p *pulls) buffer(m *wire.Message) *version {
 	v := &p.vers[m.Step%uint64(len(p.vers))]
 	switch {
 	case v.used && v.v == m.Step:
-		if v.lent && v.left > 0 {
+		if v.isLent() && v.left > 0 {
 			return nil
 		}
 		return v
-	case v.lent || v.used && (v.v > m.Step || p.wanted(v.v)):
+	case v.isLent() || v.used && (v.v > m.Step || p.wanted(v.v)):
 		return nil
 	case p.plan.HasRegisteredClients(): // A client gets no broadcasts, so m is a reply to [Worker.Fetch] or is outdated.
 		return nil

@@ -52,15 +52,24 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 	}
 	s.pulls.endLoans()
 	s.pulls.forgetGone()
-	s.pushes.dropUnfinished()
+	s.pushes.dropUnfinished(func(int) bool { return true })
 	if s.nodes.exchange != nil && !s.nodes.restart() {
 		return Work{}, false
 	}
 	if w, ok := s.pulls.takeEvaluation(); ok {
 		return w, true
 	}
+	w, ok := s.issueWork(s.ranks.sorted(), (*version).lend)
+	if ok {
+		s.pushes.reclaimBuffers(nil, &w)
+	}
+	return w, ok
+}
+
+// issueWork returns the next step of those of the given ranks that are ready for the same one, and withdraws the others.
+// It calls lend for each version of the parameters in the work.
+func (s *Session) issueWork(ranks []*rankState, lend func(*version)) (Work, bool) {
 	var w Work
-	ranks := s.ranks.sorted()
 	// Shards answer for each rank separately. Waiting for all answers keeps the ranks of one step in one piece of work.
 	known := !slices.ContainsFunc(ranks, func(r *rankState) bool { return !r.known })
 	for _, r := range ranks {
@@ -77,11 +86,11 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		if len(w.Ranks) == 0 {
 			w.Step, w.Version, w.Params = r.next, v.v, v.data
 			w.Roles, w.Update, w.Phase = s.plan.Roles(r.next), s.plan.Update(r.next), s.plan.Phase(r.next)
-			v.lend()
+			lend(v)
 			if s.plan.WantsPrev(r.next) {
 				prev := s.pulls.held(v.v - 1)
 				w.Prev = prev.data
-				prev.lend()
+				lend(prev)
 			}
 		}
 		r.issue()
@@ -98,7 +107,6 @@ func (s *Session) Take(now time.Duration) (Work, bool) {
 		return Work{}, false
 	}
 	s.worked = true
-	s.pushes.reclaimBuffers(&w)
 	return w, true
 }
 
