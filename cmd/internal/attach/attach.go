@@ -7,6 +7,7 @@ package attach
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -38,6 +39,7 @@ type Options struct {
 	Logger        *slog.Logger
 	WorkerFile    *WorkerFile // nil unless the process has only a worker's credentials
 	Machines      Machines    // sets the defaults of a new job
+	Sharing       Sharing
 }
 
 // protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you
@@ -48,15 +50,22 @@ const protocol = 9
 const maxLine = 4 << 20
 
 // Serve answers the parent's requests until the parent closes the socket, which is not an error.
-func Serve(ctx context.Context, o Options) error {
-	s := &server{Options: o, out: json.NewEncoder(o.Socket), regions: map[*float32]region{}}
+func Serve(ctx context.Context, o Options) error { return newServer(o).serve(ctx, nil) }
+
+func newServer(o Options) *server {
+	return &server{Options: o, out: json.NewEncoder(o.Socket), regions: map[*float32]region{}}
+}
+
+// serve answers the requests in first, and then those from the socket.
+func (s *server) serve(ctx context.Context, first []byte) error {
 	defer s.close()
+	defer s.member.end()
 	ctx, s.dismiss = context.WithCancelCause(ctx)
 	defer s.dismiss(nil)
-	in := bufio.NewScanner(o.Socket)
+	in := bufio.NewScanner(io.MultiReader(bytes.NewReader(first), s.Socket))
 	in.Buffer(nil, maxLine)
 	for in.Scan() {
-		var q request
+		q := request{line: in.Bytes()}
 		var r reply
 		op, err := s.admit(in.Bytes(), &q)
 		err = cmp.Or(err, context.Cause(ctx))
@@ -66,6 +75,9 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		if err == nil {
 			r, err = op.handle(s, ctx, &q)
+		}
+		if errors.Is(err, errHandedOver) {
+			return s.hosted.wait(ctx)
 		}
 		if op.noReply {
 			continue
@@ -94,6 +106,12 @@ type server struct {
 	pipe   *plan.Pipeline
 	now    client.Work // the current work: the step, parameters and ranks that the latest pull returned
 	slots  []string    // the names of the rule's state tensors; see [slotsOf]
+
+	steps      stepper      // the worker, or the script's seat if the worker is shared
+	leave      func() error // ends steps
+	workerName string       // differs from name if the worker is shared
+	hosted     *hostConn    // nil unless this child has passed its script to a [Host]
+	guest      *guest       // nil unless this server is part of a [Host]
 
 	member membership
 	// dismiss ends the parent's present request, and refuses it and all later ones with the given error.
@@ -150,7 +168,7 @@ func (s *server) close() {
 	if s.worker == nil {
 		return
 	}
-	if err := s.worker.Close(); err != nil {
+	if err := s.leave(); err != nil {
 		s.Logger.Warn("leaving the job", "err", err)
 	}
 }

@@ -41,6 +41,13 @@ type membership struct {
 	checked time.Time // when [server.checkDisplaced] last read the experiment; guarded by mu
 }
 
+// end stops answering for a script that has left. The connection may outlive it.
+func (m *membership) end() {
+	if m.answers != nil {
+		_ = m.answers.Unsubscribe() // It fails only if the subscription has ended.
+	}
+}
+
 // liveLaunch reports whether a script of the job is alive, and returns its launch. The coordinator's list of workers
 // alone would not do: it lacks a script that is about to join, and still has one that was killed a moment ago. It
 // decides about silent scripts, whose sockets the broker keeps for minutes after their machine has failed.
@@ -65,7 +72,7 @@ func (s *server) liveLaunch(ctx context.Context, rec *job.Record, e *experiment)
 func (s *server) hasNoOtherWorker(ctx context.Context, rec *job.Record) bool {
 	var status watch.Status
 	err := admin.Command(ctx, comm.Raw(s.Control), rec, "status", "", &status)
-	return err == nil && !slices.ContainsFunc(status.Workers, func(w watch.Worker) bool { return w.Alive && w.Name != s.name })
+	return err == nil && !slices.ContainsFunc(status.Workers, func(w watch.Worker) bool { return w.Alive && w.Name != s.workerName })
 }
 
 // checkDisplaced refuses this and all later requests of a script whose job went to another experiment while the script

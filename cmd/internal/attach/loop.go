@@ -21,7 +21,7 @@ func (s *server) finish(ctx context.Context, q *request) (reply, error) {
 		err := admin.Command(limited, comm.Raw(s.Control), s.record, "finish", strconv.FormatUint(q.Step, 10), nil)
 		cancel()
 		limited, cancel = context.WithTimeout(ctx, time.Second) // On timeout, resend: the coordinator may be new.
-		at, waitErr := s.worker.AwaitEnd(limited)
+		at, waitErr := s.steps.AwaitEnd(limited)
 		cancel()
 		if waitErr == nil {
 			return reply{work: &work{Step: at}}, nil

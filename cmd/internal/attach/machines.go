@@ -57,11 +57,14 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	s.Ranks = s.RankCount()
 	s.Workers = min(s.Ranks, m.Count*min(s.Workers, m.Processes))
 	if m.Bundle > 1 && !q.names("bundle") {
-		if why := s.WhyNoBundle(m.Bundle); why != "" {
-			warn(fmt.Sprintf("job %q has no bundles, so each process sends its own gradients: %s", s.Name, why))
-		} else {
+		if why := s.WhyNoBundle(m.Bundle); why == "" {
 			s.Bundle = m.Bundle
+		} else if m.Processes == 1 { // Otherwise [server.handOver] says why, also when the job resumes.
+			warn(fmt.Sprintf("job %q has no bundles, so each rank sends its own gradients: %s", s.Name, why))
 		}
+	}
+	if s.HasBundles() { // The processes of a machine share one worker.
+		s.Workers = min(m.Count, s.Ranks/s.Bundle)
 	}
 	return &s
 }

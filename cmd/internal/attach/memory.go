@@ -52,7 +52,7 @@ func (s *server) mapParams(params []float32) (int, error) {
 
 // bufferFor returns the buffer and region for a rank's gradient or other vector (role), and has the parent map it once.
 func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
-	b := s.worker.Buffer(rank, role)
+	b := s.steps.Buffer(rank, role)
 	if b.FD < 0 {
 		return b.Data, 0, errMemory
 	}
@@ -69,7 +69,7 @@ func (s *server) bufferFor(rank int, role optim.Role) ([]float32, int, error) {
 // freeBuffers frees the gradient buffers that the worker no longer uses, and returns the regions for the parent to
 // unmap.
 func (s *server) freeBuffers() (regions []int) {
-	s.worker.FreeBuffers(func(b client.Buffer) {
+	s.steps.FreeBuffers(func(b client.Buffer) {
 		if r, mapped := s.regions[&b.Data[0]]; mapped {
 			regions = append(regions, r.id)
 			delete(s.regions, &b.Data[0])

@@ -7,7 +7,8 @@ import (
 
 // request is one line from the parent. Each comment names the operations that read the fields below it.
 type request struct {
-	Op string `json:"op"`
+	Op   string `json:"op"`
+	line []byte // the request as it came; valid until the next one is read
 
 	// open
 	Job    json.RawMessage `json:"job"`    // a job file as JSON, with the tensors in their order in shared memory

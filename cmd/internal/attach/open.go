@@ -49,7 +49,11 @@ func (s *server) open(ctx context.Context, q *request) (r reply, err error) {
 	if s.WorkerFile != nil && q.AnyName {
 		q.Worker = cmp.Or(s.WorkerFile.Name, q.Worker)
 	}
-	r.opened, err = s.join(ctx, q)
+	if s.guest != nil {
+		r.opened, err = s.enter(ctx, q, s.guest.Made)
+	} else {
+		r.opened, err = s.join(ctx, q)
+	}
 	return r, err
 }
 
@@ -114,8 +118,18 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 			return nil, err
 		}
 	}
-	s.record, s.name = rec, q.Worker
-	s.worker, err = client.Join(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: spec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
+	if s.handOver(rec, spec, q, made) {
+		return nil, errHandedOver
+	}
+	s.record = rec
+	return s.enter(ctx, q, made)
+}
+
+// enter joins the job of s.record, and describes it. made says that the parent has created it.
+func (s *server) enter(ctx context.Context, q *request, made bool) (*opened, error) {
+	rec := s.record
+	s.name = q.Worker
+	err := s.joinWorker(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: rec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
 		Logger: s.Logger, OnWait: s.onWait(ctx), JobExists: true, OnWarning: s.warn,
 		JoinTimeout: s.Patience, Mapped: true})
 	if err != nil {

@@ -28,7 +28,7 @@ func (s *server) pushPrefix(ctx context.Context, q *request) (reply, error) {
 	}
 	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Grad: s.grads[q.Rank], Examples: float64(q.Examples),
 		Rates: q.Rates, State: q.State}
-	if err := s.worker.PushPrefix(ctx, c, q.Ready); err != nil {
+	if err := s.steps.PushPrefix(ctx, c, q.Ready); err != nil {
 		s.Logger.Debug("the prefix is not sent", "err", err)
 	}
 	return reply{}, nil
@@ -36,5 +36,5 @@ func (s *server) pushPrefix(ctx context.Context, q *request) (reply, error) {
 
 // revoke halts the job if gradient values that were sent early have since changed; see [client.Worker.Revoke].
 func (s *server) revoke(ctx context.Context, q *request) (reply, error) {
-	return reply{}, s.worker.Revoke(ctx, q.Rank, q.Why)
+	return reply{}, s.steps.Revoke(ctx, q.Rank, q.Why)
 }

@@ -19,7 +19,7 @@ func (s *server) valuesReply(step, version uint64, x []float32) (reply, error) {
 
 // evalParams returns the parameters to use for evaluation in this step. With some rules they are not the pulled ones.
 func (s *server) evalParams(ctx context.Context, _ *request) (reply, error) {
-	x, err := s.worker.EvalParams(ctx, &s.now)
+	x, err := s.steps.EvalParams(ctx, &s.now)
 	if err != nil {
 		return reply{}, err
 	}
@@ -28,7 +28,7 @@ func (s *server) evalParams(ctx context.Context, _ *request) (reply, error) {
 
 // finalModel returns the final parameters of the joined job. The job must have ended.
 func (s *server) finalModel(ctx context.Context, q *request) (reply, error) {
-	leads := s.worker.First(ctx)
+	leads := s.steps.First(ctx)
 	if leads {
 		s.noteLastLeader(ctx)
 	}
@@ -37,7 +37,7 @@ func (s *server) finalModel(ctx context.Context, q *request) (reply, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.downloadTime(s.pipe.Layout.P))
 	defer cancel()
-	end, err := s.worker.Fetch(ctx, s.pipe)
+	end, err := s.steps.Fetch(ctx, s.pipe)
 	if errors.Is(err, client.ErrRunning) {
 		return reply{}, fmt.Errorf("job %q had ended and was resumed before this process read its model, so %w: start the script again to rejoin it", s.pipe.Job, client.ErrRunning)
 	} else if err != nil {
@@ -56,7 +56,7 @@ func (s *server) slot(ctx context.Context, q *request) (reply, error) {
 	if q.Slot < 0 || q.Slot >= len(s.slots) {
 		return reply{}, errUsage.errorf("slot %d of %d", q.Slot, len(s.slots))
 	}
-	values, err := s.worker.Slot(ctx, &s.now, q.Slot)
+	values, err := s.steps.Slot(ctx, &s.now, q.Slot)
 	x := &client.Snapshot{Params: values, Step: s.now.Update - 1}
 	if errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped) {
 		limited, cancel := context.WithTimeout(ctx, max(s.Patience, time.Minute))
@@ -73,7 +73,7 @@ func (s *server) slot(ctx context.Context, q *request) (reply, error) {
 
 // rankState returns the state that a rank saved with its push before step q.Step. There is none at the job's start.
 func (s *server) rankState(ctx context.Context, q *request) (reply, error) {
-	state, err := s.worker.LoadState(ctx, q.Rank, q.Step)
+	state, err := s.steps.LoadState(ctx, q.Rank, q.Step)
 	if errors.Is(err, wire.ErrGone) {
 		err = nil
 	}

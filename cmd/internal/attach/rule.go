@@ -88,7 +88,7 @@ func (s *server) loadStates(ctx context.Context) error {
 		return nil
 	}
 	for _, rank := range s.now.Gained {
-		state, err := s.worker.LoadState(ctx, rank, s.now.Step)
+		state, err := s.steps.LoadState(ctx, rank, s.now.Step)
 		if err != nil && !errors.Is(err, wire.ErrGone) {
 			return err
 		}

@@ -26,9 +26,9 @@ func (s *server) shadow(ctx context.Context, _ *request) (r reply, err error) {
 			x = s.followed.Params
 		}
 	case rule.Beside != "":
-		x, err = s.worker.Reference(ctx, &s.now)
+		x, err = s.steps.Reference(ctx, &s.now)
 	default:
-		x, err = s.worker.EvalParams(ctx, &s.now)
+		x, err = s.steps.EvalParams(ctx, &s.now)
 	}
 	if err != nil {
 		return r, err

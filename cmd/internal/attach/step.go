@@ -13,7 +13,7 @@ import (
 func (s *server) pull(ctx context.Context, _ *request) (r reply, err error) {
 	s.dropEstimate()
 	s.dropDerivation()
-	s.now, err = s.worker.Pull(ctx)
+	s.now, err = s.steps.Pull(ctx)
 	if len(s.now.Gained) > 0 || errors.Is(err, client.ErrDone) {
 		err = cmp.Or(s.checkDisplaced(ctx), err)
 	}
@@ -24,7 +24,7 @@ func (s *server) pull(ctx context.Context, _ *request) (r reply, err error) {
 		return r, err
 	}
 	w := &work{Step: s.now.Step, Version: s.now.Version, Ranks: s.now.Ranks, Gained: s.now.Gained, Needs: needs(s.worker.Plan().Rule, s.now.Roles)}
-	w.Leads = s.worker.First(ctx)
+	w.Leads = s.steps.First(ctx)
 	if w.Params, err = s.mapParams(s.now.Params); err != nil {
 		return r, err
 	}
@@ -70,14 +70,14 @@ func (s *server) pushGradient(ctx context.Context, q *request) error {
 	if err := s.followRule(&c); err != nil {
 		return err
 	}
-	return s.worker.Push(ctx, c)
+	return s.steps.Push(ctx, c)
 }
 
 func (s *server) report(ctx context.Context, q *request) (reply, error) {
-	return reply{}, s.worker.Report(ctx, q.Step, q.Name, float64(q.Value))
+	return reply{}, s.steps.Report(ctx, q.Step, q.Name, float64(q.Value))
 }
 
 // flush waits until every push is acknowledged at the job's durability level.
 func (s *server) flush(ctx context.Context, _ *request) (reply, error) {
-	return reply{}, s.worker.Flush(ctx)
+	return reply{}, s.steps.Flush(ctx)
 }

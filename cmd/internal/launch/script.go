@@ -75,7 +75,7 @@ func (l *launcher) environment(inherited []string, cores int) []string {
 		"RUN": mode, "JOB": c.Job, "RANKS": strconv.Itoa(c.Ranks), "LOCAL_WORLD_SIZE": strconv.Itoa(c.Nproc), "WAIT": access.Wait.String(),
 		"NATS": access.NATS, "JOIN": strings.Join(access.Join, ","), "TOKEN": string(access.Token), "GOSSIP_KEY": string(access.GossipKey),
 		"CREDS": access.Creds, "NKEY": access.NKey, "CA": access.CA, "RUN_SCRIPT": string(script), "RUN_USED": l.used,
-		"RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
+		"RUN_WORKER": "", "RUN_ID": rand.Text(), "RUN_DRILL": l.drill.variable(),
 		"STEP_TIMEOUT": c.stepTimeoutVariable(), "RUN_RESTARTED": "",
 		"BUNDLE": c.bundleVariable(), "RUN_MACHINES": c.machines().Variable(),
 	} {
@@ -114,6 +114,11 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 		end(err)
 		return ended
 	}
+	env, stopWorkers, err := l.shareWorkers(env)
+	if err != nil {
+		end(errors.Join(err, watcher.close(ctx)))
+		return ended
+	}
 	ends := make([]scriptEnd, l.cmd.Nproc)
 	var running sync.WaitGroup
 	running.Add(len(ends))
@@ -131,6 +136,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 	go watcher.run(ended)
 	go func() {
 		running.Wait() // Wait returns, because l.parts stops the scripts at shutdown.
+		stopWorkers()
 		end(cmp.Or(watcher.close(ctx), failureOf(ends)))
 	}()
 	return ended

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"os"
+	"strconv"
+
+	"tributary/cmd/internal/attach"
+)
+
+// hostAccess holds the flags with which a script's child has reached its cluster. A script may name another cluster, or
+// other credentials, than its launcher.
+type hostAccess struct {
+	Direct Direct
+	Broker Broker
+	// The secrets travel as plain strings, because a [Secret] that begins with @ would be decoded as a file name.
+	Token, GossipKey string
+}
+
+// sharing returns how this child reaches the workers of its launcher, if that holds any.
+func (c *WorkerAttach) sharing() attach.Sharing {
+	process, err := strconv.Atoi(os.Getenv("TRIBUTARY_LOCAL_RANK"))
+	if err != nil {
+		return attach.Sharing{}
+	}
+	broker := c.Broker
+	broker.Token, broker.GossipKey = "", ""
+	access, _ := json.Marshal(hostAccess{c.Direct, broker, string(c.Token), string(c.GossipKey)}) // Flags always encode.
+	return attach.Sharing{Host: os.Getenv(attach.HostVariable), Process: process, Access: string(access)}
+}
+
+// StartHost starts the workers that the scripts of `tributary run --machines` share.
+func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...any)) (*attach.Host, error) {
+	connect := func(ctx context.Context, encoded string) (attach.Options, io.Closer, error) {
+		var access hostAccess
+		if err := json.Unmarshal([]byte(encoded), &access); err != nil {
+			return attach.Options{}, nil, err
+		}
+		c := WorkerAttach{Direct: access.Direct, Broker: access.Broker}
+		c.Token, c.GossipKey = Secret(access.Token), Secret(access.GossipKey)
+		o, link, err := c.connect(ctx, log)
+		o.Machines = machines
+		return o, link, err
+	}
+	name := func() string { return machines.Prefix + DefaultName("run") }
+	return attach.StartHost(attach.HostOptions{Connect: connect, Name: name, Say: say})
+}
