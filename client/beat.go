@@ -15,12 +15,18 @@ type heartbeat struct {
 	h     wire.Header // guarded by mu
 	ok    bool        // the worker has joined; guarded by mu
 	every time.Duration
+
+	processes string // those that share the worker; only the session's goroutine uses it
 }
+
+// setProcesses changes the header field Processes from the next call of set on.
+func (p *heartbeat) setProcesses(text string) { p.processes = text }
 
 func (p *heartbeat) set(s *Session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.h, p.ok = s.Beat()
+	p.h.Processes = p.processes
 	p.every = s.BeatEvery()
 }
 

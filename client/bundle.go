@@ -3,9 +3,7 @@ package client
 import (
 	"slices"
 
-	"tributary/aggregate"
 	"tributary/comm/wire"
-	"tributary/internal/vec"
 	"tributary/optim"
 )
 
@@ -59,9 +57,7 @@ func (p *pushes) maySendInBundle(b bundle, c *contribution, ci int) bool {
 // bundlePayload returns the payload for c's i-th role in the push with header h, and completes the header. c is a
 // member of b. If a value is not finite, the ranks are pushed separately, so that the shard names the right one.
 func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header) []byte {
-	chunk := p.plan.Layout.Chunk(int(h.Chunk))
-	own := wire.Bytes32(c.tensors[i][chunk.Lo:chunk.Hi])
-	checksum, finite := vec.Screen(0, own, false)
+	checksum, finite := c.screen(p.plan, i, int(h.Chunk))
 	if finite && c != b.carrier() {
 		h.Encoding, h.Count, h.Source = wire.InBundle, 0, checksum
 		return nil
@@ -73,24 +69,25 @@ func (p *pushes) bundlePayload(b bundle, c *contribution, i int, h *wire.Header)
 		}
 	}
 	c.separate = true
-	return own
+	return c.chunkBytes(p.plan, i, int(h.Chunk))
 }
 
 // meanPayload returns the mean of chunk ci of the i-th role of b, or nil if it is not finite. The carrier keeps it like
 // a compressed payload, until the chunk is applied.
 func (enc *encoder) meanPayload(b bundle, i, ci int) []byte {
-	carrier, l := b.carrier(), enc.plan.Layout
-	if carrier.bytes == nil {
-		carrier.bytes = make([][]byte, len(carrier.roles)*l.Chunks())
-	}
-	payload := &carrier.bytes[i*l.Chunks()+ci]
+	payload := b.carrier().cachedMean(i, ci)
 	if *payload == nil {
-		size := wire.F32.Bytes(l.Chunk(ci).Len(), nil)
-		mean := wire.ViewFloat32s(slices.Grow(enc.sparePayload(), size)[:size])
-		enc.takeMean(mean, b, i, ci)
-		*payload = packMean(mean, enc.plan.Push)
+		*payload = b.encodeMean(enc.plan, enc.sparePayload(), i, ci)
 	}
 	return *payload
+}
+
+// cachedMean returns the place where the carrier c keeps the mean of chunk ci of its i-th role.
+func (c *contribution) cachedMean(i, ci int) *[]byte {
+	if c.bytes == nil {
+		c.bytes = make([][]byte, len(c.roles)*len(c.state))
+	}
+	return &c.bytes[i*len(c.state)+ci]
 }
 
 // packMean encodes mean in its own memory as float32 or bfloat16. It returns nil if a value is not finite in e.
@@ -107,25 +104,6 @@ func packMean(mean []float32, e wire.Encoding) []byte {
 		payload = append(payload, span...) // It overwrites only values that were read.
 	}
 	return payload
-}
-
-// takeMean writes the mean of chunk ci of the i-th role of b to mean.
-func (enc *encoder) takeMean(mean []float32, b bundle, i, ci int) {
-	metas := make([]aggregate.Meta, len(b))
-	for j, x := range b {
-		metas[j] = aggregate.Meta{Rank: x.Rank, Examples: x.Examples}
-	}
-	var weights aggregate.Bundles
-	weights.Weigh(enc.plan.WeighBy, enc.plan.Bundle, metas)
-	l := enc.plan.Layout
-	at := l.Chunk(ci).Lo
-	rows := make([][]float32, len(b))
-	for _, block := range l.Blocks(nil, ci) {
-		for j, x := range b {
-			rows[j] = x.tensors[i][block.Lo:block.Hi]
-		}
-		aggregate.BundleMean(&l.Tensors[block.Tensor], &weights.Within[0], rows, mean[block.Lo-at:block.Hi-at])
-	}
 }
 
 // resendMean schedules chunk ci of the mean of c's bundle to be sent again, after the reply to probe seq has reported

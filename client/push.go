@@ -91,6 +91,9 @@ type contribution struct {
 	wait    time.Duration
 	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
 
+	means    []meanState // by chunk, in the carrier of a bundle whose means the driver takes
+	screened []screened  // indexed like bytes: what the driver has found while it took them
+
 	masked   *maskedUpdate // nil unless it is an update of a secure sum
 	separate bool          // some of its own values were sent, so the other ranks of its bundle send theirs too
 }

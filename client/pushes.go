@@ -24,6 +24,8 @@ type pushes struct {
 	pushedIn   uint64              // the latest timeline that is known to have those pushes
 	savedIn    ledger.CheckpointID // the checkpoint that this timeline started from, until the next push
 	discardErr error               // why a pushed contribution was discarded; Flushed returns it once
+
+	startMean func(*meanTask) // nil if the session takes the means of bundles itself
 }
 
 // open prepares the pool of buffers once the plan is known.

@@ -1,47 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
+	"tributary/comm"
 	"tributary/optim"
 )
-
-// ShareOptions say how the processes of a machine share a worker.
-type ShareOptions struct {
-	Processes int // the number of processes among which the worker's ranks are divided
-	// StartWith is the number of processes that a new job's first step waits for, until StartTimeout has passed since
-	// Join. A StartTimeout of 0 sets no limit.
-	StartWith    int
-	StartTimeout time.Duration
-}
-
-// Shared is a worker that several applications use at once, each through a [Seat]. They read one copy of the
-// parameters, and the mean of their gradients is sent once. Its methods are safe for concurrent use.
-type Shared struct {
-	w     *Worker
-	state *sharing // used only on the worker's goroutine
-	seats []*Seat  // likewise
-	reads sharedReads
-	// referenceIn is the timeline of the reference model that the worker has cached. Only reads in vectorLane use it.
-	referenceIn uint64
-}
-
-// Share divides the ranks of a worker that has not pulled yet among seats. The job must have bundles. Afterwards, use
-// the worker itself only for what a seat lacks, such as Plan, Parts and Stats, and close it after its last seat.
-func Share(w *Worker, o ShareOptions) (*Shared, error) {
-	if w.Plan().Bundle <= 1 {
-		return nil, fmt.Errorf("job %q has no bundles, so its workers cannot be shared: set bundle in a new job", w.opts.Job)
-	}
-	if o.Processes < 1 {
-		return nil, fmt.Errorf("a worker for %d processes: want 1 or more", o.Processes)
-	}
-	g := &Shared{w: w, state: newSharing(w.ses, o)}
-	return g, w.call(context.Background(), func() { w.shared = g })
-}
 
 // SeatOptions describe one application of a shared worker.
 type SeatOptions struct {
@@ -68,6 +36,10 @@ func (g *Shared) Seat(o SeatOptions) (*Seat, error) {
 	if o.Index < 0 {
 		return nil, fmt.Errorf("a seat for process %d: want 0 or more", o.Index)
 	}
+	o.Name = cmp.Or(o.Name, fmt.Sprint("process-", o.Index))
+	if err := comm.ValidToken(o.Name); err != nil {
+		return nil, fmt.Errorf("the name of a seat: %w", err)
+	}
 	if o.OnWait == nil {
 		o.OnWait = g.w.opts.OnWait
 	}
@@ -76,7 +48,7 @@ func (g *Shared) Seat(o SeatOptions) (*Seat, error) {
 		if err := g.w.ses.Err(); err != nil {
 			return nil, err
 		}
-		s.state = g.state.add(o.Index, o.Name)
+		s.state = g.state.add(o.Index)
 		g.seats = append(g.seats, s)
 		return nil, nil
 	})
@@ -110,12 +82,6 @@ func (s *Seat) wait(ctx context.Context, try func() bool) error {
 		}
 		return text, quiet
 	})
-}
-
-// proceed lets the session and the waiting seats use what a seat has given up.
-func (g *Shared) proceed() {
-	g.w.send(g.w.ses.Advance(g.w.now()))
-	g.w.wakeCallers()
 }
 
 // Pull is [Worker.Pull]. It leaves the work of other seats alone.

@@ -27,7 +27,6 @@ type handout struct {
 // seat is what the sharing knows about one application.
 type seat struct {
 	index  int
-	name   string
 	active bool       // it has asked for work, and has neither left nor been evicted since
 	work   Work       // what it was given since it last asked
 	loans  []*version // the versions that it may be reading
@@ -47,8 +46,8 @@ func newSharing(s *Session, o ShareOptions) *sharing {
 }
 
 // add returns a new seat, which gets ranks once it asks for work.
-func (g *sharing) add(index int, name string) *seat {
-	a := &seat{index: index, name: name}
+func (g *sharing) add(index int) *seat {
+	a := &seat{index: index}
 	g.seats = append(g.seats, a)
 	return a
 }

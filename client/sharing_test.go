@@ -18,9 +18,10 @@ type machine struct {
 	f         *fleet
 	node      *node
 	sharing   *sharing
-	processes []*process // by index; nil while one is away
-	hung      []*process // evicted, but alive
-	buffers   int        // allocated and not dropped
+	processes []*process  // by index; nil while one is away
+	hung      []*process  // evicted, but alive
+	means     []*meanTask // started and not finished
+	buffers   int         // allocated and not dropped
 }
 
 // process is the application at one seat.
@@ -39,6 +40,7 @@ func newMachine(f *fleet, w *node, processes int) *machine {
 	m := &machine{f: f, node: w, sharing: newSharing(w.ses, ShareOptions{Processes: processes}), processes: make([]*process, processes)}
 	w.ses.cfg.Buffer = func(n int) Buffer { m.buffers++; return Buffer{Data: make([]float32, n)} }
 	w.ses.cfg.Drop = func(Buffer) { m.buffers-- }
+	w.ses.pushes.offloadMeans(func(t *meanTask) { m.means = append(m.means, t) })
 	w.compute = m.act
 	return m
 }
@@ -47,6 +49,13 @@ func newMachine(f *fleet, w *node, processes int) *machine {
 func (m *machine) act() {
 	if m.node.ses.plan == nil {
 		return
+	}
+	for len(m.means) > 0 && m.f.chance(0.9) {
+		i := m.f.pick(len(m.means))
+		m.means[i].run()
+		m.node.ses.pushes.finishMean(m.means[i])
+		m.means = slices.Delete(m.means, i, i+1)
+		m.f.sent(m.node, m.node.ses.Advance(m.f.now))
 	}
 	for _, p := range m.hung {
 		m.checkParams(p)
@@ -61,7 +70,7 @@ func (m *machine) act() {
 	i := m.f.pick(len(m.processes))
 	switch p := m.processes[i]; {
 	case p == nil && m.f.chance(0.1):
-		m.processes[i] = &process{seat: m.sharing.add(i, ""), next: map[int]uint64{}}
+		m.processes[i] = &process{seat: m.sharing.add(i), next: map[int]uint64{}}
 	case p == nil:
 	case len(p.work.Ranks) == 0:
 		m.pull(p)

@@ -86,6 +86,7 @@ func (e *encoder) encode(h *Header) (count, fields []byte) {
 	e.string("lr", string(h.Rates))
 	e.string("un", h.Unused)
 	e.string("sk", h.SessionKey)
+	e.string("pc", h.Processes)
 	end := e.buf.Len()
 	e.must(e.enc.EncodeMapLen(e.n))
 	return e.buf.Bytes()[end:], e.buf.Bytes()[:end]
@@ -274,6 +275,8 @@ func (d *decoder) field(key []byte, h *Header) {
 		h.Unused = string(d.bytes())
 	case "sk":
 		h.SessionKey = string(d.bytes())
+	case "pc":
+		h.Processes = string(d.bytes())
 	case "rs":
 		h.Resets = d.uint(math.MaxUint64)
 	default:

@@ -35,7 +35,7 @@ var Uses = [NumKinds]Use{
 		"`sq` is the nonce of the process, or 0 to ask only for the job's record, `tx` its [versions](../protocol.md#versions)", "Welcome"},
 	Welcome: {"Welcome", "coordinator → worker", "wk sq in kn er tx rt",
 		"`tx` are the coordinator's versions. Tail: the job's record as JSON. With `er` it is a refusal, which `tx` explains; after `busy` ask again", ""},
-	Beat: {"Beat", "worker → coordinator", "sq kn tx sk rk to st ns n",
+	Beat: {"Beat", "worker → coordinator", "sq kn tx sk pc rk to st ns n",
 		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions. " +
 			"In a decentralised job, node `rk` has waited `ns` for node `to` in round `st`, and `n` messages of nodes were dropped. " +
 			"From a [registered client](../protocol.md#registered-clients), `n` 1 says that it is ready to train, under number `rk` − 1, or any if `rk` is 0",

@@ -10,6 +10,7 @@ from unittest import mock
 
 import idioms
 import test_differential
+import test_two_jobs
 from cluster import PS, long
 
 # The launcher's own scripts only pass their environment on. The drawn scripts are forked, and take their places.
@@ -20,19 +21,38 @@ signal.pause()
 """
 
 
+def share_worker(case):
+    """Makes the processes that a test forks share the worker of a launcher."""
+    script = pathlib.Path(case.cluster.path("placeholder.py"))
+    script.write_text(PLACEHOLDER)
+    command = [PS, "run", "-n", str(idioms.RANKS), "--machines", "1", "--nats", case.cluster.nats, "--python", sys.executable, script]
+    launcher = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    case.addCleanup(launcher.communicate)
+    case.addCleanup(launcher.terminate)
+    environment = mock.patch.dict(os.environ, json.loads(launcher.stdout.readline().partition(" ")[2]))
+    environment.start()
+    case.addCleanup(environment.stop)
+
+
+@long
+class SharedDeadlock(test_two_jobs.Jobs):
+    """The first of the two jobs has a shared worker, whose heartbeats must name the process that it waits for."""
+
+    def process(self, out_of_phase, results):
+        os.environ["TRIBUTARY_LOCAL_RANK"] = str(int(out_of_phase))
+        test_two_jobs.TwoJobs.process(self, out_of_phase, results)
+
+    def test_deadlock(self):
+        share_worker(self)
+        test_two_jobs.siblings.__init__()
+        test_two_jobs.TwoJobs.test_deadlock(self)
+
+
 @long
 class SharedDraws(test_differential.Differential):
     def setUp(self):
         super().setUp()
-        script = pathlib.Path(self.cluster.path("placeholder.py"))
-        script.write_text(PLACEHOLDER)
-        command = [PS, "run", "-n", str(idioms.RANKS), "--machines", "1", "--nats", self.cluster.nats, "--python", sys.executable, script]
-        launcher = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        self.addCleanup(launcher.communicate)
-        self.addCleanup(launcher.terminate)
-        environment = mock.patch.dict(os.environ, json.loads(launcher.stdout.readline().partition(" ")[2]))
-        environment.start()
-        self.addCleanup(environment.stop)
+        share_worker(self)
 
     def tearDown(self):
         workers = {m["worker"] for d in self.cluster.decisions("*") for m in d.get("ranks") or () if m.get("worker")}

@@ -71,6 +71,8 @@ class SharedWorker(unittest.TestCase):
         cluster, folder = self.cluster(), self.folder()
         launches = self.two_machines(cluster, folder, FAULT="pause 3")
         until((folder / "hit").exists, 300)
+        until(lambda: "(its process 1)" in cluster.ps("status", JOB), 60)
+        until(lambda: any("step 4 waits for rank 3 (process 1 of this machine)" in x.log.read_text() for x in launches), 60)
         cluster.kill("ps-1")
         cluster.serve("ps-1")
         until(lambda: any(d.get("timeline", 0) > 1 for d in cluster.decisions(JOB)), 300)
@@ -91,7 +93,7 @@ class SharedWorker(unittest.TestCase):
         """The second machine has a worker's credentials and TLS."""
         folder = self.folder()
         first = Launch(self, folder, "-n 2 --machines 2 --host 127.0.0.1")
-        until(lambda: "on other machines" in first.log.read_text(), 300)
+        until(lambda: "on other machines:" in first.log.read_text(), 300)
         flags = re.search(r"on other machines: tributary run -n 2 (.*) \S+ arrays", first.log.read_text())[1]
         second = Launch(self, folder, f"-n 3 {flags}", TRIBUTARY_DIRECT="tcp").output()
         self.assertEqual(second.count("use the same -n and --bundle on all machines"), 1, second)
@@ -102,6 +104,11 @@ class SharedWorker(unittest.TestCase):
         output = Launch(self, self.folder(), "-n 2 --machines 1", PUSH="int8").output()
         self.assertEqual(len(re.findall("one worker per process.*encoding.push int8", output)), 1, output)
         self.check(output, "--ranks 2", PUSH="int8")
+
+    @long
+    def test_rounded_means(self):
+        output = Launch(self, self.folder(), "-n 2 --bundle 2 --machines 1", PUSH="bf16", FAULT="kill 3").output()
+        self.check(output, "--bundle 4", PUSH="bf16")
 
     def check_kill(self, kind, rank):
         output = Launch(self, self.folder(), "-n 2 --machines 1 --max-restarts 0", kind, FAULT=f"kill {rank}").output()

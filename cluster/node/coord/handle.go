@@ -47,6 +47,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		c.workers.join(m, now)
 	case wire.Beat:
 		c.handleBeat(m, now)
+		c.workers.observeProcesses(m)
 		c.workers.observeNodes(m)
 	case wire.Call, wire.Offered:
 		if c.learners != nil {

@@ -35,7 +35,8 @@ func (rp *reporter) status(now time.Duration) watch.Status {
 	s.Workers = make([]watch.Worker, 0, len(rp.workers.order))
 	for _, w := range rp.workers.order {
 		s.Workers = append(s.Workers, watch.Worker{Name: w.name, Incarnation: w.inc, Alive: w.alive, Silent: (now - w.seen).Seconds(),
-			Ranks: serves[ledger.Member{Worker: w.name, Incarnation: w.inc}], Dropped: w.nodes.Dropped})
+			Ranks: serves[ledger.Member{Worker: w.name, Incarnation: w.inc}], Processes: w.sharedBy(),
+			Dropped: w.nodes.Dropped})
 	}
 	if rp.led.Finished { // list its final workers, even if this coordinator never saw them
 		s.Workers = rp.ended(s.Workers)

@@ -49,7 +49,7 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	if rp.rounds.members.Draws() || rp.cfg.Stride > 0 {
 		lacks = "Round %d lacks %s."
 	}
-	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(names),
+	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(rp.withAwaitedProcesses(names)),
 		Hint: fmt.Sprintf(lacks, rp.cfg.Progress(x.lo)+max(1, rp.cfg.Stride), rp.describeRanks(x.missing))}
 	switch {
 	case len(names) == 0:

@@ -42,6 +42,8 @@ type worker struct {
 	session string // its public session key, in a job with a secure sum
 	// mutedUntil is the time until which its heartbeats do not make it a client, because its file was revoked.
 	mutedUntil time.Duration
+
+	processes string // those that share it; see [wire.ParseProcesses]
 }
 
 // sender returns the worker process that m names.

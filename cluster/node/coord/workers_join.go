@@ -178,6 +178,13 @@ type nodeReport struct {
 	wire.NodeWait
 }
 
+// observeProcesses records which processes share the sender of the heartbeat m.
+func (ws *workerSet) observeProcesses(m *wire.Message) {
+	if w := ws.byName[m.Worker]; w != nil && w.nonce == m.Seq {
+		w.processes = m.Processes
+	}
+}
+
 // observeNodes records the report in the heartbeat m.
 func (ws *workerSet) observeNodes(m *wire.Message) {
 	if w := ws.byName[m.Worker]; ws.cfg.Stride > 0 && w != nil && w.nonce == m.Seq {

@@ -56,9 +56,16 @@ func (s *server) awaited(ctx context.Context, q *request) (reply, error) {
 		if !w.Alive {
 			continue
 		}
-		r.Workers = append(r.Workers, w.Name)
-		if slices.ContainsFunc(w.Ranks, func(rank int) bool { return slices.Contains(oldest.Missing, rank) }) {
-			r.Awaited = append(r.Awaited, w.Name)
+		missing := slices.ContainsFunc(w.Ranks, func(rank int) bool { return slices.Contains(oldest.Missing, rank) })
+		processes := w.Processes
+		if processes == nil { // The worker is not shared.
+			processes = []watch.Process{{Name: w.Name, Awaited: true}}
+		}
+		for _, p := range processes {
+			r.Workers = append(r.Workers, p.Name)
+			if missing && p.Awaited {
+				r.Awaited = append(r.Awaited, p.Name)
+			}
 		}
 	}
 	return r, nil

@@ -1,0 +1,92 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"time"
+
+	"tributary/comm/wire"
+	"tributary/internal/shm"
+)
+
+// ShareOptions say how the processes of a machine share a worker.
+type ShareOptions struct {
+	Processes int // the number of processes among which the worker's ranks are divided
+	// StartWith is the number of processes that a new job's first step waits for, until StartTimeout has passed since
+	// Join. A StartTimeout of 0 sets no limit.
+	StartWith    int
+	StartTimeout time.Duration
+}
+
+// Shared is a worker that several applications use at once, each through a [Seat]. They read one copy of the
+// parameters, and the mean of their gradients is sent once. Its methods are safe for concurrent use.
+type Shared struct {
+	w     *Worker
+	state *sharing      // used only on the worker's goroutine
+	seats []*Seat       // likewise
+	cores chan struct{} // holds a token for each mean that is being taken
+	reads sharedReads
+	// referenceIn is the timeline of the reference model that the worker has cached. Only reads in vectorLane use it.
+	referenceIn uint64
+}
+
+// Share divides the ranks of a worker that has not pulled yet among seats. The job must have bundles. Afterwards, use
+// the worker itself only for what a seat lacks, such as Plan, Parts and Stats, and close it after its last seat.
+func Share(w *Worker, o ShareOptions) (*Shared, error) {
+	if w.Plan().Bundle <= 1 {
+		return nil, fmt.Errorf("job %q has no bundles, so its workers cannot be shared: set bundle in a new job", w.opts.Job)
+	}
+	if o.Processes < 1 {
+		return nil, fmt.Errorf("a worker for %d processes: want 1 or more", o.Processes)
+	}
+	g := &Shared{w: w, state: newSharing(w.ses, o), cores: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	return g, w.call(context.Background(), func() {
+		w.shared = g
+		w.ses.pushes.offloadMeans(g.startMean)
+	})
+}
+
+// proceed lets the session and the waiting seats use what a seat has given up.
+func (g *Shared) proceed() {
+	g.w.send(g.w.ses.Advance(g.w.now()))
+	g.w.wakeCallers()
+}
+
+// startMean runs a task on a goroutine of its own, and gives the result to the session.
+func (g *Shared) startMean(t *meanTask) {
+	var files []*shm.File // A rollback may drop the buffers that the task reads.
+	for _, c := range t.members {
+		for _, tensor := range c.tensors {
+			if f, _ := shm.Of(wire.Bytes32(tensor)); f != nil {
+				f.Retain()
+				files = append(files, f)
+			}
+		}
+	}
+	w := g.w
+	w.others.Go(func() {
+		g.cores <- struct{}{}
+		t.run()
+		<-g.cores
+		for _, f := range files {
+			f.Release()
+		}
+		_ = w.call(context.Background(), func() { // A worker that has left needs no mean.
+			w.ses.pushes.finishMean(t)
+			w.send(w.ses.Advance(w.now()))
+		})
+	})
+}
+
+// tick updates what heartbeats say about the seats.
+func (g *Shared) tick() {
+	var processes []wire.Process
+	for _, s := range g.seats {
+		_, _, owes := g.state.owed(s.state)
+		if s.state.ended == nil {
+			processes = append(processes, wire.Process{Index: s.opts.Index, Name: s.opts.Name, Awaited: owes})
+		}
+	}
+	g.w.heartbeat.setProcesses(wire.FormatProcesses(processes))
+}
