@@ -258,6 +258,7 @@ var about = []Field{
 
 	{Path: "checkpoint.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Checkpoint interval. Steps do not wait for checkpoints; in an asynchronous job ranks wait there for each other."},
 	{Path: "checkpoint.keep", Range: "1 to 1000", Meaning: "Number of checkpoints kept."},
+	{Path: "checkpoint.after", Range: "duration, at least 1s; 0s: never", Meaning: "Training time without a checkpoint after which the job pauses for one. New jobs of run --machines get 5m unless the script sets checkpoint.every. Not with topk, sign, diloco, rounds or a search."},
 
 	{Path: "eval.every", Range: "0 to 2^50 steps; 0: only at the end", Meaning: "Evaluation interval of built-in models, on the test part of the data, by the worker of rank 0."},
 	{Path: "eval.curvature", Range: "true, false", Meaning: "Also measures the curvature of the training loss at each evaluation: the metrics largest_eigenvalue of the Hessian and gradient_norm. Gradient descent is unstable at rates above 2/largest_eigenvalue."},

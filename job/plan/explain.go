@@ -338,6 +338,13 @@ func (p *Pipeline) level() string {
 
 func (p *Pipeline) checkpoints(unit string) string {
 	c := p.Spec.Checkpoint
+	if c.After > 0 {
+		when := fmt.Sprintf("with a pause after %v without one", c.After)
+		if c.Every > 0 {
+			when = fmt.Sprintf("every %d %s, and %s", c.Every, unit, when)
+		}
+		return fmt.Sprintf("%s, %d kept; %s takes the job back to the newest", when, c.Keep, p.onServerLoss())
+	}
 	if c.Every == 0 {
 		return "only at the end: " + p.onServerLoss() + " rolls the job back to its start"
 	}

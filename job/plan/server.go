@@ -21,6 +21,7 @@ func (p *Pipeline) Plan() *protocol.Plan {
 		Measures: s.Measures(), LossMayRise: s.HasWorld(), ShardBytes: server * int64(p.Servers),
 	}
 	plan.InflowBytes, plan.ChunkSaveBytes = p.inflowBytes(), p.chunkSaveBytes()
+	plan.CheckpointAfter = time.Duration(s.Checkpoint.After)
 	plan.Preaggregate = p.Preaggregate
 	if s.HasBackups() {
 		plan.Backups, plan.FailoverTimeout = true, s.FailoverTimeout()

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"time"
 
 	"tributary/job"
 )
@@ -17,8 +18,17 @@ type Machines struct {
 	Processes int `json:"processes"` // scripts on this machine
 	Bundle    int `json:"bundle"`    // ranks of this machine
 	Ranks     int `json:"ranks"`     // ranks of a new job whose script sets none
-	// Prefix starts the names of this machine's workers, if --machines is a list. Ranks are dealt in the order of names.
-	Prefix string `json:"prefix,omitempty"`
+	Place
+}
+
+// Place describes one machine of a list. It is zero if --machines is a number.
+type Place struct {
+	// Prefix starts the names of this machine's workers. Ranks are dealt in the order of names.
+	Prefix  string `json:"prefix,omitempty"`
+	Servers int    `json:"servers,omitempty"` // the length of the list
+	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.
+	Led     string `json:"led,omitempty"`     // a file that a script creates when it leads
+	Log     string `json:"log,omitempty"`     // the file for the logs of connections
 }
 
 // MachinesOfLauncher returns what the launcher of this process has put into [MachinesVariable].
@@ -56,6 +66,9 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	}
 	s.Ranks = s.RankCount()
 	s.Workers = min(s.Ranks, m.Count*min(s.Workers, m.Processes))
+	if s.CanCheckpointAnyStep() && !q.names("checkpoint", "every") && !q.names("checkpoint", "after") {
+		s.Checkpoint.After = job.Duration(5 * time.Minute) // The default of 100 steps can be an hour's work.
+	}
 	if m.Bundle > 1 && !q.names("bundle") {
 		if why := s.WhyNoBundle(m.Bundle); why == "" {
 			s.Bundle = m.Bundle

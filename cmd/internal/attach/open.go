@@ -220,7 +220,7 @@ func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job
 	if err := admin.CheckFirst(ctx, comm.Raw(s.Control), auth, spec); err != nil {
 		return nil, false, err
 	}
-	if s.OneServer && spec.HasBackups() {
+	if s.OneServer && s.Machines.Servers < 2 && spec.HasBackups() {
 		return nil, false, errUsage.errorf("backups need two servers, and tributary run starts one: leave out replicas, or give tributary run a cluster with --nats")
 	}
 	limited, cancel := context.WithTimeout(ctx, s.Patience)

@@ -47,7 +47,7 @@ type Direct struct {
 
 // Connect is [Broker.Connect] for a worker. Unless --direct is off, it also routes tensors directly to the servers.
 func (d Direct) Connect(ctx context.Context, b Broker, name string, log *slog.Logger) (*Link, error) {
-	l, err := b.Connect(ctx, name, log)
+	l, err := b.Connect(ctx, name, cmp.Or(launcherLog(), log))
 	if err != nil || d.Direct == "off" {
 		return l, err
 	}

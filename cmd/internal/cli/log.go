@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"sync"
+
+	"tributary/cmd/internal/attach"
 )
 
 // Log is a group of flags about logging.
@@ -24,6 +27,13 @@ func (l Log) New() *slog.Logger {
 	}
 	return slog.New(slog.NewTextHandler(os.Stderr, o))
 }
+
+// launcherLog returns the log of the launcher of a list of machines that has started this process, or nil. That launcher
+// prints one line for a lost machine, so its scripts do not each report their connections.
+var launcherLog = sync.OnceValue(func() *slog.Logger {
+	log, _, _ := LogFile(attach.MachinesOfLauncher().Log) // The file stays open until the process exits.
+	return log
+})
 
 // LogFile returns a logger that appends JSON lines to a file, and a function that closes the file.
 func LogFile(name string) (*slog.Logger, func() error, error) {

@@ -38,7 +38,12 @@ func (c *Cmd) choosePort(listen string) (int, error) {
 		return c.Port, nil
 	}
 	last, _ := os.ReadFile(filepath.Join(c.Dir, rundir.PortFile)) // a first run has none
-	l, err := net.Listen("tcp", net.JoinHostPort(listen, cmp.Or(strings.TrimSpace(string(last)), "0")))
+	return freePort(listen, cmp.Or(strings.TrimSpace(string(last)), "0"))
+}
+
+// freePort returns the wanted port if it is free, and otherwise any free one.
+func freePort(listen, wanted string) (int, error) {
+	l, err := net.Listen("tcp", net.JoinHostPort(listen, wanted))
 	if err != nil {
 		l, err = net.Listen("tcp", net.JoinHostPort(listen, "0"))
 	}
@@ -82,25 +87,43 @@ func (l *launcher) chooseAccess(o *broker.Options, local, public string) error {
 	return nil
 }
 
-// useKeys makes the broker require credentials files, and creates the missing ones in dir. Local scripts get the
-// operator's file, because they create the jobs. Other machines share one file with a worker's permissions.
-func (r *runCluster) useKeys(o *broker.Options, dir, url string) error {
-	folder, err := keys.Create(dir, keys.Options{Addresses: []string{url}})
+// useKeys makes the broker require credentials files, and creates the missing ones in dir.
+func (r *runCluster) useKeys(o *broker.Options, dir, url string) (err error) {
+	if err := createKeys(dir, []string{url}); err != nil {
+		return err
+	}
+	r.useCreds(dir, []string{url})
+	o.Keys, err = keys.ReadBroker(filepath.Join(dir, keys.Brokers), time.Now())
+	return err
+}
+
+// createKeys creates the keys and credentials files that dir lacks, for the brokers at urls.
+func createKeys(dir string, urls []string) error {
+	folder, err := keys.Create(dir, keys.Options{Addresses: urls})
 	if err != nil {
 		return err
 	}
 	defer folder.Close() // it only unlocks
-	if _, err := folder.Add(keys.Party{Name: poolName, Pool: true}); err != nil && !errors.Is(err, keys.ErrExists) {
+	if _, err := folder.Add(keys.Party{Name: poolName, Pool: true}); !errors.Is(err, keys.ErrExists) {
 		return err
 	}
-	flags := func(name string) string {
-		text := "--creds " + shell.Quote(folder.Path(name))
-		if file, err := credentials.Read(folder.Path(name)); err != nil || !slices.Equal(file.Addresses, []string{url}) { // an earlier run had another address
-			text += " --nats " + shell.Quote(url)
+	return nil
+}
+
+func credsPath(dir, name string) string { return filepath.Join(dir, name+".creds") }
+
+// useCreds records how to reach the brokers at urls with the files in dir. Local scripts get the operator's file,
+// because they create the jobs. Machines that join share one file with a worker's permissions.
+func (r *runCluster) useCreds(dir string, urls []string) {
+	flags := func(path string) string {
+		text := "--creds " + shell.Quote(path)
+		if file, err := credentials.Read(path); err != nil || !slices.Equal(file.Addresses, urls) { // an earlier run had another address
+			text += " --nats " + shell.Quote(strings.Join(urls, ","))
 		}
 		return text
 	}
-	r.access.Creds, r.secretFile, r.flags, r.workerFlags = folder.Path(keys.Operator), folder.Path(poolName), flags(keys.Operator), flags(poolName)
-	o.Keys, err = keys.ReadBroker(folder.Path(keys.Brokers), time.Now())
-	return err
+	r.access.Creds = credsPath(dir, keys.Operator)
+	r.secretFile = credsPath(dir, poolName)
+	r.flags = flags(r.access.Creds)
+	r.workerFlags = flags(r.secretFile)
 }

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
 	"tributary/cmd/internal/serve"
 	"tributary/comm/broker"
@@ -39,6 +41,8 @@ type runCluster struct {
 
 	// The other fields are only set if `tributary run` has started the cluster.
 	broker      *broker.Broker
+	brokerPort  int
+	serverPort  int
 	ownClients  int               // connections of this process to the broker
 	flags       string            // flags with which other commands reach the cluster, without secrets
 	workerFlags string            // like flags, but for `tributary run` on other machines
@@ -46,11 +50,14 @@ type runCluster struct {
 	finished    map[string]uint64 // step count, by name, of each job that had finished before this run
 }
 
+// guestName names the connections of a launcher that has joined the cluster of another.
+const guestName = "tributary run, joined"
+
 // join connects to an existing cluster before any script starts. A wrong address or token then gives one error, not a
 // traceback per script.
-func (r *runCluster) join(ctx context.Context, access cli.Broker, log *slog.Logger) (err error) {
+func (r *runCluster) join(ctx context.Context, access cli.Broker, name string, log *slog.Logger) (err error) {
 	r.access = access
-	if r.link, err = access.Connect(ctx, "tributary run", log); err != nil {
+	if r.link, err = access.Connect(ctx, name, log); err != nil {
 		return err
 	}
 	if !access.CredsFile().IsWorker() {
@@ -69,17 +76,29 @@ func (r *runCluster) close() (err error) {
 	return err
 }
 
+// checkFolder returns an error if another program or command has its state in dir.
+func checkFolder(dir string) error {
+	state := filepath.Join(dir, clusterDir)
+	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
+		return fmt.Errorf("%s holds a run of tributary up: choose another --dir", dir)
+	}
+	// An error from ReadDir is ignored, because it shows again when the run writes to the folder.
+	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) && !machines.HasUsed(dir) {
+		return fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
+	}
+	return nil
+}
+
 // takeFolder creates and locks the run's folder, unpacks the backup that --from names, deletes the old jobs if --fresh
 // is given, and opens the log.
 func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	dir := l.cmd.Dir
 	state := filepath.Join(dir, clusterDir)
-	if rundir.Exists(filepath.Join(dir, rundir.JobFile)) && rundir.Exists(filepath.Join(dir, rundir.LogFile)) && !rundir.Exists(state) {
-		return nil, fmt.Errorf("%s holds a run of tributary up: choose another --dir", dir)
+	if err := checkFolder(dir); err != nil {
+		return nil, err
 	}
-	// An error from ReadDir is ignored, because it shows again when the run writes to the folder.
-	if entries, _ := os.ReadDir(state); len(entries) > 0 && !rundir.Exists(filepath.Join(state, "broker")) {
-		return nil, fmt.Errorf("%s was not created by tributary run: choose another --dir", state)
+	if machines.HasUsed(dir) && !l.cmd.Fresh {
+		return nil, fmt.Errorf("%s holds a run of several machines: resume it with their list, or with --machines localhost if they shared this folder", dir)
 	}
 	existed := rundir.Exists(dir)
 	if _, err := rundir.MakeDir(dir, ""); err != nil {
@@ -89,7 +108,8 @@ func (l *launcher) takeFolder(ctx context.Context) (release func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: wait for it, or choose another --dir", err)
 	}
-	if err := l.unpack(ctx); err != nil {
+	l.backup.optional = rundir.Exists(l.jobFolder(""))
+	if err := l.readBackup(ctx, l.unpackIfNewer); err != nil {
 		if err = errors.Join(err, unlock()); !existed {
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
@@ -137,8 +157,28 @@ func (l *launcher) startCluster(ctx context.Context) error {
 	if err := l.restore(ctx); err != nil {
 		return err
 	}
-	var node atomic.Pointer[cluster.Node]
-	l.parts.Run(runServer, false, func(ctx context.Context) error { return l.serve(ctx, h, listen, public, node.Store) })
+	at := serverAddress{listen: listen, public: public}
+	if c.Host != "" {
+		if r.serverPort, err = freePort(listen, strconv.Itoa(r.brokerPort+1)); err != nil {
+			return err
+		}
+		at.port = r.serverPort
+	}
+	o := cluster.Options{Name: runServer, Dir: filepath.Join(c.Dir, clusterDir, runServer), OneMachine: c.Host == ""}
+	err = l.startServer(ctx, h, o, at, new(atomic.Pointer[cluster.Node]))
+	r.ownClients = r.broker.Clients()
+	return err
+}
+
+// serverAddress says where a server listens for direct connections, and at which host other machines reach it.
+type serverAddress struct {
+	listen, public string
+	port           int // 0 takes a free one
+}
+
+// startServer starts a server, stores it in node, and returns when it accepts jobs.
+func (l *launcher) startServer(ctx context.Context, h serve.Host, o cluster.Options, at serverAddress, node *atomic.Pointer[cluster.Node]) error {
+	l.parts.Run(o.Name, false, func(ctx context.Context) error { return l.serve(ctx, h, o, at, node.Store) })
 	for n := node.Load(); n == nil || n.Ready() != nil; n = node.Load() {
 		select {
 		case x := <-l.parts.Failed:
@@ -148,7 +188,6 @@ func (l *launcher) startCluster(ctx context.Context) error {
 		case <-time.After(2 * time.Millisecond):
 		}
 	}
-	r.ownClients = r.broker.Clients()
 	return nil
 }
 
@@ -161,6 +200,7 @@ func (l *launcher) startBroker(listen, local, public string) (err error) {
 		if o.Port, err = c.choosePort(listen); err != nil {
 			return err
 		}
+		r.brokerPort = o.Port
 		if err := l.chooseAccess(&o, local, public); err != nil {
 			return err
 		}
@@ -191,36 +231,35 @@ func reachedAt(listen string) (local, public string) {
 }
 
 // serve runs the parameter server, with an endpoint for shared memory and direct connections.
-func (l *launcher) serve(ctx context.Context, h serve.Host, listen, public string, up func(*cluster.Node)) error {
+func (l *launcher) serve(ctx context.Context, h serve.Host, o cluster.Options, at serverAddress, up func(*cluster.Node)) error {
 	access, connect := l.cluster.access, h.Connect
 	if access.Creds != "" { // link.Listen opens a TLS endpoint only if the link to the broker uses TLS.
 		connect = func(ctx context.Context, name string) (*cli.Link, error) { return access.Connect(ctx, name, l.log) }
 	}
-	link, err := connect(ctx, runServer)
+	link, err := connect(ctx, o.Name)
 	if err != nil {
 		return err
 	}
-	endpoint, _, err := link.Listen(net.JoinHostPort(listen, "0"), access, l.log)
+	endpoint, _, err := link.Listen(net.JoinHostPort(at.listen, strconv.Itoa(at.port)), access, l.log)
 	if err != nil {
 		return errors.Join(err, link.Close())
 	}
-	o := cluster.Options{Name: runServer, Dir: filepath.Join(l.cmd.Dir, clusterDir, runServer), Logger: l.log.With("node", runServer),
-		Memory: cli.Memory(), OneMachine: l.cmd.Host == "",
-		Direct: endpoint.Address(public), Grant: endpoint.Grant, DialWithToken: cli.Direct{}.Dialer(link, access, runServer)}
+	o.Logger = l.log.With("node", o.Name)
+	o.Memory = cli.Memory()
+	o.Direct = endpoint.Address(at.public)
+	o.Grant = endpoint.Grant
+	o.DialWithToken = cli.Direct{}.Dialer(link, access, o.Name)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return endpoint.Run(ctx) })
 	g.Go(func() error { return serve.RunNode(ctx, link, o, up) })
 	return errors.Join(g.Wait(), link.Close())
 }
 
-// awaitOtherMachines waits up to a minute for other machines to disconnect, so that they can read the final parameters.
-func (l *launcher) awaitOtherMachines() {
-	if l.cmd.Host == "" {
-		return
-	}
+// awaitClients waits up to a minute for other machines to disconnect, so that they can read the final parameters.
+func (l *launcher) awaitClients(connected func() bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	defer time.AfterFunc(2*time.Second, func() { l.out.say("waiting up to a minute for the processes of other machines to end") }).Stop()
-	for l.cluster.broker.Clients() > l.cluster.ownClients && admin.Sleep(ctx, 50*time.Millisecond) {
+	for connected() && admin.Sleep(ctx, 50*time.Millisecond) {
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"tributary/cmd/internal/export"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/rundir"
+	"tributary/job"
 	"tributary/ledger"
 )
 
@@ -28,6 +29,7 @@ const unpackedDir = "unpacked-backup"
 // backup describes the backup file that --from names.
 type backup struct {
 	job      string // name of the job in the backup; "" if there is no backup
+	optional bool   // An earlier run is there, so the file may be empty.
 	unpacked bool   // false if the run's folder already has that job at the same or a later step
 }
 
@@ -35,9 +37,11 @@ func (l *launcher) jobFolder(job string) string {
 	return filepath.Join(l.cmd.Dir, clusterDir, runServer, job)
 }
 
-// unpack reads the backup that --from names into unpackedDir, unless the run's folder has the same or a later step. If
-// it fails, the folder is as before.
-func (l *launcher) unpack(ctx context.Context) (err error) {
+// backupUse is what a launcher does with an opened backup.
+type backupUse func(context.Context, *export.BackupReader) error
+
+// readBackup opens the backup that --from names, and passes it to use. If the file is damaged, the folder stays as it was.
+func (l *launcher) readBackup(ctx context.Context, use backupUse) (err error) {
 	c, in := l.cmd, os.Stdin
 	if c.From == "" {
 		return nil
@@ -51,7 +55,7 @@ func (l *launcher) unpack(ctx context.Context) (err error) {
 		return errors.New("--from - reads a backup from standard input, which is a terminal: pipe the backup in, or name its file")
 	}
 	defer context.AfterFunc(ctx, func() { in.Close() })()
-	if err = l.unpackFrom(ctx, in); err != nil {
+	if err = l.readBackupFrom(ctx, in, use); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("--from %s: %w; %s is unchanged", c.From, err, c.Dir))
 	}
 	if c.From == "-" {
@@ -63,27 +67,46 @@ func (l *launcher) unpack(ctx context.Context) (err error) {
 	return nil
 }
 
-func (l *launcher) unpackFrom(ctx context.Context, in io.Reader) error {
+func (l *launcher) readBackupFrom(ctx context.Context, in io.Reader, use backupUse) error {
 	progress := follow.NewPatience(ctx, follow.NoTimeout, func(text string) { l.out.say("%s", text) })
 	defer progress.End()
 	b, err := export.OpenBackup(in, progress.Advance)
-	if errors.Is(err, export.ErrEmpty) && !l.cmd.Fresh && rundir.Exists(l.jobFolder("")) {
+	if errors.Is(err, export.ErrEmpty) && !l.cmd.Fresh && l.backup.optional {
 		l.out.say("the backup is empty, so the run continues with what %s has", l.cmd.Dir)
 		return nil
 	} else if err != nil {
 		return err
 	}
-	name, step := b.Record.Name, b.Plan.Progress(b.Slowest)
-	l.backup.job = name
-	if own, err := export.JobIn(l.jobFolder(name)); err == nil && !l.cmd.Fresh {
-		if own.SubmissionID() != b.Record.SubmissionID() {
-			return fmt.Errorf("the folder has another job named %q than the backup: choose another --dir, or delete that job with --fresh", name)
-		}
-		if has := metrics.ReadProgress(l.jobFolder(name)); !b.NewerThan(has) {
-			l.out.say("the backup of job %q at step %d is not needed: the folder has step %d", name, step, b.Plan.Progress(has.Step-has.Lag))
-			return nil
+	l.backup.job = b.Record.Name
+	return use(ctx, b)
+}
+
+// unpackIfNewer unpacks the backup, unless the folder of the run's only server has the same or a later step.
+func (l *launcher) unpackIfNewer(_ context.Context, b *export.BackupReader) error {
+	dir := l.jobFolder(b.Record.Name)
+	if own, err := export.JobIn(dir); err == nil && !l.cmd.Fresh {
+		if needed, err := l.needsBackup(b, own, metrics.ReadProgress(dir)); !needed {
+			return err
 		}
 	}
+	return l.unpackBackup(b)
+}
+
+// needsBackup reports whether the backup has steps that the run's job of the same name lacks.
+func (l *launcher) needsBackup(b *export.BackupReader, own *job.Record, has ledger.Progress) (bool, error) {
+	if own.SubmissionID() != b.Record.SubmissionID() {
+		return false, fmt.Errorf("the folder has another job named %q than the backup: choose another --dir, or delete that job with --fresh", own.Name)
+	}
+	if b.NewerThan(has) {
+		return true, nil
+	}
+	l.out.say("the backup of job %q at step %d is not needed: the folder has step %d",
+		own.Name, b.Plan.Progress(b.Slowest), b.Plan.Progress(has.Step-has.Lag))
+	return false, nil
+}
+
+// unpackBackup reads the backup into unpackedDir, and verifies it.
+func (l *launcher) unpackBackup(b *export.BackupReader) error {
 	dir := filepath.Join(l.cmd.Dir, unpackedDir)
 	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil { // A killed run may have left dir.
 		return err
@@ -92,7 +115,7 @@ func (l *launcher) unpackFrom(ctx context.Context, in io.Reader) error {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	l.backup.unpacked = true
-	l.out.say("read the backup of job %q at step %d", name, step)
+	l.out.say("read the backup of job %q at step %d", b.Record.Name, b.Plan.Progress(b.Slowest))
 	return nil
 }
 

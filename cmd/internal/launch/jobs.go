@@ -158,8 +158,8 @@ func (l *launcher) stopSynchronousJobs(ctx context.Context) (stopped bool) {
 }
 
 // stopJobs stops running jobs at a checkpoint, so that the server's exit loses no step, and prints how each job ended.
-func (l *launcher) stopJobs() error {
-	ctx, cancel := context.WithTimeout(context.Background(), follow.Silence)
+func (l *launcher) stopJobs(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
 	defer cancel()
 	jobs, err := l.jobs(ctx)
 	for _, j := range jobs {

@@ -15,7 +15,9 @@ import (
 	"strings"
 	"time"
 
+	"tributary/cmd/internal/attach"
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/proc"
 	"tributary/cmd/internal/web"
 	"tributary/cmd/internal/webcmd"
@@ -25,8 +27,8 @@ import (
 // Cmd is the command `run`, which starts copies of a training script. It also starts a broker and a server, unless the
 // flags name an existing cluster.
 type Cmd struct {
-	Nproc        int      `short:"n" help:"Number of copies of the script on this machine." default:"1" placeholder:"N"`
-	Machines     string   `help:"Number of machines that train the job together. Each sends one gradient." placeholder:"M" env:"-"`
+	Nproc        int      `short:"n" help:"Number of copies of the script on this machine. With 0, a machine of a list only serves." default:"1" placeholder:"N"`
+	Machines     string   `help:"Names or addresses of all machines that run this command, with commas, or @FILE. With --host, --nats, --join or --creds, it may be their number." placeholder:"LIST|M" env:"-"`
 	Ranks        int      `help:"Ranks of a new job whose script does not set ranks= (default: M × N × K)." placeholder:"R"`
 	Bundle       int      `help:"Give each process K ranks, which it pushes as one gradient. Others share them if it is missing." placeholder:"K"`
 	Job          string   `help:"Name of the job if the script gives none (default: the script's name)." placeholder:"NAME"`
@@ -37,8 +39,8 @@ type Cmd struct {
 	GPUs         []string `name:"gpus" help:"Give each process one of these GPUs, through CUDA_VISIBLE_DEVICES." placeholder:"GPU" env:"-"`
 	MaxRestarts  *int     `help:"Maximum number of restarts of each process after a crash (default: 3, counted anew after an hour of training)." placeholder:"N"`
 	Drill        []int    `help:"Restart every process at these steps, and fail unless it computes the same again." placeholder:"STEP" env:"-"`
-	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command." placeholder:"ADDRESS"`
-	Port         int      `help:"Port of the broker (default: the port of the last run in the folder, or a free one)." placeholder:"PORT"`
+	Host         string   `help:"Listen on this address for other machines, with TLS unless --token is given, and print their command. With a list of machines, this machine's entry." placeholder:"ADDRESS"`
+	Port         int      `help:"Port of the broker; the server takes the next (default: as in the last run, or a free one). With a list of machines, the first of four (default: 24222)." placeholder:"PORT"`
 	Web          bool     `help:"Serve a live page of the run for a browser."`
 	Python       string   `help:"Interpreter of the script (default: the one that has the package installed, or python3)." placeholder:"PROGRAM"`
 	EOF          bool     `name:"until-eof" help:"Run no script: print the broker's address and serve until standard input ends." hidden:"" env:"-"`
@@ -50,8 +52,11 @@ type Cmd struct {
 	webcmd.PageFlags
 	cli.Broker
 
-	named    bool // --job was given
-	trainers int  // machines that train, by --machines; 0 without that flag
+	named        bool          // --job was given
+	trainers     int           // machines that train, by --machines; 0 without that flag
+	list         machines.List // nil unless --machines is a list
+	place        attach.Place  // set when the machines of a list have met
+	machineRanks int           // the ranks of each machine that they have agreed on
 }
 
 // joins reports whether the flags name an existing cluster, which `tributary run` then uses instead of starting one.
@@ -83,7 +88,7 @@ func (c *Cmd) complete() error {
 	switch {
 	case len(c.Script) == 0 && !c.EOF:
 		return errors.New("the script is missing, as in: tributary run -n 4 train.py")
-	case c.Nproc < 1:
+	case c.Nproc < 0 || c.Nproc == 0 && c.list == nil:
 		return fmt.Errorf("-n %d: want 1 or more processes", c.Nproc)
 	case c.GPUs != nil && (len(c.GPUs) < c.Nproc || slices.Contains(c.GPUs, "")):
 		return fmt.Errorf("--gpus %s: want a GPU for each of the %d processes; name one twice to share it",
@@ -112,7 +117,9 @@ func (c *Cmd) complete() error {
 	if c.named = c.Job != ""; !c.named && len(c.Script) > 0 {
 		c.Job = jobNameOf(strings.TrimSuffix(filepath.Base(c.Script[0]), filepath.Ext(c.Script[0])))
 	}
-	c.Ranks = cmp.Or(c.Ranks, max(1, c.trainers)*c.localRanks())
+	if c.list == nil { // The machines of a list first compare their -n.
+		c.Ranks = cmp.Or(c.Ranks, max(1, c.trainers)*c.localRanks())
+	}
 	c.Dir = cmp.Or(c.Dir, filepath.Join("runs", c.Job))
 	return c.checkDrill()
 }
@@ -154,6 +161,9 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	if warning != "" {
 		l.out.say("%s", warning)
 	}
+	if c.list != nil {
+		return l.runListed(ctx, command)
+	}
 	l.sayRanks()
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)
@@ -189,7 +199,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 func (l *launcher) connect(ctx context.Context) error {
 	c := l.cmd
 	if c.joins() {
-		if err := l.cluster.join(ctx, c.Broker, l.log); err != nil {
+		if err := l.cluster.join(ctx, c.Broker, guestName, l.log); err != nil {
 			return err
 		}
 		l.out.say("%s for the cluster at %s", processCount(c.Nproc), c.At())
@@ -203,6 +213,7 @@ func (l *launcher) connect(ctx context.Context) error {
 	}
 	if c.Host != "" {
 		l.invite()
+		l.parts.Run("machines", false, l.sayCostOfHost)
 	}
 	return l.resumeJobs(ctx)
 }
@@ -224,6 +235,7 @@ func (l *launcher) invite() {
 	if l.cluster.secretFile != "" {
 		l.out.say("other machines need a copy of %s", l.cluster.secretFile)
 	}
+	l.out.say("they must reach the TCP ports %d and %d of this machine", l.cluster.brokerPort, l.cluster.serverPort)
 	flags, perProcess := l.cluster.workerFlags, ""
 	if c.trainers > 0 {
 		flags += fmt.Sprintf(" --machines %d", c.trainers)
@@ -262,7 +274,7 @@ func (l *launcher) serveParent(ctx context.Context) error {
 	case x := <-l.parts.Failed:
 		return x.Err
 	case <-ctx.Done():
-		return l.stopJobs()
+		return l.stopJobs(context.Background())
 	}
 }
 
@@ -293,36 +305,45 @@ func (l *launcher) runScripts(ctx context.Context, command []string) error {
 	case <-ctx.Done():
 	}
 	if ctx.Err() != nil {
-		l.interrupt(ended)
+		if !l.cmd.joins() {
+			l.out.say("stopping at a checkpoint; a second Ctrl-C aborts")
+		}
+		l.endScripts(context.Background(), ended)
 		err = cli.ErrStopped
 	}
 	if err == nil && l.cmd.Nproc > 1 && l.noneJoined(ctx) {
-		l.out.say("warning: none of the %d processes joined a job, so they trained nothing together; "+
-			"the script needs tributary.wrap, tributary.hf.adopt or tributary.lightning.adopt", l.cmd.Nproc)
+		l.warnNoneJoined()
 	}
 	if l.cmd.joins() {
 		return err
 	}
-	if stopErr := l.stopJobs(); stopErr != nil {
+	if stopErr := l.stopJobs(context.Background()); stopErr != nil {
 		if errors.Is(err, cli.ErrStopped) { // Drop ErrStopped, whose exit code would hide stopErr.
 			return stopErr
 		}
 		return errors.Join(err, stopErr)
 	}
-	l.awaitOtherMachines()
+	if r := l.cluster; l.cmd.Host != "" {
+		l.awaitClients(func() bool { return r.broker.Clients() > r.ownClients })
+	}
 	return err
 }
 
-// interrupt ends the scripts after a signal. It stops synchronous jobs first, while their workers can still complete
+func (l *launcher) warnNoneJoined() {
+	l.out.say("warning: none of the %d processes joined a job, so they trained nothing together; "+
+		"the script needs tributary.wrap, tributary.hf.adopt or tributary.lightning.adopt", l.cmd.Nproc)
+}
+
+// endScripts ends the scripts after a signal. It stops synchronous jobs first, while their workers can still complete
 // the current step. DiLoCo workers need no such stop: they send their last updates when they get SIGTERM.
-func (l *launcher) interrupt(ended context.Context) {
-	if !l.cmd.joins() {
-		l.out.say("stopping at a checkpoint; a second Ctrl-C aborts")
-		if l.stopSynchronousJobs(ended) {
-			select {
-			case <-ended.Done():
-			case <-time.After(exitGrace):
-			}
+func (l *launcher) endScripts(ctx, ended context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(ended, cancel)()
+	if !l.cmd.joins() && l.stopSynchronousJobs(ctx) {
+		select {
+		case <-ended.Done():
+		case <-time.After(exitGrace):
 		}
 	}
 	l.parts.Dismiss()

@@ -1,10 +1,17 @@
 package launch
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"math"
 	"strconv"
+	"time"
 
+	"tributary/cluster/admin"
 	"tributary/cmd/internal/attach"
+	"tributary/cmd/internal/machines"
 	"tributary/ledger"
 )
 
@@ -14,10 +21,44 @@ func (c *Cmd) parseMachines() error {
 		return nil
 	}
 	count, err := strconv.Atoi(c.Machines)
-	if err != nil || count < 1 || count > ledger.MaxRanks {
+	if err != nil {
+		return c.parseList()
+	}
+	if count < 1 || count > ledger.MaxRanks {
 		return fmt.Errorf("--machines %s: want 1 to %d machines", c.Machines, ledger.MaxRanks)
 	}
 	c.trainers = count
+	return nil
+}
+
+// parseList reads a list of machines, and refuses the flags that do not work with one.
+func (c *Cmd) parseList() (err error) {
+	if c.list, err = machines.ParseList(c.Machines); err != nil {
+		return fmt.Errorf("--machines: %w", err)
+	}
+	switch {
+	case c.joins():
+		return errors.New("a list of machines starts a cluster, and --nats, --join or --creds (or their TRIBUTARY_ variables) " +
+			"name one that exists: leave them out, or give --machines only the number")
+	case c.Token != "":
+		return errors.New("a list of machines uses TLS keys: leave out --token (and TRIBUTARY_TOKEN)")
+	case len(c.Drill) > 0:
+		return errors.New("--drill has to restart all processes of the job: run it on one machine, without --machines")
+	case c.Port < 0 || c.Port > math.MaxUint16-machines.LauncherPort:
+		return fmt.Errorf("--port %d: want the first of four ports between 1 and 65535", c.Port)
+	}
+	return nil
+}
+
+// sayCostOfHost says once, when a second other machine has joined a run of --host, what its only server costs.
+func (l *launcher) sayCostOfHost(ctx context.Context) error {
+	for admin.Sleep(ctx, time.Second) {
+		if l.cluster.broker.ClientsNamed(guestName+" control") > 1 {
+			l.out.say("this machine's link carries the gradients of all machines, and the job stands if it fails; " +
+				"--machines with a list of them gives each a server")
+			break
+		}
+	}
 	return nil
 }
 
@@ -26,7 +67,8 @@ func (c *Cmd) machines() attach.Machines {
 	if c.trainers == 0 {
 		return attach.Machines{}
 	}
-	return attach.Machines{Count: c.trainers, Processes: c.Nproc, Bundle: c.localRanks(), Ranks: c.Ranks}
+	return attach.Machines{Count: c.trainers, Processes: c.Nproc, Bundle: cmp.Or(c.machineRanks, c.localRanks()), Ranks: c.Ranks,
+		Place: c.place}
 }
 
 // bundleVariable returns the value of TRIBUTARY_BUNDLE. With --machines, the worker that creates a job chooses.

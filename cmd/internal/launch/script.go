@@ -24,7 +24,7 @@ import (
 
 // command returns the program and arguments that run the script.
 func (c *Cmd) command() ([]string, error) {
-	if c.EOF {
+	if c.EOF || c.Nproc == 0 {
 		return nil, nil
 	}
 	script := c.Script[0]

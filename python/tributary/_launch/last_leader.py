@@ -12,6 +12,7 @@ import tempfile
 import zlib
 
 from .._base import launchers
+from . import machines
 from .job_queries import describe
 from .leading import keep_lead, leads_late
 
@@ -77,7 +78,7 @@ def has_had_leader(job: str, connection: dict) -> bool:
 
 def leads_finished(job: str, connection: dict) -> bool:
     """Reports whether this process leads a job that had finished before it came."""
-    leads = leads_late(job, connection) and not has_had_leader(job, connection)
+    leads = not machines.follows() and leads_late(job, connection) and not has_had_leader(job, connection)
     if leads:
         note_lead(job)
     return leads

@@ -1,0 +1,162 @@
+package launch
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"tributary/cmd/internal/machines"
+	"tributary/cmd/internal/rundir"
+)
+
+// scripts are the copies of the script on one listed machine.
+type scripts struct {
+	ended context.Context // nil unless they run; see [launcher.startScripts]
+	halt  func()          // ends their restarts
+	err   error           // why they have failed
+	// replaceable is true if they failed during training, so that other machines could do their work.
+	replaceable bool
+}
+
+// done returns a channel that is closed when the running scripts have ended, or nil if none run.
+func (s *scripts) done() <-chan struct{} {
+	if s.ended == nil {
+		return nil
+	}
+	return s.ended.Done()
+}
+
+func stopsRun(s machines.State) bool { return s.Stops }
+
+// train runs the scripts, and keeps the machine in the run until all scripts have ended everywhere or ctx ends.
+func (m *listed) train(ctx context.Context, command []string) error {
+	remove, err := m.createMarks()
+	if err != nil {
+		return err
+	}
+	defer remove()
+	restarts, halt := context.WithCancel(ctx)
+	defer halt()
+	own := &scripts{halt: halt}
+	// A script that comes too late would overwrite the results. It waits, because the others may begin another job.
+	tooLate := m.late && m.trainingIsOver(ctx)
+	if tooLate {
+		m.out.say("%v", errTooLate)
+	}
+	pending := m.cmd.Nproc > 0
+	if tooLate || !pending {
+		m.peers.Enter(machines.Serving)
+	}
+	for hadMajority := time.Now(); ctx.Err() == nil; {
+		m.noteLead()
+		v := m.peers.View()
+		if v.HasMajority(m.List) {
+			hadMajority = time.Now()
+		}
+		// Without a majority, this machine may be cut off from machines that still train.
+		seesAll := v.HasMajority(m.List) || time.Since(hadMajority) > m.cmd.Wait
+		if v.Any(stopsRun) || own.ended == nil && (v.Any(machines.State.Ends) || v.ScriptsEnded() && seesAll) {
+			return m.endTogether(own)
+		}
+		if pending && (!tooLate || m.hasWork(ctx)) {
+			pending = false
+			m.peers.Enter(machines.Training)
+			m.sayJob(ctx)
+			own.ended = m.startScripts(restarts, command)
+		}
+		select {
+		case x := <-m.parts.Failed:
+			return x.Err
+		case <-own.done():
+			if ctx.Err() == nil {
+				m.noteEnd(ctx, own)
+			}
+		case <-time.After(2 * lookEvery):
+		}
+	}
+	return m.leave(own)
+}
+
+// createMarks creates the empty files to which scripts write when they connect, and when they lead.
+func (m *listed) createMarks() (remove func(), err error) {
+	dir, err := os.MkdirTemp("", "tributary-run-")
+	if err != nil {
+		return nil, err
+	}
+	m.used = filepath.Join(dir, "used")
+	m.cmd.place.Led = filepath.Join(dir, "led")
+	return func() { _ = os.RemoveAll(dir) }, os.WriteFile(m.used, nil, 0o600)
+}
+
+// hasWork reports whether a job is known to need workers.
+func (m *listed) hasWork(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	jobs, _ := m.jobs(ctx)
+	return slices.ContainsFunc(jobs, func(j storedJob) bool { return !j.state.Finished && !j.state.Halted })
+}
+
+// sayJob says how many ranks a new job gets, or that an existing job keeps a number that does not fit the list.
+func (m *listed) sayJob(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	jobs, err := m.jobs(ctx)
+	if err == nil && len(jobs) == 0 {
+		m.sayRanks()
+	}
+	for _, j := range jobs {
+		ranks := j.rec.Spec.RankCount()
+		each := max(1, j.rec.Spec.Bundle)
+		if !j.rec.Spec.HasBundles() {
+			each = m.cmd.Nproc
+		}
+		switch needed := (ranks + each - 1) / each; {
+		case j.state.Finished || j.rec.Spec.HasFragments():
+		case needed < m.plan.Trainers:
+			m.out.say("job %q keeps its %d ranks, which occupy %d of the %d machines; the others are spares", j.rec.Name, ranks, needed, m.plan.Trainers)
+		case needed > m.plan.Trainers:
+			m.out.say("job %q keeps its %d ranks, which the listed machines share", j.rec.Name, ranks)
+		}
+	}
+}
+
+// noteLead tells the other launchers, and later launches, which machines have led, once a script here does.
+func (m *listed) noteLead() {
+	if m.peers.State().Led != nil || !rundir.Exists(m.cmd.place.Led) {
+		return
+	}
+	led := m.news.leaders()
+	if !slices.Contains(led, m.Name()) {
+		led = append(led, m.Name())
+	}
+	m.peers.Update(func(s *machines.State) { s.Led = led })
+	m.remember("")
+}
+
+// noteEnd records how the scripts have ended. The machine keeps serving.
+func (m *listed) noteEnd(ctx context.Context, own *scripts) {
+	if err := context.Cause(own.ended); !errors.Is(err, context.Canceled) {
+		own.err = err
+		own.replaceable = !errors.As(err, new(hopeless)) && !m.trainingIsOver(ctx)
+	}
+	own.ended = nil
+	m.noteLead()
+	m.peers.Update(func(s *machines.State) {
+		s.Phase = machines.Serving
+		s.Succeeded = own.err == nil
+		s.Failed = own.err != nil
+		if errors.As(own.err, new(hopeless)) {
+			s.Stops = true
+			s.Error = own.err.Error()
+		}
+	})
+	if own.replaceable && !m.peers.View().ScriptsEnded() {
+		m.out.say("%v; this machine keeps serving while others train", own.err)
+	}
+	if own.err == nil && m.noneJoined(ctx) {
+		m.warnNoneJoined()
+	}
+}

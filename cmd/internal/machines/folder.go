@@ -1,0 +1,219 @@
+package machines
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"tributary/checkpoint"
+	"tributary/cmd/internal/rundir"
+)
+
+// Folder is one machine's part of a run's folder, which other machines may share.
+//
+//	machine-N/               the launcher's lock and log
+//	cluster/machine-N.json   its [Note]
+//	cluster/ps-N/            its checkpoints
+//	cluster/broker-N/        its replica of the store
+type Folder struct {
+	Dir   string
+	Place int
+}
+
+// Note is what a launcher remembers for its next start.
+type Note struct {
+	Plan Plan     `json:"plan"`
+	End  End      `json:"end,omitempty"`
+	Led  []string `json:"led,omitempty"` // the machines that have led
+}
+
+// End says how a launch has ended. It is empty if the machine left before the end, or was killed.
+type End string
+
+// These are the ends of a launch.
+const (
+	Stopped  End = "stopped"
+	Finished End = "finished"
+)
+
+const (
+	noteName    = "machine-%d.json"
+	prepareLock = "machines.lock"
+	// soleBroker is the folder of the broker of a run without a list. Such a run has the server of the first place.
+	soleBroker = "broker"
+)
+
+// HasUsed reports whether the run in dir has a list of machines.
+func HasUsed(dir string) bool { return rundir.Exists(Folder{Dir: dir}.state(prepareLock)) }
+
+func (f Folder) state(name string) string { return filepath.Join(f.Dir, "cluster", name) }
+
+func (f Folder) notePath() string { return f.state(fmt.Sprintf(noteName, f.Place+1)) }
+
+// Launcher returns the folder of the launcher's lock and log.
+func (f Folder) Launcher() string { return filepath.Join(f.Dir, fmt.Sprintf("machine-%d", f.Place+1)) }
+
+// Server returns the server's folder.
+func (f Folder) Server() string { return f.state(ServerName(f.Place)) }
+
+// Broker returns the broker's folder.
+func (f Folder) Broker() string { return f.state(BrokerName(f.Place)) }
+
+// Lock keeps out a second launcher of this place, and any run without a list.
+func (f Folder) Lock() (unlock func() error, err error) {
+	if _, err := rundir.MakeDir(f.Launcher(), ""); err != nil {
+		return nil, err
+	}
+	unlockPlace, err := rundir.Lock(f.Launcher())
+	if err != nil {
+		return nil, fmt.Errorf("%w: was the command started twice?", err)
+	}
+	whole := flock.New(filepath.Join(f.Dir, rundir.LockFile))
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // Commands take the lock for an instant.
+	defer cancel()
+	if locked, _ := whole.TryRLockContext(ctx, 10*time.Millisecond); !locked {
+		return nil, errors.Join(fmt.Errorf("another process is using %s: wait for its end", f.Dir), unlockPlace())
+	}
+	return func() error { return errors.Join(whole.Unlock(), unlockPlace()) }, nil
+}
+
+// Notes returns the notes of all places that the folder has. A run without a list counts as one at the first place.
+func (f Folder) Notes() (map[int]Note, error) {
+	entries, err := os.ReadDir(f.state(""))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	notes := map[int]Note{}
+	for _, e := range entries {
+		var number int
+		if _, err := fmt.Sscanf(e.Name(), noteName, &number); err != nil || number < 1 {
+			continue
+		}
+		text, err := os.ReadFile(f.state(e.Name()))
+		if errors.Is(err, fs.ErrNotExist) { // Another machine has just taken over that place.
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		var note Note
+		if json.Unmarshal(text, &note) != nil {
+			return nil, fmt.Errorf("%s is damaged: replace it with that of another machine", f.state(e.Name()))
+		}
+		notes[number-1] = note
+	}
+	if _, noted := notes[0]; !noted {
+		if info, err := os.Stat(f.state(soleBroker)); err == nil {
+			notes[0] = Note{Plan: Plan{Run: info.ModTime().Unix(), Store: 1}}
+		}
+	}
+	return notes, nil
+}
+
+// Holding describes the folder, which has the given notes, to the other machines.
+func (f Folder) Holding(notes map[int]Note) (h Holding) {
+	for _, note := range notes {
+		if note.Plan.Store > h.Plan.Store {
+			h.Plan = note.Plan
+		}
+		if !slices.Contains(h.Runs, note.Plan.Run) {
+			h.Runs = append(h.Runs, note.Plan.Run)
+		}
+	}
+	_, h.Own = notes[f.Place]
+	h.Store = h.Own && notes[f.Place].Plan.Store == h.Plan.Store && rundir.Exists(f.Broker())
+	return h
+}
+
+// Write replaces the machine's note.
+func (f Folder) Write(note Note) error {
+	text, err := json.Marshal(note)
+	if err != nil {
+		return err
+	}
+	return checkpoint.WriteFile(f.notePath(), append(text, '\n'))
+}
+
+// Prepare makes the folder fit the plan in note, and writes the note. It deletes what --fresh has given up, empties
+// outdated stores, and gathers the checkpoints of places that no machine has. It can be repeated after a crash.
+func (f Folder) Prepare(note Note, say func(string, ...any)) error {
+	if err := os.MkdirAll(f.state(""), 0o755); err != nil {
+		return err
+	}
+	turn := flock.New(f.state(prepareLock))
+	if err := turn.Lock(); err != nil {
+		return fmt.Errorf("folder %s cannot be locked: %w", f.Dir, err)
+	}
+	defer turn.Close() // It only unlocks.
+	notes, err := f.Notes()
+	if err != nil {
+		return err
+	}
+	plan := note.Plan
+	for _, old := range notes {
+		if !plan.covers(old.Plan.Run) {
+			return fmt.Errorf("%s has another run than the one that the other machines train: move it away", f.state(""))
+		}
+	}
+	if own, has := notes[f.Place]; has && own.Plan.Store != plan.Store {
+		if err := f.clear(own.Plan, plan); err != nil {
+			return err
+		}
+	}
+	if err := f.Write(note); err != nil {
+		return err
+	}
+	for place, old := range notes {
+		vacant := place >= plan.Size || slices.Contains(plan.Vacant, place)
+		if place != f.Place && vacant && old.Plan.Store != plan.Store {
+			if err := f.takeOver(Folder{f.Dir, place}, old.Plan, plan, say); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// clear deletes the place's store, which belongs to an old plan. It deletes its checkpoints too if the run starts over.
+func (f Folder) clear(old, plan Plan) error {
+	if err := f.Write(Note{Plan: old}); err != nil { // A run without a list is known only by its store so far.
+		return err
+	}
+	err := os.RemoveAll(f.Broker())
+	if f.Place == 0 {
+		err = errors.Join(err, os.RemoveAll(f.state(soleBroker)))
+	}
+	if old.Run != plan.Run {
+		err = errors.Join(err, os.RemoveAll(f.Server()))
+	}
+	return err
+}
+
+// takeOver moves the checkpoints of a place that no machine has into this machine's folder.
+func (f Folder) takeOver(vacant Folder, old, plan Plan, say func(string, ...any)) error {
+	unlock, err := checkpoint.Lock(vacant.Server())
+	if err != nil {
+		return fmt.Errorf("a machine of the earlier list still runs: %w", err)
+	}
+	if err := errors.Join(unlock(), vacant.clear(old, plan)); err != nil {
+		return err
+	}
+	if rundir.Exists(vacant.Server()) {
+		aside, err := os.MkdirTemp(f.Dir, "replaced-")
+		if err != nil {
+			return err
+		}
+		if err := gather(vacant.Server(), f.Server(), aside); err != nil {
+			return err
+		}
+		say("this machine takes the checkpoints of the earlier machine %d; the rest is in %s, which you may delete", vacant.Place+1, aside)
+	}
+	return os.Remove(vacant.notePath())
+}

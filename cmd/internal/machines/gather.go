@@ -1,0 +1,79 @@
+package machines
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"tributary/cluster/node/metrics"
+	"tributary/cmd/internal/export"
+	"tributary/cmd/internal/rundir"
+)
+
+// gather moves the jobs in one server's folder into another's, and what is left over into the folder aside.
+func gather(from, to, aside string) error {
+	entries, err := os.ReadDir(from)
+	if err := cmp.Or(err, os.MkdirAll(to, 0o755)); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if name := e.Name(); e.IsDir() {
+			if err := mergeJob(filepath.Join(from, name), filepath.Join(to, name), filepath.Join(aside, name+".older")); err != nil {
+				return err
+			}
+		}
+	}
+	return os.Rename(from, filepath.Join(aside, filepath.Base(from)))
+}
+
+// mergeJob leaves at the path to whichever folder of a job has the later decisions, with the checkpoints of both.
+func mergeJob(from, to, aside string) error {
+	if !rundir.Exists(to) {
+		return os.Rename(from, to)
+	}
+	bySubmission := cmp.Compare(submissionIn(from), submissionIn(to))
+	newer, older := to, from
+	if cmp.Or(bySubmission, metrics.ReadProgress(from).Compare(metrics.ReadProgress(to))) > 0 {
+		newer, older = from, to
+	}
+	if bySubmission == 0 {
+		if err := moveCheckpoints(older, newer); err != nil {
+			return err
+		}
+	}
+	if newer == to {
+		return nil
+	}
+	if err := os.Rename(to, aside); err != nil {
+		return err
+	}
+	return os.Rename(from, to)
+}
+
+// submissionIn returns the submission to which a job's folder belongs, or 0. Later submissions have larger numbers.
+func submissionIn(dir string) uint64 {
+	rec, err := export.JobIn(dir)
+	if err != nil {
+		return 0
+	}
+	return uint64(rec.SubmissionID())
+}
+
+// moveCheckpoints moves the checkpoint files, and the marks of their shards, that the folder to lacks.
+func moveCheckpoints(from, to string) error {
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		name := e.Name()
+		wanted := strings.HasPrefix(name, "gen-") || strings.HasPrefix(name, "shard-")
+		if wanted && !rundir.Exists(filepath.Join(to, name)) {
+			if err := os.Rename(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

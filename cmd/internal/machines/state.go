@@ -1,0 +1,112 @@
+package machines
+
+import (
+	"slices"
+
+	"tributary/watch"
+)
+
+// Phase says how far a launcher has come.
+type Phase string
+
+// These are the phases of a launcher, in their usual order.
+const (
+	Absent   Phase = ""
+	Meeting  Phase = "meeting"  // It waits for the others, and has changed nothing.
+	Starting Phase = "starting" // It has a plan, and starts its broker and its server.
+	Ready    Phase = "ready"    // Both are up, and it waits until the jobs have been restored and resumed.
+	Training Phase = "training" // Its scripts run.
+	Serving  Phase = "serving"  // It runs no script, or none any more.
+	Leaving  Phase = "leaving"  // It got a signal.
+	Closing  Phase = "closing"  // It needs the others no more, and ends when they say the same.
+)
+
+// State is what a launcher tells the others about itself. Its slices are replaced, never modified.
+type State struct {
+	Started int64 // the time in nanoseconds, which tells the launchers of one place apart
+	Changes int   // counts the changes of this state
+	Phase   Phase
+
+	Processes int  // -n
+	Ranks     int  // -n times --bundle
+	Fresh     bool `json:",omitzero"`
+	From      bool `json:",omitzero"` // It has --from.
+	HasBackup bool `json:",omitzero"` // The file of --from is on this machine.
+	Reached   int  // the number of brokers' machines whose ports are open to it
+	Holds     Holding
+
+	Plan      Plan          `json:",omitzero"` // set after the phase Meeting
+	Listens   bool          `json:",omitzero"` // Its broker accepts connections.
+	Job       string        `json:",omitzero"` // the scripts' job; set once scripts may start
+	Succeeded bool          `json:",omitzero"` // Its scripts have ended well.
+	Failed    bool          `json:",omitzero"` // Its scripts have ended with an error.
+	Led       []string      `json:",omitzero"` // the machines that have led; set once this one has
+	Stops     bool          `json:",omitzero"` // It stops the whole run.
+	Error     string        `json:",omitzero"` // why the whole run fails
+	Events    []watch.Event `json:",omitzero"` // the latest events of the jobs, for all consoles
+}
+
+// In reports whether the launcher is in one of the phases.
+func (s State) In(phases ...Phase) bool { return slices.Contains(phases, s.Phase) }
+
+// Stays reports whether the machine's server and broker are up and are not about to end.
+func (s State) Stays() bool { return s.In(Ready, Training, Serving) }
+
+// Ends reports whether the launcher has begun to end the whole run.
+func (s State) Ends() bool { return s.Stops || s.Phase == Closing }
+
+func (s State) newerThan(other State) bool {
+	return s.Started > other.Started || s.Started == other.Started && s.Changes > other.Changes
+}
+
+// View has the state of each machine, by place.
+type View []State
+
+// Where returns the places of the machines that meet a condition.
+func (v View) Where(meets func(State) bool) (places []int) {
+	for place, s := range v {
+		if meets(s) {
+			places = append(places, place)
+		}
+	}
+	return places
+}
+
+// In returns the places of the machines that are in one of the phases.
+func (v View) In(phases ...Phase) []int {
+	return v.Where(func(s State) bool { return s.In(phases...) })
+}
+
+// First returns the first place whose machine meets a condition, or -1.
+func (v View) First(meets func(State) bool) int { return slices.IndexFunc(v, meets) }
+
+// Any reports whether a machine meets a condition.
+func (v View) Any(meets func(State) bool) bool { return v.First(meets) >= 0 }
+
+// HasMajority reports whether enough brokers run for the store to work.
+func (v View) HasMajority(l List) bool {
+	return l.Brokers()-len(v[:l.Brokers()].In(Absent, Meeting)) >= l.Majority()
+}
+
+// WhyStop returns why the job cannot go on without the leaving machine at a place, or "" if it can.
+func (v View) WhyStop(l List, place int) string {
+	mayTrain := func(s State) bool { return s.Processes > 0 && s.In(Starting, Ready, Training) }
+	switch {
+	case !v.Any(State.Stays):
+		return "no machine stays"
+	case v.Any(State.Ends):
+		return "another machine ends the run"
+	case !v.HasMajority(l):
+		return "brokers are missing"
+	case place < l.Brokers() && len(v[:l.Brokers()].Where(State.Stays)) < l.Majority():
+		return "the others cannot go on without this machine's broker"
+	case !v.Any(mayTrain):
+		return "no other machine trains"
+	}
+	return ""
+}
+
+// ScriptsEnded reports whether scripts have run, and no machine runs or is about to run any.
+func (v View) ScriptsEnded() bool {
+	return len(v.In(Ready, Training)) == 0 && v.Any(func(s State) bool { return s.Succeeded || s.Failed })
+}

@@ -1,0 +1,184 @@
+"""Real launchers of `tributary run --machines LIST`, each with a loopback address of its own."""
+
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import unittest
+
+from test_run import PROGRAMS, Launch
+
+PATIENCE = 240  # seconds
+
+# The script waits before the step in the file `gate`, so tests decide where a job stands when something happens.
+SCRIPT = """
+import hashlib, os, pathlib, time
+import numpy as np
+import tributary
+
+ROOT, ME = pathlib.Path(__file__).parent, os.environ.get("MACHINE")
+s = tributary.join(None, {"w": np.ones(4096)}, rule="adamw", lr=0.01, steps=STEPS, settings=SETTINGS if ME else PLAIN)
+try:
+    while work := s.pull():
+        if ME:
+            with open(ROOT / "steps", "a") as f:
+                f.write(f"{ME} {work.step}\\n")
+            time.sleep(PACE)
+            while work.step >= int((ROOT / "gate").read_text()):
+                time.sleep(0.05)
+            assert not (ROOT / f"fail-{ME}").exists()
+        for rank in work.ranks:
+            s.push(rank, {"w": work.params["w"] - np.random.default_rng([rank, work.step]).random(4096)})
+except tributary.Done:
+    while (ROOT / f"slow-{ME}").exists():
+        time.sleep(0.05)
+    print("result", hashlib.sha256(s.final()["w"].tobytes()).hexdigest())
+"""
+
+
+class Launcher:
+    def __init__(self, command, cwd, env, log):
+        self.log = log
+        with open(log, "w") as out:
+            self.process = subprocess.Popen(command, cwd=cwd, env=env, stdout=out, stderr=out, start_new_session=True)
+
+    @property
+    def output(self):
+        return self.log.read_text()
+
+    @property
+    def runs(self):
+        return self.process.poll() is None
+
+    def signal_all(self, number):
+        """Signals the launcher and all that it has started."""
+        for pid in map(int, filter(str.isdigit, os.listdir("/proc")) if self.runs else ()):
+            with contextlib.suppress(ProcessLookupError):
+                if os.getsid(pid) == self.process.pid:
+                    os.kill(pid, number)
+
+    def lose_power(self):
+        """The machine falls silent, and closes no connection."""
+        self.signal_all(signal.SIGSTOP)
+
+    def kill(self):
+        self.signal_all(signal.SIGKILL)
+        self.process.wait()
+
+    def terminate(self):
+        self.process.terminate()
+
+
+@unittest.skipUnless(sys.platform == "linux", "only Linux has many loopback addresses")
+class Machines(Launch):
+    def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
+        self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
+        self.new_hosts(count)
+        plain = {"chunk": 256}
+        settings = {**plain, "checkpoint": {"every": 10}, **settings}
+        self.script(SCRIPT, start=f"STEPS, PACE, PLAIN, SETTINGS = {steps}, {pace}, {plain}, {settings}")
+        self.gate(gate)
+        self.forget_steps()
+
+    def new_hosts(self, count):
+        draw = random.SystemRandom().randrange
+        network = f"127.{draw(1, 255)}.{draw(256)}"
+        self.hosts = [f"{network}.{i + 1}" for i in range(count)]
+
+    def home(self, i):
+        path = self.dir / ("shared" if self.shared else f"m{i}")
+        path.mkdir(exist_ok=True)
+        return path
+
+    def folder(self, i):
+        return self.home(i) / "runs/fit"
+
+    def launch(self, i, *flags, keys=True, program=PROGRAMS["TRIBUTARY_PS"]):
+        if keys and i > 0 and not self.shared and not (self.folder(i) / "keys").exists():
+            self.copy_keys(i)
+        command = [program, "run", "--python", sys.executable, "--machines", ",".join(self.hosts)]
+        command += ["--host", self.hosts[i], *flags, str(self.dir / "fit.py")]
+        log = self.dir / f"launch-{len(self.all)}-machine-{i}.log"
+        launcher = self.latest[i] = Launcher(command, self.home(i), {**self.env, "MACHINE": str(i)}, log)
+        self.all.append(launcher)
+        self.addCleanup(launcher.kill)
+        return launcher
+
+    def launch_all(self, *flags):
+        return [self.launch(i, *flags) for i in range(len(self.hosts))]
+
+    def copy_keys(self, to, source=0):
+        self.wait_for("the keys", (self.folder(source) / "keys/workers.creds").exists)
+        shutil.copytree(self.folder(source) / "keys", self.folder(to) / "keys", ignore=shutil.ignore_patterns(".new-*"))
+
+    def lose_disk(self, i):
+        shutil.rmtree(self.folder(i))
+        self.copy_keys(i, (i + 1) % len(self.hosts))
+
+    def command(self, i, *args):
+        """Runs a command without flags for the connection on a machine, and returns its standard output."""
+        command = [PROGRAMS["TRIBUTARY_PS"], *args]
+        return subprocess.run(command, cwd=self.home(i), env=self.env, text=True, capture_output=True).stdout
+
+    def gate(self, step):
+        (self.dir / "gate.new").write_text(str(step))
+        (self.dir / "gate.new").rename(self.dir / "gate")
+
+    def forget_steps(self):
+        (self.dir / "steps").write_text("")
+
+    def pulled(self, machine=None):
+        """The steps that scripts have begun since `forget_steps`."""
+        lines = re.findall(r"(\d+) (\d+)\n", (self.dir / "steps").read_text())
+        return [int(step) for who, step in lines if machine in (None, int(who))]
+
+    def outputs(self):
+        return "".join(f"\n== {launcher.log.name}\n{launcher.output[-3000:]}" for launcher in self.all)
+
+    def wait_for(self, what, condition, every=0.05):
+        end = time.monotonic() + int(os.environ.get("PATIENCE", PATIENCE))
+        while not condition():
+            if time.monotonic() > end:
+                self.fail(f"waited in vain for {what}{self.outputs()}\n{self.command(0, 'status', 'fit')}")
+            time.sleep(every)
+
+    def wait_for_status(self, i, what, condition):
+        def holds():
+            status = json.loads(self.command(i, "status", "fit", "--json") or "null")
+            return status and status["state"] != "unknown" and condition(status)
+
+        self.wait_for(what, holds, every=0.5)
+
+    def wait_for_shards(self, i, places):
+        want = {f"ps-{place + 1}" for place in places}
+        self.wait_for_status(i, f"shards on {want}", lambda s: {x["node"] for x in s["shards"] or ()} == want)
+
+    def reach(self, step, checkpoint=10, on=0):
+        """Lets the job train up to a step, and waits until it has recorded the checkpoint."""
+        self.gate(step)
+        self.wait_for(f"step {step}", lambda: step in self.pulled())
+        self.wait_for_status(on, "the checkpoint", lambda s: s["checkpoint"] >= checkpoint and s["step"] == step)
+
+    def says(self, launcher, pattern):
+        self.wait_for(repr(pattern), lambda: not launcher.runs or re.search(pattern, launcher.output))
+        self.assertTrue(re.search(pattern, launcher.output), f"no {pattern!r} in {launcher.log.name}{self.outputs()}")
+
+    def ends(self, launchers, *codes):
+        for launcher in launchers:
+            self.wait_for(f"the end of {launcher.log.name}", lambda: not launcher.runs)
+            self.assertIn(launcher.process.returncode, codes, launcher.log.name + self.outputs())
+
+    def completes(self, launchers, ranks, bundle=1):
+        """Lets the job finish, and compares its model with that of one undisturbed process."""
+        self.gate(self.steps)
+        self.ends(launchers, 0)
+        alone = self.run_to_end("--ranks", str(ranks), "--bundle", str(bundle), "--fresh", "fit.py")
+        self.assertEqual(self.result("".join(launcher.output for launcher in launchers)), self.result(alone))
+        if os.environ.get("SHOW"):
+            print(self.outputs())

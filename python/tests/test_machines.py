@@ -1,0 +1,263 @@
+"""`tributary run --machines LIST`: each event of docs/reference/machines.md, with real launchers."""
+
+import re
+import shutil
+import signal
+import sys
+import urllib.request
+
+from cluster import long
+from listed import Launcher, Machines, PROGRAMS
+
+TERMINATED, INTERRUPTED = 128 + signal.SIGTERM, 128 + signal.SIGINT
+
+
+class Losses(Machines):
+    def test_first_machine_dies(self):
+        self.prepare(3, shared=True, timeouts={"replace": "2s"})
+        first, *others = self.launch_all()
+        self.reach(13)
+        first.kill()
+        self.completes(others, ranks=3)
+        for launcher in others:
+            self.says(launcher, r"back to the checkpoint at step 10; \d+ steps are repeated")
+            self.says(launcher, rf"ran on {self.hosts[0]}, then on .*\n\Z")
+
+    @long
+    def test_power_and_disk_are_lost_and_the_machine_returns(self):
+        self.prepare(4)
+        first, *others = self.launch_all("-n", "2", "--fresh")
+        self.reach(13)
+        first.lose_power()
+        self.reach(23, checkpoint=20, on=1)
+        self.says(others[2], rf"ps-1 on {self.hosts[0]} is replaced: .* step 10; \d+ steps are repeated")
+        first.kill()
+        shutil.rmtree(self.folder(0))
+        self.forget_steps()
+        first = self.launch(0, "-n", "2", "--fresh")
+        self.says(first, "waiting for the keys: copy the folder")
+        self.copy_keys(0, source=1)
+        self.says(first, "this machine joins it")
+        self.wait_for_shards(0, range(4))
+        self.wait_for("ranks on the first machine", lambda: self.pulled(0))
+        self.completes([first, *others], ranks=8, bundle=2)
+        self.assertEqual(min(self.pulled()), 23)
+        self.assertNotRegex(self.outputs(), "level=|reconnecting")
+
+    @long
+    def test_replicas_repeat_no_step(self):
+        self.prepare(3, replicas=2)
+        first, *others = self.launch_all()
+        self.reach(13)
+        self.forget_steps()
+        first.lose_power()
+        self.completes(others, ranks=3)
+        self.assertGreaterEqual(min(self.pulled()), 13)
+
+    @long
+    def test_all_are_killed_and_a_majority_resumes(self):
+        self.prepare(3)
+        launchers = self.launch_all()
+        self.reach(13)
+        for launcher in launchers:
+            launcher.lose_power()
+        for launcher in launchers:
+            launcher.kill()
+        self.forget_steps()
+        self.completes([self.launch(2), self.launch(1)], ranks=3)
+        self.assertEqual(min(self.pulled()), 10)
+        late = self.launch(0, "--wait", "1s")
+        self.ends([late], 1)
+        self.says(late, "probably come too late")
+
+    @long
+    def test_scripts_fail_on_one_machine(self):
+        self.prepare(2)
+        launchers = self.launch_all("--max-restarts", "0")
+        self.says(launchers[1], "so it must stay")
+        self.reach(13)
+        (self.dir / "fail-0").touch()
+        self.reach(23)
+        self.says(launchers[0], "keeps serving")
+        self.completes(launchers, ranks=2)
+
+    @long
+    def test_scripts_fail_everywhere(self):
+        self.prepare(3)
+        launchers = [self.launch(i, "-n", str(min(i, 1)), "--max-restarts", "0") for i in range(3)]
+        self.reach(13)
+        for i in (1, 2):
+            (self.dir / f"fail-{i}").touch()
+        self.gate(14)
+        self.ends(launchers, 1)
+        for i in (1, 2):
+            (self.dir / f"fail-{i}").unlink()
+        self.completes(self.launch_all(), ranks=2)
+
+
+class Signals(Machines):
+    @long
+    def test_one_after_another(self):
+        self.prepare(4)
+        a, b, c, d = self.launch_all()
+        self.reach(13)
+        self.forget_steps()
+        a.process.send_signal(signal.SIGINT)
+        self.ends([a], INTERRUPTED)
+        self.says(a, "to stop the whole job")
+        self.reach(17, on=1)
+        self.assertGreaterEqual(min(self.pulled()), 13)
+        b.terminate()
+        self.says(b, "stopping the job at a checkpoint, because the others cannot go on without this machine's broker")
+        c.terminate()
+        self.ends([b, c, d], TERMINATED, 0)
+        self.says(d, "stopped at step 17")
+        self.forget_steps()
+        self.completes(self.launch_all(), ranks=4)
+        self.assertEqual(min(self.pulled()), 17)
+
+    @long
+    def test_the_printed_command_stops_the_job(self):
+        self.prepare(2)
+        a, b = self.launch_all()
+        self.reach(13)
+        b.terminate()
+        self.ends([b], TERMINATED)
+        self.command(1, *re.search(r"or run: \S+ (stop .*)", b.output)[1].split())
+        self.gate(14)
+        self.ends([a], 0)
+        self.says(a, "stopped at step 13")
+
+    @long
+    def test_all_at_once_and_other_lists(self):
+        self.prepare(4, shared=True)
+        for count, step in (4, 13), (4, 15), (1, 17), (5, 19):
+            self.new_hosts(count)
+            self.forget_steps()
+            launchers = self.launch_all()
+            self.reach(step)
+            self.assertEqual(min(self.pulled()), 0 if step == 13 else step - 2)
+            for launcher in launchers:
+                launcher.signal_all(signal.SIGTERM)
+            self.ends(launchers, TERMINATED)
+            self.says(launchers[-1], f"stopped at step {step}")
+        self.says(launchers[0], "keeps its 4 ranks, which occupy 4 of the 5 machines; the others are spares")
+        self.new_hosts(2)
+        self.completes(self.launch_all(), ranks=4)
+
+
+class StartAndEnd(Machines):
+    @long
+    def test_any_order_a_slow_reader_and_a_late_machine(self):
+        self.prepare(4, shared=True)
+        d = self.launch(3)
+        self.says(d, f"waiting for the keys: copy the folder .*keys from {self.hosts[0]}")
+        c, a = self.launch(2, "--web"), self.launch(0)
+        self.says(d, f"waiting for {self.hosts[1]}: start")
+        b = self.launch(1)
+        self.reach(13)
+        self.assertEqual(urllib.request.urlopen(re.search(r"http://\S+", c.output)[0]).status, 200)
+        self.command(3, "model", "fit", "-o", "model.safetensors")
+        self.assertTrue((self.home(3) / "model.safetensors").exists())
+        b.terminate()
+        self.ends([b], TERMINATED)
+        (self.dir / "slow-3").touch()
+        self.gate(40)
+        self.says(a, "result")
+        b = self.launch(1)
+        self.says(b, "has come too late")
+        (self.dir / "slow-3").unlink()
+        self.completes([a, b, c, d], ranks=4)
+        self.says(d, "result")
+        self.assertNotIn("result", b.output)
+        b = self.launch(1, "--wait", "1s")
+        self.ends([b], 0)
+        self.says(b, "has come too late")
+
+    @long
+    def test_fresh_needs_every_machine(self):
+        self.prepare(3)
+        self.completes(self.launch_all(), ranks=3)
+        files = sorted(self.dir.glob("m*/**/gen-*"))
+        launchers = [self.launch(i, "--fresh") for i in (0, 1)]
+        self.says(launchers[0], f"waiting for {self.hosts[2]}")
+        self.ends([self.launch(2), *launchers], 1)
+        self.says(launchers[1], f"but not on {self.hosts[2]}, so nothing is deleted")
+        self.assertEqual(sorted(self.dir.glob("m*/**/gen-*")), files)
+        self.completes(self.launch_all("--fresh", "--bundle", "2"), ranks=6, bundle=2)
+
+    @long
+    def test_mistakes_write_nothing(self):
+        self.prepare(3)
+        first = self.launch(0)
+        self.says(first, "waiting for")
+        for place, flags, cause in [
+            (1, ["--machines", ",".join(self.hosts[:2])], "the lists differ: entry 3 is missing here"),
+            (1, ["--host", "127.0.0.1"], "127.0.0.1, is not among"),
+            (0, [], "started twice"),
+        ]:
+            launcher = self.launch(place, *flags)
+            self.ends([launcher], 1)
+            self.says(launcher, rf"\A.*{cause}.*\n\Z")
+            self.assertEqual([path.name for path in self.folder(place).iterdir()], ["keys"])
+        self.completes([first, self.launch(1), self.launch(2)], ranks=3)
+
+    @long
+    def test_machines_that_only_serve_take_all_shards(self):
+        self.prepare(2)
+        trainer, spare = self.launch(0), self.launch(1, "-n", "0")
+        self.reach(13)
+        self.wait_for_shards(0, [1])
+        spare.kill()
+        self.wait_for_shards(0, [0])
+        spare = self.launch(1, "-n", "0")
+        self.wait_for_shards(0, [1])
+        self.completes([trainer, spare], ranks=1)
+
+    @long
+    def test_backup_on_the_last_machine(self):
+        self.prepare(3)
+        launchers = self.launch_all()
+        self.reach(13)
+        for i in range(3):
+            self.latest[i].signal_all(signal.SIGTERM)
+        self.ends(launchers, TERMINATED)
+        for i in range(3):
+            shutil.copytree(self.folder(i), self.home(i) / "older")
+        launchers = self.launch_all()
+        self.reach(23, checkpoint=20)
+        self.command(2, "backup", "fit", "-o", "fit.tar")
+        self.completes(launchers, ranks=3)
+        for flags in ["--dir", "older"], ["--fresh"]:
+            self.forget_steps()
+            self.completes(self.launch_all("--from", "fit.tar", *flags), ranks=3)
+            self.assertEqual(min(self.pulled()), 20)
+        self.completes(self.launch_all("--from", "fit.tar"), ranks=3)
+        self.says(self.latest[2], "is not needed")
+
+    @long
+    def test_a_run_of_one_machine_grows_and_a_guest_joins(self):
+        self.prepare(2, shared=True)
+
+        def plain(name, *flags):
+            command = [PROGRAMS["TRIBUTARY_PS"], "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
+            self.all.append(Launcher(command, self.home(0), {**self.env, "MACHINE": "9"}, self.dir / name))
+            self.addCleanup(self.all[-1].kill)
+            return self.all[-1]
+
+        alone = plain("alone", "--ranks", "3")
+        self.reach(13)
+        alone.signal_all(signal.SIGTERM)
+        self.ends([alone], TERMINATED)
+        self.forget_steps()
+        launchers = self.launch_all()
+        self.reach(15)
+        self.assertEqual(min(self.pulled()), 13)
+        guest = plain("guest", "--creds", "runs/fit/keys/workers.creds")
+        self.wait_for("ranks for the guest", lambda: self.pulled(9))
+        (self.dir / "slow-9").touch()
+        self.gate(40)
+        self.says(launchers[0], "for the processes of other machines")
+        (self.dir / "slow-9").unlink()
+        self.completes([*launchers, guest], ranks=3)
+        self.says(plain("again"), "holds a run of several machines")

@@ -1,0 +1,80 @@
+"""Drawn sequences of losses, signals and returns of machines. Each must end with the undisturbed model."""
+
+import random
+import signal
+
+from cluster import long
+from listed import Machines
+
+SEEDS = 30
+EVENTS = 3
+STRIDE = 45  # steps for each event
+
+
+class Drawn(Machines):
+    def play(self, seed):
+        self.draw = draw = random.Random(seed)
+        count, self.each = draw.choice([3, 4]), draw.choice(["1", "1", "2"])
+        replicas = draw.choice([1, 1, 2])
+        self.prepare(count, shared=draw.random() < 0.5, steps=STRIDE * EVENTS + 5, pace=0.05, replicas=replicas)
+        self.away = set(range(count))
+        for turn in range(EVENTS):
+            self.bring_back()
+            self.gate(STRIDE * (turn + 1))
+            step = STRIDE * turn + draw.randrange(2, 15)
+            self.wait_for(f"step {step}", lambda: max(self.pulled(), default=0) >= step)
+            event = draw.choice([self.one_dies, self.one_dies, self.one_leaves, self.all_leave, self.all_die])
+            event(draw.sample(range(len(self.hosts)), len(self.hosts)))
+        if len(self.away) > 1 or draw.random() < 0.5:
+            self.bring_back()
+        present = [self.latest[i] for i in range(len(self.hosts)) if i not in self.away]
+        self.completes(present, ranks=count * int(self.each), bundle=int(self.each))
+
+    def bring_back(self):
+        """Starts the absent machines, and waits until the run could survive the next loss."""
+        for i in sorted(self.away):
+            self.launch(i, "-n", self.each)
+        for i in self.away:
+            self.says(self.latest[i], "is ready")
+        self.away = set()
+        self.wait_for_shards(0, range(len(self.hosts)))
+        self.wait_for_status(0, "copies", lambda s: all(len(x.get("holders", ())) > 1 for x in s["shards"]))
+
+    def one_dies(self, order):
+        victim, *others = order
+        self.latest[victim].lose_power()
+        if self.draw.random() < 0.6:  # Otherwise it returns before the others have replaced it.
+            self.wait_for_shards(others[0], others)
+        self.latest[victim].kill()
+        if not self.shared and self.draw.random() < 0.5:
+            self.lose_disk(victim)
+        self.away = {victim}
+
+    def one_leaves(self, order):
+        self.latest[order[0]].terminate()
+        self.ends([self.latest[order[0]]], 128 + signal.SIGTERM)
+        self.away = {order[0]}
+
+    def all_leave(self, order):
+        reached = self.pulled()[-1]
+        for i in order:
+            self.latest[i].terminate()
+            if self.draw.random() < 0.5:
+                self.says(self.latest[i], "handing over|the job at a checkpoint")
+        self.ends([self.latest[i] for i in order], 0, 128 + signal.SIGTERM)
+        if self.shared:
+            self.new_hosts(self.draw.choice([3, 4]))
+        self.away = set(range(len(self.hosts)))
+        self.forget_steps()
+        self.bring_back()
+        self.wait_for("a step", self.pulled)
+        self.assertGreaterEqual(min(self.pulled()), reached, self.outputs())
+
+    def all_die(self, order):
+        for i in order:
+            self.latest[i].kill()
+        self.away = set(order)
+
+
+for number in range(SEEDS):
+    setattr(Drawn, f"test_seed_{number:02}", long(lambda self, seed=number: self.play(seed)))
