@@ -7,6 +7,7 @@ import random
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -99,13 +100,27 @@ class Machines(Launch):
     def folder(self, i):
         return self.home(i) / "runs/fit"
 
-    def launch(self, i, *flags, keys=True, program=PROGRAMS["TRIBUTARY_PS"]):
-        if keys and i > 0 and not self.shared and not (self.folder(i) / "keys").exists():
+    def launch(self, i, *flags):
+        if i > 0 and not self.shared and not (self.folder(i) / "keys").exists():
             self.copy_keys(i)
-        command = [program, "run", "--python", sys.executable, "--machines", ",".join(self.hosts)]
-        command += ["--host", self.hosts[i], *flags, str(self.dir / "fit.py")]
+        return self._start(i, self.home(i), "--machines", ",".join(self.hosts), "--host", self.hosts[i], *flags)
+
+    def unlisted(self, *flags):
+        """Starts a launcher without the list, in the first machine's folder. Its scripts count as machine 9."""
+        return self._start(9, self.home(0), *flags)
+
+    def free_ports(self):
+        """The first of four free ports of 127.0.0.1, below those that the system hands out."""
+        for port in range(20000, 24000, 4):
+            with contextlib.suppress(OSError):
+                for offset in range(4):
+                    socket.create_server(("127.0.0.1", port + offset)).close()
+                return port
+
+    def _start(self, i, home, *flags):
+        command = [PROGRAMS["TRIBUTARY_PS"], "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
         log = self.dir / f"launch-{len(self.all)}-machine-{i}.log"
-        launcher = self.latest[i] = Launcher(command, self.home(i), {**self.env, "MACHINE": str(i)}, log)
+        launcher = self.latest[i] = Launcher(command, home, {**self.env, "MACHINE": str(i)}, log)
         self.all.append(launcher)
         self.addCleanup(launcher.kill)
         return launcher

@@ -3,11 +3,10 @@
 import re
 import shutil
 import signal
-import sys
 import urllib.request
 
 from cluster import long
-from listed import Launcher, Machines, PROGRAMS
+from listed import Machines
 
 TERMINATED, INTERRUPTED = 128 + signal.SIGTERM, 128 + signal.SIGINT
 
@@ -121,6 +120,7 @@ class Signals(Machines):
         self.prepare(2)
         a, b = self.launch_all()
         self.reach(13)
+        self.assertIn("fit", self.command(1, *re.search(r"with: \S+ (jobs .*)", b.output)[1].split()))
         b.terminate()
         self.ends([b], TERMINATED)
         self.command(1, *re.search(r"or run: \S+ (stop .*)", b.output)[1].split())
@@ -184,7 +184,13 @@ class StartAndEnd(Machines):
         self.ends([self.launch(2), *launchers], 1)
         self.says(launchers[1], f"but not on {self.hosts[2]}, so nothing is deleted")
         self.assertEqual(sorted(self.dir.glob("m*/**/gen-*")), files)
+        shutil.copytree(self.folder(2), self.home(2) / "older")
         self.completes(self.launch_all("--fresh", "--bundle", "2"), ranks=6, bundle=2)
+        shutil.rmtree(self.folder(2))
+        (self.home(2) / "older").rename(self.folder(2))
+        self.ends([self.launch(0), self.launch(2)], 1)
+        self.says(self.latest[0], "has another run")
+        self.completes(self.launch_all("--fresh"), ranks=3)
 
     @long
     def test_mistakes_write_nothing(self):
@@ -194,6 +200,8 @@ class StartAndEnd(Machines):
         for place, flags, cause in [
             (1, ["--machines", ",".join(self.hosts[:2])], "the lists differ: entry 3 is missing here"),
             (1, ["--host", "127.0.0.1"], "127.0.0.1, is not among"),
+            (1, ["--host="], "all lead to this machine"),
+            (1, ["--token", "secret"], "leave out --token"),
             (0, [], "started twice"),
         ]:
             launcher = self.launch(place, *flags)
@@ -238,14 +246,7 @@ class StartAndEnd(Machines):
     @long
     def test_a_run_of_one_machine_grows_and_a_guest_joins(self):
         self.prepare(2, shared=True)
-
-        def plain(name, *flags):
-            command = [PROGRAMS["TRIBUTARY_PS"], "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
-            self.all.append(Launcher(command, self.home(0), {**self.env, "MACHINE": "9"}, self.dir / name))
-            self.addCleanup(self.all[-1].kill)
-            return self.all[-1]
-
-        alone = plain("alone", "--ranks", "3")
+        alone = self.unlisted("--ranks", "3")
         self.reach(13)
         alone.signal_all(signal.SIGTERM)
         self.ends([alone], TERMINATED)
@@ -253,11 +254,30 @@ class StartAndEnd(Machines):
         launchers = self.launch_all()
         self.reach(15)
         self.assertEqual(min(self.pulled()), 13)
-        guest = plain("guest", "--creds", "runs/fit/keys/workers.creds")
+        guest = self.unlisted("--creds", "runs/fit/keys/workers.creds")
         self.wait_for("ranks for the guest", lambda: self.pulled(9))
         (self.dir / "slow-9").touch()
         self.gate(40)
         self.says(launchers[0], "for the processes of other machines")
         (self.dir / "slow-9").unlink()
         self.completes([*launchers, guest], ranks=3)
-        self.says(plain("again"), "holds a run of several machines")
+        self.says(self.unlisted(), "holds a run of several machines")
+        self.completes([self.unlisted("--machines", "localhost", "--port", str(self.free_ports()))], ranks=3)
+
+    @long
+    def test_host_says_what_it_costs(self):
+        self.prepare(1)
+        first = self.unlisted("--machines", "3", "--host", self.hosts[0], "--port", "24222")
+        self.says(first, "ports 24222 and 24223")
+        creds = ["--creds", "runs/fit/keys/workers.creds"]
+        self.says(self.launch(0, *creds), "give --machines only the number")
+        others = [self.unlisted("--machines", "3", *creds) for _ in range(2)]
+        self.says(first, "carries the gradients of all machines")
+        self.completes([first, *others], ranks=3)
+
+    @long
+    def test_checkpoint_after_a_time(self):
+        self.prepare(2, gate=39, pace=0.2, checkpoint={"every": 0, "after": "1s"})
+        launchers = self.launch_all("-n", "2")
+        self.wait_for_status(0, "checkpoints", lambda s: s["checkpoint"] > 20 and s["rollbacks"] == 0)
+        self.completes(launchers, ranks=4, bundle=2)

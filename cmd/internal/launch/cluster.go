@@ -51,7 +51,7 @@ type runCluster struct {
 }
 
 // guestName names the connections of a launcher that has joined the cluster of another.
-const guestName = "tributary run, joined"
+const guestName = "joined launcher"
 
 // join connects to an existing cluster before any script starts. A wrong address or token then gives one error, not a
 // traceback per script.

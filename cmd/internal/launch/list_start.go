@@ -37,7 +37,7 @@ func (m *listed) start(ctx context.Context) error {
 	err := m.startParts(starting)
 	if err == nil {
 		m.peers.Enter(machines.Ready)
-		m.out.say("this machine is ready; to see the jobs: tributary jobs %s", m.cluster.flags)
+		m.out.say("this machine is ready; any machine lists the jobs with: tributary jobs %s", m.cluster.flags)
 		err = m.awaitJobs(starting)
 	}
 	if err != nil && starting.Err() != nil {
