@@ -68,7 +68,11 @@ func (w *Worker) WithLearner(ctx context.Context, f func(*Learner) error) error 
 
 // Stepped records one inner step over the given number of tokens. See [Learner.Stepped].
 func (w *Worker) Stepped(ctx context.Context, tokens uint64, loss float64) error {
-	return w.WithLearner(ctx, func(l *Learner) error { w.send(l.Stepped(tokens, loss, w.now())); return nil })
+	return w.WithLearner(ctx, func(l *Learner) error {
+		w.send(l.Stepped(tokens, loss, w.now()))
+		w.timer.Pushed(0, w.now())
+		return nil
+	})
 }
 
 // Due waits until there are fragments to exchange or the next inner step may begin, and returns the fragments and the

@@ -53,6 +53,9 @@ func (w *Worker) Revoke(ctx context.Context, rank int, why string) error {
 // PushPrefix accepts the first n values of a contribution and returns the messages to send; see [Worker.PushPrefix].
 func (s *Session) PushPrefix(c Contribution, n int, now time.Duration) ([]Out, error) {
 	s.beginCall(now)
+	if s.timedOut() {
+		return nil, s.err
+	}
 	r := s.ranks.served[c.Rank]
 	if r == nil {
 		return nil, fmt.Errorf("rank %d, step %d: %w", c.Rank, s.updateCount(c.Step), ErrNotMine)

@@ -103,6 +103,9 @@ type contribution struct {
 // job was rolled back or stopped, since Take returned the work.
 func (s *Session) Push(c Contribution, now time.Duration) ([]Out, error) {
 	s.beginCall(now)
+	if s.timedOut() {
+		return nil, s.err
+	}
 	if s.plan == nil {
 		return nil, ErrNotMine
 	}

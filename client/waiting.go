@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"tributary/comm"
 	"tributary/comm/wire"
 )
 
@@ -41,10 +42,36 @@ func (s *Session) Waiting(now time.Duration) string {
 		// A shard that waits for a slower worker has nothing to say, but it answers every probe.
 		unanswered := s.probed[k] > at && now-s.probed[k] > 4*s.cfg.Retry
 		if unanswered && s.expects(k) && now-s.heardServerOf(k) > 5*s.cfg.Retry {
-			return fmt.Sprintf("waiting for shard %d: no answer for %v", k, (now - at).Round(100*time.Millisecond))
+			return s.describeSilence(k, now-at)
 		}
 	}
 	return s.joining.waitText
+}
+
+// describeSilence names the server of a shard that does not answer, and says what to do if that lasts.
+func (c *core) describeSilence(k int, silence time.Duration) string {
+	text := fmt.Sprintf("waiting for shard %d: no answer for %v", k, silence.Round(100*time.Millisecond))
+	if k >= len(c.led.Owners) {
+		return text
+	}
+	text += " from server " + c.led.Servers[c.led.Owners[k]].Node
+	if c.cfg.ServerAddress != nil {
+		if address := c.cfg.ServerAddress(k); address != "" {
+			text += " at " + address
+		}
+	}
+	if silence > 3*time.Second {
+		text += "; check that machine, and start the server again with its folder unless another takes over"
+	}
+	return text
+}
+
+// serverAddress implements [SessionConfig.ServerAddress].
+func (w *Worker) serverAddress(shard int) string {
+	if router, ok := w.opts.Conn.(interface{ ServerAddress(subject string) string }); ok {
+		return router.ServerAddress(comm.ShardSubject(w.opts.Job, shard, w.opts.Worker))
+	}
+	return ""
 }
 
 // heardServerOf returns when any shard on the server of shard k last sent a message. On a slow link one shard's

@@ -17,7 +17,7 @@ const (
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
 // so that earlier releases can still run them.
 func (s *Spec) format() int {
-	if s.HoldsOutByValues() || s.HasBundles() && s.Encoding.Push == BF16 {
+	if s.HoldsOutByValues() || s.Timeouts.Step > 0 || s.HasBundles() && s.Encoding.Push == BF16 {
 		return eighthFormat
 	}
 	if s.HasBundles() || s.HasSecureSum() {

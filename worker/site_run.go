@@ -33,6 +33,9 @@ type SiteOptions struct {
 	Final bool
 	// Keys are required for a job with secure_sum, and make the site refuse any other job.
 	Keys *client.SiteKeys
+	// StepTimeout and OnStall are as in [client.Options].
+	StepTimeout *time.Duration
+	OnStall     func(client.Stall)
 }
 
 // SiteResult summarizes a registered client's run.
@@ -80,7 +83,7 @@ func (r *siteRunner) join(ctx context.Context) (err error) {
 	o := &r.opts
 	r.w, err = client.Join(ctx, client.Options{Conn: o.Data, Control: o.Control, Job: o.Job, Worker: o.Name, Replace: o.Replace,
 		Logger: o.Logger, OnWait: o.OnWait, JobExists: o.JobExists, JoinTimeout: o.JoinTimeout, Trace: o.Trace, Open: r.open,
-		SiteKeys: o.Keys})
+		StepTimeout: o.StepTimeout, OnStall: o.OnStall, SiteKeys: o.Keys})
 	if err != nil {
 		return err
 	}

@@ -116,6 +116,11 @@ func checkServersFor(ctx context.Context, a authority.Authority, old, rec *job.R
 			return err
 		}
 	}
+	if rec.Spec.Timeouts.Step > 0 && old.Spec.Timeouts.Step == 0 {
+		if err := checkReadable(ctx, a, rec, "`timeouts.step`"); err != nil {
+			return err
+		}
+	}
 	return cmp.Or(checkNewBackups(ctx, a, old, rec), checkMoreMemory(ctx, a, old, rec))
 }
 

@@ -62,6 +62,8 @@ var Uses = [NumKinds]Use{
 		"Tail: the opaque state that the rank has before step `st`. With `n` there is no tail: the state is as before, of `n` bytes, with the CRC-32C `cr` and the CRC-32 `sq`; a shard that holds another sends AskState. `er` only in an answer", "to a worker's State only when it is refused: Ack"},
 	AskState: {"AskState", "worker → shard, shard → worker", "rk st",
 		"Asks for that state", "State"},
+	TimedOut: {"TimedOut", "worker → coordinator", "st rk sq tx va",
+		"The process `tx` has held rank `rk` after `st` updates for the `va` seconds of `timeouts.step`. `sq` tells reports apart. It moves no rank", ""},
 	Metric: {"Metric", "worker → coordinator", "st tx va",
 		"`tx` is the name", ""},
 	Bad: {"Bad", "worker → coordinator", "rk st er tx",

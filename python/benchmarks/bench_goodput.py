@@ -5,11 +5,13 @@
 Each worker has its own launcher, as on a machine of its own. First a worker is killed, and its launcher restarts it.
 Then a launcher and its worker are killed for good. Goodput is the compute in new batches, divided by what four workers
 could have computed. Compute and loading are sleeps. torchrun restarts all processes, so busy cores count against it.
+In the rows "hang" and "torchrun-hang" a worker instead sleeps for ever, and both have the same timeout.
 """
 
 from __future__ import annotations
 
 import argparse
+import datetime
 import itertools
 import json
 import os
@@ -22,6 +24,7 @@ from testbed import PS, Testbed
 
 WORKERS, SAVE_EVERY = 4, 10
 COMPUTE, LOADING, WINDOW = 0.5, 5, 60  # seconds: of a worker in a step, at a process's start, and after each failure
+TIMEOUT = 10  # seconds for which a step may hang
 SETTINGS: dict[str, dict[str, Any]] = {
     "torchrun": {},
     "default": {},
@@ -29,6 +32,8 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "shrink": {"on_loss": "shrink"},
     "spare": {},
     "diloco": {},
+    "torchrun-hang": {},
+    "hang": {"timeouts": {"step": f"{TIMEOUT}s"}},
 }
 
 
@@ -54,6 +59,8 @@ def under_torchrun(model: Any, optimizer: Any, row: str) -> Iterator[tuple]:
         model.load_state_dict(weights)
         optimizer.load_state_dict(state)
     ddp = torch.nn.parallel.DistributedDataParallel(model)
+    if row == "torchrun-hang":  # The start keeps its longer timeout, as a first step does under Tributary.
+        torch.distributed.distributed_c10d._set_pg_timeout(datetime.timedelta(seconds=TIMEOUT))
     for step in itertools.count(first):
         if rank == 0 and step % SAVE_EVERY == 0:
             torch.save((step, model.state_dict(), optimizer.state_dict()), "saving")
@@ -86,11 +93,11 @@ def work(row: str, machine: int) -> None:
     linear = torch.nn.Linear(300, 300)
     torch.manual_seed(os.getpid())
     seconds = COMPUTE / SETTINGS[row].get("bundle", 1)
-    batches = {"torchrun": under_torchrun, "diloco": as_learner}.get(row, as_worker)
+    batches = {"torchrun": under_torchrun, "diloco": as_learner}.get(row.removesuffix("-hang"), as_worker)
     with open("batches", "a", buffering=1) as log:
         for model, optimizer, rank, step in batches(linear, torch.optim.AdamW(linear.parameters()), row):
             optimizer.zero_grad()
-            time.sleep(seconds)
+            time.sleep(10**6 if os.path.exists(f"hang-{os.getpid()}") else seconds)
             model(torch.randn(4, 300)).sum().backward()
             optimizer.step()
             log.write(json.dumps(Batch(time.monotonic(), seconds, machine, os.getpid(), rank, step)) + "\n")
@@ -99,7 +106,7 @@ def work(row: str, machine: int) -> None:
 def launch(bed: Testbed, row: str, machine: int) -> int:
     """Starts a machine's launcher, and returns its process ID."""
     command = [PS, "run", "-n", "1", "--nats", "nats://127.0.0.1:4222", "--python", sys.executable]
-    if row == "torchrun":
+    if row.startswith("torchrun"):
         command = [sys.executable, "-m", "torch.distributed.run", f"--nnodes={WORKERS - 1}:{WORKERS}"]
         command += ["--local-addr=127.0.0.1", "--rdzv-backend=c10d", "--rdzv-endpoint=127.0.0.1:29400", "--rdzv-id=job"]
         command += [f"--rdzv-conf=is_host={int(machine == 0)},last_call_timeout=2,keep_alive_interval=1"]
@@ -133,14 +140,26 @@ def await_workers(bed: Testbed, count: int) -> Batch:
     return [batch for batch in new_batches(bed, WINDOW) if batch.machine > 0][-1]
 
 
+def measure_hang(bed: Testbed, row: str) -> None:
+    (bed.folder / f"hang-{await_workers(bed, WORKERS).pid}").touch()
+    goodput, pause = observe(bed, WINDOW)
+    print(
+        f"{row:14}in the minute after a hang {goodput:.2f}, with a pause of {pause:.1f} s at a timeout of {TIMEOUT} s; "
+        f"load average {os.getloadavg()[0]:.1f}"
+    )
+
+
 def measure(row: str) -> None:
     machines = WORKERS + (row == "spare")
     with Testbed() as bed:
         (bed.folder / "batches").touch()
-        if row != "torchrun":
+        if not row.startswith("torchrun"):
             bed.start(PS, "serve", "--embed", "--dir", "ps")
         launchers = [launch(bed, row, machine) for machine in range(machines)]
         await_workers(bed, WORKERS)
+        if row.endswith("hang"):
+            measure_hang(bed, row)
+            return
         calm, _ = observe(bed, WINDOW / 2)
         testbed.kill_tree(await_workers(bed, WORKERS).pid)
         crashed, pause = observe(bed, WINDOW)

@@ -17,6 +17,7 @@ from typing import Any, Iterator, Optional
 
 from . import saved
 from ._base.arguments import job_name, launcher_ranks, plain
+from ._base.watchdog import watch_group
 from ._launch.jobs import register, say_resumed
 from ._loop.devices import warn_of_shared_gpu
 from ._loop.inner import InnerOptimizers, optimizers_of
@@ -107,6 +108,7 @@ class Learner:
             return {"names": [own_name(n) for n, _ in s._tensors], "ranks": s.ranks, "steps": s.steps, "chunk": chunk, "state": state}
 
         job = self._site.first(join)
+        watch_group(self._site, self._session)
         initial.clear()
         if self._site.any(job["state"] != state):
             raise saved.refusal(self._path, "the first process of the group has another file under this name")

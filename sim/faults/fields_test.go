@@ -78,9 +78,15 @@ func (c *fieldCheck) simulate(t *testing.T) {
 	for seed := range uint64(40) {
 		seeds = append(seeds, seed)
 	}
+	seeds = append(seeds, firstSeedWithPrefixes)
 	hash := sha256.New()
 	for _, seed := range seeds {
 		p := NewPlan(seed)
+		if seed == firstSeedWithPrefixes {
+			p.Faults = p.Calm().Faults
+			p.Faults.Hang = 0.5
+			p.Faults.Until = 10 * time.Second
+		}
 		var g *golden
 		var err error
 		if p.Exact() {

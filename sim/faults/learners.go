@@ -98,10 +98,11 @@ func (x *worker) learn(l *client.Learner) {
 		w.replay.held[wire.Checksum(wire.Bytes32(x.app.params))] = true
 		innerStep(x.app.params, streams)
 		x.busy = true
-		x.after(w.between(x.app.step, 2*x.app.step), func() {
+		x.after(w.between(x.app.step, 2*x.app.step), x.orHang(func() {
 			x.busy = false
+			x.notePush(0)
 			x.do(l.Stepped(uint64(len(streams)), 1, x.clock()))
-		})
+		}))
 	}
 }
 

@@ -52,5 +52,5 @@ func (x *worker) pushPrefixes() {
 			return
 		}
 	}
-	x.after(w.between(time.Millisecond, 200*time.Millisecond), x.compute)
+	x.after(w.between(time.Millisecond, 200*time.Millisecond), x.orHang(x.compute))
 }

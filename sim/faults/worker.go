@@ -46,6 +46,7 @@ type worker struct {
 	node      *workerNode
 	session   *client.Session
 	view      view
+	hang      hang
 	app       *application // the training state of a DiLoCo learner; nil in other jobs
 	step      *peers.Step  // in a decentralized job, the current step of the nodes that this worker serves
 	doomed    bool         // A crash is scheduled. A process of worker 0 may crash earlier, in mid-push.
@@ -102,6 +103,7 @@ func (x *worker) leave() {
 }
 
 func (x *worker) tick() {
+	x.timeStep()
 	x.do(x.session.Tick(x.clock()))
 	x.after(workerTick, x.tick)
 }
@@ -149,6 +151,8 @@ func (x *worker) do(outs []client.Out) {
 	case errors.Is(err, wire.ErrForbidden) && x.node == w.study.banned:
 		x.node.away = true
 		x.leave()
+		return
+	case x.hang.timedOut:
 		return
 	case errors.Is(err, client.ErrReplaced):
 		w.log(x.name, "was replaced")
@@ -209,6 +213,7 @@ func (x *worker) work() {
 	if !ok {
 		return
 	}
+	x.hang.timer.Took(&todo, x.clock())
 	x.busy, x.todo, x.lacks = true, todo, nil
 	x.begun = begun{x.session.Ledger().Timeline, x.session.Ledger().View, tryOf(x.session.Ledger().Round)}
 	x.look(todo.Params)
@@ -305,7 +310,7 @@ func (x *worker) besides() {
 }
 
 func (x *worker) computeLater() {
-	x.after(x.w.between(time.Millisecond, 60*time.Millisecond), x.pushPrefixes)
+	x.after(x.w.between(time.Millisecond, 60*time.Millisecond), x.orHang(x.pushPrefixes))
 }
 
 func (x *worker) compute() {
@@ -341,6 +346,7 @@ func (x *worker) compute() {
 			}
 		}
 		x.busy = r != todo.Ranks[len(todo.Ranks)-1]
+		x.notePush(r)
 		x.do(outs)
 	}
 }

@@ -57,6 +57,8 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		if c.clients != nil {
 			c.clients.handleAnswer(m)
 		}
+	case wire.TimedOut:
+		c.workers.noteTimeout(m, now)
 	case wire.Leave:
 		c.workers.leave(m)
 	case wire.AskNews:

@@ -85,6 +85,7 @@ func (rp *reporter) status(now time.Duration) watch.Status {
 	rp.describeSlow(&s, now)
 	s.Uneven = rp.uneven(&s)
 	rp.describeBackups(&s, now)
+	s.StepTimeouts = rp.workers.stepTimeouts(now)
 	s.SameData = rp.sameDataWarning()
 	s.Privacy = rp.cfg.Privacy.Report(rp.led.Spent)
 	s.Participation = rp.participation()

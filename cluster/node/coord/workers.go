@@ -18,6 +18,8 @@ type workerSet struct {
 	enlist map[string]bool // the workers whose incarnations the store is writing
 	moves  uint64          // counts the workers' joins, departures and state changes
 	viewed uint64          // value of moves when the rank assignment was last found to be current
+
+	timeouts []stepTimeout // the latest ones, the oldest first
 }
 
 func newWorkerSet(c *core) *workerSet {

@@ -40,6 +40,9 @@ type Options struct {
 	WorkerFile    *WorkerFile // nil unless the process has only a worker's credentials
 	Machines      Machines    // sets the defaults of a new job
 	Sharing       Sharing
+	Journal       Journal
+	// StepTimeout, if set, replaces timeouts.step of the script and of the job.
+	StepTimeout *time.Duration
 }
 
 // protocol is the version of the protocol with the parent. Raise it, and PROTOCOL in the Python package, whenever you
@@ -58,6 +61,7 @@ func newServer(o Options) *server {
 
 // serve answers the requests in first, and then those from the socket.
 func (s *server) serve(ctx context.Context, first []byte) error {
+	defer s.stalls.close()
 	defer s.close()
 	defer s.member.end()
 	ctx, s.dismiss = context.WithCancelCause(ctx)
@@ -84,6 +88,9 @@ func (s *server) serve(ctx context.Context, first []byte) error {
 		}
 		if err != nil {
 			r = refusal(cmp.Or(context.Cause(ctx), err))
+		}
+		if errors.Is(err, client.ErrDone) || errors.Is(err, client.ErrStopped) {
+			s.noteEnded()
 		}
 		if s.send(&r) != nil {
 			return nil
@@ -114,6 +121,7 @@ type server struct {
 	guest      *guest       // nil unless this server is part of a [Host]
 
 	member membership
+	stalls stalls
 	// dismiss ends the parent's present request, and refuses it and all later ones with the given error.
 	dismiss context.CancelCauseFunc
 

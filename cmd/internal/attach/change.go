@@ -65,10 +65,12 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 	if err != nil {
 		return nil, err
 	}
+	e = s.addStepTimeout(e, rec)
 	if len(kept) > 0 {
 		s.warn(fmt.Sprintf("job %q keeps the changes that a command has made: %s", rec.Name, listChanges(kept)))
 	}
 	if s.WorkerFile != nil { // A worker's credentials cannot change a job.
+		s.keepOwnStepTimeout(e, rec)
 		return rec, sameJob(rec.Spec, rec.Spec.With(e.changes), named)
 	}
 	if len(e.changes) == 0 && rec.Began == nil {
@@ -91,6 +93,7 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 		if e, _, err = editOf(rec, spec, named); err != nil {
 			return nil, err
 		}
+		e = s.addStepTimeout(e, rec)
 		switch ending := fmt.Sprint(status.Checkpoint, " ", status.Reason); {
 		case statusErr != nil || !admin.IsCurrent(&status, rec):
 		case len(e.changes) == 0 && status.Ended() && (ending == rec.Amendment.Ending || status.Reason == admin.MadeLonger):
@@ -136,7 +139,8 @@ func (s *server) adopt(ctx context.Context, rec *job.Record, spec *job.Spec, nam
 // canChange reports whether a script may make the edit to a job with the given status.
 func canChange(s *watch.Status, rec *job.Record, e edit, named json.RawMessage) bool {
 	if s.State == watch.Finished {
-		return rec.Spec.With(e.changes).StepCount() > s.Steps
+		onlyTimeout := len(e.changes) == 1 && isStepTimeout(e.changes[0]) // A script may have finished the job early.
+		return !onlyTimeout && rec.Spec.With(e.changes).StepCount() > s.Steps
 	}
 	if onlyMemory(e) && !e.changes[0].NamedIn(named) { // Only the default has grown; that matters only to a halted job.
 		return s.State == watch.Halted
@@ -150,6 +154,10 @@ func onlyMemory(e edit) bool { return len(e.changes) == 1 && e.changes[0].Path()
 
 // refuseEdit returns the error for an edit that cannot be applied now. If only embedding_memory differs, it just warns.
 func (s *server) refuseEdit(status *watch.Status, rec *job.Record, e edit, named json.RawMessage) error {
+	if status.State != watch.Finished {
+		s.keepOwnStepTimeout(e, rec)
+	}
+	e.changes = slices.DeleteFunc(e.changes, isStepTimeout)
 	if onlyMemory(e) {
 		s.warn(fmt.Sprintf("job %q keeps its embedding_memory of %v until its tables are full: start the script again then", rec.Name, rec.Spec.TableMemory()))
 		return nil

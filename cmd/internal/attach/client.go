@@ -31,6 +31,7 @@ func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error)
 		Options: worker.Options{Data: p.Data, Control: p.Control, Job: q.Name, Name: p.name, Replace: q.Replace,
 			Logger: slog.New(withoutCallFailures{p.Logger.Handler()}), OnWait: p.waiting, JobExists: true, JoinTimeout: p.Patience},
 		Client: q.Client, Final: true, Keys: keys,
+		StepTimeout: p.StepTimeout, OnStall: p.onStall,
 		Open: func(rec *job.Record, _ *plan.Worker) (worker.Site, error) { return p, p.checkJob(ctx, rec) },
 	})
 	if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -41,6 +42,7 @@ func (p *parent) runClient(ctx context.Context, q *request) (r reply, err error)
 			return r, err
 		}
 	}
+	p.noteEnded()
 	if res.Ended == watch.Stopped && res.BudgetSpent {
 		r.Warning = fmt.Sprintf("job %q has ended before its last round, because its privacy budget is spent", q.Name)
 	} else if res.Ended == watch.Stopped {
@@ -73,6 +75,7 @@ func (p *parent) checkJob(ctx context.Context, rec *job.Record) error {
 		return errUsage.errorf("its clients do not run their own code: join it with worker run, or create a job with tributary.submit")
 	}
 	p.spec = rec.Spec
+	p.noteJoined(rec)
 	_, err := p.call(ctx, call{Method: "check", Tensors: rec.Tensors, FrozenDigests: rec.FrozenDigests,
 		SecureSum: rec.Spec.HasSecureSum()}, nil)
 	return err

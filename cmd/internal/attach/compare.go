@@ -39,6 +39,12 @@ func sameJob(there, here *job.Spec, named json.RawMessage) error {
 		return err
 	}
 	stored, begun := *there, *here
+	begun.Timeouts.Step = there.Timeouts.Step // This field is never a difference, and does not make its section one.
+	var timeouts map[string]any
+	if json.Unmarshal(fields["timeouts"], &timeouts) == nil && len(timeouts) == 1 && timeouts["step"] != nil {
+		delete(fields, "timeouts")
+	}
+
 	begun.Optimizer.Updates = there.Optimizer.Updates // Only the process that creates the job sets this count.
 	if begun.Chunk == 0 {                             // The default depends on the model's size.
 		begun.Chunk = there.Chunk

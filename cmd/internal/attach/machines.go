@@ -79,6 +79,9 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	if s.HasBundles() { // The processes of a machine share one worker.
 		s.Workers = min(m.Count, s.Ranks/s.Bundle)
 	}
+	if !q.names("timeouts", "step") {
+		s.Timeouts.Step = job.Duration(stepTimeoutOfMachines)
+	}
 	return &s
 }
 

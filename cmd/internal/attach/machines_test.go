@@ -3,6 +3,7 @@ package attach
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestNewJobOfMachines(t *testing.T) {
@@ -28,6 +29,9 @@ func TestNewJobOfMachines(t *testing.T) {
 		rec := Machines{Count: 3, Processes: 2, Bundle: 4, Ranks: 12}.newRecord(spec, q, func(s string) { warning = s })
 		if s := rec.Spec; s.Ranks != c.ranks || s.Bundle != c.bundle || s.Validate() != nil {
 			t.Errorf("%s: %d ranks in bundles of %d, %v", c.fields, s.Ranks, s.Bundle, s.Validate())
+		}
+		if got := time.Duration(rec.Spec.Timeouts.Step); got != 30*time.Minute {
+			t.Errorf("%s: timeouts.step is %v", c.fields, got)
 		}
 		if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
 			t.Errorf("%s: the warning is %q, want %q", c.fields, warning, c.warning)

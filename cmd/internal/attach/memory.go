@@ -79,12 +79,15 @@ func (s *server) freeBuffers() (regions []int) {
 }
 
 // sendMapping sends m to the parent, and passes the file descriptor fd with it over the Unix socket.
-func (s *server) sendMapping(m mapping, fd int) error {
+func (s *server) sendMapping(m mapping, fd int) error { return s.sendFile(reply{Map: &m}, fd) }
+
+// sendFile sends a line with a file descriptor.
+func (s *server) sendFile(r reply, fd int) error {
 	to, ok := s.Socket.(*net.UnixConn)
 	if !ok {
 		return errMemory
 	}
-	line, err := json.Marshal(reply{Map: &m})
+	line, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}

@@ -76,10 +76,11 @@ func (n *number) UnmarshalText(text []byte) error {
 	return err
 }
 
-// reply answers a request. Lines that have only Waiting or only Map may precede it.
+// reply answers a request. Lines that have only Waiting, Map or Socket may precede it.
 type reply struct {
 	Waiting string   `json:"waiting,omitempty"`
 	Map     *mapping `json:"map,omitempty"`
+	Socket  bool     `json:"socket,omitempty"` // The watchdog's socket comes with this line.
 
 	Error string `json:"error,omitempty"`
 	Kind  string `json:"kind,omitempty"` // selects the parent's exception; see [kinds]

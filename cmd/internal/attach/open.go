@@ -129,8 +129,10 @@ func (s *server) join(ctx context.Context, q *request) (*opened, error) {
 func (s *server) enter(ctx context.Context, q *request, made bool) (*opened, error) {
 	rec := s.record
 	s.name = q.Worker
+	s.noteJoined(rec)
 	err := s.joinWorker(ctx, client.Options{Conn: s.Data, Control: s.Control, Job: rec.Name, Submission: rec.SubmissionID(), Worker: q.Worker,
 		Logger: s.Logger, OnWait: s.onWait(ctx), JobExists: true, OnWarning: s.warn,
+		StepTimeout: s.StepTimeout, OnStall: s.onStall, WaitsElsewhere: s.waitsElsewhere,
 		JoinTimeout: s.Patience, Mapped: true})
 	if err != nil {
 		return nil, err
@@ -255,6 +257,7 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	rec = s.Machines.newRecord(spec, q, s.warn)
 	rec.FrozenTensors, rec.FrozenDigests = max(0, q.Frozen), q.FrozenDigests
 	rec.Folder = q.ScriptFolder
+	rec.Spec = s.withStepTimeout(rec.Spec)
 	rec.LaunchRanks = max(0, q.LaunchRanks)
 	var values *admin.First
 	if q.Values {

@@ -32,6 +32,7 @@ const (
 // operations has a row for each request of docs/protocol.md, "An attached process".
 var operations = map[string]operation{
 	"version": {handle: (*server).version, needs: nothing},
+	"watch":   {handle: (*server).watch, needs: cluster},
 
 	// Operations on a job by its name.
 	"open":     {handle: (*server).open, needs: cluster},

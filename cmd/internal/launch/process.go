@@ -25,6 +25,11 @@ func (c *Cmd) maxRestarts() int {
 	return *c.MaxRestarts
 }
 
+// forgives reports whether a process that has just failed gets its restarts back.
+func (c *Cmd) forgives(p *process) bool {
+	return c.MaxRestarts == nil && !p.joinedAt.IsZero() && time.Since(p.joinedAt) >= forgiveAfter
+}
+
 // stepTimeoutVariable returns the value of TRIBUTARY_STEP_TIMEOUT.
 func (c *Cmd) stepTimeoutVariable() string {
 	if c.StepTimeout == nil {
@@ -160,14 +165,6 @@ func (p *process) dropMarks() {
 			_ = os.Remove(path)
 		}
 	}
-}
-
-// trainedFor returns the time since the latest start of the process joined a job.
-func (p *process) trainedFor() time.Duration {
-	if p.joinedAt.IsZero() {
-		return 0
-	}
-	return time.Since(p.joinedAt)
 }
 
 // end takes note that the process is not started again.

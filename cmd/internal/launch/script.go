@@ -163,9 +163,9 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 			return scriptEnd{err: err} // A restart would repeat the rejected arguments.
 		}
 		if l.trainingIsOver(ctx) {
-			return scriptEnd{err, restarts == 0}
+			return scriptEnd{err, restarts == 0 && !errors.As(err, new(stepTimeout))} // Only training is timed.
 		}
-		if l.cmd.MaxRestarts == nil && p.trainedFor() >= forgiveAfter {
+		if l.cmd.forgives(p) {
 			restarts = 0
 		}
 		if restarts == most {

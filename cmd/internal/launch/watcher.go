@@ -48,8 +48,12 @@ func (l *launcher) newWatcher() (*watcher, error) {
 	}
 	w := &watcher{l: l, folder: folder, began: time.Now(), timeouts: map[stepTimeout]int{}}
 	w.brokers = strings.Join(l.cluster.link.NATS().Servers(), ", ")
+	python := len(l.cmd.Script) == 0 || filepath.Ext(l.cmd.Script[0]) == ".py"
+	if !python && l.cmd.StepTimeout != nil {
+		l.out.say("--step-timeout reaches the job through the Python scripts that %s starts; a Go program needs timeouts.step in its job", l.cmd.Script[0])
+	}
 	for i := range l.cmd.Nproc {
-		w.processes = append(w.processes, &process{index: i, folder: folder, python: filepath.Ext(l.cmd.Script[0]) == ".py"})
+		w.processes = append(w.processes, &process{index: i, folder: folder, python: python})
 	}
 	return w, nil
 }

@@ -1,6 +1,7 @@
 """What `tributary run`, torchrun and SLURM tell a process about its launch."""
 
 import os
+import sys
 from typing import NamedTuple, Optional
 
 from ..errors import Invalid
@@ -89,3 +90,9 @@ def identity() -> str:
 def task() -> str:
     """Returns a text that differs between those processes of a launch that can have different arguments."""
     return " ".join(os.environ.get(launcher.task, "") for launcher in active() if launcher.task)
+
+
+def in_notebook() -> bool:
+    """Reports whether `sys.argv` belongs to a notebook's kernel."""
+    ipython = sys.modules.get("IPython")
+    return ipython is not None and hasattr(ipython.get_ipython(), "kernel")

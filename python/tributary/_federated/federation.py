@@ -116,6 +116,7 @@ def run_client(
     try:
         calls = Calls(worker, own, secret_seeds=not reproducible)
         number = None if number is None else int(number)
+        worker.watch()
         reply = worker.ask("client", name=job, worker=name or "", client=number, replace=bool(replace), **keys)
         _answer_calls(calls, client, reply, job, bool(keys))
         return calls.parameters()

@@ -5,6 +5,7 @@ import logging
 import os
 import time
 
+from .._base.watchdog import say_waiting
 from .leading import LeadFile
 
 log = logging.getLogger("tributary")
@@ -72,4 +73,5 @@ class Barrier:
             if now - began > NOTICE and not told:
                 told = True
                 log.warning("job %r: waiting for the leading process to reach this point of the script", self._job)
+            say_waiting()
             time.sleep(POLL)

@@ -98,7 +98,7 @@ def describe_script(job: str, learner: bool = False) -> Optional[dict]:
     That is the case in a notebook. The learners of DiLoCo differ by design, so they are never refused.
     """
     given = json.loads(os.environ.get("TRIBUTARY_RUN_SCRIPT") or "null")
-    if given is None and (learner or _in_notebook()):
+    if given is None and (learner or launchers.in_notebook()):
         return None
     options = _options(given["arguments"] if given else sys.argv[1:])
     own = (LOCAL_RANK.sub("", option) for option in options)
@@ -114,12 +114,6 @@ def describe_script(job: str, learner: bool = False) -> Optional[dict]:
         "part": bool(given and given.get("part")),
         "element": os.environ.get("SLURM_ARRAY_TASK_ID", ""),
     }
-
-
-def _in_notebook() -> bool:
-    """Reports whether `sys.argv` belongs to a notebook's kernel."""
-    ipython = sys.modules.get("IPython")
-    return ipython is not None and hasattr(ipython.get_ipython(), "kernel")
 
 
 def check_finished(worker: Worker, job: str, script: Optional[dict]) -> bool:

@@ -3,6 +3,7 @@
 from typing import Callable, Optional, TypeVar
 
 from .._base.once import WarnOnce
+from .._base.watchdog import watch_group
 from .._launch.job_queries import connection_of
 from ..errors import TributaryError
 from ..model import Named, first_value, own_name
@@ -43,6 +44,7 @@ class Member:
         initial = wholes(site, {**trained, **description.tensors.buffers})
         state = description.state.gathered(site) if description.state else None
         facts = self._first(lambda: self._open(description, initial, state))
+        watch_group(site, self.session)
         self.names: list[str] = facts["names"]  # of the job's tensors, in the order of its layout
         self.ranks: int = facts["ranks"]
         self.steps: int = facts["steps"]
