@@ -77,7 +77,7 @@ NEWEST_ENV ?= $(dir $(CURRENT_ENV))python-newest
 NEWEST_PACKAGES = pandas $(foreach pin,$(CURRENT_PACKAGES),"$(subst =,>=,$(pin))")
 NEWEST_TESTS = TRIBUTARY_LONG=1 $(NEWEST_ENV)/bin/python $(PYTHON_TESTS)
 PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
-LONGEST_MODULES = test_differential test_learners
+LONGEST_MODULES = test_differential test_shared_draws test_learners
 
 python-newest:
 	micromamba create -y -q -p "$(NEWEST_ENV)" -c conda-forge $(NEWEST_PACKAGES)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"tributary/comm"
 	"tributary/optim"
@@ -17,6 +18,10 @@ type SeatOptions struct {
 	Name  string // its name in the job's status; letters, digits, - and _
 	// OnWait replaces [Options.OnWait] while this application waits in Pull or Flush.
 	OnWait func(text string)
+	// These replace the fields of [Options] for this application. After a timeout, only this seat loses its ranks.
+	StepTimeout    *time.Duration
+	OnStall        func(Stall)
+	WaitsElsewhere func() bool
 }
 
 // Seat is one application's part of a [Shared] worker. Its methods do for the application's ranks what those of
@@ -25,9 +30,11 @@ type Seat struct {
 	w      *Worker
 	shared *Shared
 	opts   SeatOptions
+	waits  waits
 
 	// Only the worker's goroutine uses these.
 	state  *seat
+	timer  StepTimer
 	mapped map[int]bool // the descriptors of the buffers that the application has been given
 }
 
@@ -44,6 +51,7 @@ func (g *Shared) Seat(o SeatOptions) (*Seat, error) {
 		o.OnWait = g.w.opts.OnWait
 	}
 	s := &Seat{w: g.w, shared: g, opts: o, mapped: map[int]bool{}}
+	s.timer.Limit = *cmp.Or(o.StepTimeout, new(g.w.StepTimeout()))
 	err := s.send(context.Background(), func() ([]Out, error) {
 		if err := g.w.ses.Err(); err != nil {
 			return nil, err
@@ -60,6 +68,8 @@ func (g *Shared) Seat(o SeatOptions) (*Seat, error) {
 
 // send runs f on the worker's goroutine, and sends the messages that it returns.
 func (s *Seat) send(ctx context.Context, f func() ([]Out, error)) (err error) {
+	s.waits.enter()
+	defer s.waits.leave()
 	if callErr := s.w.call(ctx, func() {
 		var outs []Out
 		outs, err = f()
@@ -72,6 +82,8 @@ func (s *Seat) send(ctx context.Context, f func() ([]Out, error)) (err error) {
 
 // wait is [Worker.wait], but first looks for the cause of a wait among the other seats.
 func (s *Seat) wait(ctx context.Context, try func() bool) error {
+	s.waits.enter()
+	defer s.waits.leave()
 	return s.w.waitAndTell(ctx, try, s.opts.OnWait, func() (text string, quiet bool) {
 		_ = s.w.call(ctx, func() { // The wait itself reports an error.
 			text = s.shared.state.waiting(s.state)
@@ -84,6 +96,26 @@ func (s *Seat) wait(ctx context.Context, try func() bool) error {
 	})
 }
 
+// timeStep runs the application's timer on the worker's goroutine, and evicts the seat after a timeout.
+func (s *Seat) timeStep(owed readyWork) {
+	g, ses := s.shared, s.w.ses
+	waiting := s.waits.any() || s.opts.WaitsElsewhere != nil && s.opts.WaitsElsewhere()
+	stall, due := s.timer.look(s.w.now(), ses.TickEvery(), waiting || g.state.errOf(s.state) != nil, owed)
+	if !due {
+		return
+	}
+	if stall.TimedOut {
+		s.w.send([]Out{ses.timeoutReport(stall, fmt.Sprint("process ", s.opts.Index))})
+		g.state.evict(s.state, stall.err())
+		g.proceed()
+	}
+	if s.opts.OnStall != nil {
+		s.opts.OnStall(stall)
+	} else if stall.TimedOut {
+		s.w.opts.Logger.Error(stall.err().Error(), "job", s.w.opts.Job, "process", s.opts.Index)
+	}
+}
+
 // Pull is [Worker.Pull]. It leaves the work of other seats alone.
 func (s *Seat) Pull(ctx context.Context) (work Work, err error) {
 	asked := false
@@ -94,6 +126,7 @@ func (s *Seat) Pull(ctx context.Context) (work Work, err error) {
 			s.shared.proceed()
 		}
 		work, err = s.shared.state.take(s.state, s.w.now())
+		s.timer.Took(&work, s.w.now())
 		return len(work.Ranks) > 0 || err != nil
 	})
 	return work, errors.Join(waitErr, err)
@@ -101,7 +134,10 @@ func (s *Seat) Pull(ctx context.Context) (work Work, err error) {
 
 // Push is [Worker.Push].
 func (s *Seat) Push(ctx context.Context, c Contribution) error {
-	return s.send(ctx, func() ([]Out, error) { return s.shared.state.push(s.state, c, s.w.now()) })
+	return s.send(ctx, func() ([]Out, error) {
+		s.timer.Pushed(c.Rank, s.w.now())
+		return s.shared.state.push(s.state, c, s.w.now())
+	})
 }
 
 // PushPrefix is [Worker.PushPrefix]. A chunk leaves when all ranks of its bundle have finished it.
@@ -135,6 +171,8 @@ func (s *Seat) First(ctx context.Context) bool {
 
 // AwaitEnd is [Worker.AwaitEnd].
 func (s *Seat) AwaitEnd(ctx context.Context) (updates uint64, err error) {
+	s.waits.enter()
+	defer s.waits.leave()
 	return s.w.awaitEnd(ctx, func() bool { return s.state.ended != nil || s.shared.state.isRewound(s.state) })
 }
 

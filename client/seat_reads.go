@@ -23,7 +23,10 @@ const vectorLane = -1
 
 // readOnce returns the result of read, or of a read with the same lane and key that is under way. The read keeps ctx's
 // deadline but outlives its cancellation, since other seats may be waiting for it.
-func readOnce[T any](ctx context.Context, r *sharedReads, lane int, key string, read func(context.Context) (T, error)) (x T, err error) {
+func readOnce[T any](ctx context.Context, s *Seat, lane int, key string, read func(context.Context) (T, error)) (x T, err error) {
+	s.waits.enter()
+	defer s.waits.leave()
+	r := &s.shared.reads
 	result := r.merged.DoChan(fmt.Sprint(lane, " ", key), func() (any, error) {
 		turn, _ := r.turns.LoadOrStore(lane, new(sync.Mutex))
 		turn.(*sync.Mutex).Lock()
@@ -59,7 +62,7 @@ func (s *Seat) LoadState(ctx context.Context, rank int, step uint64) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	return readOnce(ctx, &s.shared.reads, rank, fmt.Sprint(timeline, step), func(ctx context.Context) ([]byte, error) {
+	return readOnce(ctx, s, rank, fmt.Sprint(timeline, step), func(ctx context.Context) ([]byte, error) {
 		return s.w.LoadState(ctx, rank, step)
 	})
 }
@@ -75,7 +78,7 @@ func (s *Seat) readVector(ctx context.Context, name string, work Work, read func
 		return nil, gone
 	}
 	key := fmt.Sprint(name, " ", timeline, work.Version)
-	return readOnce(ctx, &s.shared.reads, vectorLane, key, func(ctx context.Context) ([]float32, error) {
+	return readOnce(ctx, s, vectorLane, key, func(ctx context.Context) ([]float32, error) {
 		if now, _, err := s.timeline(ctx); err == nil && now != timeline { // The read has waited for its turn.
 			return nil, gone
 		}
@@ -109,7 +112,7 @@ func (s *Seat) Slot(ctx context.Context, work *Work, i int) ([]float32, error) {
 
 // Fetch is [Worker.Fetch].
 func (s *Seat) Fetch(ctx context.Context, p *plan.Pipeline) (*Snapshot, error) {
-	return readOnce(ctx, &s.shared.reads, vectorLane, "model", func(ctx context.Context) (*Snapshot, error) {
+	return readOnce(ctx, s, vectorLane, "model", func(ctx context.Context) (*Snapshot, error) {
 		return s.w.Fetch(ctx, p)
 	})
 }

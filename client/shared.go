@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"time"
 
 	"tributary/comm/wire"
@@ -79,14 +80,25 @@ func (g *Shared) startMean(t *meanTask) {
 	})
 }
 
-// tick updates what heartbeats say about the seats.
+// tick runs the seats' timers, and updates what heartbeats say about them.
 func (g *Shared) tick() {
 	var processes []wire.Process
 	for _, s := range g.seats {
-		_, _, owes := g.state.owed(s.state)
+		owed := g.state.owed(s.state)
+		s.timeStep(owed)
 		if s.state.ended == nil {
-			processes = append(processes, wire.Process{Index: s.opts.Index, Name: s.opts.Name, Awaited: owes})
+			processes = append(processes, wire.Process{Index: s.opts.Index, Name: s.opts.Name, Awaited: owed.exists})
 		}
 	}
 	g.w.heartbeat.setProcesses(wire.FormatProcesses(processes))
+	g.leaveIfAllHang()
+}
+
+// leaveIfAllHang ends the session if every seat has timed out, so that other machines get the ranks.
+func (g *Shared) leaveIfAllHang() {
+	anyWorks := slices.ContainsFunc(g.seats, func(s *Seat) bool { return s.state.ended == nil })
+	if ses := g.w.ses; len(g.seats) > 0 && !anyWorks && ses.err == nil {
+		ses.abandon(ErrStepTimeout)
+		g.w.send(ses.Leave())
+	}
 }

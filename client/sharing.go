@@ -62,6 +62,9 @@ func (g *sharing) evict(a *seat, why error) {
 	g.release(a)
 	a.active = false
 	a.ended = why
+	if g.given[0].to == a && g.ses.Err() == nil { // Another seat leads, even if rank 0 has no step left.
+		delete(g.given, 0)
+	}
 }
 
 // remove ends a seat. Its complete contributions stay in flight.
@@ -199,6 +202,9 @@ func (g *sharing) errOf(a *seat) error {
 // [Worker.Pull].
 func (g *sharing) take(a *seat, now time.Duration) (Work, error) {
 	if err := g.errOf(a); err != nil {
+		if g.leads(a) {
+			g.given[0] = handout{to: a} // The lead of a job that has ended does not pass on when this seat leaves.
+		}
 		return Work{}, err
 	}
 	if g.isRewound(a) {
@@ -318,28 +324,28 @@ func (g *sharing) leads(a *seat) bool {
 	return keeps && slices.Contains(g.ranksOf(a), r)
 }
 
-// owed returns a rank and step that wait for a: it holds the step without having pushed all of it, or has not taken it
-// although it is ready. ok is false if nothing waits for a.
-func (g *sharing) owed(a *seat) (rank int, step uint64, ok bool) {
-	if !g.started || g.errOf(a) != nil {
-		return 0, 0, false
+// owed returns a step that waits for a, if there is one. The seat holds it without having pushed all of it, has not
+// taken it although it is ready, or keeps the memory that its parameters need.
+func (g *sharing) owed(a *seat) readyWork {
+	noneAsks := g.countActive() == 0
+	if g.errOf(a) != nil || !g.started && !noneAsks {
+		return readyWork{}
 	}
 	for _, rank := range a.work.Ranks {
 		if g.holds(a, rank) && g.isComputed(g.given[rank].state) {
-			return rank, a.work.Step, true
+			return readyWork{true, g.ses.updateCount(a.work.Step), rank}
 		}
 	}
-	for _, r := range g.ranksOf(a) {
-		if _, ready := g.ses.pulls.ready(r); ready && !g.isComputed(r) {
-			return r.rank, r.next, true
-		}
-	}
+	own := g.ranksOf(a)
 	for _, r := range g.ses.ranks.sorted() {
-		if g.ses.ranks.isDue(r) && slices.Contains(a.loans, g.ses.pulls.inTheWayOf(r)) {
-			return r.rank, r.next, true
+		_, ready := g.ses.pulls.ready(r)
+		untaken := ready && !g.isComputed(r) && (noneAsks || slices.Contains(own, r))
+		keepsMemory := g.ses.ranks.isDue(r) && slices.Contains(a.loans, g.ses.pulls.inTheWayOf(r))
+		if untaken || keepsMemory {
+			return readyWork{true, g.ses.updateCount(r.next), r.rank}
 		}
 	}
-	return 0, 0, false
+	return readyWork{}
 }
 
 // waiting describes what blocks a on this machine, or returns "" if nothing does.
@@ -354,8 +360,8 @@ func (g *sharing) waiting(a *seat) string {
 		return fmt.Sprintf("waiting as a spare: other processes have the %d ranks of this machine", served)
 	}
 	for _, b := range g.seats {
-		if rank, step, ok := g.owed(b); ok && b != a {
-			return fmt.Sprintf("step %d waits for rank %d (process %d of this machine)", g.ses.updateCount(step), rank, b.index)
+		if owed := g.owed(b); owed.exists && b != a {
+			return fmt.Sprintf("step %d waits for rank %d (process %d of this machine)", owed.step, owed.rank, b.index)
 		}
 	}
 	return ""

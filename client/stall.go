@@ -15,7 +15,7 @@ func (s *Session) TimeStep(t *StepTimer, waiting bool, now time.Duration) (*Stal
 	excused := waiting || s.plan == nil || s.Err() != nil
 	var ready readyWork
 	if !excused {
-		ready = s.untaken(func(int) bool { return true })
+		ready = s.untaken()
 	}
 	stall, due := t.look(now, s.TickEvery(), excused, ready)
 	if !due {
@@ -33,9 +33,8 @@ func (s *Session) TimeStep(t *StepTimer, waiting bool, now time.Duration) (*Stal
 // timedOut reports whether the session has ended with [ErrStepTimeout]. It then takes no message and no push.
 func (c *core) timedOut() bool { return c.err != nil && errors.Is(c.err, ErrStepTimeout) }
 
-// untaken returns the lowest of the application's ranks for which only the application delays the work. isOwn selects
-// its ranks.
-func (s *Session) untaken(isOwn func(rank int) bool) readyWork {
+// untaken returns the lowest of the application's ranks for which only the application delays the work.
+func (s *Session) untaken() readyWork {
 	if l := s.learner; l != nil {
 		ranks := l.assigned()
 		if l.leaving || len(ranks) == 0 || !l.started && l.down.behind() {
@@ -44,7 +43,7 @@ func (s *Session) untaken(isOwn func(rank int) bool) readyWork {
 		return readyWork{true, s.updateCount(s.led.Next), int(ranks[0][0])}
 	}
 	for _, r := range s.ranks.sorted() {
-		if !isOwn(r.rank) || s.async() && s.pushes.flying(r.rank) {
+		if s.async() && s.pushes.flying(r.rank) {
 			continue
 		}
 		if _, ready := s.pulls.ready(r); ready || s.pulls.awaitsLoan(r) {

@@ -36,7 +36,7 @@ def disturb(rank, step):
 def arrays():
     """Each rank counts its steps in its state, so a process that stands in must be told to load it."""
     settings = {**SETTINGS, "encoding": {"push": os.environ.get("PUSH", "f32")}}
-    if not FAULT.startswith("pause"):
+    if FAULT == "kill":  # No load may move a rank to another machine.
         settings["timeouts"] = {"start": "10m", "worker": "5m"}
     with tributary.join(None, {"w": np.zeros(9000)}, rule="adamw", lr=0.1, steps=STEPS, settings=settings) as job:
         counts = {}
@@ -115,7 +115,7 @@ def trainer():
 
 
 def lightning():
-    import lightning as L
+    import pytorch_lightning as L
     import torch
 
     import tributary.lightning

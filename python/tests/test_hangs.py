@@ -136,6 +136,9 @@ class WithTorch(Case):
     def test_backward(self):
         self.check("backward")
 
+    def test_backward_with_a_shared_worker(self):
+        self.check("backward", flags=("--machines", "1"), calm=("--bundle", "2"))
+
     def test_group(self):
         self.check("group", calm=("-n", "2"))
 

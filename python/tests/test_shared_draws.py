@@ -55,8 +55,8 @@ class SharedDraws(test_differential.Differential):
         share_worker(self)
 
     def tearDown(self):
-        workers = {m["worker"] for d in self.cluster.decisions("*") for m in d.get("ranks") or () if m.get("worker")}
-        self.assertTrue(workers and all("-run-" in name for name in workers), f"not the launcher's workers: {workers}")
+        shared = ["-run-" in file.read_text() for file in pathlib.Path(self.cluster.dir.name).glob("*/*/decisions.jsonl")]
+        self.assertGreaterEqual(2 * sum(shared), max(1, len(shared)), "only a draw's second job, which has no bundles, may have other workers")
 
 
 if __name__ == "__main__":

@@ -94,7 +94,7 @@ class SharedWorker(unittest.TestCase):
         folder = self.folder()
         first = Launch(self, folder, "-n 2 --machines 2 --host 127.0.0.1")
         until(lambda: "on other machines:" in first.log.read_text(), 300)
-        flags = re.search(r"on other machines: tributary run -n 2 (.*) \S+ arrays", first.log.read_text())[1]
+        flags = re.search(r"on other machines: \S+ run -n 2 (.*) \S+ arrays", first.log.read_text())[1]
         second = Launch(self, folder, f"-n 3 {flags}", TRIBUTARY_DIRECT="tcp").output()
         self.assertEqual(second.count("use the same -n and --bundle on all machines"), 1, second)
         self.check(first.output() + second)
@@ -109,6 +109,25 @@ class SharedWorker(unittest.TestCase):
     def test_rounded_means(self):
         output = Launch(self, self.folder(), "-n 2 --bundle 2 --machines 1", PUSH="bf16", FAULT="kill 3").output()
         self.check(output, "--bundle 4", PUSH="bf16")
+
+    @long
+    def test_hang(self):
+        output = Launch(self, self.folder(), "-n 2 --machines 1 --max-restarts 0 --step-timeout 10s", FAULT="hang 0").output()
+        self.assertRegex(output, r"\[0\] .*sharing_scripts.py.* in disturb")
+        self.assertIn("[1] unit 0 4", output)
+        self.check(output, "--bundle 2")
+
+    @long
+    def test_stop_and_resume_with_other_processes(self):
+        folder = self.folder()
+        first = Launch(self, folder, "-n 3 --machines 1", FAULT="pause 1")
+        until((folder / "hit").exists, 300)
+        first.process.terminate()
+        until(lambda: "stopping at a checkpoint" in first.log.read_text(), 300)
+        first.process.wait(300)
+        output = Launch(self, folder, "-n 4 --machines 1").output()
+        self.assertNotIn("unit 0 3", output)
+        self.check(output, "--bundle 3")
 
     def check_kill(self, kind, rank):
         output = Launch(self, self.folder(), "-n 2 --machines 1 --max-restarts 0", kind, FAULT=f"kill {rank}").output()
@@ -129,7 +148,7 @@ class SharedWorker(unittest.TestCase):
         self.check_kill("trainer", 0)
 
     @long
-    @unittest.skipUnless(importlib.util.find_spec("lightning"), "needs Lightning")
+    @unittest.skipUnless(importlib.util.find_spec("pytorch_lightning"), "needs Lightning")
     def test_lightning(self):
         self.check_kill("lightning", 0)
 

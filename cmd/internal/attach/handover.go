@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"tributary/internal/shm"
 	"tributary/job"
@@ -34,6 +35,9 @@ type handover struct {
 	// FoundEnded is that field of the script's [membership].
 	FoundEnded bool    `json:"found_ended"`
 	Warning    *string `json:"warning"`
+
+	Journal     Journal        `json:"journal"`
+	StepTimeout *time.Duration `json:"step_timeout"`
 }
 
 // hostNotice is a line from the host to a script's child. The first accepts or refuses the script, and the second says
@@ -70,7 +74,8 @@ func (s *server) handOver(rec *job.Record, described *job.Spec, q *request, made
 	record, err := rec.Encode()
 	if err == nil {
 		s.hosted, err = s.dialHost(&handover{Protocol: protocol, Sharing: s.Sharing, Open: q.line, Record: record, Made: made,
-			Workers: described.Workers, FoundEnded: s.member.foundEnded, Warning: s.warning.Load()})
+			Workers: described.Workers, FoundEnded: s.member.foundEnded, Warning: s.warning.Load(),
+			Journal: s.Journal, StepTimeout: s.StepTimeout})
 	}
 	if err != nil {
 		s.warn(fmt.Sprintf("job %q: this process cannot use its launcher's worker, so it computes whole bundles of %d ranks or waits as a spare: %v",

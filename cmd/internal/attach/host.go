@@ -160,6 +160,7 @@ func (h *Host) newServer(ctx context.Context, given *handover, socket net.Conn, 
 	}
 	o := c.opts
 	o.Socket, o.Memory, o.Sharing = socket, memory, given.Sharing
+	o.Journal, o.StepTimeout = given.Journal, given.StepTimeout
 	s := newServer(o)
 	worker, _ := c.jobs.LoadOrStore(fmt.Sprint(rec.Name, " ", rec.SubmissionID(), rec.Spec.Steps), &machineWorker{host: &h.opts})
 	s.guest = &guest{handover: given, machine: worker.(*machineWorker)}

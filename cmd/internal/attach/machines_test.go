@@ -26,7 +26,12 @@ func TestNewJobOfMachines(t *testing.T) {
 			t.Fatal(err)
 		}
 		var warning string
-		rec := Machines{Count: 3, Processes: 2, Bundle: 4, Ranks: 12}.newRecord(spec, q, func(s string) { warning = s })
+		m := Machines{Count: 3, Processes: 2, Bundle: 4, Ranks: 12}
+		rec := m.newRecord(spec, q, func(s string) { warning = s })
+		warning += m.whyNotShared(rec.Spec)
+		if shared := warning == ""; shared != (rec.Spec.Workers == m.Count) {
+			t.Errorf("%s: %d workers, and the warning is %q", c.fields, rec.Spec.Workers, warning)
+		}
 		if s := rec.Spec; s.Ranks != c.ranks || s.Bundle != c.bundle || s.Validate() != nil {
 			t.Errorf("%s: %d ranks in bundles of %d, %v", c.fields, s.Ranks, s.Bundle, s.Validate())
 		}

@@ -71,7 +71,8 @@ func (s *server) joinWorker(ctx context.Context, o client.Options) (err error) {
 func (m *machineWorker) seat(ctx context.Context, s *server, o client.Options) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	place := client.SeatOptions{Index: s.Sharing.Process, Name: o.Worker, OnWait: o.OnWait}
+	place := client.SeatOptions{Index: s.Sharing.Process, Name: o.Worker, OnWait: o.OnWait,
+		StepTimeout: o.StepTimeout, OnStall: o.OnStall, WaitsElsewhere: o.WaitsElsewhere}
 	var seat *client.Seat
 	if m.current != nil {
 		seat, _ = m.current.Seat(place) // The new worker finds out whether the job has ended.
@@ -98,6 +99,7 @@ func (m *machineWorker) join(ctx context.Context, s *server, o client.Options) (
 	o.Worker = m.host.Name()
 	o.OnWait = func(text string) { m.host.Say("%s", text) }
 	o.OnWarning = func(text string) { go m.host.Say("warning: %s", text) } // The worker must not wait for a terminal.
+	o.StepTimeout, o.OnStall, o.WaitsElsewhere = nil, nil, nil             // Each seat has its own.
 	w, err := client.Join(ctx, o)
 	if err != nil {
 		return nil, err
