@@ -100,7 +100,7 @@ func fill(t *testing.T, dir string) (says string, release func()) {
 func TestDrainWithFullDisk(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	r := newRig(t, moving(t, "servers=2", "shards=2", "workers=1", "checkpoint.every=20"))
+	r := newRig(t, moving(t, "servers=2", "shards=2", "workers=1", "checkpoint.every=20", "timeouts.replace=1h"))
 	r.workers()
 	r.safe()
 	if err := unix.Prlimit(r.procs["ps-1"].pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 16 << 10, Max: unix.RLIM_INFINITY}, nil); err != nil {
@@ -142,7 +142,7 @@ func TestForceWithFullDisk(t *testing.T) {
 	for _, command := range [][]string{{"drain", "ps-1"}, {"rebalance", "moves"}, {"resume", "moves", "--shards", "3"}} {
 		t.Run(command[0], func(t *testing.T) {
 			t.Parallel()
-			r := newRig(t, moving(t, "servers=0", "shards=2", "workers=1", "checkpoint.every=20"))
+			r := newRig(t, moving(t, "servers=0", "shards=2", "workers=1", "checkpoint.every=20", "timeouts.replace=1h"))
 			r.workers()
 			r.until("it has a checkpoint", func(s *watch.Status) bool { return s.Checkpoint > 0 })
 			r.server("ps-2").says("is up", patience)

@@ -95,7 +95,7 @@ const (
 	Silent    Cause = "silent"    // The server sent no heartbeat for timeouts.failover.
 	Restarted Cause = "restarted" // A new process of the server's node sent a heartbeat.
 	Stalled   Cause = "stalled"   // The server is alive, but a backup on it acknowledged nothing.
-	Unfit     Cause = "unfit"     // The server reported for timeouts.failover that its disk or its link hangs.
+	Unfit     Cause = "unfit"     // The server reported for timeouts.failover that its disk or its link fails.
 )
 
 // Failure describes why a Failover was decided.

@@ -28,6 +28,9 @@ type Plan struct {
 
 	// CheckpointAfter is the training time without a checkpoint after which one is taken; 0 means never.
 	CheckpointAfter time.Duration
+	// Unrepeatable is true if the workers cannot compute a step again, or if that costs privacy budget. The job then
+	// waits for an unfit server instead of rolling back.
+	Unrepeatable bool
 
 	// Backups gives every shard a backup on a second server (replicas: 2). FailoverTimeout is the silence after which a
 	// server's backups are removed and the backups of its primaries are promoted.

@@ -45,3 +45,12 @@ func (s *Status) FailoverHint(silent []string, after time.Duration) string {
 	}
 	return fmt.Sprintf("After %v of silence the job continues on the other replicas, without a rollback. That needs the brokers' store.", after)
 }
+
+// diskFailoverSeconds is the time within which replicas take over from a server whose disk fails.
+const diskFailoverSeconds = 40
+
+// ExpectsFailover reports whether the job waits for a disk, and its replicas may yet end that wait without a loss.
+func (s *Status) ExpectsFailover() bool {
+	w, replicated := s.WaitingFor, s.Replicas > 1 && len(s.WithoutBackup) == 0
+	return replicated && w != nil && w.Kind == ForCheckpoint && w.Seconds < diskFailoverSeconds
+}

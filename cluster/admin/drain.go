@@ -85,7 +85,7 @@ func obstacle(ctx context.Context, d *Drained, nc *nats.Conn, a authority.Author
 		case err != nil: // its coordinator may be moving
 		case s.CannotMove != "":
 			return fmt.Sprintf("job %q cannot move: %s; start another server, %s", name, s.CannotMove, again)
-		case w.Progressing():
+		case w.Progressing() || s.ExpectsFailover():
 		case w != nil && w.Kind == watch.ForCheckpoint && slices.Contains(w.Names, node):
 			return fmt.Sprintf("job %q cannot move: %s; repair the disk, %s. If you stop %s instead, %s", name, w.Text, again, node, afterLossOf(&s, node))
 		case w != nil && (w.Kind == watch.ForCheckpoint && len(w.Names) > 0 || w.Kind == watch.ForBroker):

@@ -7,7 +7,8 @@ import (
 	"tributary/cluster/roster"
 )
 
-// A server is unfit if it sends heartbeats but cannot work, because its disk or its link hangs. A slow server is fit.
+// A server is unfit if it sends heartbeats but cannot work, because its disk fails or hangs, or its link hangs. A slow
+// server is fit.
 const (
 	diskHangsAfter = 30 * time.Second
 	// linkHangsAfter is shorter than the time after which the coordinator blames the backups of this server's shards.
@@ -21,7 +22,10 @@ type Trial struct {
 }
 
 // Fitness decides from the trials whether a server is unfit. The zero value is fit.
-type Fitness struct{ disk, link hang }
+type Fitness struct {
+	disk, link hang
+	diskError  error
+}
 
 // hang remembers that a trial was stuck, until a later attempt passes.
 type hang struct {
@@ -37,9 +41,16 @@ func (h *hang) observe(t Trial, limit time.Duration, why string) {
 	}
 }
 
+// SetDiskError sets the error of the latest attempt to write, or nil. It becomes the reason if the trial stays stuck.
+func (f *Fitness) SetDiskError(err error) { f.diskError = err }
+
 // Observe takes the current state of both trials. It returns why the server is unfit, or "" if it is fit.
 func (f *Fitness) Observe(disk, link Trial) string {
-	f.disk.observe(disk, diskHangsAfter, "writes to its disk do not return")
+	why := "writes to its disk do not return"
+	if f.diskError != nil {
+		why = "writes to its disk fail: " + f.diskError.Error()
+	}
+	f.disk.observe(disk, diskHangsAfter, why)
 	f.link.observe(link, linkHangsAfter, "large messages do not pass its link to the broker")
 	return cmp.Or(f.disk.why, f.link.why)
 }

@@ -61,10 +61,14 @@ func (d *hostDriver) saved() {
 
 // fetch copies the checkpoint part p from the server named from, and reports the result to the host.
 func (d *hostDriver) fetch(p ledger.Part, from string) {
-	seal, err := d.job.folder().Receive(p, func(w io.WriterAt) error { return d.files.copy(d.ctx, w, p, from) })
+	seal, err := d.job.folder().Receive(p, func(w io.WriterAt) error {
+		return d.files.copy(d.ctx, watchedCopy{w, d.job, p.Shard}, p, from)
+	})
 	damaged := errors.Is(err, checkpoint.ErrCorrupt)
 	if err != nil {
 		err = fmt.Errorf("copy of part %d of the checkpoint at step %d from %s: %w", p.Shard, d.job.pipe.Progress(p.Cut.Step), from, err)
+	} else {
+		d.job.unwritten.succeeded(p.Shard)
 	}
 	if damaged {
 		d.job.log.Error("damaged checkpoint copy rejected; trying the next server that has one", "err", err)

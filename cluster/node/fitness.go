@@ -1,12 +1,15 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"tributary/cluster/host"
@@ -22,6 +25,7 @@ import (
 const (
 	fitnessTick    = 250 * time.Millisecond
 	diskTrialEvery = 4 * time.Second
+	trialBytes     = 512
 	markerEvery    = time.Second
 	largeEvery     = 2 * markerEvery
 	largeBytes     = 9500 // more than a jumbo frame holds
@@ -43,15 +47,17 @@ func (n *Node) watchFitness(ctx context.Context) error {
 		}
 		defer sub.Unsubscribe()
 	}
-	disk := diskTrial{dir: n.opts.Dir}
+	disk := diskTrial{try: n.tryDisk}
 	var fitness host.Fitness
 	for now := time.Duration(0); ctl.Sleep(ctx, untilNext(fitnessTick)); {
-		if !n.outbox.active() && n.unfit() == "" && !disk.running.Load() {
+		if !n.outbox.active() && n.unfit() == "" && !disk.inDoubt() {
 			ctl.Sleep(ctx, untilNext(idleBeatEvery))
 			continue
 		}
 		now += fitnessTick
-		n.setUnfit(fitness.Observe(disk.tick(now), link.tick(now)))
+		writes, err := disk.tick(now)
+		fitness.SetDiskError(err)
+		n.setUnfit(fitness.Observe(writes, link.tick(now)))
 	}
 	return nil
 }
@@ -85,38 +91,81 @@ func (a *attempt) start(f func()) bool {
 	return true
 }
 
-// diskTrial repeatedly writes and syncs a small file in the server's folder.
+// diskTrial repeatedly tries the server's disk. It counts the time since an attempt last passed, so that errors count
+// like a hang.
 type diskTrial struct {
 	attempt
-	dir    string
-	began  time.Duration
-	passed atomic.Uint64
+	try     func() error
+	passed  atomic.Uint64
+	failure atomic.Pointer[error] // of the latest attempt that has returned; nil if it passed
+
+	seen   uint64        // the value of passed at the last tick
+	seenAt time.Duration // when that value changed
 }
 
-func (d *diskTrial) tick(now time.Duration) host.Trial {
-	if now%diskTrialEvery == 0 && d.start(d.write) {
-		d.began = now
+// tick starts an attempt if one is due. It returns the state of the trial, and the error of the latest attempt.
+func (d *diskTrial) tick(now time.Duration) (t host.Trial, err error) {
+	if passed := d.passed.Load(); passed != d.seen {
+		d.seen = passed
+		d.seenAt = now
 	}
-	t := host.Trial{Passed: d.passed.Load()}
-	if d.running.Load() {
-		t.Stuck = now - d.began
+	if failure := d.failure.Load(); failure != nil {
+		err = *failure
 	}
-	return t
+	if now%diskTrialEvery == 0 {
+		d.start(d.run)
+	}
+	return host.Trial{Passed: d.seen, Stuck: now - d.seenAt}, err
 }
 
-// write makes one attempt. An error does not make the server unfit: the shards report a full or missing disk.
-func (d *diskTrial) write() {
-	f, err := os.CreateTemp(d.dir, ".trial-*")
-	if err != nil {
+func (d *diskTrial) run() {
+	if err := d.try(); err != nil {
+		d.failure.Store(&err)
 		return
+	}
+	d.passed.Add(1)
+	d.failure.Store(nil)
+}
+
+// inDoubt reports whether the latest attempt has failed or has not returned.
+func (d *diskTrial) inDoubt() bool { return d.running.Load() || d.failure.Load() != nil }
+
+// tryDisk writes a small file in the server's folder, and checks that the checkpoint files which have failed would now
+// be written.
+func (n *Node) tryDisk() error {
+	if err := tryFile(n.opts.Dir, func(file *os.File) error { return fillWithZeros(file, trialBytes) }); err != nil {
+		return systemError(err)
+	}
+	for _, r := range n.runs() {
+		if err := r.unwritten.retry(r.dir); err != nil {
+			return fmt.Errorf("%w (a checkpoint of job %q)", systemError(err), r.rec.Name)
+		}
+	}
+	return nil
+}
+
+// tryFile creates a temporary file in dir, calls write, and syncs the file.
+func tryFile(dir string, write func(*os.File) error) error {
+	f, err := os.CreateTemp(dir, ".trial-*")
+	if err != nil {
+		return err
 	}
 	if os.Remove(f.Name()) != nil { // Windows cannot remove an open file.
 		defer os.Remove(f.Name())
 	}
-	_, err = f.WriteString("trial\n")
-	if errors.Join(err, f.Sync(), f.Close()) == nil {
-		d.passed.Add(1)
+	return cmp.Or(write(f), f.Sync(), f.Close())
+}
+
+// systemError returns the operating system's part of err. The rest names a temporary file, and would make each attempt
+// announce a new reason.
+func systemError(err error) error {
+	if errno, is := errors.AsType[syscall.Errno](err); is {
+		return errno
 	}
+	if _, cause, found := strings.Cut(err.Error(), "file resize error: "); found { // bbolt keeps only the text.
+		return errors.New(strings.TrimSpace(cause[strings.LastIndex(cause, ":")+1:]))
+	}
+	return err
 }
 
 // linkTrial repeatedly sends a large message over the data connection to the broker and back. If the way to the broker

@@ -50,6 +50,8 @@ type jobRun struct {
 	cancel context.CancelFunc
 	ended  chan struct{}
 
+	unwritten failedWrites
+
 	measures measures
 	mu       sync.Mutex
 	held     []*shardDriver     // shards that run; guarded by mu

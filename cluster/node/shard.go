@@ -59,6 +59,7 @@ type shardDriver struct {
 	endLoad     context.CancelFunc // ends the latest attempt to load a checkpoint
 	file        *checkpoint.Writer // the unfinished checkpoint file, or nil; only the write in progress uses it
 	fileSince   time.Time
+	fileBytes   int64 // the size of the sections that were passed to that file
 
 	audience atomic.Pointer[audience]
 

@@ -55,11 +55,18 @@ func (d *shardDriver) withdraw(g *errgroup.Group, id ledger.CheckpointID) {
 func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) {
 	first := len(d.rep.Shard().Ledger().Cuts) == 0
 	g.Go(func() error {
+		if !x.Continues {
+			d.fileBytes = 0
+		}
+		d.fileBytes += sectionBytes(x.Sections)
 		seal, err := d.write(&x, first)
 		if err != nil || !x.More {
 			d.file.Discard()
 			d.file = nil
 			d.work.end()
+		}
+		if err != nil {
+			d.job.unwritten.failed(d.job.dir, d.id, withOverhead(d.fileBytes), err)
 		}
 		id, more := x.Cut, x.More
 		d.later(ctx, func() []shard.Out {
@@ -74,7 +81,7 @@ func (d *shardDriver) save(ctx context.Context, g *errgroup.Group, x shard.Out) 
 				d.unsaved = true
 				d.job.log.Error("checkpoint not saved; retrying until the disk has room", "shard", d.id, "step", id.Step, "err", err)
 			}
-			return d.rep.CheckpointNotSaved(id, err, d.now())
+			return d.rep.CheckpointNotSaved(id, withoutTempName(err), d.now())
 		})
 		return nil
 	})
@@ -102,6 +109,7 @@ func (d *shardDriver) write(x *shard.Out, first bool) (seal uint32, err error) {
 		return 0, err
 	}
 	d.job.measures.wrote(time.Since(d.fileSince))
+	d.job.unwritten.succeeded(d.id)
 	d.host.saved()
 	return d.file.Seal(), nil
 }

@@ -33,7 +33,7 @@ const (
 	Calls                    // it needs the other servers to be active, although the job has finished
 	Reopens                  // it serves the model of a finished job in place of an earlier process
 	Bundles                  // it understands heartbeats that bundle all jobs, and lets stopped jobs go idle
-	Unfit                    // its disk or its link hangs, as Trouble says; it accepts no shards or copies
+	Unfit                    // its disk or its link fails, as Trouble says; it accepts no shards or copies
 	Standby                  // it takes shards only if the other servers cannot hold them
 )
 

@@ -23,6 +23,7 @@ func (p *Pipeline) Plan() *protocol.Plan {
 	plan.InflowBytes, plan.ChunkSaveBytes = p.inflowBytes(), p.chunkSaveBytes()
 	plan.CheckpointAfter = time.Duration(s.Checkpoint.After)
 	plan.Preaggregate = p.Preaggregate
+	plan.Unrepeatable = !s.Recompute || p.Privacy != nil
 	if s.HasBackups() {
 		plan.Backups, plan.FailoverTimeout = true, s.FailoverTimeout()
 	}

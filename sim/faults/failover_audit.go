@@ -110,9 +110,10 @@ func (s *server) auditSurvivors(c *coord.Coordinator, d *ledger.Decision) {
 	w.fail("the job is rolled back to step %d although a replica of each shard survives", d.Step)
 }
 
-// survives reports whether server process o is running, is not replaced, and could send heartbeats for the last second.
+// survives reports whether server process o is running, is not replaced, and was fit and could send heartbeats for the
+// last second.
 func (w *world) survives(o ledger.Server) bool {
 	return slices.ContainsFunc(w.processes(), func(s *server) bool {
-		return s.self == o && !s.deposed && w.now > max(s.mute, s.paused)+time.Second
+		return s.self == o && !s.deposed && w.now > max(s.mute, s.paused)+time.Second && !s.unfitLately()
 	})
 }

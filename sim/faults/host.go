@@ -100,6 +100,8 @@ func (s *server) fetch(p ledger.Part, from string) {
 			err = errNoAnswer
 		case w.now < max(source.away, s.node.away):
 			err = errAway
+		case w.now < s.readOnly.until:
+			err = errReadOnly
 		case err != nil:
 			damaged = true
 			w.counts.BadCopies++

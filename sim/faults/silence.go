@@ -76,7 +76,7 @@ func (w *world) auditRollback(d *ledger.Decision) {
 	}
 	failed := func(n *serverNode) bool {
 		s := n.live()
-		return n.starts > 1 || n.starts == 1 && (s == nil || s.leaving || s.storeless || s.paused > 0)
+		return n.starts > 1 || n.starts == 1 && (s == nil || s.leaving || s.storeless || s.paused > 0 || s.unfitLately())
 	}
 	if !slices.ContainsFunc(w.servers, failed) {
 		w.fail("the job is rolled back to step %d although all servers live", d.Step)

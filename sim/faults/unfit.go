@@ -1,13 +1,15 @@
 package faults
 
 import (
+	"errors"
 	"time"
 
 	"tributary/cluster/host"
+	"tributary/cluster/roster"
 	"tributary/comm/wire"
 )
 
-// outage is a period in which a server's disk hangs, or its link drops large packets. Heartbeats still pass.
+// outage is a period in which a server's disk hangs or fails, or its link drops large packets. Heartbeats still pass.
 type outage struct{ from, until time.Duration }
 
 // trial returns what the server's trials of that disk or link show at now. Outside the outage they all pass.
@@ -26,11 +28,13 @@ func (p *Plan) drawUnfit(d *dice) {
 	}
 }
 
-// impairServer makes the disk or the link of a server hang for long enough that the server reports it.
+// impairServer makes the disk or the link of a server fail for long enough that the server reports it.
 func (w *world) impairServer() {
 	s, longer := w.servers[w.intn(len(w.servers))].live(), w.between(0, 15*time.Second)
 	switch {
 	case s == nil:
+	case w.chance(0.33):
+		s.failWrites(30*time.Second + 2*longer)
 	case w.chance(0.5):
 		s.hangDisk(30*time.Second + longer)
 	default:
@@ -42,6 +46,14 @@ func (w *world) impairServer() {
 func (s *server) hangDisk(d time.Duration) {
 	s.w.log(s.name, "has a disk that hangs for", uint64(d))
 	s.hung = outage{s.w.now, s.w.now + d}
+}
+
+var errReadOnly = errors.New("read-only file system")
+
+// failWrites makes the process's writes of checkpoint files fail for d.
+func (s *server) failWrites(d time.Duration) {
+	s.w.log(s.name, "has a read-only disk for", uint64(d))
+	s.readOnly = outage{s.w.now, s.w.now + d}
 }
 
 // dropLarge loses the messages of the process's data connections for d.
@@ -61,5 +73,17 @@ func (p *proc) drops(kind wire.Kind) bool {
 
 // checkFitness tells the host whether the trials find its server unfit.
 func (s *server) checkFitness() {
-	s.host.SetUnfit(s.fitness.Observe(s.hung.trial(s.w.now), s.narrow.trial(s.w.now)))
+	disk, err := s.hung, error(nil)
+	if s.w.now < s.readOnly.until {
+		disk, err = s.readOnly, errReadOnly
+	}
+	s.fitness.SetDiskError(err)
+	why := s.fitness.Observe(disk.trial(s.w.now), s.narrow.trial(s.w.now))
+	if why != "" {
+		s.unfitAt = s.w.now
+	}
+	s.host.SetUnfit(why)
 }
+
+// unfitLately reports whether a coordinator may still take the server for unfit, since heartbeats can be lost.
+func (s *server) unfitLately() bool { return s.unfitAt > 0 && s.w.now-s.unfitAt <= roster.SilentAfter }

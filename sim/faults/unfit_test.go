@@ -15,8 +15,9 @@ var halfFailures = map[string]struct {
 	begin  func(*server, time.Duration)
 	within time.Duration
 }{
-	"disk": {(*server).hangDisk, 45 * time.Second},
-	"link": {(*server).dropLarge, 15 * time.Second},
+	"disk":      {(*server).hangDisk, 45 * time.Second},
+	"read-only": {(*server).failWrites, 45 * time.Second},
+	"link":      {(*server).dropLarge, 15 * time.Second},
 }
 
 // Each server in turn becomes unfit for good. Only that server is taken out, and the others get the new backups.
@@ -44,11 +45,51 @@ func TestUnfitServerIsReplaced(t *testing.T) {
 	}
 }
 
-// A job without backups waits for an unfit server, names it, and loses nothing.
+// A job without backups gives up on each server in turn, and trains on the others within a minute.
+func TestJobLeavesUnfitServer(t *testing.T) {
+	for name, fault := range halfFailures {
+		for i := range 3 {
+			p := withBackups(round.Closing{})
+			p.Steps, p.Backups = 100, Backups{}
+			var stood, saved uint64
+			w := scene(t, p, func(w *world) {
+				w.after(2*time.Second, func() {
+					fault.begin(w.servers[i].live(), time.Hour)
+					w.after(4*time.Second, func() { stood = w.stepsMade() })
+					w.after(fault.within+5*time.Second, func() { saved = w.auth.led.SavedSteps() })
+				})
+			})
+			if w.now < 7*time.Second+fault.within { // The job has finished by then.
+				saved = w.auth.led.SavedSteps()
+			}
+			if led := &w.auth.led; saved <= stood || led.Rollbacks != 1 || led.Has(w.servers[i].name) {
+				t.Errorf("%s of server %d: step %d, then %d; %d rollbacks; %v", name, i, stood, saved, led.Rollbacks, led.Servers)
+			}
+		}
+	}
+}
+
+// The servers share a volume that pauses. They notice that, and its end, at different times.
+func TestSharedVolumePauses(t *testing.T) {
+	for _, begin := range []func(*server, time.Duration){(*server).hangDisk, (*server).failWrites} {
+		p := withBackups(round.Closing{})
+		p.Steps, p.Backups, p.Moves.Replace = 100, Backups{}, 3*time.Second
+		w := scene(t, p, func(w *world) {
+			for i, n := range w.servers {
+				w.after(time.Duration(2+2*i)*time.Second, func() { begin(n.live(), time.Minute) })
+			}
+		})
+		if w.now < time.Minute || w.counts.Timelines != 1 {
+			t.Errorf("%d timelines in %v", w.counts.Timelines, w.now)
+		}
+	}
+}
+
+// A job that cannot repeat its steps waits for an unfit server, names it, and loses nothing.
 func TestJobWaitsForUnfitServer(t *testing.T) {
 	for name, fault := range halfFailures {
-		p := withBackups(round.Closing{})
-		p.Steps, p.Backups = 100, Backups{}
+		p := withBackups(round.Closing{Who: round.Decided})
+		p.Steps, p.Backups, p.Recompute = 100, Backups{}, false
 		var said string
 		w := scene(t, p, func(w *world) {
 			w.after(2*time.Second, func() { fault.begin(w.servers[1].live(), time.Minute) })

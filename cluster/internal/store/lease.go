@@ -20,7 +20,7 @@ type Lease struct {
 	Where   string `json:"where,omitempty"`   // process, host and folder, for messages
 	Release string `json:"release,omitempty"` // of its program, for messages
 	Format  int    `json:"format,omitempty"`  // the newest format of job records that it reads; absent up to format 3
-	Unfit   string `json:"unfit,omitempty"`   // why it cannot work, if its disk or its link hangs
+	Unfit   string `json:"unfit,omitempty"`   // why it cannot work, if its disk or its link fails
 	Standby bool   `json:"standby,omitempty"` // it takes shards only if the other servers cannot hold them
 }
 

@@ -36,6 +36,7 @@ type Config struct {
 	Servers       int           // maximum number of servers that hold shards; 0: all
 	Replace       time.Duration // silence after which a server counts as lost; 0: never
 	SaveAfter     time.Duration // training time without a checkpoint after which one is taken; 0: never
+	Unrepeatable  bool          // see [protocol.Plan]
 	Backups       bool          // every shard gets a backup, as far as the servers have room
 	Failover      time.Duration // with Backups, the silence after which a server's replicas are given up
 	Copies        bool          // a checkpoint is recorded when two servers have every part
@@ -57,6 +58,7 @@ func ConfigOf(p *protocol.Plan) Config {
 		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
 		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers, SaveAfter: p.CheckpointAfter,
 		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes, Backups: p.Backups, Failover: p.FailoverTimeout,
+		Unrepeatable: p.Unrepeatable,
 	}
 }
 

@@ -44,7 +44,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.shards = &shardReports{core: &c.core}
 	c.placement = newPlacement(&c.core, c.store, c.shards)
 	c.stop = &stopping{core: &c.core, store: c.store, shards: c.shards, placement: c.placement}
-	c.recovery = newRecovery(&c.core, c.shards, c.placement, c.stop)
+	c.recovery = newRecovery(&c.core, c.workers, c.shards, c.placement, c.stop)
 	c.rounds = &roundState{core: &c.core, workers: c.workers, shards: c.shards, stop: c.stop}
 	if cfg.HasRegisteredClients() {
 		c.clients = &clients{core: &c.core, store: c.store, workers: c.workers, shards: c.shards, placement: c.placement,
@@ -170,6 +170,7 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	if c.disconnectedAt == 0 && c.active() && c.stop.jobState() != watch.Stopped {
 		c.report.emitServerChanges(c.shards.updateSilent(now))
 	}
+	c.placement.timeUnfit(c.active() && c.recovery.rollbackObstacle() == "", now)
 	c.stop.moveAway(now)
 	c.repair(nil, now)
 	c.stop.requestAtBudget(now)

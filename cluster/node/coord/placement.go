@@ -30,6 +30,9 @@ type placement struct {
 	takeover   takeover
 	replacedAt map[ledger.Server]time.Duration // the last message of each restarted server of this timeline
 	stalls     int                             // failovers of stalled backups that this coordinator has applied
+
+	// replaceable holds, for each unfit server of this timeline, since when others could have replaced it.
+	replaceable map[string]time.Duration
 }
 
 func newPlacement(c *core, store *proposals, shards *shardReports) *placement {
@@ -42,6 +45,7 @@ func (p *placement) adopt() { p.placed = p.led.Or(p.cfg.Owners) }
 // reset adopts the placement of a new timeline. A shard counts as heard when its server was.
 func (p *placement) reset() {
 	p.adopt()
+	p.replaceable = map[string]time.Duration{}
 	p.replacedAt = map[ledger.Server]time.Duration{}
 	for k := range p.shards.all {
 		if owner := p.servers.Get(p.owner(k)); owner != nil {
@@ -61,6 +65,9 @@ func (p *placement) applyBegin(d *ledger.Decision) {
 // delay extends the servers' timeouts and the wait for a copy by the excused time.
 func (p *placement) delay(excused time.Duration) {
 	p.servers.Delay(excused)
+	for node := range p.replaceable {
+		p.replaceable[node] += excused
+	}
 	if p.uncopied != 0 {
 		p.postpone(&p.uncopied, excused)
 	}
@@ -177,7 +184,8 @@ func (p *placement) begin(from ledger.CheckpointID, now time.Duration) *ledger.D
 	}
 	nodes, err := p.fitShards(shards, from, now)
 	if err != nil {
-		if len(unheard) > 0 || p.overfull() || split && shards != len(p.shards.all) {
+		givenUp := func(o ledger.Server) bool { return p.lost(o.Node, now) }
+		if slices.ContainsFunc(p.placed.Servers, givenUp) || p.overfull() || split && shards != len(p.shards.all) {
 			return nil
 		}
 		nodes = p.placed.Nodes()

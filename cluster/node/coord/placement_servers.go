@@ -63,7 +63,7 @@ func (p *placement) unheard(now time.Duration) (nodes []string) {
 	return nodes
 }
 
-// unfit reports whether a node is alive and reports that its disk or its link hangs.
+// unfit reports whether a node is alive and reports that its disk or its link fails.
 func (p *placement) unfit(node string, now time.Duration) bool {
 	s := p.servers.Get(node)
 	return s.Alive(now) && s.Is(roster.Unfit)
@@ -76,9 +76,12 @@ func (p *placement) restarted(o ledger.Server) bool {
 	return s != nil && s.After(o) && !(p.led.Finished && s.Is(roster.Reopens))
 }
 
-// lost reports whether the job has given up on a server: it has been silent for longer than the replacement timeout, or
-// announced its exit and is gone.
+// lost reports whether the job has given up on a server: it has been silent or unfit for longer than the replacement
+// timeout, or announced its exit and is gone.
 func (p *placement) lost(node string, now time.Duration) bool {
+	if p.unfitTooLong(node, now) {
+		return true
+	}
 	s, silence := p.servers.Get(node), p.serverSilence(node, now)
 	gone := !s.Alive(now) && p.servers.Gathered(now)
 	exited := s != nil && s.Is(roster.Exits)

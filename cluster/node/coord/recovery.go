@@ -15,6 +15,7 @@ import (
 // starts.
 type recovery struct {
 	*core
+	workers   *workerSet
 	shards    *shardReports
 	placement *placement
 	stop      *stopping
@@ -24,8 +25,9 @@ type recovery struct {
 	damaged map[ledger.CheckpointID]string // unreadable checkpoints, with the reason
 }
 
-func newRecovery(c *core, shards *shardReports, placement *placement, stop *stopping) *recovery {
-	return &recovery{core: c, shards: shards, placement: placement, stop: stop, damaged: map[ledger.CheckpointID]string{}}
+func newRecovery(c *core, workers *workerSet, shards *shardReports, placement *placement, stop *stopping) *recovery {
+	return &recovery{core: c, workers: workers, shards: shards, placement: placement, stop: stop,
+		damaged: map[ledger.CheckpointID]string{}}
 }
 
 // requestResume implements [Coordinator.RequestResume].
@@ -68,6 +70,20 @@ func (r *recovery) markDamaged(m *wire.Message) {
 		r.damaged[base] = cmp.Or(m.Text, "damaged")
 		r.note("shard %d: the checkpoint at step %d is damaged: %s", m.Shard, r.userStep(base), m.Text)
 	}
+}
+
+// rollbackObstacle explains why the job must keep the steps since its latest checkpoint while a server still has them.
+// It returns "" if the workers would compute them again.
+func (r *recovery) rollbackObstacle() string {
+	switch {
+	case r.cfg.Unrepeatable:
+		return "the job's steps cannot be computed again"
+	case r.stop.underway() && r.stop.currentKind() == stopToStay:
+		return "a stop keeps every step"
+	case !r.workers.anyAlive():
+		return "no worker is alive to repeat the steps"
+	}
+	return ""
 }
 
 // dueTimeline returns the decision that starts a new timeline, or nil if none is needed. One is needed when all of a

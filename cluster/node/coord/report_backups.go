@@ -134,7 +134,7 @@ func describeFailure(f *ledger.Failure) string {
 	case ledger.Restarted:
 		return f.Node + " restarted"
 	case ledger.Unfit:
-		return f.Node + " reported that its disk or its link hangs"
+		return f.Node + " reported that its disk or its link fails"
 	case ledger.Stalled:
 		return fmt.Sprintf("a backup on %s acknowledged nothing for %v", f.Node, lasted)
 	}

@@ -156,13 +156,27 @@ func (rp *reporter) forUnfit(now time.Duration) *watch.Wait {
 		}
 		w := &watch.Wait{Kind: watch.ForServer, Names: []string{o.Node}, Seconds: rp.placement.servers.UnfitFor(o.Node, now).Seconds()}
 		w.Text = o.Node + ", which is unfit: " + rp.placement.servers.Get(o.Node).Trouble
-		w.Hint = "The job continues by itself once that is repaired. If the server is killed, the job returns to its latest checkpoint."
-		if rp.placement.dispensable(o, now) {
-			w.Hint = "The other replicas of its shards take over, and no step is repeated."
+		w.Hint = rp.unfitHint(o, now)
+		if k := rp.shards.firstAtDisk(); k >= 0 && rp.shards.all[k].full != "" {
+			w.Kind = watch.ForCheckpoint // Commands offer to discard the unsaved steps only for this kind.
+			w.Seconds = (now - rp.shards.all[k].diskAt).Seconds()
 		}
 		return w
 	}
 	return nil
+}
+
+// unfitHint says what the job will do about its unfit server o.
+func (rp *reporter) unfitHint(o ledger.Server, now time.Duration) string {
+	if rp.placement.dispensable(o, now) {
+		return "The other replicas of its shards take over, and no step is repeated."
+	}
+	if why := cmp.Or(rp.recovery.rollbackObstacle(), rp.placement.replacementObstacle(now)); why != "" {
+		return "The job continues by itself once that is repaired. The server is not replaced, because " + why +
+			". If it is killed, the job returns to its latest checkpoint."
+	}
+	return "After " + watch.Span(rp.placement.unfitPatience().Seconds()) +
+		" the job returns to its latest checkpoint on other servers."
 }
 
 // forRoom returns a wait for another server if the job's shards must be placed but do not fit on the available servers.

@@ -128,10 +128,10 @@ func (j *keptJob) observe(s *watch.Status, now time.Time) bool {
 
 // stuck reports whether the job's last status shows it stopping, or moving its shards, with steps that are in no
 // checkpoint yet. These waits are normal and do not count: for the broker, for a server, for a second copy of a
-// checkpoint, and for a healthy disk that is reading or writing a checkpoint.
+// checkpoint, for a healthy disk that is reading or writing a checkpoint, and for replicas to take over from a disk.
 func (j *keptJob) stuck() bool {
 	s, w := &j.last, j.last.WaitingFor
-	if s.Unsaved == 0 || s.State != watch.Stopping && s.Moving == "" || w.Progressing() {
+	if s.Unsaved == 0 || s.State != watch.Stopping && s.Moving == "" || w.Progressing() || s.ExpectsFailover() {
 		return false
 	}
 	return w == nil || w.Kind != watch.ForBroker && w.Kind != watch.ForServer && (w.Kind != watch.ForCheckpoint || len(w.Names) > 0)
