@@ -19,6 +19,9 @@ type Beat struct {
 	Trouble  string // why the server is unfit or cannot copy checkpoint files; otherwise empty
 	Timeline uint64 // the timeline for which Files was listed
 	Files    Files
+	// KnowsUneven says, for an asynchronous job, that the server knows uneven checkpoints. Memory then travels in the
+	// header. A coordinator up to 0.3.0 reads a single byte of memory instead, and so gives the server no shard.
+	KnowsUneven bool
 }
 
 // Flag is a set of status bits that a server reports in its heartbeat.
@@ -89,15 +92,22 @@ var le = binary.LittleEndian
 
 // Encode returns the header and payload of the message that carries the heartbeat for the named job.
 func (b *Beat) Encode(job string) (wire.Header, []byte) {
+	h := wire.Header{Kind: wire.Serving, Job: job, Worker: b.Node, Incarnation: b.Process, Epoch: b.Run, Seq: b.Seq,
+		Timeline: b.Timeline}
+	memory := uint64(b.Memory)
+	if b.KnowsUneven {
+		wire.KnowsUneven{Memory: memory}.Put(&h)
+		memory = 1
+	}
 	trouble := b.Trouble[:min(len(b.Trouble), maxTrouble)]
 	payload := le.AppendUint16(make([]byte, 0, fixedLen+len(trouble)+fileLen*len(b.Files)), uint16(b.Flags))
-	payload = le.AppendUint64(payload, uint64(b.Memory))
+	payload = le.AppendUint64(payload, memory)
 	payload = append(le.AppendUint16(payload, uint16(len(trouble))), trouble...)
 	for _, f := range b.Files[max(0, len(b.Files)-maxFiles):] {
 		payload = le.AppendUint64(le.AppendUint64(payload, f.Cut.Timeline), f.Cut.Step)
 		payload = le.AppendUint32(le.AppendUint32(payload, uint32(f.Shard)), f.Seal)
 	}
-	return wire.Header{Kind: wire.Serving, Job: job, Worker: b.Node, Incarnation: b.Process, Epoch: b.Run, Seq: b.Seq, Timeline: b.Timeline}, payload
+	return h, payload
 }
 
 // ErrBeat is returned by [Decode] and [Unbundle] for a malformed heartbeat.
@@ -110,6 +120,10 @@ func Decode(h *wire.Header, payload []byte) (*Beat, error) {
 	}
 	b := &Beat{Server: ledger.Server{Node: h.Worker, Process: h.Incarnation, Run: h.Epoch}, Seq: h.Seq, Timeline: h.Timeline,
 		Flags: Flag(le.Uint16(payload)), Memory: int64(le.Uint64(payload[2:]))}
+	if mark, ok := wire.KnowsUnevenOf(h); ok {
+		b.KnowsUneven = true
+		b.Memory = int64(mark.Memory)
+	}
 	n, payload := int(le.Uint16(payload[10:])), payload[fixedLen:]
 	if n > min(len(payload), maxTrouble) || (len(payload)-n)%fileLen != 0 || b.Memory < 0 {
 		return nil, ErrBeat

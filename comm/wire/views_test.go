@@ -49,6 +49,7 @@ var viewCases = []struct {
 	{[]Kind{Report}, Progress{}, always(ProgressOf), Header{}},
 	{[]Kind{Hold}, Holder{Nonce: 2, OwnDecision: 3}, always(HolderOf), Header{Run: 2, At: 3}},
 	{[]Kind{Saved}, RankSteps{Behind: 2, Hash: 3}, always(RankStepsOf), Header{At: 2, Seq: 3}},
+	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},
 	{[]Kind{News}, GoingIdle{8}, optional(GoingIdleOf), Header{Seq: 8, Hi: 8}},
 	{[]Kind{Piece}, FileRange{Offset: 2, FileSize: 3}, always(FileRangeOf), Header{At: 2, Hi: 3}},
 	{[]Kind{Received}, Receipt{Frames: 2, Buffer: 3}, always(ReceiptOf), Header{Seq: 2, Hi: 3}},

@@ -192,7 +192,7 @@ func (o *office) fromShard(k int, h wire.Header, tail []byte) {
 	o.t.Helper()
 	h.Shard = uint32(k)
 	who := ledger.Server{Node: o.c.placement.owner(k), Process: cmp.Or(h.Epoch, o.epochs[k%len(o.epochs)])}
-	if o.hear((&roster.Beat{Server: who}).Encode("job")); h.Kind == wire.Ready {
+	if o.hear((&roster.Beat{Server: who, KnowsUneven: true}).Encode("job")); h.Kind == wire.Ready {
 		return
 	}
 	if h.Epoch = math.MaxUint64; o.c.led.Owner(k) == who {

@@ -103,6 +103,9 @@ func (p *placement) candidates(shards int, from ledger.CheckpointID, now time.Du
 			continue // A failover has just taken it out.
 		}
 		s := p.servers.Get(name)
+		if p.tooOld(s) {
+			continue
+		}
 		nodes = append(nodes, place.Node{Name: name, Room: p.room(s, shards),
 			Has: func(k int) bool { return same && s.Files.Has(ledger.Part{Cut: from, Shard: k}) }})
 	}
@@ -136,7 +139,7 @@ func (p *placement) withoutStandby(nodes []place.Node, replicas int) []place.Nod
 func (p *placement) fitShards(shards int, from ledger.CheckpointID, now time.Duration) ([]string, error) {
 	nodes := p.candidates(shards, from, now)
 	if len(nodes) == 0 {
-		return nil, errNoServer
+		return nil, p.withUpgrade(errNoServer, now)
 	}
 	if owners := place.Fit(p.cfg.Job, shards, nodes, p.placed.Nodes()); owners != nil {
 		return owners, nil
@@ -146,7 +149,9 @@ func (p *placement) fitShards(shards int, from ledger.CheckpointID, now time.Dur
 		has = append(has, fmt.Sprintf("%s has %s, room for %d", n.Name, measure.FormatBytes(p.servers.Get(n.Name).Memory), n.Room))
 	}
 	each := (shards + len(nodes) - 1) / len(nodes)
-	return nil, fmt.Errorf("%d of its %d shards take about %s on a server, and %s", each, shards, measure.FormatBytes(p.cfg.Takes(each, shards)), strings.Join(has, "; "))
+	err := fmt.Errorf("%d of its %d shards take about %s on a server, and %s",
+		each, shards, measure.FormatBytes(p.cfg.Takes(each, shards)), strings.Join(has, "; "))
+	return nil, p.withUpgrade(err, now)
 }
 
 // overfull reports whether a server that still has to load its shards lacks the memory for them.
@@ -185,7 +190,8 @@ func (p *placement) begin(from ledger.CheckpointID, now time.Duration) *ledger.D
 	nodes, err := p.fitShards(shards, from, now)
 	if err != nil {
 		givenUp := func(o ledger.Server) bool { return p.lost(o.Node, now) }
-		if slices.ContainsFunc(p.placed.Servers, givenUp) || p.overfull() || split && shards != len(p.shards.all) {
+		mustMove := slices.ContainsFunc(p.placed.Servers, givenUp) || p.overfull() || p.onOldServers()
+		if mustMove || split && shards != len(p.shards.all) {
 			return nil
 		}
 		nodes = p.placed.Nodes()
