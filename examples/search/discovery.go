@@ -2,80 +2,124 @@ package main
 
 import (
 	"math/rand/v2"
+	"slices"
 
-	"tributary/objective"
 	"tributary/objective/rl"
-	"tributary/search/decide"
 	"tributary/tape"
 	"tributary/tape/net"
 )
 
-// discovery finds a loss for reinforcement learning: the weights of the objective ta_lpg, by
-// evolution strategies. Its agents live in bandits of which one arm pays.
-type discovery struct{ fresh *objective.Loss }
-
-const arms, pulls, lifetime, memory = 4, 8, 10, 4
-
-// lpgLayers are those of ta_lpg, each with a row of biases.
-var lpgLayers = []struct {
-	name    string
-	in, out int
-}{{"e1", 2, 2}, {"e2", 2, 1}, {"ir", 7, memory}, {"iz", 7, memory}, {"in", 7, memory}, {"hr", memory, memory}, {"hz", memory, memory}, {"hn", memory, memory}, {"p", memory, 1}, {"y", memory, 2}}
-
-func newDiscovery() (discovery, error) {
-	l, err := objective.New(objective.Config{Rule: "ta_lpg"})
-	if err == nil {
-		l.Batch().Shape.Steps = 1
+// discovery evolves objectives for reinforcement learning, with and without knowledge of the agent's age and lifetime.
+//
+// Jackson et al., "Discovering Temporally-Aware Reinforcement Learning Algorithms", arXiv:2402.05828.
+func discovery(r *run) error {
+	gradient, err := newLPG()
+	if err != nil {
+		return err
 	}
-	return discovery{l}, err
+	for _, e := range []evolution{
+		{"TA-LPG", gradient, true}, {"LPG without time", gradient, false},
+		{"TA-LPO", lpo{}, true}, {"LPO without time", lpo{}, false},
+	} {
+		names := []string{"initial weights", "evolved", "evolved, 5 updates", "evolved, 40 updates"}
+		if err := r.overSeeds(e.name+", return on unseen corridors in per cent", names, e.experiment); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (discovery) weights(n *net.Net) tape.Value {
-	size := 0
-	for _, l := range lpgLayers {
-		size += (l.in + 1) * l.out
-	}
-	return n.Param("lpg", 1, size, net.Uniform(memory))
+// learnedObjective is a way to train agents that has weights of its own.
+type learnedObjective interface {
+	// weights declares the weights as one row.
+	weights(n *net.Net) tape.Value
+	// newAgent returns an untrained agent. Its first argument is the table of logits that the agent updates in place.
+	newAgent(logits, weights []float64) agent
+	settings() evolutionSettings
 }
 
-// live trains a new agent by the loss of the weights w, and returns how likely it finds the arm.
-func (d discovery) live(w tape.Value, random *rand.Rand) float64 {
-	t, l, pays := w.Tape(), *d.fresh, random.IntN(arms)
-	logits, critic := t.Full(1, arms, 0), t.Full(pulls, 2, 0.5) // a bandit has one state
-	for age := range lifetime {
-		actions, policy := make([]int, pulls), logits.Softmax()
-		for i := range actions {
-			actions[i] = decide.Hedge(policy.Data()).Choose(random.Float64())
-		}
-		pi, rest := policy.T().Gather(actions), w.Data()
-		l.Begin(nil)
-		for name, x := range map[string]tape.Value{"pi": pi, "rewards": t.Number(1).Scatter([]int{pays}, arms).Gather(actions), "done": t.Full(pulls, 1, 1),
-			"y": critic, "y_next": critic, "time": t.Matrix(1, 2, []float64{float64(age) / lifetime, 1})} {
-			l.Column(name, x.Rows(), x.Cols(), x.Data())
-		}
-		for _, x := range lpgLayers {
-			l.Column("lpg."+x.name, x.in, x.out, rest[:x.in*x.out])
-			l.Column("lpg."+x.name+"b", 1, x.out, rest[x.in*x.out:][:x.out])
-			rest = rest[(x.in+1)*x.out:]
-		}
-		_, by := l.Take("pi")
-		logits = logits.Sub(tape.Grad(nil, pi.Mul(t.Column(by[0].Data())).Sum(), logits)[0]).Detach()
-	}
-	return logits.Softmax().Data()[pays]
+// evolutionSettings were chosen with the seed 100, together with the agents' learning rates.
+type evolutionSettings struct {
+	sigma, rate float64
+	steps       int
 }
 
-// loss has the gradient that a pair of lives in one bandit gives.
-func (d discovery) loss(n *net.Net, random *rand.Rand) tape.Value {
-	const sigma = 0.1
-	w, world := d.weights(n), random.Int()
+// agent learns from one rollout. At update n of N, progress is n/N and lifetime is N.
+type agent func(r rollout, progress, lifetime float64)
+
+// evolution trains the weights of an objective by evolution strategies.
+type evolution struct {
+	name      string
+	objective learnedObjective
+	timed     bool // If it is false, the time inputs n/N and log N are zero.
+}
+
+const shortestLife, longestLife = 5, 40
+
+func drawLifetime(random *rand.Rand) int {
+	return shortestLife + random.IntN(longestLife-shortestLife+1)
+}
+
+// live trains a new agent in the corridor with the given number. It returns the corridor, and the policy before the
+// first update and after each one.
+func (e evolution) live(weights []float64, world, lifetime int) (c corridor, policies [][]float64) {
+	random := seeded(world, 0)
+	c = drawCorridor(random)
+	logits := make([]float64, 2*len(c.forward))
+	learn := e.objective.newAgent(logits, weights)
+	var t tape.Tape
+	policies = append(policies, slices.Repeat([]float64{0.5}, len(logits)))
+	for n := range lifetime {
+		if r := c.walk(policies[n], random); e.timed {
+			learn(r, float64(n)/float64(lifetime), float64(lifetime))
+		} else {
+			learn(r, 0, 1)
+		}
+		policies = append(policies, t.Matrix(len(c.forward), 2, logits).Softmax().Data())
+	}
+	return c, policies
+}
+
+// fitness is an agent's return at the end of its life.
+func (e evolution) fitness(weights []float64, world, lifetime int) float64 {
+	c, policies := e.live(weights, world, lifetime)
+	return c.expectedReturn(policies[lifetime])
+}
+
+// loss has the gradient of one antithetic pair. Both members get the same corridor, lifetime and random numbers, and
+// only which of them won counts.
+func (e evolution) loss(n *net.Net, random *rand.Rand) tape.Value {
+	w, world, lifetime := e.objective.weights(n), random.Int(), drawLifetime(random)
+	sigma := e.objective.settings().sigma
 	noise := n.Full(1, w.Cols(), 0)
 	for i := range noise.Data() {
 		noise.Data()[i] = random.NormFloat64()
 	}
-	fitness := []float64{d.live(w.Add(noise.Scale(sigma)), seeded(world, 0)), d.live(w.Sub(noise.Scale(sigma)), seeded(world, 0))}
+	var fitness []float64
+	for _, side := range []float64{sigma, -sigma} {
+		fitness = append(fitness, e.fitness(w.Add(noise.Scale(side)).Data(), world, lifetime))
+	}
 	return w.Sub(w.Detach()).Dot(n.Column(rl.AntitheticGradient([][]float64{noise.Data()}, fitness, sigma))).Plus(1 - fitness[0])
 }
 
-func (d discovery) regret(n *net.Net, random *rand.Rand) float64 {
-	return 1 - d.live(d.weights(n), random)
+// experiment returns the mean return in per cent before and after evolution, and then for the shortest and longest life.
+func (e evolution) experiment(r *run) ([]float64, error) {
+	settings := e.objective.settings()
+	before, after, err := r.train("discovery", settings.steps, settings.rate, e.loss)
+	if err != nil {
+		return nil, err
+	}
+	initial := e.objective.weights(&net.Net{Weights: before}).Data()
+	evolved := e.objective.weights(&net.Net{Weights: after}).Data()
+	means, worlds := make([]float64, 4), r.times(200)
+	for world := range worlds {
+		lifetime := drawLifetime(seeded(world, 1))
+		for i, x := range []float64{
+			e.fitness(initial, world, lifetime), e.fitness(evolved, world, lifetime),
+			e.fitness(evolved, world, shortestLife), e.fitness(evolved, world, longestLife),
+		} {
+			means[i] += 100 * x / float64(worlds)
+		}
+	}
+	return means, nil
 }

@@ -12,12 +12,8 @@ import (
 	"tributary/tape/net"
 )
 
-// proposers trains three networks, each by a job, and asks them about new tasks.
+// proposers trains two networks, each by a job, and asks them about new tasks.
 func proposers(r *run) error {
-	found, err := newDiscovery()
-	if err != nil {
-		return err
-	}
 	for _, p := range []struct {
 		name, measure string
 		steps         int
@@ -27,7 +23,6 @@ func proposers(r *run) error {
 	}{
 		{"b2opt", "best cost of 60 evaluations", 300, b2optLoss, b2optBest, drawnBest},
 		{"nap", "regret after 4 evaluations", 400, napLoss, napRegret, drawnRegret},
-		{"lpg", "regret of an agent that it teaches", 300, found.loss, found.regret, func(*rand.Rand) float64 { return 1 - 1.0/arms }},
 	} {
 		before, after, err := r.train(p.name, p.steps, 0.02, p.loss)
 		if err != nil {

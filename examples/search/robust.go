@@ -66,20 +66,46 @@ func worstScenario(cost func(scenario []float64) float64, budget float64, steps 
 // robust trains a network on second stages that workers solve, and lets it name the worst scenarios.
 func robust(r *run) error {
 	names := []string{"Neur2RO", "with 20 random scenarios", "ignoring uncertainty"}
-	return r.overSeeds("worst-case profit, in per cent of the optimum", names, robustProfits)
+	for _, e := range []encoding{apart, joined} {
+		if err := r.overSeeds("worst-case profit in per cent of the optimum, with "+string(e), names, e.experiment); err != nil {
+			return err
+		}
+	}
+	exact, err := robustProfits(r, (*decide.Knapsack).Second)
+	if err != nil {
+		return err
+	}
+	r.say("with the exact second stage: %.2f, and %.2f with 20 random scenarios", exact[0], exact[1])
+	return nil
 }
 
-func robustProfits(r *run) ([]float64, error) {
+// encoding says how the network reads a choice and a scenario.
+type encoding string
+
+const (
+	apart  encoding = "choice and scenario encoded apart" // as the authors do
+	joined encoding = "the choice in the scenario's rows"
+)
+
+func (e encoding) predict(n *net.Net, k *decide.Knapsack, x, scenario []float64) tape.Value {
 	low, high := make([]float64, 7), []float64{1, 1, 1, 2, 1.5, 1, 3}
-	predict := func(n *net.Net, k *decide.Knapsack, x, scenario []float64) tape.Value {
-		return decide.SetEncoder{Embed: [2]int{16, 8}, Post: [2]int{8, 8}, Hidden: 16}.Predict(n, k.Items(x, low, high), k.Items(scenario, low, high))
+	rows := k.Items(scenario, low, high)
+	if e == joined {
+		for i := range rows {
+			rows[i] = append(rows[i], x[i])
+		}
 	}
+	return decide.SetEncoder{Embed: [2]int{16, 8}, Post: [2]int{8, 8}, Hidden: 16}.Predict(n, k.Items(x, low, high), rows)
+}
+
+// experiment trains the network, and returns its robustProfits.
+func (e encoding) experiment(r *run) ([]float64, error) {
 	_, weights, err := r.train("neur2ro", 600, 0.01, func(n *net.Net, random *rand.Rand) tape.Value {
 		sum := n.Number(0)
 		for range 4 {
 			k, pool := knapsack(random, 1)
 			x := k.Choices()[random.IntN(1<<items)]
-			miss := predict(n, k, x, pool[0]).Plus(-k.Second(x, pool[0]))
+			miss := e.predict(n, k, x, pool[0]).Plus(-k.Second(x, pool[0]))
 			sum = sum.Add(miss.Mul(miss))
 		}
 		return sum
@@ -87,10 +113,21 @@ func robustProfits(r *run) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
+	var n net.Net
+	return robustProfits(r, func(k *decide.Knapsack, x, scenario []float64) float64 {
+		n.Reset()
+		n = net.Net{Tape: n.Tape, Weights: weights} // The search makes many predictions, which share the tape's memory.
+		return e.predict(&n, k, x, scenario).Float()
+	})
+}
+
+// robustProfits returns three worst-case profits in per cent of the optimum: when the adversary searches the budget set,
+// when it picks from random scenarios, and when uncertainty is ignored.
+func robustProfits(r *run, predict func(k *decide.Knapsack, x, scenario []float64) float64) ([]float64, error) {
 	var searched, sampled, nominal, optimum float64
 	for i := range r.times(30) {
 		k, pool := knapsack(seeded(0, i), 20)
-		predicted := func(x, s []float64) float64 { return predict(&net.Net{Weights: weights}, k, x, s).Float() }
+		predicted := func(x, s []float64) float64 { return predict(k, x, s) }
 		var costs []float64
 		var maxima [][]float64
 		for _, x := range k.Choices() {

@@ -6,6 +6,7 @@ import (
 
 	"gonum.org/v1/gonum/floats"
 
+	"tributary/internal/tier"
 	"tributary/search/decide"
 )
 
@@ -38,5 +39,21 @@ func TestWorstScenarioMatchesAFineGrid(t *testing.T) {
 		if low, high := slices.Min(costs), slices.Max(costs); cost(found) < high-0.01*(high-low) {
 			t.Errorf("network %d: the search reaches %v, and the grid spans %v to %v", seed, cost(found), low, high)
 		}
+	}
+}
+
+func TestSearchWithTheExactSecondStageIsNearlyOptimal(t *testing.T) {
+	tier.Long(t)
+	profits, err := robustProfits(&run{}, (*decide.Knapsack).Second)
+	if err != nil || profits[0] < 98 {
+		t.Errorf("the profits are %.1f (%v): want at least 98 from the search", profits, err)
+	}
+}
+
+func TestJoinedEncodingBeatsIgnoringUncertainty(t *testing.T) {
+	tier.Long(t)
+	profits, err := joined.experiment(&run{ctx: t.Context(), seed: 1})
+	if err != nil || profits[0] < profits[2]+5 {
+		t.Errorf("the profits are %.1f (%v): want the first at least 5 above the last", profits, err)
 	}
 }
