@@ -20,6 +20,11 @@ import (
 // truth are the weights that the regressions look for.
 var truth = []float64{1, -2, 0.5}
 
+// overSeeds returns the results of an experiment with the seeds 1 to 3.
+func overSeeds(experiment func(k dataset.Random) float64) []float64 {
+	return numbers(3, func(i uint64) float64 { return experiment(dataset.NewRandom(i+1, "private")) })
+}
+
 func main() {
 	fmt.Println("mechanisms only: nothing here is a guarantee of privacy")
 	k := dataset.NewRandom(1, "private")
@@ -32,6 +37,8 @@ func main() {
 		}
 		fmt.Printf("experts, %d rounds: mean regret %.0f, of the noisy leader %.0f\n", rounds, switching, leader)
 	}
+	showDoubling()
+	showGrid()
 	f := ftrl{start: make([]float64, len(truth)), lr: 0.01, clip: 1, tree: tree{scale: 2, noise: func(level, node int) []float64 {
 		return numbers(len(truth), k.With(uint64(level)).With(uint64(node)).Normal)
 	}}}
@@ -61,11 +68,8 @@ func main() {
 // following the leader by noisy sums. Both spread the same budget over what they release.
 func regrets(rounds int, k dataset.Random) (switching, leader float64) {
 	const n, budget, switches = 16, 2.0, 4
-	noise := func(n int, k dataset.Random) []float64 {
-		return numbers(n, func(i uint64) float64 { return laplace(k.Float64(i)) })
-	}
 	sums := tree{scale: n * math.Ceil(math.Log2(float64(rounds))) / budget, noise: func(level, node int) []float64 {
-		return noise(n, k.With(uint64(level)).With(uint64(node)))
+		return laplaceNoise(n, k.With(uint64(level)).With(uint64(node)))
 	}}
 	losses, leaders := make([][]float64, rounds), []int{0}
 	for t := range losses {
@@ -73,10 +77,8 @@ func regrets(rounds int, k dataset.Random) (switching, leader float64) {
 		losses[t] = append(numbers(n-1, func(i uint64) float64 { return float64(k.IntN(i, 2)) }), 0)
 		leaders = append(leaders, floats.MinIdx(sums.add(losses[t])))
 	}
-	e := experts{switches: switches, eta: budget / (2 * switches), thresholdScale: 4 * switches / budget, queryScale: 8 * switches / budget,
-		uniform: numbers(switches+1, k.Float64), thresholdNoise: noise(switches, k.WithString("threshold")), queryNoise: noise(rounds, k.WithString("query"))}
-	e.threshold = e.queryScale * (math.Log(float64(rounds)) + 2) // with less, noise alone uses up the switches
-	return regret(losses, e.play(losses)), regret(losses, leaders)
+	followed, _ := newExperts(rounds, switches, 0, budget, laplaceNoise, k).play(losses)
+	return regret(losses, followed), regret(losses, leaders)
 }
 
 func population(n, each int, k dataset.Random) *users {

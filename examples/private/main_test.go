@@ -12,7 +12,7 @@ func TestGolden(t *testing.T) {
 		in := c.Inputs
 		e := experts{in.Int("max_switches"), in.Float("l_star"), in.Float("threshold"), in.Float("eta"), in.Float("scale_threshold"), in.Float("scale_query"),
 			list(in, "uniform"), list(in, "laplace_threshold"), list(in, "laplace_query")}
-		followed := e.play(rows(in, "losses"))
+		followed, _ := e.play(rows(in, "losses"))
 		for t, want := range golden.Get[[]golden.Values](c.Expect, "rounds") {
 			c.Near(want, "expert", followed[t])
 		}
@@ -50,6 +50,12 @@ func Example() {
 	// mechanisms only: nothing here is a guarantee of privacy
 	// experts, 2000 rounds: mean regret 87, of the noisy leader 515
 	// experts, 10000 rounds: mean regret 107, of the noisy leader 720
+	// best loss 20, no noise: regrets [53 55 57] by doubling, [9681 9682 9681] with the guess 0
+	// best loss 20, ε = 2: regrets [9780 0 8879] by doubling, [307 249 229] with the guess 0
+	// best loss 200, no noise: regrets [67 326 -123] by doubling, [9501 9502 9501] with the guess 0
+	// best loss 200, ε = 2: regrets [9600 0 9680] by doubling, [216 153 49] with the guess 0
+	// convex losses on a grid, 2000 rounds: regrets [196 250 250]
+	// convex losses on a grid, 10000 rounds: regrets [351 283 387]
 	// DP-FTRL, 2000 rounds: 0.24 from the true weights
 	// 50 users of 4 examples: deletion sensitivity 0.046, released 0.19 from the true weights
 	// 50 users of 64 examples: deletion sensitivity 0.009, released 0.05 from the true weights
