@@ -1,5 +1,6 @@
 """The scripts of docs/research/paper-scripts.md. Their claims are measured by examples/papers/pytorch/claims.py."""
 
+import itertools
 import json
 import os
 import pathlib
@@ -7,6 +8,7 @@ import random
 import subprocess
 import sys
 import unittest
+from fractions import Fraction
 from unittest import mock
 
 import numpy as np
@@ -19,8 +21,10 @@ sys.path += [str(EXAMPLES), str(EXAMPLES.parent / "papers" / "pytorch")]
 
 import diffusion_common  # noqa: E402
 import lm_degrees  # noqa: E402
+import lm_pass_rates  # noqa: E402
 import rationale_measures  # noqa: E402
 import toy_reviews  # noqa: E402
+import toy_routes  # noqa: E402
 from toy_runs import run, write_lines  # noqa: E402
 
 POINTS = KILL.replace("CALLS", "30") + """
@@ -51,6 +55,21 @@ def by_kind(record, answer):
 def no_plus(record, answer):
     return "+" not in answer
 """
+CHEAPEST = """
+import torch
+class Pick:
+    '''A solution is one node, and costs that node's only feature.'''
+    def draw(self, count, nodes, clustered):
+        return torch.rand(count, nodes, 1)
+    def reset(self, instances):
+        self.costs, self.open = instances[..., 0], True
+        self.current, self.load = torch.zeros(len(instances), dtype=torch.long), torch.ones(len(instances))
+    def mask(self):
+        return torch.full(self.costs.shape, self.open)
+    def step(self, chosen):
+        self.open = False
+        return self.costs.gather(1, chosen[:, None])[:, 0]
+"""
 
 
 def digest(variables):
@@ -67,6 +86,13 @@ class Parts(unittest.TestCase):
                          {(text, 0), ("is in the cup, with cold milk or tea<end>", 1), ("is in the cup, with or tea<end>", 2),
                           ("is in the cup, with or<end>", 3)})
         self.assertEqual(lm_degrees.degrade("It is.", stops), ("It is.", 0))
+
+    def test_thresholds_of_acecoder(self):
+        for rate, other, want in [(81, 10, True), (80, 10, False), (100, 1, True), (100, 0, False), (100, 59, True), (100, 60, False),
+                                  (81, 40, True), (81, 41, False), (10, 90, False)]:
+            self.assertEqual(lm_pass_rates.preferred(Fraction(rate, 100), Fraction(other, 100)), want, (rate, other))
+        for solution, want in [("abcde", "abcde"), ("abcd", "")]:
+            self.assertEqual(lm_pass_rates.trusted_tests(str.__contains__, solution, "abcdefg"), list(want))
 
     def test_plausibility(self):
         self.assertAlmostEqual(rationale_measures.plausibility(np.array([0.1, 0.4, 0.35, 0.8]), [0, 0, 1, 1]), (1 + 2 / 3) / 2)
@@ -216,6 +242,39 @@ class Scripts(unittest.TestCase):
         self.assertEqual(set(found["degree"].tolist()), {0, 1, 2, 3})
         self.assertGreater((found["degree_logits"].argmax(1) == found["degree"]).float().mean(), 0.7)
 
+    @with_transformers
+    def test_acecoder(self):
+        import toy_programs
+        learned, shuffled = (variant(1e-3, 1) for variant in toy_programs.acecoder().variants.values())
+        self.assertLess(learned["after the filter"], learned["wrong tests"] / 2)
+        self.assertGreater(learned["best of 8"], learned["a random sample"] + 0.1)
+        self.assertLess(shuffled["best of 8"], shuffled["a random sample"])
+        v = run("lm_grpo.py", "--model weak --data ace/questions.jsonl --reward ace/reward.py:all_pass --max-answer 4 --steps 2")
+        self.assertEqual(set(v["earned"]), {0, 1})
+        self.assertEqual([v["reward"]({"tests": ["a=1 3", "b=1 2"]}, program) for program in ("a+2 b+1", "a+2 b+2")], [1, 0])
+
+    def test_trained_tours_are_near_the_optimum(self):
+        for baseline in "shared", "rollout":
+            costs = toy_routes.costs("tours", baseline, 3e-3, 1)
+            self.assertTrue(costs["optimum"] <= costs["trained"] < 1.05 * costs["optimum"] < costs["0 samples"], costs)
+
+    def test_routes_are_feasible(self):
+        for env in "tours", "deliveries":
+            v = run("rl4co.py", f"--env {env} --steps 2")
+            for instances, samples in itertools.product(v["held_out"].values(), (0, 1)):
+                found = v["policy"](v["env"], instances, samples)
+                for instance, nodes, cost in zip(instances, found.nodes.tolist(), found.cost):
+                    trips = [list(trip) for away, trip in itertools.groupby(nodes, bool) if away]
+                    self.assertEqual((sorted(sum(trips, [])), nodes[-1]), (list(range(1, len(instance))), 0))
+                    self.assertLessEqual(len(trips) if env == "tours" else max(instance[trip, 3].sum() for trip in trips), 1)
+                    self.assertAlmostEqual(instance[[0, *nodes], :2].diff(dim=0).norm(dim=1).sum().item(), cost.item(), 4)
+
+    def test_own_environment(self):
+        """The lowest of 8 uniform numbers is 1/9 on average."""
+        pathlib.Path("cheapest.py").write_text(CHEAPEST)
+        v = run("rl4co.py", "--env cheapest.py:Pick --steps 40")
+        self.assertLess(v["greedy_cost"](v["held_out"]["trained"]).mean(), 0.15)
+
     def test_mistakes(self):
         write_lines("short.jsonl", [{"text": "two words", "label": 1, "rationale": [1]}])
         torch.save({"chosen": torch.zeros(40, 2)}, "unpaired.pt")
@@ -226,6 +285,9 @@ class Scripts(unittest.TestCase):
             ("diffusion_seppo.py", DIFFUSION + " --output none/tuned.pt", "a folder that exists"),
             ("diffusion_seppo.py", DIFFUSION + " --batch 65", "64 records"),
             ("diffusion_steps.py", DIFFUSION + " --scorer points.py:Scorer --data unpaired.pt", "under chosen and rejected"),
+            ("rl4co.py", "--env tour", "want tours, deliveries"),
+            ("rl4co.py", "--env points.py:Model", "lacks draw, reset, mask, step"),
+            ("rl4co.py", "--group 5", "divisor of --batch=64"),
             ("rationales.py", "--data short.jsonl --held-out short.jsonl", "short.jsonl:1: .* each of the 2 words"),
         ]:
             with self.subTest(message), self.assertRaisesRegex(SystemExit, message):

@@ -25,9 +25,12 @@ CLAIMS = {
     "degree": ("toy_language", [3e-3, 1e-3]),
     "difficulty_prior": ("toy_language", [1e-3, 1e-3, 1e-3]),
     "full_step_dpo": ("toy_language", [3e-4, 3e-4, 3e-4]),
+    "acecoder": ("toy_programs", [1e-3, 1e-3]),
     "seppo": ("toy_images", [1e-3, 1e-4, 3e-4, 1e-4]),
     "step_spo": ("toy_images", [1e-4, 3e-5, 3e-5]),
     "rationales": ("toy_reviews", [3e-4, 3e-3]),
+    "rl4co_tours": ("toy_routes", [3e-3, 3e-3]),
+    "rl4co_deliveries": ("toy_routes", [3e-3, 3e-3]),
 }
 TUNING_SEED, SEEDS = 100, (1, 2, 3)
 

@@ -82,14 +82,19 @@ def prepare(folder: str, taught: Callable[[random.Random], tuple[str, str]], ste
     write_lines("sums.jsonl", sum_prompts()[:200])
     write_lines("topics.jsonl", topic_pairs(1000, 0))
     write_lines("topics-held-out.jsonl", topic_pairs(96, 1))
+    write_model(folder, WORDS, taught, steps)
+
+
+def write_model(folder: str, vocabulary: list[str], taught: Callable[[random.Random], tuple[str, str]], steps: int) -> None:
+    """Pretrains a model on a teacher's prompts and answers, unless the folder exists. The vocabulary begins with <end> and <unknown>."""
     if os.path.isdir(folder):
         return
-    index, draw = {word: i for i, word in enumerate(WORDS)}, random.Random(0)
+    index, draw = {word: i for i, word in enumerate(vocabulary)}, random.Random(0)
     words = tokenizers.Tokenizer(tokenizers.models.WordLevel(index, "<unknown>"))
     words.pre_tokenizer = tokenizers.pre_tokenizers.WhitespaceSplit()
     torch.manual_seed(0)
     model: Any = transformers.AutoModelForCausalLM.from_config(transformers.AutoConfig.for_model(
-        "gpt2", vocab_size=len(WORDS), n_positions=20, n_embd=48, n_inner=96, n_layer=1, n_head=4, activation_function="relu", initializer_range=0.1,
+        "gpt2", vocab_size=len(vocabulary), n_positions=20, n_embd=48, n_inner=96, n_layer=1, n_head=4, activation_function="relu", initializer_range=0.1,
         tie_word_embeddings=False, bos_token_id=0, eos_token_id=0)).eval()
 
     def loss() -> torch.Tensor:

@@ -138,7 +138,7 @@
     - {name: Latency-aware DARTS, source: "Xu et al., arXiv:2001.06392", command: tributary run -n 1 examples/pytorch/cell_search.py, takes: built-in problem,
        simplified: "one cell that keeps all its edges; the sampling of cells for the predictor is recalled"}
     - {name: Private experts, source: "Asi et al., arXiv:2302.14154", command: go run ./examples/private, takes: built-in problem,
-       simplified: "the constants are recalled and the noise is seeded, so no privacy is promised"}
+       simplified: "the constants, the doubling of an unknown best loss and the grid for convex losses are recalled, and the noise is seeded, so no privacy is promised"}
     - {name: DP-FTRL, source: "Kairouz et al., 2021", command: go run ./examples/private, takes: built-in problem,
        simplified: "there is no accountant and the noise is seeded, so no privacy is promised"}
     - {name: User-level private optimisation, source: "Ghazi et al., arXiv:2305.04912", command: go run ./examples/private, takes: built-in problem,
@@ -158,15 +158,16 @@
     mdpo_off: the old policy is a moving average, not a periodic copy
     meta_gradient: it differentiates an SGD step of a linear policy and does not sample again; Outer value function below does
     oppo: the encoder is a mean and the policy is linear in the context, not transformers
-    rl4co: REINFORCE and its baselines with a perceptron, not attention
+    rl4co: a small version of the benchmark, with one attention model, tours and routing with a capacity
     robust_bellman: the robust forms are derived, not checked against the paper
     t_ppo: built from summaries; the critic sees only the last window
-    ta_lpg: only the formula, without meta-trained weights; the example learns on bandits
+    ta_lpg: without the authors' weights; the example evolves its own on corridors, and also the recalled TA-LPO
     trpo: exact for one client; several take the mean of their steps
     vagram: one model of one step, not an ensemble inside MBPO
     vc_ppo: built from its description in VAPO
   commands:
-    ta_lpg: go run ./examples/search proposers
+    rl4co: tributary run -n 1 examples/pytorch/rl4co.py
+    ta_lpg: go run ./examples/search discovery
   settings:
     ailboost: --set world.stored=FILE
     cloning: --set world.stored=FILE
@@ -228,8 +229,8 @@
        command: tributary up --set world=letters --set objective=grpo --set world.hyper.oracle=pairs --set world.hyper.reward_model=wco}
     - {name: CHARM, source: "Zhu et al., 2025", simplified: two rated writers,
        command: tributary up --set world=letters --set objective=dpo --set world.hyper.reward_model=charm --set world.hyper.length_bias=0.6}
-    - {name: AceCoder, source: "Zeng et al., 2025", simplified: "the pairing by pass rates, without generated tests of code",
-       command: "tributary up --set world=letters --set objective=bradley_terry --set world.hyper.pairing=tests --set 'world.hyper.tests=[0.5,0.25]'"}
+    - {name: AceCoder, source: "Zeng et al., 2025", simplified: "the requests to the models are ours, and it is measured only on a toy language",
+       command: python3 examples/papers/pytorch/claims.py acecoder, takes: "PyTorch, built-in problem"}
     - {name: Rewards-in-Context, source: "Yang et al., ICML 2024", simplified: three grades for each of two rewards,
        command: tributary up --set world=letters --set objective=sft --set world.hyper.oracle=contexts}
 
