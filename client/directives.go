@@ -3,13 +3,14 @@ package client
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"tributary/comm/wire"
 	"tributary/internal/vec"
 )
 
-// checkDirectives validates the unused tensors and the learning rates of c.
+// checkDirectives validates the unused tensors, the learning rates and the overrides of c.
 func (v *validator) checkDirectives(c *Contribution) error {
 	for _, i := range c.Unused {
 		if i < 0 || i >= len(v.plan.Layout.Tensors) {
@@ -19,10 +20,33 @@ func (v *validator) checkDirectives(c *Contribution) error {
 	if len(c.Unused) > 0 && len(v.plan.Rule.Phases) > 1 {
 		return errors.New("a rule with several pushes per update cannot skip unused tensors")
 	}
-	if !wire.RatesOf(c.Rates).Valid() {
+	if slices.ContainsFunc(c.Rates, func(lr float64) bool { return !(lr >= 0 && lr <= math.MaxFloat64) }) {
 		return fmt.Errorf("the learning rates are %v: want finite numbers of 0 or more", c.Rates)
 	}
+	for _, o := range c.Overrides {
+		if err := v.plan.Rule.CheckOverride(o); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// encodeRates returns the learning rates and overrides of c as the field of a header.
+func (c *Contribution) encodeRates() wire.Rates {
+	rates := wire.RatesOf(c.Rates)
+	for _, o := range c.Overrides {
+		rates = rates.With(wire.Override(o))
+	}
+	return rates
+}
+
+// explainRefusal returns the error in a shard's answer to a push. A worker sends only valid rates, so a shard that
+// refuses them does not know the overrides that follow them.
+func explainRefusal(h *wire.Header) error {
+	if h.Text == "the learning rates are not finite numbers of 0 or more" {
+		return fmt.Errorf("%w: its server is too old for a weight decay or momentum that changes: upgrade the servers", h.Code)
+	}
+	return h.Err()
 }
 
 // holdBack zeroes the error-feedback residual e for c's unused tensors, and returns a function that adds it back. The

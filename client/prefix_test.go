@@ -8,6 +8,7 @@ import (
 	"tributary/comm/wire"
 	"tributary/job/plan"
 	"tributary/layout"
+	"tributary/optim"
 	"tributary/protocol"
 )
 
@@ -97,5 +98,34 @@ func TestChangedPrefixHaltsTheJob(t *testing.T) {
 		if !errors.Is(err, ErrPrefixChanged) || len(outs) != 1 || outs[0].H.Kind != wire.Bad {
 			t.Errorf("%s: error %v and %d messages, want ErrPrefixChanged and a report", name, err, len(outs))
 		}
+	}
+}
+
+func TestOverridesTravelWithEveryChunk(t *testing.T) {
+	x, c := computing(t, -1)
+	sgd, err := optim.New[float32]("sgd", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.s.plan.Rule = sgd.Spec()
+	c.Overrides = []optim.Override{{Name: "eps"}}
+	if _, err := x.s.Push(c, x.now); !errors.Is(err, wire.ErrBadShape) {
+		t.Errorf("an override of eps gives %v, want a refusal", err)
+	}
+	c.Overrides = []optim.Override{{Name: optim.OverrideWeightDecay, Value: 0.5}}
+	outs, err := x.s.PushPrefix(c, 24, x.now)
+	outs = slices.DeleteFunc(outs, func(out Out) bool { return out.H.Kind != wire.Push })
+	if err != nil || len(outs) == 0 {
+		t.Fatalf("%d pushes, and the error %v", len(outs), err)
+	}
+	for _, out := range outs {
+		// Servers of earlier releases refuse this push only because its list has a negative number.
+		if out.H.Rates != wire.RatesOf([]float64{-1, 0, 0.5}) {
+			t.Errorf("chunk %d has the rates %q", out.H.Chunk, out.H.Rates)
+		}
+	}
+	c.Overrides = nil
+	if _, err := x.s.Push(c, x.now); !errors.Is(err, ErrPrefixChanged) {
+		t.Errorf("a push without the overrides of its prefix gives %v", err)
 	}
 }

@@ -49,6 +49,9 @@ type Contribution struct {
 	// Rates, unless empty, are the learning rates of the default parameter group and of the job's groups. The rates of
 	// the lowest rank that contributes to a step override the job's schedule for that step.
 	Rates []float64
+	// Overrides replace the weight decay or momentum of parameter groups for this step. As with Rates, those of the
+	// lowest contributing rank count.
+	Overrides []optim.Override
 	// State is the rank's opaque application state after this step, to be stored in the next checkpoint.
 	State []byte
 	// Free, if set, is called once when the caller may reuse the slices. err is nil if the contribution was applied,

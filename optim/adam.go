@@ -45,7 +45,7 @@ type adam[T Float] struct {
 }
 
 func newAdam[T Float](v Values) (Rule[T], error) {
-	return &adam[T]{adamValues(v), elementWise("adam", moments()...)}, nil
+	return &adam[T]{adamValues(v), withOverrides(elementWise("adam", moments()...), true)}, nil
 }
 
 // Spec returns the description of the update rule.
@@ -53,7 +53,7 @@ func (r *adam[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores Adam's bias-corrected step size and second-moment bias correction in k.Coef.
 func (r *adam[T]) Prepare(_ int, k *Step) {
-	step := k.LR / biasCorrection(r.b1, k.T)
+	step := k.LR / biasCorrection(r.at(k).b1, k.T)
 	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
 	k.Coef = append(k.Coef[:0], step, root)
 }
@@ -61,7 +61,8 @@ func (r *adam[T]) Prepare(_ int, k *Step) {
 // Apply updates both moments and writes the parameters after an Adam step to s.Out. Weight decay is added to the
 // gradient.
 func (r *adam[T]) Apply(_ int, k *Step, s *Span[T]) {
-	c := adamCoef[T](&r.adamHyper, k, T(r.wd))
+	h := r.at(k)
+	c := adamCoef[T](&h, k, T(h.wd))
 	if s.Tensor.Info.NoDecay {
 		c.Decay = 0
 	}

@@ -43,7 +43,7 @@ func newAdamW[T Float](v Values) (Rule[T], error) {
 	if v.Bool("amsgrad") {
 		return newAMSGradW[T](v)
 	}
-	return &adamW[T]{adamValues(v), elementWise("adamw", moments()...)}, nil
+	return &adamW[T]{adamValues(v), withOverrides(elementWise("adamw", moments()...), true)}, nil
 }
 
 // Spec returns the description of the update rule.
@@ -51,14 +51,16 @@ func (r *adamW[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores AdamW's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *adamW[T]) Prepare(_ int, k *Step) {
-	step := k.LR / biasCorrection(r.b1, k.T)
-	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
-	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*r.wd))
+	h := r.at(k)
+	step := k.LR / biasCorrection(h.b1, k.T)
+	root := 1 / math.Sqrt(biasCorrection(h.b2, k.T))
+	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*h.wd))
 }
 
 // Apply updates both moments and writes the parameters after an Adam step with decoupled weight decay to s.Out.
 func (r *adamW[T]) Apply(_ int, k *Step, s *Span[T]) {
-	c := adamCoef[T](&r.adamHyper, k, T(k.Coef[2]))
+	h := r.at(k)
+	c := adamCoef[T](&h, k, T(k.Coef[2]))
 	if s.Tensor.Info.NoDecay {
 		c.Decay = 1
 	}

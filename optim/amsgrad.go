@@ -51,12 +51,12 @@ type amsgrad[T Float] struct {
 }
 
 func newAMSGrad[T Float](v Values) (Rule[T], error) {
-	return &amsgrad[T]{adamValues(v), elementWise("amsgrad", amsgradSlots()...), false}, nil
+	return &amsgrad[T]{adamValues(v), withOverrides(elementWise("amsgrad", amsgradSlots()...), true), false}, nil
 }
 
 // newAMSGradW is AdamW with its flag amsgrad.
 func newAMSGradW[T Float](v Values) (Rule[T], error) {
-	return &amsgrad[T]{adamValues(v), elementWise("adamw", amsgradSlots()...), true}, nil
+	return &amsgrad[T]{adamValues(v), withOverrides(elementWise("adamw", amsgradSlots()...), true), true}, nil
 }
 
 func amsgradSlots() []Slot { return append(moments(), Slot{Name: "vm"}) }
@@ -66,9 +66,10 @@ func (r *amsgrad[T]) Spec() *Spec { return &r.spec }
 
 // Prepare stores AMSGrad's step size, second-moment bias correction and weight decay factor in k.Coef.
 func (r *amsgrad[T]) Prepare(_ int, k *Step) {
-	step := k.LR / biasCorrection(r.b1, k.T)
-	root := 1 / math.Sqrt(biasCorrection(r.b2, k.T))
-	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*r.wd))
+	h := r.at(k)
+	step := k.LR / biasCorrection(h.b1, k.T)
+	root := 1 / math.Sqrt(biasCorrection(h.b2, k.T))
+	k.Coef = append(k.Coef[:0], step, root, 1-float64(k.LR*h.wd))
 }
 
 // Apply writes the parameters after an AMSGrad step to s.Out. The step is Adam's, with the largest second moment so far
@@ -77,8 +78,9 @@ func (r *amsgrad[T]) Apply(_ int, k *Step, s *Span[T]) {
 	n := len(s.W)
 	checkLen(n, len(s.Out), len(s.G[Grad]), len(s.Slots[0]), len(s.Slots[1]), len(s.Slots[2]))
 	step, root := T(k.Coef[0]), T(k.Coef[1])
-	b1, a1, b2, a2 := T(r.b1), T(1-r.b1), T(r.b2), T(1-r.b2)
-	wd, shrink := T(r.wd), T(k.Coef[2])
+	h := r.at(k)
+	b1, a1, b2, a2 := T(h.b1), T(1-h.b1), T(h.b2), T(1-h.b2)
+	wd, shrink := T(h.wd), T(k.Coef[2])
 	if s.Tensor.Info.NoDecay {
 		wd, shrink = 0, 1
 	}

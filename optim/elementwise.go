@@ -28,6 +28,13 @@ func adamValues(v Values) (h adamHyper) {
 	return h
 }
 
+// at returns the values for a step, with its overrides.
+func (h adamHyper) at(k *Step) adamHyper {
+	h.b1 = k.hyper(OverrideMomentum, h.b1)
+	h.wd = k.hyper(OverrideWeightDecay, h.wd)
+	return h
+}
+
 // moments are the slots of Adam and its relatives.
 func moments() []Slot { return []Slot{{Name: "m"}, {Name: "v"}} }
 

@@ -62,6 +62,7 @@ func Groups[T Float](rules []GroupRule[T]) (Rule[T], error) {
 		r.spec.NeedsLoss = r.spec.NeedsLoss || spec.NeedsLoss
 		r.spec.AbsHessian = r.spec.AbsHessian || spec.AbsHessian
 		r.spec.Runs = r.spec.Runs && spec.Runs
+		r.spec.overridable = append(r.spec.overridable, spec.overridableIn(0))
 		r.spec.Game, r.spec.Compete = r.spec.Game || spec.Game, spec.Compete
 	}
 	r.spec.Perturb = r.parts[0].spec.Perturb
@@ -406,6 +407,7 @@ func (r *groups[T]) Prepare(c int, k *Step) {
 		if i < len(k.Rates) {
 			sub.LR = k.Rates[i]
 		}
+		sub.Overrides = k.appendOverrides(sub.Overrides[:0], i)
 		sub.Model = k.Model[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Next = k.Next[p.modelAt : p.modelAt+p.model : p.modelAt+p.model]
 		sub.Reduced = p.reduced(sub.Reduced, k.Reduced, pass)

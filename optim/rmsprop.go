@@ -43,7 +43,7 @@ type rmsprop[T Float] struct {
 
 func newRMSprop[T Float](v Values) (Rule[T], error) {
 	r := &rmsprop[T]{alpha: v.Float("alpha"), eps: v.Float("eps"), wd: v.Float("weight_decay"), momentum: v.Float("momentum"), centered: v.Bool("centered")}
-	r.spec = elementWise("rmsprop", Slot{Name: "v"})
+	r.spec = withOverrides(elementWise("rmsprop", Slot{Name: "v"}), r.momentum > 0)
 	if r.centered {
 		r.spec.Slots = append(r.spec.Slots, Slot{Name: "m"})
 	}
@@ -67,7 +67,8 @@ func (r *rmsprop[T]) Apply(_ int, k *Step, s *Span[T]) {
 	for _, slot := range s.Slots[:last+1] {
 		checkLen(n, len(slot))
 	}
-	lr, keep, fresh, wd := T(k.Coef[0]), T(r.alpha), T(1-r.alpha), T(r.wd)
+	lr, keep, fresh, wd := T(k.Coef[0]), T(r.alpha), T(1-r.alpha), T(k.hyper(OverrideWeightDecay, r.wd))
+	momentum := k.hyper(OverrideMomentum, r.momentum)
 	if s.Tensor.Info.NoDecay {
 		wd = 0
 	}
@@ -85,13 +86,13 @@ func (r *rmsprop[T]) Apply(_ int, k *Step, s *Span[T]) {
 			v = root
 		}
 		vec.RootScaled(root, v, 1, T(r.eps))
-		if r.momentum == 0 {
+		if momentum == 0 {
 			vec.SubQuotient(s.Out[lo:hi], w, lr, g, root)
 			continue
 		}
 		u := s.Slots[last][lo:hi]
 		vec.Div(g, g, root)
-		vec.AddScaled(u, g, T(r.momentum), u)
+		vec.AddScaled(u, g, T(momentum), u)
 		vec.SubScaled(s.Out[lo:hi], w, lr, u)
 	}
 }

@@ -57,7 +57,7 @@ func newSGD[T Float](v Values) (Rule[T], error) {
 	if v.Bool("maximize") {
 		r.sign = -1
 	}
-	r.spec = elementWise("sgd")
+	r.spec = withOverrides(elementWise("sgd"), r.hasMomentum)
 	r.spec.Runs = !r.hasMomentum
 	if r.hasMomentum {
 		r.spec.Slots = []Slot{{Name: "u"}}
@@ -71,7 +71,7 @@ func (r *sgd[T]) Spec() *Spec { return &r.spec }
 // Prepare implements [Rule]. At the first update u is zero, so μ = 0 and
 // δ = 0 make u ← g.
 func (r *sgd[T]) Prepare(_ int, k *Step) {
-	mu, keep := r.momentum, 1-r.damp
+	mu, keep := k.hyper(OverrideMomentum, r.momentum), 1-r.damp
 	if k.T == 1 {
 		mu, keep = 0, 1
 	}
@@ -82,13 +82,14 @@ func (r *sgd[T]) Prepare(_ int, k *Step) {
 // configured.
 func (r *sgd[T]) Apply(_ int, k *Step, s *Span[T]) {
 	checkLen(len(s.W), len(s.Out), len(s.G[Grad]))
-	c := vec.SGDCoef[T]{Sign: T(r.sign), Decay: T(r.wd), LR: T(k.Coef[0]), Mu: T(k.Coef[1]), Keep: T(k.Coef[2]),
-		Ahead: T(r.momentum)} // also at the first update
+	momentum := k.hyper(OverrideMomentum, r.momentum)
+	c := vec.SGDCoef[T]{Sign: T(r.sign), Decay: T(k.hyper(OverrideWeightDecay, r.wd)), LR: T(k.Coef[0]), Mu: T(k.Coef[1]), Keep: T(k.Coef[2]),
+		Ahead: T(momentum)} // also at the first update
 	if s.Tensor.Info.NoDecay {
 		c.Decay = 0
 	}
 	switch {
-	case !r.hasMomentum:
+	case momentum == 0: // As in PyTorch, a step without momentum leaves the buffer as it is.
 		vec.SGD(s.Out, s.W, s.G[Grad], &c)
 	case r.nesterov:
 		vec.SGDNesterov(s.Out, s.W, s.G[Grad], s.Slots[0], &c)

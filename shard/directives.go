@@ -2,14 +2,19 @@ package shard
 
 import (
 	"tributary/comm/wire"
+	"tributary/optim"
 	"tributary/shard/model"
 )
 
-// addDirectives merges the learning rates and unused tensors in the push header h into d. first marks the step's lowest
-// rank, whose learning rates apply. A tensor is unused only if it is unused in every contribution.
+// addDirectives merges the directives in the push header h into d. first marks the step's lowest rank, whose learning
+// rates and overrides apply. A tensor is unused only if it is unused in every contribution.
 func addDirectives(d *model.Directives, h *wire.Header, first bool) {
 	if first {
 		d.Rates, d.Unused = h.Rates.Append(d.Rates[:0]), append(d.Unused[:0], h.Unused...)
+		d.Overrides = d.Overrides[:0]
+		for o := range h.Rates.Overrides {
+			d.Overrides = append(d.Overrides, optim.Override(o))
+		}
 		return
 	}
 	d.Unused = d.Unused[:min(len(d.Unused), len(h.Unused))]
@@ -18,13 +23,18 @@ func addDirectives(d *model.Directives, h *wire.Header, first bool) {
 	}
 }
 
-// checkDirectives validates the learning rates and unused tensors in a push header. It returns an error text, or "".
+// checkDirectives validates the directives in a push header. It returns an error text, or "".
 func (s *Shard) checkDirectives(h *wire.Header) string {
 	switch {
 	case !h.Rates.Valid():
 		return "the learning rates are not finite numbers of 0 or more"
 	case h.Unused != "" && s.phases > 1:
 		return "a rule with several pushes per update cannot skip unused tensors"
+	}
+	for o := range h.Rates.Overrides {
+		if err := s.spec.CheckOverride(optim.Override(o)); err != nil {
+			return err.Error()
+		}
 	}
 	return ""
 }

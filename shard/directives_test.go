@@ -111,3 +111,61 @@ func TestRatesOfLowestRankReplaceSchedule(t *testing.T) {
 		}
 	}
 }
+
+// A job whose lowest rank overrides the values of group 1 equals a job that has those values.
+func TestOverridesOfLowestRankReplaceHyperParameters(t *testing.T) {
+	for _, rule := range []string{"sgd", "rmsprop", "adam", "adamw", "amsgrad"} {
+		group := func(decay, momentum float64) optim.GroupRule[float32] {
+			hyper := map[string]any{"weight_decay": decay, "betas": []float64{momentum, 0.99}}
+			if rule == "sgd" || rule == "rmsprop" {
+				hyper = map[string]any{"weight_decay": decay, "momentum": momentum}
+			}
+			return optim.GroupRule[float32]{Rule: newRule(t, rule, hyper), LR: 1}
+		}
+		job := func(decay, momentum float64, shards int) *story {
+			cfg := sgdJob(t, 3, 16)
+			cfg.Layout.Tensors[3].Group = 1
+			var err error
+			if cfg.Rule, err = optim.Groups([]optim.GroupRule[float32]{group(0.1, 0.9), group(decay, momentum)}); err != nil {
+				t.Fatal(err)
+			}
+			return newStory(t, cfg, shards)
+		}
+		set := func(decay, momentum float64) func(*wire.Header) {
+			return func(h *wire.Header) {
+				h.Rates = h.Rates.With(wire.Override{Group: 1, Name: optim.OverrideWeightDecay, Value: decay + float64(h.Rank)})
+				h.Rates = h.Rates.With(wire.Override{Group: 1, Name: optim.OverrideMomentum, Value: momentum})
+			}
+		}
+		a, b := job(0.3, 0.5, 1), job(0, 0.8, 3)
+		for step := range uint64(12) {
+			if step < 3 {
+				a.step(step)
+				b.stepWith(step, set(0.3, 0.5))
+			} else { // An override must not outlast its step.
+				a.stepWith(step, set(0, 0.8))
+				b.step(step)
+			}
+		}
+		b.at(12)
+		sameBits(t, rule, b.parameters(), a.parameters())
+	}
+}
+
+func TestOverridesThatCannotBeHonouredAreRefused(t *testing.T) {
+	for rule, lists := range map[string][][]float64{
+		"lion": {{-1, 0, 0.1}},
+		"sgd":  {{-2, 0, 0.5}},
+		"adam": {{-2, 0, 1}, {-1, 0, -1}, {-1, 0, math.NaN()}, {-1, 0, math.Inf(1)}, {-1, 1, 0}, {-1, 0.5, 0}, {-3, 0, 0}, {-1, 0}, {-1, 0, 0, 1}},
+	} {
+		for _, list := range lists {
+			cfg := sgdJob(t, 1, 2)
+			cfg.Rule = newRule(t, rule, nil)
+			s := newStory(t, cfg, 1)
+			s.stepWith(0, func(h *wire.Header) { h.Rates = wire.RatesOf(list) })
+			if s.at(0); s.last().Code != wire.ErrBadShape {
+				t.Errorf("%s, %v: the answer is %v", rule, list, s.last().Code)
+			}
+		}
+	}
+}

@@ -23,8 +23,8 @@ func (c *core) hasLoss(lo, hi int) bool {
 
 // completeScalars replaces the losses and unused tensors in sc with those from the headers of the last of the chunks.
 func (l *Log) completeScalars(sc *model.Step, chunks layout.Range) {
-	var said model.Directives
-	said.Rates, said.Unused = l.said.Rates[:0], l.said.Unused[:0]
+	said := l.said
+	said.Reset()
 	for i := range sc.Agg.Rows {
 		row := &sc.Agg.Rows[i]
 		e := l.in.head(chunks.Hi-1, sc.T, row.Rank)

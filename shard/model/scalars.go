@@ -33,7 +33,7 @@ func (m *Model) Begin(t, n uint64, contributions []aggregate.Meta) (*Step, error
 	return m.BeginWith(t, n, contributions, Directives{})
 }
 
-// BeginWith is like [Model.Begin], but also applies the learning rates and unused tensors in d, which it copies.
+// BeginWith is like [Model.Begin], but also applies the directives d, which it copies.
 func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directives) (*Step, error) {
 	sc, before := &m.steps[t%uint64(len(m.steps))], &m.steps[(t+uint64(len(m.steps))-1)%uint64(len(m.steps))]
 	model := m.restoredState(t)
@@ -48,6 +48,7 @@ func (m *Model) BeginWith(t, n uint64, contributions []aggregate.Meta, d Directi
 	k, phase := &sc.K, m.PhaseOf(t)
 	k.T, k.Phase, k.LR = m.cfg.Before+n, phase, m.cfg.LR(n)
 	k.Rates, sc.unusedBits = append(k.Rates[:0], d.Rates...), append(sc.unusedBits[:0], d.Unused...)
+	k.Overrides = append(k.Overrides[:0], d.Overrides...)
 	if len(d.Rates) > 0 {
 		k.LR = d.Rates[0]
 	}

@@ -3,6 +3,7 @@ package attach
 import (
 	"encoding/json"
 	"strconv"
+	"tributary/optim"
 )
 
 // request is one line from the parent. Each comment names the operations that read the fields below it.
@@ -48,6 +49,8 @@ type request struct {
 	// Unused lists the tensors without a gradient, and Rates overrides the learning rates; see [client.Contribution].
 	Unused []int     `json:"unused"`
 	Rates  []float64 `json:"rates"`
+	// Overrides replace the weight decay or momentum of parameter groups for this step.
+	Overrides []optim.Override `json:"overrides"`
 
 	// slot: Slot is the index of the optimizer state tensor to read.
 	Slot int `json:"slot"`

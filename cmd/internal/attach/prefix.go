@@ -27,7 +27,7 @@ func (s *server) pushPrefix(ctx context.Context, q *request) (reply, error) {
 		return reply{}, nil
 	}
 	c := client.Contribution{Rank: q.Rank, Step: s.now.Step, Version: s.now.Version, Grad: s.grads[q.Rank], Examples: float64(q.Examples),
-		Rates: q.Rates, State: q.State}
+		Rates: q.Rates, Overrides: q.Overrides, State: q.State}
 	if err := s.steps.PushPrefix(ctx, c, q.Ready); err != nil {
 		s.Logger.Debug("the prefix is not sent", "err", err)
 	}

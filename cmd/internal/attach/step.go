@@ -58,7 +58,8 @@ func (s *server) pushGradient(ctx context.Context, q *request) error {
 		Null: q.Null, State: q.State}
 	if !q.Null {
 		c.Grad = s.grads[q.Rank]
-		if c.Rates = q.Rates; s.skipsUnused {
+		c.Rates, c.Overrides = q.Rates, q.Overrides
+		if s.skipsUnused {
 			c.Unused = q.Unused
 		}
 		s.estimated(&c)
