@@ -124,6 +124,31 @@ HIDDEN = {
 }
 PLAIN = {kind: next(iter(of)) for kind, of in TABLE.items()}  # the script to which they are added
 
+DECAY = "inner[0].param_groups[0]['weight_decay']"
+ONE_CYCLE = "lr.OneCycleLR(inner[0], 0.02, total_steps=steps + 1)"
+
+# Loops that change more than the rate. They are not drawn: test_overrides.py adds each to the plain script, with each optimizer.
+SCHEDULES = {
+    "one cycle": Idiom(setup=f"cycle = {ONE_CYCLE}", after_step="cycle.step()"),
+    "one cycle, stored": Idiom(optimizer=f"options['store'] = cycle = {ONE_CYCLE}", after_step="cycle.step()"),
+    "cyclic per epoch": Idiom(setup="cycle = lr.CyclicLR(inner[0], 0.002, 0.02, 2)", epoch_end="cycle.step()"),
+    "rising decay": Idiom(before_forward=f"{DECAY} = 0.04 + version() / 20"),
+    "decay per epoch beside a scheduler": Idiom(setup="by_epoch = lr.StepLR(inner[0], 1, 0.5)", epoch_start=f"{DECAY} = epoch / 4",
+                                                epoch_end="by_epoch.step()"),
+}
+SCHEDULED_OPTIMIZERS = {
+    "sgd": TABLE["optimizer"]["sgd"].optimizer,
+    "adam": "inner = [optim.Adam(trained, lr=0.01, eps=1e-4)]",
+    "adamw": TABLE["optimizer"]["adamw with groups"].optimizer,
+    "rmsprop": "inner = [optim.RMSprop(trained, lr=0.003, eps=1e-2, momentum=0.5)]",
+}
+OF_TIMM = {
+    "lion": Idiom(optimizer="from timm_optimizers import Lion; inner = [Lion(trained, lr=0.003, weight_decay=0.1)]"),
+    "lamb": Idiom(optimizer="from timm_optimizers import Lamb; inner = [Lamb([{'params': trained[:2]}, {'params': trained[2:], 'weight_decay': 0}], lr=0.01)]"),
+}
+LATE_LAYER = Idiom(optimizer=SCHEDULED_OPTIMIZERS["adam"], after_backward="if version() < 10: model.head.weight.grad = None",
+                   says="head.weight gets its first gradient in this process at step 10")
+
 SCRIPT = """
 torch.manual_seed(0)
 model, options = Net(), {{}}

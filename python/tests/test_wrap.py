@@ -333,7 +333,7 @@ class Wrap(unittest.TestCase):
                 self.wrap(model, optimizer, steps=1)
         with self.assertRaisesRegex(TypeError, "no argument lr="):
             self.wrap(model, optim.Adam(every), lr=0.1)
-        opt = self.wrap(model, optim.Adam(every), steps=5)
+        opt = self.wrap(model, optim.Adamax(every), steps=5)
         with self.assertRaisesRegex(tributary.Invalid, "cycle_momentum=False"):
             train(model, opt, scheduler=lr_scheduler.OneCycleLR(opt, 0.1, total_steps=5))
 

@@ -30,7 +30,7 @@ def rates_of(make: Callable[[torch.optim.Optimizer], Any], groups: Sequence[dict
                     raise ValueError(f"schedule= ends before the job, at update {update} of {updates}: {e}") from None
             out.append([float(g["lr"]) for g in inner.param_groups])
             if [g["momentum"] for g in inner.param_groups] != momentum:
-                raise ValueError("schedule= changes the momentum, and a job has a schedule for the rate alone: make it with cycle_momentum=False")
+                raise ValueError("schedule= changes the momentum, and a job has a schedule for the rate alone: make it with cycle_momentum=False, or use tributary.wrap and step the scheduler in the loop")
     return out
 
 

@@ -140,7 +140,7 @@ class Drill:
             gradients = prints_of(loss, "the loss")
         return {
             "batch": {name: x for batch in self._batches for name, x in batch.items()},
-            "rates": {str(i): [rate] for i, rate in enumerate(self._rates.of_loop() or ())},
+            "rates": {f"{name}:{i}": [x] for name, of in self._rates.named().items() for i, x in enumerate(of)},
             "gradients": {} if null else gradients,
             "buffers": prints_of({name: tensors.all[i] for name, i in tensors.buffer_indexes.items()}),
         }
@@ -152,7 +152,8 @@ class Drill:
         if first_difference(first["batch"], now["batch"], TOLERANCE):
             found.append("another batch")
         if group := first_difference(first["rates"], now["rates"], TOLERANCE):
-            found.append(f"the learning rate {now['rates'][group][0]:.6g} instead of {first['rates'][group][0]:.6g}")
+            what = group.partition(":")[0]
+            found.append(f"the {what} {now['rates'][group][0]:.6g} instead of {first['rates'][group][0]:.6g}")
         if name := first_difference(first["gradients"], now["gradients"], tolerance, NOISE):
             found.append(f"another gradient of {name}")
         if name := first_difference(first["buffers"], now["buffers"], tolerance):

@@ -17,6 +17,7 @@ from .drill import Drill
 from .due import Assignment
 from .ending import finish
 from .gradient_check import GradientCheck
+from .late import LateGradients
 from .member import Member
 from .mixing import Mixing
 from .notes import Notes
@@ -54,6 +55,7 @@ class Loop:
         self.overlap = Overlap(member, self.tensors, notes, rates, self.replay)
         self.drill = Drill(member, self.tensors, self.tables, rates)
         self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
+        self._late = LateGradients(member, description, self.tensors.all)
         self.generators = generators(self._devices())
         self.draws = Draws(self.generators[-1])
         if not description.recomputes:
@@ -275,6 +277,8 @@ class Loop:
         self.mixing.before_push()
         self.replay.before_push()
         unused = None if null else write(self.due.rank)
+        if unused is not None and examples:
+            self._late.pushed(unused)
         self.tensors.forget_backward()
         return self.member.ask(
             lambda session: session.push(
@@ -286,6 +290,7 @@ class Loop:
                 pull=wait and len(self.due.left) == 1,
                 unused=unused,
                 rates=self.rates.for_push,
+                overrides=self.rates.overrides,
                 embeddings=self.tables.take(),
             )
         )

@@ -174,6 +174,7 @@ class Overlap:
         except TributaryError:  # step() raises it again
             return False
         self._fields = {"examples": self._due.examples, "state": state, "rates": self._rates.for_push}
+        self._fields["overrides"] = self._rates.overrides
         self._rates_seen = self._rates.of_loop()
         return True
 
@@ -209,7 +210,10 @@ class Overlap:
                 "call opt.record(examples=…) before backward()"
             )
         if self._rates_changed:
-            return "the learning rate changed between backward() and step(): step the scheduler after opt.step()"
+            return (
+                "the weight decay, the momentum or the learning rate changed between backward() and step(): "
+                "step the scheduler after opt.step()"
+            )
         changed = next((i for i in self._ready if null or self._differs(i)), None)
         if changed is None and self._tested and self._strict:
             changed = self._first_with_other_samples()

@@ -22,6 +22,7 @@ class Rates:
 
     Attributes:
         for_push: The rates that the next push carries in place of the job's, or None.
+        overrides: The weight decays and momenta that it carries in place of the job's; see `Session.push`.
         epochs: Returns the loop's epochs while it iterates over them. The reference is weak.
         finds_schedulers: Whether the loop's schedulers have yet to be found. An adapter that moves them clears it.
     """
@@ -33,6 +34,7 @@ class Rates:
         self._rate_of = rate_of
         self._shown: list[float] = []
         self.for_push: Optional[list[float]] = None
+        self.overrides: list[dict] = []
         self.epochs: Callable[[], Optional[EpochClock]] = lambda: None
         self.finds_schedulers = True
 
@@ -69,5 +71,12 @@ class Rates:
             group["lr"] = lr
 
     def of_loop(self) -> Optional[list[float]]:
-        """Returns the rates that the loop has set, or None if the job has its own."""
+        """Returns the rates that the loop has set, or None if the job has its own.
+
+        Weight decays and momenta follow the rates if the loop has changed any.
+        """
         return None
+
+    def named(self) -> dict[str, list[float]]:
+        """Returns the values that the loop may set in its groups, by the words that a message has for them."""
+        return {}

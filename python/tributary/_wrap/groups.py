@@ -59,6 +59,7 @@ class JobGroups:
         translation, hyper = translate(optimizer, group, peak)
         self.translations.append(translation)
         params = [p for p in group["params"] if p.requires_grad and p.numel()]
+        count = {"step": group.get("step", 0)} if translation.counts_in_group else {}
         for p in params:
             if id(p) not in self._names:
                 raise Invalid(
@@ -68,7 +69,7 @@ class JobGroups:
             if id(p) in self.optimized:
                 raise Invalid(f"{self._names[id(p)]} is in two optimizers or groups: give each parameter to one")
             self.optimized.add(id(p))
-            self.state.add(self._names[id(p)], optimizer.state.get(p, {}), translation)
+            self.state.add(self._names[id(p)], {**optimizer.state.get(p, {}), **count}, translation)
         new = {"params": [], "rule": translation.rule, **hyper}
         if not params:
             return new

@@ -4,7 +4,7 @@ from typing import Optional
 
 import torch
 
-from .._base.arguments import IGNORED, plain
+from .._base.arguments import WITH_BASE
 from .._loop.description import JobDescription
 from .._loop.member import Member
 from .._loop.notes import Notes
@@ -12,6 +12,7 @@ from .._loop.rates import EpochClock, Rates
 from ..errors import Invalid
 from . import schedulers
 from .groups import MOST_GROUPS, JobGroups
+from .overrides import INITIAL, NAMES, Overrides, job_options
 from .rate_check import RateCheck
 
 
@@ -32,19 +33,23 @@ class LoopRates(Rates):
         self._tables = description.tables
         self._optimizers = groups.optimizers
         self._has_schedule = "schedule" in description.options["settings"].get("optimizer", {})
-        self._has_tensors = [i is not None for i in groups.group_of]
-        self._fixed = [
-            {k: plain(g[k]) for k in o.defaults if k in g and k not in ("lr", *IGNORED)}
-            for o in groups.optimizers
-            for g in o.param_groups
-        ]
+        self._targets = [None if i is None else description.rate_of[i] for i in groups.group_of]
+        options = [job_options(o.defaults, g) for o in groups.optimizers for g in o.param_groups]
+        is_replaced = description.options["rule"] not in (groups.groups[0]["rule"], *WITH_BASE)
+        rules = ["" if is_replaced else translation.rule for translation in groups.translations]
+        self._overrides = Overrides(member.job, options, rules, self._has_schedule)
         self._schedulers: Optional[schedulers.Schedulers] = None
         self._plateaus: Optional[schedulers.Plateaus] = None
         self._loaded_step = 0  # the job's step in the state_dict that the script has loaded
         self._stored = description.store.objects if description.stores_scheduler else []
         self._origin: Optional[dict] = None  # the schedulers' counts at step 0
         self._by_hand = False  # whether the search has found no scheduler, and none is stored
-        self._check = RateCheck(member, notes, self.of_loop())
+        self._check = RateCheck(member, notes, self._rates())
+        values = self._overrides.changed(self._groups)
+        self._other_checks = {
+            name: RateCheck(member, notes, self._overrides.select(name, values), name, noun)
+            for name, noun in NAMES.items()
+        }
 
     def show(self) -> None:
         if self._has_schedule:
@@ -62,34 +67,65 @@ class LoopRates(Rates):
 
     def fix(self) -> None:
         self.step_forward()
-        self._refuse_changes()
+        self._overrides.refuse_others(self._groups)
         if not self._has_schedule:
             self._move_schedulers()
             self._take_rates()
-            self._check_rates()
+            self._run_check(self._check, self._rates(), scheduled=not self._by_hand)
+            self._take_overrides()
 
-    def _check_rates(self) -> None:
+    def _take_overrides(self) -> None:
+        """Gives the next push the weight decays and momenta that differ from the job's, and checks them."""
+        values = self._overrides.changed(self._groups)
+        self.overrides = self._overrides.for_push(values, self._targets)
+        if values:
+            self.mark()
+        watched = {*self._notes.of_rank(), *(override["name"] for override in self.overrides)}
+        for name, check in self._other_checks.items():
+            if name in watched:  # Values that have never changed get no note.
+                scheduled = bool(self._stored) or (name == "momentum" and "max_momentum" in self._groups[0])
+                self._run_check(check, self._overrides.select(name, values), scheduled)
+
+    def mark(self) -> None:
+        """Makes the groups whose options have changed remember the job's, for the script's own checkpoints."""
+        self._overrides.mark(self._groups)
+
+    def _run_check(self, check: RateCheck, rates: list[float], scheduled: bool) -> None:
         due = self._due
-        rates = self.of_loop() or []
         if due.replays and not due.watches:
-            self._check.replayed(rates)
+            check.replayed(rates)
         elif not due.rehearses:
             epochs = None if self._member.pushed else self.epochs()
             epoch_begins = epochs is not None and epochs.epoch_of(due.step) != epochs.epoch_of(due.step - 1)
-            self._check.note(rates, not self._by_hand, epoch_begins)
+            check.note(rates, scheduled, epoch_begins)
 
     def take_doubt(self) -> str:
-        return self._check.take_doubt()
+        doubts = [check.take_doubt() for check in (self._check, *self._other_checks.values())]
+        return next(filter(None, doubts), "")
 
     def of_loop(self) -> Optional[list[float]]:
-        return None if self._has_schedule else [float(g["lr"] or 0.0) for g in self._groups]
+        return None if self._has_schedule else self._rates() + self._overrides.changed(self._groups)
+
+    def _rates(self) -> list[float]:
+        return [float(g["lr"] or 0.0) for g in self._groups]
+
+    def put(self, rates: list[float]) -> None:
+        super().put(rates)
+        self._overrides.put(self._groups, rates[len(self._groups) :])
+
+    def named(self) -> dict[str, list[float]]:
+        if self._has_schedule:
+            return {}
+        values = self._overrides.changed(self._groups)
+        others = {noun: self._overrides.select(name, values) for name, noun in NAMES.items()}
+        return {"learning rate": self._rates(), **others}
 
     def load(self, state_dict: dict) -> None:
-        """Takes the learning rates and the step from a state_dict of the job's optimizer."""
+        """Takes the learning rates, the changed options and the step from a state_dict of the job's optimizer."""
         self._loaded_step = state_dict.get("job_step", 0)
         if not self._has_schedule:
             for group, saved in zip(self._groups, state_dict["param_groups"]):
-                group.update({k: saved[k] for k in ("lr", "initial_lr") if k in saved})
+                group.update({k: saved[k] for k in ("lr", "initial_lr", *saved.get(INITIAL, ())) if k in saved})
 
     def _move_schedulers(self) -> None:
         """Moves the schedulers to the job's step."""
@@ -115,9 +151,9 @@ class LoopRates(Rates):
         """Makes the rates in `param_groups` those of the next push."""
         self.show()
         rates: dict[int, float] = {}
-        for g, i, has_tensors in zip(self._groups, self._rate_of, self._has_tensors):
+        for g, i in zip(self._groups, self._targets):
             lr = float(g["lr"] or 0.0)
-            if has_tensors and rates.setdefault(i, lr) != lr:
+            if i is not None and rates.setdefault(i, lr) != lr:
                 raise Invalid(
                     f"the optimizer has more than {MOST_GROUPS} groups, so equal ones share a learning rate, "
                     "and these differ now: use fewer groups"
@@ -179,13 +215,3 @@ class LoopRates(Rates):
                 self._member.job,
                 "the last epoch's metric" if alone else "its state",
             )
-
-    def _refuse_changes(self) -> None:
-        for i, (group, fixed) in enumerate(zip(self._groups, self._fixed)):
-            for key, value in fixed.items():
-                if group[key] is not value and plain(group[key]) != value:
-                    hint = "; OneCycleLR and CyclicLR need cycle_momentum=False" if key in ("betas", "momentum") else ""
-                    raise Invalid(
-                        f"job {self._member.job!r}: {key} of param_groups[{i}] changed from {value} to {group[key]}, "
-                        f"and only lr can change in a job{hint}"
-                    )

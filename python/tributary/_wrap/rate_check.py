@@ -15,10 +15,15 @@ class RateCheck:
     """Keeps each rank's last rates in its notes, and compares the loop's rates with them.
 
     The note has a step, its rates, and their largest change from the step before. It stays as it is while the rates
-    are constant, because unchanged notes are not sent again.
+    are constant, because unchanged notes are not sent again. Further instances check weight decay and momentum.
     """
 
-    def __init__(self, member: Member, notes: Notes, initial: Optional[list[float]]) -> None:
+    def __init__(
+        self, member: Member, notes: Notes, initial: list[float], key: str = "rates", noun: str = "learning rate"
+    ) -> None:
+        """`key` names the note, and `noun` names the values in a warning."""
+        self._key = key
+        self._noun = noun
         self._member = member
         self._due = member.due
         self._notes = notes
@@ -30,7 +35,7 @@ class RateCheck:
 
     def replayed(self, rates: list[float]) -> None:
         """Compares the rates of a replayed step with those that the step had."""
-        note = self._notes.of_rank().get("rates")
+        note = self._notes.of_rank().get(self._key)
         if note is None:
             return
         self._confirmed = _differing(note[1], rates) is None
@@ -47,7 +52,7 @@ class RateCheck:
         if step == due.step and version == due.version and rates != earlier:
             self._compare(step, earlier, rates, "in its next iteration of that step")
         notes = self._notes.of_rank()
-        noted_at, before, change = notes.get("rates") or (None, rates, None)
+        noted_at, before, change = notes.get(self._key) or (None, rates, None)
         if noted_at == due.step or (rates == before and change == 0):
             return
         moved = max([abs(a - b) for a, b in zip(before, rates)])
@@ -56,7 +61,7 @@ class RateCheck:
             usual = JUMP * change * (due.step - noted_at) + SLACK * max(before)
             if moved > usual and not explained and not self._notes.extended_at(due.step):
                 self._compare(due.step - 1, before, rates, "for the next step")
-        notes["rates"] = due.step, rates, None if noted_at is None else moved
+        notes[self._key] = due.step, rates, None if noted_at is None else moved
 
     def take_doubt(self) -> str:
         """Returns the last difference that was found since the last call, or ""."""
@@ -66,14 +71,15 @@ class RateCheck:
 
     def _compare(self, step: int, had: list[float], rates: list[float], when: str) -> None:
         if pair := _differing(had, rates):
-            self._doubt = f"step {step} had the learning rate {pair[0]:.6g}, and this process computes {pair[1]:.6g}"
+            self._doubt = f"step {step} had the {self._noun} {pair[0]:.6g}, and this process computes {pair[1]:.6g}"
             self._member.warn(
                 "job %r: %s %s: unless that is "
-                "intended, set the rate from opt.version before step(), or pass its scheduler as store=; "
+                "intended, set the %s from opt.version before step(), or pass its scheduler as store=; "
                 "tributary run --drill STEP tests the script",
                 self._member.job,
                 self._doubt,
                 when,
+                self._noun.removeprefix("learning "),
             )
 
 

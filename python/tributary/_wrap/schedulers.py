@@ -11,6 +11,7 @@ from torch.optim import lr_scheduler
 
 from .._base.arguments import plain
 from .._loop.rates import EpochClock
+from .overrides import momentum_key, read, write
 
 
 def find(groups: Sequence[dict], metric: bool = False) -> list[Any]:
@@ -50,6 +51,7 @@ class _Saved(NamedTuple):
     step: int
     fields: list[dict]
     rates: list
+    momenta: Sequence[float]  # of the groups whose momentum a scheduler cycles
 
 
 class SchedulerReplay:
@@ -84,13 +86,24 @@ class SchedulerReplay:
             scheduler.step()
 
     def _save(self) -> _Saved:
-        return _Saved(self._step, self._get_states(), [copy.deepcopy(g["lr"]) for g in self._groups()])
+        return _Saved(self._step, self._get_states(), [copy.deepcopy(g["lr"]) for g in self._groups()], self._momenta())
+
+    def _cycled(self) -> list[dict]:
+        """Returns the groups whose momentum the schedulers set. The loop may set that of the others by hand."""
+        cycling = [part for part in self._parts if getattr(part, "cycle_momentum", False)]
+        cycled = {id(g) for part in cycling for g in part.optimizer.param_groups}
+        return [g for g in self._groups() if id(g) in cycled]
+
+    def _momenta(self) -> list[float]:
+        return [read(g, momentum_key(g)) for g in self._cycled()]
 
     def _restore(self, saved: _Saved) -> None:
         self._step = saved.step
         self._set_states(saved.fields)
         for g, lr in zip(self._groups(), saved.rates):
             g["lr"] = copy.deepcopy(lr)
+        for g, momentum in zip(self._cycled(), saved.momenta):
+            write(g, momentum_key(g), momentum)
 
     def _get_states(self) -> list[dict]:
         return [_copied(vars(part)) for part in self._parts]
@@ -119,6 +132,7 @@ class Schedulers(SchedulerReplay):
         return {
             "counts": [[_class_name(part), _counters(part)] for part in sorted(self._parts, key=_class_name)],
             "rates": [float(g["lr"]) for g in self._groups()],
+            **({"momenta": self._momenta()} if self._cycled() else {}),
         }
 
     def locate(self, origin: dict, step: int) -> None:
@@ -133,7 +147,7 @@ class Schedulers(SchedulerReplay):
         loaded = self._save()
         counts = self._counts()
         fields = [{**now, **noted[id(part)]} for part, now in zip(self._parts, loaded.fields)]
-        start = _Saved(0, fields, origin["rates"])
+        start = _Saved(0, fields, origin["rates"], origin.get("momenta", ()))
         self._restore(start)
         ahead = [now - then for now, then in zip(counts, self._counts())]
         if min(ahead) < 0 or not any(ahead):  # The script has made new schedulers.

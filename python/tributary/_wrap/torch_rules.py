@@ -8,10 +8,11 @@ from typing import Any
 import numpy as np
 import torch
 
-from .._base.arguments import IGNORED, plain
+from .._base.arguments import plain
 from .._loop.sharded import AnySite, wholes
 from ..errors import Invalid
 from ..model import first_value
+from .overrides import job_options
 
 
 @dataclasses.dataclass(frozen=True)
@@ -22,11 +23,13 @@ class Translation:
     hyper: tuple[str, ...]  # the options that the rule has, too
     slots: dict[str, str]  # the rule's slot for each key of the optimizer's state
     only: dict[str, Any] = dataclasses.field(default_factory=dict)  # options of which the rule supports one value
+    counts_in_group: bool = False  # whether `step` is in the parameter group, and not in each tensor's state
 
 
 ADAM = ("lr", "betas", "eps", "weight_decay")
 MOMENTS = {"exp_avg": "m", "exp_avg_sq": "v"}
 OFF = {"maximize": False, "differentiable": False, "decoupled_weight_decay": False}
+TIMM_OFF = {"caution": False, "corrected_weight_decay": False}
 
 TRANSLATIONS = {
     "torch.SGD": Translation(
@@ -77,6 +80,14 @@ TRANSLATIONS = {
         ),
         {**MOMENTS, "exp_avg_sq_row": "r", "exp_avg_sq_col": "v"},
     ),
+    "timm.Lamb": Translation(
+        "lamb_clip",
+        (*ADAM, "max_grad_norm", "always_adapt"),
+        MOMENTS,
+        {"bias_correction": True, "grad_averaging": True, "trust_clip": False, "decoupled_decay": False, **TIMM_OFF},
+        counts_in_group=True,
+    ),
+    "timm.Lion": Translation("lion", ("lr", "betas", "weight_decay"), {"exp_avg": "m"}, TIMM_OFF),
 }
 DERIVED = ("step", "RMS")  # keys of an optimizer's state that are no slots
 
@@ -111,7 +122,7 @@ def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False)
     With `peak`, the base rate under OneCycleLR is its highest rate, and not its first.
     """
     name = class_name(optimizer)
-    options = {k: plain(group[k]) for k in optimizer.defaults if k in group and k not in IGNORED}
+    options = job_options(optimizer.defaults, group)
     options["lr"] = plain(group.get("initial_lr", group["lr"]))  # a scheduler may have changed lr
     if peak and "max_lr" in group:
         options["lr"] = plain(group["max_lr"])
@@ -131,6 +142,8 @@ def translate(optimizer: torch.optim.Optimizer, group: dict, peak: bool = False)
         options["match_rms_adamw"] = options.pop("adjust_lr_fn") == "match_rms_adamw"
     elif name == "transformers.Adafactor":
         options.update(eps2=options.pop("eps"), beta1=options["beta1"] or 0.0, lr=options["lr"] or 0.0)
+    elif name == "timm.Lamb":  # It ignores the value in a group.
+        options["max_grad_norm"] = plain(optimizer.defaults["max_grad_norm"]) or 0.0
     only = {**OFF, **translation.only}
     for key, value in options.items():
         if key not in translation.hyper and (key not in only or not np.array_equal(value, only[key])):

@@ -26,6 +26,7 @@ from ..torch import Optimizer
 from .finished import Finished, loss_without_step
 from .groups import JobGroups, with_rule
 from .loop_rates import LoopRates
+from .timm_lamb import share_norm
 
 log = logging.getLogger("tributary")
 
@@ -57,6 +58,7 @@ def wrap(
 
     The call creates the job, or joins it if it exists. Each `step()` reads the learning rates from `param_groups`, so
     torch's schedulers work as usual, even after a restart. With a per-epoch scheduler, loop over `opt.epochs`.
+    With SGD, Adam, AdamW and RMSprop, `weight_decay`, `momentum` and the first of `betas` may change too.
 
     If the job has already finished, `wrap` loads the final parameters into the model. The returned optimizer's
     `loader()` then yields no batches, and its `step()` does nothing.
@@ -143,6 +145,7 @@ class Wrapped(Optimizer):
         peak = Tables(unwrap(model)).follow_peak(optimizers, job, options)
         self._groups = JobGroups(unwrap(model), optimizers, peak)
         groups = self._groups.groups
+        share_norm(optimizers, groups, options)
         if "rule" in options:
             outer = {k: options.pop(k) for k in list(options) if k not in _NOT_OF_RULE}
             groups = [with_rule(g, **outer) for g in groups]
@@ -223,12 +226,15 @@ class Wrapped(Optimizer):
 
     def state_dict(self) -> dict:
         """As `Optimizer.state_dict`, with the keys of the torch optimizer, which can load it."""
+        self._rates.mark()
         out = super().state_dict()
         for group, translation in zip(out["param_groups"], self._groups.translations):
             keys = {TORCH.get(slot, slot): key for key, slot in translation.slots.items()}
             for i in group["params"]:
                 if i in out["state"]:
                     out["state"][i] = {keys.get(k, k): v for k, v in out["state"][i].items()}
+                    if translation.counts_in_group:
+                        group["step"] = torch.tensor(float(out["state"][i].pop("step")))
         return {**out, "job_step": self.version, "saved_by": self._instance}
 
     def load_state_dict(self, state_dict: dict) -> None:
