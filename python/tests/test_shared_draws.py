@@ -11,6 +11,7 @@ from unittest import mock
 import idioms
 import test_differential
 import test_two_jobs
+import tributary
 from cluster import PS, long
 
 # The launcher's own scripts only pass their environment on. The drawn scripts are forked, and take their places.
@@ -22,16 +23,34 @@ signal.pause()
 
 
 def share_worker(case):
-    """Makes the processes that a test forks share the worker of a launcher."""
+    """Makes the processes that a test forks share the worker of a launcher, which it returns."""
     script = pathlib.Path(case.cluster.path("placeholder.py"))
     script.write_text(PLACEHOLDER)
     command = [PS, "run", "-n", str(idioms.RANKS), "--machines", "1", "--nats", case.cluster.nats, "--python", sys.executable, script]
-    launcher = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    launcher = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "TMPDIR": case.cluster.dir.name})
     case.addCleanup(launcher.communicate)
     case.addCleanup(launcher.terminate)
     environment = mock.patch.dict(os.environ, json.loads(launcher.stdout.readline().partition(" ")[2]))
     environment.start()
     case.addCleanup(environment.stop)
+    return launcher
+
+
+@long
+class LostLauncher(test_two_jobs.Jobs):
+    def test_script_outlives_its_launcher(self):
+        for step in range(2):
+            launcher = share_worker(self)
+            os.environ["TRIBUTARY_LOCAL_RANK"] = "0"
+            with tributary.join("outlives", {"w": [0.0]}, steps=5, ranks=2, nats=self.cluster.nats, settings={"workers": 1}) as job:
+                work = job.pull()
+                self.assertEqual(work.step, step)
+                for rank in work.ranks:
+                    job.push(rank, work.params)
+                job.pull()
+                launcher.kill()
+                launcher.wait()
+                self.assertRaisesRegex(tributary.errors.Lost, "which holds this machine's worker, has ended", job.pull)
 
 
 @long

@@ -148,7 +148,7 @@ func receiveConn(from *net.UnixConn) (net.Conn, error) {
 // newServer returns a server that continues where the script's child has stopped.
 func (h *Host) newServer(ctx context.Context, given *handover, socket net.Conn, memory *os.File) (*server, error) {
 	if given.Protocol != protocol {
-		return nil, errors.New("tributary run and the program worker belong to different releases: unset TRIBUTARY_WORKER, or upgrade")
+		return nil, errors.New("tributary run needs the program worker of its own release, and TRIBUTARY_WORKER names another")
 	}
 	rec, err := job.DecodeRecord(given.Record)
 	if err != nil {
