@@ -28,6 +28,9 @@ func Stripes(job string, sizes []int, nodes []Node, prev []string) []string {
 // does, so that the job recovers soon. If other shards move anyway, as in a rebalance, it restores the [Stripes].
 func Refit(job string, sizes []int, nodes []Node, prev []string) []string {
 	owners := Fit(job, len(sizes), nodes, prev)
+	if len(sizes) <= len(nodes) { // No node needs two shards.
+		return owners
+	}
 	if len(prev) != len(sizes) {
 		return Stripes(job, sizes, nodes, prev)
 	}

@@ -141,7 +141,11 @@ func (p *placement) fitShards(shards int, from ledger.CheckpointID, now time.Dur
 	if len(nodes) == 0 {
 		return nil, p.withUpgrade(errNoServer, now)
 	}
-	if owners := place.Fit(p.cfg.Job, shards, nodes, p.placed.Nodes()); owners != nil {
+	sizes := slices.Repeat([]int{1}, shards)
+	if p.cfg.Layout != nil {
+		copy(sizes, p.cfg.Layout.ShardSizes(shards))
+	}
+	if owners := place.Refit(p.cfg.Job, sizes, nodes, p.placed.Nodes()); owners != nil {
 		return owners, nil
 	}
 	var has []string
