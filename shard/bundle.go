@@ -31,7 +31,8 @@ func (g *staging) valuesOf(ci int, e *entry) *entry {
 // ReadMean returns a part of the staged mean of rank's bundle, or nil if there is none.
 func (p *pushed) ReadMean(rank, ci, ro, lo, hi int) []float32 {
 	if e := p.meanOf(ci, p.t, rank, ro); e != nil {
-		return p.read(e, rank/p.cfg.Bundle, lo, hi) // Single ranks are float32, and need no scratch buffer.
+		// Each bundle has a scratch buffer. Single ranks are float32, and need none.
+		return p.read(e, rank/p.cfg.Bundle, lo, hi)
 	}
 	return nil
 }
