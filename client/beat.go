@@ -39,10 +39,15 @@ func (p *heartbeat) get() (h wire.Header, ok bool, every time.Duration) {
 // beat sends heartbeats until the worker leaves.
 func (w *Worker) beat() {
 	subject := comm.AliveSubject(w.opts.Job, w.opts.Worker)
-	for {
+	for warned := false; ; {
 		h, ok, every := w.heartbeat.get()
 		if ok {
-			if err := w.opts.Control.Publish(subject, &h, nil); err != nil {
+			servers := w.unreachable()
+			if servers != "" && !warned {
+				warned = true
+				w.others.Go(func() { w.warnOfUnreachable(servers) })
+			}
+			if err := w.opts.Control.Publish(subject, &h, []byte(servers)); err != nil {
 				w.opts.Logger.Debug("not sent", "subject", subject, "err", err)
 			}
 		}

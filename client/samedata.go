@@ -22,7 +22,11 @@ func (w *Worker) warnOfSameData(m *wire.Message) {
 		return
 	}
 	w.warnedOfSameData = true
-	text, hint := protocol.SameDataWarning(m.Same, w.ses.learner != nil)
+	w.warn(protocol.SameDataWarning(m.Same, w.ses.learner != nil))
+}
+
+// warn passes a warning and its remedy to the application.
+func (w *Worker) warn(text, hint string) {
 	text = fmt.Sprintf("job %q: %s. %s", w.opts.Job, text, hint)
 	if w.opts.OnWarning != nil {
 		w.opts.OnWarning(text)

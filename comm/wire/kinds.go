@@ -37,6 +37,7 @@ var Uses = [NumKinds]Use{
 		"`tx` are the coordinator's versions. Tail: the job's record as JSON. With `er` it is a refusal, which `tx` explains; after `busy` ask again", ""},
 	Beat: {"Beat", "worker → coordinator", "sq kn tx sk pc rk to st ns n",
 		"Heartbeat, every three times `timeouts.retry`, and more often from a process that has just joined: it gets a rank when it knows the decisions there were then. `sq` is the nonce, `tx` its versions. " +
+			"Tail: a text that names the servers to which it cannot connect, if any. " +
 			"In a decentralised job, node `rk` has waited `ns` for node `to` in round `st`, and `n` messages of nodes were dropped. " +
 			"From a [registered client](../protocol.md#registered-clients), `n` 1 says that it is ready to train, under number `rk` − 1, or any if `rk` is 0",
 		"none, or Welcome with `stale worker process`: join again"},

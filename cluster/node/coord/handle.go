@@ -49,6 +49,7 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		c.handleBeat(m, now)
 		c.workers.observeProcesses(m)
 		c.workers.observeNodes(m)
+		c.workers.observeUnreachable(m)
 	case wire.Call, wire.Offered:
 		if c.learners != nil {
 			c.learners.handle(m, now)

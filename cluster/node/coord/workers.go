@@ -46,6 +46,8 @@ type worker struct {
 	mutedUntil time.Duration
 
 	processes string // those that share it; see [wire.ParseProcesses]
+	// unreachable names the servers to which it cannot connect.
+	unreachable string
 }
 
 // sender returns the worker process that m names.

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"tributary/comm/wire"
@@ -189,5 +190,14 @@ func (ws *workerSet) observeProcesses(m *wire.Message) {
 func (ws *workerSet) observeNodes(m *wire.Message) {
 	if w := ws.byName[m.Worker]; ws.cfg.Stride > 0 && w != nil && w.nonce == m.Seq {
 		w.nodes = nodeReport{m.Timeline, wire.NodeWaitOf(&m.Header)}
+	}
+}
+
+// observeUnreachable records the servers to which the sender of the heartbeat m cannot connect.
+func (ws *workerSet) observeUnreachable(m *wire.Message) {
+	const longest = 300
+	if w := ws.byName[m.Worker]; w != nil && w.nonce == m.Seq {
+		quoted := strconv.Quote(string(m.Tail[:min(len(m.Tail), longest)])) // The text reaches terminals.
+		w.unreachable = quoted[1 : len(quoted)-1]
 	}
 }
