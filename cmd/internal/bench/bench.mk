@@ -2,7 +2,7 @@
 
 .PHONY: bench bench-page bench-python bench-loss bench-deepfm bench-overlap bench-join bench-clients bench-start
 .PHONY: bench-crowd bench-uplink bench-diloco-claim bench-diloco bench-step bench-transport bench-scale bench-encodings bench-federated
-.PHONY: bench-links bench-goodput
+.PHONY: bench-links bench-goodput bench-machines
 .PHONY: bench-sites bench-mixed bench-federated-results papers bench-kernels bench-instructions bench-muon bench-fsdp
 
 # JSON=1 prints one line for each measure: name, value, unit, baseline, ratio.
@@ -39,6 +39,10 @@ bench-overlap: build ## a GPT's step with overlap, without it and under DDP on a
 
 bench-links: build ## steps and transfers on a slow link, beside DDP; needs root and make python-current; ROWS="f32 ddp"
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_links.py $(ROWS)
+
+bench-machines: TURNS = 3
+bench-machines: build ## a step on 4 to 16 machines, beside DDP; needs root and make python-current; ROWS="4x4 cost" TURNS=1
+	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_machines.py --turns $(TURNS) $(ROWS)
 
 bench-goodput: build ## what a crash and a missing machine cost, beside torchrun; needs root and make python-current
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=$(CURDIR)/python $(CURRENT_PYTHON) python/benchmarks/bench_goodput.py $(ROWS)

@@ -1,0 +1,90 @@
+"""Machines behind one switch, as network namespaces whose links have a rate in each direction. See testbed.py."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import subprocess
+from pathlib import Path
+
+from testbed import Testbed, wait_until
+
+
+def address(machine: int) -> str:
+    return f"192.0.2.{machine + 1}"
+
+
+def network_of(pid: int | str) -> str:
+    return os.readlink(f"/proc/{pid}/ns/net")
+
+
+class Switch(Testbed):
+    """A testbed with `count` machines. With `mbit` 0 the links are as fast as the processors allow."""
+
+    def __init__(self, count: int, mbit: float) -> None:
+        super().__init__()
+        self.holders: list[int] = []  # for each machine, a process that keeps its namespaces
+        self._shell([], "ip link add switch up type bridge")
+        self.callback(self._shell, [], "ip link del switch")
+        for machine in range(count):
+            self._add(machine, mbit)
+        self.env.update(GLOO_SOCKET_IFNAME="eth0")
+
+    def _shell(self, prefix: list[str], *lines: str) -> None:
+        subprocess.run([*prefix, "sh", "-ec", "\n".join(lines)], check=True)
+
+    def _add(self, machine: int, mbit: float) -> None:
+        holder = self.start("unshare", "--net", "--uts", "sleep", "infinity").pid
+        wait_until(lambda: network_of(holder) != network_of("self"), "the machine exists")
+        self.holders.append(holder)
+        self._shell([], f"ip link add port{machine} up master switch type veth peer name eth0 netns {holder}")
+        self.callback(self._shell, [], f"ip link del port{machine}")
+        self._shell(
+            self.on(machine),
+            f"hostname m{machine}",
+            "ip link set lo up",
+            f"ip address add {address(machine)}/24 dev eth0 noprefixroute",
+            "ip link set eth0 up",
+            "ip route add 192.0.2.0/24 dev eth0 congctl cubic",
+        )
+        if mbit:
+            shape = f"root tbf rate {mbit}mbit burst 128kb latency 20ms"
+            self._shell([], f"tc qdisc add dev port{machine} {shape}")
+            self._shell(self.on(machine), "ip link set eth0 gso_max_size 16000", f"tc qdisc add dev eth0 {shape}")
+
+    def on(self, machine: int) -> list[str]:
+        """Returns the prefix of commands on a machine."""
+        return ["nsenter", f"--target={self.holders[machine]}", "--net", "--uts"]
+
+    def move_to(self, machine: int) -> None:
+        """Moves the calling process to a machine's network."""
+        with open(f"/proc/{self.holders[machine]}/ns/net") as network:
+            if ctypes.CDLL(None, use_errno=True).setns(network.fileno(), 0):
+                raise OSError(ctypes.get_errno(), "setns")
+
+    def unplug(self, machine: int) -> None:
+        self._shell([], f"ip link set port{machine} down")
+
+    def traffic(self, machine: int) -> tuple[int, int]:
+        """Returns the bytes that a machine has sent and received."""
+        counters = Path(f"/proc/{self.holders[machine]}/net/dev").read_text().split(" eth0:")[1].split()
+        return int(counters[8]), int(counters[0])
+
+    def _read_all(self, machine: int, name: str) -> list[str]:
+        """Returns the named file in /proc of each process of a machine."""
+        network, texts = network_of(self.holders[machine]), []
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):  # The process has ended.
+                if network_of(process.name) == network:
+                    texts.append((process / name).read_text())
+        return texts
+
+    def cpu_seconds(self, machine: int) -> float:
+        """Returns the user and system time of a machine's processes, other than Python's."""
+        rows = [stat.rsplit(")", 1)[1].split() for stat in self._read_all(machine, "stat") if "(python" not in stat]
+        return sum(int(row[11]) + int(row[12]) for row in rows) / os.sysconf("SC_CLK_TCK")
+
+    def memory(self, machine: int) -> int:
+        """Returns the resident bytes of a machine's processes. Shared pages count once."""
+        return sum(1024 * int(text.split("Pss:")[1].split()[0]) for text in self._read_all(machine, "smaps_rollup"))
