@@ -90,6 +90,7 @@ type contribution struct {
 	left    int
 	out     []int // per shard: chunks in flight
 	next    []int // per shard: lowest chunk that may be unsent
+	windows serverWindows
 	since   time.Duration
 	wait    time.Duration
 	again   time.Duration // when to probe a lagging shard, once; 0 if none lagged, −1 after the probe
@@ -151,6 +152,7 @@ func (p *pushes) begin(c Contribution, prefix int) error {
 		out: make([]int, len(p.ranges)), next: make([]int, len(p.ranges))}
 	x.acked, x.sent = make([]uint32, len(x.state)), make([]uint64, len(x.state))
 	x.left = len(x.state)
+	x.windows = p.newServerWindows()
 	for i, rg := range p.ranges {
 		x.next[i] = rg.Lo
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"tributary/job"
+	"tributary/layout"
+	"tributary/ledger"
 )
 
 // MachinesVariable is the environment variable in which `tributary run --machines` passes [Machines] to its scripts.
@@ -82,7 +84,21 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	if !q.names("timeouts", "step") {
 		s.Timeouts.Step = job.Duration(stepTimeoutOfMachines)
 	}
+	if !q.names("chunk") && !q.names("chunks") && !s.HasTables() && !s.HasFragments() && s.Estimator() == nil {
+		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors))
+	}
 	return &s
+}
+
+// chunks returns the number of chunks with which links are busy in both directions: a step's download lags behind its
+// upload by about one chunk of each server. Small models get fewer, because each message has a fixed cost.
+func (m Machines) chunks(tensors []layout.Tensor) int {
+	const perMachine, shortest = 64, 16 << 10
+	l, err := layout.New(tensors, shortest)
+	if err != nil || m.Count == 1 {
+		return 0 // Compiling the job reports the error.
+	}
+	return min(perMachine*m.Count, l.Chunks(), ledger.MaxShards)
 }
 
 // names reports whether the script has set the job's field with the given path.

@@ -7,7 +7,7 @@ import (
 )
 
 func TestNewJobOfMachines(t *testing.T) {
-	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2]}]},"workers":2,`
+	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[2000000]}]},"workers":2,`
 	for _, c := range []struct {
 		fields, warning string
 		ranks, bundle   int
@@ -37,6 +37,9 @@ func TestNewJobOfMachines(t *testing.T) {
 		}
 		if got := time.Duration(rec.Spec.Timeouts.Step); got != 30*time.Minute {
 			t.Errorf("%s: timeouts.step is %v", c.fields, got)
+		}
+		if want := 16 << 10; rec.Spec.Chunk != want {
+			t.Errorf("%s: chunks of %d, want %d", c.fields, rec.Spec.Chunk, want)
 		}
 		if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
 			t.Errorf("%s: the warning is %q, want %q", c.fields, warning, c.warning)
