@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import random
 import re
 import shutil
@@ -59,10 +60,15 @@ class Launcher:
 
     def signal_all(self, number):
         """Signals the launcher and all that it has started."""
-        for pid in map(int, filter(str.isdigit, os.listdir("/proc")) if self.runs else ()):
+        parents = {}
+        for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
+            with contextlib.suppress(OSError):
+                parents[int(stat.parent.name)] = int(stat.read_text().rsplit(")", 1)[1].split()[1])
+        family = [self.process.pid] if self.runs else []
+        for pid in family:
+            family += [child for child, parent in parents.items() if parent == pid]
             with contextlib.suppress(ProcessLookupError):
-                if os.getsid(pid) == self.process.pid:
-                    os.kill(pid, number)
+                os.kill(pid, number)
 
     def lose_power(self):
         """The machine falls silent, and closes no connection."""

@@ -20,7 +20,7 @@ class Losses(Machines):
         self.completes(others, ranks=3)
         for launcher in others:
             self.says(launcher, r"back to the checkpoint at step 10; \d+ steps are repeated")
-            self.says(launcher, rf"ran on {self.hosts[0]}, then on .*\n\Z")
+            self.says(launcher, rf"ran on {self.hosts[0]} and on .*\n\Z")
 
     @long
     def test_power_and_disk_are_lost_and_the_machine_returns(self):
@@ -68,6 +68,20 @@ class Losses(Machines):
         late = self.launch(0, "--wait", "1s")
         self.ends([late], 1)
         self.says(late, "probably come too late")
+
+    @long
+    def test_the_only_broker_loses_its_disk(self):
+        self.prepare(2)
+        a, b = self.launch_all()
+        self.reach(13)
+        a.kill()
+        self.lose_disk(0)
+        self.says(self.launch(0), "store was lost")
+        b.terminate()
+        self.ends([self.latest[0], b], 1)
+        self.forget_steps()
+        self.completes(self.launch_all(), ranks=2)
+        self.assertEqual(min(self.pulled()), 10)
 
     @long
     def test_scripts_fail_on_one_machine(self):
@@ -156,7 +170,9 @@ class StartAndEnd(Machines):
         self.says(d, f"waiting for {self.hosts[1]}: start")
         b = self.launch(1)
         self.reach(13)
-        self.assertEqual(urllib.request.urlopen(re.search(r"http://\S+", c.output)[0]).status, 200)
+        browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+        with browser.open(re.search(r"http://\S+", c.output)[0]) as page:
+            self.assertIn(b"<html", page.read())
         self.command(3, "model", "fit", "-o", "model.safetensors")
         self.assertTrue((self.home(3) / "model.safetensors").exists())
         b.terminate()
@@ -184,10 +200,9 @@ class StartAndEnd(Machines):
         self.ends([self.launch(2), *launchers], 1)
         self.says(launchers[1], f"but not on {self.hosts[2]}, so nothing is deleted")
         self.assertEqual(sorted(self.dir.glob("m*/**/gen-*")), files)
-        shutil.copytree(self.folder(2), self.home(2) / "older")
         self.completes(self.launch_all("--fresh", "--bundle", "2"), ranks=6, bundle=2)
-        shutil.rmtree(self.folder(2))
-        (self.home(2) / "older").rename(self.folder(2))
+        self.lose_disk(2)
+        self.run_to_end("--dir", str(self.folder(2)), "fit.py")
         self.ends([self.launch(0), self.launch(2)], 1)
         self.says(self.latest[0], "has another run")
         self.completes(self.launch_all("--fresh"), ranks=3)
@@ -240,7 +255,7 @@ class StartAndEnd(Machines):
             self.forget_steps()
             self.completes(self.launch_all("--from", "fit.tar", *flags), ranks=3)
             self.assertEqual(min(self.pulled()), 20)
-        self.completes(self.launch_all("--from", "fit.tar"), ranks=3)
+        self.ends(self.launch_all("--from", "fit.tar"), 0)
         self.says(self.latest[2], "is not needed")
 
     @long
@@ -262,7 +277,9 @@ class StartAndEnd(Machines):
         (self.dir / "slow-9").unlink()
         self.completes([*launchers, guest], ranks=3)
         self.says(self.unlisted(), "holds a run of several machines")
-        self.completes([self.unlisted("--machines", "localhost", "--port", str(self.free_ports()))], ranks=3)
+        alone = self.unlisted("--machines", "localhost", "--port", str(self.free_ports()))
+        self.ends([alone], 0)
+        self.assertIn("finished, step 40", self.command(0, "status", "fit"))
 
     @long
     def test_host_says_what_it_costs(self):

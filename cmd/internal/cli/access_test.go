@@ -129,7 +129,7 @@ func TestBrokerJudges(t *testing.T) {
 		c.Close()
 		t.Error("a JWT opens the endpoint")
 	}
-	worker := must[*Link](t)(Direct{"shared"}.Connect(t.Context(), asWorker, "w", log))
+	worker := must[*Link](t)(Direct{Direct: "shared"}.Connect(t.Context(), asWorker, "w", log))
 	defer worker.Close()
 	heard := make(chan struct{}, 1000)
 	for _, subject := range []string{comm.ParamsSubject("j"), comm.WorkerSubject("j", "w")} {

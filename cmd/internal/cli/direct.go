@@ -43,11 +43,13 @@ func (b Broker) credentials() (direct.Credentials, error) {
 // accept the flag, so that one environment variable can configure all processes.
 type Direct struct {
 	Direct string `help:"Connection between workers and parameter servers: shared memory on one host and TCP otherwise, TCP always, or (off) through the broker." enum:"shared,tcp,off" default:"shared" placeholder:"shared|tcp|off"`
+
+	launcherLog string // the log file of a launcher that holds the worker itself
 }
 
 // Connect is [Broker.Connect] for a worker. Unless --direct is off, it also routes tensors directly to the servers.
 func (d Direct) Connect(ctx context.Context, b Broker, name string, log *slog.Logger) (*Link, error) {
-	l, err := b.Connect(ctx, name, cmp.Or(launcherLog(), log))
+	l, err := b.Connect(ctx, name, d.connectionLog(log))
 	if err != nil || d.Direct == "off" {
 		return l, err
 	}

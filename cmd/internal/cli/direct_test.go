@@ -81,14 +81,14 @@ func TestDirectIsAsSafeAsTheBroker(t *testing.T) {
 	// Another server can request checkpoint files.
 	asked := make(chan struct{})
 	must[comm.Subscription](t)(node.Data.Subscribe(comm.FilesSubject("j", "ps-1", "*"), func(_ string, m *wire.Message) { m.Release(); close(asked) }))
-	peer := must[comm.Conn](t)(Direct{"tcp"}.Dialer(node, b, "ps-2")(t.Context(), address, "j", ""))
+	peer := must[comm.Conn](t)(Direct{Direct: "tcp"}.Dialer(node, b, "ps-2")(t.Context(), address, "j", ""))
 	defer peer.Close()
 	if err := peer.Publish(comm.FilesSubject("j", "ps-1", "ps-2"), &wire.Header{Kind: wire.AskPiece, Job: "j", Worker: "ps-2"}, nil); err != nil {
 		t.Fatal(err)
 	}
 	<-asked
 	said := &bytes.Buffer{}
-	worker, err := Direct{"tcp"}.Connect(t.Context(), b, "w", slog.New(slog.NewTextHandler(said, nil)))
+	worker, err := Direct{Direct: "tcp"}.Connect(t.Context(), b, "w", slog.New(slog.NewTextHandler(said, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,6 +41,7 @@ func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...a
 		}
 		c := WorkerAttach{Direct: access.Direct, Broker: access.Broker}
 		c.Token, c.GossipKey = Secret(access.Token), Secret(access.GossipKey)
+		c.launcherLog = machines.Log
 		o, link, err := c.connect(ctx, log)
 		o.Machines = machines
 		return o, link, err

@@ -1,10 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"os"
-	"sync"
 
 	"tributary/cmd/internal/attach"
 )
@@ -28,12 +28,12 @@ func (l Log) New() *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, o))
 }
 
-// launcherLog returns the log of the launcher of a list of machines that has started this process, or nil. That launcher
-// prints one line for a lost machine, so its scripts do not each report their connections.
-var launcherLog = sync.OnceValue(func() *slog.Logger {
-	log, _, _ := LogFile(attach.MachinesOfLauncher().Log) // The file stays open until the process exits.
-	return log
-})
+// connectionLog returns the logger for a worker's connections to the brokers. The launcher of a list of machines prints
+// one line for a lost machine, so under it they write to its log file.
+func (d Direct) connectionLog(usual *slog.Logger) *slog.Logger {
+	log, _, _ := LogFile(cmp.Or(d.launcherLog, attach.MachinesOfLauncher().Log)) // It stays open until the process exits.
+	return cmp.Or(log, usual)
+}
 
 // LogFile returns a logger that appends JSON lines to a file, and a function that closes the file.
 func LogFile(name string) (*slog.Logger, func() error, error) {

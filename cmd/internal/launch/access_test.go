@@ -30,7 +30,7 @@ func TestAccessOfFolder(t *testing.T) {
 			got := l.cluster.workerFlags
 			if err != nil {
 				got = err.Error()
-			} else if err := l.cluster.join(t.Context(), l.cluster.access, guestName, l.log); err != nil {
+			} else if err := l.cluster.join(t.Context(), l.cluster.access, l.log); err != nil {
 				t.Errorf("%s, run %d: the scripts cannot connect: %v", name, i, err)
 			}
 			if err := l.cluster.close(); err != nil || !strings.Contains(got, r.want) {

@@ -55,9 +55,9 @@ const guestName = "joined launcher"
 
 // join connects to an existing cluster before any script starts. A wrong address or token then gives one error, not a
 // traceback per script.
-func (r *runCluster) join(ctx context.Context, access cli.Broker, name string, log *slog.Logger) (err error) {
+func (r *runCluster) join(ctx context.Context, access cli.Broker, log *slog.Logger) (err error) {
 	r.access = access
-	if r.link, err = access.Connect(ctx, name, log); err != nil {
+	if r.link, err = access.Connect(ctx, guestName, log); err != nil {
 		return err
 	}
 	if !access.CredsFile().IsWorker() {

@@ -199,7 +199,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 func (l *launcher) connect(ctx context.Context) error {
 	c := l.cmd
 	if c.joins() {
-		if err := l.cluster.join(ctx, c.Broker, guestName, l.log); err != nil {
+		if err := l.cluster.join(ctx, c.Broker, l.log); err != nil {
 			return err
 		}
 		l.out.say("%s for the cluster at %s", processCount(c.Nproc), c.At())

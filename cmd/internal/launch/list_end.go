@@ -28,6 +28,9 @@ func (m *listed) leave(own *scripts) error {
 			"or run: tributary stop %s %s", m.cmd.Job, m.cluster.flags)
 		err := m.handOver(own)
 		if why = m.whyStop(m.peers.View()); why == nil {
+			if err == nil {
+				m.out.say("the others have taken over; the same command brings this machine back")
+			}
 			m.remember("")
 			m.sayLeaders()
 			return cmp.Or(err, cli.ErrStopped)
@@ -156,6 +159,6 @@ func (m *listed) remember(end machines.End) {
 
 func (m *listed) sayLeaders() {
 	if led := m.news.leaders(); len(led) > 0 {
-		m.out.say("the leading process, which writes the script's files, ran on %s", strings.Join(led, ", then on "))
+		m.out.say("the leading process, which writes the script's files, ran on %s", strings.Join(led, " and on "))
 	}
 }

@@ -23,10 +23,12 @@ type news struct {
 	last    machines.View
 	printed map[string]bool // events of the jobs
 	led     []string
+	away    map[int]bool // the places that were empty while this machine took part
+	since   time.Time    // Earlier events belong to the start, of which other lines tell.
 }
 
 func newNews(m machines.Machine, out *console, plan machines.Plan, notes map[int]machines.Note) *news {
-	n := &news{machine: m, out: out, printed: map[string]bool{}}
+	n := &news{machine: m, out: out, printed: map[string]bool{}, away: map[int]bool{}}
 	if own := notes[m.Place]; own.Plan.Run == plan.Run {
 		n.led = own.Led
 	}
@@ -46,6 +48,9 @@ func (n *news) update(peers *machines.Peers) {
 	defer n.mu.Unlock()
 	v := peers.View()
 	own := v[n.machine.Place]
+	if own.Job == "" {
+		n.since = time.Now()
+	}
 	for place, s := range v {
 		for _, name := range s.Led {
 			if !slices.Contains(n.led, name) {
@@ -54,19 +59,23 @@ func (n *news) update(peers *machines.Peers) {
 		}
 		for _, e := range s.Events {
 			key := e.Time.UTC().String() + e.Text
-			if !n.printed[key] && own.Job != "" && e.Time.UnixNano() > own.Started {
+			if !n.printed[key] && own.Job != "" && e.Time.After(n.since) {
 				n.printed[key] = true
 				n.out.say("%s", n.withNames(e.Text))
 			}
 		}
 		if n.last != nil && place != n.machine.Place && own.In(machines.Training, machines.Serving) {
-			n.sayChange(n.machine.List[place], n.last[place], s)
+			n.sayChange(place, n.last[place], s)
 		}
 	}
 	n.last = v
 }
 
-func (n *news) sayChange(name string, was, is machines.State) {
+func (n *news) sayChange(place int, was, is machines.State) {
+	name := n.machine.List[place]
+	if is.In(machines.Absent, machines.Meeting) {
+		n.away[place] = true
+	}
 	switch {
 	case is.Stops && !was.Stops:
 		n.out.say("%s stops the job at a checkpoint", name)
@@ -74,7 +83,8 @@ func (n *news) sayChange(name string, was, is machines.State) {
 		n.out.say("%s has left", name)
 	case is.Phase == machines.Absent && was.Stays():
 		n.out.say("%s does not answer; the same command there brings it back", name)
-	case is.Stays() && !was.Stays():
+	case is.Stays() && n.away[place]:
+		delete(n.away, place)
 		n.out.say("%s has joined", name)
 	case is.Failed && !was.Failed:
 		n.out.say("the script has failed on %s", name)

@@ -161,16 +161,17 @@ func (m *listed) whyGiveUp(v machines.View, notes map[int]machines.Note) error {
 	if m.cmd.Fresh || own.Plan.Size != len(v) || missing == nil {
 		return nil
 	}
+	advice := fmt.Sprintf("start the same command on all machines within %v (--wait)", max(m.cmd.Wait, 2*patience))
 	for _, note := range notes {
 		if note.End == machines.Finished && own.End != machines.Stopped {
-			return errTooLate
+			return fmt.Errorf("%w; to run the script again, %s", errTooLate, advice)
 		}
 	}
 	if own.End == machines.Stopped {
 		return nil
 	}
 	return fmt.Errorf("no answer from %s, so this machine has probably come too late, and the job has ended; "+
-		"if it has not, start the same command on all machines within %v (--wait)", m.List.Names(missing), max(m.cmd.Wait, 2*patience))
+		"if it has not, %s", m.List.Names(missing), advice)
 }
 
 // adopt makes the plan this launcher's own, and says what it means.

@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
+	"time"
 
 	"tributary/cluster"
 	"tributary/cluster/admin"
-	"tributary/cmd/internal/export"
+	"tributary/cluster/authority"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
@@ -72,15 +71,7 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	if err := m.startOwnBroker(); err != nil {
 		return err
 	}
-	line := waitingLine{out: m.out}
-	if !m.await(ctx, func(v machines.View) bool {
-		starting := v[:m.List.Brokers()].Where(func(s machines.State) bool { return s.Phase != machines.Absent && !s.Listens })
-		line.show("the brokers to start")
-		return len(starting) == 0 || v.Any(machines.State.Stays)
-	}) {
-		return ctx.Err()
-	}
-	if err := r.join(ctx, r.access, "tributary run", m.log); err != nil {
+	if err := m.connectToStore(ctx); err != nil {
 		return err
 	}
 	o := cluster.Options{Name: machines.ServerName(m.Place), Dir: m.folder.Server(), Wait: r.access.Wait,
@@ -89,12 +80,39 @@ func (m *listed) startParts(ctx context.Context) (err error) {
 	if err := m.startServer(ctx, serve.Host{}, o, at, &m.node); err != nil {
 		return err
 	}
+	line := waitingLine{out: m.out}
 	for r.broker != nil && r.broker.Ready() != nil { // Only then may another broker leave.
 		if line.show("this machine's broker to catch up with the others"); !admin.Sleep(ctx, 4*lookEvery) {
 			return ctx.Err()
 		}
 	}
 	return nil
+}
+
+// connectToStore connects to the brokers, and waits without a time limit until their store answers.
+func (m *listed) connectToStore(ctx context.Context) (err error) {
+	r := m.cluster
+	defer time.AfterFunc(15*time.Second, func() {
+		m.out.say("waiting for the brokers, which need a majority, and all three for a new job; the log is %s", m.cmd.place.Log)
+	}).Stop()
+	starts := func(s machines.State) bool { return s.Phase != machines.Absent && !s.Listens }
+	if !m.await(ctx, func(v machines.View) bool { return !v[:m.List.Brokers()].Any(starts) || v.Any(machines.State.Stays) }) {
+		return ctx.Err()
+	}
+	if r.link, err = r.access.Connect(ctx, "tributary run", m.log); err != nil {
+		return err
+	}
+	for { // The link would report the usual election as a problem, so it opens the store only afterwards.
+		store, err := authority.OpenJetStream(ctx, r.link.NATS(), authority.JetStreamOptions{})
+		if err == nil {
+			r.auth, err = r.link.Authority(ctx)
+			return errors.Join(err, store.Close())
+		}
+		m.log.Warn("waiting for the store", "err", err) // A broker that starts may even lack JetStream for a moment.
+		if !admin.Sleep(ctx, time.Second) {
+			return err
+		}
+	}
 }
 
 func (m *listed) startOwnBroker() (err error) {
@@ -156,74 +174,4 @@ func (m *listed) failAll(ctx context.Context, err error) error {
 		m.closeTogether()
 	}
 	return err
-}
-
-// openJobs restores the jobs that the store lacks, applies --from, and resumes all jobs.
-func (m *listed) openJobs(ctx context.Context) error {
-	err := m.restoreJobs(ctx)
-	if m.peers.State().HasBackup { // The backup may replace a job that cannot be restored.
-		jobs, _ := m.jobs(ctx) // The next use of the store reports the error.
-		m.backup.optional = len(jobs) > 0
-		if err = m.readBackup(ctx, m.placeBackup); err == nil {
-			err = m.restoreJobs(ctx)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return m.resumeJobs(ctx)
-}
-
-// servers returns the names of the servers that are up.
-func (m *listed) servers() (names []string) {
-	for _, place := range m.peers.View().Where(machines.State.Stays) {
-		names = append(names, machines.ServerName(place))
-	}
-	return names
-}
-
-// restoreJobs is `tributary restore` for all jobs.
-func (m *listed) restoreJobs(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, follow.Silence)
-	defer cancel()
-	all, err := admin.PlanRestoreFrom(ctx, admin.NATSRequester(m.cluster.link.NATS()), m.cluster.auth, m.servers())
-	for _, r := range all {
-		if r.Err == nil {
-			r.Err = r.Do(ctx, m.cluster.auth)
-		}
-		if r.Err != nil {
-			err = errors.Join(err, fmt.Errorf("job %q does not resume on these machines: %w", r.Job.Name, r.Err))
-		}
-	}
-	return err
-}
-
-// placeBackup replaces the job with the backup, in this machine's server, unless the job is at the same or a later step.
-func (m *listed) placeBackup(ctx context.Context, b *export.BackupReader) error {
-	name := b.Record.Name
-	jobs, err := m.jobs(ctx)
-	if err != nil {
-		return err
-	}
-	for _, j := range jobs {
-		if j.rec.Name != name {
-			continue
-		}
-		if needed, err := m.needsBackup(b, j.rec, j.state.Progress()); !needed {
-			return err
-		}
-	}
-	if err := m.unpackBackup(b); err != nil {
-		return err
-	}
-	deletion, err := admin.PlanDeletion(ctx, m.cluster.auth, name, true)
-	if err != nil {
-		return err
-	}
-	var purgeErr error
-	err = deletion.Do(ctx, m.cluster.auth, func() { purgeErr = admin.Purge(ctx, m.cluster.link.NATS(), m.servers(), name) })
-	if err := errors.Join(err, purgeErr); err != nil {
-		return err
-	}
-	return os.Rename(filepath.Join(m.cmd.Dir, unpackedDir), filepath.Join(m.folder.Server(), name))
 }

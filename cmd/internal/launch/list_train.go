@@ -3,6 +3,7 @@ package launch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,6 +62,9 @@ func (m *listed) train(ctx context.Context, command []string) error {
 		if v.Any(stopsRun) || own.ended == nil && (v.Any(machines.State.Ends) || v.ScriptsEnded() && seesAll) {
 			return m.endTogether(own)
 		}
+		if limit := m.cmd.cutOffLimit(); own.ended == nil && limit > 0 && time.Since(hadMajority) > limit {
+			return fmt.Errorf("this machine has reached no majority of the brokers for %v", limit)
+		}
 		if pending && (!tooLate || m.hasWork(ctx)) {
 			pending = false
 			m.peers.Enter(machines.Training)
@@ -78,6 +82,15 @@ func (m *listed) train(ctx context.Context, command []string) error {
 		}
 	}
 	return m.leave(own)
+}
+
+// cutOffLimit returns how long a machine without scripts serves a run that it cannot reach, or 0 for ever. On other
+// machines the [watcher] sees to that.
+func (c *Cmd) cutOffLimit() time.Duration {
+	if c.StepTimeout != nil {
+		return *c.StepTimeout
+	}
+	return 30 * time.Minute
 }
 
 // createMarks creates the empty files to which scripts write when they connect, and when they lead.

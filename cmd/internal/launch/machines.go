@@ -83,6 +83,8 @@ func (c *Cmd) bundleVariable() string {
 func (l *launcher) sayRanks() {
 	const unless = "unless the script or an existing job sets ranks"
 	switch c := l.cmd; {
+	case c.trainers > 1 && c.list == nil && c.Host == "" && !c.joins():
+		l.out.say("warning: the job waits for %d machines, but only this one can reach it; --machines wants their names", c.trainers)
 	case c.trainers > 1:
 		l.out.say("a step has %d batches on %d machines, %s", c.Ranks, c.trainers, unless)
 	case c.Bundle > 1 && c.trainers == 0:

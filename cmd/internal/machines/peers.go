@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// silence is the time without a message after which a launcher counts as absent.
-const silence = 8 * time.Second
+// Silence is the time without a message after which a launcher counts as absent.
+const Silence = 8 * time.Second
 
 // Peers exchanges states with the other launchers. It needs no broker, so it works before the brokers have a majority
 // and after they have lost it. Each launcher reports to the machines with brokers, whose [relay] answers with all states.
@@ -138,7 +138,7 @@ type channel struct {
 
 // exchange sends one message, and reads the next one from the other launcher.
 func (c channel) exchange(send, receive any) error {
-	if err := c.conn.SetDeadline(time.Now().Add(silence)); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(Silence)); err != nil {
 		return err
 	}
 	if err := json.NewEncoder(c.conn).Encode(send); err != nil {

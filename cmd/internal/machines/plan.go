@@ -45,7 +45,7 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 		return nil, nil
 	}
 	if running := v.First(func(s State) bool { return s.Plan.Size > 0 }); running >= 0 {
-		return &v[running].Plan, nil
+		return m.join(v, v[running].Plan)
 	}
 	plan, err := m.storedPlan(v)
 	if err != nil {
@@ -72,6 +72,17 @@ func (m Machine) Decide(v View, patient bool) (*Plan, error) {
 		plan = plan.withNewStore(v)
 	}
 	plan.Trainers, plan.Leader, plan.Ranks = len(trainers), trainers[0], v[trainers[0]].Ranks
+	return &plan, nil
+}
+
+// join returns the plan with which others have started, unless their store is lost. The scripts of this machine might
+// then submit the job anew.
+func (m Machine) join(v View, plan Plan) (*Plan, error) {
+	empty := v[:m.List.Brokers()].Where(func(s State) bool { return s.Phase == Meeting && !s.Holds.Store })
+	if waiting := v.In(Training, Serving); len(empty) >= m.List.Majority() && waiting != nil {
+		return nil, fmt.Errorf("the brokers' store was lost with the folder on %s: end the launcher on %s, "+
+			"and start the same command on all machines, which restores the job", m.List.Names(empty), m.List.Names(waiting))
+	}
 	return &plan, nil
 }
 

@@ -153,7 +153,7 @@ func (p *Peers) showsCertificate(place int) bool {
 		return false
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(p.life, silence)
+	ctx, cancel := context.WithTimeout(p.life, Silence)
 	defer cancel()
 	trustsNobody := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: credentials.BrokerName}
 	return errors.As(tls.Client(conn, trustsNobody).HandshakeContext(ctx), new(*tls.CertificateVerificationError))
