@@ -6,6 +6,7 @@ Each worker has its own launcher, as on a machine of its own. First a worker is 
 Then a launcher and its worker are killed for good. Goodput is the compute in new batches, divided by what four workers
 could have computed. Compute and loading are sleeps. torchrun restarts all processes, so busy cores count against it.
 In the rows "hang" and "torchrun-hang" a worker instead sleeps for ever, and both have the same timeout.
+In "machine" and "torchrun-machine" a whole machine is killed, with its server and broker; both save every 10 steps.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ SETTINGS: dict[str, dict[str, Any]] = {
     "shrink": {"on_loss": "shrink"},
     "spare": {},
     "diloco": {},
+    "torchrun-machine": {},
+    "machine": {"bundle": WORKERS - 1, "checkpoint": {"every": SAVE_EVERY}},
     "torchrun-hang": {},
     "hang": {"timeouts": {"step": f"{TIMEOUT}s"}},
 }
@@ -93,7 +96,7 @@ def work(row: str, machine: int) -> None:
     linear = torch.nn.Linear(300, 300)
     torch.manual_seed(os.getpid())
     seconds = COMPUTE / SETTINGS[row].get("bundle", 1)
-    batches = {"torchrun": under_torchrun, "diloco": as_learner}.get(row.removesuffix("-hang"), as_worker)
+    batches = {"torchrun": under_torchrun, "diloco": as_learner}.get(row.split("-")[0], as_worker)
     with open("batches", "a", buffering=1) as log:
         for model, optimizer, rank, step in batches(linear, torch.optim.AdamW(linear.parameters()), row):
             optimizer.zero_grad()
@@ -106,6 +109,9 @@ def work(row: str, machine: int) -> None:
 def launch(bed: Testbed, row: str, machine: int) -> int:
     """Starts a machine's launcher, and returns its process ID."""
     command = [PS, "run", "-n", "1", "--nats", "nats://127.0.0.1:4222", "--python", sys.executable]
+    if row == "machine":
+        hosts = [f"127.0.0.{i + 1}" for i in range(WORKERS)]
+        command = [PS, "run", "--machines", ",".join(hosts), "--host", hosts[machine], "--python", sys.executable]
     if row.startswith("torchrun"):
         command = [sys.executable, "-m", "torch.distributed.run", f"--nnodes={WORKERS - 1}:{WORKERS}"]
         command += ["--local-addr=127.0.0.1", "--rdzv-backend=c10d", "--rdzv-endpoint=127.0.0.1:29400", "--rdzv-id=job"]
@@ -149,16 +155,30 @@ def measure_hang(bed: Testbed, row: str) -> None:
     )
 
 
+def measure_machine(bed: Testbed, row: str, launcher: int) -> None:
+    halfway = SAVE_EVERY + SAVE_EVERY // 2
+    testbed.wait_until(lambda: any(batch.step >= halfway for batch in new_batches(bed, 2)), f"step {halfway} ends")
+    testbed.kill_tree(launcher)
+    goodput, pause = observe(bed, WINDOW)
+    print(
+        f"{row:17}in the minute after a machine's loss {goodput:.2f}, with a pause of {pause:.1f} s; "
+        f"load average {os.getloadavg()[0]:.1f}"
+    )
+
+
 def measure(row: str) -> None:
     machines = WORKERS + (row == "spare")
     with Testbed() as bed:
         (bed.folder / "batches").touch()
-        if not row.startswith("torchrun"):
+        if not row.startswith("torchrun") and row != "machine":
             bed.start(PS, "serve", "--embed", "--dir", "ps")
         launchers = [launch(bed, row, machine) for machine in range(machines)]
         await_workers(bed, WORKERS)
         if row.endswith("hang"):
             measure_hang(bed, row)
+            return
+        if row.endswith("machine"):
+            measure_machine(bed, row, launchers[1])
             return
         calm, _ = observe(bed, WINDOW / 2)
         testbed.kill_tree(await_workers(bed, WORKERS).pid)

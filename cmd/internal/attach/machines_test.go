@@ -14,6 +14,7 @@ func TestNewJobOfMachines(t *testing.T) {
 	}{
 		{`"ranks":12`, "", 12, 4},
 		{`"timeouts":{"worker":"9s"},"checkpoint":{"keep":3}`, "", 12, 4},
+		{`"checkpoint":{"every":100}`, "", 12, 4},
 		{`"ranks":12,"bundle":2`, "", 12, 2},
 		{`"ranks":6`, "do not divide the job's 6 ranks", 6, 0},
 		{`"ranks":12,"staleness":-1`, "staleness -1", 12, 0},
@@ -43,6 +44,9 @@ func TestNewJobOfMachines(t *testing.T) {
 		}
 		if !strings.Contains(warning, c.warning) || c.warning == "" && warning != "" {
 			t.Errorf("%s: the warning is %q, want %q", c.fields, warning, c.warning)
+		}
+		if timed := rec.Spec.Checkpoint.After > 0; timed == q.names("checkpoint", "every") {
+			t.Errorf("%s: checkpoint.after is %v", c.fields, rec.Spec.Checkpoint.After)
 		}
 		if spec, err = inheritRanks(spec, rec.Spec, q); err != nil {
 			t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 // openJobs restores the jobs that the store lacks, applies --from, and resumes all jobs.
 func (m *listed) openJobs(ctx context.Context) error {
+	m.peers.Update(func(s *machines.State) { s.Opens = true })
 	err := m.restoreJobs(ctx)
 	if m.peers.State().HasBackup { // The backup may replace a job that cannot be restored.
 		jobs, _ := m.jobs(ctx) // The next use of the store reports the error.

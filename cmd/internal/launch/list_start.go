@@ -133,35 +133,33 @@ func (m *listed) startOwnBroker() (err error) {
 	return err
 }
 
-// awaitJobs waits until one launcher has restored and resumed the jobs. That is the first one with the file of --from,
-// or else the first of all.
+// awaitJobs waits until one launcher, which may be this one, has restored and resumed the jobs.
 func (m *listed) awaitJobs(ctx context.Context) error {
-	opened := -1
-	line := waitingLine{out: m.out}
-	if !m.await(ctx, func(v machines.View) bool {
-		opened = v.First(func(s machines.State) bool { return s.Job != "" })
-		if opened >= 0 {
-			m.cmd.Job = v[opened].Job
-			return true
-		}
-		opener := v.First(func(s machines.State) bool { return s.Stays() && s.HasBackup })
-		if opener < 0 {
-			opener = v.First(machines.State.Stays)
-		}
-		starting := v.In(machines.Starting)
-		if len(starting) > 0 {
-			line.show("the server on " + m.List.Names(starting))
-		} else {
-			line.show(m.List[opener] + " to resume the job")
-		}
-		return v.Any(stopsRun) || len(starting) == 0 && opener == m.Place
-	}) {
-		return ctx.Err()
+	jobs, err := m.jobs(ctx)
+	if err != nil {
+		return err
 	}
-	if opened < 0 && !m.peers.View().Any(stopsRun) {
-		if err := m.openJobs(ctx); err != nil {
-			return m.failAll(ctx, err)
+	line := waitingLine{out: m.out}
+	for v := m.peers.View(); !v.Any(stopsRun); v = m.peers.View() {
+		if opened := v.First(func(s machines.State) bool { return s.Job != "" }); opened >= 0 {
+			m.cmd.Job = v[opened].Job
+			break
 		}
+		opener, awaited := v.Opener(len(jobs) == 0)
+		if awaited != nil {
+			line.show("the server on " + m.List.Names(awaited))
+		} else if opener != m.Place {
+			line.show(m.List[opener] + " to resume the job")
+		} else {
+			err = m.openJobs(ctx)
+			break
+		}
+		if !admin.Sleep(ctx, lookEvery) {
+			return ctx.Err()
+		}
+	}
+	if err != nil {
+		return m.failAll(ctx, err)
 	}
 	m.peers.Update(func(s *machines.State) { s.Job = m.cmd.Job })
 	return nil

@@ -108,6 +108,15 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+func TestEmptyStoreWaitsForAllMachines(t *testing.T) {
+	v := View{{Phase: Ready}, {Phase: Ready, HasBackup: true}, {Phase: Meeting}, {}}
+	for empty, want := range map[bool]string{true: "1 [2 3]", false: "1 []"} {
+		if got := fmt.Sprint(v.Opener(empty)); got != want {
+			t.Errorf("empty store %v: got %s, want %s", empty, got, want)
+		}
+	}
+}
+
 // A machine with a local folder that moves to another place in the list keeps its checkpoints.
 func TestPrepareAtAnotherPlace(t *testing.T) {
 	was := Folder{t.TempDir(), 1}

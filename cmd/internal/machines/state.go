@@ -37,6 +37,7 @@ type State struct {
 
 	Plan      Plan          `json:",omitzero"` // set after the phase Meeting
 	Listens   bool          `json:",omitzero"` // Its broker accepts connections.
+	Opens     bool          `json:",omitzero"` // It has begun to restore and resume the jobs.
 	Job       string        `json:",omitzero"` // the scripts' job; set once scripts may start
 	Succeeded bool          `json:",omitzero"` // Its scripts have ended well.
 	Failed    bool          `json:",omitzero"` // Its scripts have ended with an error.
@@ -86,6 +87,19 @@ func (v View) Any(meets func(State) bool) bool { return v.First(meets) >= 0 }
 // HasMajority reports whether enough brokers run for the store to work.
 func (v View) HasMajority(l List) bool {
 	return l.Brokers()-len(v[:l.Brokers()].In(Absent, Meeting)) >= l.Majority()
+}
+
+// Opener returns the place of the launcher that restores and resumes the jobs, or the machines that must first get
+// ready. An empty store needs all of them, since any one may have the checkpoints of a job that would else start over.
+func (v View) Opener(emptyStore bool) (place int, awaited []int) {
+	if place = v.First(func(s State) bool { return s.Stays() && s.Opens }); place >= 0 {
+		return place, nil
+	}
+	awaited = v.Where(func(s State) bool { return s.Phase == Starting || !s.Stays() && (emptyStore || s.HasBackup) })
+	if place = v.First(func(s State) bool { return s.Stays() && s.HasBackup }); place < 0 {
+		place = v.First(State.Stays)
+	}
+	return place, awaited
 }
 
 // WhyStop returns why the job cannot go on without the leaving machine at a place, or "" if it can.
