@@ -77,7 +77,7 @@ NEWEST_ENV ?= $(dir $(CURRENT_ENV))python-newest
 NEWEST_PACKAGES = pandas $(foreach pin,$(CURRENT_PACKAGES),"$(subst =,>=,$(pin))")
 NEWEST_TESTS = TRIBUTARY_LONG=1 $(NEWEST_ENV)/bin/python $(PYTHON_TESTS)
 PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
-LONGEST_MODULES = test_differential test_shared_draws test_learners
+LONGEST_MODULES = test_differential test_shared_draws test_learners test_machines_drawn
 
 python-newest:
 	micromamba create -y -q -p "$(NEWEST_ENV)" -c conda-forge $(NEWEST_PACKAGES)
@@ -86,7 +86,7 @@ python-newest:
 long-python: build python-newest ## the Python package with the newest releases of all packages; needs micromamba
 	$(NEWEST_TESTS) $(filter-out $(LONGEST_MODULES),$(PYTHON_MODULES))
 
-long-python-drawn: build python-newest ## 300 drawn training scripts, and learners on slow links
+long-python-drawn: build python-newest ## 300 drawn training scripts, drawn failures of machines, and learners on slow links
 	$(NEWEST_TESTS) $(LONGEST_MODULES)
 
 long-python-old: build ## all modules with the torch of PYTHON

@@ -84,6 +84,8 @@ class Launcher:
 
 @unittest.skipUnless(sys.platform == "linux", "only Linux has many loopback addresses")
 class Machines(Launch):
+    program = [PROGRAMS["TRIBUTARY_PS"]]
+
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []
         self.new_hosts(count)
@@ -124,7 +126,7 @@ class Machines(Launch):
                 return port
 
     def _start(self, i, home, *flags):
-        command = [PROGRAMS["TRIBUTARY_PS"], "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
+        command = [*self.program, "run", "--python", sys.executable, *flags, str(self.dir / "fit.py")]
         log = self.dir / f"launch-{len(self.all)}-machine-{i}.log"
         launcher = self.latest[i] = Launcher(command, home, {**self.env, "MACHINE": str(i)}, log)
         self.all.append(launcher)

@@ -1,10 +1,15 @@
 """`tributary run --machines LIST`: each event of docs/reference/machines.md, with real launchers."""
 
+import os
+import pathlib
 import re
 import shutil
 import signal
+import subprocess
+import unittest
 import urllib.request
 
+import tributary
 from cluster import long
 from listed import Machines
 
@@ -224,6 +229,46 @@ class StartAndEnd(Machines):
             self.says(launcher, rf"\A.*{cause}.*\n\Z")
             self.assertEqual([path.name for path in self.folder(place).iterdir()], ["keys"])
         self.completes([first, self.launch(1), self.launch(2)], ranks=3)
+
+    @long
+    def test_another_version(self):
+        self.prepare(2)
+        first = self.launch(0)
+        self.says(first, "waiting for")
+        version, other = tributary.__version__.encode(), self.dir / "other"
+        other.write_bytes(pathlib.Path(*self.program).read_bytes().replace(version + b"\0", b"9" + version[1:] + b"\0"))
+        other.chmod(0o700)
+        self.program = [other]
+        self.ends([self.launch(1)], 1)
+        self.says(self.latest[1], r"\A.* has version .*, and this machine has 9.*\n\Z")
+        self.assertEqual([path.name for path in self.folder(1).iterdir()], ["keys"])
+        del self.program
+        self.completes([first, self.launch(1)], ranks=2)
+
+    @long
+    @unittest.skipUnless(os.geteuid() == 0 and shutil.which("ip"), "NOT RUN: a firewall needs root and iproute2")
+    def test_a_closed_port(self):
+        self.prepare(2)
+        firewall = """
+            ip link set lo up
+            ip rule add pref 1 ipproto tcp dport 24222 prohibit
+            ip rule add pref 2 lookup local
+            ip rule del pref 0
+            echo; read _
+            ip rule del pref 1
+            echo; read _
+        """
+        pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        with subprocess.Popen(["unshare", "--net", "sh", "-ec", firewall], **pipes) as network:
+            self.assertTrue(network.stdout.readline())
+            self.program = ["nsenter", f"--target={network.pid}", "--net", *self.program]
+            first, second = self.launch_all("--wait", "1s")
+            self.ends([second], 1)
+            self.says(second, f"port 24222 of {self.hosts[0]} is closed: open the TCP ports 24222 to 24225")
+            self.assertEqual([path.name for path in self.dir.glob("m*/runs/fit/*")], ["keys", "keys"])
+            network.stdin.write(b"\n")
+            self.assertTrue(network.stdout.readline())
+            self.completes([first, self.launch(1)], ranks=2)
 
     @long
     def test_machines_that_only_serve_take_all_shards(self):
