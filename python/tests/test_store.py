@@ -95,6 +95,16 @@ class Training(Loops):
         with self.assertRaisesRegex(tributary.JobDiffers, "tensor SimpleNamespace.bank has shape"):
             self.wrap(model, steps=3, store=types.SimpleNamespace(bank=torch.ones(9999)))
 
+    def test_extended_job_has_the_last_epoch(self):
+        with warnings() as lines:
+            for steps in 3, 6:
+                model, state = network(), {"ends": []}
+                opt = self.wrap(model, steps=steps, ranks=2, store=state)
+                scheduler = torch.optim.lr_scheduler.CosineAnnealingLR(opt, steps)
+                self.train(opt, model, after=scheduler.step, epoch_end=lambda: state["ends"].append(opt.version))
+        self.assertEqual(state["ends"], [3, 6])
+        self.assert_warned(lines, "changes steps from 3 to 6")
+
     def test_copy_whose_first_parameter_is_constant(self):
         model = network()
         model[0].weight.requires_grad_(False)

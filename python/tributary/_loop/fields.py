@@ -1,4 +1,4 @@
-"""Keeps the entries of a dictionary, the attributes of an object or the numbers of a module, one field at a time."""
+"""Keeps the entries of a dictionary, or the attributes or large state of an object, one field at a time."""
 
 import collections
 import dataclasses
@@ -9,15 +9,13 @@ import numpy as np
 import torch
 
 from ..errors import Invalid
-from ..model import local, own_name
+from ..model import local
 from .objects import MOST_BYTES, Stateful, from_text, is_plain, to_text, too_large
 
 log = logging.getLogger("tributary")
 
 Texts = dict[str, str]  # the saved values of some fields, by their saved keys
 GONE = ""  # the text of a field that the loop has deleted
-NUMBERS = (int, float, np.number, type(None))
-EXTRA = "_extra_state"  # torch's name for the result of a module's get_extra_state()
 
 
 def leaves(tree: object, path: tuple = ()) -> Iterator[tuple[tuple, Any]]:
@@ -73,7 +71,7 @@ class Fields:
         self._initial: dict[Any, str] = {}
         self._implied: set = set()  # the keys of the fields that have their initial value unless the notes have them
         self._noted: set = set()  # the keys that have come with notes, whose writer may have had other initial values
-        self._containers: dict[int, object] = {}  # the initial ones by id, to which the script may refer
+        self._containers: dict[tuple, object] = {}  # the initial ones by path, to which the script may refer
 
     def read(self) -> Mapping:
         """Returns the present values."""
@@ -93,7 +91,7 @@ class Fields:
         held = {h.path for h in self.held}
         self._implied = {key for key in self._initial if self._is_implied(key, values[key], held)}
         for key in self._initial:
-            self._note_containers(values[key])
+            self._note_containers((key,), values[key])
 
     def _is_implied(self, key: object, value: object, held: set[tuple]) -> bool:
         return all(leaf is None or path in held for path, leaf in leaves(value, (key,)))
@@ -172,15 +170,15 @@ class Fields:
         held = [h.tensor for h in self.held]
         return {key: from_text(text, device, held) for key, text in texts.items()}
 
-    def _note_containers(self, value: object) -> None:
+    def _note_containers(self, path: tuple, value: object) -> None:
         if isinstance(value, (dict, list, set, collections.deque, np.ndarray, torch.Tensor)):
-            self._containers[id(value)] = value
-        for inner in value.values() if isinstance(value, dict) else ():
-            self._note_containers(inner)
+            self._containers[path] = value
+        for key, inner in value.items() if isinstance(value, dict) else ():
+            self._note_containers((*path, key), inner)
 
-    def _filled(self, old: Any, new: Any) -> Any:
+    def _filled(self, path: tuple, old: Any, new: Any) -> Any:
         """Returns `new`, or `old` with the content of `new` if the script may have another reference to `old`."""
-        if id(old) not in self._containers or not isinstance(old, type(new)):
+        if old is None or old is not self._containers.get(path) or not isinstance(old, type(new)):
             return new
         if isinstance(old, (np.ndarray, torch.Tensor)):
             is_held = any(h.tensor is old or h.tensor is new for h in self.held)
@@ -189,7 +187,7 @@ class Fields:
             (old.data if isinstance(old, torch.Tensor) else old)[...] = new
             return old
         if isinstance(old, dict):
-            new = {key: self._filled(old.get(key), inner) for key, inner in new.items()}
+            new = {key: self._filled((*path, key), old.get(key), inner) for key, inner in new.items()}
         old.clear()
         (old.update if isinstance(old, (dict, set)) else old.extend)(new)
         return old
@@ -205,9 +203,13 @@ class Attributes(Fields):
     def read(self) -> Mapping:
         return self._mapping
 
+    def has_plain_values(self) -> bool:
+        """Reports whether some field is more than a name for tensors, a module or an object."""
+        return bool(self._initial.keys() - {h.path[0] for h in self.held})
+
     def _write(self, values: dict, deleted: list) -> None:
         for key, value in values.items():
-            self._mapping[key] = self._filled(self._mapping.get(key), value)
+            self._mapping[key] = self._filled((key,), self._mapping.get(key), value)
         for key in deleted:
             del self._mapping[key]
 
@@ -236,7 +238,7 @@ class LargeState(Fields):
     def _write(self, values: dict, deleted: list) -> None:
         self._target.load_state_dict({k: x for k, x in {**self.read(), **values}.items() if k not in deleted})
 
-    def _note_containers(self, value: object) -> None:
+    def _note_containers(self, path: tuple, value: object) -> None:
         """Keeps nothing, because `load_state_dict` decides what is replaced."""
 
     def follow(self, values: Optional[Mapping] = None) -> None:
@@ -247,65 +249,3 @@ class LargeState(Fields):
         # A copy would have to be loaded in every step, and each load may replace the tensor again.
         self._of_model = self._of_model or {address(x) for x in (*self._model.parameters(), *self._model.buffers())}
         return t.grad_fn is None and t._base is None and not t.is_inference() and address(t) not in self._of_model
-
-
-class Numbers(Fields):
-    """The numbers of an object or module and of its submodules, its own plain attributes, and their extra state.
-
-    Most of them are settings, such as the size of a layer, so only those that the loop has changed travel.
-    """
-
-    def __init__(self, label: str, target: object) -> None:
-        super().__init__(label)
-        owners = target.named_modules() if isinstance(target, torch.nn.Module) else [("", target)]
-        self._owners: dict[str, Any] = {own_name(f"{name}.") if name else "": owner for name, owner in owners}
-        self._with_extra = [prefix for prefix, owner in self._owners.items() if overrides(owner, "set_extra_state")]
-
-    def read(self) -> Mapping:
-        values = {prefix + EXTRA: self._owners[prefix].get_extra_state() for prefix in self._with_extra}
-        for prefix, owner in self._owners.items():
-            own = {name: x for name, x in vars(owner).items() if name not in _OF_TORCH}
-            if prefix and _has_cache(owner, own):  # Its numbers describe tensors that another process would lack.
-                continue
-            takes_data = not prefix and isinstance(owner, torch.nn.Module)
-            for name, x in own.items():
-                if isinstance(x, NUMBERS) or (takes_data and name[0] != "_" and _is_own_data(x)):
-                    values[prefix + name] = x
-        return values
-
-    def _is_implied(self, key: object, value: object, held: set[tuple]) -> bool:
-        return True
-
-    def _write(self, values: dict, deleted: list) -> None:
-        now = self.read()
-        for key in (*values, *deleted):
-            path, dot, name = key.rpartition(".")
-            owner = self._owners.get(path + dot)
-            if owner is None:
-                continue
-            if name == EXTRA:
-                owner.set_extra_state(values[key])
-            elif key in deleted and key not in self._initial:
-                del vars(owner)[name]
-            elif key in values and (key in now or not hasattr(owner, name)):
-                vars(owner)[name] = self._filled(now.get(key), values[key])
-
-
-_OF_TORCH = frozenset(vars(torch.nn.Module()))
-
-
-def overrides(module: object, method: str) -> bool:
-    """Reports whether the class of a module has its own version of a method."""
-    return isinstance(module, torch.nn.Module) and getattr(type(module), method) is not getattr(torch.nn.Module, method)
-
-
-def _has_cache(module: torch.nn.Module, attributes: dict) -> bool:
-    return bool(module._non_persistent_buffers_set) or any(isinstance(x, torch.Tensor) for x in attributes.values())
-
-
-def _is_own_data(value: object) -> bool:
-    """Reports whether a value is plain data, and has neither parameters nor tensors that were computed from some."""
-    return all(
-        is_plain(x) and not isinstance(x, torch.nn.Parameter) and not getattr(x, "requires_grad", False)
-        for _, x in leaves(value)
-    )

@@ -7,7 +7,8 @@ import torch
 
 from ..errors import Invalid
 from ..model import is_sharded
-from .fields import EXTRA, Attributes, Entries, Fields, Held, LargeState, Numbers, address, is_data, leaves, overrides
+from .fields import Attributes, Entries, Fields, Held, LargeState, address, is_data, leaves
+from .module_fields import EXTRA, InnerNumbers, Numbers, overrides
 from .objects import Stateful, save_states
 
 LARGE = 16 << 10  # bytes of tensors, above which they do not travel in the notes
@@ -53,6 +54,7 @@ class Parts:
                 _refuse_computed_state(x)
             self._add_buffers(type(x).__name__, x)
             self.fields.append(Numbers(type(x).__name__, x))
+            self.fields.append(InnerNumbers(f"a submodule of {type(x).__name__}", x))
         elif isinstance(x, Stateful):
             self.objects.append(x)
         elif isinstance(x, MutableMapping):

@@ -124,7 +124,11 @@ class Replay:
         due = self._due
         if self._missed is None or due.replays or not self.allowed:
             return
-        if origin <= self._missed.step == due.step - 1 and not self._notes.extended_at(due.step):
+        # Only a replay recovers the best score of a finished job's last epoch. Scripts without fields keep the
+        # results that earlier releases gave them.
+        has_fields = self._store.has_entries or self._missed.pushed.fields
+        begins_anew = self._notes.extended_at(due.step) and not has_fields
+        if origin <= self._missed.step == due.step - 1 and not begins_anew:
             self._begun = self._missed.step, self._missed.begun
             due.begin_replay()
 

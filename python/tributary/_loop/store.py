@@ -8,7 +8,7 @@ import torch
 
 from ..errors import Invalid
 from ..model import Named, own_name
-from .fields import Fields, Texts
+from .fields import Attributes, Fields, Texts
 from .objects import MOST_BYTES
 from .parts import DICTIONARY, Parts, is_finite, tensors_in
 
@@ -25,12 +25,14 @@ class Stored:
         outside: A module that holds, and so names, those of them that are not the model's.
         objects: The objects with a `state_dict` that are no modules.
         small: Those of them whose whole state travels in the notes.
+        has_entries: Whether a dictionary, or an object without `state_dict`, has plain values.
     """
 
     def __init__(self, model: torch.nn.Module, store: Store) -> None:
         parts = Parts(model, store)
         self.objects = parts.objects
         self.small = parts.small
+        self.has_entries = any(isinstance(f, Attributes) and f.has_plain_values() for f in parts.fields)
         self._model = model
         self._holder = torch.nn.Module()
         self._labels: list[str] = []  # of the holder's parts

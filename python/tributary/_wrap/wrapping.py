@@ -14,7 +14,7 @@ from .._loop.inner import optimizers_of
 from .._loop.member import Member
 from .._loop.notes import Notes
 from .._loop.sharded import fill, sharded_site
-from .._loop.store import Store, Stored, stored_tensors
+from .._loop.store import Store, as_stored, stored_tensors
 from .._tables.tables import Tables
 from ..errors import Done, Invalid, OtherExperiment, Stopped, TributaryError
 from ..follower import read_model
@@ -114,7 +114,7 @@ def _join_or_load(
 ) -> Optimizer:
     """Joins a job. If it has finished, the model gets its final parameters instead."""
     site = sharded_site(unwrap(model), options["group"], optimizers)
-    stored = options["store"] = Stored(unwrap(model), options["store"])
+    stored = options["store"] = as_stored(unwrap(model), options["store"])
     try:
         return Wrapped(model, optimizers, job, **options)
     except Stopped:
