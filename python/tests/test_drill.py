@@ -30,6 +30,25 @@ for i, x in enumerate(opt.loader(torch.eye(2), 1, seed=0)):
     opt.step()
 """
 
+# With each argument but "sound", the script goes wrong only while the leader is away, or when that returns.
+TAKEOVER = """
+import os, sys, torch, tributary
+
+fault, model = sys.argv[1], torch.nn.Linear(2, 1)
+other = fault == "refused" and os.path.exists("checkpoint")
+opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), steps=36, ranks=3 if other else 2)
+for epoch, batches in opt.epochs(torch.ones(24, 2), 1, seed=0):
+    for i, x in enumerate(batches):
+        away = os.path.exists("runs/fit/cluster/drill/takeover")
+        assert not (fault == "crash" and away and i >= batches.steps)
+        opt.param_groups[0]["lr"] = 0.1 / (1 + (i if fault == "rate" and away else batches.step))
+        opt.zero_grad()
+        model(x).sum().backward()
+        opt.step()
+    if fault == "refused" and epoch == 1:
+        open("checkpoint", "w").close()
+"""
+
 
 class Launcher(Launch):
     def test_difference_stops_the_run(self):
@@ -44,7 +63,22 @@ class Launcher(Launch):
         self.script(COUNTING, start="")
         out = self.run_to_end("-n", "2", "--drill", "2,6", "fit.py", "i", code=1)
         self.assertEqual([out.count(text) for text in ("computes the same", "another gradient", "stopped at step 6")], [1, 1, 1], out)
-        self.assertIn("computes the same", self.run_to_end("--fresh", "--drill", "8", "fit.py", "opt.version"))
+        self.assertRegex(self.run_to_end("--fresh", "--drill", "8", "fit.py", "opt.version"), "(?s)computes the same.*takeover is skipped")
+
+    @long
+    def test_takeover(self):
+        self.script(TAKEOVER, start="")
+        for fault, text in (("sound", "finished after 36 steps"), ("crash", "not survive a takeover.*AssertionError"),
+                            ("rate", "had the learning rate.*batches.step"), ("refused", "not survive a takeover.*JobDiffers")):
+            with self.subTest(fault):
+                out = self.run_to_end("-n", "2", "--fresh", "--max-restarts", "0", "--drill", "12", "fit.py", fault, code=int(fault != "sound"))
+                self.assertRegex(out, "(?s)computes the same.*stays away until step 25")
+                self.assertRegex(out.splitlines()[-1], text)
+                self.assertEqual("has rejoined" in out, fault == "sound", out)
+
+    def test_refused_process_is_named(self):
+        self.script("train(steps=-1 if ME else 1)")
+        self.assertIn("process 1 was refused", self.run_to_end("-n", "2", "--ranks", "1", "fit.py"))
 
     def test_script_that_is_not_drilled(self):
         self.script("train()")

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,10 +9,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
+
+	"tributary/cluster/admin"
+	"tributary/cmd/internal/rundir"
 )
 
 // drill is the launcher's side of --drill. The scripts kill themselves and compare their gradients, and report through
-// files in a folder, which python/tributary/_loop/drill.py describes. The zero value is a run without a drill.
+// files in a folder, which python/tributary/_loop/drill_folder.py describes. The zero value means no drill.
 type drill struct {
 	Steps  []int  `json:"steps"`
 	Folder string `json:"folder"`
@@ -60,7 +65,42 @@ func (d drill) killed(index int) bool {
 	return d.Folder != "" && os.Remove(filepath.Join(d.Folder, fmt.Sprintf("restart-%d", index))) == nil
 }
 
-// difference returns an error if a restarted process has computed something else than the killed one.
+func (d drill) has(name string) bool {
+	return d.Folder != "" && rundir.Exists(filepath.Join(d.Folder, name))
+}
+
+// keepAway waits while the others train without a killed process, and reports whether that process should start again.
+func (d drill) keepAway(ctx context.Context, index int) bool {
+	for d.has(fmt.Sprintf("away-%d", index)) && !d.has("exited") && ctx.Err() == nil {
+		admin.Sleep(ctx, 50*time.Millisecond)
+	}
+	return ctx.Err() == nil && !d.has("differs")
+}
+
+// run runs a process, and runs it again whenever the drill has killed it. Any other failure during the takeover becomes
+// the drill's difference.
+func (d drill) run(ctx context.Context, index int, once func() error) error {
+	err := once()
+	for d.killed(index) && d.keepAway(ctx, index) {
+		err = once()
+	}
+	if err == nil || ctx.Err() != nil || !d.has("takeover") || d.has("differs") {
+		return err
+	}
+	text := fmt.Sprintf("drill: process %d failed after the leading process was killed, "+
+		"so the script does not survive a takeover: %v", index, err)
+	return errors.Join(err, os.WriteFile(filepath.Join(d.Folder, "differs"), []byte(text), 0o600))
+}
+
+// noteExit tells the scripts that a process has ended for good, so that none of them waits for it.
+func (d drill) noteExit() error {
+	if d.Folder == "" {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(d.Folder, "exited"), nil, 0o600)
+}
+
+// difference returns an error if a restarted process has computed something else, or the takeover has failed.
 func (d drill) difference() error {
 	if d.Folder == "" {
 		return nil

@@ -130,7 +130,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 				return l.runOnce(work, p, command, append(env, l.cmd.ownVariables(i)...))
 			})
 			p.end(ends[i].err)
-			return nil
+			return l.drill.noteExit()
 		})
 	}
 	go watcher.run(ended)
@@ -146,10 +146,7 @@ func (l *launcher) startScripts(ctx context.Context, command []string) context.C
 func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run func() error) scriptEnd {
 	index, most := p.index, l.cmd.maxRestarts()
 	for restarts := 0; ; restarts++ {
-		err := run()
-		for l.drill.killed(index) && ctx.Err() == nil {
-			err = run()
-		}
+		err := l.drill.run(ctx, index, run)
 		if l.drill.difference() != nil {
 			l.parts.Dismiss()
 			return scriptEnd{}
@@ -157,10 +154,8 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 		if err == nil || ctx.Err() != nil || w.endsRun(ctx, err) {
 			return scriptEnd{}
 		}
-		if crash := new(scriptError); errors.As(err, &crash) && crash.is("JobDiffers") && !l.cmd.joins() {
-			return scriptEnd{err: fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)}
-		} else if crash.is("JobDiffers") || crash.is("Invalid") || crash.is("OtherExperiment") {
-			return scriptEnd{err: err} // A restart would repeat the rejected arguments.
+		if crash := new(scriptError); errors.As(err, &crash) && crash.isRefusal() {
+			return l.giveUp(index, crash, err)
 		}
 		if l.trainingIsOver(ctx) {
 			return scriptEnd{err, restarts == 0 && !errors.As(err, new(stepTimeout))} // Only training is timed.
@@ -174,6 +169,17 @@ func (l *launcher) keepRunning(ctx context.Context, w *watcher, p *process, run 
 		}
 		l.out.say("process %d failed, restart %d of %d: %v", index, restarts+1, most, err)
 	}
+}
+
+// giveUp ends a process whose arguments were rejected, since a restart would repeat them.
+func (l *launcher) giveUp(index int, crash *scriptError, err error) scriptEnd {
+	if l.cmd.Nproc > 1 { // Otherwise the run's error follows at once.
+		l.out.say("process %d was refused with the error above, and is not started again", index)
+	}
+	if crash.is("JobDiffers") && !l.cmd.joins() {
+		err = fmt.Errorf("%w; --fresh deletes the job in %s and starts over", err, l.cmd.Dir)
+	}
+	return scriptEnd{err: err}
 }
 
 // failureOf returns the error of a run whose processes have ended. Processes that failed during training do not count if others took over.
@@ -198,6 +204,11 @@ func (e *scriptError) Error() string { return fmt.Sprintf("%v (%.300s)", e.exit,
 // is reports whether the exception is tributary.errors.CLASS, for the given class name.
 func (e *scriptError) is(class string) bool {
 	return strings.HasPrefix(e.exception, "tributary.errors."+class+":")
+}
+
+// isRefusal reports whether the package has rejected the script's arguments.
+func (e *scriptError) isRefusal() bool {
+	return e.is("JobDiffers") || e.is("Invalid") || e.is("OtherExperiment")
 }
 
 // killAfter is how long a script may take to end after SIGTERM.

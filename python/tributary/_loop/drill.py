@@ -1,14 +1,4 @@
-"""The script's side of `tributary run --drill`, which tests that a unit is the same in a restarted process.
-
-The processes and the launcher (cmd/internal/launch/drill.go) share a folder, which is empty when the run begins:
-
-    JOB.joined                 A process has checked the drill's steps against the job.
-    JOB.STEP.killed-INDEX      The launcher's process INDEX has been killed at the step.
-    JOB.STEP.rank-RANK-MEMBER  The fingerprints of a unit, from one member of a process group.
-    JOB.STEP.same              The job has passed the step.
-    restart-INDEX              The launcher should restart the process, and not count that as a crash.
-    differs                    The message with which the run fails.
-"""
+"""The script's side of `tributary run --drill`, which tests that a unit is the same in a restarted process."""
 
 import json
 import logging
@@ -17,12 +7,13 @@ import pathlib
 import signal
 from typing import Optional, SupportsFloat
 
-from .._tables.tables import Tables
 from ..errors import Invalid
 from .description import JobDescription
+from .drill_folder import DrillFolder
 from .fingerprints import Prints, first_difference, prints_of
 from .member import Member
 from .rates import Rates
+from .takeover import Takeover
 from .tensors import ModelTensors
 
 log = logging.getLogger("tributary")
@@ -53,15 +44,15 @@ def refuse_unrepeatable(description: JobDescription) -> None:
 class Drill:
     """Kills each process once at each of the drill's steps, and compares the units that are computed again."""
 
-    def __init__(self, member: Member, tensors: ModelTensors, tables: Tables, rates: Rates) -> None:
+    def __init__(self, member: Member, description: JobDescription, tensors: ModelTensors, rates: Rates) -> None:
         order = json.loads(os.environ.get(VARIABLE) or "{}")
         self.steps: list[int] = order.get("steps", [])
-        self._folder = pathlib.Path(order.get("folder", ""))
-        self._index = os.environ.get("TRIBUTARY_LOCAL_RANK", "0")
+        self._folder = DrillFolder(order.get("folder", ""))
+        self.takeover = Takeover(member, rates, self._folder, self.steps, description.options["settings"])
         self._member = member
         self._due = member.due
         self._tensors = tensors
-        self._tables = tables
+        self._tables = description.tables
         self._rates = rates
         self._batches: list[Prints] = []  # of the present unit
         self._compared: Optional[int] = None  # the step of a comparison that has yet to be reported
@@ -73,13 +64,16 @@ class Drill:
         """Checks the steps after the first pull, and reports a step once all its ranks have passed."""
         if self.steps and self._due.pulls == 1 and not self._due.ended:
             self._member.site.first(self._check_steps)
-        step = self._compared
-        if step is None or self._due.steps_done <= step:
+        if self._compared is not None:
+            self._report(self._compared)
+        if self._due.ended:
+            self.takeover.job_ended()
+
+    def _report(self, step: int) -> None:
+        if self._due.steps_done <= step:
             return
         self._compared = None
-        try:
-            self._file(step, "same").touch(exist_ok=False)
-        except FileExistsError:
+        if not self._folder.claim(self._file(step, "same").name):
             return
         log.warning(
             "job %r: drill at step %d: a restarted process computes the same; "
@@ -116,12 +110,12 @@ class Drill:
         step = self._due.step
         unit = self._describe(loss, null)
         file = self._file(step, f"rank-{self._due.rank}-{site.me}")
-        killed = self._file(step, f"killed-{self._index}")
+        killed = self._file(step, f"killed-{self._folder.index}")
         if not site.any(killed.exists()):
             if not file.exists():
-                _write(file, json.dumps(unit))
+                self._folder.write(file.name, json.dumps(unit))
             killed.touch()
-            (self._folder / f"restart-{self._index}").touch()
+            self._folder.announce_kill()
             site.any(True)  # No member of a group may die before all have written.
             os.kill(os.getpid(), signal.SIGKILL)
         if site.any(not file.exists()):  # The killed process had further ranks, and did not reach this one.
@@ -161,8 +155,8 @@ class Drill:
         return found
 
     def _fail(self, differences: list[str]) -> None:
-        _write(
-            self._folder / "differs",
+        self._folder.write(
+            "differs",
             f"job {self._member.job!r}: drill at step {self._due.step}: a restarted process has "
             f"{' and '.join(differences)}, so a restart changes the result: count steps with opt.version, "
             "seed what is drawn before the loop, and pass other state of the loop as store= "
@@ -170,10 +164,3 @@ class Drill:
         )
         self._member.pushed = False  # The launcher says why the loop ends.
         raise SystemExit(1)
-
-
-def _write(file: pathlib.Path, text: str) -> None:
-    """Writes a file so that other processes never see a part of it."""
-    partial = file.with_name(f"partial-{os.getpid()}")
-    partial.write_text(text, encoding="utf-8")
-    partial.replace(file)

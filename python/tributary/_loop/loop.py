@@ -53,7 +53,7 @@ class Loop:
         self.mixing = Mixing(member, self.tensors, description.options["settings"])
         self.replay = Replay(member, description, self.tensors, notes, rates)
         self.overlap = Overlap(member, self.tensors, notes, rates, self.replay)
-        self.drill = Drill(member, self.tensors, self.tables, rates)
+        self.drill = Drill(member, description, self.tensors, rates)
         self.gradient_check = GradientCheck(member, self.tensors.named_parameters)
         self._late = LateGradients(member, description, self.tensors.all)
         self.generators = generators(self._devices())
@@ -241,6 +241,8 @@ class Loop:
         self.overlap.check(examples, null)
         if self.due.step in self.drill.steps and not self.due.phase:
             self.drill.before_push(loss, null)
+        if self.drill.takeover.pending:
+            self.drill.takeover.before_push()
         stops, nulls = zip(*self.member.site.all((self.due.stop_at, bool(null))))
         stop_at = next((step for step in stops if step is not None and step <= self.due.step), None)
         if stop_at is None:
