@@ -211,6 +211,19 @@ STATES = {
     "schedulers that the job finds": SCHEDULED._replace(setup=SCHEDULERS),
 }
 
+# The arguments of a DataLoader that the script passes in place of its data set. `d` is torch.utils.data.
+LOADERS = {
+    name: Idiom(setup=f"d = torch.utils.data; data = d.DataLoader(data, {arguments})") for name, arguments in {
+        "weighted": "4, sampler=d.WeightedRandomSampler(range(1, 49), 48)",
+        "plain": "4",
+        "shuffled, with a worker": "4, shuffle=True, num_workers=1",
+        "distributed": "4, sampler=d.DistributedSampler(data, 2, 1)",
+        "distributed in batches": "batch_sampler=d.BatchSampler(d.DistributedSampler(data, 2, 1), 4, True)",
+        "sampler with a generator": "4, sampler=d.SubsetRandomSampler(range(48), torch.Generator().manual_seed(3))",
+        "list of batches": "batch_sampler=[list(range(i, 48, 12)) for i in range(12)]",
+    }.items()
+}
+
 LOOPS = {
     "epochs": "opt.epochs(data, {size}, seed=5, accumulate={accumulate})",
     "epochs, drop_last": "opt.epochs(data, {size}, seed=5, accumulate={accumulate}, drop_last=True)",

@@ -149,6 +149,7 @@ class Run:
         self.folder.mkdir()
         self.running = {self.start(i, first=True): i for i in range(processes)}
         self.kills = 0
+        self.away = set()  # the processes that wait for their restart
         try:
             until(self.reap, 120)
         finally:
@@ -180,12 +181,17 @@ class Run:
                 if os.WIFSIGNALED(status):
                     self.kills += 1
                     if not self.kill or "leader" not in self.kill[0]:
-                        self.running[self.start(index, first=False)] = index
+                        self.away.add(index)
                 elif (self.folder / "differs").exists():
                     self.differs = (self.folder / "differs").read_text()
                     return True
                 elif status:
                     raise AssertionError("".join(self.read("error")))
+                else:
+                    (self.folder / "exited").touch()
+        for index in [i for i in self.away if not (self.folder / f"away-{i}").exists()]:
+            self.away.remove(index)
+            self.running[self.start(index, first=False)] = index
         return not self.running
 
     def start(self, index, first):
@@ -195,6 +201,7 @@ class Run:
         try:
             os.environ["TRIBUTARY_LOCAL_RANK"] = str(index)
             if self.drill:
+                os.environ["TRIBUTARY_LOCAL_WORLD_SIZE"] = str(self.processes)
                 os.environ["TRIBUTARY_RUN_DRILL"] = json.dumps({"steps": self.drill, "folder": str(self.folder)})
             self.train(index, first)
             os._exit(0)
@@ -366,14 +373,23 @@ class Differential(unittest.TestCase):
                     run = Run(case, f"{way}-{i}", **options)
                     self.assertEqual((run.differs, run.saved(), run.read("result")), ("", calm.saved(), calm.read("result")), way)
                     self.assertNotRegex(run.said, "--drill|lack|differ|resets it")
+                    self.assertEqual("has rejoined" in run.said, "drill" in options, run.said)
+
+    def test_own_loaders(self):
+        for seed, (name, loop) in enumerate(itertools.product(idioms.LOADERS, ("epochs", "loader")) if LONG else [("weighted", "epochs")]):
+            with self.subTest(name, loop=loop):
+                case = self.case(seed, idioms.LOADERS[name])
+                case.names = {**case.names, "loop": loop}
+                self.assertEqual(case.check(), "equal")
 
     def test_sound_draws_pass_the_drill(self):
-        for seed in range(40 if LONG else 2):
+        for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:40" if LONG else "0:2")):
             names = idioms.draw(seed)
             if not any(idioms.TABLE[kind][name].says for kind, name in names.items()) and names["optimizer"] != "two jobs":
                 with self.subTest(seed=seed, **names):
                     run = Run(self.case(seed), f"sound-{seed}", drill=[seed % 4])
                     self.assertRegex(run.said, "may lack|ReduceLROnPlateau lacks" if run.differs else "computes the same", run.differs)
+                    self.assertNotIn("takeover", run.differs)
 
     def test_draws(self):
         seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:2 82 172")

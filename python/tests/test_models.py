@@ -388,8 +388,8 @@ print(t.flat(model).tolist()); opt.close()
         with self.assertRaisesRegex(TypeError, "the model in place of its parameters"):
             tributary.Optimizer(model.parameters(), "wrong-use")
         data, _ = problem()
-        with self.assertRaisesRegex(TypeError, "give it the data set"):
-            opt.loader(torch.utils.data.DataLoader(data, 16))
+        with self.assertRaisesRegex(tributary.Invalid, "batch_size=8 differs"):
+            opt.loader(torch.utils.data.DataLoader(data, 16), 8)
         with self.assertRaisesRegex(TypeError, "no shuffle.*seed="):
             opt.loader(data, 16, shuffle=True)
         with self.assertRaisesRegex(ValueError, "at most 1048576 travel"):

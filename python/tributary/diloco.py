@@ -119,7 +119,7 @@ class DiLoCo:
             if not self.outer.ended:
                 p.lerp_(x, self.mix)
 
-    def loader(self, dataset, batch_size=32, *, seed=None, accumulate=1, **options):
+    def loader(self, dataset, batch_size=None, *, seed=None, accumulate=1, **options):
         """Batches for this worker, until the job has ended; see `Optimizer.loader`."""
         if "global_batch" in options:
             raise TypeError("global_batch= needs DiLoCo(…, fragments=): without them say batch_size=, the examples of one rank")

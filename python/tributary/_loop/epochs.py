@@ -1,13 +1,16 @@
 """`Optimizer.epochs`: passes over a data set that begin and end at fixed steps of the job."""
 
-from typing import TYPE_CHECKING, Iterator, Optional, Sized, Union
+from typing import TYPE_CHECKING, Any, Iterable, Iterator, Optional, Sized, Union
 
 import numpy as np
+from torch.utils.data import DataLoader
 
 from .._base.arguments import whole_number
 from .._launch.lengths import assume_ranks
-from ..batches import Loader, Position, has_index, refuse_order, shuffled
+from ..batches import Loader, Position, has_index, refuse_order, seed_or_default, shuffled
 from ..errors import Invalid
+from .given_loader import source_of
+from .member import Member
 
 if TYPE_CHECKING:
     from ..torch import Optimizer
@@ -15,7 +18,7 @@ if TYPE_CHECKING:
 
 def epoch_steps(
     dataset: Union[Sized, int],
-    batch_size: int = 32,
+    batch_size: Optional[int] = None,
     ranks: Optional[int] = None,
     *,
     accumulate: int = 1,
@@ -24,8 +27,8 @@ def epoch_steps(
     """Returns the number of steps in one epoch of `Optimizer.epochs`.
 
     Args:
-        dataset: The data set, or the number of its examples.
-        batch_size: The number of examples in one batch of one rank.
+        dataset: The `DataLoader`, the data set, or the number of its examples.
+        batch_size: The number of examples in one batch of one rank, by default 32. Leave it out with a `DataLoader`.
         ranks: The job's number of ranks, by default those of the launcher's job if that exists, or else `--ranks` of
             `tributary run` or the number of launched processes.
             If you pass `ranks` to `wrap`, pass it here too. With DDP or FSDP2, pass the job's ranks multiplied by the
@@ -33,8 +36,14 @@ def epoch_steps(
         accumulate: For gradient accumulation, the number of batches that your loop reads before each `step()`.
         drop_last: Whether to drop an epoch's incomplete last step. Pass the same value as to `Optimizer.epochs`.
     """
-    n = dataset if isinstance(dataset, int) else len(dataset)
-    per_step = whole_number("batch_size", batch_size) * whole_number("accumulate", accumulate)
+    if isinstance(dataset, DataLoader) and batch_size not in (None, getattr(dataset.batch_sampler, "batch_size", None)):
+        dataset = len(dataset)  # Scripts have always been able to count a loader's batches with batch_size=1.
+    source = source_of(dataset, batch_size, None, {})
+    drop_last = drop_last or source.drop_last
+    n = source.dataset if isinstance(source.dataset, int) else len(source.dataset)
+    if source.sampler is not None:
+        n = len(source.sampler) * source.size
+    per_step = whole_number("batch_size", source.size) * whole_number("accumulate", accumulate)
     per_step *= assume_ranks() if ranks is None else whole_number("ranks", ranks)
     steps = n // per_step if drop_last else -(-n // per_step)
     if not steps:
@@ -50,24 +59,33 @@ class Epochs(Loader):
         self,
         optimizer: "Optimizer",
         dataset: Sized,
-        batch_size: int,
+        batch_size: Optional[int],
         accumulate: int,
         drop_last: bool,
-        seed: int,
+        seed: Optional[int],
         options: dict,
     ) -> None:
-        if not has_index(dataset):
+        is_loader = isinstance(dataset, DataLoader)
+        if not is_loader and not has_index(dataset):
             raise TypeError(
                 f"epochs() wants a data set with a length and an index, not a {type(dataset).__name__}: "
-                "pass the data set itself, or read a stream with opt.loader"
+                "pass such a data set or its DataLoader, or read a stream with opt.loader"
             )
-        self._shuffle = options.pop("shuffle", True)
+        shuffle = is_loader or options.pop("shuffle", True)
         refuse_order(options, "epochs")
+        source = source_of(dataset, batch_size, seed, options)
+        self.given = source.loader
         self._member = member = optimizer._loop.member
         self._due = member.due
         processes = member.ranks * member.site.size
-        self.steps = epoch_steps(dataset, batch_size, processes, accumulate=accumulate, drop_last=drop_last)
-        super().__init__(optimizer, dataset, batch_size, seed, options, accumulate)
+        self.steps = epoch_steps(
+            dataset, None if is_loader else batch_size, processes, accumulate=accumulate, drop_last=drop_last
+        )
+        seed = seed_or_default(optimizer, source.seed, source)
+        shuffle = shuffle and source.shuffle
+        super().__init__(
+            optimizer, source.dataset, source.size, seed, source.options, accumulate, shuffle, source.sampler
+        )
         self.ends = 0  # how often the loop has completed the body of an epoch
         self._origin = 0  # the step at which this data set began
         self._first = 0  # the number of the epoch at that step
@@ -78,13 +96,24 @@ class Epochs(Loader):
         # The last step shares what is left among its batches. If they would have under two examples, the step before
         # takes part.
         self._batches = processes * accumulate
-        left = len(dataset) - (self.steps - 1) * self._batches * batch_size
+        left = len(self.dataset) - (self.steps - 1) * self._batches * self.size
         short = self.steps > 1 and self._batches > 1 and left < 2 * self._batches
-        self._shared = 0 if left >= self._batches * batch_size else 2 if short else 1
+        whole = self._sampled is not None or left >= self._batches * self.size
+        self._shared = 0 if whole else 2 if short else 1
 
     def epoch_of(self, step: int) -> int:
         """Returns the epoch that a step belongs to."""
         return 0 if step < self._origin else self._first + (step - self._origin) // self.steps
+
+    def step_in_epoch(self) -> int:
+        """Returns the number of steps of the due epoch that precede the due step."""
+        return (self._due.step - self._origin) % self.steps
+
+    def _steps_from(self, first: int) -> Iterable[int]:
+        if self._sampled is None:
+            return super()._steps_from(first)
+        # The loop may change its sampler before the next epoch, so that one is not drawn ahead.
+        return range(first, first + self.steps - (first - self._origin) % self.steps)
 
     def position(self) -> Position:
         notes = self._loop.notes.of_rank()
@@ -93,6 +122,8 @@ class Epochs(Loader):
         if entry["shape"] != shape:  # other data begin with a whole epoch
             begun = -(-(self._due.step - entry["origin"]) // entry["shape"][-1])
             entry.update(shape=shape, origin=self._due.step, first=entry["first"] + begun)
+            entry.pop("sampler", None)
+        self._compare_sampler(entry)
         self._origin = entry["origin"]
         self._first = entry["first"]
         self._restarts = entry.get("restarts", False)
@@ -117,6 +148,9 @@ class Epochs(Loader):
     def indices(self, rank: int, step: int, k: int, position: Optional[Position] = None) -> list[int]:
         lap, k = divmod(k, self.every)
         epoch = self.epoch_of(step)
+        if self._sampled is not None:
+            start, _ = self._slice(rank, step, k, self.site.me)
+            return self._sampled.batch(epoch, start // self.size + lap * 1_000_003)
         n = len(self.dataset)
         if self._shuffled[0] != epoch:
             self._shuffled = epoch, shuffled(self.seed, epoch, n) if self._shuffle else np.arange(n)
@@ -165,7 +199,7 @@ class Epochs(Loader):
 
     def batches_left(self) -> int:
         """Returns the batches that this process has until the end of the due epoch, if no rank moves."""
-        later = min(self.steps - (self._due.step - self._origin) % self.steps, self._member.steps - self._due.step) - 1
+        later = min(self.steps - self.step_in_epoch(), self._member.steps - self._due.step) - 1
         ranks = len(self._due.ranks)
         phases = self._member.phases if ranks > 1 else 1  # with one rank, step() runs all phases
         return (len(self._due.left) + (max(0, phases - 1 - self._due.phase) + later * phases) * ranks) * self.every
@@ -186,7 +220,7 @@ class Epochs(Loader):
             self._warn_of_length()
         while epoch is not None:
             turn = self._due.turn
-            yield epoch, Epoch(self, epoch)
+            yield epoch, Epoch(self, epoch, self._member)
             before = epoch
             epoch = self.due_epoch()
             self.ends += 1
@@ -222,17 +256,57 @@ class Epochs(Loader):
 
 
 class Epoch:
-    """The batches of one epoch that are due in this process. `dataset` and `batch_size` are as in a DataLoader."""
+    """The batches of one epoch that are due in this process. `dataset` and `batch_size` are as in a DataLoader.
 
-    def __init__(self, epochs: Epochs, number: int) -> None:
+    Attributes:
+        step: The step within the epoch that the latest batch belongs to, from 0.
+        steps: The number of steps of an epoch. Unlike the length, neither depends on the ranks that this process has.
+    """
+
+    def __init__(self, epochs: Epochs, number: int, member: Member) -> None:
         self.dataset = epochs.dataset
         self.batch_size = epochs.size
+        self.step = epochs.step_in_epoch()
+        self.steps = epochs.steps
         self._epochs = epochs
         self._number = number
+        self._member = member
         self._length = epochs.batches_left()
+        self._length_is_read = False
+        self._count = 0
+
+    def __getattr__(self, name: str) -> Any:
+        """Returns the other attributes of the script's DataLoader, such as `sampler`."""
+        if name.startswith("_") or self._epochs.given is None:
+            raise AttributeError(f"the batches of an epoch have no attribute {name!r}")
+        return getattr(self._epochs.given, name)
 
     def __len__(self) -> int:
+        self._length_is_read = True
         return self._length
 
     def __iter__(self) -> Iterator:
-        return self._epochs.batches_of(self._number)
+        return self._counted(self._epochs.batches_of(self._number))
+
+    def _counted(self, batches: Iterator) -> Iterator:
+        for batch in batches:
+            self.step = self._epochs.step_in_epoch()
+            self._count += 1
+            if self._count > self._length:
+                self._warn_of_length("more")
+            yield batch
+        due = self._member.due
+        was_stopped = due.ended and due.steps_done < self._member.steps
+        if self._count < self._length and not was_stopped:
+            self._warn_of_length("fewer")
+
+    def _warn_of_length(self, relation: str) -> None:
+        if self._length_is_read:
+            self._member.warn(
+                "job %r: len(batches) was %d, and this process gets %s batches in epoch %d, as happens when a rank "
+                "moves: take the position in the epoch from batches.step and batches.steps",
+                self._member.job,
+                self._length,
+                relation,
+                self._number,
+            )
