@@ -13,6 +13,7 @@ import torch
 
 import tributary
 from cluster import Cluster, long
+from test_epochs import warnings as logged
 from test_run import Launch
 
 HAS_LIGHTNING = all(importlib.util.find_spec(m) for m in ("pytorch_lightning", "accelerate"))
@@ -41,10 +42,10 @@ class Lightning(Launch):
         self.enterContext(mock.patch.dict(os.environ, TRIBUTARY_NATS=self.cluster.nats))
         self.enterContext(warnings.catch_warnings(action="ignore"))
 
-    def fit(self, module, job, ckpt_path=None, **changes):
-        trainer = lit.trainer(self.dir / (job or "plain"), **changes)
+    def fit(self, module, job, ckpt_path=None, folder=None, store=None, **changes):
+        trainer = lit.trainer(self.dir / (folder or job or "plain"), **changes)
         if job:
-            tributary.lightning.adopt(trainer, job, ranks=2, settings={"shards": 1})
+            tributary.lightning.adopt(trainer, job, ranks=2, store=store, settings={"shards": 1})
         trainer.fit(module, ckpt_path=ckpt_path)
         return trainer
 
@@ -59,7 +60,7 @@ class Lightning(Launch):
                 with self.assertRaises(MemoryError):
                     self.fit(lit.Module(plateau=plateau, at=crash_at(13)), job)
                 with self.assertLogs("tributary"):
-                    resumed, again = self.fit(module, job), self.fit(late, job)
+                    resumed, again = self.fit(module, job, folder="second start"), self.fit(late, job, folder="third start")
                 self.assert_close(module, twin)
                 self.assert_close(late, twin)
                 self.assertEqual((module.validated, late.validated), (twin.validated[3:], []))
@@ -67,6 +68,70 @@ class Lightning(Launch):
                     self.assertEqual((trainer.global_step, trainer.current_epoch), (20, 5))
                     self.assertEqual(os.path.basename(trainer.checkpoint_callback.best_model_path), "epoch=1-step=8.ckpt")
                 self.assertEqual(plain.global_step, 20)
+
+    @long
+    def test_state_after_a_rollback_and_after_its_loss(self):
+        def until(step):
+            with logged() as lines, self.assertRaises(MemoryError):
+                self.fit(module := lit.Module(plateau=True, at=crash_at(step)), "lost")
+            return module.trainer.early_stopping_callback.wait_count, ["cannot find the state" in line for line in lines]
+
+        self.assertEqual([until(1), until(13)], [(0, []), (1, [])])
+        self.cluster.ps("stop", "lost")
+        self.cluster.ps("resume", "lost")
+        self.assertEqual(until(17), (2, []))
+        self.cluster.kill("ps-1")
+        self.cluster.serve("ps-1")
+        self.assertEqual(until(14), (1, []))
+        next((self.dir / "lost").glob(".*.state")).unlink()
+        self.assertEqual(until(15), (0, [True]))
+
+    def test_callback_that_follows_the_batches(self):
+        class Counter(lit.pl.Callback):
+            def __init__(self, hook):
+                self.n = 0
+                setattr(self, hook, lambda *_: setattr(self, "n", self.n + 1))
+
+            def state_dict(self):
+                return {"n": self.n}
+
+            def load_state_dict(self, state):
+                self.n = state["n"]
+
+        with logged() as lines:
+            hooks = "on_train_batch_end", "on_validation_end", "on_train_epoch_start", "on_train_epoch_end"
+            self.fit(lit.Module(), "named", max_epochs=2, callbacks=[type(hook, (Counter,), {})(hook) for hook in hooks])
+        self.assertEqual(re.findall(r"the callback (\w+) changes", "".join(lines)), ["on_train_batch_end"])
+        for crash in 6, None:
+            kept = Counter("on_train_batch_start")
+            with logged() as lines, contextlib.suppress(MemoryError):
+                self.fit(lit.Module(at=crash_at(crash)), "stored", max_epochs=2, callbacks=[kept], store=kept)
+            self.assertNotIn("the callback", "".join(lines))
+        self.assertEqual(kept.n, 14)
+
+    def test_frameworks_see_one_process(self):
+        import accelerate
+        import lightning_fabric
+
+        def hears(opt, framework, before=id, after=id):
+            with logged() as lines:
+                before(framework)
+                tributary.lead(opt, framework, self.dir)
+                after(framework)
+            return re.findall(r"\w+ is 1|prepared scheduler", "".join(lines))
+
+        for ranks in 1, 2:
+            model = torch.nn.Linear(1, 1)
+            opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1), f"world-{ranks}", steps=3, ranks=ranks)
+            self.addCleanup(opt.close)
+            scheduler = torch.optim.lr_scheduler.StepLR(opt, opt.steps)
+            for uses, want in (({"before": lambda a: a.prepare(scheduler)}, ["prepared scheduler"]),
+                               ({"after": lambda a: a.prepare(scheduler)}, ["prepared scheduler"]),
+                               ({"after": lambda a: a.num_processes}, ["num_processes is 1"]),
+                               ({"after": lambda a: a.state.num_processes}, ["num_processes is 1"]),
+                               ({"after": lambda a: (a.prepare(model, opt), str(a.state), a.gather(torch.ones(1)))}, [])):
+                self.assertEqual(hears(opt, accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
+            self.assertEqual(hears(opt, lightning_fabric.Fabric(accelerator="cpu"), after=lambda f: f.world_size), ["world_size is 1"] * (ranks - 1))
 
     def test_restart_during_validation(self):
         first = lit.Module()

@@ -3,15 +3,28 @@
 import functools
 import importlib
 import sys
+import types
 import weakref
 from typing import Any, Callable, Optional
 
+from .._base.once import WarnOnce
 from .._launch.barrier import Barrier
 from .._tables.exported import Path
 from ..errors import Invalid
 from ..torch import Optimizer
 
 ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later than this one
+OWN_PACKAGES = (
+    "accelerate",
+    "lightning",
+    "lightning_fabric",
+    "pytorch_lightning",
+    "transformers",
+    "trl",
+    "sentence_transformers",
+    "tributary",
+)
+_FORWARDERS = ("world_size", "num_processes", "__getattr__")  # A framework's functions that only pass the number on.
 
 
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
@@ -20,6 +33,9 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     Call it in every process, right after `wrap`. From then on, `accelerator.is_main_process` or `fabric.is_global_zero`
     equals `optimizer.leads`, so the framework saves and logs only in that process. In the other processes,
     `wait_for_everyone()` and `barrier()` return when the main process has reached the same call.
+
+    The framework still counts one process. Use `optimizer.ranks` in place of `num_processes` or `world_size`, and do
+    not pass a scheduler to `accelerator.prepare`. With several ranks, each of these gets a warning.
 
     Args:
         optimizer: The result of `wrap`.
@@ -34,8 +50,11 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
             "want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)"
         )
     role = Role(Barrier(str(folder), optimizer.job, optimizer._submission, ARRIVAL))
+    role.world = World(optimizer.job, optimizer.ranks, "opt.ranks")
     if hasattr(framework, "wait_for_everyone"):
         role.take_accelerate()
+        for scheduler in getattr(framework, "_schedulers", ()):
+            role.world.note_scheduler(scheduler)
     elif hasattr(framework, "strategy") and hasattr(framework, "barrier"):
         role.take_strategy(framework.strategy)
     else:
@@ -46,11 +65,58 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
     role.follow(optimizer)
 
 
+class World:
+    """Warns a script that relies on its framework's number of processes, which does not count the job's ranks."""
+
+    def __init__(self, job: str = "", ranks: int = 1, instead: str = "") -> None:
+        """`instead` says where the script finds the number of ranks."""
+        self._job = job
+        self._ranks = ranks
+        self._instead = instead
+        self._warn = WarnOnce()
+
+    def read(self, size: int) -> int:
+        """Returns the framework's number of processes for a property, and warns if it is the script that reads it."""
+        reader = sys._getframe(1)
+        name = ""
+        while reader.f_code.co_name in _FORWARDERS and _is_framework(reader) and reader.f_back is not None:
+            name = name if reader.f_code.co_name == "__getattr__" else reader.f_code.co_name
+            reader = reader.f_back
+        if self._ranks > 1 and not _is_framework(reader):
+            self._warn(
+                "job %r: %s is %d, although a step has the batches of %d ranks: "
+                "scale batches and rates by %s, and count a schedule in optimizer steps",
+                self._job,
+                name,
+                size,
+                self._ranks,
+                self._instead,
+            )
+        return size
+
+    def note_scheduler(self, prepared: Any) -> None:
+        """Warns of a scheduler that Accelerate would step once for each process."""
+        if self._ranks > 1 and prepared.step_with_optimizer and not prepared.split_batches:
+            self._warn(
+                "job %r: Accelerate does not step a prepared scheduler once for each of the %d ranks, so only 1/%d of "
+                "a schedule for that many processes runs: leave the scheduler out of prepare(), give it the length "
+                "opt.steps, and step it if accelerator.sync_gradients",
+                self._job,
+                self._ranks,
+                self._ranks,
+            )
+
+
+def _is_framework(frame: types.FrameType) -> bool:
+    return frame.f_globals.get("__name__", "").partition(".")[0] in OWN_PACKAGES
+
+
 class Role:
     """Tells a framework whether this process is its main one, and stands in for the framework's barriers."""
 
     def __init__(self, barrier: Barrier) -> None:
         self.barrier = barrier
+        self.world = World()
         self.leads = True
         # This is false while only the leading process passes the framework's barriers, so that they do not count.
         self.waits = True
@@ -91,11 +157,19 @@ class Role:
             raise Invalid(
                 f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy"
             )
+
+        def world_size(strategy: object) -> int:
+            return self.world.read(1)
+
         self._strategy = strategy
         strategy.__class__ = type(
             type(strategy).__name__,
             (type(strategy),),
-            {"is_global_zero": property(lambda _: self.leads), "barrier": lambda _, name=None, **__: self.wait(name)},
+            {
+                "world_size": property(world_size),
+                "is_global_zero": property(lambda _: self.leads),
+                "barrier": lambda _, name=None, **__: self.wait(name),
+            },
         )
 
     def take_accelerate(self) -> None:
@@ -142,3 +216,27 @@ def _patch_accelerate() -> None:
         setattr(state, f"is_{name}", main_property(getattr(state, f"is_{name}")))
         setattr(state, f"on_{name}", main_decorator(getattr(state, f"on_{name}")))
     state.wait_for_everyone = wait_for_everyone
+    _watch_accelerate()
+
+
+def _watch_accelerate() -> None:
+    """Shows the role's `World` each read of `num_processes`, and each scheduler that is prepared."""
+    states = importlib.import_module("accelerate.state")
+    scheduler = importlib.import_module("accelerate.scheduler").AcceleratedScheduler
+
+    def world() -> World:
+        role = _accelerate()
+        return World() if role is None else role.world
+
+    def num_processes(self: Any) -> int:
+        if "num_processes" not in vars(self):
+            raise AttributeError("num_processes")
+        return world().read(vars(self)["num_processes"])
+
+    def prepare(self: Any, *args: object, own: Callable = scheduler.__init__, **options: object) -> None:
+        own(self, *args, **options)
+        world().note_scheduler(self)
+
+    for cls in states.PartialState, states.AcceleratorState:
+        cls.num_processes = property(num_processes, lambda self, n: vars(self).update(num_processes=n))
+    scheduler.__init__ = prepare

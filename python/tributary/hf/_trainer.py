@@ -18,7 +18,7 @@ from transformers.trainer_utils import TrainOutput, has_length, speed_metrics
 
 from .._base import launchers
 from .._base.arguments import job_name, launcher_ranks
-from .._frameworks.main_process import Role
+from .._frameworks.main_process import Role, World
 from .._frameworks.sampled import Sampled, check_loader
 from .._launch import job_queries
 from .._launch.barrier import Barrier
@@ -230,6 +230,8 @@ class Trainer(transformers.Trainer):
             self._refuse_tables("resume_from_checkpoint in a new job")
             self._checkpoint_state = TrainerState.load_from_json(os.path.join(checkpoint, TRAINER_STATE_NAME))
             self._first_step = self._checkpoint_state.global_step
+        if self._role is not None:
+            self._role.world = World(self.job, ranks, "the number that you pass to the Trainer as ranks=")
         self._step_examples = self._train_batch_size * args.gradient_accumulation_steps * args.world_size * ranks
         self._seed = args.seed if args.data_seed is None else args.data_seed
         self._sampled = self._sample(ranks)

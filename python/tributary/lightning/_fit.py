@@ -13,18 +13,23 @@ import torch
 
 from .._base import launchers
 from .._base.arguments import launcher_ranks
-from .._frameworks.main_process import ARRIVAL, Role
-from .._frameworks.sampled import Sampled, check_loader
+from .._frameworks.main_process import ARRIVAL, Role, World
+from .._frameworks.sampled import Sampled
 from .._frameworks.signals import DeferredSignal
 from .._launch import job_queries
 from .._launch.barrier import Barrier
 from .._launch.launch import Interrupted
+from .._loop.orders import check_loader
+from .._loop.store import Stored
 from .._wrap.finished import Finished
 from .._wrap.wrapping import wrap
 from ..errors import Invalid
+from ..model import unwrap
+from ._callbacks import CallbackWatch
 from ._contract import check_lightning, package_of
+from ._folders import job_folder, own_folder, setup_folder, state_file
 from ._state import Schedules, SharedState
-from ._world import SetupLead, warn_of_world
+from ._world import SetupLead, warn_of_batch_norm
 
 log = logging.getLogger("tributary")
 
@@ -85,7 +90,7 @@ class Fit:
         self._seed = seed
         self._options = options
         self._connection = job_queries.connection_of(options)
-        self._role = Role(self._barrier("setup"))
+        self._role = Role(Barrier(own_folder(trainer), job, "setup"))
         self._role.take_strategy(trainer.strategy)
         check_lightning(trainer)
         self._role.waits = False
@@ -108,10 +113,6 @@ class Fit:
         _override(trainer.fit_loop, "run", self._run)
         _override(trainer.fit_loop.epoch_loop, "update_lr_schedulers", self._update_lr_schedulers)
 
-    def _barrier(self, key: str) -> Barrier:
-        folder = self._trainer.default_root_dir
-        return Barrier("." if "://" in folder else folder, self._job, key, ARRIVAL)
-
     # Before the job is joined.
 
     def _setup_environment(self, own: Callable) -> None:
@@ -120,8 +121,10 @@ class Fit:
             self._refuse_unsupported()
             found = job_queries.describe(self._job, self._connection)
             self._ranks = self._given_ranks or (found.ranks if found else launcher_ranks())
-            warn_of_world(self._trainer, self._job, self._ranks)
-            self._setup_lead.begin(self._job, self._connection)
+            warn_of_batch_norm(self._trainer, self._job, self._ranks)
+            self._role.world = World(self._job, self._ranks, "the number that you pass to adopt as ranks=")
+            barrier = Barrier(setup_folder(self._trainer, self._job, found), self._job, "setup", ARRIVAL)
+            self._setup_lead.begin(self._job, self._connection, barrier)
 
     def _refuse_unsupported(self) -> None:
         trainer = self._trainer
@@ -207,22 +210,49 @@ class Fit:
             }
         self._clips = "clip" in options
         self._schedules.begin(trainer.global_step, self._data.steps)
+        options["_open"] = {"script_folder": own_folder(trainer)}
+        stored = options["store"] = Stored(unwrap(trainer.lightning_module), options.get("store"))
         self._opt = wrap(trainer.lightning_module, trainer.optimizers[0], self._job, **options)
         self._due = self._opt._due
         self._joined = True
-        submission = self._opt._submission
-        self._role.barrier = self._barrier(submission)
-        self._shared = SharedState(trainer, self._schedules, f"{self._job}-{submission}")
+        self._share_state(found or job_queries.describe(self._job, self._connection), stored)
         if isinstance(self._opt, Finished):
             self._opt.check_training()
         else:
             loop = self._opt._loop
             self._drill = loop.drill
+            first, steps = self._first, self._data.steps
+            loop.drill.takeover.epoch_of = lambda step: (first + step) // steps
             if clips_itself:  # The warning above has said it.
                 loop.gradient_check.close()
             # Lightning's configuration says when the schedulers step, so the optimizer need not find them.
             loop.rates.finds_schedulers = False
             loop.notes.common.mine["the digest of the sampler's order"] = self._data.digest()
+
+    def _share_state(self, found: Optional[job_queries.Description], stored: Stored) -> None:
+        """Moves the barrier and the state of callbacks to the job's folder."""
+        trainer = self._trainer
+        submission = self._opt._submission
+        folder = job_folder(trainer, self._job, found)
+        self._role.barrier = Barrier(folder, self._job, submission, ARRIVAL)
+        in_job = [] if self._due.ended else stored.objects
+        callbacks = [c for c in trainer.callbacks if not any(c is x for x in in_job)]
+        self._shared = SharedState(trainer, callbacks, self._schedules, state_file(folder, self._job, submission))
+        self._watch = CallbackWatch(self._job, callbacks)
+
+    def _restore(self) -> tuple[int, bool]:
+        """Takes the leading process's state as `SharedState.restore` does, and warns if it should exist and is gone."""
+        self._watch.forget()
+        if self._step > self._first and self._shared.is_missing(self._step):
+            self._opt._warn(
+                "job %r: this process cannot find the state of callbacks and ReduceLROnPlateau, such as the best "
+                "checkpoint, for step %d in %s, so they may start over: keep that folder on a file system that all "
+                "processes share, or copy the file to default_root_dir",
+                self._job,
+                self._step,
+                self._shared.path,
+            )
+        return self._shared.restore(self._step)
 
     # The loop.
 
@@ -247,7 +277,7 @@ class Fit:
         trainer.gradient_clip_val = None if self._clips else clip
         try:
             self._role.waits = False
-            self._shared.restore(self._step)
+            self._restore()
             self._count(self._step)
             self._set_lead()
             with self._requeue:
@@ -273,6 +303,7 @@ class Fit:
             epoch = self._step // self._data.steps
             self._count(self._step)
             loop.on_advance_start()
+            self._watch.forget()
             if self._run_epoch(epoch):
                 loop.on_advance_end()
                 self._shared.note(self._step, self._role.leads, epoch_ends=True)
@@ -326,6 +357,7 @@ class Fit:
             self._drill.note_batch(batch)
             fetcher = _OneBatch(batch, loop.batch_progress.current.ready + 1 == self._data.batches)
             opt.seed_unit(self._seed)
+            self._watch.before_batch()
             try:
                 loop.advance(fetcher)
             except StopIteration:
@@ -338,7 +370,9 @@ class Fit:
             if last_rank and (k < count - 1 or self._step > step):
                 self._set_lead()
                 self._stops()
-                self._shared.changed |= loop._should_check_val_fx(fetcher)
+                validates = loop._should_check_val_fx(fetcher)
+                self._watch.after_batch(last=validates or fetcher.done)
+                self._shared.changed |= validates
                 loop.on_advance_end(fetcher)
                 self._shared.note(self._step, self._role.leads)
 
@@ -399,7 +433,9 @@ class Fit:
         led = self._role.leads and self._has_led
         self._role.move(sys.maxsize if self._due.ended else self._step, leads)
         if leads and not led:
-            saved = self._shared.restore(self._step)
+            saved = self._restore()
+            if self._step == self._first:
+                self._shared.create()
             if (
                 self._first < self._step
                 and self._step % self._data.steps == 0

@@ -1,12 +1,15 @@
 """Brings the schedulers and the callbacks of a Lightning Trainer to the job's step."""
 
 import copy
+import io
 import os
-from typing import Any, Optional
+from typing import Any, Optional, Union
 
 import torch
 
 from .._wrap.schedulers import SchedulerReplay
+
+HISTORY = 1 << 20  # bytes of earlier states in the file, for a job that goes back to a checkpoint
 
 
 class Schedules(SchedulerReplay):
@@ -60,14 +63,15 @@ class Schedules(SchedulerReplay):
 class SharedState:
     """The state that follows metrics, which cannot be computed again: that of callbacks and of ReduceLROnPlateau.
 
-    The leading process writes it to a file in the Trainer's `default_root_dir`, for processes that restart or take
-    over.
+    The leading process writes it to a file in the job's folder, for processes that restart or take over.
     """
 
-    def __init__(self, trainer: Any, schedules: Schedules, name: str) -> None:
+    def __init__(self, trainer: Any, callbacks: list, schedules: Schedules, path: str) -> None:
+        """Only `callbacks` are restored, because the job has a newer state of those in `store=`."""
+        self._callbacks = callbacks
         self._trainer = trainer
         self._schedules = schedules
-        self._path = os.path.join(trainer.default_root_dir, f".tributary-{name}.state")
+        self.path = path
         # The step at which this process's own state changed last, and whether an epoch ended then.
         self._noted = (-1, False)
         self.changed = False
@@ -78,7 +82,7 @@ class SharedState:
             return
         self.changed = False
         self._noted = (step, epoch_ends)
-        if leads and "://" not in self._path:
+        if leads:
             state = {
                 "step": step,
                 "epoch_ends": epoch_ends,
@@ -86,9 +90,38 @@ class SharedState:
                 "plateaus": [s.state_dict() for s in self._schedules.plateaus],
                 "rates": self._schedules.rates,
             }
-            os.makedirs(os.path.dirname(self._path), exist_ok=True)
-            torch.save(state, f"{self._path}.{os.getpid()}")
-            os.replace(f"{self._path}.{os.getpid()}", self._path)
+            self._write({**state, "earlier": self._history(step)})
+
+    def _history(self, step: int) -> list[tuple[int, bytes]]:
+        """Returns the file's states before a step, the newest first, as far as they are small."""
+        if not os.path.exists(self.path) or os.path.getsize(self.path) > 4 * HISTORY:
+            return []
+        last = _load(self.path)
+        earlier = last.pop("earlier", [])
+        packed = io.BytesIO()
+        torch.save(last, packed)
+        history = [entry for entry in ((last["step"], packed.getvalue()), *earlier) if entry[0] < step]
+        while sum(len(data) for _, data in history) > HISTORY:
+            history.pop()
+        return history
+
+    def create(self) -> None:
+        """Writes a file without any state before the first step, so that a missing file always means a loss."""
+        self._write({"step": -1, "epoch_ends": False, "callbacks": {}, "plateaus": [], "rates": []})
+
+    def is_missing(self, step: int) -> bool:
+        """Reports whether the file lacks the state for a step, although the Trainer has one that belongs there."""
+        if self._read(step) is not None:
+            return False
+        return bool(self._schedules.plateaus) or any(c.state_dict() for c in self._callbacks)
+
+    def _write(self, state: dict) -> None:
+        folder = os.path.dirname(self.path)
+        os.makedirs(folder, exist_ok=True)
+        if "://" in self._trainer.default_root_dir and not os.access(folder, os.W_OK):
+            return  # A script that writes only to a URL needs no folder. Its successor reports the missing file.
+        torch.save(state, f"{self.path}.{os.getpid()}")
+        os.replace(f"{self.path}.{os.getpid()}", self.path)
 
     def restore(self, step: int) -> tuple[int, bool]:
         """Takes the state from the file.
@@ -96,11 +129,11 @@ class SharedState:
         If its own is newer, the process takes only the checkpoints, which it has not written.
         Returns the file's step, and whether an epoch ended then.
         """
-        state = self._read()
-        if state is None or state["step"] > step:
+        state = self._read(step)
+        if state is None or state["step"] < 0:
             return -1, False
         current = (state["step"], state["epoch_ends"]) >= self._noted
-        for callback in self._trainer.callbacks:
+        for callback in self._callbacks:
             saved = state["callbacks"].get(callback.state_key)
             if saved and callback in self._trainer.checkpoint_callbacks and "dirpath" in saved:
                 callback.dirpath = saved["dirpath"]  # A restarted logger has a new version, and so a new folder.
@@ -115,9 +148,17 @@ class SharedState:
             self._schedules.move(step)
         return state["step"], state["epoch_ends"]
 
-    def _read(self) -> Optional[dict]:
+    def _read(self, step: int) -> Optional[dict]:
+        """Returns the last state that was written until a step, or None if it is gone."""
         try:
-            # As Lightning reads its own checkpoints.
-            return dict(torch.load(self._path, map_location="cpu", weights_only=False))
+            state = _load(self.path)
         except FileNotFoundError:
             return None
+        if state["step"] <= step:
+            return state
+        return next((_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step), None)
+
+
+def _load(file: Union[str, io.BytesIO]) -> dict:
+    # As Lightning reads its own checkpoints.
+    return dict(torch.load(file, map_location="cpu", weights_only=False))
