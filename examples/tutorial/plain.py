@@ -21,10 +21,10 @@ def validate() -> float:
     return (model(inputs[3200:]).argmax(1) == labels[3200:]).float().mean().item()
 
 
+loader = torch.utils.data.DataLoader(dataset, batch_size=32, shuffle=True)
 opt = torch.optim.AdamW(model.parameters(), lr=0.01)
-batches = torch.utils.data.DataLoader(dataset, batch_size=32, shuffle=True)
 for epoch in range(args.epochs):
-    for x, y in batches:
+    for x, y in loader:
         loss = torch.nn.functional.cross_entropy(model(x), y)
         opt.zero_grad()
         loss.backward()

@@ -22,15 +22,19 @@ def validate() -> float:
     return (model(inputs[3200:]).argmax(1) == labels[3200:]).float().mean().item()
 
 
-steps = args.epochs * tributary.epoch_steps(dataset, batch_size=32)
-opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=0.01), steps=steps)
-for epoch, batches in opt.epochs(dataset, batch_size=32, seed=0):
+loader = torch.utils.data.DataLoader(dataset, batch_size=32, shuffle=True)
+state = {"best": 0.0}
+steps = args.epochs * tributary.epoch_steps(loader)
+opt = tributary.wrap(model, torch.optim.AdamW(model.parameters(), lr=0.01), steps=steps, store=state)
+for epoch, batches in opt.epochs(loader):
     for x, y in batches:
         loss = torch.nn.functional.cross_entropy(model(x), y)
         opt.zero_grad()
         loss.backward()
         opt.step(loss=loss)
     if opt.leads:
-        print(f"epoch {epoch}: accuracy {validate():.3f}")
-if opt.leads:
-    torch.save(model.state_dict(), "model.pt")
+        accuracy = validate()
+        print(f"epoch {epoch}: accuracy {accuracy:.3f}")
+        if accuracy > state["best"]:
+            state["best"] = accuracy
+            torch.save(model.state_dict(), "model.pt")
