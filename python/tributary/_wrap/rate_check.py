@@ -36,7 +36,7 @@ class RateCheck:
     def replayed(self, rates: list[float]) -> None:
         """Compares the rates of a replayed step with those that the step had."""
         note = self._notes.of_rank().get(self._key)
-        if note is None:
+        if note is None or self._notes.extended_at(self._due.step + 1):  # A longer job may have another schedule.
             return
         self._confirmed = _differing(note[1], rates) is None
         # A loop may set its rates after step(). Then only the next unit shows whether they are right.
