@@ -27,7 +27,7 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 	for attempts := 0; attempts < busyAttempts && ctx.Err() == nil; attempts++ {
 		var c *Conn
 		if c, err = r.dial(ctx, n, addr); err != nil {
-			if mayBeBusy := timedOut(err) && (connected || !isDialError(err)); !mayBeBusy {
+			if mayBeBusy := timedOut(err) && (!n.lost.IsZero() || !isDialError(err)); !mayBeBusy {
 				break
 			}
 			continue
@@ -41,7 +41,10 @@ func (r *Router) attach(ctx context.Context, n *node, addr string) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if ctx.Err() == nil {
+	// A slow broker lets access tokens expire. The tensors then wait for the next token: on the broker they would delay
+	// the tokens of all other workers, too.
+	awaitsAdmission := err != nil && !isDialError(err) && time.Since(n.lost) < lastWay
+	if ctx.Err() == nil && !awaitsAdmission {
 		n.failed = true
 		// A server that has just ended is not reported. If it lives, it tells its address again.
 		if !connected {
@@ -107,6 +110,7 @@ func (r *Router) use(ctx context.Context, n *node, c *Conn, addr string) {
 	}
 	r.mu.Lock()
 	n.subs, n.conn = nil, nil
+	n.lost = time.Now()
 	for _, s := range r.subs {
 		delete(s.direct, c)
 	}

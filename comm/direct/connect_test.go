@@ -107,6 +107,31 @@ func TestBusyConnectionDoesNotFallBack(t *testing.T) {
 	}
 }
 
+func TestExpiredTokenDoesNotFallBack(t *testing.T) {
+	r := newRouted(t)
+	r.pushesDirectly(t, 0)
+	r.age()
+	r.mu.Lock()
+	n := r.nodes[r.endpoint.Address("")]
+	n.access[member{"j", "w"}] = "expired"
+	n.retry = time.Time{}
+	n.abort()
+	old := n.conn
+	r.mu.Unlock()
+	eventually(t, "the server refuses the token", func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if n.failed {
+			t.Fatal("the worker has given up")
+		}
+		return !n.busy || n.conn != nil && n.conn != old // A new token may have come first.
+	})
+	r.ask(place{member{"j", "w"}, 0})
+	if !r.pushesDirectly(t, 0) {
+		t.Error("a push takes the broker")
+	}
+}
+
 func TestUnreachableServer(t *testing.T) {
 	r := newRouted(t)
 	_, closed := ports.Free(t, 1)

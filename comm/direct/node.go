@@ -25,6 +25,7 @@ type node struct {
 	tried  chan struct{} // closed by ended with the first connection, or when attach gives up
 	ended  func()
 	heard  time.Time // when the server last told this address
+	lost   time.Time // when the last connection ended; written only by attach
 	failed bool      // attach has given up, and there has been no connection since
 	reason string    // why the endpoint of a live server cannot be reached, or ""
 }
