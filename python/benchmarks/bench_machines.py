@@ -22,7 +22,7 @@ import machines_script
 import testbed
 from switch import Switch, address
 
-WARMUP, MEASURED = 2, 4  # steps
+WARMUP, MEASURED = 1, 3  # steps
 PATIENCE = 120  # seconds for one step, or for the start
 
 
@@ -55,7 +55,7 @@ COMPUTING = Setting(4, 1, computes=True)
 ROWS = {
     "4x4": Row(Setting(4, 4)),
     "4x4+4": Row(Setting(4, 4), spares=4),
-    "8x1+8": Row(Setting(8, 1, mbit=30), spares=8),
+    "8x1+8": Row(Setting(8, 1), spares=8),
     "overlap": Row(COMPUTING),
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
@@ -136,6 +136,7 @@ def run_tributary(row: Row) -> Trial:
             meter.await_steps(1 + WARMUP)
             switch.unplug(count - 1)
             testbed.kill_tree(launcher.pid)
+            meter.await_steps(1)
         return meter.measure(setting)
 
 

@@ -76,6 +76,7 @@ def only_communicate(folder: Path, parameters: int, options: dict) -> None:
             for rank in session.pull().ranks:
                 if rank == 0:
                     begin_step(folder)
+                gradient[::1024] = rank  # Equal gradients of two ranks would cause a warning.
                 session.push(rank, {"w": gradient})
 
 
