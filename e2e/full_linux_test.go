@@ -172,7 +172,10 @@ func TestForceWithFullDisk(t *testing.T) {
 			r.ps(0, fmt.Sprintf("has lost %d steps", before.Unsaved), append(command, "--force")...)
 			limit(unix.RLIM_INFINITY)
 			after := r.until("it saves new steps", func(s *watch.Status) bool { return s.State == watch.Running && s.Checkpoint > before.Step })
-			moved := map[string]bool{"drain": slices.Equal(owners(&after), []string{"ps-2"}), "rebalance": len(owners(&after)) == 2, "resume": len(after.Shards) == 3}
+			left := slices.Equal(owners(&after), []string{"ps-2"})
+			unfit := strings.Contains(r.procs["ps-1"].output(), "this server is unfit") // It then takes no shard.
+			balanced := len(owners(&after)) == 2 || unfit && left
+			moved := map[string]bool{"drain": left, "rebalance": balanced, "resume": len(after.Shards) == 3}
 			if !moved[command[0]] {
 				t.Errorf("after --force: %+v", after)
 			}

@@ -42,15 +42,16 @@ func (c *DrainCmd) Run(ctx context.Context) error {
 	})
 }
 
-// drain moves all jobs off the server. With --force it tries twice. If a job cannot write its checkpoint, the first
-// attempt times out, and only then does [follow.ForceFlag.KeepSteps] make the job discard its unsaved steps.
+// drain moves all jobs off the server. With --force it tries three times. If a job cannot write its checkpoint, the
+// first attempt times out, and only then does [follow.ForceFlag.KeepSteps] make the job discard its unsaved steps.
+// That wait starts over if the server turns unfit meanwhile, because the job then gets another coordinator.
 func (c *DrainCmd) drain(ctx context.Context, link *cli.Link, a authority.Authority, recs []*job.Record) error {
 	moved := slices.DeleteFunc(slices.Clone(recs), func(rec *job.Record) bool {
 		decided, err := admin.ReadDecided(ctx, a, rec.Name, ledger.State{})
 		return err == nil && !decided.Sum().Or(rec.Owners).Has(c.Node)
 	})
 	err := admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
-	if err != nil && c.Force && ctx.Err() == nil {
+	for retries := 2; retries > 0 && err != nil && c.Force && ctx.Err() == nil; retries-- {
 		err = admin.Drain(ctx, link.NATS(), a, c.Node, cli.Waiting)
 	}
 	if err == nil {
