@@ -47,7 +47,7 @@ func serveJob(t *testing.T, fields string, sets []string, test func(servedJob)) 
 		for _, set := range sets {
 			j.check(jobfile.Set(spec, set))
 		}
-		j.servers, err = local.Start(ctx, local.Options{})
+		j.servers, err = local.Start(t.Context(), local.Options{})
 		j.check(err)
 		t.Cleanup(func() { j.check(j.servers.Close()) })
 		record, err := j.servers.Submit(ctx, job.NewRecord(spec, nil))

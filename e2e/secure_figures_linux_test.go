@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"testing"
@@ -28,7 +29,33 @@ func TestClientFiguresSecureSum(t *testing.T) {
 
 // serverTime returns the server's CPU time per round of FedAvg with 4 million parameters, without checkpoints.
 func (c *consortium) serverTime(t *testing.T, secure bool, direct string) time.Duration {
-	r := c.submit(t, secure, "strategy=FedAvg", "model.hidden=[2000, 2000]", "chunk=0", "checkpoint.every=0",
+	cpu, _ := c.roundTimes(t, secure, direct, 0)
+	return cpu
+}
+
+// TestClientFiguresCheckpoints measures a round, in turns with a checkpoint after every tenth round and after each.
+func TestClientFiguresCheckpoints(t *testing.T) {
+	if os.Getenv("TRIBUTARY_FIGURES") != "1" {
+		t.Skip("SKIPPED: figures of registered clients, which `make bench-sites` measures")
+	}
+	c := newConsortium(t)
+	intervals := []int{10, 1}
+	var cpu, wall [2][3]time.Duration
+	for run := range 3 {
+		for i, every := range intervals {
+			cpu[i][run], wall[i][run] = c.roundTimes(t, false, "tcp", every)
+		}
+	}
+	for i, every := range intervals {
+		slices.Sort(cpu[i][:])
+		slices.Sort(wall[i][:])
+		t.Logf("RESULT checkpoint.every %d: a server's CPU time per round %v, duration of a round %v", every, cpu[i], wall[i])
+	}
+}
+
+// roundTimes returns the server's CPU time and the elapsed time per round, with the given checkpoint interval.
+func (c *consortium) roundTimes(t *testing.T, secure bool, direct string, every int) (cpu, wall time.Duration) {
+	r := c.submit(t, secure, "strategy=FedAvg", "model.hidden=[2000, 2000]", "chunk=0", fmt.Sprint("checkpoint.every=", every),
 		"federated.rounds=16", "federated.local={batch: 64, lr: 0.001}")
 	defer r.end()
 	var sites []*proc
@@ -36,11 +63,11 @@ func (c *consortium) serverTime(t *testing.T, secure bool, direct string) time.D
 		sites = append(sites, c.site(r, n, "--nats", r.url, "--direct", direct))
 	}
 	first := r.atStep(3).Step
-	before := r.cpuTime()
+	before, began := r.cpuTime(), time.Now()
 	last := r.atStep(13).Step
-	spent := r.cpuTime() - before
+	spent, took := r.cpuTime()-before, time.Since(began)
 	for _, p := range sites {
 		p.succeeds()
 	}
-	return spent / time.Duration(last-first)
+	return spent / time.Duration(last-first), took / time.Duration(last-first)
 }

@@ -36,3 +36,22 @@ func TestRecordOfMostClientsFits(t *testing.T) {
 		t.Errorf("the record takes %d bytes", n)
 	}
 }
+
+func TestASiteWithANewNumberCountsOnce(t *testing.T) {
+	var s State
+	apply := func(d Decision) {
+		d.N = s.N + 1
+		s.Apply(&d)
+	}
+	apply(Decision{Kind: Begin, Timeline: 1})
+	for _, site := range []Registration{{"north", 3}, {"south", 0}, {"north", 0}, {"north", 1}} {
+		ranks := []Member{{site.Name, 1}}
+		apply(Decision{Kind: Register, Registers: []Registration{site}})
+		apply(Decision{Kind: Open, Step: s.Next, View: s.View + 1, Ranks: ranks, Round: &Round{Step: s.Next, Clients: []int{site.Number}}})
+		apply(Decision{Kind: Close, Step: s.Next, Ranks: ranks})
+		apply(Decision{Kind: Register, Removal: &Removal{Registration: site}})
+	}
+	if s.Study.TookPart != 2 {
+		t.Errorf("after two sites, the study is %+v", s.Study)
+	}
+}

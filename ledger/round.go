@@ -107,3 +107,8 @@ func (r *Round) check(ranks int) error {
 	}
 	return nil
 }
+
+// IsOpenAttempt reports whether the given attempt at a round is open.
+func (s *State) IsOpenAttempt(timeline, step, try uint64) bool {
+	return s.Open && s.Timeline == timeline && s.Round.Step == step && s.Round.Try == try
+}

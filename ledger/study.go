@@ -13,6 +13,8 @@ type Study struct {
 	// each client number, which is set if its current holder is one of them.
 	TookPart    int    `json:"took_part,omitempty"`
 	Contributed []byte `json:"contributed,omitempty"`
+	// Former lists the latest of those clients that have lost their number, so that they count once if they get another.
+	Former []string `json:"former,omitempty"`
 	// Banned lists the latest names that an operator has removed.
 	Banned []string `json:"banned,omitempty"`
 	// Unanswered is true from the Close of a steered round to its Steer. Ends is true if that Steer finishes the job.
@@ -20,7 +22,7 @@ type Study struct {
 	Ends       bool `json:"ends,omitempty"`
 }
 
-// maxBanned limits the names in [Study.Banned], which are part of every record.
+// maxBanned limits the names in [Study.Banned] and in [Study.Former], which are part of every record.
 const maxBanned = 128
 
 // HasContributed reports whether a round has counted an update of the registered client with the given number.
@@ -32,6 +34,14 @@ func (s *Study) HasContributed(number int) bool {
 func (s *Study) flip(number int) {
 	s.Contributed = slices.Concat(s.Contributed, make([]byte, max(0, number/8+1-len(s.Contributed))))
 	s.Contributed[number/8] ^= 1 << (number % 8)
+}
+
+// readmit marks the new number of a client that has contributed under another.
+func (s *Study) readmit(r Registration) {
+	if i := slices.Index(s.Former, r.Name); i >= 0 {
+		s.Former = slices.Concat(s.Former[:i], s.Former[i+1:])
+		s.flip(r.Number)
+	}
 }
 
 // ListsFailure reports whether d lists rank as failed or rejected.
@@ -77,9 +87,14 @@ func (s *State) studyAfter(d *Decision) Study {
 	case d.Kind == Register && r != nil:
 		if s.ClientName(r.Number) == r.Name && x.HasContributed(r.Number) {
 			x.flip(r.Number)
+			x.Former = last(x.Former, r.Name, maxBanned)
 		}
 		if r.Banned {
 			x.Banned = last(x.Banned, r.Name, maxBanned)
+		}
+	case d.Kind == Register:
+		for _, r := range d.Registers {
+			x.readmit(r)
 		}
 	}
 	return x

@@ -52,7 +52,7 @@ func (a *Answer) Check() error {
 func (a *Answer) Trim() (dropped []string) {
 	kept := map[string]float64{}
 	for _, name := range slices.Sorted(maps.Keys(a.Metrics)) {
-		if x := a.Metrics[name]; validName(name) && finite(x) && len(kept) < MaxMetrics {
+		if x := a.Metrics[name]; ValidName(name) && finite(x) && len(kept) < MaxMetrics {
 			kept[name] = x
 		} else {
 			dropped = append(dropped, name)
@@ -64,7 +64,8 @@ func (a *Answer) Trim() (dropped []string) {
 	return append(dropped, a.trimLists()...)
 }
 
-func validName(name string) bool {
+// ValidName reports whether name is printable, and short enough for a metric or for the reason of a client's failure.
+func ValidName(name string) bool {
 	return name != "" && len(name) <= MaxMetricName && utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 

@@ -25,7 +25,7 @@ func (a *Answer) trimLists() (dropped []string) {
 	kept, room := map[string][]float64{}, MaxListBytes
 	for _, name := range slices.Sorted(maps.Keys(a.Lists)) {
 		text, err := json.Marshal(a.encodedList(name)) // It fails on a number that is not finite.
-		if _, taken := a.Metrics[name]; err == nil && validName(name) && !taken && len(text) <= room && len(kept) < MaxMetrics {
+		if _, taken := a.Metrics[name]; err == nil && ValidName(name) && !taken && len(text) <= room && len(kept) < MaxMetrics {
 			kept[name], room = a.Lists[name], room-len(text)
 		} else {
 			dropped = append(dropped, name)

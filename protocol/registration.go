@@ -15,6 +15,8 @@ type Registration struct {
 	Invite           float64 // clients invited for each update that a round counts
 	FractionEvaluate float64
 	MinEvaluate      int
+	// Needed is the number of updates without which no round commits. It is 0 if rounds skip the clients that fail.
+	Needed int
 }
 
 // HasRegisteredClients reports whether each client of the job is a process with its own data.

@@ -8,6 +8,14 @@ import (
 // TooManyExamples is the failure of a client that has more examples than its job allows. No later round mends it.
 const TooManyExamples = "above federated.max_examples"
 
+// RetryPatience is how long a site may keep failing in a round that cannot end without it. The job then halts.
+const RetryPatience = 10 * time.Minute
+
+// RetryPause returns how long such a site waits after the given number of failures: 1, 2, 4 … seconds, up to a minute.
+func RetryPause(failures int) time.Duration {
+	return min(time.Second<<min(max(failures, 1)-1, 6), time.Minute)
+}
+
 // Fail records that rank has answered without an update, for the given reason. The round no longer waits for the rank,
 // which counts neither for the quorum nor among the first to arrive. A simulation may report the failure after the
 // arrival. In a private round, which needs no quorum, it is an arrival like any other.

@@ -194,10 +194,13 @@ func (g *Quorum) quorum() int {
 	return min(g.p.Quorum, g.closesWith())
 }
 
+// Expired reports whether the deadline of the open step has passed.
+func (g *Quorum) Expired(now time.Duration) bool { return g.limit > 0 && now-g.began >= g.limit }
+
 // Due returns whether the open step should keep waiting, close or fail at time now.
 func (g *Quorum) Due(now time.Duration) Verdict {
 	quorum := g.quorum()
-	over := g.limit > 0 && now-g.began >= g.limit
+	over := g.Expired(now)
 	switch {
 	case g.private && (over || g.left == 0):
 		return Closes

@@ -3,19 +3,21 @@ package worker
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"tributary/fedopt"
 	"tributary/internal/exact"
 	"tributary/job"
 	"tributary/measure"
 	"tributary/round"
+	"tributary/watch"
 )
 
 // A Site trains and evaluates a model on the data of one federated client. A built-in model with a client's file is a
 // site, and so is a user's own code. A site is used by one goroutine, and must not keep the vectors that it is given.
 //
-// An error means that the client has no result for this round, and the job continues without it. Only an error that
-// wraps [ErrSiteUnusable] ends the client.
+// An error means that the client has no result for this round, and the job continues without it. If the round cannot
+// end without the client, Fit is called again after a pause. Only an error that wraps [ErrSiteUnusable] ends the client.
 type Site interface {
 	// Fit trains from the parameters r.X, which it must not change, and writes its update to r.Delta. A site that
 	// computes new parameters writes those to r.Delta and then calls [fedopt.Round.ToDelta]. The caller sets r.X,
@@ -58,3 +60,18 @@ func (e *SiteError) Unwrap() error { return e.Err }
 
 // ErrSiteUnusable is wrapped by an error of a [Site] that no later round can fix, such as arrays of the wrong shape.
 var ErrSiteUnusable = errors.New("the client cannot take part")
+
+// unusableResults are the reasons of a site whose training has ended, but with a result that waiting does not improve.
+var unusableResults = []string{TooManyExamples, watch.NotFinite, watch.TooLarge, "no examples", "fit returned no loss"}
+
+// passingFailure reports whether err is a failure of Fit that may pass, and returns the reason that may leave the site.
+func passingFailure(err error) (reason string, mayPass bool) {
+	if public := (*SiteError)(nil); errors.As(err, &public) {
+		reason = public.Reason
+	}
+	lasting := errors.Is(err, ErrSiteUnusable) || slices.Contains(unusableResults, reason)
+	if !measure.ValidName(reason) {
+		reason = watch.Failed
+	}
+	return reason, err != nil && !lasting
+}

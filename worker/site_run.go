@@ -209,7 +209,7 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 		x.Extra = r.w.Buffer(rank, role).Data
 		con.Extra[role] = x.Extra
 	}
-	a, err := r.site.Fit(ctx, call, &x)
+	a, err := r.fit(ctx, call, work, &x)
 	if err == nil {
 		err = r.check(&a)
 	}
@@ -237,6 +237,18 @@ func (r *siteRunner) train(ctx context.Context, call SiteCall, work *client.Work
 		r.res.Pushed++
 	}
 	return err
+}
+
+// fit trains the site, and does so again after a failure for as long as the round cannot end without its update.
+func (r *siteRunner) fit(ctx context.Context, call SiteCall, work *client.Work, x *fedopt.Round[float32]) (measure.Answer, error) {
+	for {
+		a, err := r.site.Fit(ctx, call, x)
+		reason, mayPass := passingFailure(err)
+		if !mayPass || ctx.Err() != nil || !r.w.AwaitRetry(ctx, work, reason) {
+			return a, err
+		}
+		r.opts.Logger.Warn("the round cannot end without this site, which trains again", "round", call.Round, "after", err.Error())
+	}
 }
 
 // checkUpdate returns an error if the servers would reject the values of an update.

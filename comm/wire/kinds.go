@@ -130,6 +130,9 @@ var Uses = [NumKinds]Use{
 		"A [follower](../protocol.md#followers) wants version `st` of a chunk. It holds version `pv` − 1, with the checksum `sc`, or nothing if `pv` is 0. With `pb` it asks only for the shard's status", "Delta; none if the chunk has not reached `st`"},
 	Delta: {"Delta", "shard → follower", "c st sq sc n pb lo at kn er",
 		"Repeats `c sq pb`. Tail: deltas, or with `n` 1 the whole chunk in bfloat16; the result is version `st`, with the checksum `sc`. With `pb`, all of the shard's chunks have reached version `lo`, and it has logged `at` bytes in this timeline. With `er` the request was refused; `forbidden`: the job lacks `publish`", ""},
+	Failing: {"Failing", "worker → coordinator, coordinator → one", "rk st at ns tx",
+		"Every 500 ms: a [registered client](../protocol.md#registered-clients) has failed to train in attempt `at` at round `st`, for the reason `tx`, and tries again. `ns` lie between its first and its latest failure. From the coordinator: the client should push a null contribution",
+		"to the worker's: Failing, if the round can end without it"},
 }
 
 // Common lists the keys of the header fields that any message from a worker, a shard or the coordinator may have.

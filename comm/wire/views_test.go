@@ -47,6 +47,7 @@ var viewCases = []struct {
 		Header{Lo: 2, Hi: 3, At: 4, Count: 5, Free: 7, Text: "full", RetryMillis: 1000, Resumes: 1}},
 	{[]Kind{Report}, Progress{TablesFull: true}, always(ProgressOf), Header{Free: 1}},
 	{[]Kind{Report}, Progress{}, always(ProgressOf), Header{}},
+	{[]Kind{Failing}, Failure{Try: 2, Lasted: 3, Reason: "why"}, always(FailureOf), Header{At: 2, Nanos: 3, Text: "why"}},
 	{[]Kind{Hold}, Holder{Nonce: 2, OwnDecision: 3}, always(HolderOf), Header{Run: 2, At: 3}},
 	{[]Kind{Saved}, RankSteps{Behind: 2, Hash: 3}, always(RankStepsOf), Header{At: 2, Seq: 3}},
 	{[]Kind{Serving}, KnowsUneven{8}, optional(KnowsUnevenOf), Header{Hi: 9}},

@@ -19,5 +19,10 @@ func registration(s *job.Spec) protocol.Registration {
 	if s.Evaluators() == 0 {
 		r.FractionEvaluate = 0
 	}
+	if s.HasSecureSum() {
+		r.Needed = f.Clients
+	} else if !s.IsPrivate() {
+		r.Needed = quorum
+	}
 	return r
 }

@@ -46,7 +46,7 @@ class SecureSum(ClusterCase):
         files = dict(key=self.folder / f"{name}.key", roster=self.roster)
         return in_thread(tributary.run_client, job, client, name=name, number=number, **files)
 
-    def test_a_failure_repeats_the_round_and_changes_no_bit(self):
+    def test_a_failure_changes_no_bit(self):
         calls = []
 
         class FailsOnce(Regression):

@@ -57,12 +57,13 @@ type Counts struct {
 	StaleWorkers   uint64 `json:"stale_workers"` // workers of a deleted job with the same name
 	Views          uint64 `json:"views"`
 	Timelines      uint64 `json:"timelines"`
-	Rounds         uint64 `json:"rounds"`  // rounds that were opened
-	Voids          uint64 `json:"voids"`   // rounds that ended without a step
-	Late           uint64 `json:"late"`    // stragglers that stayed invited from an earlier round
-	Steered        uint64 `json:"steered"` // decisions that recorded an answer of the steering process
-	Removed        uint64 `json:"removed"` // sites that an operator removed
-	Twins          uint64 `json:"twins"`   // checkpoints that were compared with an independent recomputation
+	Rounds         uint64 `json:"rounds"`    // rounds that were opened
+	Voids          uint64 `json:"voids"`     // rounds that ended without a step
+	Late           uint64 `json:"late"`      // stragglers that stayed invited from an earlier round
+	Steered        uint64 `json:"steered"`   // decisions that recorded an answer of the steering process
+	Removed        uint64 `json:"removed"`   // sites that an operator removed
+	Retrained      uint64 `json:"retrained"` // updates that a site delivered after failures
+	Twins          uint64 `json:"twins"`     // checkpoints that were compared with an independent recomputation
 	Cuts           uint64 `json:"cuts"`
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`

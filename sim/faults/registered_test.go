@@ -35,3 +35,24 @@ func TestStudies(t *testing.T) {
 		t.Errorf("%d steered rounds, %d removed sites: want some of each", total.Steered, total.Removed)
 	}
 }
+
+// TestLapses runs the first seeds whose sites fail or are silent for a while, with and without a secure sum.
+func TestLapses(t *testing.T) {
+	for _, secure := range []bool{false, true} {
+		var total Counts
+		for seed, left := uint64(Registered), number(t, "FAULT_SEEDS", 3); left > 0; seed++ {
+			if p := NewPlan(seed); !p.Study.Lapses || !p.repeatsFailedRounds() || p.Secure != secure ||
+				!secure && p.Waits.Quorum < p.Workers { // Other sites would take the place of one that fails.
+				continue
+			}
+			left--
+			r := Run(seed, nil)
+			if total.add(&r.Counts); !r.OK {
+				t.Errorf("seed %d: %s\n\t%s", r.Seed, r.Fault, r.Plan)
+			}
+		}
+		if total.Retrained == 0 {
+			t.Errorf("secure %v: no site has tried again", secure)
+		}
+	}
+}

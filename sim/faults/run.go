@@ -37,6 +37,11 @@ func run(p Plan, trace io.Writer) Result {
 			res.Fault = err.Error()
 		}
 	}
+	if res.Fault == "" && p.Study.Lapses {
+		if err := checkLapses(p, trace); err != nil {
+			res.Fault = err.Error()
+		}
+	}
 	res.OK = res.Fault == ""
 	if !res.OK {
 		res.Replay = fmt.Sprintf("go run ./cmd/ps faults --from %d --seeds 1 --trace", seed)

@@ -20,6 +20,7 @@ type Study struct {
 	StopAt  uint64 // the round after which the steering process ends the job; 0: none
 	Fails   uint64 // the round from which all sites fail to train, until the job gets a new timeline; 0: none
 	Removes bool   // an operator removes a site
+	Lapses  bool   // single sites fail or are silent for a while
 }
 
 // study is the state of the simulated steering process and operator.
@@ -29,6 +30,9 @@ type study struct {
 	answered map[string]bool // the IDs of the coordinator's questions that the steering process has answered
 	empty    int             // the rounds in a row in which all sites failed
 	banned   *workerNode
+	gaveUp   map[string]bool    // the sites that have answered without an update after a lapse
+	trained  map[siteRound]bool // nil unless lapses are the only faults
+	closed   time.Duration      // when the last round committed
 }
 
 func (p *Plan) drawStudy(d *dice) {
@@ -45,6 +49,7 @@ func (p *Plan) drawStudy(d *dice) {
 		// Turn rank states off: their audit cannot follow a removed site's client ID to its next holder.
 		p.Study.Removes, p.RankState = true, false
 	}
+	p.Study.Lapses = d.chance(0.5) && !p.isPrivate()
 }
 
 // fails reports whether every site fails to train for a step of a timeline.
@@ -59,6 +64,7 @@ func (p *Plan) mayBeNull(step uint64) bool {
 }
 
 func (w *world) beginStudy() {
+	w.study.gaveUp = map[string]bool{}
 	if w.plan.Study.Steered {
 		w.study.answered = map[string]bool{}
 		w.steer()
@@ -97,7 +103,7 @@ func (w *world) answerQuestion(q *round.Question, led *ledger.State) *round.Repl
 		for _, closed := range led.Closed {
 			for rank, m := range closed.Ranks {
 				who := closed.Round.Client(rank)
-				sound := m.Worker != "" && p.Nulls == 0 && p.Study.Fails == 0 && !p.isPrivate()
+				sound := m.Worker != "" && p.Nulls == 0 && p.Study.Fails == 0 && !p.isPrivate() && !w.study.gaveUp[m.Worker]
 				if got := q.Fit[who].Examples; sound && got != float64(1+who%3) || p.isPrivate() && got != 0 {
 					w.fail("the question about round %d has %v examples of client %d", q.Round, got, who)
 				}
@@ -130,6 +136,7 @@ func (a *audit) ownConfig(x *worker, work *client.Work) {
 // process's consent, and the job must halt instead of committing round.MaxEmpty rounds in a row without an update.
 func (a *audit) auditStudy(led *ledger.State, d *ledger.Decision) {
 	w, s, p := a.w, &a.w.study, &a.w.plan
+	a.keepsFinishedRounds(led, d)
 	switch d.Kind {
 	case ledger.Begin:
 		s.empty = 0

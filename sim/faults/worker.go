@@ -53,6 +53,7 @@ type worker struct {
 	receiving bool         // In a decentralized job, the worker's nodes await their neighbours' messages.
 
 	busy   bool           // The application is computing, or waiting for the states of its ranks.
+	gaveUp bool           // The training for todo has failed, and is not tried again.
 	todo   client.Work    // the step, parameters and ranks that the application is computing
 	begun  begun          // the job's recovery generation and rank assignment when todo was taken
 	lacks  []int          // the newly assigned ranks whose application state has not arrived yet
@@ -310,6 +311,9 @@ func (x *worker) besides() {
 }
 
 func (x *worker) computeLater() {
+	if x.lapse() {
+		return
+	}
 	x.after(x.w.between(time.Millisecond, 60*time.Millisecond), x.orHang(x.pushPrefixes))
 }
 

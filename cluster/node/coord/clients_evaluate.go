@@ -50,12 +50,8 @@ func (x *clients) applyClose(d *ledger.Decision, r *watch.Round) {
 			r.Clients[rank].Outcome = watch.Failed
 		}
 	}
-	mean, _ := measure.Average(answers)
 	if r.Privacy == nil {
-		r.Loss = mean.Loss
-		r.FitMetrics = mean.Metrics
-		r.FitSums = mean.Lists
-		r.Unsummed = measure.UnequalTables(answers)
+		r.Loss = r.SetFit(answers)
 	}
 	x.evaluation = &evaluation{round: r, version: d.Step + 1, clients: d.Evaluators, answers: map[int]measure.Answer{}, began: x.awake, asked: x.awake}
 	if len(d.Evaluators) == 0 {
@@ -144,14 +140,21 @@ func (x *clients) endEvaluation() {
 func (x *clients) dropEvaluation() {
 	if e := x.evaluation; e != nil && !e.inherited {
 		x.output(Out{Kind: NoteRound, Round: e.round})
-		for _, name := range e.round.Unsummed {
-			if !slices.Contains(x.unsummed, name) {
-				x.note("%s", watch.UnsummedWarning(name))
-			}
-		}
-		x.unsummed = e.round.Unsummed
+		x.warnOfSums(e.round)
 	}
 	x.evaluation = nil
+}
+
+// warnOfSums logs the missing and the partial sums of round r, unless the round before it had the same problem.
+func (x *clients) warnOfSums(r *watch.Round) {
+	var subjects []string
+	for subject, text := range r.SumWarnings() {
+		subjects = append(subjects, subject)
+		if !slices.Contains(x.badSums, subject) {
+			x.note("%s", text)
+		}
+	}
+	x.badSums = subjects
 }
 
 // patient reports whether the job waits for every live client, however slow it is.
@@ -164,11 +167,11 @@ func (x *clients) patient() bool {
 func (x *clients) delaysClose() bool { return x != nil && x.evaluation != nil && x.patient() }
 
 // delaysCheckpoint reports whether the checkpoint at step must wait for the evaluation of its model. The checkpoint may
-// end the job, and with it the clients. x may be nil.
+// end the job, and with it the clients. After a round without an update, it waits for one that has an update. x may be nil.
 func (x *clients) delaysCheckpoint(step uint64) bool {
 	if x == nil {
 		return false
 	}
 	evaluating := x.evaluation != nil && x.evaluation.version == step
-	return x.awaitsAnswer(step) || evaluating && (x.patient() || x.stop.ends(step))
+	return x.awaitsAnswer(step) || x.savesNoUpdate(step) || evaluating && (x.patient() || x.stop.ends(step))
 }

@@ -64,7 +64,7 @@ func (x *clients) dueVoid() *ledger.Decision {
 			listFailure(d, rank, why)
 			failures = append(failures, fmt.Sprintf("%s (%s)", x.led.Ranks[rank].Worker, why))
 		}
-		void = void || why != "" || x.rounds.members.Lost(rank) || x.restarted(rank)
+		void = void || why != "" || x.departed(rank) || x.restarted(rank)
 	}
 	if len(failures) > 0 && x.led.Study.Empty+1 >= round.MaxEmpty {
 		d.Kind = ledger.Halt
@@ -75,6 +75,12 @@ func (x *clients) dueVoid() *ledger.Decision {
 		return nil
 	}
 	return d
+}
+
+// departed reports whether the process at rank has left or was removed without an update. A silent process may return.
+func (x *clients) departed(rank int) bool {
+	w := x.workers.byName[x.led.Ranks[rank].Worker]
+	return x.rounds.members.Lost(rank) && (w != nil && w.left || x.removed(rank))
 }
 
 // restarted reports whether the site at rank has a new process, and the old one has not delivered its update.

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -48,8 +49,8 @@ func (x *clients) waiting(now time.Duration) *watch.Wait {
 		return &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: (now - e.began).Seconds(), Text: watch.List(names),
 			Hint: fmt.Sprintf("The evaluation of round %d lacks their answers. closing.deadline limits this wait.", e.round.Round)}
 	}
-	if x.led.Open { // The shards know which updates are missing.
-		return nil
+	if x.led.Open && !x.lacksClients(now) { // If neither applies, the shards know which updates are missing.
+		return cmp.Or(x.forFailing(now), x.forCheckpoint(now))
 	}
 	if w := x.forSteering(now); w != nil {
 		return w

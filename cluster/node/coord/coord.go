@@ -238,7 +238,7 @@ func (c *Coordinator) deserted(now time.Duration) bool {
 	case now-c.started < min(2*c.cfg.WorkerTimeout, longestSettling):
 		return false
 	case c.clients != nil:
-		return !c.led.Open && c.clients.tooFew()
+		return c.clients.lacksClients(now)
 	case c.cfg.OnLoss != protocol.Wait:
 		return !c.HasWorkers()
 	}

@@ -168,7 +168,7 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 	}
 	switch c.rounds.members.Due(now) {
 	case round.Closes:
-		if c.clients.delaysClose() {
+		if c.clients.delaysClose() || c.clients.awaitCheckpoint(now) {
 			return nil
 		}
 		d := c.rounds.members.Close(c.shards.pulled)
@@ -184,6 +184,9 @@ func (c *Coordinator) dueClose(now time.Duration) *ledger.Decision {
 		}
 		return d
 	case round.Fails:
+		if c.clients.awaitsLost(now) {
+			return nil
+		}
 		if c.rounds.members.TooManyFailed() || c.rounds.allHere() {
 			return c.rounds.abortOrHalt()
 		}

@@ -60,6 +60,8 @@ func (c *Coordinator) handle(m *wire.Message, now time.Duration) {
 		}
 	case wire.TimedOut:
 		c.workers.noteTimeout(m, now)
+	case wire.Failing:
+		c.clients.handleFailing(m, now)
 	case wire.Leave:
 		c.workers.leave(m)
 	case wire.AskNews:

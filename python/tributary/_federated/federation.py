@@ -82,7 +82,8 @@ def run_client(
 
     If the job is stopped early, the call logs a warning and returns the latest parameters. If the client raises an
     exception, returns NaN or reports 0 examples, this process logs the error, and the round continues without this
-    client. `run_client` raises `Invalid` if the client's model does not match the job's model.
+    client. If the round cannot end without it, and it has delivered an update before, a `fit` that raised is called
+    again for up to ten minutes. `run_client` raises `Invalid` if the client's model does not match the job's model.
 
     Args:
         job: The job's name.
@@ -101,7 +102,7 @@ def run_client(
             `np.random.default_rng()`, because an attacker could try all 2³¹ values of `config["seed"]`.
         key, roster: Two file paths for secure aggregation (docs/secure-sum.md). `key` holds this site's secret key, and
             `roster` lists the public keys of all sites. If you pass them, the site joins only a job that uses secure
-            aggregation with the same roster. If a site fails during a round, such a job repeats the round by itself.
+            aggregation with the same roster. If a site restarts in a round, such a job repeats the round by itself.
         wait: How many seconds to wait for the broker to be reachable and the job to exist, by default 30. `math.inf`
             sets no limit.
         nats, join, token, creds, ca: The cluster's address and credentials, as for `Optimizer`.
@@ -166,7 +167,8 @@ def _answer(calls: Calls, client: Any, call: dict) -> dict:
     except Invalid:
         raise
     except Exception as e:
-        log.exception("%s: %s raised an exception", failure, call["method"])
+        retry = ", and may be called again if the round needs this site" if call["method"] == "fit" else ""
+        log.exception("%s: %s raised an exception%s", failure, call["method"], retry)
         return {"failed": True, "reason": f"raised {type(e).__name__}"[:40]}
     try:
         return calls.answer(call, result)
