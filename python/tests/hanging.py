@@ -37,8 +37,8 @@ def loop():
     torch.manual_seed(0)
     model = net = torch.nn.Sequential(*(torch.nn.Linear(64, 64) for _ in range(4)))
     if kind == "group":
-        torch.distributed.init_process_group("gloo", f"file://{os.getcwd()}/store-{os.path.exists('hung')}",
-                                             rank=int(os.environ["TRIBUTARY_LOCAL_RANK"]), world_size=2)
+        store = f"file://{os.getcwd()}/store-{os.environ['TRIBUTARY_RUN_ID']}-{os.path.exists('hung')}"
+        torch.distributed.init_process_group("gloo", store, rank=int(os.environ["TRIBUTARY_LOCAL_RANK"]), world_size=2)
         model = torch.nn.parallel.DistributedDataParallel(net)
     options = {"overlap": True, "settings": {"chunk": 1024}} if kind == "backward" else {}
     opt = tributary.wrap(model, torch.optim.AdamW(model.parameters()), steps=20, **options)

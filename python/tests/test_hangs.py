@@ -11,9 +11,11 @@ from unittest import mock
 
 import numpy as np
 
+import listed
 import test_run
 import tributary
 from cluster import Cluster, long, until
+from proxy import Proxy
 
 HANGING = pathlib.Path(__file__).with_name("hanging.py")
 ONCE = """
@@ -27,6 +29,7 @@ def at(step):
 train(at)
 """
 HOLD_GIL = "ctypes.PyDLL(None).sleep(3600)"
+SLOW_BATCH = test_run.FIT.replace("s.push(", "time.sleep(10 * ((rank, work.step) == (0, 30))); s.push(")
 
 
 def has_ended(pid):
@@ -75,8 +78,7 @@ class UnderRun(Case):
 
     @long
     def test_three_timeouts_end_the_run_and_the_flag_resumes_it(self):
-        self.script("import time\ntrain()", start=test_run.FIT.replace(
-            "s.push(", "time.sleep(4 * ((rank, work.step) == (0, 30))); s.push("))
+        self.script("import time\ntrain()", start=SLOW_BATCH)
         out = self.run_to_end("-n", "4", "--max-restarts", "0", "--step-timeout", "2s", "fit.py", code=1)
         self.assertRegex(out, "rank 0 timed out 3 times in step 30: .* --step-timeout")
         self.assertIn("stopped at step 30 of 40, with a checkpoint", out)
@@ -126,6 +128,17 @@ class UnderRun(Case):
 
 
 @long
+class OnListedMachines(listed.Machines):
+    def test_timeouts_on_all_machines_count_together(self):
+        self.prepare(4, shared=True)
+        self.script("import time\ntrain()", start=SLOW_BATCH)
+        launchers = self.launch_all("--step-timeout", "3s", "--max-restarts", "0")
+        self.ends(launchers, 1)
+        for launcher in launchers:
+            self.says(launcher, "rank 0 timed out 3 times in step 30")
+
+
+@long
 class WithTorch(Case):
     def check(self, kind, **options):
         self.assert_shows(self.recovers(str(HANGING), kind, timeout="8s", **options), HANGING, kind)
@@ -154,7 +167,7 @@ class WithTorch(Case):
 class OnACluster(Case):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = Cluster()
+        cls.cluster = Cluster(1, "--direct=off")
         cls.addClassCleanup(cls.cluster.close)
 
     def setUp(self):
@@ -163,9 +176,10 @@ class OnACluster(Case):
         variables = {"NATS": self.cluster.nats, "JOB": self.job, "STEP_TIMEOUT": "2s", "RANKS": "1"}
         self.env.update({"TRIBUTARY_" + name: value for name, value in variables.items()})
 
-    def python(self, text, code):
+    def python(self, text, code, launcher=()):
         self.script(text, start=test_run.FIT.replace('int(os.environ["TRIBUTARY_LOCAL_RANK"])', "0"))
-        done = subprocess.run([sys.executable, "fit.py"], cwd=self.dir, env=self.env, text=True, capture_output=True)
+        command = [sys.executable, *launcher, "fit.py"]
+        done = subprocess.run(command, cwd=self.dir, env=self.env, text=True, capture_output=True)
         self.assertEqual(done.returncode, code, done.stderr)
         return done.stderr
 
@@ -211,6 +225,39 @@ class OnACluster(Case):
             late = {"workers": 2, "timeouts": {"start": "6s"}}
             train(lambda step: step == 30 and tributary.join("late", {"w": np.ones(2)}, ranks=2, settings=late).pull())
         """, code=0)
+
+    @long
+    def test_a_slow_transfer_does_not_count(self):
+        proxy = Proxy(self.cluster.nats, rate=100_000)  # A gradient takes 6.4 s.
+        self.addCleanup(proxy.close)
+        settings = {"timeouts": {"step": "2s", "worker": "1m"}}
+        tributary.join(self.job, {"w": np.ones(160_000)}, nats=self.cluster.nats, steps=2, settings=settings).close()
+        self.env["TRIBUTARY_NATS"] = proxy.nats
+        self.python("""
+            with tributary.join(None, {"w": np.ones(160_000)}, steps=2) as s:
+                for step in range(2):
+                    assert s.push(0, s.pull().params)
+                s.flush()
+        """, code=0)
+
+    @long
+    def test_a_suspended_machine_does_not_count(self):
+        self.python("""
+            def at(step):
+                both = " ".join(f"{w.process.pid} {w.pid}" for w in tributary.worker._live)
+                step == 30 and os.system(f"kill -STOP {both}; sleep 6; kill -CONT {both}; sleep 0.2")
+            train(at)
+        """, code=0)
+
+    @long
+    def test_torchrun_restarts_the_script(self):
+        out = self.python("""
+            import time
+            train(lambda step: step == 30 and os.environ["TORCHELASTIC_RESTART_COUNT"] == "0" and time.sleep(3600))  # here
+        """, code=0, launcher=["-m", "torch.distributed.run", "--max_restarts=1", "--master_addr=127.0.0.1",
+                               "--master_port=0", "--redirects=1", "--tee=1"])
+        self.assert_shows(out, "fit.py", "here")
+        self.assertIn("resuming at step 30", out)
 
     @long
     def test_a_learner_fails(self):
