@@ -136,6 +136,7 @@ class Jobs(unittest.TestCase):
         part = {"TRIBUTARY_RUN_SCRIPT": '{"arguments": ["--data", "b"], "accept": false, "part": true}', **srun(13)}
         with self.assertRaisesRegex(tributary.Invalid, "--accept-result to join this one"):
             self.join("", {**part, "SLURM_ARRAY_TASK_ID": "1"})
+        self.join("", {"TRIBUTARY_RUN_SCRIPT": '{"arguments": ["--data", "c"], "accept": true}', **srun(15)}).close()
         for arguments, variables in ("--data a --log-dir right --num-workers 2", srun(12)), ("", part):
             with self.assertLogs("tributary"):
                 self.join(arguments, variables).close()
@@ -170,6 +171,8 @@ class Jobs(unittest.TestCase):
         finish(join(ranks=2))
         with self.assertRaisesRegex(tributary.Invalid, "another number of epochs: use tributary run --ranks 2"):
             join(ranks=4)
+        with self.assertRaises(tributary.Done):
+            self.enterContext(join(ranks=2)).pull()
 
     def test_epoch_steps_stay_if_the_script_sets_other_ranks(self):
         for launched in "2", "2", "1":

@@ -142,7 +142,7 @@ def is_watched() -> bool:
 
 
 def say_waiting() -> None:
-    """Tells the calling thread's jobs that it waits for servers or other processes, so that this time does not count."""
+    """Tells the calling thread's jobs that it waits for servers or other processes, so that the time does not count."""
     for watchdog in list(_watchdogs):
         if watchdog.trainer == threading.get_ident():
             watchdog.say("waiting")

@@ -85,8 +85,8 @@ def _advice(job: str, under_run: bool, running: bool = False) -> str:
     if "SLURM_JOB_ID" in os.environ:
         other += f" (in a job array, {job}-$SLURM_ARRAY_TASK_ID)"
     if running:
-        switch = "tributary run --accept-result" if under_run else f"{ACCEPT}=1"
-        return f"use {other} for a new experiment, or {switch} to join this one"
+        join = "tributary run --accept-result to join this one" if under_run else f"{ACCEPT}=1 to join this one"
+        return f"use {other} for a new experiment, or {join}"
     fresh = "--fresh to start over, " if os.environ.get("TRIBUTARY_RUN") == "own" else ""
     accept = "or tributary run --accept-result to take the old model" if under_run else f"or {ACCEPT}=1 to use this job"
     return f"use {other} for a new experiment, {fresh}{accept}"
