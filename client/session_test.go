@@ -395,6 +395,7 @@ func TestNoAlarmWhileTheServerAnswers(t *testing.T) {
 	for _, oneServer := range []bool{true, false} {
 		x := pushing(t, nil)
 		x.s.led.Owners = make([]int, x.plan.Shards)
+		x.s.led.Servers = []ledger.Server{{Node: "ps-1"}, {Node: "ps-2"}}
 		if !oneServer {
 			x.s.led.Owners[0] = 1
 		}
