@@ -78,7 +78,7 @@ bench-encodings: data ## accuracy and bytes per step of each encoding, for docs/
 bench-federated: data ## simulated rounds on MNIST: speed, cores, memory; JSON=1, TURNS=3
 	$(GO) run ./cmd/ps bench federated --runs $(TURNS) $(LINES)
 
-bench-sites: ## registered clients: traffic when not invited, bytes when cut off, the coordinator's memory
+bench-sites: ## registered clients: traffic when not invited, bytes when cut off, the coordinator's memory, checkpoints
 	TRIBUTARY_FIGURES=1 $(GO) test -count=1 -timeout 30m -v -run TestClientFigures ./e2e | grep -E 'RESULT|FAIL|ok'
 
 bench-crowd: ## the broker's traffic when 40 and 1,000 workers start at once
