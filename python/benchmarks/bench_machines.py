@@ -22,7 +22,7 @@ import machines_script
 import testbed
 from switch import Switch, address
 
-WARMUP, MEASURED = 1, 3  # steps
+WARMUP, MEASURED = 2, 3  # steps
 PATIENCE = 120  # seconds for one step, or for the start
 
 
@@ -136,7 +136,6 @@ def run_tributary(row: Row) -> Trial:
             meter.await_steps(1 + WARMUP)
             switch.unplug(count - 1)
             testbed.kill_tree(launcher.pid)
-            meter.await_steps(1)
         return meter.measure(setting)
 
 
