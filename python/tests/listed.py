@@ -136,6 +136,14 @@ class Machines(Launch):
     def launch_all(self, *flags):
         return [self.launch(i, *flags) for i in range(len(self.hosts))]
 
+    def preempt(self, launchers):
+        """Sends SIGTERM to all processes, as a scheduler does, and waits for their end."""
+        for launcher in launchers:
+            launcher.terminate()
+        for launcher in launchers:
+            launcher.signal_all(signal.SIGTERM)
+        self.ends(launchers, 128 + signal.SIGTERM)
+
     def copy_keys(self, to, source=0):
         self.wait_for("the keys", (self.folder(source) / "keys/workers.creds").exists)
         shutil.copytree(self.folder(source) / "keys", self.folder(to) / "keys", ignore=shutil.ignore_patterns(".new-*"))

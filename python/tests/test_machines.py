@@ -127,8 +127,10 @@ class Signals(Machines):
         self.assertGreaterEqual(min(self.pulled()), 13)
         b.terminate()
         self.says(b, "stopping the job at a checkpoint, because the others cannot go on without this machine's broker")
+        self.says(c, "stops the job")
         c.terminate()
-        self.ends([b, c, d], TERMINATED, 0)
+        self.ends([b, c], TERMINATED)
+        self.ends([d], 0)
         self.says(d, "stopped at step 17")
         self.forget_steps()
         self.completes(self.launch_all(), ranks=4)
@@ -156,9 +158,7 @@ class Signals(Machines):
             launchers = self.launch_all()
             self.reach(step)
             self.assertEqual(min(self.pulled()), 0 if step == 13 else step - 2)
-            for launcher in launchers:
-                launcher.signal_all(signal.SIGTERM)
-            self.ends(launchers, TERMINATED)
+            self.preempt(launchers)
             self.says(launchers[-1], f"stopped at step {step}")
         self.says(launchers[0], "keeps its 4 ranks, which occupy 4 of the 5 machines; the others are spares")
         self.new_hosts(2)
@@ -287,9 +287,7 @@ class StartAndEnd(Machines):
         self.prepare(3)
         launchers = self.launch_all()
         self.reach(13)
-        for i in range(3):
-            self.latest[i].signal_all(signal.SIGTERM)
-        self.ends(launchers, TERMINATED)
+        self.preempt(launchers)
         for i in range(3):
             shutil.copytree(self.folder(i), self.home(i) / "older")
         launchers = self.launch_all()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/machines"
 	"tributary/cmd/internal/rundir"
 )
@@ -60,7 +61,11 @@ func (m *listed) train(ctx context.Context, command []string) error {
 		// Without a majority, this machine may be cut off from machines that still train.
 		seesAll := v.HasMajority(m.List) || time.Since(hadMajority) > m.cmd.Wait
 		if v.Any(stopsRun) || own.ended == nil && (v.Any(machines.State.Ends) || v.ScriptsEnded() && seesAll) {
-			return m.endTogether(own)
+			err := m.endTogether(own)
+			if err == nil && ctx.Err() != nil { // The signal has reached other machines first.
+				return cli.ErrStopped
+			}
+			return err
 		}
 		if limit := m.cmd.cutOffLimit(); own.ended == nil && limit > 0 && time.Since(hadMajority) > limit {
 			return fmt.Errorf("this machine has reached no majority of the brokers for %v", limit)
