@@ -133,6 +133,20 @@ class Lightning(Launch):
                 self.assertEqual(hears(opt, accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
             self.assertEqual(hears(opt, lightning_fabric.Fabric(accelerator="cpu"), after=lambda f: f.world_size), ["world_size is 1"] * (ranks - 1))
 
+    @long
+    def test_one_cycle_with_its_momentum(self):
+        class Cycled(lit.Module):
+            def configure_optimizers(self):
+                optimizer = torch.optim.AdamW(self.parameters())
+                return [optimizer], [{"scheduler": torch.optim.lr_scheduler.OneCycleLR(optimizer, 0.05, total_steps=40), "interval": "step"}]
+
+        twin, module = Cycled(8), Cycled()
+        self.fit(twin, None)
+        with self.assertRaises(MemoryError):
+            self.fit(Cycled(at=crash_at(13)), "cycle")
+        self.fit(module, "cycle", ckpt_path=next((self.dir / "cycle").rglob("*.ckpt")))
+        self.assert_close(module, twin)
+
     def test_restart_during_validation(self):
         first = lit.Module()
         first.on_validation_start = lambda: crash_at(4)(first)
