@@ -86,6 +86,13 @@ class Lightning(Launch):
         next((self.dir / "lost").glob(".*.state")).unlink()
         self.assertEqual(until(15), (0, [True]))
 
+    def test_each_start_has_its_own_working_directory(self):
+        for crash in 9, None:
+            (self.dir / str(crash)).mkdir()
+            with contextlib.chdir(self.dir / str(crash)), logged(), contextlib.suppress(MemoryError):
+                trainer = self.fit(lit.Module(at=crash_at(crash)), "moving", max_epochs=3, default_root_dir=".")
+                self.assertEqual(torch.load(trainer.checkpoint_callback.best_model_path, weights_only=False)["global_step"], 8)
+
     def test_callback_that_follows_the_batches(self):
         class Counter(lit.pl.Callback):
             def __init__(self, hook):

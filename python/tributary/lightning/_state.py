@@ -86,6 +86,7 @@ class SharedState:
             state = {
                 "step": step,
                 "epoch_ends": epoch_ends,
+                "cwd": os.getcwd(),
                 "callbacks": {c.state_key: c.state_dict() for c in self._trainer.callbacks},
                 "plateaus": [s.state_dict() for s in self._schedules.plateaus],
                 "rates": self._schedules.rates,
@@ -136,6 +137,7 @@ class SharedState:
         for callback in self._callbacks:
             saved = state["callbacks"].get(callback.state_key)
             if saved and callback in self._trainer.checkpoint_callbacks and "dirpath" in saved:
+                saved = _seen_from_here(saved, state.get("cwd"))
                 callback.dirpath = saved["dirpath"]  # A restarted logger has a new version, and so a new folder.
                 callback.load_state_dict(saved)
             elif saved and current:
@@ -157,6 +159,15 @@ class SharedState:
         if state["step"] <= step:
             return state
         return next((_load(io.BytesIO(data)) for at, data in state.get("earlier", ()) if at <= step), None)
+
+
+def _seen_from_here(saved: dict, cwd: Optional[str]) -> dict:
+    """Returns a ModelCheckpoint's state with paths that hold here, if its writer had another working directory."""
+    if cwd is None or cwd == os.getcwd() or not os.path.isdir(cwd) or "://" in str(saved["dirpath"]):
+        return saved
+    paths = {key: os.path.join(cwd, path) for key, path in saved.items() if key.endswith("path") and path}
+    best = {os.path.join(cwd, path): score for path, score in saved.get("best_k_models", {}).items()}
+    return {**saved, **paths, "best_k_models": best}
 
 
 def _load(file: Union[str, io.BytesIO]) -> dict:
