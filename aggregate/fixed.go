@@ -144,7 +144,7 @@ func Resolution(r Rule[float32], m Meta) float64 {
 	if !ok || f.spec.Shortens {
 		return 0
 	}
-	factor := math.Ldexp(f.spec.mass(&m), fixedScale(f.room*f.bound))
+	factor := math.Ldexp(f.spec.mass(&m), fixedScale(float64(f.room*f.bound)))
 	if f.spec.Early() {
 		factor, _ = Factor(f, m) // It is 0 after an error.
 	}
