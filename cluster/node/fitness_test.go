@@ -9,10 +9,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"tributary/internal/bubble"
 )
 
 func TestDiskErrorsCountLikeAHang(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n := &Node{opts: Options{Dir: filepath.Join(t.TempDir(), "missing")}}
 		disk, now := diskTrial{try: n.tryDisk}, time.Duration(0)
 		after := func(d time.Duration) (time.Duration, error) {
@@ -51,7 +53,7 @@ func TestFailedWrites(t *testing.T) {
 		"the file would fit":          {bytes: 1, ago: time.Hour},
 		"only the job has freed room": {bytes: 1, freed: huge, ago: time.Hour, want: syscall.ENOSPC},
 	} {
-		synctest.Test(t, func(t *testing.T) { // The clock stands still.
+		bubble.Test(t, func(t *testing.T) { // The clock stands still.
 			var f failedWrites
 			dir := t.TempDir()
 			f.failed(dir, 0, c.bytes, errWrite)
