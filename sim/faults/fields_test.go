@@ -72,6 +72,19 @@ func (c *fieldCheck) observe(from string, h *wire.Header) {
 	}
 }
 
+// seedWithFailingSite returns the first seed in which a site's training fails and is tried again.
+func seedWithFailingSite(t *testing.T) uint64 {
+	for seed := uint64(Registered); seed < Registered+1000; seed++ {
+		if p := NewPlan(seed); p.Study.Lapses && p.Secure {
+			if w, err := runPlan(p, nil); err == nil && w.counts.Retrained > 0 {
+				return seed
+			}
+		}
+	}
+	t.Fatal("no site fails in any of 1,000 seeds")
+	return 0
+}
+
 // simulate observes the state machines under faults.
 func (c *fieldCheck) simulate(t *testing.T) {
 	seeds := []uint64{40 | Learners, 41 | Learners, 42 | Learners, 43 | Nodes, 44 | Nodes, 45 | Nodes, Registered, Embeddings, Private}
@@ -79,6 +92,7 @@ func (c *fieldCheck) simulate(t *testing.T) {
 		seeds = append(seeds, seed)
 	}
 	seeds = append(seeds, firstSeedWithPrefixes)
+	seeds = append(seeds, seedWithFailingSite(t))
 	hash := sha256.New()
 	for _, seed := range seeds {
 		p := NewPlan(seed)

@@ -9,7 +9,7 @@ const firstSeedOnLAN = 1500
 // lanServer lets each worker group the shards in its own way, or not at all. No such difference may block a step.
 func (n *workerNode) lanServer(shard int) string {
 	servers := (n.id + n.starts) % 3
-	if n.w.plan.Seed < firstSeedOnLAN || servers == 0 {
+	if !n.w.plan.onLAN || servers == 0 {
 		return ""
 	}
 	return strconv.Itoa(shard % servers)
