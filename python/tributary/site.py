@@ -7,6 +7,7 @@ import torch
 import torch.distributed as dist
 
 from . import errors
+from ._base.collectives import lend
 
 SHORT = 120  # bytes of a value that `Site.all` exchanges in one collective
 
@@ -53,7 +54,7 @@ class Site:
         while True:
             mine = torch.frombuffer(bytearray(len(data).to_bytes(8, "little") + data[:room].ljust(room)), dtype=torch.uint8).to(self.device)
             every = [torch.empty_like(mine) for _ in range(self.size)]
-            dist.all_gather(every, mine, self.group)
+            dist.all_gather([lend(t) for t in every], lend(mine), self.group)
             texts = [t.cpu().numpy().tobytes() for t in every]
             longest = max(int.from_bytes(text[:8], "little") for text in texts)
             if longest <= room:
@@ -62,22 +63,22 @@ class Site:
 
     def _broadcast(self, data):
         size = torch.tensor([len(data)], device=self.device)
-        dist.broadcast(size, self.source, self.group)
+        dist.broadcast(lend(size), self.source, self.group)
         text = torch.zeros(int(size), dtype=torch.uint8, device=self.device)
         if self.me == 0:
             text.copy_(torch.frombuffer(bytearray(data), dtype=torch.uint8))
-        dist.broadcast(text, self.source, self.group)
+        dist.broadcast(lend(text), self.source, self.group)
         return bytes(text.tolist())
 
     def share(self, tensors):
         """Gives all processes the first one's values."""
         for t in tensors:
-            dist.broadcast(t, self.source, self.group)
+            dist.broadcast(lend(t), self.source, self.group)
 
     def any(self, flag: bool) -> bool:
         """Whether it is true in one of the processes."""
         count = torch.tensor([int(flag)], device=self.device)
-        dist.all_reduce(count, group=self.group)
+        dist.all_reduce(lend(count), group=self.group)
         return bool(count)
 
     def reshard(self) -> None:

@@ -11,6 +11,7 @@ from typing import AbstractSet, Any, Callable, ContextManager, Optional, Sequenc
 import numpy as np
 import torch
 
+from .._base.collectives import lend
 from ..errors import Invalid
 from ..model import real
 from ..session import Views
@@ -249,7 +250,7 @@ class Closure:
             return gradients
         dense = [torch.zeros_like(p) if g is None else g.contiguous() for p, g in zip(self._parameters, gradients)]
         for g in dense:
-            torch.distributed.all_reduce(real(g), group=site.group)
+            torch.distributed.all_reduce(lend(real(g)), group=site.group)
         return [g / site.size for g in dense]
 
     def _hessian_times(self) -> Gradients:

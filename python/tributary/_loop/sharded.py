@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Callable, Iterable, Optional, Sequence, U
 import torch
 import torch.distributed as dist
 
+from .._base.collectives import lend
 from .._tables.tables import refuse_tables
 from ..errors import Invalid
 from ..model import Named, is_sharded, local, own_name, process_group, real, set_value, unwrap
@@ -131,7 +132,8 @@ class ShardedSite(Site):
         for rank, _, there in self._sources(t):
             if rank == self._rank:
                 out[-(-there.start // stride) : -(-there.stop // stride)] = flat[-there.start % stride :: stride]
-        dist.all_reduce(out.view(torch.int64), group=self.group)  # a sum of floats would lose the sign of a zero
+        # A sum of floats would lose the sign of a zero.
+        dist.all_reduce(lend(out.view(torch.int64)), group=self.group)
         return out
 
     def all_leave(self, willing: bool) -> bool:
