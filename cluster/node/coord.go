@@ -61,6 +61,9 @@ func (d *coordDriver) begin(ctx context.Context, from *store.Decided) (err error
 		cfg.Copies, cfg.Replace = false, 0
 	}
 	cfg.Reached = cfg.StepsFor(d.met.Reached)
+	if from.Record != nil {
+		cfg.Reached = max(cfg.Reached, d.job.progress.in(from.Sum().Timeline))
+	}
 	cfg.Spec, cfg.Amendments, cfg.Secret = d.job.rec.Record, d.job.rec.Amendments, privacy.NewKey()
 	d.c = coord.New(cfg, from.Record, from.Revision, d.now())
 	d.met.Begins(d.c.Ledger().Timeline)

@@ -52,13 +52,16 @@ func (h *hall) start(name string) (n *Node, stop func()) {
 	}
 }
 
-func (h *hall) submit(name string, steps int) {
+func (h *hall) submit(name string, steps int, changes ...func(*job.Spec)) {
 	h.t.Helper()
 	s := job.Default()
 	s.Name, s.Shards, s.Servers, s.Workers, s.Steps = name, 2, 1, 1, uint64(steps)
 	s.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{300}}}}
 	s.Data, s.Chunk, s.Optimizer.Rule = job.Data{Name: "none"}, 100, "adamw"
 	s.Ranks = 1
+	for _, change := range changes {
+		change(s)
+	}
 	var err error
 	h.await("the job is placed", func() bool {
 		h.rec, err = admin.Submit(h.t.Context(), h.auth, job.NewRecord(s, nil))

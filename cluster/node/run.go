@@ -52,6 +52,7 @@ type jobRun struct {
 
 	unwritten failedWrites
 
+	progress localProgress
 	measures measures
 	mu       sync.Mutex
 	held     []*shardDriver     // shards that run; guarded by mu

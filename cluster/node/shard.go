@@ -259,6 +259,7 @@ func (d *shardDriver) do(ctx context.Context, g *errgroup.Group, outs []shard.Ou
 			if d.past { // the coordinator does not know about this shard
 				continue
 			}
+			d.job.progress.note(&x.H)
 			err = o.Control.Publish(comm.CoordSubject(name, comm.ShardSender(d.id)), &x.H, x.Tail)
 		case shard.ToShard:
 			err = o.Data.Publish(comm.ShardSubject(name, x.Shard, comm.ShardSender(d.id)), &x.H, x.Tail)

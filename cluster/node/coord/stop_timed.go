@@ -13,7 +13,7 @@ const saveReason = "checkpoint.after has passed"
 
 // unsavedWork says since when the job has trained without a checkpoint.
 type unsavedWork struct {
-	timeline, saved uint64 // the timeline and the checkpoint's step at that time
+	timeline, saved uint64 // the recovery generation and the checkpoint's step at that time
 	began           time.Duration
 }
 
