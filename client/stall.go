@@ -2,6 +2,8 @@ package client
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -77,6 +79,23 @@ type waits struct{ count atomic.Int32 }
 func (w *waits) enter()    { w.count.Add(1) }
 func (w *waits) leave()    { w.count.Add(-1) }
 func (w *waits) any() bool { return w.count.Load() > 0 }
+
+// stepTimeoutVariable is the environment variable in which `tributary run` passes --step-timeout.
+const stepTimeoutVariable = "TRIBUTARY_STEP_TIMEOUT"
+
+// readStepTimeout takes StepTimeout from the environment, unless the application has set it.
+func (o *Options) readStepTimeout() error {
+	text := os.Getenv(stepTimeoutVariable)
+	if o.StepTimeout != nil || text == "" {
+		return nil
+	}
+	limit, err := time.ParseDuration(text)
+	if err != nil || limit != 0 && limit < time.Second {
+		return fmt.Errorf("%s=%s: want 1s or more, or 0s for never", stepTimeoutVariable, text)
+	}
+	o.StepTimeout = &limit
+	return nil
+}
 
 // StepTimeout returns the value of timeouts.step that applies to this worker.
 func (w *Worker) StepTimeout() time.Duration {

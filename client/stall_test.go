@@ -34,6 +34,22 @@ func TestHungApplicationLosesItsRanks(t *testing.T) {
 	}
 }
 
+func TestStepTimeoutFromTheEnvironment(t *testing.T) {
+	t.Setenv("TRIBUTARY_STEP_TIMEOUT", "2s")
+	serveJob(t, plainSteps, nil, func(j servedJob) {
+		hung := j.join("hung")
+		j.push(hung, j.pull(hung), 1)
+		time.Sleep(3 * time.Second)
+		_, err := hung.Pull(j.ctx)
+		j.wantError(err, client.ErrStepTimeout)
+	})
+	t.Setenv("TRIBUTARY_STEP_TIMEOUT", "30")
+	serveJob(t, plainSteps, nil, func(j servedJob) {
+		_, err := client.Join(j.ctx, client.Options{Conn: j.connect("a"), Job: "j", Worker: "a"})
+		j.wantText(err, "TRIBUTARY_STEP_TIMEOUT=30: want 1s or more")
+	})
+}
+
 // slowUplink takes six seconds for the first chunk of each gradient.
 type slowUplink struct{ comm.Conn }
 

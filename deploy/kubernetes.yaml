@@ -164,6 +164,7 @@ spec:
           args: [worker, run, --job=digits, --stay, --wait=1h]
           env:
             - {name: TRIBUTARY_CREDS, value: /keys/workers.creds}
+            - {name: TRIBUTARY_STEP_TIMEOUT, value: 30m} # ends a step that hangs; it must exceed the longest validation
           resources: {requests: {cpu: 500m, memory: 256Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: tmp, mountPath: /tmp}, {name: keys, mountPath: /keys, readOnly: true}]
