@@ -1,4 +1,4 @@
-"""Real launchers of `tributary run --machines LIST`, each with a loopback address of its own."""
+"""Real launchers of `tributary run --machines LIST`, each with its own loopback address."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ from test_run import PROGRAMS, Launch
 
 PATIENCE = 240  # seconds
 
-# The script waits before the step in the file `gate`, so tests decide where a job stands when something happens.
+# The script waits before the step in the file `gate`, so tests decide at which step an event meets the job.
 SCRIPT = """
 import hashlib, os, pathlib, time
 import numpy as np
@@ -118,7 +118,7 @@ class Machines(Launch):
         return self._start(9, self.home(0), *flags)
 
     def free_ports(self):
-        """The first of four free ports of 127.0.0.1, below those that the system hands out."""
+        """The first of four free ports of 127.0.0.1, below those that the system assigns."""
         for port in range(20000, 24000, 4):
             with contextlib.suppress(OSError):
                 for offset in range(4):

@@ -137,6 +137,32 @@ class OnListedMachines(listed.Machines):
         for launcher in launchers:
             self.says(launcher, "rank 0 timed out 3 times in step 30")
 
+    def test_timeouts_of_unlisted_machines_count_together(self):
+        self.prepare(2, shared=True)
+        self.script("""
+            import time
+            s = tributary.join(None, {"w": np.ones(8)}, steps=9999, ranks=3)
+            if os.environ["MACHINE"] != "9":
+                s.close()
+                print("submitted")
+                time.sleep(3600)
+            for turn in range(9999):
+                work = s.pull()
+                turn == 1 and print("warm")
+                for rank in work.ranks:
+                    time.sleep(3600 if rank == 0 and os.path.exists("hang") else 0.05)
+                    s.push(rank, work.params)
+        """)
+        launchers = [self.launch(i, "-n", str(i), "--step-timeout", "5s") for i in range(2)]
+        self.says(launchers[1], "submitted")
+        others = [self.unlisted("--creds", "runs/fit/keys/workers.creds", "--max-restarts", "0") for _ in range(3)]
+        for other in others:
+            self.says(other, "warm")
+        (self.home(0) / "hang").touch()
+        self.ends(launchers, 1)
+        for launcher in launchers:
+            self.says(launcher, "rank 0 timed out 3 times")
+
 
 @long
 class WithTorch(Case):

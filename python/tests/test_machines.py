@@ -73,6 +73,11 @@ class Losses(Machines):
         late = self.launch(0, "--wait", "1s")
         self.ends([late], 1)
         self.says(late, "probably come too late")
+        self.lose_disk(0)
+        late = self.launch(0, "--wait", "1s")
+        self.says(late, "if the job has already ended there, this machine has come too late: end it with Ctrl-C")
+        late.process.send_signal(signal.SIGINT)
+        self.ends([late], INTERRUPTED)
 
     @long
     def test_the_only_broker_loses_its_disk(self):
@@ -126,7 +131,7 @@ class Signals(Machines):
         self.reach(17, on=1)
         self.assertGreaterEqual(min(self.pulled()), 13)
         b.terminate()
-        self.says(b, "stopping the job at a checkpoint, because the others cannot go on without this machine's broker")
+        self.says(b, "stopping the job at a checkpoint, because the others cannot continue without this machine's broker")
         self.says(c, "stops the job")
         c.terminate()
         self.ends([b, c], TERMINATED)
@@ -341,3 +346,32 @@ class StartAndEnd(Machines):
         launchers = self.launch_all("-n", "2")
         self.wait_for_status(0, "checkpoints", lambda s: s["checkpoint"] > 20 and s["rollbacks"] == 0)
         self.completes(launchers, ranks=4, bundle=2)
+
+    @long
+    def test_a_job_without_timed_checkpoints_says_so(self):
+        self.prepare(2, gate=40, checkpoint={}, encoding={"push": "sign"})
+        self.ends(self.launch_all("-n", "2"), 0)
+        self.assertEqual(self.outputs().count("every 100 steps but none after five minutes"), 1, self.outputs())
+        self.prepare(2, gate=40, checkpoint={"every": 5}, encoding={"push": "sign"})
+        self.ends(self.launch_all("--fresh"), 0)
+        self.assertNotIn("five minutes", self.outputs())
+
+    @long
+    def test_each_machine_names_its_own_gpus(self):
+        self.prepare(3)
+        script = self.dir / "fit.py"
+        script.write_text("import os; print('GPU', os.environ['CUDA_VISIBLE_DEVICES'])\n" + script.read_text())
+        self.env["CUDA_VISIBLE_DEVICES"] = "7"
+        self.ends([self.launch(0, "-n", "2", "--gpus", "3")], 1)
+        self.says(self.latest[0], r"\A.*want a GPU for each of the 2 processes.*\n\Z")
+        flags = [["-n", "2", "--gpus", "3,1"], ["-n", "2", "--gpus", "0,2"], ["-n", "0", "--gpus", "0,2"]]
+        launchers = [self.launch(i, *flags[i]) for i in range(3)]
+        self.reach(13)
+        (self.dir / "fail-1").touch()
+        self.gate(14)
+        self.says(launchers[1], "restart 1 of 3")
+        (self.dir / "fail-1").unlink()
+        self.says(launchers[1], "(?s)restart 1 of 3.*GPU")
+        self.completes(launchers, ranks=4, bundle=2)
+        given = [set(re.findall(r"\[(\d)\] GPU (.*)", launcher.output)) for launcher in launchers]
+        self.assertEqual(given, [{("0", "3"), ("1", "1")}, {("0", "0"), ("1", "2")}, set()])

@@ -60,7 +60,7 @@ class Drawn(Machines):
         for i in order:
             self.latest[i].terminate()
             if self.draw.random() < 0.5:
-                self.says(self.latest[i], "handing over|the job at a checkpoint")
+                self.says(self.latest[i], "moving this machine's work|the job at a checkpoint")
         self.ends([self.latest[i] for i in order], 0, 128 + signal.SIGTERM)
         if self.shared:
             self.new_hosts(self.draw.choice([3, 4]))

@@ -68,7 +68,7 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 	}
 	s.Ranks = s.RankCount()
 	s.Workers = min(s.Ranks, m.Count*min(s.Workers, m.Processes))
-	if s.CanCheckpointAnyStep() && !q.names("checkpoint", "every") && !q.names("checkpoint", "after") {
+	if s.CanCheckpointAnyStep() && !q.namesCheckpoints() {
 		s.Checkpoint.After = job.Duration(5 * time.Minute) // The default of 100 steps can be an hour's work.
 	}
 	if m.Bundle > 1 && !q.names("bundle") {
@@ -88,6 +88,19 @@ func (m Machines) withDefaults(s job.Spec, q *request, warn func(string)) *job.S
 		s.Chunks = max(s.Chunks, m.chunks(s.Model.Tensors))
 	}
 	return &s
+}
+
+// warnOfUntimedCheckpoints warns if a new job lacks the checkpoint after five minutes that other jobs of --machines get.
+func (m Machines) warnOfUntimedCheckpoints(s *job.Spec, q *request, warn func(string)) {
+	if m.Count == 0 || s.Kind().HasRounds() || s.CanCheckpointAnyStep() || q.namesCheckpoints() {
+		return
+	}
+	unit := "steps"
+	if s.HasFragments() {
+		unit = "rounds"
+	}
+	warn(fmt.Sprintf(`job %q takes a checkpoint every %d %s but none after five minutes, which would change results with topk, sign `+
+		`or DiLoCo; if they take much longer, choose fewer with settings={"checkpoint": {"every": N}}`, s.Name, s.Checkpoint.Every, unit))
 }
 
 // chunks returns the number of chunks with which links are busy in both directions: a step's download lags behind its
@@ -110,4 +123,9 @@ func (q *request) names(path ...string) bool {
 		value = fields[key]
 	}
 	return value != nil
+}
+
+// namesCheckpoints reports whether the script has said when the job takes checkpoints.
+func (q *request) namesCheckpoints() bool {
+	return q.names("checkpoint", "every") || q.names("checkpoint", "after")
 }

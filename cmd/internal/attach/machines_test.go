@@ -56,3 +56,27 @@ func TestNewJobOfMachines(t *testing.T) {
 		}
 	}
 }
+
+func TestJobsWithoutTimedCheckpointsSaySo(t *testing.T) {
+	const model = `{"data":{"name":"none"},"model":{"kind":"tensors","tensors":[{"name":"w","shape":[20000]}]},`
+	for fields, want := range map[string]string{
+		`"ranks":2`:                  "",
+		`"encoding":{"push":"topk"}`: "every 100 steps",
+		`"encoding":{"push":"sign"}`: "every 100 steps",
+		`"diloco":{"fragments":2}`:   "every 10 rounds",
+		`"encoding":{"push":"sign"},"checkpoint":{"every":100}`: "",
+	} {
+		q := &request{}
+		q.Job = []byte(model + fields + "}")
+		spec, err := parseJob(q.Job)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got string
+		Machines{}.warnOfUntimedCheckpoints(spec, q, func(s string) { t.Errorf("%s without --machines: %s", fields, s) })
+		Machines{Count: 2}.warnOfUntimedCheckpoints(spec, q, func(s string) { got = s })
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: the warning is %q, want %q", fields, got, want)
+		}
+	}
+}

@@ -145,6 +145,8 @@ type launcher struct {
 	drill   drill
 	// used is the path of a file to which the Python package writes when a script connects to the cluster.
 	used string
+	// watchesAll reports whether this is the one launcher that looks for timeouts on all machines.
+	watchesAll func() bool
 }
 
 // Run runs the scripts until all have ended. If Run started the cluster, a signal first stops its jobs at a checkpoint.
@@ -164,6 +166,7 @@ func (c *Cmd) Run(ctx context.Context) (err error) {
 	if c.list != nil {
 		return l.runListed(ctx, command)
 	}
+	l.watchesAll = func() bool { return !c.joins() }
 	l.sayRanks()
 	if !c.joins() {
 		release, err := l.takeFolder(ctx)

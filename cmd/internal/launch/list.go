@@ -48,6 +48,7 @@ func (l *launcher) runListed(ctx context.Context, command []string) (err error) 
 		return err
 	}
 	defer m.peers.Close()
+	l.watchesAll = func() bool { return m.peers.View().First(machines.State.Trains) == m.Place }
 	if err = m.meet(ctx, notes); errors.Is(err, errTooLate) {
 		l.out.say("%v", err)
 		return nil

@@ -18,13 +18,13 @@ import (
 
 var errNoMajority = errors.New("too few brokers are left for a checkpoint; the same command on all machines resumes from the latest one")
 
-// leave takes this machine out of the run after a signal. If the job cannot go on without it, the whole run stops.
+// leave takes this machine out of the run after a signal. If the job cannot continue without it, the whole run stops.
 func (m *listed) leave(own *scripts) error {
 	m.peers.Enter(machines.Leaving)
 	time.Sleep(m.spread()) // A scheduler signals all machines at once.
 	why := m.whyStop(m.peers.View())
 	if why == nil {
-		m.out.say("handing over to the other machines, which go on; to stop the whole job, press Ctrl-C on all of them, "+
+		m.out.say("moving this machine's work to the others, which keep training; to stop the whole job, press Ctrl-C on all of them, "+
 			"or run: tributary stop %s %s", m.cmd.Job, m.cluster.flags)
 		err := m.handOver(own)
 		if why = m.whyStop(m.peers.View()); why == nil {

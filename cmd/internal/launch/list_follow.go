@@ -104,7 +104,7 @@ func (n *news) withNames(text string) string {
 	})
 }
 
-// followMachines prints the news until ctx ends.
+// followMachines prints the events of the machines until ctx ends.
 func (m *listed) followMachines(ctx context.Context) error {
 	for admin.Sleep(ctx, 2*lookEvery) {
 		m.news.update(m.peers)

@@ -68,12 +68,14 @@ func (m *listed) meet(ctx context.Context, notes map[int]machines.Note) error {
 			admin.Sleep(ctx, m.spread()) // The others must come to the same error.
 			return err
 		}
+		awaited := m.awaited(v)
 		if time.Since(arrival) > max(m.cmd.Wait, 2*patience) {
 			if err := m.whyGiveUp(v, notes); err != nil {
 				return err
 			}
+			awaited += m.lateHint(v, notes)
 		}
-		line.show(m.awaited(v))
+		line.show(awaited)
 	}
 	return ctx.Err()
 }
@@ -151,6 +153,19 @@ func (m *listed) unreached() (why error) {
 	return why
 }
 
+// startsAnew reports whether this machine knows of no run with this list that it should resume.
+func (m *listed) startsAnew(notes map[int]machines.Note) bool {
+	return m.cmd.Fresh || notes[m.Place].Plan.Size != len(m.List)
+}
+
+// lateHint returns the end of the waiting line for a machine that cannot tell a new job from one that has ended, or "".
+func (m *listed) lateHint(v machines.View, notes map[int]machines.Note) string {
+	if !m.startsAnew(notes) || v.In(machines.Absent) == nil {
+		return ""
+	}
+	return "; if the job has already ended there, this machine has come too late: end it with Ctrl-C"
+}
+
 // whyGiveUp returns an error if a launcher that has waited for --wait has no reason to expect a change. It does expect
 // one for a new run, and for a run that all machines have stopped together.
 func (m *listed) whyGiveUp(v machines.View, notes map[int]machines.Note) error {
@@ -158,7 +173,7 @@ func (m *listed) whyGiveUp(v machines.View, notes map[int]machines.Note) error {
 		return fmt.Errorf("%w: %s", why, m.portsAdvice())
 	}
 	own, missing := notes[m.Place], v.In(machines.Absent)
-	if m.cmd.Fresh || own.Plan.Size != len(v) || missing == nil {
+	if m.startsAnew(notes) || missing == nil {
 		return nil
 	}
 	advice := fmt.Sprintf("start the same command on all machines within %v (--wait)", max(m.cmd.Wait, 2*patience))

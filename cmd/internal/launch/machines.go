@@ -54,7 +54,7 @@ func (c *Cmd) parseList() (err error) {
 func (l *launcher) sayCostOfHost(ctx context.Context) error {
 	for admin.Sleep(ctx, time.Second) {
 		if l.cluster.broker.ClientsNamed(guestName+" control") > 1 {
-			l.out.say("this machine's link carries the gradients of all machines, and the job stands if it fails; " +
+			l.out.say("this machine's link carries the gradients of all machines, and the job stalls if this machine fails; " +
 				"--machines with a list of them gives each a server")
 			break
 		}

@@ -23,7 +23,7 @@ const (
 	askEvery    = 5 * time.Second // between two requests for the timeouts on other machines
 )
 
-// watcher keeps a run from standing silently for ever. It says what the run lacks or waits for, and ends a run that
+// watcher keeps a run from stalling silently for ever. It says what the run lacks or waits for, and ends a run that
 // cannot advance.
 type watcher struct {
 	l         *launcher
@@ -50,7 +50,7 @@ func (l *launcher) newWatcher() (*watcher, error) {
 	w.brokers = strings.Join(l.cluster.link.NATS().Servers(), ", ")
 	python := len(l.cmd.Script) == 0 || filepath.Ext(l.cmd.Script[0]) == ".py"
 	if !python && l.cmd.StepTimeout != nil {
-		l.out.say("--step-timeout reaches the job through the Python scripts that %s starts; a Go program needs timeouts.step in its job", l.cmd.Script[0])
+		l.out.say("--step-timeout kills only Python scripts; a Go program that %s runs loses its ranks, and gets an error from its next call", l.cmd.Script[0])
 	}
 	for i := range l.cmd.Nproc {
 		w.processes = append(w.processes, &process{index: i, folder: folder, python: python})
@@ -58,7 +58,7 @@ func (l *launcher) newWatcher() (*watcher, error) {
 	return w, nil
 }
 
-// lasting is the time for which a condition has held. It grows with each look, so it stands while the machine is
+// lasting is the time for which a condition has held. It grows with each look, so it pauses while the machine is
 // suspended.
 type lasting time.Duration
 
@@ -76,7 +76,9 @@ func (d *lasting) look(holds bool, first time.Duration) bool {
 func (w *watcher) run(ctx context.Context) {
 	go func() {
 		for admin.Sleep(ctx, askEvery) {
-			w.countAllTimeouts(ctx)
+			if w.l.watchesAll() {
+				w.countAllTimeouts(ctx)
+			}
 		}
 	}()
 	for admin.Sleep(ctx, watchEvery) {
@@ -116,7 +118,7 @@ func processNames(indexes []string) string {
 }
 
 // timedJobs returns timeouts.step for each running job of the scripts, which is 0 for a job without it. Until a
-// script has joined a job, and for programs in other languages, the launcher's flags stand for it.
+// script has joined a job, and for programs in other languages, the launcher's flags give the job and its timeout.
 func (w *watcher) timedJobs() map[string]time.Duration {
 	jobs, ended := map[string]time.Duration{}, map[string]bool{}
 	for _, p := range w.processes {
@@ -167,7 +169,8 @@ func (w *watcher) endsRun(ctx context.Context, failure error) bool {
 }
 
 // countAllTimeouts asks the coordinators for the timeouts during this run, because a rank that hangs moves from machine
-// to machine. A worker's credentials do not allow that, so each such launcher counts only its own.
+// to machine. Each launcher asks after a timeout of its own, and one asks regularly: a worker's credentials do not allow
+// the request, so such a launcher counts only its own timeouts.
 func (w *watcher) countAllTimeouts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -178,7 +181,7 @@ func (w *watcher) countAllTimeouts(ctx context.Context) {
 		}
 		var status watch.Status
 		if rec, err := admin.Job(ctx, cluster.auth, name); err == nil {
-			status, _ = admin.StatusOf(ctx, cluster.link.NATS(), rec) // The watcher soon asks again.
+			status, _ = admin.StatusOf(ctx, cluster.link.NATS(), rec) // The watcher asks again later.
 		}
 		counts := map[stepTimeout]int{}
 		for _, seen := range status.StepTimeouts {

@@ -53,6 +53,9 @@ func (s State) In(phases ...Phase) bool { return slices.Contains(phases, s.Phase
 // Stays reports whether the machine's server and broker are up and are not about to end.
 func (s State) Stays() bool { return s.In(Ready, Training, Serving) }
 
+// Trains reports whether the machine's scripts run.
+func (s State) Trains() bool { return s.Phase == Training }
+
 // Ends reports whether the launcher has begun to end the whole run.
 func (s State) Ends() bool { return s.Stops || s.Phase == Closing }
 
@@ -102,7 +105,7 @@ func (v View) Opener(emptyStore bool) (place int, awaited []int) {
 	return place, awaited
 }
 
-// WhyStop returns why the job cannot go on without the leaving machine at a place, or "" if it can.
+// WhyStop returns why the job cannot continue without the leaving machine at a place, or "" if it can.
 func (v View) WhyStop(l List, place int) string {
 	mayTrain := func(s State) bool { return s.Processes > 0 && s.In(Starting, Ready, Training) }
 	switch {
@@ -113,7 +116,7 @@ func (v View) WhyStop(l List, place int) string {
 	case !v.HasMajority(l):
 		return "brokers are missing"
 	case place < l.Brokers() && len(v[:l.Brokers()].Where(State.Stays)) < l.Majority():
-		return "the others cannot go on without this machine's broker"
+		return "the others cannot continue without this machine's broker"
 	case !v.Any(mayTrain):
 		return "no other machine trains"
 	}
