@@ -142,6 +142,7 @@ spec:
 # The workers share a pool file. They are no Job, because a Job replaces evicted pods ever more slowly, and starts none
 # after `tributary resume`. With --stay they wait while their job does not run; scale them to 0 when you are done.
 # For a PyTorch script, use your own image and command with the same variable. Its pod restarts whenever it exits.
+# Also set TRIBUTARY_STEP_TIMEOUT=30m, so that a script that hangs exits. That time must exceed the longest validation.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: tributary-workers}
@@ -164,7 +165,6 @@ spec:
           args: [worker, run, --job=digits, --stay, --wait=1h]
           env:
             - {name: TRIBUTARY_CREDS, value: /keys/workers.creds}
-            - {name: TRIBUTARY_STEP_TIMEOUT, value: 30m} # ends a step that hangs; it must exceed the longest validation
           resources: {requests: {cpu: 500m, memory: 256Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: tmp, mountPath: /tmp}, {name: keys, mountPath: /keys, readOnly: true}]
