@@ -19,9 +19,10 @@ import (
 	"tributary/comm/wire"
 )
 
-// While a job is active or the server is unfit, the server tries its disk and its link to the broker. Small trials tell
-// a hang from slowness, which the duration of a large checkpoint would not. Durations are counted in ticks, so that a
-// pause of this process does not make it unfit.
+// A server always tries its disk, so that no new job is placed on a disk that failed while the cluster was idle. It tries
+// its link to the broker while a job is active or the server is unfit. Small trials tell a hang from slowness, which the
+// duration of a large checkpoint would not. Durations are counted in ticks, so that a pause of this process does not
+// make it unfit.
 const (
 	fitnessTick    = 250 * time.Millisecond
 	diskTrialEvery = 4 * time.Second
@@ -50,14 +51,14 @@ func (n *Node) watchFitness(ctx context.Context) error {
 	disk := diskTrial{try: n.tryDisk}
 	var fitness host.Fitness
 	for now := time.Duration(0); ctl.Sleep(ctx, untilNext(fitnessTick)); {
-		if !n.outbox.active() && n.unfit() == "" && !disk.inDoubt() {
-			ctl.Sleep(ctx, untilNext(idleBeatEvery))
-			continue
-		}
 		now += fitnessTick
 		writes, err := disk.tick(now)
 		fitness.SetDiskError(err)
-		n.setUnfit(fitness.Observe(writes, link.tick(now)))
+		var messages host.Trial
+		if n.outbox.active() || n.unfit() != "" {
+			messages = link.tick(now)
+		}
+		n.setUnfit(fitness.Observe(writes, messages))
 	}
 	return nil
 }
@@ -126,9 +127,6 @@ func (d *diskTrial) run() {
 	d.passed.Add(1)
 	d.failure.Store(nil)
 }
-
-// inDoubt reports whether the latest attempt has failed or has not returned.
-func (d *diskTrial) inDoubt() bool { return d.running.Load() || d.failure.Load() != nil }
 
 // tryDisk writes a small file in the server's folder, and checks that the checkpoint files which have failed would now
 // be written.

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -25,13 +27,33 @@ func TestDiskErrorsCountLikeAHang(t *testing.T) {
 			trial, err := disk.tick(now)
 			return trial.Stuck, err
 		}
-		if stuck, err := after(31 * time.Second); stuck != now || err != syscall.ENOENT || !disk.inDoubt() {
+		if stuck, err := after(31 * time.Second); stuck != now || err != syscall.ENOENT {
 			t.Errorf("stuck for %v of %v: %v", stuck, now, err)
 		}
 		noError(t, os.Mkdir(n.opts.Dir, 0o700))
 		if stuck, err := after(diskTrialEvery); stuck > diskTrialEvery || err != nil {
 			t.Errorf("after the repair: stuck for %v: %v", stuck, err)
 		}
+	})
+}
+
+// The disk of the server that would get the next job fails while no job exists.
+func TestIdleServerFindsItsFailedDisk(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("SKIPPED: Windows cannot rename a folder with open files")
+	}
+	inIdleHall(t, func(h *idleHall) {
+		t, n := h.t, h.nodes["ps-1"]
+		noError(t, os.Rename(n.opts.Dir, n.opts.Dir+".away"))
+		<-time.After(31 * time.Second) // in virtual time
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "writes to its disk fail") {
+			t.Errorf("the server's health is %v", err)
+		}
+		if h.submit("new", 5); slices.Contains(h.rec.Owners, "ps-1") || h.rec.Coordinator == "ps-1" {
+			t.Errorf("the job is placed on %v, and %s coordinates it", h.rec.Owners, h.rec.Coordinator)
+		}
+		noError(t, os.Rename(n.opts.Dir+".away", n.opts.Dir))
+		h.await("the repaired server is fit", func() bool { return n.Ready() == nil })
 	})
 }
 

@@ -32,13 +32,19 @@ type hall struct {
 	dir  string
 	rec  *job.Record
 	pipe *plan.Pipeline
+
+	editOptions func(*Options) // if set, changes each node before it starts
 }
 
 // start starts a node, which runs until stop.
 func (h *hall) start(name string) (n *Node, stop func()) {
 	h.t.Helper()
 	data, control := h.dial(name+" data"), h.dial(name+" control")
-	n, err := NewNode(Options{Compiler: plan.Compiler{}, Name: name, Dir: filepath.Join(h.dir, name), Data: data, Control: control, Auth: h.auth, LeaseTTL: time.Minute})
+	o := Options{Compiler: plan.Compiler{}, Name: name, Dir: filepath.Join(h.dir, name), Data: data, Control: control, Auth: h.auth, LeaseTTL: time.Minute}
+	if h.editOptions != nil {
+		h.editOptions(&o)
+	}
+	n, err := NewNode(o)
 	if err != nil {
 		h.t.Fatal(err)
 	}
