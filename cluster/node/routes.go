@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,6 +78,22 @@ func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	}
 	w.retry = time.Now().Add(dialAgain)
 	t.job.log.Debug("no direct connection: the broker carries copies", "server", to, "err", err)
+	t.job.node.warnOfUnreachable(ctx, to, address, err)
+}
+
+// warnOfUnreachable logs that connecting to another server's endpoint has failed with err, once for each server and
+// address. An attempt that ended with its context says nothing about that server.
+func (n *Node) warnOfUnreachable(ctx context.Context, server, address string, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	hostPort, _, _ := strings.Cut(address, " ")
+	if _, warned := n.unreachable.LoadOrStore(server+" "+hostPort, true); warned {
+		return
+	}
+	n.opts.Logger.Warn("this server cannot connect to another server, so the broker carries checkpoint copies and replication "+
+		"from there, which is slower; open that port, or give that server an address that the other servers reach "+
+		"(--host of tributary run, --direct-at of tributary serve)", "server", server, "address", hostPort, "err", err)
 }
 
 // dial connects to the endpoint of the server named to, with an access token if that server answers request in time.

@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"tributary/checkpoint"
+	"tributary/client"
+	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
 	"tributary/internal/bubble"
+	"tributary/job"
 	"tributary/job/plan"
 	"tributary/ledger"
 	"tributary/protocol"
@@ -35,6 +38,7 @@ func TestWayOfCopies(t *testing.T) {
 		var serving, fetching sync.WaitGroup
 		serving.Go(func() { noError(t, e.Run(ctx)) })
 		server := func(o Options) *transfers {
+			o.Logger = slog.New(slog.DiscardHandler)
 			o.Control = broker.Connect(o.Name + " control")
 			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: &protocol.Plan{}, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
@@ -99,4 +103,39 @@ func TestTokenIsRenewedDuringCopies(t *testing.T) {
 			t.Errorf("%d requests through the broker, want %d for the address", len(requests), want)
 		}
 	})
+}
+
+// Two jobs copy checkpoints or replicate shards between servers whose endpoints refuse connections.
+func TestUnreachableServerIsNamedOnce(t *testing.T) {
+	for name, spec := range map[string]struct{ params, replicas int }{"copies": {checkpoint.PieceLen / 2, 1}, "streams": {300, 2}} {
+		bubble.Test(t, func(t *testing.T) {
+			logs := map[string]*lines{"a": {}, "b": {}}
+			h := &hall{t: t, dial: comm.NewMemory().Connect, auth: authority.NewMemory(nil), dir: t.TempDir()}
+			h.editOptions = func(o *Options) {
+				o.Logger = slog.New(slog.NewTextHandler(logs[o.Name], nil))
+				o.Direct = o.Name + ".example:4300 more"
+				o.Dial = func(context.Context, string) (comm.Conn, error) { return nil, errors.New("connection refused") }
+			}
+			resize := func(s *job.Spec) {
+				s.Servers, s.Replicas, s.Chunk = 2, spec.replicas, spec.params/2
+				s.Model.Tensors[0].Shape = []int{spec.params}
+			}
+			for server := range logs {
+				_, stop := h.start(server)
+				defer stop()
+			}
+			for _, job := range []string{"first", "second"} {
+				h.submit(job, 2, resize)
+				if err := h.train("w1"); !errors.Is(err, client.ErrDone) {
+					t.Fatal(err)
+				}
+			}
+			for server, other := range map[string]string{"a": "b", "b": "a"} {
+				want := "--direct-at of tributary serve)\" server=" + other + " address=" + other + ".example:4300 err=\"connection refused\""
+				if got := logs[server].count(want); got != 1 {
+					t.Errorf("%s: server %s warns %d times", name, server, got)
+				}
+			}
+		})
+	}
 }

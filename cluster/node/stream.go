@@ -104,6 +104,7 @@ func (d *shardDriver) keepDirect(ctx context.Context, primary string, take func(
 		if answered {
 			if err := d.followDirectly(ctx, primary, address, token, request, take); err != nil {
 				d.job.log.Debug("no direct connection: the broker carries the stream", "shard", d.id, "server", primary, "err", err)
+				d.job.node.warnOfUnreachable(ctx, primary, address, err)
 			} else {
 				wait = tickEvery
 			}
