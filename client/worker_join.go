@@ -1,0 +1,170 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"runtime"
+	"sync"
+	"time"
+
+	"tributary/comm"
+	"tributary/comm/trace"
+	"tributary/comm/wire"
+	"tributary/job"
+	"tributary/job/plan"
+)
+
+// Options say which job to join and how.
+type Options struct {
+	// Conn is the connection to the job's broker that carries tensors. Control carries heartbeats and decisions, which
+	// must not queue behind a gradient; nil means Conn, which is enough on a fast network. The caller closes both.
+	Conn, Control comm.Conn
+
+	Job     string
+	Worker  string // unique name; letters, digits, - and _; default: the name in Conn's credentials file
+	Replace bool   // take the name over from a live process
+	Logger  *slog.Logger
+	// Submission is [job.Record.SubmissionID] of the job, if the caller has read its record; 0 joins the job that has the name.
+	Submission job.SubmissionID
+	// Open makes the plan from the job's record; nil means plan.Open. It is
+	// called once, before Join returns.
+	Open func(record []byte) (*plan.Worker, error)
+	// OnWait is called with a description of what blocks the worker, after about a second of waiting and then every few
+	// seconds. If it is nil, the description is logged.
+	OnWait func(text string)
+	// JobExists says that the job was submitted, so a coordinator that does not answer yet is starting. The worker then
+	// does not report the wait for the job's start during its first five seconds.
+	JobExists bool
+	// OnWarning is called for a likely mistake in the application, such as ranks that read the same data. It must not
+	// block or call the worker. If it is nil, the warning is logged.
+	OnWarning func(text string)
+	// JoinTimeout limits how long Join waits for the job to exist and admit this worker. 0 means one minute.
+	JoinTimeout time.Duration
+	// Mapped declares that another process maps the worker's memory; see [Worker.Parts] and [Buffer]. On Linux the
+	// memory can always be mapped.
+	Mapped bool
+	// Trace, if set, records when this worker sends, receives and handles tensors.
+	Trace *trace.Log
+	// SiteKeys are required for a job with secure_sum, and make the worker refuse any other job.
+	SiteKeys *SiteKeys
+	// StepTimeout, if set, replaces the job's timeouts.step for this worker. The default is the environment variable
+	// TRIBUTARY_STEP_TIMEOUT.
+	StepTimeout *time.Duration
+	// OnStall is called when the application holds a step for unusually long, and when it has timed out. If it is nil,
+	// a timeout is logged. WaitsElsewhere, if set, reports whether the application is waiting for other processes
+	// outside of this worker's methods, so that the time does not count. Neither may block or call the worker.
+	OnStall        func(Stall)
+	WaitsElsewhere func() bool
+}
+
+// Join registers a worker with a job. It returns once the coordinator has admitted the worker; ranks may be assigned
+// later. After a timeout, the error says what Join was waiting for.
+func Join(ctx context.Context, o Options) (*Worker, error) {
+	if o.Worker == "" {
+		o.Worker = comm.CredsOf(o.Conn).WorkerName()
+	}
+	if err := comm.ValidToken(o.Worker); err != nil {
+		return nil, fmt.Errorf("join: worker name: %w", err)
+	}
+	if comm.ReservedWorker(o.Worker) {
+		return nil, fmt.Errorf("join: worker name %q is reserved for servers; choose another", o.Worker)
+	}
+	if err := comm.ValidToken(o.Job); err != nil {
+		return nil, fmt.Errorf("join: job name: %w", err)
+	}
+	if o.Conn == nil {
+		return nil, errors.New("join: no connection: set Options.Conn, for example to what comm.DialNATS returns")
+	}
+	if err := comm.CredsOf(o.Conn).CheckWorker(o.Job, o.Worker); err != nil {
+		return nil, fmt.Errorf("join: %w", err)
+	}
+	if err := o.readStepTimeout(); err != nil {
+		return nil, fmt.Errorf("join: %w", err)
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.OnWait == nil {
+		o.OnWait = func(t string) { o.Logger.Info("waiting", "for", t) }
+	}
+	if o.JoinTimeout == 0 {
+		o.JoinTimeout = time.Minute
+	}
+	if o.Open == nil {
+		o.Open = plan.Open
+	}
+	if o.Control == nil {
+		o.Control = o.Conn
+	}
+	w := &Worker{opts: o, start: time.Now(), inbox: make(chan *wire.Message, 1024), calls: make(chan func()),
+		quit: make(chan struct{}), ended: make(chan struct{}), states: map[int][]byte{}}
+	w.memory.heap, w.memory.mapped = runtime.GOOS != "linux" && !o.Mapped, o.Mapped
+	w.ses = NewSession(SessionConfig{Job: o.Job, Submission: o.Submission, Worker: o.Worker, Nonce: rand.Uint64() | 1, Replace: o.Replace, Open: o.Open,
+		ServerAddress: w.serverAddress, LANServer: w.lanServer,
+		Alloc: w.memory.version, Place: w.memory.place, Buffer: w.memory.buffer, Drop: w.memory.drop, Unsummed: true,
+		SiteKeys: o.SiteKeys})
+	w.close = sync.OnceValue(w.unsubscribe)
+	w.heartbeat.set(w.ses)
+	// Subscribe to the inbox after the parameters: servers assume that a worker that listens on its inbox also receives
+	// broadcasts.
+	for _, x := range []struct {
+		conn    comm.Conn
+		subject string
+	}{{o.Conn, comm.ParamsSubject(o.Job)}, {o.Conn, comm.WorkerSubject(o.Job, o.Worker)}, {o.Control, comm.DecisionsSubject(o.Job)}} {
+		sub, err := comm.SubscribeInto(x.conn, x.subject, w.ses.Destination, w.receive)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("join: %w", err), w.close())
+		}
+		w.subs = append(w.subs, sub)
+	}
+	go w.run()
+	w.others.Go(w.beat)
+	err := w.untilMember(ctx)
+	if err == nil {
+		err = w.subscribeToPeers()
+	}
+	if err != nil {
+		w.Close()
+		return nil, fmt.Errorf("join %q: %w", o.Job, err)
+	}
+	return w, nil
+}
+
+func (w *Worker) untilMember(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, w.opts.JoinTimeout)
+	defer cancel()
+	var err error
+	werr := w.wait(ctx, func() bool {
+		err = w.ses.Err()
+		return err != nil || w.ses.inc != 0
+	})
+	if errors.Is(werr, context.DeadlineExceeded) {
+		return fmt.Errorf("gave up after %v: %s", w.opts.JoinTimeout, w.Waiting())
+	}
+	return errors.Join(err, werr)
+}
+
+// Close leaves the job and waits for the worker's goroutines to end. Repeated calls return the same error. The
+// connections stay open. Close unmaps the parameters that Pull returned and all buffers, so reading them afterwards
+// crashes the process.
+func (w *Worker) Close() error {
+	w.once.Do(func() { close(w.quit) })
+	<-w.ended
+	w.others.Wait()
+	return w.close()
+}
+
+func (w *Worker) unsubscribe() error {
+	var errs []error
+	for _, s := range w.subs {
+		errs = append(errs, s.Unsubscribe())
+	}
+	for len(w.inbox) > 0 {
+		(<-w.inbox).Release()
+	}
+	w.ses.pulls.dest.close(w.memory.close) // a connection may still be writing to the memory
+	return errors.Join(errs...)
+}

@@ -1,0 +1,194 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"tributary/comm"
+	"tributary/comm/trace"
+	"tributary/comm/wire"
+	"tributary/protocol"
+)
+
+func (w *Worker) receive(_ string, m *wire.Message) {
+	w.opts.Trace.Note(trace.Arrived, &m.Header, len(m.Tail))
+	select {
+	case w.inbox <- m:
+	case <-w.quit:
+		m.Release()
+	}
+}
+
+// run is the worker's event loop and the only goroutine that uses the session. It handles messages, ticks and calls
+// until Close.
+func (w *Worker) run() {
+	defer close(w.ended)
+	every := w.ses.TickEvery()
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case m := <-w.inbox:
+			kind, t0, skipped := m.Kind, time.Now(), w.ses.led.Skipped
+			w.observeTrouble(m)
+			w.warnOfSameData(m)
+			span := w.opts.Trace.Begin(&m.Header, len(m.Tail))
+			outs := w.ses.Handle(m, w.now())
+			span.End(trace.Handled)
+			if n := w.ses.led.Skipped; n > skipped {
+				w.opts.Logger.Warn(protocol.SkippedWarning(n), "job", w.opts.Job)
+			}
+			if kind == wire.Params {
+				w.times.decode.Add(int64(time.Since(t0)))
+			}
+			w.send(outs)
+			if w.ses.partial {
+				continue // an incomplete version cannot unblock a caller
+			}
+		case <-tick.C:
+			if w.shared != nil {
+				w.shared.tick()
+			} else {
+				w.timeStep()
+			}
+			w.send(w.ses.Tick(w.now()))
+		case f := <-w.calls:
+			f()
+			continue // the caller need not be woken for its own change
+		case <-w.quit:
+			w.send(w.ses.Leave())
+			return
+		}
+		e := w.ses.TickEvery() // the job sets the interval
+		if w.ses.plan == nil {
+			e = max(e, w.ses.joining.joinWait/4) // nothing but the next join request can be due
+		}
+		if e != every {
+			every = e
+			tick.Reset(e)
+		}
+		w.heartbeat.set(w.ses)
+		w.wakeCallers()
+	}
+}
+
+// wakeCallers lets every waiting caller try again.
+func (w *Worker) wakeCallers() {
+	for _, wake := range w.waiters {
+		select {
+		case wake <- struct{}{}:
+		default:
+		}
+	}
+	w.waiters = w.waiters[:0]
+}
+
+// observeTrouble logs when the coordinator reports that it cannot store decisions, and when it can again.
+func (w *Worker) observeTrouble(m *wire.Message) {
+	if m.Kind != wire.News || len(m.Tail) > 0 || m.Text == w.trouble {
+		return
+	}
+	if w.trouble = m.Text; m.Text != "" {
+		w.opts.Logger.Warn("no checkpoint is recorded at present", "why", m.Text)
+	} else {
+		w.opts.Logger.Info("checkpoints are recorded again")
+	}
+}
+
+func (w *Worker) now() time.Duration { return time.Since(w.start) }
+
+func (w *Worker) route(o *Out) (conn comm.Conn, subject string) {
+	if o.Peer != "" {
+		return w.opts.Conn, comm.PeerSubject(w.opts.Job, o.Peer, w.opts.Worker)
+	}
+	if o.Shard < 0 {
+		return w.opts.Control, comm.CoordSubject(w.opts.Job, w.opts.Worker)
+	}
+	return w.opts.Conn, comm.ShardSubject(w.opts.Job, o.Shard, w.opts.Worker)
+}
+
+func (w *Worker) send(outs []Out) {
+	if w.ses.learner != nil {
+		w.queue(outs)
+		return
+	}
+	t0, bulk := time.Now(), false
+	var never *Out
+	var why error
+	for i := range outs {
+		o := &outs[i]
+		conn, subject := w.route(o)
+		bulk = bulk || len(o.Tail) > 0
+		span := w.opts.Trace.Begin(&o.H, len(o.Tail))
+		// A message that cannot be sent counts as lost, and the session retries it.
+		if err := comm.Share(conn, subject, &o.H, w.sharedPayload(conn, subject, o), 1); comm.Never(err) {
+			w.opts.Logger.Error("can never be sent", "subject", subject, "err", err)
+			never, why = o, err
+		} else if err != nil {
+			w.opts.Logger.Debug("not sent", "subject", subject, "err", err)
+		}
+		span.End(trace.Sent)
+	}
+	if never != nil {
+		w.send(w.ses.Unsendable(never, why))
+	}
+	if bulk {
+		w.times.encode.Add(int64(time.Since(t0)))
+	}
+}
+
+// call runs f on the goroutine that owns the session.
+func (w *Worker) call(ctx context.Context, f func()) error {
+	w.waits.enter()
+	defer w.waits.leave()
+	done := make(chan struct{})
+	select {
+	case w.calls <- func() { f(); close(done) }:
+		<-done
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-w.ended:
+		return errLeft
+	}
+}
+
+// wait calls try on the session's goroutine until it returns true or ctx ends. Meanwhile it reports what blocks the
+// worker to Options.OnWait.
+func (w *Worker) wait(ctx context.Context, try func() bool) error {
+	return w.waitAndTell(ctx, try, w.opts.OnWait, w.waitToReport)
+}
+
+// waitAndTell is like wait, but passes the texts of describe to tell.
+func (w *Worker) waitAndTell(ctx context.Context, try func() bool, tell func(string), describe func() (text string, quiet bool)) error {
+	ok, wake := false, make(chan struct{}, 1)
+	attempt := func() {
+		if ok = try(); !ok {
+			w.waiters = append(w.waiters, wake)
+		}
+	}
+	w.waits.enter()
+	defer w.waits.leave()
+	t0, tellAt := time.Now(), time.Second
+	every := time.NewTicker(250 * time.Millisecond)
+	defer every.Stop()
+	for {
+		if err := w.call(ctx, attempt); err != nil || ok {
+			return err
+		}
+		if waited := time.Since(t0); waited >= tellAt {
+			if text, quiet := describe(); text != "" && !quiet {
+				tellAt = waited + max(time.Second, min(waited, 10*time.Second))
+				tell(text)
+			}
+		}
+		select {
+		case <-wake:
+		case <-every.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-w.ended:
+			return errLeft
+		}
+	}
+}
