@@ -23,6 +23,9 @@ func (v *validator) checkDirectives(c *Contribution) error {
 	if slices.ContainsFunc(c.Rates, func(lr float64) bool { return !(lr >= 0 && lr <= math.MaxFloat64) }) {
 		return fmt.Errorf("the learning rates are %v: want finite numbers of 0 or more", c.Rates)
 	}
+	if len(c.Overrides) > 0 && v.plan.Clients > 0 {
+		return errors.New("a federated client cannot change the weight decay or momentum of the servers: leave out Overrides")
+	}
 	for _, o := range c.Overrides {
 		if err := v.plan.Rule.CheckOverride(o); err != nil {
 			return err

@@ -113,6 +113,11 @@ func TestOverridesTravelWithEveryChunk(t *testing.T) {
 		t.Errorf("an override of eps gives %v, want a refusal", err)
 	}
 	c.Overrides = []optim.Override{{Name: optim.OverrideWeightDecay, Value: 0.5}}
+	x.s.plan.Clients = 3
+	if err := x.s.validator.checkDirectives(&c); err == nil {
+		t.Error("a federated client may push an override")
+	}
+	x.s.plan.Clients = 0
 	outs, err := x.s.PushPrefix(c, 24, x.now)
 	outs = slices.DeleteFunc(outs, func(out Out) bool { return out.H.Kind != wire.Push })
 	if err != nil || len(outs) == 0 {

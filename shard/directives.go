@@ -32,6 +32,9 @@ func (s *Shard) checkDirectives(h *wire.Header) string {
 		return "a rule with several pushes per update cannot skip unused tensors"
 	}
 	for o := range h.Rates.Overrides {
+		if s.cfg.Clients > 0 { // Rounds that are summed as they arrive keep no headers.
+			return "a federated client cannot change the weight decay or momentum of the servers"
+		}
 		if err := s.spec.CheckOverride(optim.Override(o)); err != nil {
 			return err.Error()
 		}

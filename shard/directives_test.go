@@ -169,3 +169,15 @@ func TestOverridesThatCannotBeHonouredAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestFederatedClientsCannotOverride(t *testing.T) {
+	h := wire.Header{Rates: wire.Rates("").With(wire.Override{Name: optim.OverrideWeightDecay, Value: 0.1})}
+	for clients, refused := range map[int]bool{0: false, 5: true} {
+		cfg := sgdJob(t, 1, 2)
+		cfg.Clients = clients
+		s := &Shard{core: &core{cfg: cfg, spec: cfg.Rule.Spec()}}
+		if text := s.checkDirectives(&h); (text != "") != refused {
+			t.Errorf("with %d clients the answer is %q", clients, text)
+		}
+	}
+}
