@@ -56,6 +56,8 @@ type Input[T Float] struct {
 	// Runs lists the parameter ranges of a sparse input, ascending and disjoint. Nil means all parameters. Only rules
 	// with [Spec.Runs] accept it.
 	Runs []layout.Range
+	// Overrides replace hyper-parameters in this step. Each must have passed [Spec.CheckOverride].
+	Overrides []Override
 }
 
 // NewRunner returns a runner of rule over l with parameters w, of length l.P,
@@ -151,6 +153,7 @@ func (r *Runner[T]) phase(phase int, in *Input[T]) {
 	k := &r.k
 	last := phase == len(r.spec.Phases)-1
 	k.Phase, k.LR, k.Loss, k.Examples, k.Share = phase, in.LR, in.Loss, in.Examples, in.Share
+	k.Overrides = in.Overrides
 	k.Model = append(k.Model[:0], r.model...)
 	k.Next = append(k.Next[:0], r.model...)
 	k.Reduced = nil

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"math"
+	"slices"
 
 	"tributary/aggregate"
 	"tributary/client"
@@ -54,6 +55,7 @@ func (a *audit) twin() [][]float32 {
 	}
 	for t, s := range a.path {
 		var sent []aggregate.Contribution[float32]
+		var overrides []optim.Override // The lowest rank that has a gradient sets them.
 		next := map[int][]byte{}
 		for rank, m := range s.close.Ranks {
 			if m.Worker == "" {
@@ -85,6 +87,9 @@ func (a *audit) twin() [][]float32 {
 			if c.Grad != nil {
 				x.G[optim.Grad] = c.Grad
 			}
+			if !slices.ContainsFunc(sent, func(x aggregate.Contribution[float32]) bool { return !x.Null }) {
+				overrides = c.Overrides
+			}
 			sent = append(sent, x)
 		}
 		agg.SetSecret(p.secret().ForTimeline(s.close.Timeline))
@@ -94,6 +99,7 @@ func (a *audit) twin() [][]float32 {
 			return nil
 		}
 		in.LR = w.pipe.LR(uint64(t) + 1)
+		in.Overrides = overrides
 		run.Step(in)
 		versions, beside = append(versions, run.Params()), append(beside, nil)
 		if name := w.pipe.Rule.Spec().Beside; name != "" {
