@@ -33,7 +33,7 @@ func (c *consortium) serverTime(t *testing.T, secure bool, direct string) time.D
 	return cpu
 }
 
-// TestClientFiguresCheckpoints measures a round, in turns with a checkpoint after every tenth round and after each.
+// TestClientFiguresCheckpoints measures a round in interleaved runs that save every tenth round or every round.
 func TestClientFiguresCheckpoints(t *testing.T) {
 	if os.Getenv("TRIBUTARY_FIGURES") != "1" {
 		t.Skip("SKIPPED: figures of registered clients, which `make bench-sites` measures")

@@ -19,7 +19,7 @@ func (r *rig) limitFiles(server string, bytes uint64) {
 	closed(r.t, unix.Prlimit(r.procs[server].pid(), unix.RLIMIT_FSIZE, limit, nil))
 }
 
-// TestUnfitDiskIsLeft: a job leaves a server that has no room for its checkpoint, and keeps its bits.
+// TestUnfitDiskIsLeft: a job leaves a server that has no room for its checkpoint, and its result is bitwise identical.
 func TestUnfitDiskIsLeft(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()

@@ -77,7 +77,7 @@ func OpenFile(path string, log *slog.Logger) func(*job.Record, *plan.Worker) (Si
 	}
 }
 
-// become makes all examples those of the given client, and holds some of them out.
+// become assigns all examples to the given client, and holds some of them out.
 func (s *fileSite) become(client int) (err error) {
 	if s.clients != nil {
 		return nil

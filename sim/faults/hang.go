@@ -26,7 +26,7 @@ type hang struct {
 }
 
 // orHang returns a function that calls next, or lets the application hang. It then returns in time, or only after
-// its timeout. Heartbeats and all other messages go on meanwhile.
+// its timeout. Heartbeats and all other messages continue meanwhile.
 func (x *worker) orHang(next func()) func() {
 	w := x.w
 	return func() {

@@ -9,7 +9,7 @@ import (
 	"tributary/ledger"
 )
 
-// A lapse is a time in which a site's training fails or the site is silent, after which the same process goes on.
+// A lapse is a time in which a site's training fails or the site is silent, after which the same process continues.
 
 // siteRound identifies the work of one site in one round.
 type siteRound struct {

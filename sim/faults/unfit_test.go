@@ -45,7 +45,7 @@ func TestUnfitServerIsReplaced(t *testing.T) {
 	}
 }
 
-// A job without backups gives up on each server in turn, and trains on the others within a minute.
+// A job without backups gives up on one server after another, and trains on the others within a minute.
 func TestJobLeavesUnfitServer(t *testing.T) {
 	for name, fault := range halfFailures {
 		for i := range 3 {

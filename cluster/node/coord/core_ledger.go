@@ -7,7 +7,7 @@ import (
 	"tributary/protocol"
 )
 
-// restoreLedger replaces the job's state by that of a stored record, without the record's newest decision.
+// restoreLedger replaces the job's state by the state in a stored record, without the record's newest decision.
 func (c *core) restoreLedger(rec *ledger.Record) {
 	c.led.State = rec.State
 	c.led.Keep = c.cfg.Checkpoints

@@ -22,7 +22,7 @@ type proposals struct {
 	former    string // the leader at that time
 }
 
-// inherit records that the decisions so far are those of earlier coordinators.
+// inherit records that earlier coordinators made all decisions so far.
 func (p *proposals) inherit() {
 	p.inherited = p.led.N
 	p.former = p.leader()

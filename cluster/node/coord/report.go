@@ -13,7 +13,7 @@ import (
 	"tributary/watch"
 )
 
-// reporter is the part of a coordinator that words the status and the events. It has no state of its own.
+// reporter is the part of a coordinator that describes the status and the events. It is stateless.
 type reporter struct {
 	*core
 	store     *proposals

@@ -43,7 +43,7 @@ func (st *stopping) reset() {
 }
 
 // restore starts over from a stored record. A request stays unless it finishes the job, and the numbers of the
-// holds go on.
+// holds keep increasing.
 func (st *stopping) restore() {
 	st.wanted = st.wanted && !st.kind.finishes()
 	st.at = st.led.Base.Step
