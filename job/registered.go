@@ -78,12 +78,15 @@ const (
 	ByPosition = "position" // the row's position and the client's number
 )
 
-// HoldsOutByValues reports whether the job's clients hold out rows by their values. That applies to sites, and to the
-// tables from which a simulation rehearses them. No other data can change during a job.
+// HoldsOutByValues reports whether the job's clients hold out rows by their values.
 func (s *Spec) HoldsOutByValues() bool {
 	f := &s.Federated
-	return f.Holdout > 0 && f.HoldoutBy == ByValues && (s.HasRegisteredClients() || s.Data.IsTable())
+	return f.Holdout > 0 && f.HoldoutBy == ByValues && s.CanHoldOutByValues()
 }
+
+// CanHoldOutByValues reports whether the job's data are the files of sites, or a table from which a simulation rehearses
+// them. No other data can change during a job.
+func (s *Spec) CanHoldOutByValues() bool { return s.HasRegisteredClients() || s.Data.IsTable() }
 
 // WithDefaultsOf returns a copy of s that has the values of old, a stored job, where the two differ only in the
 // defaults or the number types that earlier releases gave to federated jobs.

@@ -36,3 +36,13 @@ func expandHoldout(s *job.Spec, root *yaml.Node) {
 		f.HoldoutBy = cmp.Or(f.HoldoutBy, job.ByValues)
 	}
 }
+
+// CheckHoldout returns an error if the user has asked for a draw by values that the job's data do not have. Validation
+// cannot tell, because values is also the default.
+func (c *Combined) CheckHoldout() error {
+	const path = "federated.holdout_by"
+	if s := c.Spec; !c.Given(path) || s.Federated.HoldoutBy != job.ByValues || s.CanHoldOutByValues() {
+		return nil
+	}
+	return job.Problems{{Path: path, Text: "values needs a table or the files of sites, not " + c.Spec.Data.Name + ": leave it out, or write position"}}
+}

@@ -14,6 +14,8 @@ import (
 	"tributary/cmd/internal/jobflags"
 	"tributary/cmd/internal/rundir"
 	"tributary/comm"
+	"tributary/internal/shell"
+	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
 	"tributary/worker"
@@ -70,6 +72,9 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		for _, text := range keptValues(rec, placed, c.Combined.Given) {
+			fmt.Fprintln(besides(c.Out), "warning:", text)
+		}
 		if p, err := plan.Compile(placed); err == nil && p.Warning != "" {
 			fmt.Fprintln(besides(c.Out), "warning:", p.Warning)
 		}
@@ -85,4 +90,20 @@ func (c *SubmitCmd) Run(ctx context.Context) error {
 		model := ModelCmd{Job: placed.Name, Out: c.Out, ClusterFlags: follow.ClusterFlags{Timeout: follow.Silence}}
 		return model.take(ctx, link, a, placed)
 	})
+}
+
+// keptValues returns a warning for each field that the user has given, and in which the stored job keeps the default
+// of an earlier release. Such a difference does not make rec another job.
+func keptValues(rec, stored *job.Record, given func(field string) bool) (warnings []string) {
+	kept := rec.Like(stored).Spec
+	for _, change := range kept.Changes(rec.Spec) {
+		if given(change.Path()) {
+			warnings = append(warnings, fmt.Sprintf("job %q exists, so submit does not change %s; stop the job, and then run: tributary resume %s --set %s",
+				rec.Name, change, rec.Name, shell.Quote(change.Assignment())))
+		}
+	}
+	if given("federated.holdout_by") && rec.Spec.HoldsOutByValues() && !kept.HoldsOutByValues() {
+		warnings = append(warnings, fmt.Sprintf("job %q exists and keeps holding out rows by position, not by values; for that, submit it under another name", rec.Name))
+	}
+	return warnings
 }

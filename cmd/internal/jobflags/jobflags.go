@@ -134,7 +134,7 @@ func (f *Flags) LoadChecked(check func(*job.Spec) error) (*job.Spec, error) {
 	if err := rundir.ReadRoster(s); err != nil {
 		return nil, PrefixError(name, err)
 	}
-	if err := check(s); err != nil {
+	if err := cmp.Or(check(s), f.Combined.CheckHoldout()); err != nil {
 		return nil, PrefixError(name+" with --set", f.Combined.Explain(err))
 	}
 	return s, nil

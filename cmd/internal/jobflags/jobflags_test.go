@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"tributary/job"
+	"tributary/job/jobfile"
 )
 
 // The built-in job's warm-up shrinks with its number of steps, but a warm-up that the user sets is kept.
@@ -31,6 +34,35 @@ func TestShortJobs(t *testing.T) {
 		case err == nil && s.Optimizer.Schedule.Warmup != c.want:
 			t.Errorf("%v: a warm-up of %d updates, want %d", c.set, s.Optimizer.Schedule.Warmup, c.want)
 		}
+	}
+}
+
+// Only tables and sites hold out rows by their values. Other data refuse that request, and do not print that default.
+func TestHoldoutByValuesIsHonouredOrRefused(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "job.yaml")
+	load := func(text []byte, set ...string) (*job.Spec, error) {
+		if err := os.WriteFile(file, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return (&Flags{File: file, Set: set}).Load()
+	}
+	digits := []byte("{name: j, model: {kind: softmax}, data: {name: digits}, federated: {holdout: 0.2}}")
+	if _, err := load(digits, "federated.holdout_by=values"); err == nil || !strings.Contains(err.Error(), "not digits") {
+		t.Errorf("digits by values: %v", err)
+	}
+	if _, err := load(digits, "federated.holdout_by=position"); err != nil {
+		t.Errorf("digits by position: %v", err)
+	}
+	if s, err := load(digits, "federated.holdout_by=values", "data={name: csv, path: rows.csv}"); err != nil || !s.HoldsOutByValues() {
+		t.Errorf("a table by values: %v", err)
+	}
+	s, err := load(digits)
+	if err != nil {
+		t.Fatal(err)
+	}
+	printed, _ := jobfile.Marshal(s)
+	if _, err := load(printed); err != nil {
+		t.Errorf("the printed job: %v", err)
 	}
 }
 
