@@ -1,5 +1,7 @@
 """A script's own DataLoader in opt.epochs, opt.loader and epoch_steps. test_differential.py runs such scripts with kills."""
 
+import importlib.util
+import io
 import itertools
 import random
 import unittest
@@ -13,6 +15,11 @@ from test_epochs import Jobs, network, numbered, side_by_side, warnings
 from tributary._loop.given_loader import source_of
 
 DATA = numbered(21)
+
+
+def measured(batches):
+    assert len(batches) == 4
+    return batches
 
 
 class Drawn:
@@ -98,23 +105,33 @@ class Loaders(Jobs):
                 self.seen(lambda opt: opt.loader(loader, seed=0), job="unseeded", until=2)
         self.assert_warned(lines, "generator does not choose", "manual_seed", "draws other batches here")
 
-    def test_position_in_the_epoch_when_a_rank_moves(self):
-        def run(model, reads):
-            opt = self.wrap(model, reads, steps=4, ranks=2, settings={"workers": 2})
+    def check_moving_rank(self, job, read, warns):
+        """`read` gets the batches of the epoch, and returns what the loop iterates over."""
+        def run(model, job):
+            opt = self.wrap(model, job, steps=4, ranks=2, settings={"workers": 2})
             for _, batches in opt.epochs(numbered(32), 4, seed=0):
-                lengths.append(reads and len(batches))
-                for x, _ in batches:
+                for x, _ in read(batches):
                     if opt.version == 2 and not opt.leads:
                         return opt.close()
                     self.turn(opt, model, x)
                     positions.extend([(batches.step, batches.steps)] * opt.leads)
 
-        for reads in False, True:
-            positions, lengths = [], []
-            with warnings() as lines:
-                side_by_side(run, reads)
-            self.assertEqual(positions, [(step, 4) for step in (0, 1, 2, 2, 3, 3)])
-            self.assert_warned(lines, *["len(batches) was 4, and this process gets more"] * reads)
+        positions = []
+        with warnings() as lines:
+            side_by_side(run, job)
+        self.assertEqual(positions, [(step, 4) for step in (0, 1, 2, 2, 3, 3)])
+        self.assert_warned(lines, *["len(batches) was 4, and this process gets more"] * warns)
+
+    def test_position_in_the_epoch_when_a_rank_moves(self):
+        self.check_moving_rank("unread", iter, warns=False)
+        self.check_moving_rank("read", measured, warns=True)
+
+    @unittest.skipUnless(importlib.util.find_spec("tqdm"), "NOT RUN: tqdm is not installed")
+    def test_length_that_only_a_progress_bar_reads(self):
+        from tqdm.auto import tqdm
+
+        self.check_moving_rank("bar", lambda batches: tqdm(batches, file=io.StringIO()), warns=False)
+        self.check_moving_rank("measured-bar", lambda batches: measured(tqdm(batches, file=io.StringIO())), warns=True)
 
 
 if __name__ == "__main__":

@@ -1,11 +1,13 @@
 """`Optimizer.epochs`: passes over a data set that begin and end at fixed steps of the job."""
 
+import sys
 from typing import TYPE_CHECKING, Any, Iterable, Iterator, Optional, Sized, Union
 
 import numpy as np
 from torch.utils.data import DataLoader
 
 from .._base.arguments import whole_number
+from .._base.readers import outer_reader
 from .._launch.lengths import assume_ranks
 from ..batches import Loader, Position, has_index, refuse_order, seed_or_default, shuffled
 from ..errors import Invalid
@@ -14,6 +16,8 @@ from .member import Member
 
 if TYPE_CHECKING:
     from ..torch import Optimizer
+
+PROGRESS_BARS = ("tqdm", "rich", "fastprogress", "alive_progress", "progressbar")  # They only display a length.
 
 
 def epoch_steps(
@@ -282,7 +286,9 @@ class Epoch:
         return getattr(self._epochs.given, name)
 
     def __len__(self) -> int:
-        self._length_is_read = True
+        # The length of a bar is that of its batches, and the script may compute with it.
+        reader = outer_reader(sys._getframe(), ("tributary", *PROGRESS_BARS), ("__len__",))
+        self._length_is_read |= reader.package not in PROGRESS_BARS
         return self._length
 
     def __iter__(self) -> Iterator:
@@ -304,7 +310,7 @@ class Epoch:
         if self._length_is_read:
             self._member.warn(
                 "job %r: len(batches) was %d, and this process gets %s batches in epoch %d, as happens when a rank "
-                "moves: take the position in the epoch from batches.step and batches.steps",
+                "moves: unless the length is only displayed, compute with batches.step and batches.steps",
                 self._member.job,
                 self._length,
                 relation,
