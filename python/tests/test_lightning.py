@@ -22,6 +22,21 @@ if HAS_LIGHTNING:
 
     logging.getLogger("pytorch_lightning").setLevel(logging.ERROR)
 
+# One framework is imported before this package, and one after it.
+EARLY_READ = """
+import sys, torch, lightning_fabric, tributary, accelerate
+
+for framework, name in (accelerate.Accelerator(cpu=True), "num_processes"), (lightning_fabric.Fabric(accelerator="cpu"), "world_size"):
+    model = torch.nn.Linear(1, 1)
+    framework.print(framework.device, getattr(framework, "state", ""))
+    scale = getattr(framework, name) if sys.argv[1] == "reads" else 2
+    opt = tributary.wrap(model, torch.optim.SGD(model.parameters(), lr=0.1 * scale), f"{sys.argv[1]}-{name}", steps=1)
+    tributary.lead(opt, framework)
+    for x in opt.loader(torch.ones(2, 1), 1, seed=0):
+        model(x).sum().backward()
+        opt.step()
+"""
+
 
 def crash_at(step):
     def at(module):
@@ -139,6 +154,12 @@ class Lightning(Launch):
                                ({"after": lambda a: (a.prepare(model, opt), str(a.state), a.gather(torch.ones(1)))}, [])):
                 self.assertEqual(hears(opt, accelerate.Accelerator(cpu=True), **uses), want * (ranks - 1))
             self.assertEqual(hears(opt, lightning_fabric.Fabric(accelerator="cpu"), after=lambda f: f.world_size), ["world_size is 1"] * (ranks - 1))
+
+    @long
+    def test_processes_are_counted_before_lead(self):
+        self.script(EARLY_READ, start="")
+        for argument, want in ("reads", ["num_processes is 1", "world_size is 1"]), ("advised", []):
+            self.assertEqual(re.findall(r"\w+ is 1", self.run_to_end("--fresh", "--ranks", "2", "fit.py", argument)), want)
 
     @long
     def test_one_cycle_with_its_momentum(self):

@@ -3,28 +3,16 @@
 import functools
 import importlib
 import sys
-import types
 import weakref
 from typing import Any, Callable, Optional
 
-from .._base.once import WarnOnce
 from .._launch.barrier import Barrier
 from .._tables.exported import Path
 from ..errors import Invalid
 from ..torch import Optimizer
+from .world import Count, World, counts, watch_counts
 
 ARRIVAL = 10.0  # seconds by which the leading process may call `lead` later than this one
-OWN_PACKAGES = (
-    "accelerate",
-    "lightning",
-    "lightning_fabric",
-    "pytorch_lightning",
-    "transformers",
-    "trl",
-    "sentence_transformers",
-    "tributary",
-)
-_FORWARDERS = ("world_size", "num_processes", "__getattr__")  # A framework's functions that only pass the number on.
 
 
 def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
@@ -50,65 +38,21 @@ def lead(optimizer: Optimizer, framework: Any, folder: Path = ".") -> None:
             "want torch 2 and the result of wrap, as in tributary.lead(opt, accelerator)"
         )
     role = Role(Barrier(str(folder), optimizer.job, optimizer._submission, ARRIVAL))
-    role.world = World(optimizer.job, optimizer.ranks, "opt.ranks")
+    role.world = World(optimizer.job, optimizer.ranks, "opt.ranks, or before wrap by the ranks= that you pass")
     if hasattr(framework, "wait_for_everyone"):
         role.take_accelerate()
+        counts["num_processes"].report_early_read(role.world)
         for scheduler in getattr(framework, "_schedulers", ()):
             role.world.note_scheduler(scheduler)
     elif hasattr(framework, "strategy") and hasattr(framework, "barrier"):
         role.take_strategy(framework.strategy)
+        counts["world_size"].report_early_read(role.world)
     else:
         raise TypeError(
             f"lead() got a {type(framework).__name__}: want an Accelerator or a Fabric; "
             "a Trainer goes to tributary.hf or tributary.lightning"
         )
     role.follow(optimizer)
-
-
-class World:
-    """Warns a script that relies on its framework's number of processes, which does not count the job's ranks."""
-
-    def __init__(self, job: str = "", ranks: int = 1, instead: str = "") -> None:
-        """`instead` says where the script finds the number of ranks."""
-        self._job = job
-        self._ranks = ranks
-        self._instead = instead
-        self._warn = WarnOnce()
-
-    def read(self, size: int) -> int:
-        """Returns the framework's number of processes for a property, and warns if it is the script that reads it."""
-        reader = sys._getframe(1)
-        name = ""
-        while reader.f_code.co_name in _FORWARDERS and _is_framework(reader) and reader.f_back is not None:
-            name = name if reader.f_code.co_name == "__getattr__" else reader.f_code.co_name
-            reader = reader.f_back
-        if self._ranks > 1 and not _is_framework(reader):
-            self._warn(
-                "job %r: %s is %d, although a step has the batches of %d ranks: "
-                "scale batches and rates by %s, and count a schedule in optimizer steps",
-                self._job,
-                name,
-                size,
-                self._ranks,
-                self._instead,
-            )
-        return size
-
-    def note_scheduler(self, prepared: Any) -> None:
-        """Warns of a scheduler that Accelerate would step once for each process."""
-        if self._ranks > 1 and prepared.step_with_optimizer and not prepared.split_batches:
-            self._warn(
-                "job %r: Accelerate does not step a prepared scheduler once for each of the %d ranks, so only 1/%d of "
-                "a schedule for that many processes runs: leave the scheduler out of prepare(), give it the length "
-                "opt.steps, and step it if accelerator.sync_gradients",
-                self._job,
-                self._ranks,
-                self._ranks,
-            )
-
-
-def _is_framework(frame: types.FrameType) -> bool:
-    return frame.f_globals.get("__name__", "").partition(".")[0] in OWN_PACKAGES
 
 
 class Role:
@@ -157,16 +101,12 @@ class Role:
             raise Invalid(
                 f"{type(strategy).__name__} starts processes of its own: use devices=1 and the default strategy"
             )
-
-        def world_size(strategy: object) -> int:
-            return self.world.read(1)
-
         self._strategy = strategy
         strategy.__class__ = type(
             type(strategy).__name__,
             (type(strategy),),
             {
-                "world_size": property(world_size),
+                "world_size": Count("world_size", lambda: self.world),
                 "is_global_zero": property(lambda _: self.leads),
                 "barrier": lambda _, name=None, **__: self.wait(name),
             },
@@ -221,22 +161,16 @@ def _patch_accelerate() -> None:
 
 def _watch_accelerate() -> None:
     """Shows the role's `World` each read of `num_processes`, and each scheduler that is prepared."""
-    states = importlib.import_module("accelerate.state")
     scheduler = importlib.import_module("accelerate.scheduler").AcceleratedScheduler
 
-    def world() -> World:
+    def world() -> Optional[World]:
         role = _accelerate()
-        return World() if role is None else role.world
-
-    def num_processes(self: Any) -> int:
-        if "num_processes" not in vars(self):
-            raise AttributeError("num_processes")
-        return world().read(vars(self)["num_processes"])
+        return None if role is None else role.world
 
     def prepare(self: Any, *args: object, own: Callable = scheduler.__init__, **options: object) -> None:
         own(self, *args, **options)
-        world().note_scheduler(self)
+        (world() or World()).note_scheduler(self)
 
-    for cls in states.PartialState, states.AcceleratorState:
-        cls.num_processes = property(num_processes, lambda self, n: vars(self).update(num_processes=n))
+    counts["num_processes"].world = world
+    watch_counts()
     scheduler.__init__ = prepare

@@ -18,8 +18,9 @@ from transformers.trainer_utils import TrainOutput, has_length, speed_metrics
 
 from .._base import launchers
 from .._base.arguments import job_name, launcher_ranks
-from .._frameworks.main_process import Role, World
+from .._frameworks.main_process import Role
 from .._frameworks.sampled import Sampled, check_loader
+from .._frameworks.world import World
 from .._launch import job_queries
 from .._launch.barrier import Barrier
 from .._launch.experiments import refuse_other_arguments

@@ -3,7 +3,7 @@
 import logging
 from typing import Any, Optional
 
-from .._frameworks.main_process import OWN_PACKAGES
+from .._frameworks.world import OWN_PACKAGES
 from .._loop.fingerprints import Prints, prints_of
 
 log = logging.getLogger("tributary")

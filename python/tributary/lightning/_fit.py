@@ -13,9 +13,10 @@ import torch
 
 from .._base import launchers
 from .._base.arguments import launcher_ranks
-from .._frameworks.main_process import ARRIVAL, Role, World
+from .._frameworks.main_process import ARRIVAL, Role
 from .._frameworks.sampled import Sampled
 from .._frameworks.signals import DeferredSignal
+from .._frameworks.world import World
 from .._launch import job_queries
 from .._launch.barrier import Barrier
 from .._launch.launch import Interrupted

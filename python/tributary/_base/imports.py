@@ -1,0 +1,50 @@
+"""Runs a function when the script imports a module, so that this package need not import it."""
+
+import importlib.machinery
+import sys
+import types
+from typing import Any, Callable, Optional, Sequence
+
+Hook = Callable[[types.ModuleType], None]
+
+
+def after_import(name: str, hook: Hook) -> None:
+    """Calls `hook` with a module as soon as that has been imported, which may be now."""
+    if name in sys.modules:
+        hook(sys.modules[name])
+        return
+    _finder.hooks[name] = hook
+    if _finder not in sys.meta_path:
+        sys.meta_path.insert(0, _finder)
+
+
+class _Finder:
+    """Lets the other finders find a module, and adds the module's hook to its loader."""
+
+    def __init__(self) -> None:
+        self.hooks: dict[str, Hook] = {}
+
+    def find_spec(
+        self, name: str, path: Optional[Sequence[str]] = None, target: Optional[types.ModuleType] = None
+    ) -> Optional[importlib.machinery.ModuleSpec]:
+        hook = self.hooks.pop(name, None)  # The search below comes to this finder again.
+        if hook is None:
+            return None
+        finders = [finder for finder in sys.meta_path if hasattr(finder, "find_spec")]
+        spec = next(filter(None, (finder.find_spec(name, path, target) for finder in finders)), None)
+        # Any other kind of loader may serve several modules.
+        if spec is not None and isinstance(spec.loader, importlib.machinery.SourceFileLoader):
+            _add_hook(spec.loader, hook)
+        return spec
+
+
+def _add_hook(loader: Any, hook: Hook) -> None:
+    def exec_module(module: types.ModuleType) -> None:
+        del loader.exec_module
+        loader.exec_module(module)
+        hook(module)
+
+    loader.exec_module = exec_module
+
+
+_finder = _Finder()
