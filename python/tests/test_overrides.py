@@ -1,15 +1,19 @@
 """Weight decay and momentum that follow a schedule, timm's optimizers, and tensors whose first gradient comes late."""
 
 import copy
+import importlib.util
 import itertools
 import unittest
 from unittest import mock
 
+import torch
 from torch import optim
 from torch.optim import lr_scheduler
 
+import cycling
 import idioms
 import test_differential
+import test_run
 import test_wrap
 import tributary
 from cluster import Cluster, long
@@ -179,6 +183,32 @@ class TwoProcesses(unittest.TestCase):
         counted = idioms.Idiom(setup="n = 0", before_forward=f"n += 1; {idioms.DECAY} = n / 100")
         self.assertIn("has the weight decay 0.01 instead of 0.14", Run(self.case(more=counted), "counted", drill=[13]).differs)
         self.assertIn("computes the same", Run(self.case(more=idioms.SCHEDULES["one cycle"]), "sound", drill=[13]).said)
+
+
+@long
+class Launched(test_run.Launch):
+    def check(self, kind):
+        """Each process has its own worker or shares one. A killed process is replaced by its sibling, or restarted."""
+        results = []
+        for flags, fault in [("-n 2", ""), ("--ranks 2", "kill 0"), ("-n 2 --max-restarts 0", "kill 0"),
+                             ("-n 2 --machines 1", ""), ("-n 2 --machines 1 --max-restarts 0", "kill 0"), ("-n 2 --machines 1", "kill 1")]:
+            with self.subTest(flags, fault=fault):
+                self.env["FAULT"] = fault
+                out = self.run_to_end("--fresh", *flags.split(), cycling.__file__, kind)
+                self.assertNotRegex(out, "this process computes|one worker per process|cannot use its launcher's worker")
+                self.assertEqual((self.dir / "hit").exists(), bool(fault))
+                (self.dir / "hit").unlink(missing_ok=True)
+                results.append(torch.load(self.dir / "model.pt"))
+                (self.dir / "model.pt").unlink()
+                torch.testing.assert_close(results[-1], cycling.plain().state_dict(), atol=1e-5, rtol=0)
+                torch.testing.assert_close(results[-1], results[0], atol=0, rtol=0)
+
+    def test_loop(self):
+        self.check("loop")
+
+    @unittest.skipUnless(importlib.util.find_spec("transformers"), "NOT RUN: transformers is not installed")
+    def test_trainer(self):
+        self.check("trainer")
 
 
 if __name__ == "__main__":
