@@ -209,10 +209,13 @@ class Run:
             self.write("error", traceback.format_exc())
             os._exit(1)
 
-    def train(self, index, first):
+    def record_warnings(self):
         handler = logging.Handler()
         handler.emit = lambda record: self.write("said", record.getMessage())
         logging.getLogger("tributary").addHandler(handler)
+
+    def train(self, index, first):
+        self.record_warnings()
 
         def watched(opt, batches):
             for x, numbers in batches:

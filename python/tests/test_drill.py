@@ -4,6 +4,8 @@ import importlib.util
 import itertools
 import json
 import os
+import pathlib
+import re
 import tempfile
 import unittest
 from unittest import mock
@@ -12,9 +14,10 @@ import torch
 
 import tributary
 from cluster import long
-from test_differential import Run, State
+from test_differential import Run, State, weights
 from test_epochs import Jobs, network, numbered
 from test_run import Launch
+from tributary._loop.takeover import REJOIN
 
 HAS_FRAMEWORKS = all(importlib.util.find_spec(m) for m in ("transformers", "pytorch_lightning"))
 
@@ -89,6 +92,7 @@ class Forked(Run):
     """A drill at step 3 of the function `case.script(job, index, first)`."""
 
     def train(self, index, first):
+        self.record_warnings()
         os.environ["TRIBUTARY_NATS"] = self.case.cluster.nats
         self.case.script(self.job, index, first)
 
@@ -132,6 +136,40 @@ class Scripts(Jobs):
 
         self.assertIn("another batch", self.check(trainer))
         self.check(lightning)
+
+    @long
+    @unittest.skipUnless(HAS_FRAMEWORKS, "NOT RUN: transformers and pytorch_lightning are not installed")
+    def test_takeover_under_frameworks(self):
+        """The leader stays away until the next epoch has begun, and the model keeps its bits."""
+        import lit
+        import llama
+
+        def trainer(job):
+            model = llama.llama(attention_dropout=0.1)
+            optimizer = torch.optim.AdamW(model.parameters())
+            cycle = torch.optim.lr_scheduler.OneCycleLR(optimizer, 0.01, total_steps=21)
+            llama.Trainer(model, llama.arguments(f"{self.folder}/{job}/out", max_steps=20), job=job, ranks=2, optimizers=(optimizer, cycle),
+                          train_dataset=llama.examples(), data_collator=llama.collate).train()
+            return model
+
+        def lightning(job):
+            module = lit.Module(dropout=0.2)
+            tributary.lightning.adopt(lit.trainer(f"{self.folder}/{job}/out", max_epochs=4), job, ranks=2).fit(module)
+            return module
+
+        def script(job, *_):
+            pathlib.Path(self.folder, f"{job}.{os.getpid()}.weights").write_text(str(weights(train(job))))
+
+        self.script = script
+        for train, epoch, steps in (trainer, 8, 20), (lightning, 4, 16):
+            self.folder = tempfile.mkdtemp(dir=self.cluster.dir.name)
+            Forked(self, f"{train.__name__}-calm", processes=1)
+            drilled = Forked(self, f"{train.__name__}-drilled", drill=[2])
+            self.assertEqual(drilled.differs, "")
+            killed, back = map(int, re.search(r"killed at step (\d+), and stays away until step (\d+)", drilled.said).groups())
+            self.assertEqual(back, min(killed - killed % epoch + epoch + 1, steps - REJOIN))
+            self.assertIn("has rejoined", drilled.said)
+            self.assertEqual(len({file.read_text() for file in pathlib.Path(self.folder).glob("*.weights")}), 1)
 
     def test_drills_that_are_refused(self):
         model = network()

@@ -315,6 +315,10 @@ class Trainer(transformers.Trainer):
             self._final_step = self._first_step + form.job.version
             if isinstance(form.job, Finished):
                 form.job.check_training()
+            else:
+                first = self._first_step
+                steps = self._epoch_steps
+                form.job._loop.drill.takeover.epoch_of = lambda step: (first + step) // steps
             return None if form.ended else form
         kind = Rounds if options.get("fragments") is None else Fragments
         try:
