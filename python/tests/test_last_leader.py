@@ -61,7 +61,8 @@ class LastLeader(test_run.Launch):
 
     def test_attempts_of_torchrun(self):
         env = {**self.env, "TMPDIR": str(self.dir), "TORCHELASTIC_RUN_ID": "none", "TORCHELASTIC_MAX_RESTARTS": "3"}
-        for attempt, (end, leads) in enumerate([("fails", True), ("succeeds", True), ("succeeds", False)]):
-            env["TORCHELASTIC_RESTART_COUNT"] = str(attempt)
+        for launch, attempt, end, leads in ("a", 0, "fails", True), ("a", 1, "succeeds", True), ("a", 2, "succeeds", False), ("b", 0, "succeeds", True):
+            env.update(TORCHELASTIC_RESTART_COUNT=str(attempt), MASTER_PORT=str(29500 + attempt),
+                       TORCHELASTIC_ERROR_FILE=str(self.dir / f"none_{launch}" / f"attempt_{attempt}" / "0" / "error.json"))
             done = subprocess.run([sys.executable, "-c", TORCHRUN, end], env=env, capture_output=True, text=True)
             self.assertEqual(done.stdout.strip(), str(leads), done.stderr)

@@ -25,12 +25,18 @@ def _process() -> str:
     return " ".join((os.environ.get("TRIBUTARY_LOCAL_RANK", ""), *torchrun))
 
 
+def _agent() -> str:
+    """Names this machine's torchrun. Two launches can have one identity, and two attempts can have two ports."""
+    own_folder = os.environ.get("TORCHELASTIC_ERROR_FILE", "").rpartition(f"{os.sep}attempt_")[0]
+    return own_folder or f"{launchers.identity()} {os.getppid()}"
+
+
 def _mark(job: str) -> str:
     """Returns the path of the job's mark, or "" if the launcher restarts no process."""
     if folder := os.environ.get("TRIBUTARY_RUN_FOLDER"):
         return os.path.join(folder, f"led-{job}")
-    if int(os.environ.get("TORCHELASTIC_MAX_RESTARTS") or 0) > 0:  # Two launches of torchrun can have one identity.
-        launch = zlib.crc32(f"{launchers.identity()} {os.getppid()}".encode())
+    if int(os.environ.get("TORCHELASTIC_MAX_RESTARTS") or 0) > 0:
+        launch = zlib.crc32(_agent().encode())
         return os.path.join(tempfile.gettempdir(), f"tributary-{os.getuid()}-{launch:08x}-led-{job}")
     return ""
 
