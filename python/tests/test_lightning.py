@@ -24,7 +24,7 @@ if HAS_LIGHTNING:
 
 # One framework is imported before this package, and one after it.
 EARLY_READ = """
-import sys, torch, lightning_fabric, tributary, accelerate
+import sys, torch, accelerate, tributary, lightning_fabric
 
 for framework, name in (accelerate.Accelerator(cpu=True), "num_processes"), (lightning_fabric.Fabric(accelerator="cpu"), "world_size"):
     model = torch.nn.Linear(1, 1)
