@@ -12,8 +12,8 @@ TURNS ?= 10
 bench: bench-instructions ## micro-benchmarks, and the instructions of a step
 	$(GO) test -run '^$$' -bench . -skip Long -benchmem ./...
 
-bench-instructions: build ## the instructions of one step of the built-in job; needs valgrind; PROGRAM=another/tributary
-	cmd/internal/bench/instructions.sh $(or $(PROGRAM),bin/ps)
+bench-instructions: ## the instructions of one step of the built-in job; needs valgrind; TREE=another/checkout
+	GO=$(GO) cmd/internal/bench/instructions.sh $(or $(TREE),.)
 
 bench-muon: build ## a server's CPU time for a whole Muon step, against torch's iteration; TURNS=3
 	TRIBUTARY_PS=bin/ps TRIBUTARY_WORKER=bin/worker PYTHONPATH=python:python/tests $(PYTHON) python/benchmarks/bench_muon.py --turns $(TURNS)
