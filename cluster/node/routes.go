@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -30,6 +31,7 @@ type way struct {
 	conn  comm.Conn // nil if there is no direct connection
 	sub   comm.Subscription
 	retry time.Time // the earliest time for another attempt to connect
+	reask time.Time // the earliest time for another attempt without a known address
 }
 
 // enter returns the route to the named server and registers one file transfer on it. The caller must call leave when
@@ -57,16 +59,32 @@ func (w *way) patience() time.Duration {
 }
 
 // connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue
-// through the broker.
+// through the broker. If address is empty, it asks that server.
 func (t *transfers) connect(ctx context.Context, w *way, to, address string) {
 	o := &t.job.node.opts
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if o.Dial == nil && o.DialWithToken == nil || address == "" || w.conn != nil || time.Now().Before(w.retry) {
+	if o.Dial == nil && o.DialWithToken == nil || w.conn != nil || time.Now().Before(w.retry) {
+		return
+	}
+	if address == "" && time.Now().Before(w.reask) {
 		return
 	}
 	request := wire.Header{Kind: wire.AskAddress, Seq: rand.Uint64()}
-	conn, err := t.dial(ctx, to, address, request)
+	var token string
+	if address == "" || o.DialWithToken != nil {
+		var current string
+		current, token, _ = t.askAddress(ctx, to, request) // Earlier versions do not answer, and accept shared credentials.
+		address = cmp.Or(address, current)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	if address == "" {
+		w.reask = time.Now().Add(dialAgain)
+		return
+	}
+	conn, err := t.dialWith(ctx, address, token)
 	if err == nil {
 		if w.sub, err = conn.Subscribe(comm.FilesSubject(t.job.rec.Name, o.Name, to), t.handle); err == nil {
 			if w.conn = conn; o.DialWithToken != nil {
@@ -94,19 +112,6 @@ func (n *Node) warnOfUnreachable(ctx context.Context, server, address string, er
 	n.opts.Logger.Warn("this server cannot connect to another server, so the broker carries checkpoint copies and replication "+
 		"from there, which is slower; open that port, or give that server an address that the other servers reach "+
 		"(--host of tributary run, --direct-at of tributary serve)", "server", server, "address", hostPort, "err", err)
-}
-
-// dial connects to the endpoint of the server named to, with an access token if that server answers request in time.
-func (t *transfers) dial(ctx context.Context, to, address string, request wire.Header) (comm.Conn, error) {
-	o := &t.job.node.opts
-	if o.DialWithToken == nil {
-		return o.Dial(ctx, address)
-	}
-	_, token, _ := t.askAddress(ctx, to, request) // earlier versions do not answer, and accept shared credentials
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return t.dialWith(ctx, address, token)
 }
 
 // askAddress sends request to the server named to, and returns that server's endpoint and an access token for it.

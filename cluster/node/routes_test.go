@@ -19,15 +19,25 @@ import (
 	"tributary/internal/bubble"
 	"tributary/job"
 	"tributary/job/plan"
+	"tributary/layout"
 	"tributary/ledger"
 	"tributary/protocol"
 	"tributary/snapshot"
 )
 
-// After their first pieces files come from the holder's endpoint, or through the broker if that refuses.
+// Files come from the holder's endpoint, or through the broker if that refuses. If the model is small, so that the
+// files' sizes are unknown, their first pieces come through the broker.
 // The endpoint accepts a shared secret, or an access token that it has sent through the broker.
 func TestWayOfCopies(t *testing.T) {
+	t.Run("small model", func(t *testing.T) { testWayOfCopies(t, 100, 2*checkpoint.PieceLen) })
+	t.Run("large model", func(t *testing.T) { testWayOfCopies(t, checkpoint.PieceLen, 2000) })
+}
+
+// testWayOfCopies copies files of a model. With a direct connection, the broker may carry less than brokerBytes of each.
+func testWayOfCopies(t *testing.T, parameters int, brokerBytes uint64) {
 	const files, pieces = 3, 8
+	model := &protocol.Plan{}
+	model.Layout = &layout.Layout{P: parameters}
 	for token, wantDirect := range map[string]bool{"same": true, "other": false, "access": true} {
 		broker, inside := comm.NewMemory(), comm.NewMemory()
 		e, err := direct.Listen("127.0.0.1:0", inside, direct.EndpointOptions{Credentials: direct.Credentials{Token: "same"}})
@@ -40,7 +50,7 @@ func TestWayOfCopies(t *testing.T) {
 		server := func(o Options) *transfers {
 			o.Logger = slog.New(slog.DiscardHandler)
 			o.Control = broker.Connect(o.Name + " control")
-			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: &protocol.Plan{}, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
+			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: model, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
 			noError(t, err)
 			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })
@@ -69,7 +79,7 @@ func TestWayOfCopies(t *testing.T) {
 			})
 		}
 		fetching.Wait()
-		if got := data.Stats().BytesIn; got < files*2*checkpoint.PieceLen != wantDirect || !wantDirect && dials != 1 || b.ways["a"].conn != nil {
+		if got := data.Stats().BytesIn; got < files*brokerBytes != wantDirect || !wantDirect && dials != 1 || b.ways["a"].conn != nil {
 			t.Errorf("%s token: %d bytes through the broker, %d attempts to connect, way %+v", token, got, dials, b.ways["a"])
 		}
 		cancel()

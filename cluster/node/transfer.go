@@ -90,12 +90,17 @@ func (t *transfers) send(conn comm.Conn, to string, h wire.Header, payload []byt
 func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from string) error {
 	way := t.enter(from)
 	defer way.leave(ctx)
+	if t.hasLargeModel() { // Otherwise the first pieces of many shards' files would add up to much of the model.
+		t.connect(ctx, way, from, "")
+	}
 	first, err := t.piece(ctx, way, w, p, from, 0)
 	size := wire.FileRangeOf(&first).FileSize
 	if err != nil || size <= checkpoint.PieceLen {
 		return err
 	}
-	t.connect(ctx, way, from, first.Text)
+	if first.Text != "" {
+		t.connect(ctx, way, from, first.Text)
+	}
 	g, going := errgroup.WithContext(ctx)
 	g.SetLimit(piecesAtOnce)
 	for at := uint64(checkpoint.PieceLen); at < size && going.Err() == nil; at += checkpoint.PieceLen {
@@ -105,6 +110,13 @@ func (t *transfers) copy(ctx context.Context, w io.WriterAt, p ledger.Part, from
 		})
 	}
 	return cmp.Or(g.Wait(), ctx.Err())
+}
+
+// hasLargeModel reports whether the parameters fill more than a piece. A smaller model costs the broker less than new
+// connections would cost the servers.
+func (t *transfers) hasLargeModel() bool {
+	l := t.job.pipe.Layout
+	return l != nil && 4*l.P > checkpoint.PieceLen
 }
 
 // piece downloads the piece at byte offset at of the checkpoint part p, writes it to w and returns the reply's header.
