@@ -30,7 +30,7 @@ import (
 // The endpoint accepts a shared secret, or an access token that it has sent through the broker.
 func TestWayOfCopies(t *testing.T) {
 	t.Run("small model", func(t *testing.T) { testWayOfCopies(t, 100, 2*checkpoint.PieceLen) })
-	t.Run("large model", func(t *testing.T) { testWayOfCopies(t, checkpoint.PieceLen, 2000) })
+	t.Run("large model", func(t *testing.T) { testWayOfCopies(t, checkpoint.PieceLen, checkpoint.PieceLen*3/4) })
 }
 
 // testWayOfCopies copies files of a model. With a direct connection, the broker may carry less than brokerBytes of each.
