@@ -408,6 +408,19 @@ func TestNoAlarmWhileTheServerAnswers(t *testing.T) {
 	}
 }
 
+// Healthy ranks hold back their chunks for a server's higher shards, so only the lowest knows what blocks the step.
+func TestLowestShardOfAServerNamesTheBlockingRanks(t *testing.T) {
+	x := pushing(t, nil)
+	x.s.led.Owners = make([]int, x.plan.Shards)
+	x.s.led.Servers = []ledger.Server{{Node: "ps-1"}}
+	for _, k := range []int{1, 0} {
+		x.fromShard(k, wire.Header{Kind: wire.Waiting, Chunk: uint32(x.s.ranges[k].Lo)}, bitmap(1))
+		if w := x.s.Waiting(x.now); strings.Contains(w, "waits for rank 1") != (k == 0) {
+			t.Errorf("after the answer of shard %d: waiting %q", k, w)
+		}
+	}
+}
+
 // A worker with long steps probes late. Until a probe goes unanswered, a shard's silence means nothing.
 func TestNoAlarmWithoutUnansweredProbe(t *testing.T) {
 	x := pushing(t, nil)

@@ -101,10 +101,27 @@ func (s *Session) expects(k int) bool {
 	return false
 }
 
+// expectsLowerShard reports whether the session is waiting for a lower shard on the server of shard k.
+func (s *Session) expectsLowerShard(k int) bool {
+	owners := s.led.Owners
+	if !s.plan.Streaming || len(owners) != len(s.ranges) || k >= len(owners) {
+		return false
+	}
+	for lower := range k {
+		if owners[lower] == owners[k] && s.expects(lower) {
+			return true
+		}
+	}
+	return false
+}
+
 // handleWaiting handles a shard's report of which ranks a step is blocked on, and saves it as the text for [Session.Waiting].
 func (s *Session) handleWaiting(m *wire.Message) {
 	if len(m.Tail) != (s.plan.Ranks+7)/8 || int(m.Chunk) >= s.plan.Layout.Chunks() {
 		return
+	}
+	if s.expectsLowerShard(int(m.Shard)) {
+		return // Healthy ranks hold this shard's chunks back until the lower ones complete; see [serverWindows].
 	}
 	var others []string
 	for rank := range s.plan.Ranks {
