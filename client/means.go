@@ -11,7 +11,7 @@ import (
 
 // A shared worker reads the gradients of a whole machine. Its driver therefore takes the means of chunks on other
 // goroutines, shortly before the session sends them. The results only fill the caches of the contributions, so they
-// have the same bits as the means that a session takes itself.
+// are bitwise identical to the means that a session takes itself.
 
 // meansAhead is the number of a shard's next chunks whose means are taken in advance.
 const meansAhead = 4

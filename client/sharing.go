@@ -52,7 +52,7 @@ func (g *sharing) add(index int) *seat {
 	return a
 }
 
-// evict gives a's ranks to the other seats for good. Its application may be alive and go on later, so its parameters
+// evict gives a's ranks to the other seats for good. Its application may be alive and resume later, so its parameters
 // leave the ring of versions unchanged, and no other seat gets its buffers.
 func (g *sharing) evict(a *seat, why error) {
 	for _, v := range a.loans {
@@ -109,8 +109,8 @@ func (g *sharing) isComputed(r *rankState) bool {
 	return r.issued || g.ses.pushes.unfinished(r.rank) != nil
 }
 
-// ranksOf returns the ranks whose next steps go to a. The session's ranks are dealt in turn to the processes' indexes,
-// so a process keeps its ranks from step to step. The ranks of absent processes are dealt in turn to the others.
+// ranksOf returns the ranks whose next steps go to a. The session's ranks go round-robin to the processes' indexes,
+// so a process keeps its ranks from step to step. The ranks of absent processes go round-robin to the others.
 func (g *sharing) ranksOf(a *seat) (ranks []*rankState) {
 	if !a.active {
 		return nil

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrStepTimeout ends a worker whose application has exceeded the job's timeouts.step. Its ranks have moved to other
-// workers. Close the worker, and join again to go on.
+// workers. Close the worker, and join again to resume.
 var ErrStepTimeout = errors.New("the application exceeded timeouts.step")
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Stripes returns the node name for each shard, given the shards' sizes. It deals the shards in rows, in each of which
+// Stripes returns the node name for each shard, given the shards' sizes. It places the shards in rows, in each of which
 // a node gets one: gradients become ready in the order of the shards, so neighbours on one node would queue on its link.
 // The nodes' totals differ by no more than the largest shard, and if all rows are full, by no more than two shards do.
 // Within these rules, a shard avoids its neighbour's node, and prefers its node in prev and then one with its checkpoint.

@@ -29,7 +29,7 @@ type routeProgress struct {
 // routeState is what a [routeWatch] knows about one connection.
 type routeState struct {
 	progress routeProgress
-	// quiet is the time without progress. It is counted in looks, so that a pause of this process is not held against
+	// quiet is the time without progress. It is counted in looks, so that a pause of this process does not count against
 	// the peer.
 	quiet time.Duration
 }

@@ -91,7 +91,7 @@ class Policy(nn.Module):
         self.bound = bound  # of the logits
 
     def forward(self, env: Any, instances: torch.Tensor, samples: int = 0) -> Solutions:
-        """Samples so many consecutive solutions to each instance. With 0 samples, it returns the greedy one."""
+        """Samples the given number of solutions for each instance. With 0 samples, it returns the greedy one."""
         encoded = self.encoder(4 * instances - 2)  # This centres features that lie between 0 and 1.
         instances, encoded, keys = (x.repeat_interleave(samples or 1, 0) for x in (instances, encoded, self.key(encoded)))
         rows, mean = torch.arange(len(instances), device=instances.device), encoded.mean(1)

@@ -84,7 +84,7 @@ func (rs *roundState) abortOrHalt() *ledger.Decision {
 }
 
 // haltForExamples halts the job because a site has more examples than the job allows, which would keep the site out of
-// every round. A private job goes on, because a halt would disclose a fact about the site's data without noise.
+// every round. A private job continues, because a halt would disclose a fact about the site's data without noise.
 func (rs *roundState) haltForExamples(site string) {
 	if rs.cfg.Privacy == nil {
 		rs.requestHalt(fmt.Sprintf("site %s has more than the %.0f examples that the job allows, and its log has their number: "+

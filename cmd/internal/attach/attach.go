@@ -114,11 +114,11 @@ type server struct {
 	now    client.Work // the current work: the step, parameters and ranks that the latest pull returned
 	slots  []string    // the names of the rule's state tensors; see [slotsOf]
 
-	steps      stepper      // the worker, or the script's seat if the worker is shared
-	leave      func() error // ends steps
-	workerName string       // differs from name if the worker is shared
-	hosted     *hostConn    // nil unless this child has passed its script to a [Host]
-	guest      *guest       // nil unless this server is part of a [Host]
+	steps        stepper       // the worker, or the script's seat if the worker is shared
+	leave        func() error  // ends steps
+	workerName   string        // differs from name if the worker is shared
+	hosted       *hostConn     // nil unless this child has passed its script to a [Host]
+	hostedScript *hostedScript // nil unless this server is part of a [Host]
 
 	member membership
 	stalls stalls

@@ -163,7 +163,7 @@ func (h *Host) newServer(ctx context.Context, given *handover, socket net.Conn, 
 	o.Journal, o.StepTimeout = given.Journal, given.StepTimeout
 	s := newServer(o)
 	worker, _ := c.jobs.LoadOrStore(fmt.Sprint(rec.Name, " ", rec.SubmissionID(), rec.Spec.Steps), &machineWorker{host: &h.opts})
-	s.guest = &guest{handover: given, machine: worker.(*machineWorker)}
+	s.hostedScript = &hostedScript{handover: given, machine: worker.(*machineWorker)}
 	s.record = rec
 	s.member.foundEnded = given.FoundEnded
 	s.warning.Store(given.Warning)

@@ -25,7 +25,7 @@ type Machines struct {
 
 // Place describes one machine of a list. It is zero if --machines is a number.
 type Place struct {
-	// Prefix starts the names of this machine's workers. Ranks are dealt in the order of names.
+	// Prefix starts the names of this machine's workers. Ranks are assigned in the order of names.
 	Prefix  string `json:"prefix,omitempty"`
 	Servers int    `json:"servers,omitempty"` // the length of the list
 	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.

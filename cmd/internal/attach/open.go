@@ -49,8 +49,8 @@ func (s *server) open(ctx context.Context, q *request) (r reply, err error) {
 	if s.WorkerFile != nil && q.AnyName {
 		q.Worker = cmp.Or(s.WorkerFile.Name, q.Worker)
 	}
-	if s.guest != nil {
-		r.opened, err = s.enter(ctx, q, s.guest.Made)
+	if s.hostedScript != nil {
+		r.opened, err = s.enter(ctx, q, s.hostedScript.Made)
 	} else {
 		r.opened, err = s.join(ctx, q)
 	}

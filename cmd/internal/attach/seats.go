@@ -32,8 +32,8 @@ type stepper interface {
 	Fetch(context.Context, *plan.Pipeline) (*client.Snapshot, error)
 }
 
-// guest is the state of a script that a [Host] serves.
-type guest struct {
+// hostedScript is the state of a script that a [Host] serves.
+type hostedScript struct {
 	*handover
 	machine *machineWorker
 }
@@ -55,8 +55,8 @@ type sharedWorker struct {
 
 // joinWorker joins the job with a worker of the script's own, or takes a seat at the worker of its machine.
 func (s *server) joinWorker(ctx context.Context, o client.Options) (err error) {
-	if s.guest != nil {
-		return s.guest.machine.seat(ctx, s, o)
+	if s.hostedScript != nil {
+		return s.hostedScript.machine.seat(ctx, s, o)
 	}
 	if s.worker, err = client.Join(ctx, o); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (m *machineWorker) join(ctx context.Context, s *server, o client.Options) (
 		return nil, err
 	}
 	spec, processes := s.record.Spec, s.Machines.Processes
-	shared, err := client.Share(w, client.ShareOptions{Processes: processes, StartWith: min(processes, s.guest.Workers),
+	shared, err := client.Share(w, client.ShareOptions{Processes: processes, StartWith: min(processes, s.hostedScript.Workers),
 		StartTimeout: time.Duration(spec.Timeouts.Start)})
 	if err != nil {
 		return nil, errors.Join(err, w.Close())

@@ -21,12 +21,12 @@ import (
 type listed struct {
 	*launcher
 	machines.Machine
-	folder machines.Folder
-	peers  *machines.Peers
-	plan   machines.Plan
-	late   bool // The others had started their scripts when this machine came.
-	node   atomic.Pointer[cluster.Node]
-	news   *news
+	folder    machines.Folder
+	peers     *machines.Peers
+	plan      machines.Plan
+	late      bool // The others had started their scripts when this machine came.
+	node      atomic.Pointer[cluster.Node]
+	announcer *announcer
 }
 
 // runListed is [Cmd.Run] for a list of machines.
@@ -55,7 +55,7 @@ func (l *launcher) runListed(ctx context.Context, command []string) (err error) 
 	} else if err != nil {
 		return err
 	}
-	m.news = newNews(m.Machine, l.out, m.plan, notes)
+	m.announcer = newAnnouncer(m.Machine, l.out, m.plan, notes)
 	release, err := m.takePlace()
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (m *listed) takePlace() (release func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.folder.Prepare(machines.Note{Plan: m.plan, Led: m.news.leaders()}, m.out.say); err != nil {
+	if err := m.folder.Prepare(machines.Note{Plan: m.plan, Led: m.announcer.leaders()}, m.out.say); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
 	m.cmd.place.Log = absolute(filepath.Join(m.folder.Launcher(), rundir.LogFile))
@@ -105,7 +105,7 @@ func (m *listed) takePart(ctx context.Context, command []string) (err error) {
 		kill()
 		err = errors.Join(err, m.parts.Wait(), m.cluster.close())
 	}()
-	m.parts.Run("news", false, m.followMachines)
+	m.parts.Run("announcer", false, m.followMachines)
 	if err := m.start(ctx); errors.Is(err, errOthersEnded) {
 		m.out.say("%v", err)
 		return nil

@@ -151,14 +151,14 @@ func (m *listed) closeTogether() {
 
 // remember writes the note for this machine's next start.
 func (m *listed) remember(end machines.End) {
-	m.news.update(m.peers)
-	if err := m.folder.Write(machines.Note{Plan: m.plan, End: end, Led: m.news.leaders()}); err != nil {
+	m.announcer.update(m.peers)
+	if err := m.folder.Write(machines.Note{Plan: m.plan, End: end, Led: m.announcer.leaders()}); err != nil {
 		m.log.Warn("the machine's note is not updated", "err", err) // Only later messages depend on the change.
 	}
 }
 
 func (m *listed) sayLeaders() {
-	if led := m.news.leaders(); len(led) > 0 {
+	if led := m.announcer.leaders(); len(led) > 0 {
 		m.out.say("the leading process, which writes the script's files, ran on %s", strings.Join(led, " and on "))
 	}
 }

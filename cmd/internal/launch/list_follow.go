@@ -14,8 +14,8 @@ import (
 	"tributary/watch"
 )
 
-// news prints one line for each event of a run, and remembers which machines have led.
-type news struct {
+// announcer prints one line for each event of a run, and remembers which machines have led.
+type announcer struct {
 	machine machines.Machine
 	out     *console
 
@@ -27,8 +27,8 @@ type news struct {
 	since   time.Time    // Earlier events belong to the start, of which other lines tell.
 }
 
-func newNews(m machines.Machine, out *console, plan machines.Plan, notes map[int]machines.Note) *news {
-	n := &news{machine: m, out: out, printed: map[string]bool{}, away: map[int]bool{}}
+func newAnnouncer(m machines.Machine, out *console, plan machines.Plan, notes map[int]machines.Note) *announcer {
+	n := &announcer{machine: m, out: out, printed: map[string]bool{}, away: map[int]bool{}}
 	if own := notes[m.Place]; own.Plan.Run == plan.Run {
 		n.led = own.Led
 	}
@@ -36,14 +36,14 @@ func newNews(m machines.Machine, out *console, plan machines.Plan, notes map[int
 }
 
 // leaders returns the names of the machines on which a script has led.
-func (n *news) leaders() []string {
+func (n *announcer) leaders() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.led)
 }
 
 // update prints what has changed since the last call.
-func (n *news) update(peers *machines.Peers) {
+func (n *announcer) update(peers *machines.Peers) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	v := peers.View()
@@ -71,7 +71,7 @@ func (n *news) update(peers *machines.Peers) {
 	n.last = v
 }
 
-func (n *news) sayChange(place int, was, is machines.State) {
+func (n *announcer) sayChange(place int, was, is machines.State) {
 	name := n.machine.List[place]
 	if is.In(machines.Absent, machines.Meeting) {
 		n.away[place] = true
@@ -94,7 +94,7 @@ func (n *news) sayChange(place int, was, is machines.State) {
 var serverName = regexp.MustCompile(`\bps-[0-9]+\b`)
 
 // withNames adds the name of its machine to each server in text.
-func (n *news) withNames(text string) string {
+func (n *announcer) withNames(text string) string {
 	return serverName.ReplaceAllStringFunc(text, func(server string) string {
 		number, _ := strconv.Atoi(server[len("ps-"):])
 		if number < 1 || number > len(n.machine.List) {
@@ -107,7 +107,7 @@ func (n *news) withNames(text string) string {
 // followMachines prints the events of the machines until ctx ends.
 func (m *listed) followMachines(ctx context.Context) error {
 	for admin.Sleep(ctx, 2*lookEvery) {
-		m.news.update(m.peers)
+		m.announcer.update(m.peers)
 	}
 	return nil
 }

@@ -146,7 +146,7 @@ func (m *listed) noteLead() {
 	if m.peers.State().Led != nil || !rundir.Exists(m.cmd.place.Led) {
 		return
 	}
-	led := m.news.leaders()
+	led := m.announcer.leaders()
 	if !slices.Contains(led, m.Name()) {
 		led = append(led, m.Name())
 	}

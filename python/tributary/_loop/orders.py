@@ -28,7 +28,7 @@ def check_loader(loader: Any, way: str) -> None:
         lacks = "has no batch sampler with a length"
     else:
         return
-    raise Invalid(f"the training data {lacks}, so its batches cannot be dealt to the job's ranks: {way}")
+    raise Invalid(f"the training data {lacks}, so its batches cannot be divided among the job's ranks: {way}")
 
 
 def options_of(loader: Any) -> dict:
