@@ -101,10 +101,12 @@ func placeJob(ctx context.Context, a authority.Authority, rec *job.Record) (*job
 }
 
 // chooseServers returns the servers that can run the job, and its compiled pipeline. If the job does not specify a
-// number of servers, takers sets rec.Servers to the largest number that have the memory for their share.
+// number of servers, it sets rec.Servers to the largest number that have the memory for their share.
 func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) ([]string, *plan.Pipeline, error) {
+	var uncounted error // The loop reports this error, unless it was temporary.
 	if rec.Spec.Servers == 0 {
-		all, _ := EligibleServers(ctx, a, rec.Spec, 1, 0) // the loop below reports the error
+		var all []string
+		all, uncounted = EligibleServers(ctx, a, rec.Spec, 1, 0)
 		rec.Servers = max(1, rec.Spec.Replicas, len(all))
 	}
 	for first := error(nil); ; rec.Servers-- {
@@ -114,6 +116,9 @@ func chooseServers(ctx context.Context, a authority.Authority, rec *job.Record) 
 		}
 		each, _ := pipe.Processes()
 		nodes, err := EligibleServers(ctx, a, rec.Spec, pipe.Servers, each)
+		if err == nil && uncounted != nil { // Otherwise the job would use only one of the servers.
+			return chooseServers(ctx, a, rec)
+		}
 		if err == nil {
 			return nodes, pipe, nil
 		}

@@ -225,6 +225,7 @@ func (s *server) find(ctx context.Context, spec *job.Spec, q *request) (rec *job
 	if s.OneServer && s.Machines.Servers < 2 && spec.HasBackups() {
 		return nil, false, errUsage.errorf("backups need two servers, and tributary run starts one: leave out replicas, or give tributary run a cluster with --nats")
 	}
+	s.Machines.awaitServers(ctx, auth, spec, s.warn)
 	limited, cancel := context.WithTimeout(ctx, s.Patience)
 	defer cancel()
 	for told := false; ; told = true {

@@ -182,7 +182,7 @@ class Epochs(Loader):
         if led is not None:
             self._member.warn(
                 "job %r: this process leads from step %d on, without the variables that the last one changed under "
-                "if opt.leads, such as a best metric: keep them in store= or a file, or compute them in every process",
+                "if opt.leads, such as a best metric, unless store= or a file keeps them",
                 self._member.job,
                 step,
             )
