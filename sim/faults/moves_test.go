@@ -90,3 +90,10 @@ func TestServersLeaveWithSlowBackup(t *testing.T) {
 		t.Error(r.Fault)
 	}
 }
+
+// In this seed a coordinator wakes from a pause, in which its own server has restarted and the other one has returned.
+func TestNoRollbackBeforeQueuedHeartbeats(t *testing.T) {
+	if r := Run(104005687, nil); !r.OK {
+		t.Error(r.Fault)
+	}
+}

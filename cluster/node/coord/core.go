@@ -17,6 +17,7 @@ type core struct {
 	outs           []Out
 	halt           string        // why the job must halt, until that is decided
 	awake          time.Duration // time of the latest call
+	excusedAt      time.Duration // when the latest excused time ended; 0: there was none
 	started        time.Duration // when this coordinator began to wait for workers and servers
 	listener       roster.Listener
 	disconnectedAt time.Duration           // when the broker became unreachable; 0: it is reachable
@@ -41,9 +42,15 @@ func (c *core) advance(idle bool, now time.Duration) (excused time.Duration) {
 	c.awake = now
 	excused = c.listener.Advance(c.disconnectedAt == 0 && !idle, now)
 	if excused != 0 {
+		c.excusedAt = now
 		c.postpone(&c.started, excused)
 	}
 	return excused
+}
+
+// catchesUp reports whether excused time has just ended, so that heartbeats from that time may still be unread.
+func (c *core) catchesUp(now time.Duration) bool {
+	return c.excusedAt != 0 && now-c.excusedAt < roster.BeatEvery
 }
 
 // postpone moves the start of a timeout ahead by the excused time, but not into the future.

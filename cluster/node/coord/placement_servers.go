@@ -90,8 +90,9 @@ func (p *placement) lost(node string, now time.Duration) bool {
 
 // broken reports whether a shard has no replica left, because each of its servers has restarted or is lost. At the
 // checkpoint of a stop, where a new timeline loses nothing, any restart counts: an amendment restarts all servers.
+// A lost server may have returned during a pause of the coordinator, which therefore reads its heartbeats first.
 func (p *placement) broken(now time.Duration) bool {
-	gone := func(o ledger.Server) bool { return p.restarted(o) || p.lost(o.Node, now) }
+	gone := func(o ledger.Server) bool { return p.restarted(o) || p.lost(o.Node, now) && !p.catchesUp(now) }
 	if !slices.ContainsFunc(p.placed.Servers, gone) {
 		return false
 	}
