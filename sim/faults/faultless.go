@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"tributary/cluster/roster"
 	"tributary/replica"
 	"tributary/round"
 	"tributary/shard"
@@ -60,7 +61,9 @@ func checkNoTimers(p Plan, trace io.Writer) error {
 		if made < 2 && w.plan.Closing.Who == round.Each { // Keep the clocks running: some asynchronous ranks may still be looking for a shard.
 			changed = w.now
 		}
-		if made > 0 && w.now > changed+500*time.Millisecond && !stopped {
+		// A study's rounds wait for checkpoints, and those wait until a new coordinator knows which servers exist.
+		gathers := p.MinAvailable > 0 && p.CutEvery == 1 && w.now < 2*roster.Gather
+		if made > 0 && w.now > changed+500*time.Millisecond && !gathers && !stopped {
 			stopped = true
 			w.stopClocks()
 		}

@@ -29,6 +29,8 @@ func TestRareRoundFaults(t *testing.T) {
 		97003997: "a new coordinator lowers the quorum for a client that its predecessor has lost",
 		97005117: "a client takes an acknowledgement of the aborted attempt for one of the next",
 
+		104004429: "a round waits for a checkpoint while the coordinator still gathers its servers",
+
 		Registered | 98001308: "a deposed coordinator refuses a client that its successor has registered",
 	} {
 		if r := Run(seed, nil); !r.OK {
