@@ -55,12 +55,14 @@ COMPUTING = Setting(4, 1, computes=True)
 ROWS = {
     "4x4": Row(Setting(4, 4)),
     "4x4+4": Row(Setting(4, 4), spares=4),
-    "8x1+8": Row(Setting(8, 1), spares=8),
+    "8x1+8": Row(Setting(8, 1, mbit=40), spares=8),  # At 60 Mbit/s, 16 machines need more than two cores.
     "overlap": Row(COMPUTING),
     "clip": Row(COMPUTING, options={"clip": 1.0}),
     "clip-bf16": Row(COMPUTING, options={"clip": 1.0, "settings": {"encoding": {"pull": "bf16"}}}),
     "away": Row(Setting(4, 4), loses_machine=True),
     "cost": Row(Setting(2, 4, mbit=0, parameters=16 << 20), spares=2),
+    "small": Row(Setting(4, 1, mbit=0)),
+    "small-16": Row(Setting(4, 1, mbit=0), options={"settings": {"chunks": 16}}),
 }
 
 
@@ -150,7 +152,8 @@ def report(name: str, ours: list[Trial], ddp: list[Trial]) -> None:
         speed = median(t.seconds for t in ddp) / median(t.seconds for t in ours)
         print(f"{name:10} speed {speed:.2f}; Tributary {describe_steps(ours)}; DDP {describe_steps(ddp)}")
         return
-    for role, machine in (("trains", 0), ("serves", -1)):
+    roles = {"trains": 0, "serves": -1} if ROWS[name].spares else {"trains and serves": -1}
+    for role, machine in roles.items():
         cpu, memory = median(t.cpu[machine] for t in ours), median(t.memory[machine] for t in ours)
         print(
             f"{name:10} a machine that {role}: {cpu:.2f} CPU seconds for each GB sent or received; "
