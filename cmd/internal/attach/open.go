@@ -287,9 +287,12 @@ func (s *server) submit(ctx context.Context, auth authority.Authority, spec *job
 	if p, _ := plan.Compile(cmp.Or(placed, rec)); p != nil && p.Warning != "" { // err already has any compile error.
 		s.warn(p.Warning)
 	}
-	s.Machines.warnOfUntimedCheckpoints(rec.Spec, q, s.warn)
+	made = values == nil || values.Made()
+	if made { // Several processes may submit the same job at once.
+		s.Machines.warnOfUntimedCheckpoints(rec.Spec, q, s.warn)
+	}
 	for _, text := range files.Warnings {
 		s.warn(text)
 	}
-	return placed, values == nil || values.Made(), err
+	return placed, made, err
 }
