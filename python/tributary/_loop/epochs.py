@@ -286,7 +286,7 @@ class Epoch:
         return getattr(self._epochs.given, name)
 
     def __len__(self) -> int:
-        # The length of a bar is that of its batches, and the script may compute with it.
+        # A progress bar forwards len() to the batches, so a script's len(bar) counts as a read.
         reader = outer_reader(sys._getframe(), ("tributary", *PROGRESS_BARS), ("__len__",))
         self._length_is_read |= reader.package not in PROGRESS_BARS
         return self._length
