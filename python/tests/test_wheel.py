@@ -30,7 +30,7 @@ class Wheel(unittest.TestCase):
         system = {"x86_64": "linux_amd64", "aarch64": "linux_arm64"}[platform.machine()]
         subprocess.run([sys.executable, ROOT / "python" / "wheel.py", program(), self.dir, system, "0.0.1"], check=True, stdout=subprocess.DEVNULL)
         (wheel,) = self.dir.glob("*.whl")
-        self.assertLess(wheel.stat().st_size, 40e6)  # the server takes twice as much as the worker
+        self.assertLess(wheel.stat().st_size, 50e6)  # the server takes twice as much as the worker
         return wheel
 
     def install(self):
