@@ -11,12 +11,16 @@ const (
 	rowsFormat    = 6 // An earlier program would admit every id, refuse initial rows, lose the steps of rows, and skip steering and publish.
 	bundleFormat  = 7 // An earlier program would skip bundle and compute other bits, or secure_sum and send plain updates.
 	eighthFormat  = 8 // An earlier program would skip federated.holdout_by, and hold out other rows, or refuse bundles in bf16.
-	recordFormat  = eighthFormat
+	ninthFormat   = 9 // An earlier program would refuse nodes that run the user's code.
+	recordFormat  = ninthFormat
 )
 
 // format returns the oldest record format that describes the job. Jobs that use no newer feature keep the first format,
 // so that earlier releases can still run them.
 func (s *Spec) format() int {
+	if s.HasOwnNodes() {
+		return ninthFormat
+	}
 	if s.HoldsOutByValues() || s.Timeouts.Step > 0 || s.HasBundles() && s.Encoding.Push == BF16 {
 		return eighthFormat
 	}
