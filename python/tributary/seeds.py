@@ -3,12 +3,18 @@
 torch.manual_seed is not used where it can be avoided: it takes up to a millisecond.
 """
 
+import functools
 import hashlib
+import inspect
 import random
 from typing import Any, Iterable, Optional, Sequence
 
 import numpy as np
 import torch
+
+from ._base.once import WarnOnce
+
+_warn = WarnOnce()
 
 
 def seed_of(*of: object) -> int:
@@ -16,13 +22,40 @@ def seed_of(*of: object) -> int:
     return int.from_bytes(hashlib.sha256(repr(of).encode()).digest()[:8], "little")
 
 
+class _DeviceGenerator:
+    """Stands for the generator of a device whose module does not list its generators, such as torch.mps."""
+
+    def __init__(self, module: Any, device: torch.device) -> None:
+        where = {"device": device} if "device" in inspect.signature(module.get_rng_state).parameters else {}
+        self.get_state = functools.partial(module.get_rng_state, **where)
+        self.set_state = functools.partial(module.set_rng_state, **where)
+        self.manual_seed = torch.manual_seed  # It reaches all devices.
+        self.initial_seed = torch.initial_seed
+
+
+_device_generator = functools.lru_cache(maxsize=None)(_DeviceGenerator)
+
+
 def generators(devices: Iterable[torch.device]) -> list[Any]:
     """Torch's own generators for some devices, that of the CPU first."""
     out: list[Any] = [torch.default_generator]
     for d in sorted({(d.type, d.index or 0) for d in devices if d.type != "cpu"}):
-        own = getattr(getattr(torch, d[0], None), "default_generators", None)
-        out.append(own[d[1]] if own else torch)  # torch.manual_seed has all devices
+        module = getattr(torch, d[0], None)
+        if own := getattr(module, "default_generators", None):
+            out.append(own[d[1]])
+        elif hasattr(module, "get_rng_state"):
+            out.append(_device_generator(module, torch.device(*d)))
+        else:
+            out.append(torch)  # torch.manual_seed has all devices
     return out
+
+
+def states_of(own: Sequence[Any]) -> list[tuple[Any, torch.Tensor]]:
+    """Returns each generator with its present state, and warns of a device whose state cannot be read."""
+    if torch in own:
+        _warn("torch has no get_rng_state for the model's device, so the calls of one closure draw different random numbers there: "
+              "turn dropout off, or seed the device at the start of the closure")
+    return [(g, g.get_state()) for g in own if g is not torch]
 
 
 def seed_all(seed: int, own: Sequence[Any] = (torch.default_generator,)) -> None:

@@ -9,6 +9,7 @@ from ._loop.sharded import refuse_sharded
 from ._tables.tables import refuse_tables
 from .errors import TributaryError
 from .model import Named, tensors_of, unwrap
+from .seeds import states_of
 from .torch import Optimizer
 
 
@@ -50,7 +51,7 @@ class ZerothOrder(Optimizer):
             raise TributaryError("step() needs a function that returns the loss, and no backward(): opt.step(lambda: loss_fn(model(x), y))")
         if examples == 0:
             return None
-        draws = [(g, g.get_state()) for g in self._loop.generators if hasattr(g, "get_state")]
+        draws = states_of(self._loop.generators)
         forward = closure
         losses: list[float] = []
 

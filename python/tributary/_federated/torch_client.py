@@ -1,5 +1,6 @@
 """A federated client made of a PyTorch model and its training loop."""
 
+import contextlib
 import hashlib
 import random
 import secrets
@@ -134,11 +135,10 @@ class TorchClient:
     def _run(self, loop: Loop, name: str, keys: Sequence[str], parameters: Sequence[np.ndarray], config: dict) -> dict:
         self.set_parameters(parameters)
         self.model.zero_grad(set_to_none=True)
-        own = generators(p.device for p in self.model.parameters())
         if isinstance(config.get("seed"), SecretSeed):
-            _seed_secretly(own)
+            _seed_secretly(generators(p.device for p in self.model.parameters()))
         elif "seed" in config:
-            seed_all(config["seed"], own)
+            seed_all(config["seed"], [torch])  # That reaches every device to which the loop may move the model.
         result = loop(self.model, config)
         if not isinstance(result, Mapping) or any(key not in result for key in keys):
             raise Invalid(
@@ -149,8 +149,14 @@ class TorchClient:
 
 
 def _seed_secretly(own: Sequence[Any]) -> None:
-    """Seeds numpy, `random` and the given torch generators from the operating system."""
-    for generator in own:
+    """Seeds numpy, `random` and torch on all devices from the operating system.
+
+    The given generators and those of CUDA each get their own seed, because equal noise on two GPUs could be subtracted.
+    """
+    if torch.cuda.device_count() > 1:
+        with contextlib.suppress(RuntimeError):  # A forked process may be unable to use CUDA.
+            torch.cuda.init()  # It fills default_generators.
+    for generator in (torch, *own, *torch.cuda.default_generators):
         generator.manual_seed(secrets.randbits(63))
     words = np.frombuffer(secrets.token_bytes(4 * 624), np.uint32)
     # The CPU's Mersenne Twister uses only 32 bits of a seed. In its state, 624 words of 64 bits follow a header of 24

@@ -14,6 +14,7 @@ import torch
 from .._base.collectives import lend
 from ..errors import Invalid
 from ..model import real
+from ..seeds import states_of
 from ..session import Views
 from ..site import Alone
 from .member import Member
@@ -37,7 +38,7 @@ class RandomState:
     """The state of the random number generators of torch, numpy and Python at one moment."""
 
     def __init__(self, generators: Sequence[torch.Generator]) -> None:
-        self._torch = [(g, g.get_state()) for g in generators if hasattr(g, "get_state")]
+        self._torch = states_of(generators)
         self._numpy = np.random.get_state()
         self._python = random.getstate()
 
