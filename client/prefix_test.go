@@ -134,3 +134,19 @@ func TestOverridesTravelWithEveryChunk(t *testing.T) {
 		t.Errorf("a push without the overrides of its prefix gives %v", err)
 	}
 }
+
+// After a takeover, a step can commit with the chunks of the rank's previous worker. The application's push is then
+// refused, so it must load the rank's state for the next step.
+func TestCommitDuringPrefixReloadsRank(t *testing.T) {
+	for _, completed := range []bool{false, true} {
+		x, c := computing(t, -1)
+		x.sent(x.s.PushPrefix(c, 24, x.now))
+		if completed {
+			x.sent(x.s.Push(c, x.now))
+		}
+		x.give(1, all()...)
+		if w := x.take(); w.Step != 1 || slices.Contains(w.Gained, 0) == completed {
+			t.Errorf("push completed: %v; step %d has the gained ranks %v", completed, w.Step, w.Gained)
+		}
+	}
+}

@@ -46,3 +46,40 @@ func TestEarlyPushesAreBoundedInNumberAndTime(t *testing.T) {
 	}
 	s.balanced()
 }
+
+// A late client needs no new parameters, so its update can arrive while the shards still reduce the round before.
+func TestLateUpdateWaitsForReduction(t *testing.T) {
+	cfg := sgdJob(t, 2, 3)
+	cfg.Closing, cfg.Clients, cfg.Lag, cfg.Rule = decidedSums, 5, 1, newRule(t, "lamb", nil)
+	s := newStory(t, cfg, 2)
+	s.auto = false
+	var delayed []envelope
+	s.lose = func(e envelope) bool {
+		delayed = append(delayed, e)
+		return true
+	}
+	s.decide(ledger.Decision{Kind: ledger.Open, View: 2, Ranks: members(2), Round: &ledger.Round{Clients: []int{0, 1}}})
+	s.push(s.contribute(0, 0))
+	s.decide(ledger.Decision{Kind: ledger.Close, Ranks: []ledger.Member{members(2)[0], {}}})
+	s.decide(ledger.Decision{Kind: ledger.Open, Step: 1, View: 3, Ranks: members(2),
+		Round: &ledger.Round{Step: 1, Clients: []int{2, 1}, Asked: []uint64{1, 0}}})
+	s.at(0)
+
+	s.acks = nil
+	for _, e := range s.messages(s.contribute(1, 1)) {
+		e.h.Pulled = 0
+		s.send(e.to, e.h, e.payload)
+	}
+	s.lose = nil
+	s.pending = delayed
+	s.settle()
+	s.at(1)
+	for _, h := range s.acks {
+		if h.Code != wire.OK {
+			t.Fatalf("chunk %d of the late update is refused: %v", h.Chunk, h.Code)
+		}
+	}
+	s.decide(ledger.Decision{Kind: ledger.Close, Step: 1, Ranks: []ledger.Member{{}, members(2)[1]}})
+	s.at(2)
+	s.balanced()
+}

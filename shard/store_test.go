@@ -60,3 +60,17 @@ func TestCheckpointsWithoutStore(t *testing.T) {
 		t.Error("a new timeline begins with cuts left out")
 	}
 }
+
+// A step that waits for room for its checkpoint commits as soon as a full store suspends that checkpoint.
+func TestFullStoreReleasesWaitingStep(t *testing.T) {
+	cfg := sgdJob(t, 1, 10)
+	cfg.CutEvery = 1
+	s := newStory(t, cfg, 1)
+	s.keepCheckpoints = true // The disk completes no write.
+	for step := range uint64(3) {
+		s.step(step)
+	}
+	s.at(2)
+	s.beacon("disk full")
+	s.at(3)
+}

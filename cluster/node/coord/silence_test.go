@@ -69,3 +69,17 @@ func TestStoppedJobRests(t *testing.T) {
 		t.Errorf("it resumes as %+v", led)
 	}
 }
+
+// Both servers return while the coordinator is paused, one of them as a new process. The coordinator reads that heartbeat
+// first, and must not roll back before it has read the other.
+func TestQueuedHeartbeatPreventsRollback(t *testing.T) {
+	o := replicated(t, nil)
+	o.serve(o.c.cfg.Replace - longestGap) // Only the workers send heartbeats.
+	o.now += time.Minute
+	o.hear(restarted2.Encode("job"))
+	o.hear(beat1.Encode("job"))
+	if o.c.led.Timeline != 1 {
+		t.Fatalf("the job has rolled back: %+v", o.last())
+	}
+	o.placed("ps-1 ps-1", "")
+}

@@ -82,3 +82,30 @@ func TestCannotMove(t *testing.T) {
 		t.Errorf("cannot move: %q", why)
 	}
 }
+
+// No step can be decided while the store is full, so that time does not count against the workers of a stopping job.
+func TestStopWaitsForWorkersAfterFullStore(t *testing.T) {
+	o := running(t, nil)
+	wait := func(d time.Duration) {
+		for ; d > 0; d -= time.Second {
+			o.beat("a", "b")
+			o.wait(time.Second, 12, 12)
+		}
+	}
+	wait(time.Second)
+	o.requestStop(true)
+	o.held(12)
+	o.auto = false
+	o.saved(10)
+	o.c.Unstored("disk full")
+	o.answer(nil)
+	wait(2 * stopPatience)
+	o.auto = true
+	o.answer(o.pending)
+	if wait(stopPatience - 2*time.Second); o.c.led.StopAt != 13 {
+		t.Fatalf("decided %+v, want the job to wait for step 13", o.last())
+	}
+	if wait(stopPatience); !o.last().InPlace {
+		t.Errorf("decided %+v, want a stop in place once the workers have had their time", o.last())
+	}
+}
