@@ -6,13 +6,10 @@ import (
 	"tributary/round"
 )
 
-// firstSeedWithBundles is the first seed whose job may have bundles. Tests depend on the exact runs of lower seeds.
-const firstSeedWithBundles = 1000
-
 // drawBundles gives bundles to some of the plans whose steps include every rank. The undisturbed run has one worker,
 // which takes all means within bundles, so it also checks the means that shards take of divided bundles.
 func (p *Plan) drawBundles(d *dice) {
-	if p.Seed < firstSeedWithBundles || p.Closing.Who != round.Everybody || !d.chance(0.5) {
+	if p.Closing.Who != round.Everybody || !d.chance(0.5) {
 		return
 	}
 	if p.Sparse || p.hasTables() || p.Aggregate.Name() != "mean" || p.Aggregate.Clip > 0 {

@@ -122,11 +122,3 @@ func TestPlansWithBackups(t *testing.T) {
 		}
 	}
 }
-
-// In this seed a backup cannot write a checkpoint. After a failover, other servers would copy the primary's abandoned
-// file, and a stop in place would then save other contents under its name.
-func TestAbandonedFileIsNotCopied(t *testing.T) {
-	if r := Run(99009958, nil); !r.OK {
-		t.Error(r.Fault)
-	}
-}

@@ -74,15 +74,7 @@ func (c *fieldCheck) observe(from string, h *wire.Header) {
 
 // seedWithFailingSite returns the first seed in which a site's training fails and is tried again.
 func seedWithFailingSite(t *testing.T) uint64 {
-	for seed := uint64(Registered); seed < Registered+1000; seed++ {
-		if p := NewPlan(seed); p.Study.Lapses && p.Secure {
-			if w, err := runPlan(p, nil); err == nil && w.counts.Retrained > 0 {
-				return seed
-			}
-		}
-	}
-	t.Fatal("no site fails in any of 1,000 seeds")
-	return 0
+	return seedWith(t, Registered, func(p *Plan) bool { return p.Study.Lapses && p.Secure }, func(c Counts) bool { return c.Retrained > 0 })
 }
 
 // simulate observes the state machines under faults.
@@ -91,16 +83,11 @@ func (c *fieldCheck) simulate(t *testing.T) {
 	for seed := range uint64(40) {
 		seeds = append(seeds, seed)
 	}
-	seeds = append(seeds, firstSeedWithPrefixes)
+	seeds = append(seeds, seedWithStepTimeout(t))
 	seeds = append(seeds, seedWithFailingSite(t))
 	hash := sha256.New()
 	for _, seed := range seeds {
 		p := NewPlan(seed)
-		if seed == firstSeedWithPrefixes {
-			p.Faults = p.Calm().Faults
-			p.Faults.Hang = 0.5
-			p.Faults.Until = 10 * time.Second
-		}
 		var g *golden
 		var err error
 		if p.Exact() {

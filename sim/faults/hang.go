@@ -10,9 +10,9 @@ import (
 // stepTimeout is timeouts.step in the plans whose applications hang.
 const stepTimeout = 2 * time.Second
 
-// drawHangs lets the applications of some plans hang. It spares the seeds on whose exact runs planted faults depend.
+// drawHangs lets the applications of some plans hang.
 func (p *Plan) drawHangs(d *dice) {
-	if d.chance(0.15) && uint32(p.Seed) >= firstSeedWithPrefixes {
+	if d.chance(0.15) {
 		p.Faults.Hang = 0.05
 	}
 }

@@ -6,11 +6,12 @@ import (
 	"tributary/internal/tier"
 )
 
-func runWithHangs(t *testing.T, seeds uint64) {
+func TestApplicationsHangInManyPlans(t *testing.T) {
+	tier.Long(t)
 	var timeouts uint64
-	for i := range seeds {
+	for i := range uint64(240) {
 		kinds := []uint64{0, 0, Learners, Registered, Shared, Embeddings}
-		p := NewPlan(kinds[i%6] | (firstSeedWithPrefixes + i))
+		p := NewPlan(kinds[i%6] | i)
 		p.Faults.Hang = 0.1
 		r := run(p, nil)
 		if !r.OK {
@@ -23,9 +24,9 @@ func runWithHangs(t *testing.T, seeds uint64) {
 	}
 }
 
-func TestApplicationsHang(t *testing.T) { runWithHangs(t, 6) }
-
-func TestApplicationsHangInManyPlans(t *testing.T) {
-	tier.Long(t)
-	runWithHangs(t, 240)
+// seedWithStepTimeout returns the first seed in which an application hangs until its step times out.
+func seedWithStepTimeout(t *testing.T) uint64 {
+	return seedWith(t, 1, func(p *Plan) bool { return p.Faults.Hang > 0 }, func(c Counts) bool { return c.StepTimeouts > 0 })
 }
+
+func TestApplicationsHang(t *testing.T) { seedWithStepTimeout(t) }

@@ -2,9 +2,8 @@ package faults
 
 import "strconv"
 
-// firstSeedOnLAN is the first seed whose workers may have a window for each server. Tests depend on the exact runs of
-// lower seeds.
-const firstSeedOnLAN = 1500
+// drawLAN lets the workers of most plans have a window for each server.
+func (p *Plan) drawLAN(d *dice) { p.onLAN = d.chance(0.8) }
 
 // lanServer lets each worker group the shards in its own way, or not at all. No such difference may block a step.
 func (n *workerNode) lanServer(shard int) string {

@@ -17,12 +17,12 @@ import (
 )
 
 // Learners is a flag bit of a seed that selects a DiLoCo job, whose workers (learners) exchange the model in fragments.
-// Every eighth seed above 1500 that has no flag bit also gets such a job.
+// Every eighth seed that has no flag bit also gets such a job.
 const Learners = 1 << 60
 
 // drawFragments turns the plan's job into a DiLoCo job, if the seed selects one (see [Learners]). The faults stay.
 func (p *Plan) drawFragments(d *dice) {
-	if p.Seed&Learners == 0 && (p.Seed <= 1500 || p.Seed >= Learners || p.Seed%8 != 0) {
+	if p.Seed&Learners == 0 && (p.Seed >= Learners || p.Seed%8 != 0) {
 		return
 	}
 	n := d.pick(1, 4)

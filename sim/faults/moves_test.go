@@ -83,17 +83,3 @@ func TestNoStepTwice(t *testing.T) {
 		}
 	}
 }
-
-// In this seed all servers get SIGTERM while a backup is 7 s behind its primary.
-func TestServersLeaveWithSlowBackup(t *testing.T) {
-	if r := Run(101000991, nil); !r.OK {
-		t.Error(r.Fault)
-	}
-}
-
-// In this seed a coordinator wakes from a pause, in which its own server has restarted and the other one has returned.
-func TestNoRollbackBeforeQueuedHeartbeats(t *testing.T) {
-	if r := Run(104005687, nil); !r.OK {
-		t.Error(r.Fault)
-	}
-}

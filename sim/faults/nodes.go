@@ -13,13 +13,13 @@ import (
 	"tributary/round"
 )
 
-// Nodes is a flag bit of a seed that selects a decentralized job. Every sixteenth seed above 1500 that has no flag bit
+// Nodes is a flag bit of a seed that selects a decentralized job. Every sixteenth seed that has no flag bit
 // also gets such a job.
 const Nodes = 1 << 57
 
 // drawNodes gives the plan a decentralized job, if its seed selects one (see [Nodes]). The faults stay.
 func (p *Plan) drawNodes(d *dice) {
-	if p.Seed&Nodes == 0 && (p.Seed <= 1500 || p.Seed >= Nodes || p.Seed%16 != 3) {
+	if p.Seed&Nodes == 0 && (p.Seed >= Nodes || p.Seed%16 != 3) {
 		return
 	}
 	rule := fedopt.NetworkRules[d.pick(0, len(fedopt.NetworkRules)-1)]

@@ -21,13 +21,6 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// In this seed a worker gains a node just before it sends a round, and loses it before it receives that round.
-func TestNodeComesAndGoesWithinRound(t *testing.T) {
-	if r := Run(100001123, nil); !r.OK {
-		t.Error(r.Fault)
-	}
-}
-
 // quietRing is a ring of four nodes on four workers in which nothing goes wrong.
 func quietRing() Plan {
 	p := NewPlan(Nodes).withoutFaults()

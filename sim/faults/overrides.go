@@ -10,17 +10,13 @@ import (
 // allows that.
 const Overrides = 1 << 48
 
-// firstSeedWithOverrides is the first seed without that bit whose pushes may have overrides. Tests depend on the exact
-// runs of lower seeds, with or without flag bits.
-const firstSeedWithOverrides = 104_000_000
-
 // drawOverrides decides whether pushes carry overrides. Asynchronous plans have none, because their results must not
 // depend on the order of the updates. Federated jobs refuse them, and learners and nodes push no gradients.
 func (p *Plan) drawOverrides(d *dice) {
 	if p.Closing.Who == round.Each || p.Clients > 0 || p.DiLoCo.Fragments > 0 || p.Stride > 0 {
 		return
 	}
-	p.Overrides = p.Seed&Overrides != 0 || uint32(p.Seed) >= firstSeedWithOverrides && d.chance(0.5)
+	p.Overrides = p.Seed&Overrides != 0 || d.chance(0.5)
 }
 
 // overrides returns the overrides of a rank's push in a step. The values differ between ranks, and some pushes have

@@ -20,7 +20,7 @@ func TestOverrides(t *testing.T) {
 		"in bundles":      func(p *Plan) bool { return p.Exact() && p.Bundle > 0 },
 		"with two phases": func(p *Plan) bool { return p.Exact() && p.Phases > 1 },
 	} {
-		for seed, left := uint64(Overrides|firstSeedWithBundles), number(t, "FAULT_SEEDS", runs); left > 0; seed++ {
+		for seed, left := uint64(Overrides), number(t, "FAULT_SEEDS", runs); left > 0; seed++ {
 			p := NewPlan(seed)
 			if !is(&p) || !p.takesOverrides() {
 				continue

@@ -7,9 +7,8 @@ import (
 	"tributary/client"
 )
 
-// firstSeedWithPrefixes is the first seed whose workers may push the start of a gradient before they have the rest.
-// Lower seeds never do, because the mutation tests in the folder planted depend on the exact runs of those seeds.
-const firstSeedWithPrefixes = 1000
+// drawPrefixes lets the workers of half of the plans push the start of a gradient before they have the rest.
+func (p *Plan) drawPrefixes(d *dice) { p.Prefixes = d.chance(0.5) }
 
 // prepare computes a rank's contribution to the current work, and moves it to the memory from which it is sent.
 func (x *worker) prepare(rank int, state []byte) client.Contribution {

@@ -8,7 +8,7 @@ import (
 
 // Jobs whose workers send prefixes give the results of their undisturbed twins. FAULT_SEEDS chooses the number of runs.
 func TestPrefixes(t *testing.T) {
-	for seed, left := uint64(firstSeedWithPrefixes), number(t, "FAULT_SEEDS", 10); left > 0; seed++ {
+	for seed, left := uint64(1), number(t, "FAULT_SEEDS", 10); left > 0; seed++ {
 		p := NewPlan(seed)
 		if !p.Prefixes || p.Closing.Who != round.Everybody {
 			continue
@@ -16,6 +16,9 @@ func TestPrefixes(t *testing.T) {
 		w, err := runPlan(p, nil)
 		if err != nil {
 			t.Fatalf("seed %d: %s\n\t%v", seed, p, err)
+		}
+		if w.fault != "" {
+			t.Errorf("seed %d: %s\n\t%s", seed, p, w.fault)
 		}
 		if w.prefixes > 0 {
 			left--

@@ -12,14 +12,14 @@ import (
 	"tributary/round"
 )
 
-// Private is a flag bit of a seed that selects a job with differential privacy. Every sixteenth seed above 1500 that
+// Private is a flag bit of a seed that selects a job with differential privacy. Every sixteenth seed that
 // has no flag bit also gets such a job.
 const Private = 1 << 52
 
 // drawPrivacy gives the plan a job with differential privacy, if its seed selects one (see [Private]). The faults stay.
 // A round samples only one or two clients on average, so that many rounds are empty.
 func (p *Plan) drawPrivacy(d *dice) {
-	if p.Seed&Private == 0 && (p.Seed <= 1500 || p.Seed >= Private || p.Seed%16 != 9) {
+	if p.Seed&Private == 0 && (p.Seed >= Private || p.Seed%16 != 9) {
 		return
 	}
 	p.Privacy = job.Privacy{Epsilon: 8, Delta: 1e-3, Clip: []job.ClipNorm{1, 3, job.AdaptiveClip}[d.pick(0, 2)]}

@@ -22,19 +22,3 @@ func TestFailingClients(t *testing.T) {
 		t.Error("no round was repeated")
 	}
 }
-
-// These seeds found rare faults of rounds that lose a client.
-func TestRareRoundFaults(t *testing.T) {
-	for seed, what := range map[uint64]string{
-		97003997: "a new coordinator lowers the quorum for a client that its predecessor has lost",
-		97005117: "a client takes an acknowledgement of the aborted attempt for one of the next",
-
-		104004429: "a round waits for a checkpoint while the coordinator still gathers its servers",
-
-		Registered | 98001308: "a deposed coordinator refuses a client that its successor has registered",
-	} {
-		if r := Run(seed, nil); !r.OK {
-			t.Errorf("seed %d, in which %s: %s", seed, what, r.Fault)
-		}
-	}
-}

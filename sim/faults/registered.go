@@ -12,12 +12,12 @@ import (
 )
 
 // Registered is a flag bit of a seed that selects a federated job in which each worker registers as one client. Every
-// sixteenth seed above 1500 that has no flag bit also gets such a job.
+// sixteenth seed that has no flag bit also gets such a job.
 const Registered = 1 << 63
 
 // drawRegistered makes each worker a registered client, if the seed selects that (see [Registered]). The faults stay.
 func (p *Plan) drawRegistered(d *dice) {
-	if p.Seed&Registered == 0 && (p.Seed <= 1500 || p.Seed >= Nodes || p.Seed%16 != 13) {
+	if p.Seed&Registered == 0 && (p.Seed >= Nodes || p.Seed%16 != 13) {
 		return
 	}
 	p.Steps, p.CutEvery, p.Phases, p.EvalEvery = p.Steps/p.Phases, p.CutEvery/p.Phases, 1, 0

@@ -6,7 +6,6 @@ import (
 
 	"tributary/client"
 	"tributary/comm/wire"
-	"tributary/internal/rng"
 	"tributary/job"
 	"tributary/ledger"
 	"tributary/shard"
@@ -16,8 +15,8 @@ import (
 func (p *Plan) submission() job.SubmissionID { return job.SubmissionID(p.Seed<<1 | 1) }
 
 // drawResubmission decides whether the job takes the name of a deleted one.
-func (p *Plan) drawResubmission() {
-	if d := (&dice{key: rng.New(p.Seed, "resubmission")}); d.chance(0.1) {
+func (p *Plan) drawResubmission(d *dice) {
+	if d.chance(0.1) {
 		p.Faults.Resubmitted = time.Duration(d.pick(500, 1000)) * time.Millisecond
 	}
 }

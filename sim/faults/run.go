@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"io"
+	"runtime/debug"
 	"time"
 )
 
@@ -10,7 +11,7 @@ import (
 type Result struct {
 	Seed   uint64        `json:"seed"`
 	OK     bool          `json:"ok"`
-	Fault  string        `json:"fault,omitempty"` // the guarantee that was violated
+	Fault  string        `json:"fault,omitempty"` // the guarantee that was violated, or a panic and its stack
 	Plan   string        `json:"plan"`
 	Hash   string        `json:"trace_hash"`
 	Took   time.Duration `json:"virtual_ns"`
@@ -22,9 +23,9 @@ type Result struct {
 // result is the same with and without it.
 func Run(seed uint64, trace io.Writer) Result { return run(NewPlan(seed), trace) }
 
-func run(p Plan, trace io.Writer) Result {
-	seed := p.Seed
-	res := Result{Seed: seed, Plan: p.String()}
+func run(p Plan, trace io.Writer) (res Result) {
+	res = Result{Seed: p.Seed, Plan: p.String()}
+	defer res.conclude()
 	w, err := runPlan(p, trace)
 	if err == nil {
 		res.Hash, res.Took, res.Counts = fmt.Sprintf("%016x", w.hash), w.now, w.counts
@@ -32,7 +33,7 @@ func run(p Plan, trace io.Writer) Result {
 	} else {
 		res.Fault = err.Error()
 	}
-	if res.Fault == "" && !p.waitsByDesign() && (p.Clients > 0 || seed%8 == 1) {
+	if res.Fault == "" && !p.waitsByDesign() && (p.Clients > 0 || p.Seed%8 == 1) {
 		if err := checkNoTimers(p, trace); err != nil {
 			res.Fault = err.Error()
 		}
@@ -42,11 +43,18 @@ func run(p Plan, trace io.Writer) Result {
 			res.Fault = err.Error()
 		}
 	}
-	res.OK = res.Fault == ""
-	if !res.OK {
-		res.Replay = fmt.Sprintf("go run ./cmd/ps faults --from %d --seeds 1 --trace", seed)
-	}
 	return res
+}
+
+// conclude completes the result of a run, and turns a panic of the run into a violation. It must be deferred.
+func (r *Result) conclude() {
+	if cause := recover(); cause != nil {
+		r.Fault = fmt.Sprintf("panic: %v\n%s", cause, debug.Stack())
+	}
+	r.OK = r.Fault == ""
+	if !r.OK {
+		r.Replay = fmt.Sprintf("go run ./cmd/ps faults --from %d --seeds 1 --trace", r.Seed)
+	}
 }
 
 // runPlan runs a plan. If the results are independent of timing and faults ([Plan.Exact]), it first runs the same job

@@ -15,7 +15,7 @@ import (
 )
 
 // Embeddings is a flag bit of a seed that forces embedding tables. If the job's rule or aggregation does not allow
-// tables, both are replaced. Every eighth seed above 1500 acts as if this bit were set. Jobs with rounds get no tables.
+// tables, both are replaced. Every eighth seed acts as if this bit were set. Jobs with rounds get no tables.
 const Embeddings = 1 << 49
 
 // Tables describes the embedding tables of a schedule's job.
@@ -38,7 +38,7 @@ func (p *Plan) hasTables() bool { return len(p.Tables.Each) > 0 }
 
 // drawTables adds tables to half of the plans whose jobs can have them. A job with tables gets no shadow model.
 func (p *Plan) drawTables(d *dice) {
-	adapt := p.Seed&Embeddings != 0 || p.Seed > 1500 && p.Seed%8 == 6
+	adapt := p.Seed&Embeddings != 0 || p.Seed%8 == 6
 	if d.chance(0.5) && !adapt || p.Clients > 0 || p.Stride > 0 || p.DiLoCo.Fragments > 0 {
 		return
 	}

@@ -31,3 +31,9 @@ func TestAsynchronousStops(t *testing.T) {
 		t.Error("no job was stopped in place")
 	}
 }
+
+// An asynchronous job with tables is stopped in place.
+func TestUnevenWithTables(t *testing.T) {
+	seedWith(t, Embeddings, func(p *Plan) bool { return p.Closing.Who == round.Each && p.hasTables() && p.Operator.Commands > 0 },
+		func(c Counts) bool { return c.Uneven > 0 && c.RowsSaved > 0 })
+}

@@ -11,7 +11,7 @@ import (
 
 // quietPlan returns a small job whose only faults are those that a test adds.
 func quietPlan(closing round.Closing, broadcast bool) Plan {
-	p := planWithoutBackups(1)
+	p := drawPlan(1, featuresWith(""))
 	p.Rule, p.LR, p.Hyper, p.Closing, p.Staleness, p.Pinned, p.Phases, p.EvalEvery = "sgd", 0.05, nil, closing, 0, false, 1, 0
 	p.Aggregate = aggregate.Config{}
 	if closing.Sums {
