@@ -13,7 +13,8 @@ import time
 import unittest
 
 PS = os.environ.get("TRIBUTARY_PS", os.path.join(os.path.dirname(__file__), "..", "..", "bin", "ps"))
-LONG = os.environ.get("TRIBUTARY_LONG") == "1"
+SOAK = os.environ.get("TRIBUTARY_SOAK") == "1"
+LONG = SOAK or os.environ.get("TRIBUTARY_LONG") == "1"
 # Marks a test, or a class of tests, that only `make test-long` runs.
 long = unittest.skipUnless(LONG, "a long test, which needs TRIBUTARY_LONG=1")
 
