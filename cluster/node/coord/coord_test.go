@@ -516,6 +516,9 @@ func TestLoss(t *testing.T) {
 		switch policy {
 		case job.Reassign:
 			o.status("a")
+			if hint := o.c.Status(o.now).WaitingFor.Hint; hint != "Step 3 lacks rank 1, 3." {
+				t.Errorf("after three steps the hint is %q, but scripts count steps from 0", hint)
+			}
 		case job.Wait:
 			o.status("b, lost")
 		case job.Shrink:

@@ -45,12 +45,13 @@ func (rp *reporter) forRanks(now time.Duration) *watch.Wait {
 	if len(x.missing) >= invited && wait < max(longStep, longStepTimes*x.took) {
 		return nil // all workers are still computing
 	}
-	lacks := "Step %d lacks %s."
+	done := rp.cfg.Progress(x.lo)
+	open := fmt.Sprint("Step ", done) // Steps count from 0, as in scripts, and rounds from 1.
 	if rp.rounds.members.Draws() || rp.cfg.Stride > 0 {
-		lacks = "Round %d lacks %s."
+		open = fmt.Sprint("Round ", done+max(1, rp.cfg.Stride))
 	}
 	w := &watch.Wait{Kind: watch.ForWorker, Names: names, Seconds: wait.Seconds(), Text: watch.List(rp.withAwaitedProcesses(names)),
-		Hint: fmt.Sprintf(lacks, rp.cfg.Progress(x.lo)+max(1, rp.cfg.Stride), rp.describeRanks(x.missing))}
+		Hint: fmt.Sprintf("%s lacks %s.", open, rp.describeRanks(x.missing))}
 	switch {
 	case len(names) == 0:
 		w.Text = "a worker to take over " + rp.describeRanks(x.missing)
