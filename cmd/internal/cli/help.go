@@ -38,12 +38,42 @@ func groupFlags(flags []*kong.Flag) {
 	}
 }
 
+// FlagGroup is a heading in a command's help, with the names of its flags. A command that has many flags lists its
+// groups in a method FlagGroups.
+type FlagGroup struct {
+	Title string
+	Flags []string
+}
+
+// applyOwnGroups puts the flags of a command, which may be nil, under its own headings and into their order.
+func applyOwnGroups(command *kong.Node) {
+	if command == nil || !command.Target.CanAddr() {
+		return
+	}
+	grouper, ok := command.Target.Addr().Interface().(interface{ FlagGroups() []FlagGroup })
+	if !ok {
+		return
+	}
+	var grouped []*kong.Flag
+	for _, group := range grouper.FlagGroups() {
+		for _, f := range command.Flags {
+			if slices.Contains(group.Flags, f.Name) {
+				f.Group = &kong.Group{Key: group.Title, Title: group.Title + ":"}
+				grouped = append(grouped, f)
+			}
+		}
+	}
+	others := slices.DeleteFunc(command.Flags, func(f *kong.Flag) bool { return slices.Contains(grouped, f) })
+	command.Flags = append(grouped, others...)
+}
+
 // printHelp prints the help of the selected command. If no command is selected and the program's commands have groups,
 // it prints an overview of the commands by group.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	app := ctx.Model
 	if ctx.Selected() != nil || app.Children[0].Group == nil {
 		groupFlags(ctx.Flags())
+		applyOwnGroups(ctx.Selected())
 		return kong.DefaultHelpPrinter(options, ctx)
 	}
 	var b strings.Builder

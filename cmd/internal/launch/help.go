@@ -1,5 +1,17 @@
 package launch
 
+import "tributary/cmd/internal/cli"
+
+// FlagGroups returns the headings of the command's help.
+func (*Cmd) FlagGroups() []cli.FlagGroup {
+	return []cli.FlagGroup{
+		{Title: "Script", Flags: []string{"nproc", "gpus", "python"}},
+		{Title: "Job", Flags: []string{"job", "dir", "ranks", "fresh", "from", "accept-result", "web"}},
+		{Title: "Several machines", Flags: []string{"machines", "host", "port", "until-finished", "trusted-network"}},
+		{Title: "Failures", Flags: []string{"bundle", "max-restarts", "step-timeout", "drill"}},
+	}
+}
+
 // Help returns the examples that the command's help shows.
 func (*Cmd) Help() string {
 	return `Examples:
