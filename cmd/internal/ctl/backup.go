@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
@@ -19,19 +18,19 @@ import (
 
 // BackupCmd is the command `backup`, which saves a job's latest checkpoint as a tar file.
 type BackupCmd struct {
-	Job string `arg:"" help:"Name of the job, which may be running."`
-	Out string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
-	follow.ClusterFlags
+	Job                 string `arg:"" help:"Name of the job, which may be running, or the folder of its run."`
+	Out                 string `short:"o" help:"File to write (default: JOB.tar); - is standard output. tributary run --from resumes it." type:"path" placeholder:"FILE"`
+	follow.ClusterFlags `set:"timeout=30s"`
 }
 
 // Run reads the checkpoint's files from the servers and writes the backup.
 func (c *BackupCmd) Run(ctx context.Context) error {
-	c.Out, c.Timeout = cmp.Or(c.Out, c.Job+".tar"), max(c.Timeout, 30*time.Second)
-	if err := rundir.CheckOutput(&c.Out); err != nil {
+	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
+	if err != nil {
 		return err
 	}
-	saved, err := useRun(ctx, &c.Broker, c.Job)
-	if err != nil {
+	c.Out = cmp.Or(c.Out, c.Job+".tar")
+	if err := rundir.CheckOutput(&c.Out); err != nil {
 		return err
 	}
 	if saved != nil {

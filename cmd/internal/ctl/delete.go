@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
 )
 
 // confirmFlags holds the flags of a command that asks for confirmation before it changes a cluster.
@@ -47,14 +47,18 @@ func (c *confirmFlags) confirm(ctx context.Context, question string) error {
 
 // DeleteCmd deletes a job.
 type DeleteCmd struct {
-	Job   string `arg:"" help:"Name of the job."`
-	Force bool   `help:"Delete it even if it cannot stop, or if only servers' folders have it."`
-	confirmFlags
+	Job          string `arg:"" help:"Name of the job, or the folder of its run."`
+	Force        bool   `help:"Delete it even if it cannot stop, or if only servers' folders have it."`
+	confirmFlags `set:"timeout=30s"`
+}
+
+func startFresh(*localrun.Run) string {
+	return "add --fresh to the run's own command to delete its jobs and start over, or remove the folder"
 }
 
 // Run deletes the job and waits until the live servers have removed its files.
 func (c *DeleteCmd) Run(ctx context.Context) error {
-	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: startFresh}); err != nil {
 		return err
 	}
 	var d *admin.Deletion
@@ -73,7 +77,6 @@ func (c *DeleteCmd) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Timeout = max(c.Timeout, 30*time.Second)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		servers, err := admin.Nodes(ctx, a)
 		if err != nil {

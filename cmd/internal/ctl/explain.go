@@ -3,6 +3,7 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/localrun"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/worker"
@@ -18,7 +20,7 @@ import (
 
 // ExplainCmd explains a job file or a job of a cluster.
 type ExplainCmd struct {
-	Of      string   `arg:"" name:"job" help:"Name of a job in the cluster, or a job file; - is standard input."`
+	Of      string   `arg:"" name:"job" help:"Name of a job, the folder of its run, or a job file; - is standard input."`
 	Set     []string `help:"Change a field of the file." sep:"none" placeholder:"KEY=VALUE"`
 	Tensors bool     `help:"List the tensors, too."`
 	follow.ClusterFlags
@@ -26,7 +28,7 @@ type ExplainCmd struct {
 
 // Run prints the compiled pipeline.
 func (c *ExplainCmd) Run(ctx context.Context) error {
-	if c.Of == "-" || strings.ContainsAny(c.Of, "./") {
+	if c.namesFile() {
 		file := &jobflags.Flags{File: c.Of, Set: c.Set}
 		spec, err := file.Load()
 		if err != nil {
@@ -41,7 +43,7 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 		}
 		return file.PrintOrigins()
 	}
-	saved, err := useRun(ctx, &c.Broker, c.Of)
+	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Of)
 	if err != nil {
 		return err
 	}
@@ -59,6 +61,18 @@ func (c *ExplainCmd) Run(ctx context.Context) error {
 		}
 		return c.explain(rec, servers)
 	})
+}
+
+// namesFile reports whether the argument stands for a job file. A path does, unless it leads to a folder or to a run's job.
+func (c *ExplainCmd) namesFile() bool {
+	if !localrun.IsPath(c.Of) {
+		return c.Of == "-" || strings.Contains(c.Of, ".")
+	}
+	if info, err := os.Stat(c.Of); err == nil {
+		return !info.IsDir()
+	}
+	_, _, err := localrun.At(c.Of)
+	return err != nil
 }
 
 // explain prints how the job rec runs, and how much memory it needs on the servers that own its shards.

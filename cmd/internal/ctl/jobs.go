@@ -16,6 +16,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/job"
 	"tributary/watch"
 )
 
@@ -25,25 +26,20 @@ type JobsCmd struct {
 	JSON bool `name:"json" help:"Print JSON."`
 }
 
-// Run prints every job in the cluster with its state, its progress and what it is waiting for.
+// Run prints every job of the cluster, or of the runs, with its state, its progress and what it is waiting for.
 func (c *JobsCmd) Run(ctx context.Context) error {
+	at, err := locate(&c.ClusterFlags, query{allRuns: true})
+	if err != nil {
+		return err
+	}
+	if len(at.runs) > 0 {
+		return c.listRuns(ctx, at.runs)
+	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
-		recs, err := admin.Jobs(ctx, a)
+		recs, all, err := pollJobs(ctx, link, a)
 		if recs == nil && err != nil {
 			return err
 		}
-		all := make([]watch.Status, len(recs))
-		var g errgroup.Group // Query the jobs concurrently, because a job that does not answer takes seconds.
-		g.SetLimit(64)
-		for i, r := range recs {
-			g.Go(func() error { all[i] = follow.NewPoller(link, r).Status(ctx); return nil })
-		}
-		g.Wait() // The goroutines return no errors.
-		each := make([]*watch.Status, len(all))
-		for i := range all {
-			each[i] = &all[i]
-		}
-		err = errors.Join(err, admin.CountCopies(ctx, link.NATS(), a, each...))
 		if c.JSON {
 			told := make([]StatusJSON, len(all))
 			for i, s := range all {
@@ -68,6 +64,26 @@ func (c *JobsCmd) Run(ctx context.Context) error {
 		}
 		return errors.Join(err, w.Flush())
 	})
+}
+
+// pollJobs returns the records and the statuses of a cluster's jobs. Beside an error, it returns those that it could read.
+func pollJobs(ctx context.Context, link *cli.Link, a authority.Authority) ([]*job.Record, []watch.Status, error) {
+	recs, err := admin.Jobs(ctx, a)
+	if recs == nil && err != nil {
+		return nil, nil, err
+	}
+	all := make([]watch.Status, len(recs))
+	var g errgroup.Group // Query the jobs concurrently, because a job that does not answer takes seconds.
+	g.SetLimit(64)
+	for i, r := range recs {
+		g.Go(func() error { all[i] = follow.NewPoller(link, r).Status(ctx); return nil })
+	}
+	g.Wait() // The goroutines return no errors.
+	each := make([]*watch.Status, len(all))
+	for i := range all {
+		each[i] = &all[i]
+	}
+	return recs, all, errors.Join(err, admin.CountCopies(ctx, link.NATS(), a, each...))
 }
 
 // copiesCell formats the column COPIES: how many live servers hold an ended job's checkpoint. It warns if under two.

@@ -2,30 +2,133 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"tributary/cmd/internal/cli"
+	"tributary/cmd/internal/follow"
 	"tributary/cmd/internal/localrun"
+	"tributary/watch"
 )
 
 // defaultBroker is the address that commands use if no flag names a cluster.
 var defaultBroker = strings.TrimPrefix(nats.DefaultURL, "nats://")
 
-// findRun returns the job's run in the working directory, unless the flags name a cluster or the default broker is up.
-func findRun(flags *cli.Broker, job string) *localrun.Run {
+// A query describes what a command looks for.
+type query struct {
+	// job points to the command's argument, and is nil for a command about a whole cluster. If the argument is a run's
+	// folder, [locate] replaces it by the job's name.
+	job *string
+	// allRuns is true for a command without a job that handles all runs, active or not.
+	allRuns bool
+	// instead says what works after a run has ended. It is nil if the command can read the folder of such a run.
+	instead func(run *localrun.Run) string
+}
+
+// A location is where a command finds its job. The zero value stands for the cluster that the flags lead to.
+type location struct {
+	active *localrun.Run   // the run to which the flags now lead
+	ended  *localrun.Run   // the job's run, if it has ended; the command must not connect
+	runs   []*localrun.Run // the answer to [query.allRuns]
+}
+
+// locate decides for every command which cluster or run it uses. An argument that is a folder names its run. Otherwise,
+// flags that name a cluster win, then a broker on the default port, then the runs in runs/.
+//
+// If no run serves the command, it waits for the default broker, which may be starting. locate then prints what would
+// work with the runs, and stores that advice in the flags for the error at the end of the wait.
+func locate(flags *follow.ClusterFlags, q query) (location, error) {
+	if q.job != nil && localrun.IsPath(*q.job) {
+		return locateFolder(flags, q)
+	}
 	if flags.NamesCluster() {
-		return nil
+		return location{}, nil
 	}
-	run := localrun.Find(job)
-	if run == nil || listens(defaultBroker) {
-		return nil
+	runs := localrun.All()
+	switch {
+	case len(runs) == 0 || listens(defaultBroker):
+		return location{}, nil
+	case q.job != nil:
+		return locateJob(flags, q, runs)
+	case flags.WaitIsExplicit():
+		return awaitBroker(flags, "this command ignores the runs in runs/, because it was told to wait for a broker")
+	case q.allRuns:
+		return location{runs: runs}, nil
 	}
-	return run
+	return locateOnlyActive(flags, runs)
+}
+
+// locateFolder never falls back to a cluster, in which a job of the same name would be another job.
+func locateFolder(flags *follow.ClusterFlags, q query) (location, error) {
+	run, job, err := localrun.At(*q.job)
+	if err != nil {
+		return location{}, err
+	}
+	*q.job = job
+	if flags.NamesCluster() {
+		cli.Waiting(fmt.Sprintf("ignoring %s, because the argument is a run's folder", flags.At()))
+		flags.Broker = cli.Broker{Wait: flags.Wait}
+	}
+	switch {
+	case run.Active():
+		return useActive(flags, run)
+	case q.instead != nil:
+		return location{}, errors.New(q.endedAdvice(run))
+	}
+	return useEnded(run)
+}
+
+func locateJob(flags *follow.ClusterFlags, q query, runs []*localrun.Run) (location, error) {
+	run := localrun.Find(*q.job)
+	switch {
+	case run == nil:
+		return awaitBroker(flags, unknownJobAdvice(*q.job, runs))
+	case run.Active():
+		return useActive(flags, run)
+	case q.instead != nil:
+		return awaitBroker(flags, q.endedAdvice(run))
+	}
+	return useEnded(run)
+}
+
+func locateOnlyActive(flags *follow.ClusterFlags, runs []*localrun.Run) (location, error) {
+	active := slices.DeleteFunc(runs, func(r *localrun.Run) bool { return !r.Active() })
+	switch len(active) {
+	case 0:
+		return awaitBroker(flags, "all runs in runs/ have ended, so they have no processes")
+	case 1:
+		return useActive(flags, active[0])
+	}
+	var each []string
+	for _, run := range active {
+		var access cli.Broker
+		if err := run.Access(&access); err == nil {
+			each = append(each, fmt.Sprintf("%s for %s", access.At(), run.Dir))
+		}
+	}
+	return awaitBroker(flags, "several runs are active, so add the flags of one: "+strings.Join(each, ", or "))
+}
+
+func useActive(flags *follow.ClusterFlags, run *localrun.Run) (location, error) {
+	cli.Waiting("using the run in " + run.Dir)
+	return location{active: run}, run.Access(&flags.Broker)
+}
+
+func useEnded(run *localrun.Run) (location, error) {
+	cli.Waiting(fmt.Sprintf("using the run in %s, which has ended", run.Dir))
+	return location{ended: run}, nil
+}
+
+func awaitBroker(flags *follow.ClusterFlags, advice string) (location, error) {
+	cli.Waiting(advice)
+	flags.Advice = advice
+	return location{}, nil
 }
 
 func listens(address string) bool {
@@ -36,40 +139,36 @@ func listens(address string) bool {
 	return err == nil
 }
 
-func connectTo(run *localrun.Run, flags *cli.Broker) error {
-	cli.Waiting("using the run in " + run.Dir)
-	return run.Access(flags)
+func (q query) endedAdvice(run *localrun.Run) string {
+	return fmt.Sprintf("the run in %s has ended, and this command needs a cluster; %s", run.Dir, q.instead(run))
 }
 
-// findActiveRun returns the result of [findRun] if that run is active. Otherwise the command waits for the default broker,
-// which may be starting.
-func findActiveRun(flags *cli.Broker, job string) *localrun.Run {
-	run := findRun(flags, job)
-	if run == nil || run.Active() {
-		return run
+// startAgain is the usual value of [query.instead].
+func startAgain(*localrun.Run) string { return "the run's own command starts it again" }
+
+// unknownJobAdvice explains that no run has the job, or that several have it.
+func unknownJobAdvice(job string, runs []*localrun.Run) string {
+	var folders []string
+	for _, run := range runs {
+		if run.Has(job) {
+			folders = append(folders, run.Dir)
+		}
 	}
-	cli.Waiting(fmt.Sprintf("the run in %s has ended, and this command needs a cluster; the run's own command starts it again", run.Dir))
-	return nil
+	if len(folders) > 0 {
+		return fmt.Sprintf("%s each have a job %q: give the folder in place of the name", watch.List(folders), job)
+	}
+	if jobs := localrun.DescribeJobs(runs); jobs != "" {
+		return fmt.Sprintf("runs/ has no job %q; there is %s", job, jobs)
+	}
+	return fmt.Sprintf("runs/ has no job %q", job)
 }
 
-// useActiveRun points the flags at the job's active run, if there is one.
-func useActiveRun(flags *cli.Broker, job string) error {
-	if run := findActiveRun(flags, job); run != nil {
-		return connectTo(run, flags)
+// openIfEnded calls [locate] for a command that reads a job's checkpoint or record. It returns the job if its run has
+// ended, or nil if the command must connect with the flags.
+func openIfEnded(ctx context.Context, flags *follow.ClusterFlags, job *string) (*localrun.SavedJob, error) {
+	at, err := locate(flags, query{job: job})
+	if at.ended == nil {
+		return nil, err
 	}
-	return nil
-}
-
-// useRun is [useActiveRun] for a command that can also read a run that has ended. It returns the job of such a run, or
-// nil if the command must connect with the flags.
-func useRun(ctx context.Context, flags *cli.Broker, job string) (*localrun.SavedJob, error) {
-	run := findRun(flags, job)
-	switch {
-	case run == nil:
-		return nil, nil
-	case run.Active():
-		return nil, connectTo(run, flags)
-	}
-	cli.Waiting(fmt.Sprintf("using the run in %s, which has ended", run.Dir))
-	return run.Open(ctx, job)
+	return at.ended.Open(ctx, *job)
 }

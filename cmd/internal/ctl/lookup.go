@@ -7,29 +7,29 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"tributary/client"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/follow"
+	"tributary/cmd/internal/localrun"
+	"tributary/internal/shell"
 	"tributary/job/plan"
 )
 
 // LookupCmd is the command `lookup`, which prints rows of an embedding table.
 type LookupCmd struct {
-	Job   string        `arg:"" help:"Name of the job, which may be running or have ended."`
-	Table string        `arg:"" help:"Name of one of its embedding tables."`
-	IDs   []cli.Integer `arg:"" name:"id" help:"Ids of the rows; they may be negative."`
-	follow.ClusterFlags
+	Job                 string        `arg:"" help:"Name of the job, or the folder of its run. The job may have ended, but its servers must run."`
+	Table               string        `arg:"" help:"Name of one of its embedding tables."`
+	IDs                 []cli.Integer `arg:"" name:"id" help:"Ids of the rows; they may be negative."`
+	follow.ClusterFlags `set:"timeout=30s"`
 }
 
 // Run prints a line for each id: the id, a tab, and the row's weights or the words "no row".
 func (c *LookupCmd) Run(ctx context.Context) error {
-	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: c.exportInstead}); err != nil {
 		return err
 	}
-	c.Timeout = max(c.Timeout, 30*time.Second)
 	return c.WithCluster(ctx, func(limited context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(limited, a, c.Job)
 		if err != nil {
@@ -56,6 +56,10 @@ func (c *LookupCmd) Run(ctx context.Context) error {
 		}
 		return w.Flush()
 	})
+}
+
+func (c *LookupCmd) exportInstead(run *localrun.Run) string {
+	return "save the model with all rows of its tables: tributary model " + shell.Quote(run.PathOf(c.Job))
 }
 
 // formatRow returns the weights that l has found for its i-th id, with the fewest digits that identify each float32.

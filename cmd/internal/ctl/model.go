@@ -32,30 +32,29 @@ import (
 
 // ModelCmd saves the model of a job in a cluster.
 type ModelCmd struct {
-	Job      string  `arg:"" help:"Name of the job. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
-	Out      string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
-	Since    *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
-	State    bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
-	NoEval   bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
-	Adapters bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
-	JSON     bool    `help:"Print the step and the digest as JSON." env:"-"`
-	follow.ClusterFlags
+	Job                 string  `arg:"" help:"Name of the job, or the folder of its run. The model comes from its latest checkpoint, unless it is a running DiLoCo job."`
+	Out                 string  `short:"o" help:"File to write, in the safetensors format (default: JOB.safetensors, or JOB-since-STEP.safetensors); - is standard output." type:"path" placeholder:"FILE"`
+	Since               *uint64 `help:"Of the embedding tables, save only the rows that have changed after this step, at which an earlier file was saved." placeholder:"STEP" env:"-"`
+	State               bool    `help:"Add the optimizer's state, for a new job that starts from the file (model.init)." env:"-"`
+	NoEval              bool    `help:"Skip the evaluation on the job's test data, which must be on this machine."`
+	Adapters            bool    `help:"Save the adapters of a job that trains them (model.adapters) alone, unmerged. Their model need not be on this machine."`
+	JSON                bool    `help:"Print the step and the digest as JSON." env:"-"`
+	follow.ClusterFlags `set:"timeout=30s"`
 
 	uneven bool // the ranks of the exported checkpoint are at different steps
 }
 
 // Run fetches the job's model from the servers, evaluates it and writes it to a file.
 func (c *ModelCmd) Run(ctx context.Context) error {
+	saved, err := openIfEnded(ctx, &c.ClusterFlags, &c.Job)
+	if err != nil {
+		return err
+	}
 	if c.Out == "" && c.Since != nil { // A file of changed rows must not overwrite the full export.
 		c.Out = fmt.Sprintf("%s-since-%d.safetensors", c.Job, *c.Since)
 	}
 	c.Out = cmp.Or(c.Out, c.Job+".safetensors")
 	if err := rundir.CheckOutput(&c.Out); err != nil {
-		return err
-	}
-	c.Timeout = max(c.Timeout, 30*time.Second)
-	saved, err := useRun(ctx, &c.Broker, c.Job)
-	if err != nil {
 		return err
 	}
 	if saved != nil {

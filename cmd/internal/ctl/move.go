@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
@@ -17,19 +16,15 @@ import (
 	"tributary/watch"
 )
 
-// moveTime is the minimum time that commands wait for shards to move.
-const moveTime = 5 * time.Minute
-
 // DrainCmd is the command `drain`, which moves all shards, coordinators and checkpoints off a server.
 type DrainCmd struct {
 	Node string `arg:"" help:"Name of the server."`
 	follow.ForceFlag
-	follow.ClusterFlags
+	follow.ClusterFlags `set:"timeout=5m"`
 }
 
 // Run marks the server as draining and waits until no job needs it.
 func (c *DrainCmd) Run(ctx context.Context) error {
-	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		recs, err := admin.Jobs(ctx, a)
 		if err == nil {
@@ -87,17 +82,16 @@ func (c *DrainCmd) printWarnings(ctx context.Context, link *cli.Link, a authorit
 
 // RebalanceCmd is the command `rebalance`, which spreads a job's shards over the current servers.
 type RebalanceCmd struct {
-	Job string `arg:"" help:"Name of the job."`
+	Job string `arg:"" help:"Name of the job, or the folder of its run."`
 	follow.ForceFlag
-	follow.ClusterFlags
+	follow.ClusterFlags `set:"timeout=5m"`
 }
 
 // Run asks for a new placement of the job and waits until its shards have moved.
 func (c *RebalanceCmd) Run(ctx context.Context) error {
-	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: startAgain}); err != nil {
 		return err
 	}
-	c.Timeout = max(c.Timeout, moveTime)
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)
 		if err != nil {

@@ -43,6 +43,9 @@ type listed struct {
 // Run prints the cluster's processes. If the broker is unreachable, it omits their shards. Without gossip, it lists
 // only the parameter servers that the broker knows.
 func (c *NodesCmd) Run(ctx context.Context) error {
+	if _, err := locate(&c.ClusterFlags, query{}); err != nil {
+		return err
+	}
 	seen, err := c.Guest(cli.Log{Level: "error"}.New())
 	if err != nil {
 		return err

@@ -13,14 +13,14 @@ import (
 
 // RemoveCmd is the command `remove`, which takes a site out of a federated job.
 type RemoveCmd struct {
-	Job  string `arg:"" help:"Name of the job."`
+	Job  string `arg:"" help:"Name of the job, or the folder of its run."`
 	Site string `arg:"" help:"Name of the site. It cannot register under that name again."`
 	follow.ClusterFlags
 }
 
 // Run removes the site from the job's registered clients, so that another site can register in its place.
 func (c *RemoveCmd) Run(ctx context.Context) error {
-	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: startAgain}); err != nil {
 		return err
 	}
 	if err := comm.ValidToken(c.Site); err != nil {

@@ -8,26 +8,30 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
+	"tributary/cmd/internal/localrun"
 	"tributary/watch"
 )
 
 // RestoreCmd is the command `restore`, which recreates jobs from the checkpoints on the servers' disks after the
 // coordination store was lost or replaced by an outdated copy.
 type RestoreCmd struct {
-	Jobs []string `arg:"" optional:"" name:"job" help:"Names of the jobs (default: all that servers have and the store lacks)."`
-	confirmFlags
+	Jobs         []string           `arg:"" optional:"" name:"job" help:"Names of the jobs (default: all that servers have and the store lacks)."`
+	confirmFlags `set:"timeout=1m"` // The servers must read their disks.
 }
 
 // Run lists the jobs that the servers have checkpoints of, asks for confirmation, and restores those that can be
 // restored.
 func (c *RestoreCmd) Run(ctx context.Context) error {
-	c.Timeout = max(c.Timeout, time.Minute) // The servers must read their disks.
+	if len(c.Jobs) == 1 && localrun.IsPath(c.Jobs[0]) {
+		if _, err := locate(&c.ClusterFlags, query{job: &c.Jobs[0], instead: startAgain}); err != nil {
+			return err
+		}
+	}
 	var all []admin.Restoration
 	err := c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) (err error) {
 		all, err = c.find(ctx, link, a)

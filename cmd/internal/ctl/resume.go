@@ -26,7 +26,7 @@ import (
 
 // ResumeCmd is the command `resume`, which continues a stopped, halted or extended job from a checkpoint.
 type ResumeCmd struct {
-	Job    string   `arg:"" help:"Name of the job."`
+	Job    string   `arg:"" help:"Name of the job, or the folder of its run."`
 	From   string   `help:"Return to the checkpoint at this step, or to the start, also when the latest one cannot be read. Later ones are kept in the folder left-behind." placeholder:"STEP|start"`
 	Set    []string `help:"Change a field first (the command fields says which can change); steps=N makes a job longer, also one that has finished." sep:"none" placeholder:"KEY=VALUE"`
 	Shards *int     `help:"Continue with this many shards; a running job is resharded and keeps its workers." placeholder:"N"`
@@ -36,11 +36,11 @@ type ResumeCmd struct {
 
 // Run asks the coordinator to resume.
 func (c *ResumeCmd) Run(ctx context.Context) error {
-	if err := useActiveRun(&c.Broker, c.Job); err != nil {
+	if _, err := locate(&c.ClusterFlags, query{job: &c.Job, instead: startAgain}); err != nil {
 		return err
 	}
 	if len(c.Set) > 0 || c.Shards != nil || c.Force {
-		c.Timeout = max(c.Timeout, 30*time.Second) // The servers must restart the job's shards and coordinator.
+		c.RaiseTimeout(30 * time.Second) // The servers must restart the job's shards and coordinator.
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)

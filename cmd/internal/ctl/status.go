@@ -24,7 +24,7 @@ import (
 
 // StatusCmd is the command `status`, which shows a job's progress and what blocks it.
 type StatusCmd struct {
-	Job     string `arg:"" help:"Name of the job."`
+	Job     string `arg:"" help:"Name of the job, or the folder of its run."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	Verbose bool   `short:"v" help:"Also show every shard, and the counters for debugging."`
 	follow.ClusterFlags
@@ -32,12 +32,16 @@ type StatusCmd struct {
 
 // Run prints the status.
 func (c *StatusCmd) Run(ctx context.Context) error {
-	saved, err := useRun(ctx, &c.Broker, c.Job)
+	at, err := locate(&c.ClusterFlags, query{job: &c.Job})
 	if err != nil {
 		return err
 	}
-	if saved != nil {
-		return c.printSaved(saved.Status())
+	if at.ended != nil {
+		s, err := at.ended.Status(ctx, c.Job)
+		if err != nil {
+			return err
+		}
+		return c.printSaved(s)
 	}
 	return c.WithCluster(ctx, func(ctx context.Context, link *cli.Link, a authority.Authority) error {
 		rec, err := follow.LoadJob(ctx, a, c.Job)

@@ -3,7 +3,6 @@ package ctl
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"tributary/cluster/authority"
 	"tributary/cmd/internal/cli"
@@ -15,17 +14,25 @@ import (
 
 // StopCmd stops a job.
 type StopCmd struct {
-	Job string `arg:"" help:"Name of the job."`
+	Job string `arg:"" help:"Name of the job, or the folder of its run."`
 	follow.ForceFlag
-	follow.ClusterFlags
+	follow.ClusterFlags `set:"timeout=30s"`
 }
 
 // Run asks the coordinator to stop and waits until the checkpoint is recorded.
 func (c *StopCmd) Run(ctx context.Context) error {
-	c.Timeout = max(c.Timeout, 30*time.Second)
-	run := findActiveRun(&c.Broker, c.Job)
-	if run != nil {
-		return c.stopRun(ctx, run)
+	q := query{job: &c.Job}
+	if c.WaitIsExplicit() && !localrun.IsPath(c.Job) {
+		q.instead = startAgain
+	}
+	at, err := locate(&c.ClusterFlags, q)
+	switch {
+	case err != nil:
+		return err
+	case at.active != nil:
+		return c.stopRun(ctx, at.active)
+	case at.ended != nil:
+		return c.reportEnded(ctx, at.ended)
 	}
 	s, err := c.stop(ctx)
 	if err == nil {
@@ -37,24 +44,33 @@ func (c *StopCmd) Run(ctx context.Context) error {
 // stopRun stops the job of a launcher. The launcher may exit with its broker before this command has seen the stop, in
 // which case the run's folder shows the result.
 func (c *StopCmd) stopRun(ctx context.Context, run *localrun.Run) error {
-	if err := connectTo(run, &c.Broker); err != nil {
-		return err
-	}
 	active, cancel := run.WhileActive(ctx)
 	defer cancel()
 	s, err := c.stop(active)
-	if err != nil && run.Active() {
-		return err
+	switch {
+	case err == nil:
+		c.printForRun(&s)
+	case !run.Active():
+		return c.reportEnded(ctx, run)
 	}
-	if err != nil {
-		saved, err := run.Open(ctx, c.Job)
-		if err != nil {
-			return err
-		}
-		s = saved.Status()
+	return err
+}
+
+// reportEnded prints where the job of a run that has ended stands.
+func (c *StopCmd) reportEnded(ctx context.Context, run *localrun.Run) error {
+	s, err := run.Status(ctx, c.Job)
+	if err == nil {
+		c.printForRun(&s)
 	}
-	c.print(&s, fmt.Sprintf("job %q is %s at step %d of %d; the command that started the run resumes it", c.Job, s.State, s.Step, s.Steps))
-	return nil
+	return err
+}
+
+func (c *StopCmd) printForRun(s *watch.Status) {
+	line := fmt.Sprintf("job %q is %s at step %d of %d", c.Job, s.State, s.Step, s.Steps)
+	if s.State != watch.Finished {
+		line += "; the command that started the run resumes it"
+	}
+	c.print(s, line)
 }
 
 func (c *StopCmd) stop(ctx context.Context) (s watch.Status, err error) {

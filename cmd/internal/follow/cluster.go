@@ -31,12 +31,6 @@ const (
 	LastTrials = 2 * time.Second
 )
 
-// ClusterFlags are the flags of a command that sends requests to a cluster: the broker's address and a timeout.
-type ClusterFlags struct {
-	cli.Broker
-	Timeout time.Duration `help:"Timeout for an answer." default:"5s"`
-}
-
 // WorkersHint returns a message that explains how to start workers for the job rec.
 func (c *ClusterFlags) WorkersHint(rec *job.Record) string {
 	switch registered := rec.Spec.HasRegisteredClients(); {

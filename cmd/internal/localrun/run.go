@@ -16,37 +16,11 @@ import (
 	"tributary/cluster/admin"
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/rundir"
-	"tributary/comm"
 )
 
 // Run is the folder of a run.
 type Run struct {
 	Dir string
-}
-
-// Find returns the run in the default folder of a job, or nil if there is none. A script may name its job otherwise than
-// its folder, so Find also accepts another run in that place if it is the only one that has the job.
-func Find(job string) *Run {
-	if comm.ValidToken(job) != nil {
-		return nil
-	}
-	if r := (&Run{Dir: filepath.Join("runs", job)}); len(r.serverFolders()) > 0 {
-		return r
-	}
-	var found []*Run
-	for _, dir := range (&Run{Dir: "runs"}).match("*") {
-		if r := (&Run{Dir: dir}); r.has(job) {
-			found = append(found, r)
-		}
-	}
-	if len(found) != 1 {
-		return nil
-	}
-	return found[0]
-}
-
-func (r *Run) has(job string) bool {
-	return slices.ContainsFunc(r.serverFolders(), func(dir string) bool { return rundir.Exists(filepath.Join(dir, job)) })
 }
 
 // match returns the paths in the run's folder that match the pattern.
@@ -80,7 +54,7 @@ func (r *Run) WhileActive(ctx context.Context) (context.Context, context.CancelF
 func (r *Run) Access(flags *cli.Broker) error {
 	address, err := r.read(rundir.BrokersFile)
 	if err != nil {
-		return fmt.Errorf("the run in %s has not recorded its address: add the connection flags that it printed at its start", r.Dir)
+		return fmt.Errorf("the run in %s has not recorded its address: name its job, with the connection flags that it printed at its start", r.Dir)
 	}
 	flags.NATS = address
 	switch {

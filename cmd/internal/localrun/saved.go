@@ -31,9 +31,13 @@ type SavedJob struct {
 	state   *ledger.State
 }
 
+func (r *Run) newSavedJob() *SavedJob {
+	return &SavedJob{run: r, store: authority.NewMemory(time.Now), servers: map[string]*cluster.Node{}}
+}
+
 // Open reads the named job from the folders of the run's servers.
 func (r *Run) Open(ctx context.Context, name string) (*SavedJob, error) {
-	j := &SavedJob{run: r, store: authority.NewMemory(time.Now), servers: map[string]*cluster.Node{}}
+	j := r.newSavedJob()
 	err := j.restore(ctx, name)
 	if errors.Is(err, restore.ErrIncomplete) {
 		return nil, fmt.Errorf("%s has no whole checkpoint of job %q: if the run had several machines, copy their folders cluster/ps-N into it", r.Dir, name)

@@ -81,9 +81,16 @@ func TestEndedRunIsReadWithoutChangingIt(t *testing.T) {
 	if _, err := r.Open(t.Context(), "other"); err == nil || !strings.Contains(err.Error(), `no job "other", but j`) {
 		t.Errorf("another job: %v", err)
 	}
-	noError(t, os.RemoveAll(filepath.Join(r.Dir, "cluster", "ps-2")))
+	other := "ps-2" // The servers were closed at once, so only the coordinator is sure to have the last decision.
+	if saved.Record.Coordinator == other {
+		other = "ps-1"
+	}
+	noError(t, os.RemoveAll(filepath.Join(r.Dir, "cluster", other)))
 	if _, err := r.Open(t.Context(), "j"); err == nil || !strings.Contains(err.Error(), "has no whole checkpoint") {
 		t.Errorf("without one server's folder: %v", err)
+	}
+	if s, err := r.Status(t.Context(), "j"); err != nil || s.State != watch.Finished || s.Step != steps {
+		t.Errorf("without one server's folder, the status is %+v, %v", s, err)
 	}
 }
 
