@@ -17,7 +17,7 @@ import (
 var shell = regexp.MustCompile("(?sm)^ *```sh\n(.*?)^ *```$")
 
 // firstPages are the pages that run before every change. The others are long tests.
-var firstPages = []string{"README.md", "tutorial.md", "install.md", "operations.md"}
+var firstPages = []string{"README.md", "tutorial.md", "install.md", "operations.md", "machines.md"}
 
 // TestPages runs the commands of each page as a new user would: from top to bottom, in a
 // fresh clone. Blocks marked sh are run, others are not. It belongs to `make test-pages`.
