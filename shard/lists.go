@@ -8,16 +8,13 @@ import (
 	"tributary/aggregate"
 	"tributary/comm/wire"
 	"tributary/layout"
-	"tributary/optim"
-	"tributary/protocol"
 )
 
 // pieceLen is the default number of partial sums per message, which makes 1 MiB.
 const pieceLen = 1 << 17
 
 // list holds the partial sums, block by block, that one shard contributes to one stage of a reduction across shards. A
-// received list has only the values that the receiver needs: all of them for reductions over the model, and otherwise
-// those of the tensors that the receiver holds a part of.
+// received list has only the values that the receiver needs; see [routing.parts].
 type list struct {
 	stage
 	of   ranks // the ranks whose contributions were summed
@@ -25,6 +22,8 @@ type list struct {
 	got  []bool // by piece: whether it has arrived; nil for a complete local list
 	left int    // number of missing pieces
 	next int    // first piece that is neither requested nor sent automatically
+	// lacksTotals means that the list is the solver's own, and cannot be sent before the totals are appended.
+	lacksTotals bool
 }
 
 // ranks is a fingerprint of a set of ranks: their number and a hash.
@@ -39,35 +38,6 @@ func ranksOf(k *aggregate.Step) ranks {
 		h = (h ^ uint64(k.Rows[i].Rank)) * 1099511628211
 	}
 	return ranks{len(k.Rows), h}
-}
-
-// counted returns the ranges of shard from's list of partial sums that shard to needs for pass, and their total length.
-// shards holds the chunk range of each shard.
-func counted(l *layout.Layout, shards []layout.Range, pass *optim.Pass, from, to int) (parts []layout.Range, n int) {
-	at := 0
-	protocol.EachBlock(l, shards[from], func(b layout.Block, t *layout.Tensor) {
-		has := holds(l, shards[to], t)
-		for i := range pass.Reduce {
-			r := &pass.Reduce[i]
-			lo := at
-			at += r.PartialLen(t, b)
-			if lo == at || !has && r.Over != optim.Model {
-				continue
-			}
-			n += at - lo
-			if k := len(parts); k > 0 && parts[k-1].Hi == lo {
-				parts[k-1].Hi = at
-				continue
-			}
-			parts = append(parts, layout.Range{Lo: lo, Hi: at})
-		}
-	})
-	return parts, n
-}
-
-// holds reports whether some of a tensor's parameters are in the given chunks.
-func holds(l *layout.Layout, chunks layout.Range, t *layout.Tensor) bool {
-	return t.Offset < l.Chunk(chunks.Hi-1).Hi && t.Offset+t.Len > l.Chunk(chunks.Lo).Lo
 }
 
 // pieces returns the number of messages needed to send n partial sums. An empty list takes one message.

@@ -176,9 +176,9 @@ func rubbish(t *rapid.T, s *story, k int) (wire.Header, []byte) {
 	case wire.Partial:
 		h.Shard, h.Epoch = uint32(near("from", uint64(1-k))), near("its epoch", uint64(testEpoch+1-k))
 		if st, ok := sumsOf(sh).stageOf(h.Step, int(h.Pass), sumsOf(sh).of.n); ok {
-			_, n := counted(s.cfg.Layout, sumsOf(sh).ranges, &st.pass, 1-k, k)
-			h.Ranks, h.Digest = 0, 0
-			if st.kind != toAll {
+			_, n := sumsOf(sh).routes.parts(&st, 1-k, k)
+			h.Ranks, h.Digest, h.Seq = 0, 0, near("exchange", 1)
+			if st.kind != ruleSums {
 				h.Ranks, h.Digest = uint32(near("rows", uint64(sumsOf(sh).of.n))), near("whose", sumsOf(sh).of.digest)
 			}
 			if st.kind == solution {
@@ -222,5 +222,5 @@ func rubbishDecision(t *rapid.T, s *story, sh *Shard) *ledger.Decision {
 
 // sumsOf is the shard's reduction, or an idle one.
 func sumsOf(sh *Shard) *reduction {
-	return cmp.Or(sh.sums, &reduction{core: sh.core, ranges: sh.cfg.Layout.Shards(sh.cfg.Shards)})
+	return cmp.Or(sh.sums, &reduction{core: sh.core, routes: newRouting(&sh.cfg, true)})
 }

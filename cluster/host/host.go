@@ -249,7 +249,7 @@ func (h *Host) follow(payload []byte) {
 // beat sends a heartbeat if one is due, or if its contents have changed.
 func (h *Host) beat() {
 	b := roster.Beat{Server: h.cfg.Self, Flags: h.flags, Memory: h.memory, Trouble: cmp.Or(h.unfit, h.trouble),
-		Timeline: h.listedIn, Files: h.usable(), KnowsUneven: h.asynchronous()}
+		Timeline: h.listedIn, Files: h.usable(), KnowsUneven: h.asynchronous(), Abilities: ledger.AllAbilities()}
 	if h.leads {
 		b.Flags |= roster.Leads
 	}

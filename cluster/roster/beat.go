@@ -22,6 +22,7 @@ type Beat struct {
 	// KnowsUneven says, for an asynchronous job, that the server knows uneven checkpoints. Memory then travels in the
 	// header. A coordinator up to 0.3.0 reads a single byte of memory instead, and so gives the server no shard.
 	KnowsUneven bool
+	Abilities   ledger.Abilities
 }
 
 // Flag is a set of status bits that a server reports in its heartbeat.
@@ -94,6 +95,7 @@ var le = binary.LittleEndian
 func (b *Beat) Encode(job string) (wire.Header, []byte) {
 	h := wire.Header{Kind: wire.Serving, Job: job, Worker: b.Node, Incarnation: b.Process, Epoch: b.Run, Seq: b.Seq,
 		Timeline: b.Timeline}
+	wire.ServerAbilities{Bits: uint32(b.Abilities)}.Put(&h)
 	memory := uint64(b.Memory)
 	if b.KnowsUneven {
 		wire.KnowsUneven{Memory: memory}.Put(&h)
@@ -120,6 +122,7 @@ func Decode(h *wire.Header, payload []byte) (*Beat, error) {
 	}
 	b := &Beat{Server: ledger.Server{Node: h.Worker, Process: h.Incarnation, Run: h.Epoch}, Seq: h.Seq, Timeline: h.Timeline,
 		Flags: Flag(le.Uint16(payload)), Memory: int64(le.Uint64(payload[2:]))}
+	b.Abilities = ledger.Abilities(wire.ServerAbilitiesOf(h).Bits)
 	if mark, ok := wire.KnowsUnevenOf(h); ok {
 		b.KnowsUneven = true
 		b.Memory = int64(mark.Memory)

@@ -210,8 +210,17 @@ func (p *placement) begin(from ledger.CheckpointID, now time.Duration) *ledger.D
 		}
 		d.Epochs = append(d.Epochs, epoch)
 	}
-	d.Placement = ledger.Place(owners)
+	p.place(d, ledger.Place(owners))
 	return d
+}
+
+// place names the servers of the new timeline d, and the abilities that all of them have.
+func (p *placement) place(d *ledger.Decision, on ledger.Placement) {
+	d.Placement = on
+	d.Abilities = ledger.AllAbilities()
+	for _, s := range on.Servers {
+		d.Abilities &= p.servers.Get(s.Node).Abilities
+	}
 }
 
 // beginFirst returns the decision that starts the job's first timeline, or nil while it waits for servers.

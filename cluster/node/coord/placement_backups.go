@@ -51,7 +51,7 @@ func (p *placement) addBackups(d *ledger.Decision, now time.Duration) *ledger.De
 	if slices.Contains(backups, ledger.Server{}) && !p.servers.Gathered(now) {
 		return nil
 	}
-	d.Placement = ledger.PlaceWithBackups(owners, backups)
+	p.place(d, ledger.PlaceWithBackups(owners, backups))
 	return d
 }
 

@@ -37,3 +37,16 @@ func TestServersOfTwoReleases(t *testing.T) {
 		}
 	}
 }
+
+func TestBeginRecordsSharedAbilities(t *testing.T) {
+	const ofALaterRelease = 1 << 31
+	all := ledger.AllAbilities()
+	for other, want := range map[ledger.Abilities]ledger.Abilities{0: 0, all: all, all | ofALaterRelease: all} {
+		o := running(t, func(*Config) {})
+		restarted := roster.Beat{Server: ledger.Server{Node: "ps-1", Process: 20}, Abilities: all | ofALaterRelease}
+		o.serve(3*time.Second, roster.Beat{Server: ps2, Abilities: other}, restarted)
+		if led := o.c.led; led.Timeline != 2 || led.Abilities != want {
+			t.Errorf("beside a server with %b, timeline %d has the abilities %b, want %b", other, led.Timeline, led.Abilities, want)
+		}
+	}
+}

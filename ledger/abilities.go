@@ -1,0 +1,20 @@
+package ledger
+
+// Abilities is a set of protocol features that servers of earlier releases lack. Each server announces its own in its
+// heartbeat, and a [Begin] records those that all of its primaries and backups have. A cluster can therefore be upgraded
+// server by server.
+//
+// A coordinator of an earlier release drops the set from the record, even within a timeline. So a process that finds
+// an ability may rely on it until the next Begin, but cannot assume that all other processes have found it.
+type Abilities uint32
+
+// The abilities. Their numbers must never change.
+const (
+	SolverSums Abilities = 1 << iota // Sums over the whole model go through shard 0.
+)
+
+// AllAbilities returns the abilities of this program.
+func AllAbilities() Abilities { return SolverSums }
+
+// Has reports whether a includes all of the wanted abilities.
+func (a Abilities) Has(wanted Abilities) bool { return a&wanted == wanted }
