@@ -85,6 +85,7 @@ class Launcher:
 @unittest.skipUnless(sys.platform == "linux", "only Linux has many loopback addresses")
 class Machines(Launch):
     program = [PROGRAMS["TRIBUTARY_PS"]]
+    side_by_side = True  # run.py gives each test a process.
 
     def prepare(self, count, shared=False, steps=40, gate=13, pace=0, **settings):
         self.shared, self.steps, self.latest, self.all = shared, steps, {}, []

@@ -3,7 +3,8 @@
     python3 python/tests/run.py [-j 2] [-k PATTERN] [test_wrap test_run.Local ...]
 
 Importing torch takes seconds, so this process imports it once and forks a process for each name. No module sees what
-another has changed. Tests marked with `cluster.long` run only with TRIBUTARY_LONG=1.
+another has changed. Tests marked with `cluster.long` run only with TRIBUTARY_LONG=1, and TRIBUTARY_SOAK=1 adds many
+draws. A class whose tests mostly wait and share nothing sets `side_by_side = True`; each of them then gets a process.
 """
 
 import argparse
@@ -75,13 +76,34 @@ class TimedResult(unittest.TextTestResult):
             self.costs[test.id()] += cpu_seconds()
 
 
-def run_tests(name, patterns, report):
-    """Runs the tests of one name in this process, writes the report, and returns the exit status."""
+def each_test(suite):
+    """Yields the tests of a nested suite."""
+    for test in suite:
+        yield from each_test(test) if isinstance(test, unittest.TestSuite) else [test]
+
+
+def gets_own_process(test):
+    """Returns whether a test may run beside the others of its module, and is not skipped."""
+    if not getattr(test, "side_by_side", False):
+        return False
+    return not any(getattr(part, "__unittest_skip__", False) for part in (test, getattr(test, test._testMethodName)))
+
+
+def select_tests(name, patterns):
+    """Returns the suite that this process runs, and the names of the tests that it leaves to further processes."""
     loader = unittest.TestLoader()
     loader.testNamePatterns = [f"*{pattern}*" for pattern in patterns] or None
-    runner = unittest.TextTestRunner(verbosity=2, resultclass=TimedResult, warnings="default")
-    result = runner.run(loader.loadTestsFromName(name))
-    report.write_text(json.dumps({"costs": result.costs, "skipped": [reason for _, reason in result.skipped]}))
+    tests = list(each_test(loader.loadTestsFromName(name)))
+    deferred = [test.id() for test in tests if len(tests) > 1 and gets_own_process(test)]
+    return unittest.TestSuite(test for test in tests if test.id() not in deferred), deferred
+
+
+def run_tests(name, patterns, report):
+    """Runs the tests of one name in this process, writes the report, and returns the exit status."""
+    suite, deferred = select_tests(name, patterns)
+    result = unittest.TextTestRunner(verbosity=2, resultclass=TimedResult, warnings="default").run(suite)
+    skipped = [reason for _, reason in result.skipped]
+    report.write_text(json.dumps({"costs": result.costs, "skipped": skipped, "deferred": deferred}))
     return 0 if result.wasSuccessful() else 1
 
 
@@ -106,21 +128,28 @@ def start(name, patterns, folder):
 
 
 def run_all(names, options, folder):
-    """Yields the name, wait status and CPU time of each process as it ends."""
+    """Yields the name, success, report and CPU time of each process as it ends."""
     waiting, running = list(names), {}
     while waiting or running:
         while waiting and len(running) < options.jobs:
             name = waiting.pop(0)
             running[start(name, options.patterns, folder)] = name
         pid, status, usage = os.wait4(-1, 0)
-        if pid in running:
-            yield running.pop(pid), status, usage.ru_utime + usage.ru_stime
+        if pid not in running:
+            continue
+        name = running.pop(pid)
+        file = folder / f"{name}.json"
+        passed = status == 0 and file.exists()  # A test may have ended the process before the others ran.
+        report = json.loads(file.read_text()) if file.exists() else {"costs": {}, "skipped": [], "deferred": []}
+        for i, test in enumerate(report["deferred"]):
+            waiting.insert(3 * i, test)  # The modules in between use the processors while these tests wait.
+        yield name, passed, report, usage.ru_utime + usage.ru_stime
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="modules, classes or tests; the default is all modules")
-    parser.add_argument("-j", dest="jobs", type=int, default=1, help="how many names run at a time")
+    parser.add_argument("-j", dest="jobs", type=int, default=1, help="how many processes run at a time")
     parser.add_argument("-k", dest="patterns", action="append", default=[], help="run tests whose name contains this")
     parser.add_argument("-v", dest="verbose", action="store_true", help="also print the output of tests that pass")
     parser.add_argument("--costs", type=int, default=10, help="how many of the most expensive tests to list")
@@ -135,10 +164,7 @@ def main():
     costs, failed = {}, []
     with tempfile.TemporaryDirectory(prefix="tributary-tests-") as path:
         folder = pathlib.Path(path)
-        for name, status, seconds in run_all(names, options, folder):
-            file = folder / f"{name}.json"
-            passed = status == 0 and file.exists()  # A test may have ended the process before the others ran.
-            report = json.loads(file.read_text()) if file.exists() else {"costs": {}, "skipped": []}
+        for name, passed, report, seconds in run_all(names, options, folder):
             costs.update(report["costs"])
             if options.verbose or not passed:
                 print((folder / f"{name}.log").read_text(errors="replace"))

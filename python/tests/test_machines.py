@@ -27,7 +27,6 @@ class Losses(Machines):
             self.says(launcher, r"back to the checkpoint at step 10; \d+ steps are repeated")
             self.says(launcher, rf"ran on {self.hosts[0]} and on .*\n\Z")
 
-    @long
     def test_power_and_disk_are_lost_and_the_machine_returns(self):
         self.prepare(4)
         first, *others = self.launch_all("-n", "2", "--fresh")
@@ -48,7 +47,6 @@ class Losses(Machines):
         self.assertEqual(min(self.pulled()), 23)
         self.assertNotRegex(self.outputs(), "level=|reconnecting")
 
-    @long
     def test_replicas_repeat_no_step(self):
         self.prepare(3, replicas=2)
         first, *others = self.launch_all()
@@ -58,7 +56,6 @@ class Losses(Machines):
         self.completes(others, ranks=3)
         self.assertGreaterEqual(min(self.pulled()), 13)
 
-    @long
     def test_all_are_killed_and_a_majority_resumes(self):
         self.prepare(3)
         launchers = self.launch_all()
@@ -79,7 +76,6 @@ class Losses(Machines):
         late.process.send_signal(signal.SIGINT)
         self.ends([late], INTERRUPTED)
 
-    @long
     def test_the_only_broker_loses_its_disk(self):
         self.prepare(2)
         a, b = self.launch_all()
@@ -93,7 +89,6 @@ class Losses(Machines):
         self.completes(self.launch_all(), ranks=2)
         self.assertEqual(min(self.pulled()), 10)
 
-    @long
     def test_scripts_fail_on_one_machine(self):
         self.prepare(2)
         launchers = self.launch_all("--max-restarts", "0")
@@ -104,7 +99,6 @@ class Losses(Machines):
         self.says(launchers[0], "keeps serving")
         self.completes(launchers, ranks=2)
 
-    @long
     def test_scripts_fail_everywhere(self):
         self.prepare(3)
         launchers = [self.launch(i, "-n", str(min(i, 1)), "--max-restarts", "0") for i in range(3)]
@@ -119,7 +113,6 @@ class Losses(Machines):
 
 
 class Signals(Machines):
-    @long
     def test_one_after_another(self):
         self.prepare(4)
         a, b, c, d = self.launch_all()
@@ -141,7 +134,6 @@ class Signals(Machines):
         self.completes(self.launch_all(), ranks=4)
         self.assertEqual(min(self.pulled()), 17)
 
-    @long
     def test_the_printed_command_stops_the_job(self):
         self.prepare(2)
         a, b = self.launch_all()
@@ -154,7 +146,6 @@ class Signals(Machines):
         self.ends([a], 0)
         self.says(a, "stopped at step 13")
 
-    @long
     def test_all_at_once_and_other_lists(self):
         self.prepare(4, shared=True)
         for count, step in (4, 13), (4, 15), (1, 17), (5, 19):

@@ -1,0 +1,48 @@
+"""run.py itself, with a small module of tests."""
+
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import unittest
+
+# The first two tests meet at a named pipe, so they end only if they run at the same time.
+MODULE = """
+import pathlib, signal, unittest
+
+class Waiting(unittest.TestCase):
+    side_by_side = True
+
+    def setUp(self):
+        signal.alarm(240)
+
+    def test_reads(self):
+        self.assertEqual(pathlib.Path("pipe").read_text(), "hello")
+
+    def test_writes(self):
+        pathlib.Path("pipe").write_text("hello")
+
+    def test_fails(self):
+        self.fail("as intended")
+
+    @unittest.skip("left out")
+    def test_skipped(self):
+        pass
+
+class Plain(unittest.TestCase):
+    def test_passes(self):
+        pass
+"""
+
+
+class Runner(unittest.TestCase):
+    def test_side_by_side(self):
+        with tempfile.TemporaryDirectory(prefix="tributary-") as folder:
+            pathlib.Path(folder, "small.py").write_text(MODULE)
+            os.mkfifo(pathlib.Path(folder, "pipe"))
+            command = [sys.executable, pathlib.Path(__file__).resolve().with_name("run.py"), "-j", "2", "small"]
+            run = subprocess.run(command, cwd=folder, env={**os.environ, "PYTHONPATH": folder}, text=True, capture_output=True)
+        self.assertEqual((run.returncode, run.stderr), (1, "FAIL: small.Waiting.test_fails\n"), run.stdout)
+        for text in "ok   small.Waiting.test_reads", "ok   small.Waiting.test_writes", "small.Plain.test_passes", "1 skipped: left out":
+            self.assertEqual(run.stdout.count(text), 1, run.stdout)
