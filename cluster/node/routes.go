@@ -54,8 +54,8 @@ func (t *transfers) enter(to string) *way {
 
 // patience returns the timeout of a request for a piece. It leaves time for the pieces that are ahead on the link,
 // because a repeated request would make a slow link carry the piece twice.
-func (w *way) patience() time.Duration {
-	return min(max(2*piecesAtOnce*time.Duration(w.lastPiece.Load()), piecePatience), maxPiecePatience)
+func (w *way) patience(shortest time.Duration) time.Duration {
+	return max(shortest, min(2*piecesAtOnce*time.Duration(w.lastPiece.Load()), maxPiecePatience))
 }
 
 // connect tries to give the route w a direct connection to the server at address. If that fails, transfers continue
@@ -123,7 +123,7 @@ func (t *transfers) askAddress(ctx context.Context, to string, request wire.Head
 	case m := <-answer:
 		defer m.Release()
 		return m.Text, string(m.Tail), true
-	case <-time.After(2 * piecePatience):
+	case <-time.After(2 * t.patience):
 	case <-ctx.Done():
 	}
 	return "", "", false

@@ -30,7 +30,7 @@ import (
 // The endpoint accepts a shared secret, or an access token that it has sent through the broker.
 func TestWayOfCopies(t *testing.T) {
 	t.Run("small model", func(t *testing.T) { testWayOfCopies(t, 100, 2*checkpoint.PieceLen) })
-	t.Run("large model", func(t *testing.T) { testWayOfCopies(t, checkpoint.PieceLen, checkpoint.PieceLen*3/4) })
+	t.Run("large model", func(t *testing.T) { testWayOfCopies(t, checkpoint.PieceLen, 2000) })
 }
 
 // testWayOfCopies copies files of a model. With a direct connection, the broker may carry less than brokerBytes of each.
@@ -51,6 +51,7 @@ func testWayOfCopies(t *testing.T, parameters int, brokerBytes uint64) {
 			o.Logger = slog.New(slog.DiscardHandler)
 			o.Control = broker.Connect(o.Name + " control")
 			x := newTransfers(&jobRun{node: &Node{opts: o}, rec: &protocol.Job{Name: "j", Origin: []byte("{}")}, pipe: model, dir: t.TempDir(), log: slog.New(slog.DiscardHandler)})
+			x.patience = time.Minute // The answer to a repeated request could come through the broker.
 			_, err := o.Data.Subscribe(comm.FilesSubject("j", o.Name, "*"), x.handle)
 			noError(t, err)
 			t.Cleanup(func() { noError(t, errors.Join(o.Data.Close(), o.Control.Close())) })

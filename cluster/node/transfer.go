@@ -29,7 +29,8 @@ const (
 
 // transfers copies a job's checkpoint files between servers. The receiving server requests a file piece by piece.
 type transfers struct {
-	job *jobRun
+	job      *jobRun
+	patience time.Duration // the shortest timeout of a request
 
 	mu    sync.Mutex
 	waits map[uint64]chan *wire.Message // by the number of a request; guarded by mu
@@ -37,7 +38,7 @@ type transfers struct {
 }
 
 func newTransfers(r *jobRun) *transfers {
-	return &transfers{job: r, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
+	return &transfers{job: r, patience: piecePatience, waits: map[uint64]chan *wire.Message{}, ways: map[string]*way{}}
 }
 
 // handle serves another server's request for a piece of a checkpoint file, or passes a reply to the goroutine that
@@ -140,7 +141,7 @@ func (t *transfers) piece(ctx context.Context, way *way, w io.WriterAt, p ledger
 			way.lastPiece.Store(int64(time.Since(asked)))
 			_, err := w.WriteAt(m.Tail, int64(at))
 			return m.Header, err
-		case <-time.After(way.patience() << try):
+		case <-time.After(way.patience(t.patience) << try):
 		case <-ctx.Done():
 			return h, ctx.Err()
 		}
