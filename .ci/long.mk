@@ -1,12 +1,17 @@
-# The stages of make test-long. Each is a target that can run alone, and should take at most 30 minutes on two cores.
-# The Makefile includes this file, and .ci/run reads the names of the stages from it.
+# The stages of make test-long, which run each remaining test once, and those of make test-soak, which repeat tests.
+# Each is a target that can run alone. The Makefile includes this file, and .ci/run reads the names of the stages from it.
 
 LONG_STAGES := $(shell grep -o "^long-[a-z0-9-]*" .ci/long.mk)
+SOAK_STAGES := $(shell grep -o "^soak-[a-z0-9-]*" .ci/long.mk)
 LONG_TEST = TRIBUTARY_LONG=1 $(PLAIN) $(TEST) -timeout 60m
-.PHONY: test-long test-race python-newest rclone $(LONG_STAGES)
+SOAK_TEST = TRIBUTARY_SOAK=1 $(PLAIN) $(TEST) -count=1 -timeout 5h
+.PHONY: test-long test-soak test-race python-newest rclone $(LONG_STAGES) $(SOAK_STAGES)
 
-test-long: ## all targets that begin with long-, one after the other, even if one fails
-	$(MAKE) -k -j1 $(LONG_STAGES)
+test-long: ## all targets that begin with long-, except those that have passed with the same files
+	@.ci/run --resume $(LONG_STAGES)
+
+test-soak: ## all targets that begin with soak-, for hours
+	@.ci/run $(SOAK_STAGES)
 
 test-race: ## all long Go tests with the race detector
 	TRIBUTARY_LONG=1 $(GO) test -race -timeout 180m ./...
@@ -26,69 +31,97 @@ long-cluster: ## brokers, connections and servers
 long-commands: ## commands, examples, and the advice in messages
 	$(LONG_TEST) ./cmd/... ./examples/... ./e2e/advice
 
+# Each subject lists the beginnings of the names of its files in e2e. e2e_tests turns such a list into a pattern of tests.
+E2E_NETWORK = broker busy_route gossip hostile keys partition proxy refusals silent unreachable
+E2E_FAILURES = damage drain failover full kill replicas stop unfit
+E2E_STORAGE = backup export first initial released restore table unpack upgrade
+E2E_TRAINING = clients decentralized federated matrix policies privacy search secure tune
+e2e_tests = '^($(shell awk -F '[^A-Za-z0-9_]' '/^func Test/ { print $$2 }' $(1:%=e2e/%*_test.go) | paste -sd '|' -))$$'
+
 RCLONE_ENV ?= $(dir $(CURRENT_ENV))rclone
 
 rclone:
 	micromamba create -y -q -p "$(RCLONE_ENV)" -c conda-forge rclone
 	"$(RCLONE_ENV)/bin/rclone" version
 
-long-e2e-1: rclone ## real processes: the tests from A to E; needs micromamba
-	PATH="$(RCLONE_ENV)/bin:$$PATH" $(LONG_TEST) -run '^Test[A-E]' ./e2e
+long-e2e-network: ## real processes: brokers, partitions and credentials
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_NETWORK)) ./e2e
 
-long-e2e-2: ## the tests that begin with F
-	$(LONG_TEST) -run '^TestF' ./e2e
+long-e2e-failures: ## real processes: kills, failovers and failing disks
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_FAILURES)) ./e2e
 
-long-e2e-3: ## the tests from G to R
-	$(LONG_TEST) -run '^Test[G-R]' ./e2e
+long-e2e-storage: rclone ## real processes: backups, exports, released stores and upgrades; needs micromamba
+	PATH="$(RCLONE_ENV)/bin:$$PATH" $(LONG_TEST) -run $(call e2e_tests,$(E2E_STORAGE)) ./e2e
 
-long-e2e-4: ## the remaining tests of e2e
-	$(LONG_TEST) -skip '^Test[A-R]' ./e2e
+long-e2e-training: ## real processes: the results of each kind of job
+	$(LONG_TEST) -run $(call e2e_tests,$(E2E_TRAINING)) ./e2e
 
-long-race-e2e: ## test-e2e with the race detector in every process
-	$(SAY_RACE)
-	$(RACE_TEST) -timeout 60m ./e2e
-
-long-race-commands: ## all commands and the fault simulation with the race detector
-	$(SAY_RACE)
-	$(RACE_TEST) $(QUICK) ./cmd/... ./examples/regression ./internal/... ./privacy
-	$(RACE_TEST) -run 'TestFactors|TestSeeds' ./optim ./sim/faults
-
-long-kernels: ## the update and aggregation rules with the loops of other processors
-	TRIBUTARY_VEC=portable $(LONG_TEST) -count=1 ./optim ./aggregate
-	TRIBUTARY_VEC=avx2 $(LONG_TEST) -count=1 ./optim ./aggregate
-
-long-faults: faults ## make faults
-
-COMMANDS_AND_CONNECTIONS = tributary/cmd/% tributary/comm tributary/comm/%
-
-long-fuzz-1: ## make fuzz for commands and connections
-	$(MAKE) fuzz FUZZED="$(filter $(COMMANDS_AND_CONNECTIONS),$(PACKAGES))"
-
-long-fuzz-2: ## make fuzz for the other packages
-	$(MAKE) fuzz FUZZED="$(filter-out $(COMMANDS_AND_CONNECTIONS),$(PACKAGES))"
+long-e2e-commands: ## real processes: commands, large clusters, and all other tests of e2e
+	$(LONG_TEST) -skip $(call e2e_tests,$(E2E_NETWORK) $(E2E_FAILURES) $(E2E_STORAGE) $(E2E_TRAINING)) ./e2e
 
 long-pages: ## the commands of all pages
 	TRIBUTARY_LONG=1 $(MAKE) test-pages
 
+long-browser: ## all web pages in Chromium
+	TRIBUTARY_LONG=1 $(MAKE) test-browser
+
 long-kubernetes: ## deploy/kubernetes.yaml against the schemas of Kubernetes
 	.ci/lint-kubernetes
 
+PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
+# .ci/run has run the whole of a module that does not mention the long tier.
+LONG_MODULES = $(basename $(notdir $(shell grep -lE '@[a-z.]*long|import .*long|LONG' python/tests/test_*.py)))
+LAUNCHER_MODULES = test_machines% test_launchers test_run test_shared_worker test_hangs test_drill test_last_leader
+RESEARCH_MODULES = test_paper% test_loss% test_preference_scripts test_ported test_optex test_ppo_drop
+LOOP_MODULES = test_differential test_shared_draws
+LONG_PYTHON = TRIBUTARY_LONG=1 $(CURRENT_PYTHON) $(PYTHON_TESTS)
+
+long-python-launcher: build python-current ## tributary run on one and several machines; needs micromamba, as the next three do
+	$(LONG_PYTHON) $(filter $(LAUNCHER_MODULES),$(LONG_MODULES))
+
+long-python-loops: build python-current ## idioms of training scripts, and a few drawn scripts
+	$(LONG_PYTHON) $(LOOP_MODULES)
+
+long-python-research: build python-current ## losses, and the examples from papers
+	$(LONG_PYTHON) $(filter $(RESEARCH_MODULES),$(LONG_MODULES))
+
+long-python-package: build python-current ## trainers, process groups, federated clients, and all other modules
+	$(LONG_PYTHON) $(filter-out $(LAUNCHER_MODULES) $(LOOP_MODULES) $(RESEARCH_MODULES),$(LONG_MODULES))
+
+soak-faults: faults ## make faults
+
+soak-packages: ## the Go packages with many more draws, and ten minutes of jobs on one server
+	$(SOAK_TEST) -skip TestPlanted $(filter-out tributary/e2e%,$(PACKAGES))
+
+soak-e2e: ## real processes with hundreds of kills, and with large models
+	$(SOAK_TEST) ./e2e
+
+soak-race-e2e: ## test-e2e with the race detector in every process
+	$(SAY_RACE)
+	$(RACE_TEST) -timeout 120m ./e2e
+
+soak-race-commands: ## all commands and the fault simulation with the race detector
+	$(SAY_RACE)
+	$(RACE_TEST) $(QUICK) ./cmd/... ./examples/regression ./internal/... ./privacy
+	$(RACE_TEST) -run 'TestFactors|TestSeeds' ./optim ./sim/faults
+
+soak-kernels: ## the update and aggregation rules with the loops of other processors
+	TRIBUTARY_VEC=portable $(SOAK_TEST) ./optim ./aggregate
+	TRIBUTARY_VEC=avx2 $(SOAK_TEST) ./optim ./aggregate
+
+soak-fuzz: fuzz ## make fuzz
+
 NEWEST_ENV ?= $(dir $(CURRENT_ENV))python-newest
 NEWEST_PACKAGES = pandas $(foreach pin,$(CURRENT_PACKAGES),"$(subst =,>=,$(pin))")
-NEWEST_TESTS = TRIBUTARY_LONG=1 $(NEWEST_ENV)/bin/python $(PYTHON_TESTS)
-PYTHON_MODULES = $(sort $(basename $(notdir $(wildcard python/tests/test_*.py))))
-LONGEST_MODULES = test_differential test_shared_draws test_learners test_machines_drawn
+DRAWN_MODULES = $(LOOP_MODULES) test_learners test_machines_drawn
 
 python-newest:
 	micromamba create -y -q -p "$(NEWEST_ENV)" -c conda-forge $(NEWEST_PACKAGES)
 	$(NEWEST_ENV)/bin/python -c "$(CURRENT_IMPORTS)"
 
-long-python: build python-newest ## the Python package with the newest releases of all packages; needs micromamba
-	$(NEWEST_TESTS) $(filter-out $(LONGEST_MODULES),$(PYTHON_MODULES))
+soak-python-newest: build python-newest ## all modules with hundreds of draws and the newest packages; needs micromamba
+	TRIBUTARY_SOAK=1 $(NEWEST_ENV)/bin/python $(PYTHON_TESTS)
 
-long-python-drawn: build python-newest ## 300 drawn training scripts, drawn failures of machines, and learners on slow links
-	$(NEWEST_TESTS) $(LONGEST_MODULES)
-
-long-python-old: build ## all modules with the torch of PYTHON
-	TRIBUTARY_LONG=1 $(PYTHON) $(PYTHON_TESTS) $(filter-out $(LONGEST_MODULES),$(PYTHON_MODULES))
-	$(PYTHON) $(PYTHON_TESTS) $(LONGEST_MODULES)
+soak-python-old: build ## all modules with the torch of PYTHON
+	TRIBUTARY_LONG=1 $(PYTHON) $(PYTHON_TESTS) $(filter-out $(DRAWN_MODULES),$(PYTHON_MODULES))
+	$(PYTHON) $(PYTHON_TESTS) $(DRAWN_MODULES)

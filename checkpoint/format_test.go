@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"tributary/internal/tier"
 	"tributary/layout"
 	"tributary/ledger"
 	"tributary/snapshot"
@@ -128,7 +129,7 @@ func TestDamagedFile(t *testing.T) {
 func sampled(b []byte) []bool {
 	skip := make([]bool, len(b))
 	for i := range b {
-		skip[i] = b[i] == 0 && i%31 != 0 && os.Getenv("TRIBUTARY_LONG") != "1"
+		skip[i] = b[i] == 0 && i%31 != 0 && !tier.IsLong()
 	}
 	for at := 0; ; {
 		i := bytes.Index(b[at:], []byte(mark))

@@ -6,5 +6,5 @@
 // The measure is always the same: the final parameters and optimizer slots of
 // a disturbed run equal those of an undisturbed one bit for bit.
 //
-// Long variants run with TRIBUTARY_LONG=1.
+// Long variants run with TRIBUTARY_LONG=1, and many repetitions with TRIBUTARY_SOAK=1.
 package e2e

@@ -169,13 +169,10 @@ func newEmptyRig(t *testing.T, s *job.Spec) *rig {
 
 // TestFirstOverSlowLink: the first parameters of a job cross a link of 100 Mbit/s, on which
 // they take many times as long as any request may. The process that sends them is killed
-// half-way; the next one sends the rest. With TRIBUTARY_LONG=1 they are a gigabyte.
+// half-way; the next one sends the rest. In the soak tests they are a gigabyte.
 func TestFirstOverSlowLink(t *testing.T) {
 	t.Parallel()
-	n := 4_000_000
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
-		n = 250_000_000
-	}
+	n := tier.Pick(4_000_000, 4_000_000, 250_000_000)
 	file := filepath.Join(t.TempDir(), "first.safetensors")
 	writeFirst(t, file, n)
 	spec := vectorJob("large", n)
@@ -233,12 +230,12 @@ func (r *rig) joins(name string) (*client.Worker, client.Work) {
 }
 
 // TestBrokerStaysSmall: the broker's store keeps nothing of the parameters that jobs begin
-// with. With TRIBUTARY_LONG=1 it sees a hundred jobs of 100 MB.
+// with. In the soak tests it sees a hundred jobs of 100 MB.
 func TestBrokerStaysSmall(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
 	n, jobs := 1_000_000, 4
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
+	if tier.IsSoak() {
 		n, jobs = 25_000_000, 100
 	}
 	r := newEmptyRig(t, vectorJob("all", n))

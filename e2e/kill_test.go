@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"tributary/comm/wire"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/plan"
 	"tributary/layout"
@@ -58,10 +58,7 @@ func TestKill(t *testing.T) {
 		{"servers and workers", "", []moment{serving, midPush, serving, midPush, serving, pulling, serving}, []string{replaced, gone, fresh}},
 		{"two pushes per update", "sam", []moment{midPush, lastPush, serving, midPush, pulling, midPush}, []string{again, gone, fresh}},
 	}
-	seeds := 1
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
-		seeds = 5
-	}
+	seeds := tier.Pick(1, 1, 5)
 	t.Run("runs", func(t *testing.T) {
 		for i := range seeds * len(plans) {
 			p, seed := plans[i%len(plans)], uint64(i+1)

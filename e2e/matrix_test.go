@@ -23,7 +23,7 @@ import (
 func TestSameBits(t *testing.T) {
 	type shape struct{ shards, servers, workers int }
 	shapes := []shape{{1, 1, 4}, {7, 3, 3}}
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
+	if tier.IsLong() {
 		shapes = shapes[:1]
 		for _, shards := range []int{1, 2, 3, 7} {
 			shapes = append(shapes, shape{shards, 1, 1}, shape{shards, 3, 2})
@@ -84,7 +84,7 @@ func rules(t *testing.T) []string {
 		for _, phase := range s.Phases {
 			kind += fmt.Sprint(phase.Needs, len(phase.Passes))
 		}
-		if seen[kind] && os.Getenv("TRIBUTARY_LONG") != "1" {
+		if seen[kind] && !tier.IsLong() {
 			continue
 		}
 		seen[kind] = true

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"tributary/internal/tier"
 )
 
 // footprint returns the resident megabytes of a process and the number of its open files.
@@ -28,7 +30,7 @@ func footprint(t *testing.T, pid int) (megabytes, files float64) {
 // processes that live through all of it do not grow. TRIBUTARY_LONG_RUN=3m shortens the run and keeps its 30 kills, as
 // far as they fit.
 func TestFailoversForTenMinutes(t *testing.T) {
-	long(t, "ten minutes of failovers")
+	tier.Soak(t)
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("TRIBUTARY_LONG_RUN"), "10m"))
 	closed(t, err)
 	t.Setenv("GOGC", "10") // Otherwise 64 MB of garbage accumulate over minutes, which looks like growth.

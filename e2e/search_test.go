@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/search"
 )
 
@@ -29,7 +30,7 @@ func TestSearchSurvivesKills(t *testing.T) {
 	}
 	for name, command := range commands {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() || name != "config" && os.Getenv("TRIBUTARY_LONG") != "1" {
+			if testing.Short() || name != "config" && !tier.IsLong() {
 				t.Skip("NOT RUN: TRIBUTARY_LONG=1 runs it")
 			}
 			args := strings.Fields(command + " --set workers=2 --set servers=1 --dir")

@@ -2,12 +2,12 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
 
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/watch"
 )
@@ -39,7 +39,7 @@ func (r *rig) noStepRepeated(before watch.Status) {
 // While the only broker is paused for longer than timeouts.replace, no server is replaced and no rank moves.
 func TestOnlyBrokerPaused(t *testing.T) {
 	length, replace := 6*time.Second, 4*time.Second
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
+	if tier.IsLong() {
 		length, replace = 25*time.Second, 10*time.Second
 	}
 	r := newRig(t, replacing(t, replace))

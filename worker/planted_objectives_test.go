@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // Each of these faults fails a test, of its own package unless another stands before the name.
@@ -42,7 +44,7 @@ func TestPlantedInObjectives(t *testing.T) {
 			if name, _, _ := strings.Cut(test, "/"); !hasTest(t, pkg, name) {
 				t.Fatalf("package %s has no %s", pkg, name)
 			}
-			if os.Getenv("TRIBUTARY_LONG") != "1" {
+			if !tier.IsLong() {
 				return
 			}
 			faulty, overlay := filepath.Join(t.TempDir(), "faulty.go"), filepath.Join(t.TempDir(), "overlay.json")

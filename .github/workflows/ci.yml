@@ -7,13 +7,15 @@ on:
   pull_request:
   schedule:
     - cron: "17 2 * * *"
+    - cron: "17 5 * * 6"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
-  # The nightly run, and a run that is started by hand, take the stages of make test-long.
+  # The nightly run, and a run that is started by hand, take the stages of make test-long. Saturday's second run takes
+  # those of make test-soak.
   stages:
     runs-on: ubuntu-24.04
     outputs:
@@ -22,13 +24,13 @@ jobs:
       - uses: actions/checkout@v4
       - id: list
         env:
-          LIST: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--list-long' || '--list' }}
+          LIST: ${{ github.event.schedule == '17 5 * * 6' && '--list-soak' || (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--list-long' || '--list' }}
         run: echo "list=$(.ci/run "$LIST" | jq -Rc 'split(" ")')" >> "$GITHUB_OUTPUT"
 
   check:
     needs: stages
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: ${{ startsWith(matrix.stage, 'soak-') && 360 || 45 }}
     strategy:
       fail-fast: false
       matrix:
@@ -42,7 +44,7 @@ jobs:
         with:
           fetch-depth: 0 # .ci/api and .ci/lint-python compare with released commits.
       - run: git config --global --add safe.directory '*' && apt-get update && apt-get install -y bzip2
-      - if: contains(matrix.stage, 'python') || matrix.stage == 'long-e2e-1'
+      - if: contains(matrix.stage, 'python') || matrix.stage == 'long-e2e-storage'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

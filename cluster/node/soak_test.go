@@ -16,6 +16,7 @@ import (
 	"tributary/cluster/authority"
 	"tributary/comm"
 	"tributary/comm/broker"
+	"tributary/internal/tier"
 )
 
 // usage is what a process has taken.
@@ -47,13 +48,11 @@ const (
 
 // TestSoak: jobs start and finish for ten minutes while workers come and go. At the end broker,
 // servers and workers, all in this process, take what they took after the first minute, and for
-// each job that has finished since no more than stated.
+// each job that has finished since no more than stated. TRIBUTARY_LONG_RUN=3m shortens the run.
 func TestSoak(t *testing.T) {
+	tier.Soak(t)
 	long := 10 * time.Minute
-	if os.Getenv("TRIBUTARY_LONG") != "1" {
-		t.Skip("SKIPPED, NOT TESTED: ten minutes of jobs and workers; set TRIBUTARY_LONG=1, or use `make test-long`")
-	}
-	if text := os.Getenv("TRIBUTARY_SOAK"); text != "" {
+	if text := os.Getenv("TRIBUTARY_LONG_RUN"); text != "" {
 		var err error
 		if long, err = time.ParseDuration(text); err != nil {
 			t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"tributary/internal/ports"
+	"tributary/internal/tier"
 )
 
 var (
@@ -121,9 +122,7 @@ func (s *shell) run(lines []line) {
 			}
 			s.finish(strings.TrimSuffix(s.advised[i:], ")")+" "+rest, true)
 		case "long":
-			if os.Getenv("TRIBUTARY_LONG") != "1" {
-				s.t.Skip("SKIPPED, NOT TESTED: a slow case; set TRIBUTARY_LONG=1, or use `make test-long`")
-			}
+			tier.Long(s.t)
 		default:
 			s.check(errors.New("unknown kind of line; see doc.go"))
 		}

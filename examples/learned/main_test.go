@@ -1,8 +1,9 @@
 package main
 
 import (
-	"os"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // A few generations already find better weights than those that they begin with. Without
@@ -14,7 +15,7 @@ func TestLearn(t *testing.T) {
 			if name == "l2o_pa" { // whose outputs begin as constants
 				gain = 0.99
 			}
-			if name != "learned" && os.Getenv("TRIBUTARY_LONG") != "1" {
+			if name != "learned" && !tier.IsLong() {
 				generations = 0
 			}
 			before, after, _, err := learn(r, generations, 4, func(int, float64) {})

@@ -2,10 +2,10 @@
 package objectivetest
 
 import (
-	"os"
 	"slices"
 
 	"tributary/dataset"
+	"tributary/internal/tier"
 	"tributary/objective"
 )
 
@@ -23,7 +23,7 @@ func Data(name string) string {
 
 // Names returns the given ones or, with TRIBUTARY_LONG=1, all objectives that train on data.
 func Names(few ...string) []string {
-	if os.Getenv("TRIBUTARY_LONG") != "1" {
+	if !tier.IsLong() {
 		return few
 	}
 	return slices.DeleteFunc(objective.Names(), func(name string) bool {

@@ -1,7 +1,7 @@
 """Drawn training scripts give the result of plain torch, with two processes and after a kill, or print the expected message.
 
 Each draw runs three times: as a job, as a job with a kill, and in plain torch on the batches that the job has logged. Processes are
-forked from this one, which has imported torch. TRIBUTARY_DRAWS="0:20 82" chooses the seeds; TRIBUTARY_LONG=1 runs 300.
+forked from this one, which has imported torch. TRIBUTARY_DRAWS="0:20 82" chooses the seeds; TRIBUTARY_SOAK=1 runs 300.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ from torch import nn, optim
 import idioms
 import keepers
 import tributary
-from cluster import LONG, Cluster, until
+from cluster import LONG, SOAK, Cluster, until
 from tributary import wrapping  # noqa: F401 (the forked processes must not import it each)
 
 torch.set_num_threads(1)
@@ -386,7 +386,7 @@ class Differential(unittest.TestCase):
                 self.assertEqual(case.check(), "equal")
 
     def test_sound_draws_pass_the_drill(self):
-        for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:40" if LONG else "0:2")):
+        for seed in seeds_in(os.environ.get("TRIBUTARY_DRAWS") or ("0:40" if SOAK else "0:6" if LONG else "0:2")):
             names = idioms.draw(seed)
             if not any(idioms.TABLE[kind][name].says for kind, name in names.items()) and names["optimizer"] != "two jobs":
                 with self.subTest(seed=seed, **names):
@@ -395,7 +395,7 @@ class Differential(unittest.TestCase):
                     self.assertNotIn("takeover", run.differs)
 
     def test_draws(self):
-        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if os.environ.get("TRIBUTARY_LONG") else "0:2 82 172")
+        seeds = os.environ.get("TRIBUTARY_DRAWS") or ("0:300" if SOAK else "0:20" if LONG else "0:2 82 172")
         outcomes = []
         for seed in seeds_in(seeds):
             with self.subTest(seed=seed, **idioms.draw(seed)), tempfile.TemporaryDirectory(prefix="tributary-") as folder:

@@ -17,6 +17,7 @@ import unittest
 import torch
 
 import tributary
+from cluster import long
 from test_losses import supported
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -56,7 +57,8 @@ def replay(call):
         [(x.grad, matrix(recorded[k], "Gradient")) for k, x in columns.items()]
 
 
-@unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1" and shutil.which("go"), "NOT RUN: it compiles Go tests; set TRIBUTARY_LONG=1")
+@long
+@unittest.skipUnless(shutil.which("go"), "NOT RUN: it compiles Go tests")
 class Golden(unittest.TestCase):
     def test_all_calls(self):
         with tempfile.TemporaryDirectory() as folder:

@@ -3,10 +3,10 @@
 import random
 import signal
 
-from cluster import long
+from cluster import SOAK, long
 from listed import Machines
 
-SEEDS = 30
+SEEDS = 30 if SOAK else 3
 EVENTS = 3
 STRIDE = 45  # steps for each event
 

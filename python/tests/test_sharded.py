@@ -12,7 +12,8 @@ import torch
 import torch.distributed as dist
 
 import tributary
-from groups import TOKENS, Groups, adamw, descend, in_group, llama, long, lora, loss_of, shard, train, vector
+from cluster import long
+from groups import TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_of, shard, train, vector
 from test_ddp import ROOT
 from tributary.model import digest
 from tributary.sharded import site_of

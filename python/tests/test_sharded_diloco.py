@@ -15,8 +15,8 @@ import torch
 import torch.distributed as dist
 
 import tributary
-from cluster import until
-from groups import PROCESSES, TOKENS, Groups, adamw, descend, in_group, llama, long, lora, loss_of, shard, train, vector
+from cluster import long, until
+from groups import PROCESSES, TOKENS, Groups, adamw, descend, in_group, llama, lora, loss_of, shard, train, vector
 
 
 class Learners(Groups):

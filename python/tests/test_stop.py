@@ -211,7 +211,8 @@ class Stop(unittest.TestCase):
             for before, after in zip(early, held(s)):
                 self.assertLessEqual(after, before + 6)
 
-    @unittest.skipUnless(os.environ.get("TRIBUTARY_LONG") == "1" and os.path.isdir("/proc/self/fd"), "NOT RUN: it needs TRIBUTARY_LONG=1 and /proc")
+    @long
+    @unittest.skipUnless(os.path.isdir("/proc/self/fd"), "NOT RUN: it needs /proc")
     @mock.patch.dict(os.environ, GOGC="100")  # By default the worker collects its garbage too seldom to tell it from a leak.
     def test_memory_is_level_over_failovers(self):
         """After 50 failovers the script and its worker process hold as much as after ten. A leak of one buffer each time would add 40 MiB."""

@@ -9,7 +9,11 @@ import (
 func TestApplicationsHangInManyPlans(t *testing.T) {
 	tier.Long(t)
 	var timeouts uint64
-	for i := range uint64(240) {
+	seeds := uint64(24)
+	if tier.IsSoak() {
+		seeds = 240
+	}
+	for i := range seeds {
 		kinds := []uint64{0, 0, Learners, Registered, Shared, Embeddings}
 		p := NewPlan(kinds[i%6] | i)
 		p.Faults.Hang = 0.1

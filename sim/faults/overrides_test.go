@@ -9,10 +9,7 @@ import (
 // Jobs whose pushes change the weight decay and the momentum give the results of their undisturbed runs, or the results
 // that follow from their decisions. FAULT_SEEDS chooses the number of runs of each kind.
 func TestOverrides(t *testing.T) {
-	runs := uint64(1)
-	if tier.IsLong() {
-		runs = 50
-	}
+	runs := tier.Pick[uint64](1, 5, 50)
 	for kind, is := range map[string]func(*Plan) bool{
 		"exact":           (*Plan).Exact,
 		"with a twin":     (*Plan).Twin,

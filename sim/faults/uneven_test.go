@@ -9,10 +9,7 @@ import (
 
 // Asynchronous jobs are stopped and moved many times while their workers are away. The audit allows no skipped step.
 func TestAsynchronousStops(t *testing.T) {
-	plans := 12
-	if tier.IsLong() {
-		plans = 150
-	}
+	plans := tier.Pick(12, 12, 150)
 	var uneven uint64
 	for seed := number(t, "FAULT_FROM", 1); plans > 0; seed++ {
 		p := NewPlan(seed)

@@ -106,8 +106,7 @@ func TestJobWaitsForUnfitServer(t *testing.T) {
 
 // An unfit server meets all other faults.
 func TestPlansWithUnfitServer(t *testing.T) {
-	tier.Long(t)
-	for seed, left := number(t, "FAULT_FROM", 1), 120; left > 0; seed++ {
+	for seed, left := number(t, "FAULT_FROM", 1), tier.Pick(1, 16, 120); left > 0; seed++ {
 		kinds := []uint64{0, 0, 0, Learners, Nodes, Registered, Private, Shared}
 		if p := NewPlan(kinds[seed%8] | seed); p.Faults.Unfit > 0 {
 			left--

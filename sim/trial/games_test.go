@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"tributary/dataset"
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/job/plan"
@@ -60,7 +61,7 @@ func ending(t testing.TB, task *worker.Task) (params []float32, last []measure.V
 
 // workerCounts returns the numbers of workers of the clusters with which a local result is compared.
 func workerCounts() []int {
-	if os.Getenv("TRIBUTARY_LONG") == "1" {
+	if tier.IsLong() {
 		return []int{1, 2, 5}
 	}
 	return []int{2}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"tributary/internal/tier"
 )
 
 // The tests must find each planted fault. Without TRIBUTARY_LONG=1, this test only checks that each can still be
@@ -28,7 +30,7 @@ func TestPlantedFaults(t *testing.T) {
 			if n := strings.Count(string(source), f.old); n != 1 {
 				t.Fatalf("%s has %q %d times (%v)", path, f.old, n, err)
 			}
-			if os.Getenv("TRIBUTARY_LONG") != "1" {
+			if !tier.IsLong() {
 				return
 			}
 			changed := filepath.Join(t.TempDir(), f.file)

@@ -2,11 +2,11 @@ package trial
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/optim"
 )
 
@@ -18,7 +18,7 @@ func TestEveryRuleAsOnACluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s := r.Spec(); !slices.Equal(s.AllRoles(), []optim.Role{optim.Grad}) || s.Compete != (optim.Competition{}) || i%8 > 0 && os.Getenv("TRIBUTARY_LONG") != "1" {
+		if s := r.Spec(); !slices.Equal(s.AllRoles(), []optim.Role{optim.Grad}) || s.Compete != (optim.Competition{}) || i%8 > 0 && !tier.IsLong() {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"tributary/internal/tier"
 	"tributary/job"
 	"tributary/job/jobfile"
 	"tributary/measure"
@@ -90,7 +91,7 @@ func TestPapers(t *testing.T) {
 					t.Errorf("%s is %v", v.Name, v.Value)
 				}
 			}
-			if os.Getenv("TRIBUTARY_LONG") == "" {
+			if !tier.IsLong() {
 				return
 			}
 			last := trained(t, sets)
@@ -111,7 +112,7 @@ func TestPapers(t *testing.T) {
 // The settings that these losses bring get them past the empty answer, whose reward is 0. All but the first need TRIBUTARY_LONG=1.
 func TestDefaultsLearn(t *testing.T) {
 	jobs := []string{"simpo ranks=1 steps=400"}
-	if os.Getenv("TRIBUTARY_LONG") != "" {
+	if tier.IsLong() {
 		jobs = append(jobs, strings.Fields("simpo orpo asft ra_dpo wpo mpo dmpo full_step_dpo srpo vas ipl")...)
 	}
 	for _, sets := range jobs {

@@ -14,6 +14,7 @@ import (
 	"tributary/comm"
 	"tributary/comm/direct"
 	"tributary/comm/wire"
+	"tributary/internal/tier"
 )
 
 // jwtBroker is a broker whose users have JWTs. The workers' permissions are attached to a signing key of their account,
@@ -152,7 +153,7 @@ func TestBrokerJudges(t *testing.T) {
 	}
 	cast()
 	<-heard
-	if os.Getenv("TRIBUTARY_LONG") != "1" {
+	if !tier.IsLong() {
 		return
 	}
 	s.revoke(public)

@@ -13,6 +13,7 @@ import (
 	"tributary/cmd/internal/cli"
 	"tributary/cmd/internal/jobflags"
 	"tributary/cmd/internal/rundir"
+	"tributary/internal/tier"
 )
 
 // tuning returns a search with four short trials.
@@ -191,9 +192,7 @@ func (h hearing) Write(b []byte) (int, error) {
 
 // Ctrl-C does not wait for slow trials, and keeps the results of the steps before.
 func TestTuneStopsWithinATrial(t *testing.T) {
-	if os.Getenv("TRIBUTARY_LONG") != "1" {
-		t.Skip("NOT RUN: TRIBUTARY_LONG=1 runs it")
-	}
+	tier.Long(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	defer func(out io.Writer) { cli.Out = out }(cli.Out)
