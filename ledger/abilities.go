@@ -10,11 +10,12 @@ type Abilities uint32
 
 // The abilities. Their numbers must never change.
 const (
-	SolverSums Abilities = 1 << iota // Sums over the whole model go through shard 0.
+	SolverSums       Abilities = 1 << iota // Sums over the whole model go through shard 0.
+	TimedCheckpoints                       // Shards take a checkpoint at the step that the coordinator names, and know extra ones.
 )
 
 // AllAbilities returns the abilities of this program.
-func AllAbilities() Abilities { return SolverSums }
+func AllAbilities() Abilities { return SolverSums | TimedCheckpoints }
 
 // Has reports whether a includes all of the wanted abilities.
 func (a Abilities) Has(wanted Abilities) bool { return a&wanted == wanted }

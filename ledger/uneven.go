@@ -73,11 +73,17 @@ func (s *State) Supersedes(step uint64) bool {
 // recordCheckpoint applies a Checkpoint decision, and forgets the checkpoints that are no longer retained.
 func (s *State) recordCheckpoint(d *Decision) {
 	keep := s.Keep
-	if keep == 0 {
+	if keep == 0 || d.Extra {
 		keep = len(s.Cuts) + 1
 	}
 	id := CheckpointID{d.Timeline, d.Step}
-	s.Cuts = last(s.Cuts, id, keep)
+	regular := slices.DeleteFunc(slices.Clone(s.Cuts), func(c CheckpointID) bool { return c == s.Extra.Cut })
+	s.Cuts = last(regular, id, keep)
+	s.SavedAt = d.Time
+	s.Extra = ExtraCheckpoint{}
+	if d.Extra {
+		s.Extra = ExtraCheckpoint{id, d.Trained}
+	}
 	s.Single, s.CatchingUp = d.Single, false
 	var uneven []Uneven // Copies of the state share the old slice.
 	for _, u := range s.Uneven {

@@ -28,6 +28,10 @@ type Plan struct {
 
 	// CheckpointAfter is the training time without a checkpoint after which one is taken; 0 means never.
 	CheckpointAfter time.Duration
+	// ExtraCheckpoints is true if the job takes further checkpoints as often as they are cheap.
+	ExtraCheckpoints bool
+	// CheckpointBytes estimates the size of all parts of a checkpoint, with full embedding tables and without copies.
+	CheckpointBytes int64
 	// Unrepeatable is true if the workers cannot compute a step again, or if that costs privacy budget. The job then
 	// waits for an unfit server instead of rolling back.
 	Unrepeatable bool
@@ -82,3 +86,10 @@ func (p *Plan) Holds(held, shards int) int64 { return p.ShardBytes / int64(shard
 
 // Takes estimates the memory, in bytes, of a server process that owns held of the job's shards and nothing else.
 func (p *Plan) Takes(held, shards int) int64 { return ProcessBytes(p.Holds(held, shards)) }
+
+// An extra checkpoint follows the previous checkpoint after ExtraCheckpointFactor times its duration, and after
+// ExtraCheckpointWait at the earliest.
+const (
+	ExtraCheckpointFactor = 20
+	ExtraCheckpointWait   = 30 * time.Second
+)

@@ -31,6 +31,7 @@ type checkpoints struct {
 	sizes    []int64 // by chunk: its bytes in a checkpoint, without its embedding rows
 	skipped  []steps // versions at which no checkpoint is taken; see observeStore
 	unstored bool    // the store currently cannot record decisions
+	named    namedSteps
 }
 
 // steps is the range of steps from lo to hi−1.
@@ -50,6 +51,11 @@ func (s *checkpoints) dueAt(v uint64) bool {
 	if v == 0 || v%s.phases != 0 || s.led.StoppedInPlace() {
 		return false
 	}
+	return v == s.named.accepted || s.required(v)
+}
+
+// required reports whether version v has the last checkpoint, that of a stop, or one of checkpoint.every.
+func (s *checkpoints) required(v uint64) bool {
 	return v == s.cfg.Steps || s.led.Stopped && v == s.led.StopAt || s.cfg.CutEvery > 0 && v%s.cfg.CutEvery == 0 && !s.skips(v)
 }
 

@@ -95,6 +95,7 @@ func (s *checkpoints) preserve(chunks layout.Range) {
 				continue
 			}
 			if s.wary { // the step was committed before the write failed, when less was left to copy
+				s.giveUpTimed(c)
 				return true
 			}
 			x.copied = s.appendChunk(nil, c, ci)
@@ -279,7 +280,7 @@ func (s *Shard) CheckpointSaved(id ledger.CheckpointID, now time.Duration) []Out
 func (s *Shard) CheckpointNotSaved(id ledger.CheckpointID, err error) []Out {
 	s.outs = s.outs[:0]
 	c := s.checkpoints
-	if c.writing == nil || !c.writes(id) { // the checkpoint is no longer needed
+	if c.writing == nil || !c.writes(id) || c.dropTimed(id) { // the checkpoint is no longer needed
 		c.writing = nil
 		c.writeNext()
 		s.retry()

@@ -64,3 +64,11 @@ func (h *Host) SetUnfit(why string) {
 		h.flags |= roster.Unfit
 	}
 }
+
+// SetLowDisk sets whether the heartbeats say [roster.LowDisk].
+func (h *Host) SetLowDisk(low bool) {
+	h.flags &^= roster.LowDisk
+	if low {
+		h.flags |= roster.LowDisk
+	}
+}

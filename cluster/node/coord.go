@@ -57,6 +57,7 @@ func (d *coordDriver) begin(ctx context.Context, from *store.Decided) (err error
 	cfg.Nonce, cfg.Node, cfg.Owners, cfg.Submitted = rand.Uint64(), d.job.node.opts.Name, d.job.rec.Owners, d.job.rec.Numerics
 	cfg.Leader, cfg.Silent = d.job.rec.Coordinator, d.silent
 	cfg.Echo, cfg.RestAfter = true, restAfter
+	cfg.Clock = time.Now
 	if d.job.node.opts.OneMachine {
 		cfg.Copies, cfg.Replace = false, 0
 	}

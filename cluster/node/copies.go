@@ -48,7 +48,11 @@ func (d *hostDriver) list() (wanted bool) {
 	if err != nil {
 		d.job.log.Debug("checkpoints not listed", "err", err)
 	}
-	return d.call(func(h *host.Host, now time.Duration) []host.Out { return h.Listed(led.Timeline, files, now) })
+	low := d.job.lowOnDisk(&led, len(own), files)
+	return d.call(func(h *host.Host, now time.Duration) []host.Out {
+		h.SetLowDisk(low)
+		return h.Listed(led.Timeline, files, now)
+	})
 }
 
 // saved is called when a shard has written a checkpoint file. It schedules a listing, so that another server can copy

@@ -65,6 +65,10 @@ func Record(t *protocol.Terms, all []Holding, revision uint64) (*ledger.Record, 
 		return nil, fmt.Errorf("%w: the one at step %d lacks shards %v; start the absent servers, or copy their folders to a live one", ErrIncomplete, t.Progress(id.Step), f.lacks(id))
 	}
 	s.Base, s.Next = s.Newest(), s.Newest().Step
+	s.Extra = f.led.Extra
+	if s.Newest() == f.led.Newest() {
+		s.SavedAt = f.led.SavedAt
+	}
 	for _, id := range slices.Concat(s.Cuts, s.Left) {
 		if u := f.unevenness(id); u.Behind > 0 {
 			s.Uneven = append(s.Uneven, u)

@@ -39,6 +39,7 @@ const (
 	Bundles                  // it understands heartbeats that bundle all jobs, and lets stopped jobs go idle
 	Unfit                    // its disk or its link fails, as Trouble says; it accepts no shards or copies
 	Standby                  // it takes shards only if the other servers cannot hold them
+	LowDisk                  // its disk has no room for two more checkpoints of a job with checkpoint.extra
 )
 
 // Is reports whether the flag is set.

@@ -9,6 +9,7 @@ import (
 	"tributary/job"
 	"tributary/layout"
 	"tributary/optim"
+	"tributary/protocol"
 	"tributary/round"
 )
 
@@ -336,14 +337,33 @@ func (p *Pipeline) level() string {
 	return "applied: when the shard's server has applied it in memory (one replica); durable later, when a checkpoint is recorded"
 }
 
+// timedCheckpoints says when a job with checkpoint.after or checkpoint.extra takes checkpoints.
+func (p *Pipeline) timedCheckpoints(unit string) string {
+	c := p.Spec.Checkpoint
+	var when []string
+	if c.Every > 0 {
+		when = append(when, fmt.Sprintf("every %d %s", c.Every, unit))
+	}
+	switch {
+	case c.After > 0 && p.Spec.CanCheckpointWhileTraining():
+		when = append(when, fmt.Sprintf("after %v without one", c.After))
+	case c.After > 0:
+		when = append(when, fmt.Sprintf("with a pause after %v without one", c.After))
+	case c.Every == 0:
+		when = append(when, "at the end")
+	}
+	text := fmt.Sprintf("%s, %d kept", strings.Join(when, ", and "), c.Keep)
+	if c.Extra {
+		text += fmt.Sprintf("; an extra one after %d times the duration of the last, and at least %v",
+			protocol.ExtraCheckpointFactor, protocol.ExtraCheckpointWait)
+	}
+	return text
+}
+
 func (p *Pipeline) checkpoints(unit string) string {
 	c := p.Spec.Checkpoint
-	if c.After > 0 {
-		when := fmt.Sprintf("with a pause after %v without one", c.After)
-		if c.Every > 0 {
-			when = fmt.Sprintf("every %d %s, and %s", c.Every, unit, when)
-		}
-		return fmt.Sprintf("%s, %d kept; %s takes the job back to the newest", when, c.Keep, p.onServerLoss())
+	if c.After > 0 || c.Extra {
+		return fmt.Sprintf("%s; %s takes the job back to the newest", p.timedCheckpoints(unit), p.onServerLoss())
 	}
 	if c.Every == 0 {
 		return "only at the end: " + p.onServerLoss() + " rolls the job back to its start"

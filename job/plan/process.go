@@ -159,7 +159,8 @@ func (p *Pipeline) batchBytes() int64 {
 func (p *Pipeline) ServerPeak(memory int64, local bool) (peak, buffer int64) {
 	plan, held := p.Plan(), p.perServer()*int(p.replicas())
 	spare := protocol.Spare(memory, plan.Holds(1, p.Shards), plan.Holds(held, p.Shards))
-	if p.CutEvery > 0 && p.CutEvery < p.Steps { // training does not pass the last checkpoint
+	timed := p.Spec.CanCheckpointWhileTraining() && (plan.CheckpointAfter > 0 || plan.ExtraCheckpoints)
+	if timed || p.CutEvery > 0 && p.CutEvery < p.Steps { // training does not pass the last checkpoint
 		buffer = min(int64(held)*plan.Buffer(spare, p.Shards), p.replicas()*p.serverCheckpoint())
 	}
 	peak = plan.Takes(held, p.Shards) + protocol.HeapBytes(buffer)

@@ -65,6 +65,8 @@ type Counts struct {
 	Retrained      uint64 `json:"retrained"` // updates that a site delivered after failures
 	Twins          uint64 `json:"twins"`     // checkpoints that were compared with an independent recomputation
 	Cuts           uint64 `json:"cuts"`
+	TimedCuts      uint64 `json:"timed_cuts"` // checkpoints at a step that the coordinator named
+	ExtraCuts      uint64 `json:"extra_cuts"`
 	Stops          uint64 `json:"stops"`
 	Resumed        uint64 `json:"resumed"`
 	Ahead          uint64 `json:"ahead"`         // chunks saved at a later version than their checkpoint's step

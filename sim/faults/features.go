@@ -34,6 +34,7 @@ var allFeatures = []feature{
 	{"hangs", (*Plan).drawHangs},
 	{"unfit", (*Plan).drawUnfit},
 	{"overrides", (*Plan).drawOverrides},
+	{"timed", (*Plan).drawTimed},
 }
 
 // NewPlan draws the schedule of a seed.

@@ -125,6 +125,7 @@ func (c *Coordinator) apply(d *ledger.Decision) bool {
 		c.applyHalt()
 	case ledger.Checkpoint:
 		c.shards.applyCheckpoint(d)
+		c.timed.applyCheckpoint(d)
 	}
 	c.rounds.apply(d, &was)
 	c.report.emitEvents(d, &was, reached)
@@ -150,6 +151,7 @@ func (c *Coordinator) resetTimeline() {
 	c.shards.reset()
 	c.placement.reset()
 	c.stop.reset()
+	c.timed.reset()
 	c.learners.reset()
 }
 

@@ -35,7 +35,8 @@ type Config struct {
 	Silent        time.Duration // time since the last heartbeat of the previous coordinator's server
 	Servers       int           // maximum number of servers that hold shards; 0: all
 	Replace       time.Duration // silence after which a server counts as lost; 0: never
-	SaveAfter     time.Duration // training time without a checkpoint after which one is taken; 0: never
+	SaveAfter     time.Duration // training time without a regular checkpoint after which one is taken; 0: never
+	ExtraAfter    time.Duration // shortest time from any checkpoint to an extra one; 0: there are none
 	Unrepeatable  bool          // see [protocol.Plan]
 	Backups       bool          // every shard gets a backup, as far as the servers have room
 	Failover      time.Duration // with Backups, the silence after which a server's replicas are given up
@@ -45,6 +46,8 @@ type Config struct {
 	// Takes returns the bytes of memory that a server needs to hold held of the job's shards. If it is nil, memory is
 	// not considered.
 	Takes func(held, shards int) int64
+	// Clock, if set, returns the date that is recorded with a checkpoint. It affects only the status.
+	Clock func() time.Time
 }
 
 // ConfigOf returns the configuration of a job's coordinator. The driver must still set the nonce, the record and the
@@ -54,12 +57,16 @@ func ConfigOf(p *protocol.Plan) Config {
 	for _, n := range p.Agg.Spec().Named {
 		needed = append(needed, n.Rank)
 	}
-	return Config{
+	cfg := Config{
 		Terms: p.Terms, Patience: p.Stragglers, Cohorts: p.Cohorts, Workers: p.Workers, Numerics: p.Numerics, OnLoss: p.OnLoss, Needed: needed,
 		WorkerTimeout: p.WorkerTimeout, StartTimeout: p.StartTimeout, Own: p.CustomWorkers, SaveAfter: p.CheckpointAfter,
 		Servers: p.MaxServers, Replace: p.ServerTimeout, Copies: true, Takes: p.Takes, Backups: p.Backups, Failover: p.FailoverTimeout,
 		Unrepeatable: p.Unrepeatable,
 	}
+	if p.ExtraCheckpoints {
+		cfg.ExtraAfter = protocol.ExtraCheckpointWait
+	}
+	return cfg
 }
 
 // OutKind identifies the action that an [Out] requests from the driver, the code that does a coordinator's I/O.

@@ -25,6 +25,7 @@ type Coordinator struct {
 	shards    *shardReports
 	placement *placement
 	stop      *stopping
+	timed     *timedCheckpoints
 	recovery  *recovery
 	rounds    *roundState
 	clients   *clients  // nil without registered clients
@@ -44,6 +45,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 	c.shards = &shardReports{core: &c.core}
 	c.placement = newPlacement(&c.core, c.store, c.shards)
 	c.stop = &stopping{core: &c.core, store: c.store, shards: c.shards, placement: c.placement}
+	c.timed = &timedCheckpoints{core: &c.core, shards: c.shards, placement: c.placement, stop: c.stop}
 	c.recovery = newRecovery(&c.core, c.workers, c.shards, c.placement, c.stop)
 	c.rounds = &roundState{core: &c.core, workers: c.workers, shards: c.shards, stop: c.stop}
 	if cfg.HasRegisteredClients() {
@@ -54,7 +56,7 @@ func New(cfg Config, rec *ledger.Record, revision uint64, now time.Duration) *Co
 		c.learners = newLearners(&c.core, c.workers, c.stop)
 	}
 	c.report = &reporter{core: &c.core, store: c.store, workers: c.workers, shards: c.shards, placement: c.placement,
-		stop: c.stop, recovery: c.recovery, rounds: c.rounds, clients: c.clients, learners: c.learners}
+		stop: c.stop, timed: c.timed, recovery: c.recovery, rounds: c.rounds, clients: c.clients, learners: c.learners}
 	c.rounds.restore(nil)
 	c.resetTimeline()
 	if rec != nil {
@@ -175,7 +177,9 @@ func (c *Coordinator) Tick(now time.Duration) []Out {
 	c.repair(nil, now)
 	c.stop.requestAtBudget(now)
 	c.stop.requestWhenFull(now)
-	c.stop.requestWhenUnsaved(now)
+	if c.timed.tick(now) {
+		c.sendBeacon(now)
+	}
 	c.stop.requestInPlace(c.deserted(now), now)
 	if c.Needed() { // The shards of a finished job may be idle.
 		c.stop.askHold(now)
@@ -204,7 +208,8 @@ func (c *Coordinator) wake(now time.Duration) {
 	c.idle.delay(excused, now)
 }
 
-// sendBeacon broadcasts the coordinator's heartbeat, which carries the number of the newest decision and any warnings.
+// sendBeacon broadcasts the coordinator's heartbeat, which carries the number of the newest decision, the step of a
+// timed checkpoint and any warnings.
 func (c *Coordinator) sendBeacon(now time.Duration) {
 	c.beacon = now
 	h := c.header(wire.News)
@@ -214,6 +219,7 @@ func (c *Coordinator) sendBeacon(now time.Duration) {
 		h.Code = wire.ErrBusy // the problem is a disk, not the store, so shards keep taking checkpoints
 	}
 	h.Same = c.shards.sameData()
+	h.Step = c.timed.named
 	c.output(Out{Kind: ToAll, H: h})
 }
 

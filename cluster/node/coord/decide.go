@@ -150,7 +150,7 @@ func (c *Coordinator) dueCheckpoint(now time.Duration) *ledger.Decision {
 		return d
 	}
 	delayed := func(id ledger.CheckpointID) bool { return c.clients.delaysCheckpoint(id.Step) }
-	return c.placement.dueCheckpoint(slices.DeleteFunc(c.shards.recordable(), delayed), now)
+	return c.timed.dueCheckpoint(slices.DeleteFunc(c.shards.recordable(), delayed), now)
 }
 
 // dueClose returns the decision that closes or aborts the open step or round, or nil if the straggler policy is still

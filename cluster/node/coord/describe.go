@@ -66,6 +66,9 @@ func describe(d *ledger.Decision, made uint64) string {
 	case ledger.Close:
 		return fmt.Sprintf("step %d closes", made)
 	case ledger.Checkpoint:
+		if d.Extra {
+			return fmt.Sprintf("the extra checkpoint at step %d is saved", made)
+		}
 		if d.Single {
 			return fmt.Sprintf("the checkpoint at step %d is saved, without a second copy", made)
 		}

@@ -12,17 +12,17 @@ import (
 const copyPatience = 10 * time.Second
 
 // dueCheckpoint returns the decision that records the first of the saved checkpoints whose parts all have a second copy,
-// or nil. If no server makes copies for copyPatience, one copy is enough.
-func (p *placement) dueCheckpoint(saved []ledger.CheckpointID, now time.Duration) *ledger.Decision {
-	if len(saved) == 0 {
-		return nil
-	}
+// or nil. If no server makes copies for copyPatience, one copy is enough, except for an extra checkpoint.
+func (p *placement) dueCheckpoint(saved []ledger.CheckpointID, isExtra func(ledger.CheckpointID) bool, now time.Duration) *ledger.Decision {
 	copied := func(holders []string) bool { return len(holders) >= roster.Copies || p.noOther(holders[0], now) }
 	for _, id := range saved {
 		if !p.cfg.Copies || p.everyPart(id, now, copied) {
 			p.endCopyWait()
 			return p.shards.checkpointDecision(id, false)
 		}
+	}
+	if saved = slices.DeleteFunc(saved, isExtra); len(saved) == 0 {
+		return nil
 	}
 	if p.uncopied == 0 {
 		p.uncopied = max(now, 1)

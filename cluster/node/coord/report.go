@@ -21,6 +21,7 @@ type reporter struct {
 	shards    *shardReports
 	placement *placement
 	stop      *stopping
+	timed     *timedCheckpoints
 	recovery  *recovery
 	rounds    *roundState
 	clients   *clients
@@ -69,6 +70,10 @@ func (rp *reporter) status(now time.Duration) watch.Status {
 	s.Checkpoint = rp.userStep(s.Cut)
 	s.CheckpointLead = rp.cfg.Progress(s.Cut.Step) - s.Checkpoint
 	s.Step = max(s.Step, s.Checkpoint) // a new coordinator has no reports from a dead server's shards
+	if rp.led.SavedAt != 0 {
+		s.CheckpointTime = time.Unix(rp.led.SavedAt, 0).UTC()
+	}
+	s.NoExtra = rp.timed.whyNoExtra(now)
 	s.Unsaved = rp.unsavedSteps()
 	s.Skipped = rp.led.Skipped
 	s.Resuming = rp.recovery.resume

@@ -76,6 +76,7 @@ func (sr *shardReports) observeProgress(m *wire.Message, p *wire.Progress, now t
 	}
 	s.lo = max(s.lo, p.Lo)
 	s.hi = max(s.hi, p.Hi)
+	s.declined = max(s.declined, p.Declined)
 	s.nanos = m.Nanos
 	s.running = true
 	s.resets = s.formerly + min(m.Resets, math.MaxUint32)

@@ -29,6 +29,27 @@ func (sr *shardReports) lowest() uint64 {
 	return max(step, sr.led.SavedSteps())
 }
 
+// furthest returns the highest step that all chunks of some shard have reached.
+func (sr *shardReports) furthest() (step uint64) {
+	for i := range sr.all {
+		step = max(step, sr.all[i].lo)
+	}
+	return step
+}
+
+// declined returns the highest step at which any shard has declined a timed checkpoint.
+func (sr *shardReports) declined() (step uint64) {
+	for i := range sr.all {
+		step = max(step, sr.all[i].declined)
+	}
+	return step
+}
+
+// allRun reports whether every shard has reported its progress in this timeline.
+func (sr *shardReports) allRun() bool {
+	return !slices.ContainsFunc(sr.all, func(s shardInfo) bool { return !s.running })
+}
+
 // lastAdvance returns when a shard last completed a step, or when this coordinator started.
 func (sr *shardReports) lastAdvance() time.Duration {
 	at := sr.started
@@ -68,8 +89,7 @@ func (sr *shardReports) blockedOnDisk() bool { return sr.firstAtDisk() >= 0 }
 // loading reports whether a shard has yet to load the checkpoint that the timeline starts from. A round that
 // opened now would use up its deadline, and a client's pull could be lost because the shard does not exist yet.
 func (sr *shardReports) loading() bool {
-	return sr.led.Base.Timeline != 0 && sr.led.Next == sr.led.Base.Step &&
-		slices.ContainsFunc(sr.all, func(s shardInfo) bool { return !s.running })
+	return sr.led.Base.Timeline != 0 && sr.led.Next == sr.led.Base.Step && !sr.allRun()
 }
 
 // recordable returns the checkpoints that all shards have saved and that may be recorded, lowest step first. It skips

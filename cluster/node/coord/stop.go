@@ -19,7 +19,6 @@ type stopping struct {
 	stopRequest
 	negotiation
 	stopWait
-	unsaved unsavedWork
 }
 
 // stopRequest is a stop that has not been decided yet.

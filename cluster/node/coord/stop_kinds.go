@@ -36,6 +36,9 @@ const finishReason = "a worker ends the training"
 // repairReason is the reason of the stop with which a repair begins.
 const repairReason = watch.Repairing
 
+// saveReason is the reason of a move that only takes the checkpoint of checkpoint.after.
+const saveReason = "checkpoint.after has passed"
+
 // decidedKind returns the kind of the stop that the decisions record. Stored records tell the kinds of moves apart only
 // by their reasons, and no other function interprets those texts.
 func (st *stopping) decidedKind() stopKind {
@@ -115,6 +118,19 @@ func (st *stopping) needsRepair() bool {
 // repairing reports whether the job is stopping only to get new backups.
 func (st *stopping) repairing() bool {
 	return st.currentKind() == stopToRepair && len(st.placement.ownersThat(roster.Leaving)) == 0
+}
+
+// requestToSave requests a move that only takes a checkpoint, if the job has unsaved steps and is not about to end.
+func (st *stopping) requestToSave(now time.Duration) {
+	endsAnyway := st.roundUp(st.shards.reached()+1) >= st.cfg.Steps
+	if st.shards.lowest() > st.led.SavedSteps() && !endsAnyway {
+		st.requestSoon(stopToSave, saveReason, now)
+	}
+}
+
+// onlySaves reports whether the job is stopping only for that checkpoint.
+func (st *stopping) onlySaves() bool {
+	return st.currentKind() == stopToSave && len(st.placement.ownersThat(roster.Leaving)) == 0
 }
 
 // requestAtBudget starts to stop a job whose budget does not pay for its next round. It halts a private job whose

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"tributary/cluster/admin"
 	"tributary/cluster/authority"
@@ -151,15 +152,26 @@ func (c *StatusCmd) printSaved(s watch.Status) error {
 	return w.Flush()
 }
 
+// ageOf returns a suffix with the time since a checkpoint was recorded, or "" if that is unknown.
+func ageOf(recorded time.Time) string {
+	if recorded.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf(", %v ago", max(0, time.Since(recorded)).Truncate(time.Second))
+}
+
 // printRecovery writes the rows on the latest checkpoint, and on what failures and upgrades have done to the job.
 func printRecovery(w io.Writer, s *watch.Status) {
 	switch {
 	case s.CheckpointLead > 0:
-		fmt.Fprintf(w, "checkpoint\tat step %d, with the fastest rank at step %d\n", s.Checkpoint, s.Checkpoint+s.CheckpointLead)
+		fmt.Fprintf(w, "checkpoint\tat step %d, with the fastest rank at step %d%s\n", s.Checkpoint, s.Checkpoint+s.CheckpointLead, ageOf(s.CheckpointTime))
 	case s.Checkpoint == 0:
 		fmt.Fprintln(w, "checkpoint\tnone yet")
 	default:
-		fmt.Fprintf(w, "checkpoint\tat step %d\n", s.Checkpoint)
+		fmt.Fprintf(w, "checkpoint\tat step %d%s\n", s.Checkpoint, ageOf(s.CheckpointTime))
+	}
+	if s.NoExtra != "" {
+		fmt.Fprintf(w, "\textra checkpoints are suspended: %s\n", s.NoExtra)
 	}
 	if s.Copies != nil {
 		fmt.Fprintf(w, "copies\t%d of every part of that checkpoint on live servers%s\n", *s.Copies, withoutServers(s.Uncounted))

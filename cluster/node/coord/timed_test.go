@@ -7,7 +7,7 @@ import (
 	"tributary/cluster/roster"
 )
 
-func TestCheckpointAfter(t *testing.T) {
+func TestCheckpointAfterMovesOnOlderServers(t *testing.T) {
 	o := running(t, func(c *Config) { c.SaveAfter = time.Minute })
 	beats := []roster.Beat{{Server: ps1}, {Server: ps2}}
 	for k := range o.c.shards.all {
