@@ -3,6 +3,7 @@ package e2e
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/binary"
 	"encoding/json"
@@ -32,7 +33,7 @@ const released = "../testdata/released"
 
 // alwaysResumed are the stores of the first and the latest release. The others are always opened, but only the long
 // tests train their jobs to the end.
-var alwaysResumed = []string{"84be7ef.tar.gz", "7558248b.tar.gz"}
+var alwaysResumed = []string{"84be7ef.tar.gz", "ab188fd1.tar.gz"}
 
 // TestReleased opens what each released version stored, and goes on with it to the parameters
 // that the old program reached. Where the arithmetic has changed since, it reaches its accuracy.
@@ -66,6 +67,9 @@ func openReleased(t *testing.T, bin string) {
 			t.Run("cluster", func(t *testing.T) { s.on(t).cluster() })
 			if exists(s.path("halfway.tar")) {
 				t.Run("backup file", func(t *testing.T) { s.on(t).backupFile("halfway") })
+			}
+			if exists(s.path("killed")) {
+				t.Run("timed checkpoint", func(t *testing.T) { s.on(t).killed() })
 			}
 			if exists(s.path("ps-1/stopped/submitted.json")) {
 				t.Run("old store", func(t *testing.T) { s.on(t).oldStore(file) })
@@ -110,13 +114,16 @@ func (s *stored) simulated() {
 }
 
 // serve starts a broker on a folder, and the servers on the folders that they had.
-func (s *stored) serve(store string) (url string) {
+func (s *stored) serve(store string) (url string) { return s.serveIn(store, s.path("")) }
+
+// serveIn is like serve for servers whose folders are in dir.
+func (s *stored) serveIn(store, dir string) (url string) {
 	broker := s.start("broker", "ps", "broker", "--port", "0", "--dir", store)
 	broker.says("broker at ", patience)
 	await(s.t, patience, say("no address"), func() bool { return brokerAt.MatchString(broker.output()) })
 	url = brokerAt.FindStringSubmatch(broker.output())[1]
 	for _, name := range []string{"ps-1", "ps-2"} {
-		s.start(name, "ps", "serve", "--nats", url, "--name", name, "--dir", s.path(name))
+		s.start(name, "ps", "serve", "--nats", url, "--name", name, "--dir", filepath.Join(dir, name))
 	}
 	return url
 }
@@ -165,6 +172,13 @@ func (s *stored) cluster() {
 	}
 }
 
+// killed starts a cluster that was killed during a timed checkpoint. Its job continues without a command.
+func (s *stored) killed() {
+	store := s.path("killed/broker")
+	numerics := numericsIn(s.t, store, "timed")
+	s.finish(s.serveIn(store, s.path("killed")), "timed", numerics)
+}
+
 // backupFile resumes a job from the file that the release's backup command wrote, in an empty folder.
 func (s *stored) backupFile(name string) {
 	backup, err := os.ReadFile(s.path(name + ".tar"))
@@ -207,10 +221,7 @@ func (s *stored) workers(url, job string) (all []*proc) {
 
 // worker starts the job's own worker, or else the built-in one.
 func (s *stored) worker(url, job, name string) *proc {
-	program := job
-	if job == "halfway" {
-		program = "tables"
-	}
+	program := cmp.Or(map[string]string{"halfway": "tables", "timed": "tensors"}[job], job)
 	build := buildOwnWorker[program]
 	if build == nil {
 		return s.start(name, "worker", "run", "--nats", url, "--job", job, "--name", name)

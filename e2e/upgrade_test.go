@@ -21,8 +21,17 @@ import (
 	"tributary/watch"
 )
 
-// upgradedReleases are the last release, and the last one that does not know uneven checkpoints.
-var upgradedReleases = []string{"7558248b", "8176eb22"}
+// upgradedReleases are the releases from which servers are upgraded.
+var upgradedReleases = []upgradedRelease{
+	{"ab188fd1", true},
+	{"7558248b", false},
+	{"8176eb22", false}, // the last one that does not know uneven checkpoints
+}
+
+type upgradedRelease struct {
+	commit string
+	shares bool // Its servers may share an asynchronous job with today's.
+}
 
 // buildRelease builds the server of a released commit, and returns its name for [start].
 func buildRelease(t *testing.T, commit string) string {
@@ -45,21 +54,21 @@ func buildRelease(t *testing.T, commit string) string {
 func TestRollingUpgrade(t *testing.T) {
 	tier.Long(t)
 	t.Parallel()
-	for _, commit := range upgradedReleases {
-		old := buildRelease(t, commit)
+	for _, release := range upgradedReleases {
+		old := buildRelease(t, release.commit)
 		for name, sets := range map[string][]string{
 			"synchronous":  nil,
 			"asynchronous": {"staleness=-1"},
 			"killed":       {"staleness=-1"},
 			"replicas":     {"staleness=-1", "replicas=2", "timeouts.failover=20s"},
 		} {
-			t.Run(commit+"/"+name, func(t *testing.T) { rollUpgrade(t, old, sets, name == "killed") })
+			t.Run(release.commit+"/"+name, func(t *testing.T) { release.roll(t, old, sets, name == "killed") })
 		}
 	}
 }
 
-// rollUpgrade upgrades from the program old. After a kill, the old coordinator meets an upgraded owner of a shard.
-func rollUpgrade(t *testing.T, old string, sets []string, kill bool) {
+// roll upgrades from the program old. After a kill, the old coordinator meets an upgraded owner of a shard.
+func (release upgradedRelease) roll(t *testing.T, old string, sets []string, kill bool) {
 	spec := moving(t, append([]string{"shards=3", "workers=2", "ranks=2", "checkpoint.every=20",
 		"timeouts.replace=1h", "timeouts.worker=1m"}, sets...)...)
 	spec.Model = job.Model{Kind: "tensors", Tensors: []layout.Tensor{{Name: "w", Shape: []int{960}}}}
@@ -78,6 +87,7 @@ func rollUpgrade(t *testing.T, old string, sets []string, kill bool) {
 	workers.Go(func() error { return r.pushOnes(t.Context(), "slow", 80*time.Millisecond) })
 	r.safe()
 
+	apart := spec.Staleness < 0 && !release.shares
 	for len(older) > 0 {
 		name := older[len(older)-1]
 		older = older[:len(older)-1]
@@ -88,10 +98,10 @@ func rollUpgrade(t *testing.T, old string, sets []string, kill bool) {
 			r.procs[name].succeeds()
 		}
 		r.server(name, "--lease-ttl", "1m").says("is up", patience)
-		if spec.Staleness < 0 {
+		if apart {
 			r.until("the status names the older servers", func(s *watch.Status) bool { return slices.Equal(s.Upgrade, older) })
 		}
-		if s := r.safe(); spec.Staleness < 0 && mixesReleases(&s, older) {
+		if s := r.safe(); apart && mixesReleases(&s, older) {
 			t.Errorf("%v are older, and the shards are %+v", older, s.Shards)
 		}
 	}

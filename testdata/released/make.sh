@@ -9,11 +9,12 @@ port=${PORT:-14222}
 nats=nats://127.0.0.1:$port
 broker=
 servers=
-trap 'kill $servers $broker 2>/dev/null || :; rm -rf "$work"' EXIT
+launchers=
+trap 'kill $launchers $servers $broker 2>/dev/null || :; rm -rf "$work"' EXIT
 
 (cd "$checkout" && go build -o "$work/bin/" ./cmd/ps ./cmd/worker && go build -o "$work/bin/tensors" "$here/tensors/main.go")
 PATH=$work/bin:$PATH
-cp "$here"/jobs/*.yaml "$work"
+cp "$here"/jobs/* "$work"
 cd "$work"
 mkdir store final
 
@@ -56,13 +57,16 @@ if ps fields bundle >/dev/null 2>&1; then
 	echo 'secure_sum: {roster: store/sites/roster.txt}' >>secure.yaml
 fi
 cp final/up.safetensors given.safetensors # what that job begins with
-cluster() { # FOLDER: in final, all jobs go to their end
+serve() { # FOLDER
 	ps broker --dir "$1/broker" --port "$port" &
 	broker=$!
 	for i in 1 2; do
 		ps serve --name "ps-$i" --dir "$1/ps-$i" --nats "$nats" &
 		servers="$servers $!"
 	done
+}
+cluster() { # FOLDER: in whole, all jobs go to their end
+	serve "$1"
 	for job in $jobs; do
 		ps submit "$job.yaml" --nats "$nats"
 		workers=
@@ -88,6 +92,7 @@ cluster() { # FOLDER: in final, all jobs go to their end
 			ps status "$job" --nats "$nats" | grep "fastest rank" || { echo "$job has no uneven checkpoint" >&2 && exit 1; }
 		elif [ "$1" = store ] && [ "$job" != finished ]; then
 			until_made "$(case $job in rounds | private | secure) echo 3 ;; tables) echo 20 ;; halfway) echo 30 ;; *) echo 150 ;; esac)" "$1/ps-*/$job/metrics.jsonl"
+			if [ "$job" = halfway ]; then sleep 3; fi # Its workers push the step that never completes.
 			ps stop "$job" --nats "$nats" 2>&1 | grep -v "is finished" ||
 				{ echo "$job ended before it was stopped: try again with TRIBUTARY_SLOW=10" >&2 && exit 1; }
 		fi
@@ -107,6 +112,56 @@ cluster() { # FOLDER: in final, all jobs go to their end
 }
 cluster whole
 cluster store
+
+# A cluster that is killed when it has decided on a timed checkpoint, which waits for frozen workers.
+killed() {
+	cp final/tensors.safetensors final/timed.safetensors # The two jobs compute the same.
+	serve store/killed
+	ps submit timed.yaml --nats "$nats"
+	workers=
+	for i in 1 2; do
+		tensors "$nats" timed "worker-$i" &
+		workers="$workers $!"
+	done
+	until_made 150 "store/killed/ps-*/timed/metrics.jsonl"
+	kill -STOP $workers
+	sleep 6
+	kill -KILL $broker $servers $workers
+	wait
+	broker=
+	servers=
+	tail -qn 1 store/killed/ps-*/timed/decisions.jsonl | grep "checkpoint.after has passed" ||
+		{ echo "timed was not killed during a timed checkpoint: try again" >&2 && exit 1; }
+}
+
+# A run on three listed machines with a folder each, which SIGTERM stops at step 13.
+machines() {
+	export PYTHONPATH="$checkout/python" PYTHONDONTWRITEBYTECODE=1 TRIBUTARY_WORKER="$work/bin/worker"
+	ps run --python "${PYTHON:-python3}" --ranks 3 --bundle 1 fit.py | grep '] result ' >final/fit.txt
+	for i in 0 1 2; do
+		home=store/machines/m$i
+		mkdir -p "$home/runs/fit"
+		if [ $i != 0 ]; then
+			until_made 1 store/machines/m0/runs/fit/keys/workers.creds
+			cp -Rp store/machines/m0/runs/fit/keys "$home/runs/fit"
+		fi
+		(cd "$home" && PAUSE_AT=13 exec ps run --python "${PYTHON:-python3}" --port "$port" \
+			--machines 127.0.0.1,127.0.0.2,127.0.0.3 --host "127.0.0.$((i + 1))" ../../../fit.py) >>launchers.log 2>&1 &
+		launchers="$launchers $!"
+	done
+	until [ "$(grep -c "pulled 13" launchers.log)" -ge 3 ]; do
+		kill -0 $launchers || { cat launchers.log && exit 1; }
+		sleep 0.1
+	done
+	kill -TERM $launchers
+	wait
+	launchers=
+	grep "stopped at step 13" launchers.log
+}
+if ps fields checkpoint.after >/dev/null 2>&1; then
+	killed
+	machines
+fi
 
 find store -name '*.png' -exec rm {} +
 tar czf "$here/$(basename "$checkout").tar.gz" store final
