@@ -25,14 +25,14 @@ import (
 //	JOB/gen-T-S.shard-K.db   and its part of the checkpoint
 //	JOB/backup.json          the size and SHA-256 of each entry above
 const (
-	labelFile     = "submitted.json"
+	LabelFile     = "submitted.json" // LabelFile names the submission of a job's folder.
 	decisionsFile = "decisions.jsonl"
 	manifestFile  = "backup.json"
 
 	backupFormat = 1
 )
 
-// label is the content of labelFile.
+// label is the content of LabelFile.
 type label struct {
 	Backup int             `json:"backup"` // the backup's format version; a server drops it when it rewrites the file
 	Record json.RawMessage `json:"record"`
@@ -60,7 +60,7 @@ func Backup(ctx context.Context, c *admin.Checkpoint, record []byte, w io.Writer
 		out.total += f.Size
 	}
 	b := &backupWriter{tar: tar.NewWriter(out), job: name}
-	b.addBytes(labelFile, fmt.Appendf(nil, `{"backup":%d,"record":%s}`+"\n", backupFormat, record))
+	b.addBytes(LabelFile, fmt.Appendf(nil, `{"backup":%d,"record":%s}`+"\n", backupFormat, record))
 	b.addBytes(decisionsFile, append(portable(*c.State).Encode(), '\n'))
 	for k, f := range c.Files {
 		b.addBytes(checkpoint.MarkerName(k), stored.Origin)

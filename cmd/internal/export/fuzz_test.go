@@ -32,7 +32,7 @@ func FuzzBackup(f *testing.F) {
 	var seed bytes.Buffer
 	record, _ := tableJob(f).Encode()
 	b, id := &backupWriter{tar: tar.NewWriter(&seed), job: "j"}, ledger.CheckpointID{Timeline: 1, Step: 1}
-	b.addBytes(labelFile, fmt.Appendf(nil, `{"backup":1,"record":%s}`, record))
+	b.addBytes(LabelFile, fmt.Appendf(nil, `{"backup":1,"record":%s}`, record))
 	b.addBytes(decisionsFile, portable(ledger.State{Cuts: []ledger.CheckpointID{id}}).Encode())
 	b.addBytes(checkpoint.MarkerName(0), record)
 	b.addBytes(checkpoint.FileName(ledger.Part{Cut: id}), []byte("x"))

@@ -33,7 +33,8 @@ type BackupReader struct {
 	Record     *job.Record
 	Plan       *plan.Pipeline
 	Checkpoint ledger.CheckpointID
-	Slowest    uint64 // the number of steps that every rank has made in Checkpoint
+	State      *ledger.State // of the job at Checkpoint
+	Slowest    uint64        // the number of steps that every rank has made in Checkpoint
 
 	in      *countingReader
 	tar     *tar.Reader
@@ -60,7 +61,7 @@ func (c *countingReader) Read(b []byte) (int, error) {
 func OpenBackup(r io.Reader, progress func(string)) (*BackupReader, error) {
 	b := &BackupReader{in: &countingReader{r: r, progress: progress}, texts: map[string][]byte{}}
 	b.tar = tar.NewReader(b.in)
-	text, err := b.readText(labelFile)
+	text, err := b.readText(LabelFile)
 	if errors.Is(err, io.ErrUnexpectedEOF) && b.in.n == 0 {
 		return nil, ErrEmpty
 	} else if err != nil {
@@ -76,7 +77,7 @@ func OpenBackup(r io.Reader, progress func(string)) (*BackupReader, error) {
 		b.Plan, err = plan.Compile(b.Record) // Compile also validates the job's name.
 	}
 	if err != nil {
-		return nil, b.bad(labelFile, err)
+		return nil, b.bad(LabelFile, err)
 	}
 	if text, err = b.readText(decisionsFile); err != nil {
 		return nil, err
@@ -86,6 +87,7 @@ func OpenBackup(r io.Reader, progress func(string)) (*BackupReader, error) {
 		return nil, b.bad(decisionsFile, err)
 	}
 	b.Checkpoint, b.parts = decided.Newest(), decided.Parts(decided.Newest(), b.Plan.Shards)
+	b.State = decided.Sum()
 	b.Slowest = decided.SavedSteps()
 	return b, nil
 }
@@ -109,7 +111,7 @@ func decodeLabel(text []byte) (rec *job.Record, format int, err error) {
 
 // JobIn returns the record of the job whose folder on a server is dir.
 func JobIn(dir string) (*job.Record, error) {
-	text, err := os.ReadFile(filepath.Join(dir, labelFile))
+	text, err := os.ReadFile(filepath.Join(dir, LabelFile))
 	if err != nil {
 		return nil, err
 	}

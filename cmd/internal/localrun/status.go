@@ -1,6 +1,7 @@
 package localrun
 
 import (
+	"cmp"
 	"context"
 
 	"tributary/cluster/admin"
@@ -13,10 +14,10 @@ import (
 // machines, which has only some parts of the checkpoint, if that machine saw the job end.
 func (r *Run) Status(ctx context.Context, name string) (watch.Status, error) {
 	j, err := r.Open(ctx, name)
-	if err == nil {
-		return j.Status(), nil
+	if err != nil || j.whole {
+		j = cmp.Or(r.openRecordOfEnd(ctx, name), j)
 	}
-	if j = r.openRecordOfEnd(ctx, name); j == nil {
+	if j == nil {
 		return watch.Status{}, err
 	}
 	return j.Status(), nil
