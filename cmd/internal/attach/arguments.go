@@ -206,6 +206,7 @@ func (s *server) checkFinished(ctx context.Context, q *request) (r reply, err er
 	}
 	if difference := e.difference(q.Script); difference != "" {
 		r.Warning = fmt.Sprintf("job %q finished with other arguments, and this run gets its model: %s", q.Name, difference)
+		s.Journal.Add(Entry{Event: Reused, Job: q.Name})
 	}
 	return r, nil
 }

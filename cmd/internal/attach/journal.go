@@ -19,6 +19,7 @@ const (
 	Joined   Event = "joined"    // The script has joined the job.
 	Ended    Event = "ended"     // The script has learned that the job has finished or was stopped.
 	TimedOut Event = "timed out" // The script has held the step of the rank for too long.
+	Reused   Event = "reused"    // The script gets the model of a job that has finished with other arguments.
 )
 
 // Entry is one line of a [Journal].

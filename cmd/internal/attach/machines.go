@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"tributary/job"
@@ -31,6 +32,24 @@ type Place struct {
 	Follows bool   `json:"follows,omitempty"` // Another machine leads at the start.
 	Led     string `json:"led,omitempty"`     // a file that a script creates when it leads
 	Log     string `json:"log,omitempty"`     // the file for the logs of connections
+	// NATS is the value of TRIBUTARY_NATS that the launcher has set, and BrokersFile has the current one.
+	NATS        string `json:"nats,omitempty"`
+	BrokersFile string `json:"brokers_file,omitempty"`
+}
+
+// HasBrokers reports whether urls are the launcher's brokers. A script may name others.
+func (p Place) HasBrokers(urls string) bool { return p.NATS != "" && urls == p.NATS }
+
+// CurrentBrokers returns urls, unless they are the launcher's brokers and other machines have replaced those.
+func (p Place) CurrentBrokers(urls string) string {
+	if !p.HasBrokers(urls) {
+		return urls
+	}
+	current, err := os.ReadFile(p.BrokersFile)
+	if err != nil {
+		return urls
+	}
+	return strings.TrimSpace(string(current))
 }
 
 // MachinesOfLauncher returns what the launcher of this process has put into [MachinesVariable].

@@ -18,6 +18,8 @@ type hostAccess struct {
 	Broker Broker
 	// The secrets travel as plain strings, because a [Secret] that begins with @ would be decoded as a file name.
 	Token, GossipKey string
+	// Listed stands for the launcher's brokers. Scripts that start before and after their replacement share a worker.
+	Listed bool
 }
 
 // sharing returns how this child reaches the workers of its launcher, if that holds any.
@@ -28,7 +30,11 @@ func (c *WorkerAttach) sharing() attach.Sharing {
 	}
 	broker := c.Broker
 	broker.Token, broker.GossipKey = "", ""
-	access, _ := json.Marshal(hostAccess{c.Direct, broker, string(c.Token), string(c.GossipKey)}) // Flags always encode.
+	listed := attach.MachinesOfLauncher().HasBrokers(c.NATS)
+	if listed {
+		broker.NATS = ""
+	}
+	access, _ := json.Marshal(hostAccess{c.Direct, broker, string(c.Token), string(c.GossipKey), listed}) // Flags always encode.
 	return attach.Sharing{Host: os.Getenv(attach.HostVariable), Process: process, Access: string(access)}
 }
 
@@ -42,9 +48,10 @@ func StartHost(machines attach.Machines, log *slog.Logger, say func(string, ...a
 		c := WorkerAttach{Direct: access.Direct, Broker: access.Broker}
 		c.Token, c.GossipKey = Secret(access.Token), Secret(access.GossipKey)
 		c.launcherLog = machines.Log
-		o, link, err := c.connect(ctx, log)
-		o.Machines = machines
-		return o, link, err
+		if access.Listed {
+			c.NATS = machines.NATS
+		}
+		return c.connect(ctx, machines, log)
 	}
 	name := func() string { return machines.Prefix + DefaultName("run") }
 	return attach.StartHost(attach.HostOptions{Connect: connect, Name: name, Say: say})
