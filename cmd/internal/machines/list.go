@@ -14,6 +14,9 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"tributary/cmd/internal/cli"
 	"tributary/watch"
 )
@@ -28,6 +31,9 @@ var (
 	hostName  = regexp.MustCompile(`^[a-z0-9_][a-z0-9_.-]{0,252}$`)
 	numeric   = regexp.MustCompile(`^[0-9.]+$`)
 	withSlots = regexp.MustCompile(`^([^:]+):[0-9]+$`) // MPICH writes HOST:SLOTS.
+	// hostLine matches [USER@]HOST [SLOTS].
+	hostLine = regexp.MustCompile(`^(?:[^ @]+@)?([^ @]+)(?: [0-9]+)?$`)
+	setting  = regexp.MustCompile(`[^\s=]+\s*=\s*[0-9]+\b\S*|\S*=\S*`) // such as slots=8 or slots = 8
 )
 
 // ParseList reads names or addresses with commas between them, or @FILE for a host file of MPI.
@@ -38,6 +44,10 @@ func ParseList(text string) (List, error) {
 		content, err := cli.ReadSettings(file)
 		if err != nil {
 			return nil, err
+		}
+		content, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), content) // PowerShell writes UTF-16.
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		entries = hostsIn(string(content))
 	}
@@ -61,14 +71,14 @@ func ParseList(text string) (List, error) {
 	return list, nil
 }
 
-// hostsIn returns the hosts in a host file, without comments and numbers of slots.
+// hostsIn returns the hosts in a host file, without comments, users and numbers of slots.
 func hostsIn(file string) (hosts []string) {
 	endsLine := func(r rune) bool { return r == '\n' || r == '\r' }
-	for line := range strings.FieldsFuncSeq(strings.TrimPrefix(file, "\ufeff"), endsLine) {
+	for line := range strings.FieldsFuncSeq(file, endsLine) {
 		line, _, _ = strings.Cut(line, "#")
-		words := slices.DeleteFunc(strings.Fields(line), func(word string) bool { return strings.Contains(word, "=") })
-		if len(words) > 0 {
-			hosts = append(hosts, withSlots.ReplaceAllString(strings.Join(words, " "), "$1"))
+		if words := strings.Fields(setting.ReplaceAllString(line, "")); len(words) > 0 {
+			host := hostLine.ReplaceAllString(strings.Join(words, " "), "$1")
+			hosts = append(hosts, withSlots.ReplaceAllString(host, "$1"))
 		}
 	}
 	return hosts
@@ -109,6 +119,17 @@ func (l List) Names(places []int) string {
 		names[i] = l[place]
 	}
 	return watch.List(names)
+}
+
+// Replaced returns, for each entry that is not the current host of its place, that host.
+func (l List) Replaced(hosts List) map[string]string {
+	replaced := map[string]string{}
+	for place, entry := range l {
+		if hosts[place] != entry {
+			replaced[entry] = hosts[place]
+		}
+	}
+	return replaced
 }
 
 // ServerName returns the name of the server at a place, which is also the name of its folder.
@@ -160,6 +181,9 @@ func (l List) Find(id Identity, host string) (place int, listen string, err erro
 	places := l.where(func(entry string) bool { return entry == name || strings.HasPrefix(name, entry+".") })
 	if len(places) == 0 {
 		places = l.where(func(entry string) bool { return slices.ContainsFunc(id.Resolve(entry), isOwn) })
+	}
+	if len(places) == 0 { // The name of a pod resolves only some time after its start.
+		places = l.where(func(entry string) bool { return strings.HasPrefix(entry, name+".") && !numeric.MatchString(entry) })
 	}
 	switch {
 	case len(places) == 0:
